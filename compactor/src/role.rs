@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use archive::merges::MergePlan;
 use archive::shared_ranges::RANGE_WORK;
-use archive::store::ArchiveStore;
+use archive::store::{ArchiveStore, IDLE_PAUSE_MAX};
 use chassis::problems::{ProblemKind, Problems};
 use chassis::{Context, jitter};
 use model::{Clock, Day, Failure, FailureKind};
@@ -64,6 +64,8 @@ pub(crate) struct Looker {
     checked: u64,
     /// The next idle pause. It is short after an import or a purge, whose next step may come from another process.
     pause: Duration,
+    /// Whether the last look found a merge that had not ended.
+    has_open_merge: bool,
     /// As [`Purges::postponed`].
     postponed: BTreeMap<u64, Instant>,
 }
@@ -258,6 +260,7 @@ impl Looker {
             backlog: Backlog::default(),
             checked: 0,
             pause: PAUSE,
+            has_open_merge: false,
             postponed: BTreeMap::new(),
         }
     }
@@ -277,10 +280,14 @@ impl Looker {
             }
             self.merger.metrics.waiting.set(i64::from(is_waiting));
             if !matches!(looked, Ok(true)) {
+                let pause = jitter::sleep(if is_waiting { PAUSE } else { self.pause });
+                // A claim that expires and a purge that becomes due change nothing in the store.
+                let is_done = looked.is_ok() && !self.has_open_merge && self.postponed.is_empty();
+                let longest = if is_done { IDLE_PAUSE_MAX } else { Duration::ZERO };
                 tokio::select! {
                     biased;
                     () = queued.notified() => {}
-                    () = jitter::sleep(if is_waiting { PAUSE } else { self.pause }) => {}
+                    () = self.merger.archive.store.pause(pause, longest) => {}
                 }
                 self.pause = (self.pause * 5 / 4).min(PAUSE);
             }
@@ -373,10 +380,12 @@ impl Looker {
                 return Box::pin(self.inherited().advance()).await.map(|()| true);
             }
             None => {
+                self.has_open_merge = false;
                 let Some(plan) = self.next_plan().await? else { return Ok(false) };
                 merges.begin(plan).await?
             }
         };
+        self.has_open_merge = true;
         let finished = match (plan.purge, plan.imports.first()) {
             (Some(step), _) => {
                 let Some(finished) = Box::pin(self.purges().take(step)).await? else {

@@ -2308,6 +2308,7 @@ components:
           items: { type: integer }
           description: Nodes that run on a copy of a data directory.
         restored_nodes: { type: array, items: { type: integer }, description: Copied nodes whose original is down. }
+        is_idle: { type: boolean, description: "Only one node polls the bucket, because nothing has changed there." }
     Scraping:
       type: object
       required: [is_enabled, gateways]

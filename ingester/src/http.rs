@@ -54,7 +54,11 @@ pub(crate) fn router(ingester: &Arc<Ingester>) -> Routes {
         .route("/api/v1/cluster/compare", Right::Admin, post(cluster::compare))
         .route("/api/v1/cluster/{order}", Right::Admin, post(cluster::order))
         .route("/api/v1/cluster/move-archive", AdminScope::AllData, post(cluster::move_archive))
-        .route("/api/v1/cluster/release-archive", AdminScope::AllData, post(cluster::release_archive))
+        .route(
+            "/api/v1/cluster/release-archive",
+            AdminScope::AllData,
+            post(cluster::release_archive),
+        )
         .with_state(Arc::clone(ingester))
 }
 

@@ -8,6 +8,7 @@
 //!  kill: a blast at a server that is killed again and again, then verify
 //!  chaos: the same with a cluster, whose nodes and links suffer whatever a seed draws
 //!  archive: the same while samples leave for the archive, whose store is killed, too
+//!  procedures: random sequences of the manual's procedures under a steady sender, checked against a model
 //!  year: what Grafana asks for, of a cluster with a year in its archive, and of a Prometheus
 //!  old_graphs: the shipped dashboards over two years, from a node that has downsampled them and from a Prometheus
 //!  alerts: what rules, alerts and notifications cost, and how long people wait for them
@@ -60,6 +61,7 @@ pub mod otlp_request;
 mod overview;
 pub mod pages;
 pub mod peers;
+pub mod procedures;
 pub mod process;
 pub mod promqltest;
 pub mod protocols;

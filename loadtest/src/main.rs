@@ -27,6 +27,7 @@ use loadtest::ledger::LoadPlan;
 use loadtest::neighbors::NeighborsArgs;
 use loadtest::old_graphs::OldGraphsArgs;
 use loadtest::peers::PeersArgs;
+use loadtest::procedures::ProceduresArgs;
 use loadtest::promqltest::SuiteArgs;
 use loadtest::protocols::ProtocolsArgs;
 use loadtest::ranges::RangesArgs;
@@ -57,6 +58,8 @@ enum Command {
     Chaos(ChaosArgs),
     /// Send five days of samples to nodes that are killed during archiving, then verify.
     Archive(ArchiveArgs),
+    /// Run random sequences of the manual's procedures under a steady sender, and check that none loses samples.
+    Procedures(ProceduresArgs),
     /// Compare Grafana's queries over an archived year with Prometheus, and measure queries.
     Year(YearArgs),
     /// Compare the shipped dashboards over two downsampled years with a Prometheus that has the raw samples.
@@ -182,6 +185,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Kill(args) => kill(&args, &mut out),
         Command::Chaos(args) => args.run(&mut out).map(verdict),
         Command::Archive(args) => args.run(&mut out).map(verdict),
+        Command::Procedures(args) => args.run(&mut out).map(verdict),
         Command::Year(args) => args.run(&mut out).map(verdict),
         Command::OldGraphs(args) => args.run(&mut out).map(verdict),
         Command::Stores(args) => args.run(&mut out).map(verdict),

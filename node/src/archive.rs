@@ -13,7 +13,7 @@ mod verify;
 
 use ::archive::backup::Backup;
 use ::archive::restore::RestoreLosses;
-use ::archive::store::{ArchiveStore, Config, open_for_reading, open_store};
+use ::archive::store::{Activity, ArchiveStore, Config, open_for_reading, open_store};
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use model::Day;
@@ -166,7 +166,8 @@ impl Archive {
             Self::AcceptLoss(args) => {
                 emptied::begin_again(&args).await?;
                 let contents = args.open().await?;
-                let accepted = contents.gaps().accept().await?;
+                let mut accepted = Box::pin(contents.gaps().accept_missing_files()).await?;
+                accepted.extend(contents.gaps().accept().await?);
                 let mut days: Vec<String> = accepted.iter().map(ToString::to_string).collect();
                 let unrestored = RestoreLosses::new(contents.store.clone()).accept().await?;
                 days.extend(unrestored.iter().map(ToString::to_string));
@@ -247,7 +248,7 @@ impl ArchiveArgs {
             None if store.is_folder() && store.owner().await?.is_some() => {
                 open_store(&config)?.unwrap_or(store)
             }
-            None => store,
+            None => store.with_activity(&Activity::default()),
         };
         let owner = store.owner().await?;
         let owner = owner.with_context(|| nothing_there(&store))?;

@@ -117,6 +117,27 @@ fn a_table_that_has_lost_commits_fails_exactly_their_days() {
 }
 
 #[test]
+fn missing_table_files_fail_their_days_until_the_loss_is_accepted() {
+    let mut node = ArchivingNode::start("{}");
+    node.archive_days(&["up"], 0..=3);
+    node.restart_after(|archive| {
+        for (table, number) in [("raw", 0), ("5m", 1)] {
+            let path = format!("tenants/anonymous/{table}/day={}", day(number));
+            fs::remove_dir_all(archive.join(path)).expect("the day is archived");
+        }
+    });
+    assert!(node.count("up", 0, "0s").is_err());
+    assert!(!node.archive(&["verify"]).0);
+
+    let days = format!("{} to {} of tenant anonymous", day(0), day(1));
+    assert_eq!(node.archive(&["accept-loss"]), (true, json!({ "accepted": [days] })));
+    assert!(node.archive(&["verify"]).0);
+    // Other tiers have both days.
+    check_days(&node, &[], 3);
+    assert_eq!(node.archive(&["accept-loss"]), (true, json!({ "accepted": [] })));
+}
+
+#[test]
 fn an_acknowledged_late_sample_is_in_every_answer_although_other_samples_of_its_day_have_expired() {
     let mut node = ArchivingNode::start("{overrides: [{match: short, raw: 1d}]}");
     node.archive_days(&["short", "long"], 0..=2);

@@ -8,12 +8,16 @@ mod aws;
 mod front;
 #[path = "resources/memory.rs"]
 mod memory;
+#[path = "resources/polling.rs"]
+mod polling;
 #[path = "../../core/archive/src/store/tests/program.rs"]
 mod program;
 #[path = "resources/slots.rs"]
 mod slots;
 #[path = "resources/stores.rs"]
 mod stores;
+#[path = "cluster/trio.rs"]
+mod trio;
 #[path = "cluster/varve.rs"]
 mod varve;
 

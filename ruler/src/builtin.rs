@@ -58,7 +58,7 @@ struct Definition {
 const CONTESTED: &str = "VarveArchiveContested";
 
 /// Problems that stop notifications have none: it would not be delivered either.
-const DEFINITIONS: [Definition; 13] = [
+const DEFINITIONS: [Definition; 14] = [
     Definition {
         kind: ProblemKind::WritesRefused,
         name: "VarveWritesRefused",

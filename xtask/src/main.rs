@@ -96,6 +96,12 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
+    /// Run random sequences of the manual's procedures under a steady sender; `procedures -- --help` lists all arguments.
+    Procedures {
+        /// Arguments for `varve-loadtest procedures`.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        args: Vec<String>,
+    },
     /// Compare Grafana's queries over an archived year with Prometheus, and measure queries; `year -- --help` lists
     /// all arguments.
     Year {
@@ -197,6 +203,7 @@ fn run(Cli { command, cargo }: Cli) -> Result<()> {
         Command::Promqltest { folder, args } => up::promqltest(&cargo, &folder, &args),
         Command::Chaos { before, args } => up::chaos(&cargo, before.as_deref(), &args),
         Command::Archive { args } => up::archive(&cargo, &args),
+        Command::Procedures { args } => up::procedures(&cargo, &args),
         Command::Scrape { args } => up::scrape(&cargo, &args),
         Command::Retention => tiers::retention(&cargo),
         Command::HaPairs => up::ha_pairs(&cargo),

@@ -195,6 +195,17 @@ pub(crate) fn archive(cargo: &Cargo, args: &[String]) -> Result<()> {
     succeed(archive.args(args))
 }
 
+/// Runs the manual's procedures in a random order. Nothing is timed, so the quick build is enough.
+///
+/// # Errors
+/// When something does not compile or cannot be installed, or a procedure fails or loses samples.
+pub(crate) fn procedures(cargo: &Cargo, args: &[String]) -> Result<()> {
+    let (weed, varve) = (servers::seaweedfs()?, cargo.quick()?.program("varve")?);
+    let mut procedures = Command::new(cargo.quick()?.program("varve-loadtest")?);
+    procedures.arg("procedures").arg("--varve").arg(varve).arg("--weed").arg(weed);
+    succeed(procedures.args(args))
+}
+
 /// Has a cluster answer queries of a year, beside a Prometheus.
 ///
 /// # Errors

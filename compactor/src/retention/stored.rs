@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use archive::retention::{RetentionPolicy, RetentionRecord};
-use archive::store::ArchiveStore;
+use archive::store::{ArchiveStore, IDLE_PAUSE_MAX};
 use chassis::problems::{ProblemKind, Problems};
 use chassis::{Context, jitter};
 use model::{Clock, Failure, FailureKind};
@@ -220,7 +220,10 @@ impl StoredRetention {
                 warn!(%error, "failed to read or update the archive's retention; will retry");
             }
             has_failed = followed.is_err();
-            jitter::sleep(POLL_INTERVAL).await;
+            // A pending change becomes due without a change in the store.
+            let is_pending = reported.as_ref().is_some_and(|(record, _)| record.pending.is_some());
+            let longest = if has_failed || is_pending { 6 * POLL_INTERVAL } else { IDLE_PAUSE_MAX };
+            store.pause(jitter::sleep(POLL_INTERVAL), longest).await;
         }
     }
 

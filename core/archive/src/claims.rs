@@ -17,6 +17,7 @@ use futures::TryStreamExt as _;
 use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _, PutMode, PutPayload};
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::error::ArchiveError;
 use crate::store::ArchiveStore;
@@ -31,6 +32,10 @@ const STALE_MS: i64 = 60_000;
 /// also end for other reasons.
 const DEATHS_OF_A_FAILURE: u32 = 3;
 
+/// How long a reading of the store's clock is extrapolated. Reading it is a write to an object that all processes share, and
+/// Google Cloud Storage allows one per second.
+const READING_AGE_MAX: Duration = Duration::from_secs(600);
+
 const FOLDER: &str = "claims";
 
 /// The claims of an archive. Clones are the same claimant.
@@ -39,6 +44,8 @@ pub struct Claims {
     store: ArchiveStore,
     /// Claims of ours that could not be given back, by their work.
     kept: Arc<Mutex<BTreeMap<Path, u32>>>,
+    /// The last reading of the store's clock, and when it arrived.
+    reading: Arc<Mutex<Option<(i64, Instant)>>>,
 }
 
 /// What a look at some work has shown.
@@ -73,7 +80,7 @@ impl Claims {
     /// The claims of the archive in `store`.
     #[must_use]
     pub fn new(store: ArchiveStore) -> Self {
-        Self { store, kept: Arc::default() }
+        Self { store, kept: Arc::default(), reading: Arc::default() }
     }
 
     /// Claims `work`, unless somebody works on it.
@@ -91,7 +98,8 @@ impl Claims {
             if ours == Some(number) {
                 return Ok(Claimed::Ours(self.claim(work, number, failures(&tries, true))));
             }
-            is_running = self.now_ms().await?.saturating_sub(newest.renewed_ms) < STALE_MS;
+            is_running =
+                self.estimated_now_ms().await?.saturating_sub(newest.renewed_ms) < STALE_MS;
         }
         let failures = failures(&tries, is_running);
         let number = newest.map_or(1, |(number, _)| number.saturating_add(1));
@@ -143,6 +151,16 @@ impl Claims {
         put.map_err(ArchiveError::store("write", &path))?;
         let found = objects.head(&path).await.map_err(ArchiveError::store("find", &path))?;
         Ok(found.last_modified.timestamp_millis())
+    }
+
+    /// As [`Self::now_ms`], from an earlier reading. It is rather behind than ahead.
+    async fn estimated_now_ms(&self) -> Result<i64, ArchiveError> {
+        let mut reading = self.reading.lock().await;
+        let (read_ms, at) = match reading.filter(|(_, at)| at.elapsed() < READING_AGE_MAX) {
+            Some(recent) => recent,
+            None => *reading.insert((self.now_ms().await?, Instant::now())),
+        };
+        Ok(read_ms.saturating_add(at.elapsed().as_millis().try_into().unwrap_or(i64::MAX)))
     }
 
     fn claim(&self, work: &Path, number: u32, failures: u32) -> Claim {
@@ -282,6 +300,23 @@ mod tests {
         assert_eq!(ours(&b, &work).await.failures, 0);
         assert!(a.take_once(&Path::from("upkeep/9")).await.unwrap());
         assert!(!b.take_once(&Path::from("upkeep/9")).await.unwrap());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_for_a_claim_reads_the_clock_once_and_ends_when_the_claim_is_stale() {
+        let store = store();
+        let (a, b) = (Claims::new(store.clone()), Claims::new(store.clone()));
+        let (work, clock) = (Path::from("merges/7/one"), Path::from("claims.now"));
+        ours(&a, &work).await;
+        failures_of_others(&b, &work).await;
+        let first = store.objects().head(&clock).await.unwrap().e_tag;
+        for _ in 0..50 {
+            tokio::time::advance(Duration::from_secs(1)).await;
+            failures_of_others(&b, &work).await;
+        }
+        assert_eq!(store.objects().head(&clock).await.unwrap().e_tag, first);
+        tokio::time::advance(Duration::from_secs(10)).await;
+        ours(&b, &work).await;
     }
 
     #[test]

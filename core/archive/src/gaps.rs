@@ -13,6 +13,7 @@
 //! tables would take a reused number for a merge that they already have.
 
 mod gap;
+mod missing_files;
 mod older_merges;
 #[cfg(test)]
 mod tests;
@@ -47,6 +48,7 @@ pub struct ArchiveGaps {
     store: ArchiveStore,
     merges: Merges,
     tables: SampleTables,
+    clock: Arc<dyn Clock>,
 }
 
 /// What partitions know from their receipts that the archive has had.
@@ -90,8 +92,8 @@ impl ArchiveGaps {
     #[must_use]
     pub fn new(store: ArchiveStore, clock: Arc<dyn Clock>) -> Self {
         let (merges, tables) =
-            (Merges::new(store.clone()), SampleTables::new(store.clone(), clock));
-        Self { store, merges, tables }
+            (Merges::new(store.clone()), SampleTables::new(store.clone(), Arc::clone(&clock)));
+        Self { store, merges, tables, clock }
     }
 
     /// Those that were recorded. Takes one request.
@@ -169,22 +171,6 @@ impl ArchiveGaps {
         }
         // Last, since a compactor may have recorded a gap and committed on top of it meanwhile.
         gaps.extend(self.recorded().await?);
-        Ok(gaps)
-    }
-
-    /// The days of the files that tables name and the store lacks. Lists all files.
-    ///
-    /// # Errors
-    /// When the store does not answer, or a log is damaged.
-    pub async fn of_missing_files(&self) -> Result<BTreeSet<ArchiveGap>, Failure> {
-        let mut gaps = BTreeSet::new();
-        for tenant in self.tables.tenants().await? {
-            let mut days = BTreeSet::new();
-            for table in self.tables.of_tenant(&tenant) {
-                days.extend(self.days_of_missing_files(&table).await?);
-            }
-            gaps.extend(ArchiveGap::of_days(Some(&tenant), &days));
-        }
         Ok(gaps)
     }
 
@@ -309,15 +295,6 @@ impl ArchiveGaps {
     async fn snapshots(&self, tenant: &TenantId) -> Result<Snapshots, Failure> {
         let tables = self.tables.of_tenant(tenant);
         Ok(try_join_all(tables.iter().map(DeltaTable::snapshot)).await?)
-    }
-
-    async fn days_of_missing_files(&self, table: &DeltaTable) -> Result<Vec<Day>, Failure> {
-        let Some(snapshot) = table.snapshot().await? else { return Ok(Vec::new()) };
-        let objects = self.store.objects().list(Some(table.path())).map_ok(|it| it.location);
-        let objects: BTreeSet<Path> =
-            objects.try_collect().await.map_err(ArchiveError::store("list", table.path()))?;
-        let missing = snapshot.files().filter(|file| !objects.contains(&table.locate(&file.path)));
-        Ok(days_of(missing.map(Arc::as_ref)).into_keys().collect())
     }
 }
 

@@ -20,7 +20,8 @@ use serde::{Deserialize, Serialize};
 use crate::copies::RecoveryCopies;
 use crate::store::{ArchiveStore, Error};
 
-const FOLDER: &str = "leases";
+pub(crate) const FOLDER: &str = "leases";
+pub(crate) const HOLDER: &str = "holder.json";
 
 /// The version of the objects that is written, and the newest that is read.
 const FORMAT: u32 = 1;
@@ -207,7 +208,7 @@ impl NodeLease {
 
     fn path(&self, role: LeaseRole) -> Path {
         let name = match role {
-            LeaseRole::Holder => "holder.json",
+            LeaseRole::Holder => HOLDER,
             LeaseRole::Contender => "contender.json",
         };
         Path::from_iter([FOLDER, &self.node.to_string(), name])

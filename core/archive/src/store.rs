@@ -17,8 +17,8 @@
 //! - **An answer can get lost after an object was stored.** Then whoever created it gets an error, or, if the request
 //!   was repeated, `AlreadyExists` for an object of its own. After any failure to create, read what is there and
 //!   compare.
-//! - Requests are repeated for half a minute when the store does not answer, or says that it is busy. If an answer breaks
-//!   off, what is missing is asked for.
+//! - Requests are repeated for half a minute when the store does not answer, is busy, or reports a conflict
+//!   with a concurrent write. If an answer breaks off, what is missing is asked for.
 //! - Deleting what is gone succeeds in folders and S3, and may be `NotFound` in others, such as Azure and Google Cloud Storage.
 //! - A listing has no order: `SeaweedFS` lists `a/1` before `a-b/1`, S3 after it. Use an offset only among the objects of
 //!   one directory, and never an empty one, after which `SeaweedFS` lists nothing.
@@ -42,6 +42,7 @@ use self::folder::Folder;
 use self::hedge::HedgedStore;
 use self::location::Location;
 
+mod activity;
 mod authorities;
 mod block_cache;
 mod bucket;
@@ -63,6 +64,7 @@ pub mod remote;
 mod stores;
 mod variables;
 
+pub use activity::{Activity, ActivityWatch, IDLE_PAUSE_MAX};
 pub use block_cache::ReadCache;
 pub use disk_cache::DiskCache;
 pub use error::Error;
@@ -163,6 +165,7 @@ pub struct ArchiveStore {
     name: Arc<str>,
     objects: Arc<dyn ObjectStore>,
     kind: StoreKind,
+    activity: Activity,
 }
 
 /// What there is to know of the place.
@@ -217,7 +220,7 @@ impl ArchiveStore {
     /// A store that is reached in another way, such as through the node that has the folder. Errors call it `name`.
     #[must_use]
     pub fn new(name: &str, objects: Arc<dyn ObjectStore>) -> Self {
-        Self { name: name.into(), objects, kind: StoreKind::Remote }
+        Self { name: name.into(), objects, kind: StoreKind::Remote, activity: Activity::default() }
     }
 
     /// The same folder, in which nobody else writes. It needs no probe.

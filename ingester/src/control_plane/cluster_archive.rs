@@ -6,7 +6,7 @@
 //! [`pause`] reports that nothing is archived, and [`emptied`] begins a new archive after a loss.
 //! [`audit`] reports what the archive has lost. [`backup`] serves backups and snapshots.
 //! [`lease`] keeps a started copy of the data folder from writing to the archive.
-//! [`fence`] does the same for a cluster that a restore has replaced.
+//! [`fence`] does the same for a cluster that a restore has replaced. [`watch`] polls the bucket for the whole cluster.
 
 mod audit;
 pub(crate) mod backup;
@@ -20,6 +20,7 @@ mod mover;
 mod pause;
 mod process_archive;
 mod status;
+mod watch;
 
 use std::sync::Arc;
 

@@ -22,6 +22,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use archive::store::Activity;
 use chassis::problems::ProblemKind;
 use chassis::readiness::Phase;
 use chassis::{Context, Readiness, jitter};
@@ -51,6 +52,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct HealthMonitor {
     source: Source,
     archive: ArchiveStatus,
+    activity: Activity,
     context: Context,
     readiness: Readiness,
     verdict: Verdict,
@@ -102,6 +104,7 @@ impl HealthMonitor {
         Self {
             source,
             archive: archive.status.clone(),
+            activity: archive.stores.activity().clone(),
             context: context.clone(),
             readiness: readiness.clone(),
             verdict: Verdict::new(context.problems.clone()),
@@ -146,6 +149,7 @@ impl HealthMonitor {
         locate(ingester).await;
         let (meta, host) = (ingester.meta(), ingester.host());
         let overview = self.overview.current(meta, host.node(), &ingester.partitions()).await;
+        self.activity.set_idle(overview.is_archive_idle());
         if let Some(membership) = &ingester.membership
             && overview.nodes.iter().any(|node| !node.answers)
         {
@@ -178,6 +182,7 @@ impl HealthMonitor {
     async fn check_standalone(&mut self, observer: &Observer) -> Option<String> {
         // The first node that answers may be the one that is cut off.
         let overview = observer.gather_until(|overview| without_quorum(overview).is_empty()).await;
+        self.activity.set_idle(overview.as_ref().is_ok_and(Overview::is_archive_idle));
         // It reads the archive only for some queries, so the nodes notice first. Their problem is its rules' to report.
         let of_nodes = overview.as_ref().ok().and_then(|overview| {
             let mut failing =

@@ -87,6 +87,8 @@ pub(crate) const LOCAL_ARCHIVE: u32 = 16;
 pub(crate) const FOUNDERS: u32 = 16;
 /// A restored cluster can be a drill. An older version would send its notifications.
 pub(crate) const DRILLS: u32 = 16;
+/// Nodes announce their writes to the archive, so others need not poll it.
+pub(crate) const NOTICES: u32 = 16;
 /// What this version knows.
 pub(crate) const NEWEST: u32 = FOUNDERS;
 

@@ -65,6 +65,7 @@ pub(crate) struct NodeCopies {
 /// Copies to one store.
 #[derive(Debug)]
 pub(crate) struct Copier {
+    store: ArchiveStore,
     copies: RecoveryCopies,
     inbox: Inbox,
     status: CopyStatus,
@@ -192,7 +193,8 @@ impl Copier {
     pub(crate) fn new(store: ArchiveStore, status: CopyStatus) -> Self {
         Self {
             copies: RecoveryCopies::new(store.clone()),
-            inbox: Inbox::new(store),
+            inbox: Inbox::new(store.clone()),
+            store,
             status,
             last: Mutex::default(),
             state_revision: Mutex::default(),
@@ -249,6 +251,9 @@ impl Copier {
                 }
                 let (ingester, inbox) = (Arc::clone(&ingester), inbox.clone());
                 running.push(Box::pin(async move {
+                    if self.is_current(&ingester, &local).await {
+                        return (local.id, began, Ok(true));
+                    }
                     let copied = match &*inbox.await {
                         Ok(inbox) => {
                             self.copy_samples(&ingester, &local, inbox, CopyRole::Leader).await

@@ -40,7 +40,7 @@ use archive::merges::Merges;
 use archive::store::ArchiveStore;
 use chassis::jitter;
 use head::command::{encode_close, encode_receipt};
-use model::closed_days::ClosedDays;
+use model::closed_days::{ClosedDays, Closing};
 use model::shard::SLOT_COUNT;
 use model::{Day, SlotSet, TimestampMs};
 use tokio::sync::oneshot;
@@ -86,7 +86,7 @@ const GAP_MS_MAX: i64 = 32 * 24 * 3_600_000;
 /// Hands over what the partitions of one node have.
 pub(crate) struct HandOver {
     ingester: Weak<Ingester>,
-    archive: String,
+    store: ArchiveStore,
     inbox: Inbox,
     merges: Merges,
     gaps: ArchiveGaps,
@@ -105,6 +105,9 @@ pub(crate) struct HandOver {
 
 /// A partition with what it has to ship, as its leader sees it.
 type DueShipment = (LocalPartition, LeaderView, Shipment);
+
+/// What can give a look work although the store is unchanged: the partitions that this node leads, and the clock.
+type Conditions = (Vec<(LeaderView, Closing)>, TimestampMs);
 
 /// When to look at the store again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -148,7 +151,7 @@ impl HandOver {
     pub(crate) fn new(ingester: &Arc<Ingester>, store: ArchiveStore) -> Self {
         Self {
             ingester: Arc::downgrade(ingester),
-            archive: store.to_string(),
+            store: store.clone(),
             inbox: Inbox::new(store.clone()),
             gaps: ArchiveGaps::new(store.clone(), Arc::clone(&ingester.host().context().clock)),
             ships_partial_days: store.is_shared(),
@@ -164,6 +167,8 @@ impl HandOver {
 
     async fn run(mut self, announced: AnnouncedMerge) {
         let (mut due, mut retry) = (Instant::now(), RETRY_INTERVAL);
+        // When a look last found nothing to do, and under which conditions.
+        let mut finished = None;
         loop {
             tokio::select! {
                 biased;
@@ -176,7 +181,16 @@ impl HandOver {
             if Instant::now() < due && !has_news {
                 continue;
             }
+            let (now, conditions) = (Instant::now(), self.conditions(&ingester));
+            let is_unchanged = |(at, known): &(Instant, Conditions)| {
+                *known == conditions && self.store.is_idle_since(*at)
+            };
+            if !has_news && finished.as_ref().is_some_and(is_unchanged) {
+                due = now + STORE_INTERVAL;
+                continue;
+            }
             let next = self.turn(&ingester).await;
+            finished = (next == Next::Later).then_some((now, conditions));
             let pause = match next {
                 Next::Now => Duration::ZERO,
                 Next::Soon => STORE_INTERVAL,
@@ -191,6 +205,19 @@ impl HandOver {
         }
     }
 
+    fn conditions(&self, ingester: &Ingester) -> Conditions {
+        let views = ingester.partitions().into_iter().filter_map(|local| {
+            Some((LeaderView::of(ingester, &local)?, local.group.machine().closed().days.last()))
+        });
+        (views.collect(), self.closable_now_ms(ingester))
+    }
+
+    /// Up to where the clock allows partitions to close.
+    fn closable_now_ms(&self, ingester: &Ingester) -> TimestampMs {
+        let latest_ms = ingester.host().context().clock.now_ms().saturating_add(FUTURE_MS_MAX);
+        closed_before(latest_ms, self.late_ms)
+    }
+
     /// Looks once at everything, and does what is missing.
     pub(crate) async fn turn(&mut self, ingester: &Arc<Ingester>) -> Next {
         let (next, failure) = match self.look(ingester).await {
@@ -203,7 +230,7 @@ impl HandOver {
 
     /// Says once what keeps samples here, and once that it does no more.
     fn note(&mut self, ingester: &Ingester, failure: Option<HandOverError>) {
-        let archive = &self.archive;
+        let archive = &self.store.to_string();
         if failure.is_some() {
             self.status.failed();
         }
@@ -263,7 +290,7 @@ impl HandOver {
             // Nothing is shipped before the loss is recorded: later merges would hide it.
             let gaps = Box::pin(self.gaps.catch_up(&handed_over)).await?;
             if let Some(failure) = ArchiveGap::failure(&gaps) {
-                error!(error_id = failure.id, archive = self.archive, "{failure}");
+                error!(error_id = failure.id, archive = %self.store, "{failure}");
             }
             self.state = ArchiveState::default();
             return Ok((Next::Now, None));
@@ -277,8 +304,7 @@ impl HandOver {
         self.status.set_archived(self.state.archived());
         self.close_before_ms = self.newest_closed(ingester).max(self.state.closed_before());
         let (mut due, mut next, mut failure) = (Vec::new(), Next::Later, None);
-        let latest_ms = ingester.host().context().clock.now_ms().saturating_add(FUTURE_MS_MAX);
-        let closable_ms = closed_before(latest_ms, self.late_ms);
+        let closable_ms = self.closable_now_ms(ingester);
         // As often as windows are closed otherwise.
         let again_ms = if closable_ms == self.closable_ms { TimestampMs::MAX } else { closable_ms };
         for local in led {

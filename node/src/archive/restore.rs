@@ -16,7 +16,7 @@ use archive::copies::{RecoveryCopies, SecretsKey, StoredState};
 use archive::deletes::ArchiveDeletes;
 use archive::restore::{OwnerActivity, RestoreSurvey};
 use archive::store::{
-    ArchiveStore, Config, is_nested_place, is_same_place, open_for_reading, open_store,
+    Activity, ArchiveStore, Config, is_nested_place, is_same_place, open_for_reading, open_store,
 };
 use chassis::Context;
 use clap::Args;
@@ -199,7 +199,7 @@ impl RestoreArgs {
             "{store} is a backup, which a running cluster would change; restore it with --from"
         );
         store.owner().await?.with_context(|| nothing_there(&store))?;
-        Ok((store, None))
+        Ok((store.with_activity(&Activity::default()), None))
     }
 
     async fn check_stopped(&self, survey: &RestoreSurvey, now_ms: i64) -> anyhow::Result<()> {

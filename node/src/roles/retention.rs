@@ -11,6 +11,7 @@ use axum::routing::{get, post};
 use chassis::access::Right;
 use chassis::audit::AuditDetail;
 use chassis::limits::LimitsWatch;
+use chassis::routes::AdminScope;
 use chassis::{Context, Routes, status};
 use compactor::{EarlierRetention, RetentionInEffect, RetentionSummary, StoredRetention};
 use config::ConfigFile;
@@ -146,7 +147,7 @@ fn raw_retention(RetentionInEffect { config, is_stored }: &RetentionInEffect) ->
 pub(super) fn router(ingester: Arc<Ingester>, stored: StoredRetention) -> Routes {
     Routes::new()
         .route("/api/v1/status/retention", Right::Cluster, get(show))
-        .route("/api/v1/cluster/apply-retention", Right::Admin, post(apply))
+        .route("/api/v1/cluster/apply-retention", AdminScope::AllData, post(apply))
         .with_state(RetentionApi { ingester, stored })
 }
 

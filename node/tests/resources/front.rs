@@ -66,6 +66,11 @@ impl Front {
         self.state.lock().rule = rule;
     }
 
+    /// The heads of the latest requests, in lower case.
+    pub(crate) fn latest(&self, count: usize) -> Vec<String> {
+        self.state.lock().seen.iter().rev().take(count).cloned().collect()
+    }
+
     /// Whether the head of some request has this text, in lower case.
     pub(crate) fn has_seen(&self, text: &str) -> bool {
         self.state.lock().seen.iter().any(|head| head.contains(text))

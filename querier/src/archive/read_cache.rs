@@ -13,6 +13,7 @@ use chassis::{Context, blocking};
 use futures::future::select;
 use model::{Clock, Failure};
 use prometheus_client::registry::Registry;
+use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::{Archive, ArchiveAccess};
@@ -49,13 +50,19 @@ impl Archive {
     pub fn clear_cache_after_purges(&self, context: &Context) {
         let (archive, stopping) = (self.clone(), context.tasks.stopping());
         let checking = async move {
+            let mut checked = None;
             loop {
                 tokio::time::sleep(PURGE_CHECK_INTERVAL).await;
-                let access = archive.0.borrow().clone();
-                if let ArchiveAccess::Open(reader) = access
-                    && let Err(failure) = reader.clear_purged().await
-                {
-                    debug!(%failure, "failed to check for purged deletes; retrying later");
+                let (access, now) = (archive.0.borrow().clone(), Instant::now());
+                let ArchiveAccess::Open(reader) = access else { continue };
+                if checked.is_some_and(|at| reader.store().is_idle_since(at)) {
+                    continue;
+                }
+                match reader.clear_purged().await {
+                    Ok(()) => checked = Some(now),
+                    Err(failure) => {
+                        debug!(%failure, "failed to check for purged deletes; retrying later");
+                    }
                 }
             }
         };

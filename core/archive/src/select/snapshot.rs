@@ -30,6 +30,7 @@ pub struct ArchiveReader(Arc<Shared>);
 pub(super) struct Shared {
     pub(super) catalog: Catalog,
     pub(super) objects: ObjectReader,
+    store: ArchiveStore,
     disk: Option<DiskCache>,
     /// Open files, by their path.
     pub(super) files: LoadingCache<Arc<str>, Arc<TableFile>>,
@@ -85,7 +86,14 @@ impl ArchiveReader {
             decoders: Arc::new(Semaphore::new(threads)),
             threads,
             selection_limit,
+            store,
         }))
+    }
+
+    /// The store that it reads.
+    #[must_use]
+    pub fn store(&self) -> &ArchiveStore {
+        &self.0.store
     }
 
     #[cfg(test)]

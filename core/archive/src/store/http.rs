@@ -18,9 +18,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::{self, StreamExt as _};
-use http::Uri;
 use http::header::PROXY_AUTHORIZATION;
-use http_body_util::{BodyExt, StreamBody};
+use http::{StatusCode, Uri};
+use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector as TcpConnector};
 use hyper_util::client::legacy::{Client, Error as ClientError};
@@ -52,6 +52,11 @@ const IDLE_CONNECTIONS_MAX: usize = 32;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a connection may be silent before the system asks whether anybody is there.
 const KEEPALIVE: Duration = Duration::from_secs(15);
+
+/// S3's code for a conditional write that has met another request for the same object, and has to be sent again.
+const CONFLICT_CODE: &str = "<Code>ConditionalRequestConflict</Code>";
+/// The longest body of a 409 response.
+const CONFLICT_BYTES_MAX: usize = 1 << 20;
 
 /// Makes clients that trust certain authorities.
 #[derive(Debug, Clone)]
@@ -169,8 +174,24 @@ impl HttpService for Requests {
         });
         // Whoever collects a body may ask once more after its end.
         let body = StreamBody::new(pieces.fuse());
-        Ok(HttpResponse::from_parts(head, HttpResponseBody::new(body)))
+        retry_conflict(HttpResponse::from_parts(head, HttpResponseBody::new(body))).await
     }
+}
+
+/// `object_store` reports every 409 as "already exists". It repeats the request instead if the status says that the store is
+/// busy, so all conditional writes share its backoff and its bounds.
+async fn retry_conflict(response: HttpResponse) -> Result<HttpResponse, HttpError> {
+    if response.status() != StatusCode::CONFLICT {
+        return Ok(response);
+    }
+    let (mut head, body) = response.into_parts();
+    let body = Limited::new(body, CONFLICT_BYTES_MAX).collect().await;
+    let body = body.map_err(|it| HttpError::new(HttpErrorKind::Interrupted, io::Error::other(it)));
+    let body = body?.to_bytes();
+    if String::from_utf8_lossy(&body).contains(CONFLICT_CODE) {
+        head.status = StatusCode::SERVICE_UNAVAILABLE;
+    }
+    Ok(HttpResponse::from_parts(head, body.into()))
 }
 
 /// What `object_store` does about a failure depends on its kind: a request that never left is always sent again, one

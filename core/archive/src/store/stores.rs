@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{ArchiveStore, Config, Error, Folder, Location, StoreKind, is_same_place};
+use super::{Activity, ArchiveStore, Config, Error, Folder, Location, StoreKind, is_same_place};
 
 /// Opens stores, wherever the cluster has its archive.
 #[derive(Debug, Clone)]
@@ -13,6 +13,7 @@ pub struct Stores {
     configured: Option<ConfiguredStore>,
     /// Where this node has an archive of its own.
     folder: PathBuf,
+    activity: Activity,
 }
 
 /// The store that `--archive.url` names.
@@ -30,12 +31,21 @@ impl Stores {
     /// # Errors
     /// As [`ArchiveStore::open`].
     pub fn open(config: &Config, folder: &Path) -> Result<Self, Error> {
+        let activity = Activity::default();
         let configured = match (config.place(), open_store(config)?) {
-            (Some(url), Some(store)) => Some(ConfiguredStore { url: url.to_owned(), store }),
+            (Some(url), Some(store)) => {
+                Some(ConfiguredStore { url: url.to_owned(), store: store.with_activity(&activity) })
+            }
             _ => None,
         };
         let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
-        Ok(Self { config: config.clone(), configured, folder })
+        Ok(Self { config: config.clone(), configured, folder, activity })
+    }
+
+    /// Whether this process may stop polling these stores.
+    #[must_use]
+    pub const fn activity(&self) -> &Activity {
+        &self.activity
     }
 
     /// What `--archive.url` names.
@@ -51,7 +61,7 @@ impl Stores {
     pub fn at(&self, url: &str) -> Result<ArchiveStore, Error> {
         match &self.configured {
             Some(known) if is_same_place(&known.url, url) => Ok(known.store.clone()),
-            _ => open(url, &self.config),
+            _ => Ok(open(url, &self.config)?.with_activity(&self.activity)),
         }
     }
 

@@ -59,8 +59,15 @@ fn decode_scrapers(list: pb::ScraperList) -> Arc<ScraperList> {
 }
 
 fn encode_archive(archive: &ClusterArchive) -> pb::ClusterArchive {
-    let ClusterArchive { version, location, moves_to, former_clusters, is_restoring, is_released, is_drill } =
-        archive;
+    let ClusterArchive {
+        version,
+        location,
+        moves_to,
+        former_clusters,
+        is_restoring,
+        is_released,
+        is_drill,
+    } = archive;
     pb::ClusterArchive {
         version: *version,
         location: location.as_ref().map(|location| match location {
@@ -82,7 +89,8 @@ fn decode_archive(archive: pb::ClusterArchive) -> Result<ClusterArchive, Message
         moves_to,
         former_clusters,
         is_restoring,
-        is_released, is_drill,
+        is_released,
+        is_drill,
     } = archive;
     let former = former_clusters.iter().map(|id| <[u8; 16]>::try_from(&**id));
     let former: Result<Vec<_>, _> = former.collect();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use archive::gaps::{ArchiveGap, ArchiveGaps, HandedOver};
 use archive::merges::Merges;
 use archive::restore::RestoreLosses;
-use archive::store::ArchiveStore;
+use archive::store::{ArchiveStore, IDLE_PAUSE_MAX};
 use chassis::jitter;
 use chassis::problems::ProblemKind;
 use model::{Day, Failure, FailureKind, TimestampMs};
@@ -21,6 +21,9 @@ use crate::role::Ingester;
 
 /// Between two lists of the recorded gaps.
 const LIST_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The same in the leader of the meta group while the archive is idle. Objects that are lost write no notice.
+const LEADER_IDLE_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The same while the end of a restore is awaited.
 const RESTORE_INTERVAL: Duration = Duration::from_secs(3);
@@ -105,8 +108,17 @@ pub(super) async fn run(
         {
             debug!(%error, "failed to check whether the restore is complete");
         }
-        jitter::sleep(if ingester.awaits_restore() { RESTORE_INTERVAL } else { LIST_INTERVAL })
-            .await;
+        let (pause, longest) = if ingester.awaits_restore() {
+            (RESTORE_INTERVAL, Duration::ZERO)
+        } else if context.problems.has(ProblemKind::ArchiveIncomplete) {
+            // A repair with other tools writes no notice.
+            (LIST_INTERVAL, Duration::ZERO)
+        } else if ingester.meta().group.leads() {
+            (LIST_INTERVAL, LEADER_IDLE_INTERVAL)
+        } else {
+            (LIST_INTERVAL, IDLE_PAUSE_MAX)
+        };
+        audit.store.pause(jitter::sleep(pause), longest).await;
     }
 }
 
@@ -153,7 +165,7 @@ impl Audit<'_> {
             let more = if missing.len() > 1 { " and of more days" } else { "" };
             format!(
                 "the archive lacks files of {first}{more}, and queries that need them fail; `varve archive verify` lists \
-                 them; restore them from a backup"
+                 them; restore them from a backup, or run `varve archive accept-loss`"
             )
         }))
     }

@@ -255,13 +255,13 @@ impl Follower {
                     last = Some(standing);
                 }
                 // Hand-over reports a store that fails.
-                Err(_) if holds => {}
+                Err(_) if holds => store.wake(),
                 Err(failure) => {
                     self.archive.status.note(&archive, ArchiveState::Joining, Some(failure));
                     last = None;
                 }
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            store.pause(tokio::time::sleep(POLL_INTERVAL), keeper.idle_pause()).await;
         }
     }
 

@@ -201,6 +201,11 @@ impl LeaseKeeper {
         self.waits_since.is_some_and(|since| since.elapsed() >= POLL_INTERVAL * RESPONSE_POLLS)
     }
 
+    /// How long the next poll may wait while the archive is idle: until a holder has to renew its lease.
+    pub(super) fn idle_pause(&self) -> Duration {
+        self.renewed.map_or(Duration::ZERO, |at| RENEWAL_INTERVAL.saturating_sub(at.elapsed()))
+    }
+
     /// Whether the original of this copy is down. Meaningful while the standing is [`Standing::Outdated`].
     pub(super) const fn is_holder_silent(&self) -> bool {
         self.is_holder_silent

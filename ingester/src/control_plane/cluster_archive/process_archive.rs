@@ -31,6 +31,7 @@ use model::Failure;
 use super::follower::Follower;
 use super::mover::Mover;
 use super::status::{ArchiveState, ArchiveStatus};
+use super::watch;
 use crate::control_plane::restore;
 use crate::http::observer::Observer;
 use crate::role::Ingester;
@@ -56,7 +57,7 @@ pub trait ArchiveUsers: Debug + Send + Sync {
 /// The archive as this process knows it.
 #[derive(Debug)]
 pub struct ProcessArchive {
-    pub(super) stores: Stores,
+    pub(crate) stores: Stores,
     /// Whether the node proposes its own folder if there is no archive.
     pub(super) has_own_folder: bool,
     /// False while this process may be a copy of another one.
@@ -121,6 +122,11 @@ impl ProcessArchive {
         let stopping = context.tasks.stopping();
         context.tasks.spawn("move-archive", async move {
             select(pin!(mover.run()), pin!(stopping)).await;
+        });
+        let (watcher, stores) = (Arc::clone(&ingester), self.stores.clone());
+        let stopping = context.tasks.stopping();
+        context.tasks.spawn("watch-archive", async move {
+            select(pin!(watch::run(&watcher, &stores)), pin!(stopping)).await;
         });
         let observer = Observer::new(ingester.topology(), ingester.dialer());
         Follower { archive: self, ingester: Some(ingester), observer, users }.start(&context.tasks);

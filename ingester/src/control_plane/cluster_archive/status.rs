@@ -23,6 +23,8 @@ use crate::role::Ingester;
 
 /// Between two checks of a store that works.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+/// The same while the archive is idle.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// Between two checks of a store that fails. A single failure must end before it counts as a problem.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Requests to a bucket end by themselves, but those to a mounted folder may not.
@@ -121,9 +123,12 @@ impl ArchiveStatus {
                 Ok(checked) => checked.err().map(|error| error.to_string()),
                 Err(_) => Some(format!("the archive {store} does not respond")),
             };
-            let pause = if failure.is_some() { RECHECK_INTERVAL } else { CHECK_INTERVAL };
+            let (pause, longest) = match failure {
+                Some(_) => (RECHECK_INTERVAL, Duration::ZERO),
+                None => (CHECK_INTERVAL, IDLE_CHECK_INTERVAL),
+            };
             *self.store_failure.lock() = failure;
-            jitter::sleep(pause).await;
+            store.pause(jitter::sleep(pause), longest).await;
         }
     }
 

@@ -47,6 +47,8 @@ pub(crate) struct NodeHealth {
     pub(crate) lease: Arc<Mutex<LeaseState>>,
     /// If it is a copy: whether its original is down.
     pub(crate) is_original_silent: Arc<AtomicBool>,
+    /// Whether it polls the archive for the cluster, and finds it idle.
+    pub(crate) is_archive_idle: Arc<AtomicBool>,
 }
 
 impl NodeHealth {
@@ -62,6 +64,7 @@ impl NodeHealth {
             others,
             lease: Arc::default(),
             is_original_silent: Arc::default(),
+            is_archive_idle: Arc::default(),
         }
     }
 
@@ -88,6 +91,7 @@ impl NodeHealth {
             awaits_archive_lease: lease == LeaseState::Undecided,
             is_copy: lease == LeaseState::Refused,
             is_original_silent: self.is_original_silent.load(Ordering::Relaxed),
+            is_archive_idle: self.is_archive_idle.load(Ordering::Relaxed),
             refused_tenants: self.problems.refused_series().own_tenants(),
         }
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Overview, ReplicaState, Task, Unit};
 use crate::control_plane::cluster_archive::MoveStatus;
+use crate::control_plane::level;
 
 /// Where the archive is, and where it is going.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +43,9 @@ pub struct ArchiveOverview {
     /// Those of them whose original is down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restored_nodes: Vec<u64>,
+    /// Whether only one node polls the bucket, because nothing happens there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_idle: bool,
 }
 
 /// Whether a node, or a cluster as a whole, may write to the archive.
@@ -80,6 +84,8 @@ impl ArchiveOverview {
         let (waiting_nodes, copied_nodes) =
             (nodes(|it| it.awaits_archive_lease), nodes(|it| it.is_copy));
         let restored_nodes = nodes(|it| it.is_copy && it.is_original_silent);
+        let is_idle = !nodes(|it| it.is_archive_idle && it.has_meta_quorum).is_empty()
+            && reports.values().all(|report| report.level >= level::NOTICES);
         let moves_to = archive.moves_to.clone();
         let reports = reports.iter().filter(|_| moves_to.is_some());
         let told = reports.filter_map(|(node, report)| Some((node, report.archive_copy.as_ref()?)));
@@ -101,6 +107,7 @@ impl ArchiveOverview {
             waiting_nodes,
             copied_nodes,
             restored_nodes,
+            is_idle,
         })
     }
 
@@ -144,6 +151,11 @@ impl Overview {
             && !replicas.any(|it| it.node == self.node && it.state == ReplicaState::Silent)
     }
 
+    /// Whether processes may stop polling the archive.
+    pub(crate) fn is_archive_idle(&self) -> bool {
+        self.archive.as_ref().is_some_and(|archive| archive.is_idle)
+    }
+
     /// Whether the originals of all copied nodes are down, so that this cluster is the only one that can notify anybody.
     pub(crate) fn is_restored(&self) -> bool {
         let is_restored = |it: &ArchiveOverview| {
@@ -163,6 +175,22 @@ impl Overview {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_archive_is_idle_only_with_a_quorum_and_without_older_nodes() {
+        let location = Some(ArchiveLocation::Url("s3://metrics".to_owned()));
+        let archive = ClusterArchive { location, ..ClusterArchive::default() };
+        let is_idle = |has_meta_quorum, level_of_other| {
+            let health = HealthReport { is_archive_idle: true, has_meta_quorum, ..<_>::default() };
+            let leader = ReportAnswer { health: Some(health), level: 16, ..<_>::default() };
+            let other = ReportAnswer { level: level_of_other, ..ReportAnswer::default() };
+            ArchiveOverview::new(&archive, &[(1, leader), (2, other)].into()).unwrap().is_idle
+        };
+        assert_eq!(
+            [is_idle(true, 16), is_idle(false, 16), is_idle(true, 15)],
+            [true, false, false]
+        );
+    }
 
     #[test]
     fn a_cluster_is_a_copy_if_more_nodes_are_copies_than_hold_their_lease() {

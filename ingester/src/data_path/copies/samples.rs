@@ -11,6 +11,7 @@ use archive::inbox::{ShipmentWriter, ShippedSeries};
 use chassis::blocking;
 use head::{ChangedLabels, ChangedSamples, ChangedSeries, Head, ShippedChunks, WINDOW_HOURS};
 use model::{Day, Failure, FailureKind, Slot, SlotSet, TimeRange};
+use tokio::time::Instant;
 
 use super::Copier;
 use super::last_copy::CopyRole;
@@ -31,6 +32,7 @@ pub(super) struct PreviousCopy {
     view: LeaderView,
     number: u64,
     pub(super) entry: u64,
+    began: Instant,
     deletes_version: u64,
     cache: LabelCache,
 }
@@ -56,6 +58,24 @@ struct Pass {
 }
 
 impl Copier {
+    /// Whether the last copy has everything, so that an idle archive needs no other.
+    pub(super) async fn is_current(&self, ingester: &Ingester, local: &LocalPartition) -> bool {
+        let last = Arc::clone(self.last.lock().entry(local.id).or_default());
+        let last = last.lock().await.as_ref().map(|it| (it.view, it.entry, it.began));
+        let Some((view, entry, _)) = last.filter(|(.., began)| self.store.is_idle_since(*began))
+        else {
+            return false;
+        };
+        let now_ms = ingester.host().context().clock.now_ms();
+        let is_current = local.group.ensure_linearizable().await.is_ok()
+            && LeaderView::of(ingester, local) == Some(view)
+            && local.group.machine().changed_samples(entry).to == entry;
+        if is_current {
+            self.status.set_copied(Subject::Samples(local.id), now_ms);
+        }
+        is_current
+    }
+
     /// Returns `false` if the partition's leader, generation or slots have changed meanwhile, or a delete has ended.
     pub(super) async fn copy_samples(
         &self,
@@ -66,7 +86,7 @@ impl Copier {
     ) -> Result<bool, Failure> {
         let last = Arc::clone(self.last.lock().entry(local.id).or_default());
         let mut last = last.lock().await;
-        let turn = self.incremental.lock().await;
+        let (turn, began) = (self.incremental.lock().await, Instant::now());
         let Some(view) = role.view(ingester, local) else { return Ok(false) };
         let (plan, archived) = match self.plan(ingester, local, view, inbox, role).await? {
             ControlFlow::Continue(planned) => planned,
@@ -83,7 +103,7 @@ impl Copier {
         let (number, taken_ms) = (plan.manifest.number, plan.manifest.taken_ms);
         let previous = last.take().filter(|it| (it.view, it.number + 1) == (view, number));
         let mut pass = self.begin_pass(ingester, local, plan, archived, previous);
-        let deletes_version = pass.deletes_version;
+        let (deletes_version, entry) = (pass.deletes_version, pass.changed.to);
         let cache = loop {
             let stepped = blocking::run(move || pass.step().map(|writers| (pass, writers))).await;
             let writers;
@@ -106,7 +126,7 @@ impl Copier {
         let (entry, has_orphans) = (pass.plan.manifest.entry, pass.plan.manifest.has_orphans());
         let is_committed = self.copies.commit(pass.plan).await?;
         if is_committed {
-            *last = Some(PreviousCopy { view, number, entry, deletes_version, cache });
+            *last = Some(PreviousCopy { view, number, entry, began, deletes_version, cache });
             if has_orphans {
                 ingester.begin_recovery();
             }

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use futures::future::join_all;
 use model::Day;
 use model::clock::ManualClock;
+use object_store::PutMode;
 use object_store::path::Path;
 use uuid::Uuid;
 
-use super::proxy::Proxy;
+use super::proxy::{Fault, Proxy};
 use super::{azure, s3};
 use crate::delta::DeltaTable;
 use crate::delta::tests::writers::{fault, write};
@@ -83,6 +84,18 @@ async fn one_of_several_clusters_gets_a_store() {
         }));
         let believed = believed.await;
         assert_eq!(believed, [sound.owner().await.unwrap().unwrap(); 4], "{sound}");
+    }
+}
+
+#[tokio::test]
+async fn a_conflict_is_retried_and_not_taken_for_an_existing_object() {
+    for Bucket { sound, faulty, _proxy: proxy } in buckets("conflicting", 0).await {
+        let path = Path::from("object");
+        let create = || faulty.objects().put_opts(&path, "1".into(), PutMode::Create.into());
+        proxy.next(&[Fault::CONFLICT, Fault::CONFLICT]);
+        create().await.unwrap();
+        assert_eq!(sound.read_if_there(&path).await.unwrap().unwrap(), "1");
+        assert!(matches!(create().await, Err(object_store::Error::AlreadyExists { .. })));
     }
 }
 

@@ -56,7 +56,7 @@ impl Fault {
     /// Come again: the store has too much to do.
     pub(crate) const BUSY: Self = Self::Refused("503 Slow Down", "SlowDown");
     /// Another request for the same object is being done, and may fail.
-    const CONFLICT: Self = Self::Refused("409 Conflict", "ConditionalRequestConflict");
+    pub(crate) const CONFLICT: Self = Self::Refused("409 Conflict", "ConditionalRequestConflict");
 }
 
 impl Faults {

@@ -1,0 +1,81 @@
+//! Random sequences of the manual's procedures, under a steady sender.
+//!
+//! Each procedure waits only for what an operator's script would wait for: `/-/ready` and exit codes. After each, every node
+//! has to return all acknowledged samples, except those that the manual says the procedure loses.
+
+mod history;
+mod site;
+mod steps;
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use anyhow::{Context, anyhow};
+use clap::Args;
+
+use self::history::SentHistory;
+use self::site::Site;
+use self::steps::Operator;
+use crate::clock::Stopwatch;
+
+/// Which sequences to run.
+#[derive(Debug, Clone, Args)]
+pub struct ProceduresArgs {
+    /// The Varve binary.
+    #[arg(long)]
+    pub varve: PathBuf,
+    /// The SeaweedFS binary. Every fourth seed has its archives and backups there, and the others in directories.
+    #[arg(long)]
+    pub weed: PathBuf,
+    /// The number of sequences.
+    #[arg(long, default_value_t = 2)]
+    pub seeds: u64,
+    /// The seed of the first sequence.
+    #[arg(long, default_value_t = 1)]
+    pub first_seed: u64,
+    /// Procedures in each sequence.
+    #[arg(long, default_value_t = 6)]
+    pub steps: u32,
+}
+
+impl ProceduresArgs {
+    /// Runs the sequences, and returns whether all have passed. The directory of one that fails is kept.
+    ///
+    /// # Errors
+    /// When `out` or the temporary directory cannot be written to.
+    pub fn run(&self, out: &mut impl Write) -> anyhow::Result<bool> {
+        let mut failed = Vec::new();
+        for seed in (self.first_seed..).take(usize::try_from(self.seeds)?) {
+            let folder = tempfile::Builder::new().prefix("varve-procedures-").tempdir()?;
+            if let Err(error) = self.run_seed(seed, folder.path(), out) {
+                let kept = folder.keep();
+                writeln!(out, "seed {seed} FAILED: {error:#}\nlogs are in {}", kept.display())?;
+                failed.push(seed);
+            }
+        }
+        writeln!(out, "{} seeds, {} failed {failed:?}", self.seeds, failed.len())?;
+        Ok(failed.is_empty())
+    }
+
+    fn run_seed(&self, seed: u64, folder: &Path, out: &mut impl Write) -> anyhow::Result<()> {
+        let site = Site::new(&self.varve, folder, seed.is_multiple_of(4).then_some(&*self.weed))?;
+        let (urls, history, is_over) = (site.urls(), SentHistory::new(), AtomicBool::new(false));
+        let mut operator = Operator::start(site, &history, seed)?;
+        writeln!(out, "seed {seed}: {}", operator.describe())?;
+        thread::scope(|scope| {
+            let sender = scope.spawn(|| history.send(&urls, &is_over));
+            let done = (0..self.steps).try_for_each(|_| {
+                let (procedure, watch) = (operator.choose(), Stopwatch::start());
+                operator.perform(procedure).with_context(|| format!("{procedure:?}"))?;
+                let samples = operator.check().with_context(|| format!("after {procedure:?}"))?;
+                let (seconds, state) = (watch.seconds(), operator.describe());
+                Ok(writeln!(out, "  {procedure:?}: {seconds:.0} s, {samples} samples, {state}")?)
+            });
+            is_over.store(true, Ordering::Relaxed);
+            // A sender that has given up is the cause of whatever has failed since.
+            sender.join().map_err(|_| anyhow!("the sender has panicked"))?.and(done)
+        })
+    }
+}

@@ -1,0 +1,26 @@
+//! Two seeds of `cargo xtask procedures`: the manual's procedures in a random order lose no sample.
+
+#[path = "cluster/under_test.rs"]
+mod under_test;
+
+use loadtest::procedures::ProceduresArgs;
+
+fn check(first_seed: u64) {
+    let weed =
+        std::env::var_os("VARVE_WEED").expect("`cargo xtask test` installs SeaweedFS").into();
+    let args =
+        ProceduresArgs { varve: under_test::program(), weed, seeds: 1, first_seed, steps: 4 };
+    let mut report = Vec::new();
+    let has_passed = args.run(&mut report).expect("there is room");
+    assert!(has_passed, "{}", String::from_utf8_lossy(&report));
+}
+
+#[test]
+fn procedures_that_begin_with_a_single_node_lose_nothing() {
+    check(1);
+}
+
+#[test]
+fn procedures_that_begin_with_three_nodes_lose_nothing() {
+    check(2);
+}
