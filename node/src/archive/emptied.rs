@@ -31,8 +31,8 @@ pub(super) async fn refill(from: &str, args: &ArchiveArgs) -> anyhow::Result<()>
     let at = |url| Config { url: Some(url), ..args.config.clone() };
     let store =
         open_for_reading(&at(from))?.context("--from is neither a bucket nor a directory")?;
-    let backup =
-        Backup::open(&store).await?.with_context(|| format!("there is no backup at {store}"))?;
+    let backup = Backup::open_generation(&store, args.generation).await?;
+    let backup = backup.with_context(|| format!("there is no backup at {store}"))?;
     let to = open_store(&at(url))?.context("--archive.url is neither a bucket nor a directory")?;
     let damaged: Vec<String> = backup.copy_to(&to).await?.iter().map(ToString::to_string).collect();
     print(&match args.output {

@@ -53,7 +53,7 @@ impl Archive {
             let mut checked = None;
             loop {
                 tokio::time::sleep(PURGE_CHECK_INTERVAL).await;
-                let (access, now) = (archive.0.borrow().clone(), Instant::now());
+                let (access, now) = (archive.access.borrow().clone(), Instant::now());
                 let ArchiveAccess::Open(reader) = access else { continue };
                 if checked.is_some_and(|at| reader.store().is_idle_since(at)) {
                     continue;
