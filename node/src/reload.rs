@@ -142,9 +142,8 @@ impl Reloader {
         mistakes.iter().for_each(|line| error!("{line}; the affected settings are unchanged"));
         let has_mistakes = check_templates(&rules).is_err() || !mistakes.is_empty();
         let forwarding = ForwardSettings::new(&file, config.tenancy_enabled);
-        let mut errors = file.scrape_errors().chain(file.forward_errors());
-        let has_errors = errors.next().is_some() || has_mistakes || !forwarding.refused.is_empty();
-        drop(errors);
+        let is_partial = file.scrape_errors().chain(file.forward_errors()).next().is_some();
+        let has_errors = is_partial || has_mistakes || !forwarding.refused.is_empty();
         let others = mistakes.iter().chain(rules.template_errors()).chain(&forwarding.refused);
         let error = problem::mistakes(&file, others);
         let loaded = LoadedConfig {
