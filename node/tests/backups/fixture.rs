@@ -96,7 +96,7 @@ pub(crate) fn generations(backup: &str) -> Vec<u64> {
 pub(crate) fn restored(node: Varve, backup: &str, flags: &[&str]) -> Varve {
     let restore =
         ["archive", "restore", "--from", backup, "--storage.path", &text(&node.data), "--apply"];
-    varve(&[&restore, flags].concat());
+    varve(&[&restore[..], flags].concat());
     started(node)
 }
 

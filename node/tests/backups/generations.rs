@@ -6,7 +6,7 @@ use std::process::Command;
 
 use model::Day;
 
-use crate::earlier::unpack;
+use crate::earlier::{V0_3_0, unpack};
 use crate::fixture::{
     DAY_MS, HOUR_MS, await_value, back_up, days_ago, generations, import_days, node, purge,
     restored, run, started, text, value, write_minutes,
@@ -42,7 +42,7 @@ fn the_backup_from_before_a_mistaken_purge_outlives_later_runs_until_it_is_remov
     varve(&["backup", "rm", &backup, "3"]);
     assert_eq!(generations(&backup), [5, 6]);
     let found = Command::new("find")
-        .args([&backup, "-name", &format!("*{}*", Day::of(start_ms + 1))])
+        .args([&*backup, "-name", &format!("*{}*", Day::of(start_ms + 1))])
         .output();
     assert_eq!(String::from_utf8(found.unwrap().stdout).unwrap(), "", "its samples are erased");
 }
@@ -84,7 +84,7 @@ fn a_backup_after_a_rollback_says_so_and_leaves_the_earlier_generation_whole() {
 fn a_backup_of_0_3_0_becomes_the_first_generation() {
     let folder = tempfile::tempdir().unwrap();
     let (mut live, backup) = (node(folder.path(), "live"), text(&folder.path().join("backup")));
-    live.data = unpack("20dc5296", "lifecycle.tar.zst", folder.path());
+    live.data = unpack(V0_3_0, "lifecycle.tar.zst", folder.path());
     let said = back_up(&started(live), &backup);
     assert!(!said.contains("instead of") && !said.contains("damaged"), "{said}");
     assert_eq!(generations(&backup), [1, 2]);

@@ -56,7 +56,7 @@ fn figures(node: &Varve, midnights_ms: &[i64]) -> Vec<Option<f64>> {
         let functions = ["count", "min", "max", "sum"];
         queries.extend(functions.map(|it| format!("{it}_over_time({metric}[1d])")));
     }
-    let of_day = |start_ms| queries.iter().map(move |it| value(node, it, start_ms + DAY_MS));
+    let of_day = |start_ms: i64| queries.iter().map(move |it| value(node, it, start_ms + DAY_MS));
     midnights_ms.iter().copied().flat_map(of_day).collect()
 }
 

@@ -48,13 +48,14 @@ pub(super) fn thinned_days(
     Ok(thinned)
 }
 
-/// Queries the samples of one millisecond, at which there are hardly any.
+/// The info depends only on the tiers that the selector needs. So the query selects no series, and reaches no limit.
 fn is_thinned(varve: &HttpEndpoint, selector: &[Matcher], day: Day) -> Result<bool, FetchError> {
     let text = |it: &Matcher| quote(it.name()) + it.op().symbol() + &quote(it.value());
     let matchers: Vec<String> = selector.iter().map(text).collect();
-    let query = format!("{{{}}}[1ms]", matchers.join(","));
-    let time = format!("{}.377", day.end_ms() / 1000 - 43_207);
-    let response: Value = envelope(varve, "/api/v1/query", &[("query", &query), ("time", &time)])?;
+    let query = format!("{{{},__no_series__=\"1\"}}[1ms]", matchers.join(","));
+    let time = (day.end_ms() / 1000 - 1).to_string();
+    let response: Value =
+        envelope(varve, "/api/v1/query", &[("query", &*query), ("time", &*time)])?;
     let mut infos = response["infos"].as_array().into_iter().flatten();
     Ok(infos.any(|info| info.as_str().is_some_and(|text| text.contains(THINNED))))
 }
