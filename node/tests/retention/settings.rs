@@ -245,7 +245,8 @@ fn series_that_are_not_selected_do_not_decide_the_tier() {
             .into(),
         ..TimeSeries::default()
     };
-    let sample = |(minute, value)| Sample { value, timestamp: start_ms + minute * 60_000 };
+    let sample =
+        |(minute, value): (i64, f64)| Sample { value, timestamp: start_ms + minute * 60_000 };
     let samples: Vec<_> = [(1, 1.0), (2, 100.0), (3, 1.0)].map(sample).into();
     let count = Some(histogram::Count::CountInt(0));
     let histograms = vec![Histogram { count, timestamp: start_ms, ..Histogram::default() }];
