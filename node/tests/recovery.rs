@@ -3,7 +3,6 @@
 #[path = "deletes/calls.rs"]
 mod calls;
 #[path = "cluster/http.rs"]
-#[expect(dead_code, reason = "these tests use a part of it")]
 mod http;
 #[path = "recovery/older_data.rs"]
 mod older_data;

@@ -103,7 +103,7 @@ impl Copier {
         let (number, taken_ms) = (plan.manifest.number, plan.manifest.taken_ms);
         let previous = last.take().filter(|it| (it.view, it.number + 1) == (view, number));
         let mut pass = self.begin_pass(ingester, local, plan, archived, previous);
-        let (deletes_version, entry) = (pass.deletes_version, pass.changed.to);
+        let deletes_version = pass.deletes_version;
         let cache = loop {
             let stepped = blocking::run(move || pass.step().map(|writers| (pass, writers))).await;
             let writers;
