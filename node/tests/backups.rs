@@ -12,7 +12,6 @@ mod earlier;
 mod fixture;
 #[path = "backups/generations.rs"]
 mod generations;
-#[expect(dead_code, reason = "these tests read no headers")]
 #[path = "cluster/http.rs"]
 mod http;
 #[path = "backups/imports.rs"]
