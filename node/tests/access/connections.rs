@@ -15,6 +15,9 @@ use crate::varve::{Varve, free_address};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Concurrent exports. A slow machine completes them within the write timeout.
+const BATCH: usize = 200;
+
 fn connect(node: &Varve) -> TcpStream {
     let address = node.address.parse().expect("it is an address");
     let stream = TcpStream::connect_timeout(&address, TIMEOUT).expect("the node accepts");
@@ -59,7 +62,7 @@ fn ten_thousand_exporters_keep_their_connections_by_default() {
     node.start();
     let (before, mut streams) = (peak_memory_bytes(node.pid()).unwrap(), Vec::new());
     while streams.len() < 10_000 {
-        let batch: Vec<_> = (0..500).map(|_| connect(&node)).collect();
+        let batch: Vec<_> = (0..BATCH).map(|_| connect(&node)).collect();
         assert_eq!(
             export(&batch),
             0,
@@ -68,10 +71,10 @@ fn ten_thousand_exporters_keep_their_connections_by_default() {
         );
         streams.extend(batch);
     }
-    assert_eq!(export(&streams), 0);
+    assert_eq!(streams.chunks(BATCH).map(export).sum::<usize>(), 0);
     assert_probes_respond(&node);
     let growth = peak_memory_bytes(node.pid()).unwrap() - before;
-    assert!(growth < 800 << 20, "the node has grown by {} MiB", growth >> 20);
+    assert!(growth < 500 << 20, "the node has grown by {} MiB", growth >> 20);
 }
 
 #[test]
