@@ -196,19 +196,17 @@ fn right_after_a_restart_with_a_longer_retention_no_sample_within_it_is_dropped(
     let site = Site::new();
     let mut node = site.start(&[(RETENTION, "2d")]);
     for days in (0..8).rev() {
-        assert_eq!(write(&node, "m0", &[site.days_ago(days)]).0, 204);
+        assert_eq!(write(&node, "m0", &[site.days_ago(days) - 3 * HOUR_MS]).0, 204);
     }
-    until(&node, "days to be archived", || site.has_raw([2]) == [true]);
     let partition = |node: &Varve| {
         let (_, text) = node.client().get("/api/v1/status/ingester", &[]).expect("it answers");
         serde_json::from_str::<Json>(&text).expect("it is JSON")["partitions"][0].clone()
     };
-    until(&node, "days to leave", || partition(&node)["left_ms"].as_i64() > Some(site.days_ago(4)));
-    node.stop();
-    // It applies the retention to the days that have left, which a running node does every two hours.
-    let mut node = site.start(&[(RETENTION, "2d")]);
-    let before = partition(&node)["applied_index"].as_u64();
-    until(&node, "retention to run", || partition(&node)["applied_index"].as_u64() > before);
+    until(&node, "days to leave", || partition(&node)["left_ms"].as_i64() > Some(site.days_ago(5)));
+    // With each new window, the log gets an entry that applies the retention to the days that have left.
+    let written = partition(&node)["applied_index"].as_u64().map(|index| index + 1);
+    assert_eq!(write(&node, "m0", &[site.now_ms]).0, 204);
+    until(&node, "retention to run", || partition(&node)["applied_index"].as_u64() > written);
     node.stop();
     let node = site.start(&[(RETENTION, "30d")]);
     assert_accepted(&node, "older", site.days_ago(20));
@@ -260,11 +258,10 @@ fn series_that_are_not_selected_do_not_decide_the_tier() {
     assert_eq!(write(&node, "recent", &recent).0, 204);
     until(&node, "days to be archived", || site.has_raw([29, 2]) == [true; 2]);
     node.stop();
-    let query = |node: &Varve, selector: &str| {
-        let (query, time) = (format!("{selector}[1h]"), seconds(start_ms + HOUR_MS / 2));
-        let data =
-            node.client().data::<Json>("/api/v1/query", &[("query", &query), ("time", &time)]);
-        data.expect("it answers")["result"][0]["values"].as_array().map_or(0, Vec::len)
+    let value = |node: &Varve, selector: &str| {
+        let params = [("query", selector), ("time", &seconds(start_ms + 2 * 60_000))];
+        let data = node.client().data::<Json>("/api/v1/query", &params);
+        data.expect("it answers")["result"][0]["value"][1].clone()
     };
     let mut node = site.start_and_clean_up(&[(FILE, &file)]);
     let day = Day::of(start_ms).to_string();
@@ -277,11 +274,11 @@ fn series_that_are_not_selected_do_not_decide_the_tier() {
         });
         raw.map(|it| it["samples"].as_u64().unwrap_or(0)).sum::<u64>() == 3
     });
-    // A running querier would see the expired files for another hour.
+    // A running querier would see the expired files a little longer.
     node.stop();
     node.start();
-    for (selector, samples) in [("slo:errors", 3), ("{job=\"slo\"}", 3), ("other", 2)] {
-        assert_eq!(query(&node, selector), samples, "{selector}");
+    for (selector, expected) in [("slo:errors", "100"), ("{job=\"slo\"}", "100"), ("other", "1")] {
+        assert_eq!(value(&node, selector), expected, "{selector}");
     }
     let sql = "SELECT count(*) AS n FROM \"slo:errors\"";
     let rows: Json = node.client().data("/api/v1/sql", &[("query", sql)]).expect("it answers");

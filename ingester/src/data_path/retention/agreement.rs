@@ -107,7 +107,8 @@ impl RetentionAgreement {
                 "--storage.retention.time is not set, so samples are kept as long as before; set it on every node"
             );
         }
-        let is_inferred = record.number == 0 && !record.honors_config_file;
+        let has_location = host.opener.topology.current().archive.location.is_some();
+        let is_inferred = record.number == 0 && (has_location || !record.honors_config_file);
         host.retention.update_nodes(|nodes| NodesRetention { is_inferred, ..nodes });
         let is_from_file = stored.is_some_and(|stored| stored.is_from_file);
         let (others, agreed, problem) = (BTreeMap::new(), None, None);
@@ -300,8 +301,11 @@ impl RetentionAgreement {
         let newer = state.others.values().filter(|other| other.record.number > record.number);
         let limits = newer.fold(record.current, |all, other| all.longest(other.record.current));
         let limits = limits.longest(round.target(limits, |requested| requested));
+        // The archive has these for single tenants, but may not have been read yet.
+        let tenants_ms = round.reports.iter().map(|report| report.requested.tenants_age_ms);
+        let age_ms = tenants_ms.fold(limits.age_ms, i64::max);
         self.current.update_nodes(|nodes| NodesRetention {
-            limits,
+            limits: RetentionLimits { age_ms, ..limits },
             requested_age_ms: requested.unwrap_or(0),
             has_archive: round.has_archive,
             is_agreed: state.agreed.is_some(),

@@ -40,7 +40,7 @@ pub(crate) struct NodesRetention {
     pub(crate) has_archive: bool,
     /// Whether a majority of the nodes has confirmed it. Otherwise they may know a longer one.
     pub(crate) is_agreed: bool,
-    /// Whether it is only inferred from the data of an earlier version.
+    /// Whether it is only a guess, because the data is from an earlier version, or the archive is older than the node.
     pub(crate) is_inferred: bool,
 }
 
