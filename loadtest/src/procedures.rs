@@ -1,8 +1,9 @@
-//! Random sequences of the manual's procedures, under a steady sender.
+//! Random sequences of the manual's procedures, under two steady senders: one of old samples, and Prometheus.
 //!
 //! Each procedure waits only for what an operator's script would wait for: `/-/ready` and exit codes. After each, every node
 //! has to return all acknowledged samples, except those that the manual says the procedure loses.
 
+mod forwarder;
 mod history;
 mod site;
 mod steps;

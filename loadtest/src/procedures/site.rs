@@ -66,6 +66,10 @@ impl Site {
         })
     }
 
+    pub(super) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
     pub(super) fn urls(&self) -> Vec<String> {
         self.processes.iter().map(|process| process.url.clone()).collect()
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Context;
 
+use super::forwarder::Forwarder;
 use super::history::SentHistory;
 use super::site::{ArchivePlace, MACHINES, Settings, Site};
 use crate::identity::mix;
@@ -42,6 +43,7 @@ pub(super) struct Operator<'a> {
     site: Site,
     settings: Settings,
     history: &'a SentHistory,
+    forwarder: Forwarder,
     random: u64,
     /// Acknowledged ticks that may be missing.
     lost: BTreeSet<u32>,
@@ -68,7 +70,9 @@ impl<'a> Operator<'a> {
         };
         let settings = Settings { nodes, archive, retentions: [RETENTION; MACHINES] };
         let (lost, backup, previous) = Default::default();
-        let mut operator = Self { site, settings, history, random: seed, lost, backup, previous };
+        let forwarder = Forwarder::start(&site.folder().join("prometheus"), &site.urls()[0])?;
+        let mut operator =
+            Self { site, settings, history, forwarder, random: seed, lost, backup, previous };
         operator.site.start(&operator.all(), &operator.settings)?;
         Ok(operator)
     }
@@ -120,7 +124,9 @@ impl<'a> Operator<'a> {
         self.history.await_more(1)?;
         let mut urls = self.site.urls().into_iter().take(self.settings.nodes).enumerate();
         urls.try_fold(0, |_, (machine, url)| {
-            self.history.check(&url, &self.lost).with_context(|| format!("node-{machine}"))
+            let checked = self.history.check(&url, &self.lost);
+            let checked = checked.and_then(|samples| self.forwarder.check(&url).map(|()| samples));
+            checked.with_context(|| format!("node-{machine}"))
         })
     }
 
@@ -185,6 +191,7 @@ impl<'a> Operator<'a> {
         self.site.kill(&self.all())?;
         // The request that was in flight may be acknowledged a moment later.
         self.lost = &(0..=self.history.acknowledged()).collect() - &ticks;
+        self.forwarder.allow_loss();
         self.settings.archive = match self.settings.nodes {
             1 => ArchivePlace::Local,
             _ => ArchivePlace::Shared(self.site.new_location()),
@@ -237,6 +244,7 @@ impl<'a> Operator<'a> {
     fn lose_unless_archived(&mut self, from_tick: u32) {
         if self.archive_flags().is_none() {
             self.lost.extend(from_tick..=self.history.acknowledged());
+            self.forwarder.allow_loss();
         }
     }
 
