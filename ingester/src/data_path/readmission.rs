@@ -69,7 +69,8 @@ async fn readmit(ingester: &Ingester) -> Result<(), NotRaised> {
     if is_full {
         return Ok(());
     }
-    let tolerance_ms = if host.retention.is_settling() { 0 } else { TOLERANCE_MS };
+    // A partition that has dropped nothing has its bound one millisecond after the earliest time.
+    let tolerance_ms = if host.retention.is_settling() { 1 } else { TOLERANCE_MS };
     let latest_ms = host.context().clock.now_ms().saturating_add(FUTURE_MS_MAX);
     let newest_ms = host.partitions().view().extent().newest_ms.min(latest_ms);
     let from_ms = horizon(Extent { newest_ms, ..Extent::NONE }, limits).oldest_ms;
