@@ -63,6 +63,12 @@ fn shown_retention(node: &Varve) -> Json {
     info["storageRetention"].clone()
 }
 
+/// The status of a node's only partition.
+fn partition(node: &Varve) -> Json {
+    let (_, text) = node.client().get("/api/v1/status/ingester", &[]).expect("it answers");
+    serde_json::from_str::<Json>(&text).expect("it is JSON")["partitions"][0].clone()
+}
+
 fn reload(node: &Varve) -> u16 {
     node.client().post("/-/reload").expect("the node answers").0
 }
@@ -198,10 +204,6 @@ fn right_after_a_restart_with_a_longer_retention_no_sample_within_it_is_dropped(
     for days in (0..8).rev() {
         assert_eq!(write(&node, "m0", &[site.days_ago(days) - 3 * HOUR_MS]).0, 204);
     }
-    let partition = |node: &Varve| {
-        let (_, text) = node.client().get("/api/v1/status/ingester", &[]).expect("it answers");
-        serde_json::from_str::<Json>(&text).expect("it is JSON")["partitions"][0].clone()
-    };
     until(&node, "days to leave", || partition(&node)["left_ms"].as_i64() > Some(site.days_ago(5)));
     // With each new window, the log gets an entry that applies the retention to the days that have left.
     let written = partition(&node)["applied_index"].as_u64().map(|index| index + 1);
@@ -256,7 +258,7 @@ fn series_that_are_not_selected_do_not_decide_the_tier() {
     assert_eq!(send(&node, old), (204, String::new()));
     let recent: Vec<_> = (0..=48).map(|step| site.days_ago(4) + step * 2 * HOUR_MS).collect();
     assert_eq!(write(&node, "recent", &recent).0, 204);
-    until(&node, "days to be archived", || site.has_raw([29, 2]) == [true; 2]);
+    until(&node, "days to leave", || partition(&node)["left_ms"].as_i64() > Some(site.days_ago(4)));
     node.stop();
     let value = |node: &Varve, selector: &str| {
         let params = [("query", selector), ("time", &seconds(start_ms + 2 * 60_000))];

@@ -34,7 +34,13 @@ const FILES: [(&str, FirstError); 6] = [
     ("web-configuration", |path, _| WebConfig::read(path).err().map(|it| it.to_string())),
     ("logins-file", |path, _| LoginFile::read(path).err().map(|it| it.to_string())),
     ("limits-file", |path, _| {
-        LimitsFile::read(path, &Arc::default()).err().map(|it| it.to_string())
+        // A protection without effect is a known key, which only a reload refuses.
+        let at_startup = LimitsFile::read_at_startup(path, &Arc::default()).err();
+        let error = LimitsFile::read(path, &Arc::default()).err();
+        error
+            .filter(|it| !it.to_string().contains("protects nothing"))
+            .or(at_startup)
+            .map(|it| it.to_string())
     }),
 ];
 
