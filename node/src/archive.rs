@@ -125,6 +125,9 @@ impl Archive {
         if let Self::Move(order) = self {
             return order.run();
         }
+        if let Self::Release(args) = &self {
+            return args.give("release-archive");
+        }
         if let Self::Retention { apply, args, server } = &self
             && args.config.place().is_none()
         {

@@ -84,11 +84,15 @@ fn with_history(node: Varve) -> Varve {
     node
 }
 
-/// Tries to write a sample of the series `m` in the middle of each of these hours. Returns the status.
 fn try_write(node: &Varve, hours: Range<i64>) -> u16 {
+    write_series(node, "current", hours)
+}
+
+/// Tries to write a sample in the middle of each of these hours. Returns the status.
+fn write_series(node: &Varve, name: &str, hours: Range<i64>) -> u16 {
     let mut lines = String::new();
     for hour in hours {
-        _ = writeln!(lines, "m value={hour} {}", T0_MS + hour * HOUR_MS + HOUR_MS / 2);
+        _ = writeln!(lines, "m,series={name} value={hour} {}", T0_MS + hour * HOUR_MS + HOUR_MS / 2);
     }
     match ureq::post(format!("{}/write?precision=ms", node.url())).send(lines) {
         Ok(response) => response.status().as_u16(),

@@ -243,7 +243,7 @@ impl HandOver {
         }
         let reason = self.obstacle.reason();
         self.status.set_failure(reason);
-        let is_of_store = matches!(failure, Some(HandOverError::Archive(_)));
+        let is_of_store = failure.as_ref().is_some_and(HandOverError::is_of_store);
         self.status.set_store_failure(reason.filter(|_| is_of_store));
         ingester.host().gate().set_relief(match reason {
             Some(reason) => {

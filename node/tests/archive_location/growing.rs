@@ -6,7 +6,7 @@ use crate::trio::ask;
 use crate::{
     HISTORY, HOUR_MS, Site, T0_MS, URL, await_all, await_left, await_place, await_state,
     await_status, command, count, day, move_archive, query, started, until, with_history, write,
-    write_and_archive,
+    write_and_archive, write_series,
 };
 
 const RETENTION: &str = "VARVE_STORAGE_RETENTION_TIME";
@@ -15,7 +15,7 @@ const RETENTION: &str = "VARVE_STORAGE_RETENTION_TIME";
 fn a_given_url_takes_over_the_local_archive() {
     let site = Site::new();
     let (first, shared) = (with_history(site.node("first")), site.path("shared"));
-    let nodes = site.grow(first.with_variable(URL, &shared), 1);
+    let nodes = site.grow(first.with_variable(URL, &shared), 2);
     nodes.iter().for_each(|node| await_place(node, &shared));
     write_and_archive(&nodes[1], HISTORY.end..HISTORY.end + 24);
     await_all(&nodes[1], 0..HISTORY.end + 24);
@@ -29,7 +29,7 @@ fn a_cluster_gives_up_an_archive_that_has_only_empty_days_and_can_get_another() 
     write(&first, 119..120);
     await_left(&first, T0_MS + 72 * HOUR_MS);
     // Late samples of the days that have left.
-    write(&first, 0..119);
+    assert_eq!(write_series(&first, "late", 0..119), 204);
     assert_eq!(count(&first, HISTORY), Some(120));
     let mut nodes = site.grow(first, 2);
     nodes.iter().for_each(|node| await_state(node, "none"));
@@ -92,7 +92,7 @@ fn an_archive_that_is_lost_with_its_node_can_be_given_up() {
 #[test]
 fn a_paused_archive_holds_samples_until_it_is_released_and_the_gap_is_reported() {
     let site = Site::new();
-    let nodes = site.grow(with_history(site.node("first").with_variable(RETENTION, "3d")), 1);
+    let nodes = site.grow(with_history(site.node("first").with_variable(RETENTION, "3d")), 2);
     let node = &nodes[1];
     await_state(node, "read-only");
     write(node, 120..240);

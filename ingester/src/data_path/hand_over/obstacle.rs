@@ -40,6 +40,14 @@ pub(super) enum HandOverError {
 pub(super) struct Obstacle(Option<(Discriminant<HandOverError>, String)>);
 
 impl HandOverError {
+    /// Whether the store is the cause.
+    pub(super) fn is_of_store(&self) -> bool {
+        match self {
+            Self::Failure(failure) => failure.id == "err-varve-archive-gone",
+            other => matches!(other, Self::Archive(_)),
+        }
+    }
+
     /// Whether other partitions would fare no better at this moment.
     pub(super) const fn concerns_all(&self) -> bool {
         matches!(self, Self::Archive(_) | Self::Level(_) | Self::GivenUp(_))
