@@ -37,6 +37,7 @@ const PERMANENT_ERRORS: &[(&str, FailureKind, &str)] = &[
     ),
     ("err-varve-not-snappy", Invalid, PROXY),
     ("err-varve-not-gzip", Invalid, PROXY),
+    ("err-varve-not-zstd", Invalid, PROXY),
     ("err-varve-not-otlp", Invalid, "send OTLP metrics in the encoding that Content-Type names"),
     ("err-varve-not-a-write-request", Invalid, PROXY),
     ("err-varve-body-malformed", Invalid, PROXY),
