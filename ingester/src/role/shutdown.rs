@@ -57,6 +57,8 @@ impl Ingester {
         self.meta.group.checkpoint().await?;
         for local in &partitions {
             local.group.stop().await;
+            // Otherwise a periodic checkpoint would be tried, and fail, during the last recovery copy.
+            _ = local.group.take_logged_bytes();
         }
         self.meta.group.stop().await;
         self.host.storage().close();
