@@ -141,6 +141,7 @@ impl Ingester {
     /// From now on samples leave for `store`, which is the cluster's, and for no other.
     pub fn hand_over(self: &Arc<Self>, store: ArchiveStore) {
         copies::start(self, store.clone());
+        self.set_awaits_archive(false);
         *self.leaving.lock() = Some(hand_over::start(self, store));
     }
 

@@ -57,6 +57,8 @@ pub(crate) struct NodeCopies {
     opened: OnceLock<OpenedLogs>,
     /// Whether the stored state may have edits that the log of partition 0 has lost.
     may_lack_edits: AtomicBool,
+    /// Whether the node is still trying to get a shared archive, and the lease to write to it.
+    awaits_archive: AtomicBool,
     running: Mutex<Option<Arc<Copier>>>,
     /// Dropping it stops the task that follows the merge of orphans.
     recovering: Mutex<Option<DropGuard>>,
@@ -101,6 +103,7 @@ impl NodeCopies {
             previous_start_ms: AtomicI64::new(i64::MIN),
             opened: OnceLock::new(),
             may_lack_edits: AtomicBool::new(false),
+            awaits_archive: AtomicBool::new(false),
             running: Mutex::default(),
             recovering: Mutex::default(),
         }

@@ -24,9 +24,10 @@ impl Ingester {
     // Boxed for the reason that `start` is.
     pub fn drain(&self) -> BoxFuture<'_, Result<(), Error>> {
         let draining = async {
+            let timeout = self.await_archive_for_last_copy().await;
             let led = self.led_partitions();
             let stopped = self.stop().await;
-            self.write_last_copy(led).await;
+            self.write_last_copy(led, timeout).await;
             stopped
         };
         draining.boxed()

@@ -6,7 +6,7 @@ use std::{fs, thread};
 use loadtest::otlp_request::{SentKind, SentMetric, SentPoint, encode};
 use loadtest::webhooks::WebhookSink;
 
-use crate::calls::eventually;
+use crate::calls::{eventually, get};
 use crate::trio::{ask, varve};
 use crate::varve::{Varve, program};
 use crate::{SERIES, Site, await_archive, await_eq, count, has_problem, silence, silences, value};
@@ -51,6 +51,34 @@ fn nodes_that_stop_in_turn_leave_all_samples_in_the_archive() {
         nodes[1..].iter_mut().for_each(|node| drop(node.stop()));
     });
     assert_eq!(count(&node, "moved"), 4 * SERIES);
+}
+
+#[test]
+fn a_node_that_stops_before_it_has_opened_the_archive_leaves_its_samples_there() {
+    let site = Site::new();
+    let archive = site.path("archive");
+    let mut old = site.node("old", &[("VARVE_ARCHIVE_URL", &archive)]);
+    old.start();
+    await_archive(&old, "used");
+    old.stop();
+    // The node gets its lease only at its next attempt, some seconds after the leases have returned.
+    let leases = site.path("archive/leases");
+    fs::rename(&leases, site.path("away")).expect("it exists");
+    fs::write(&leases, "not a directory").expect("there is room");
+    old.start();
+    site.write(&old, "moved", 0..2);
+    eventually("a failure", || {
+        let status = get(&old.url(), "/api/v1/status/archive", &[]);
+        status["error"].as_str().map(drop).ok_or(status.to_string())
+    });
+    fs::remove_file(&leases).expect("it exists");
+    fs::rename(site.path("away"), &leases).expect("its place is free");
+    old.stop();
+    site.restore("new", &["--archive.url", &archive, "--apply", "--force"]).expect("it works");
+    let mut node = site.node("new", &[]);
+    node.start();
+    await_restored(&node);
+    assert_eq!(count(&node, "moved"), 2 * SERIES);
 }
 
 #[test]

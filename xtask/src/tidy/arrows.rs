@@ -63,6 +63,7 @@ const ARROWS: &[Row] = &[
             "config",
             "exposition",
             "head",
+            "head",
             "model",
             "promql",
             "remote-read",

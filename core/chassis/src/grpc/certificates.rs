@@ -58,7 +58,7 @@ pub enum CertificateError {
         /// The file.
         path: PathBuf,
         /// The system's words.
-        reason: std::io::Error,
+        reason: io::Error,
     },
     /// What is in the files does not fit together.
     #[error("the certificates in {} are invalid: {reason}", folder.display())]

@@ -94,6 +94,10 @@ impl Follower {
         }
         self.archive.problems.set(ProblemKind::ArchiveContested, None);
         self.report_lease(LeaseState::Undecided);
+        self.report_awaited(match &now.location {
+            Some(location) => matches!(location, ArchiveLocation::Url(_)),
+            None => self.archive.stores.configured().is_some_and(|known| known.store.is_shared()),
+        });
         // How often each error has come. Nodes that start together find each other a moment later: only what comes twice is
         // worth a line.
         let mut tries = BTreeMap::<&str, u32>::new();
@@ -117,6 +121,7 @@ impl Follower {
             };
             if is_final {
                 error!(error_id = id, "{meanwhile}: {text}");
+                self.report_awaited(false);
                 self.archive.status.note(&archive, ArchiveState::Refused, Some(failure));
                 return std::future::pending().await;
             }
@@ -291,6 +296,13 @@ impl Follower {
         }
     }
 
+    /// Lets a stop wait for the archive, to write a last copy.
+    fn report_awaited(&self, is_awaited: bool) {
+        if let Some(ingester) = &self.ingester {
+            ingester.set_awaits_archive(is_awaited);
+        }
+    }
+
     /// Begins to write, after a recovery as the archive's new owner.
     async fn take_over(
         &self,
@@ -306,6 +318,7 @@ impl Follower {
 
     fn note_standing(&self, archive: &str, standing: &Standing, now: &Situation) {
         self.report_lease(standing.state());
+        self.report_awaited(matches!(standing, Standing::Waits));
         let problem = standing.problem(archive);
         if let Some(failure) = &problem {
             warn!(error_id = failure.id, "{failure}");

@@ -12,6 +12,7 @@ use chassis::jitter;
 use futures::FutureExt as _;
 use futures::future::{join, join_all};
 use model::{Failure, FailureKind, PartitionId, TimestampMs};
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::Copier;
@@ -65,6 +66,32 @@ impl CopyRole {
 }
 
 impl Ingester {
+    pub(crate) fn set_awaits_archive(&self, is_awaited: bool) {
+        self.host().copies.awaits_archive.store(is_awaited, Ordering::Relaxed);
+    }
+
+    /// Waits for the archive if this node has acknowledged writes before it could copy them. Getting a lease needs the cluster,
+    /// so call it before the groups stop. Returns the time that remains for the last copy.
+    pub(crate) async fn await_archive_for_last_copy(&self) -> Duration {
+        let deadline = Instant::now() + TIMEOUT;
+        let is_awaited = || self.host().copies.awaits_archive.load(Ordering::Relaxed);
+        if self.has_uncopied_writes() {
+            while is_awaited() && Instant::now() < deadline {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+        if self.has_uncopied_writes() && is_awaited() {
+            warn_of_no_copy("the node could not use its archive");
+        }
+        deadline.saturating_duration_since(Instant::now())
+    }
+
+    fn has_uncopied_writes(&self) -> bool {
+        !self.copies_continuously()
+            && !self.host().config().archive_copy_interval.is_zero()
+            && self.partitions().iter().any(|local| local.appender.has_proposed())
+    }
+
     /// Call it before the node gives up its leaderships.
     pub(crate) fn led_partitions(&self) -> LedPartitions {
         let now_ms = self.host().context().clock.now_ms();
@@ -75,7 +102,11 @@ impl Ingester {
     }
 
     /// Copies what this node has acknowledged since its previous copies. Sends no request if that is nothing.
-    pub(crate) async fn write_last_copy(&self, LedPartitions(led): LedPartitions) {
+    pub(crate) async fn write_last_copy(
+        &self,
+        LedPartitions(led): LedPartitions,
+        timeout: Duration,
+    ) {
         let Some(copier) = self.host().copies.running.lock().clone() else { return };
         self.host().copies.stop();
         let role_of = |id| led.get(&id).copied().unwrap_or(CopyRole::Stopped { led_ms: None });
@@ -97,13 +128,20 @@ impl Ingester {
             return;
         }
         let copying = copier.copy_last(self, samples, state).boxed();
-        let reason = match tokio::time::timeout(TIMEOUT, copying).await {
+        let reason = match tokio::time::timeout(timeout, copying).await {
             Ok(Ok(())) => return info!("wrote a last recovery copy"),
             Ok(Err(failure)) => failure.to_string(),
             Err(_) => format!("it did not finish within {TIMEOUT:?}"),
         };
-        warn!(%reason, "failed to write a last recovery copy, so the newest data may exist only on the nodes");
+        warn_of_no_copy(&reason);
     }
+}
+
+fn warn_of_no_copy(reason: &str) {
+    warn!(
+        reason,
+        "failed to write a last recovery copy, so the newest data may exist only on the nodes"
+    );
 }
 
 impl Copier {
