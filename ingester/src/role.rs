@@ -209,12 +209,12 @@ impl Ingester {
             membership.querier.set_topology(ingester.topology.clone());
             membership.serve_reads_and_writes(service, archive, scrapers, records, ha_pairs);
         }
-        ingester.meta.gateways.register(&mut context.metrics.lock());
         ingester.start_background_tasks();
         Ok(ingester)
     }
 
     fn start_background_tasks(self: &Arc<Self>) {
+        self.meta.gateways.register(&mut self.host.context().metrics.lock());
         let tasks = &self.host.context().tasks;
         restore::report(&self.topology, self.host.context());
         crate::control_plane::deletes::start(self, tasks);

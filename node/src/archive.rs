@@ -166,25 +166,27 @@ impl Archive {
                 let (contents, backup) = args.open_with_backup().await?;
                 verify::verify(&contents, backup.as_ref(), &days, args.output).await
             }
-            Self::AcceptLoss(args) => {
-                emptied::begin_again(&args).await?;
-                let contents = args.open().await?;
-                let mut accepted = Box::pin(contents.gaps().accept_missing_files()).await?;
-                accepted.extend(contents.gaps().accept().await?);
-                let mut days: Vec<String> = accepted.iter().map(ToString::to_string).collect();
-                let unrestored = RestoreLosses::new(contents.store.clone()).accept().await?;
-                days.extend(unrestored.iter().map(ToString::to_string));
-                print(&match args.output {
-                    Output::Text if days.is_empty() => "no day has lost samples".to_owned(),
-                    Output::Text => {
-                        format!("queries now return the remaining data of {}", days.join(", "))
-                    }
-                    Output::Json => serde_json::json!({ "accepted": days }).to_string(),
-                })
-            }
+            Self::AcceptLoss(args) => accept_loss(&args).await,
             Self::Retry { day, args } => retry(day, &args).await,
         }
     }
+}
+
+async fn accept_loss(args: &ArchiveArgs) -> anyhow::Result<()> {
+    emptied::begin_again(args).await?;
+    let contents = args.open().await?;
+    let mut accepted = Box::pin(contents.gaps().accept_missing_files()).await?;
+    accepted.extend(contents.gaps().accept().await?);
+    let mut days: Vec<String> = accepted.iter().map(ToString::to_string).collect();
+    let unrestored = RestoreLosses::new(contents.store.clone()).accept().await?;
+    days.extend(unrestored.iter().map(ToString::to_string));
+    print(&match args.output {
+        Output::Text if days.is_empty() => "no day has lost samples".to_owned(),
+        Output::Text => {
+            format!("queries now return the remaining data of {}", days.join(", "))
+        }
+        Output::Json => serde_json::json!({ "accepted": days }).to_string(),
+    })
 }
 
 async fn retry(day: Day, args: &ArchiveArgs) -> anyhow::Result<()> {

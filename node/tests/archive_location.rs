@@ -92,7 +92,11 @@ fn try_write(node: &Varve, hours: Range<i64>) -> u16 {
 fn write_series(node: &Varve, name: &str, hours: Range<i64>) -> u16 {
     let mut lines = String::new();
     for hour in hours {
-        _ = writeln!(lines, "m,series={name} value={hour} {}", T0_MS + hour * HOUR_MS + HOUR_MS / 2);
+        _ = writeln!(
+            lines,
+            "m,series={name} value={hour} {}",
+            T0_MS + hour * HOUR_MS + HOUR_MS / 2
+        );
     }
     match ureq::post(format!("{}/write?precision=ms", node.url())).send(lines) {
         Ok(response) => response.status().as_u16(),

@@ -68,6 +68,7 @@ struct Inputs {
     /// `None` in a process that only reads.
     settings: Option<RetentionSettings>,
     earlier: Option<EarlierRetention>,
+    writes_first_record: bool,
     store: Option<ArchiveStore>,
     may_write: bool,
 }
@@ -95,6 +96,7 @@ impl StoredRetention {
             inputs: watch::Sender::new(Inputs {
                 settings,
                 earlier: None,
+                writes_first_record: true,
                 store: None,
                 may_write: false,
             }),
@@ -130,6 +132,11 @@ impl StoredRetention {
             false
         });
         self.publish();
+    }
+
+    /// Leaves the archive's first record to the ingesters, because only they know the retention that it has to continue.
+    pub fn leave_first_record(&self) {
+        self.0.inputs.send_modify(|inputs| inputs.writes_first_record = false);
     }
 
     /// Reads the stored retention, after storing the settings of this process; `None` without an archive or a record.
@@ -249,7 +256,7 @@ impl StoredRetention {
         may_write: bool,
     ) -> Result<Option<RetentionRecord>, Failure> {
         let mut requests = self.0.requests.lock().await;
-        let Inputs { settings, earlier, .. } = self.0.inputs.borrow().clone();
+        let Inputs { settings, earlier, writes_first_record, .. } = self.0.inputs.borrow().clone();
         let Some(mut settings) = settings.filter(|_| may_write) else {
             return self.read(store).await;
         };
@@ -264,6 +271,7 @@ impl StoredRetention {
             let record = self.read(store).await?;
             let next = match &record {
                 Some(record) => change::next(record, &settings, self.0.clock.now_ms(), turn)?,
+                None if !writes_first_record => return Ok(None),
                 None => Some(first::record(&self.archive(store), &settings, earlier).await?),
             };
             let Some(next) = next else {
@@ -350,5 +358,29 @@ impl StoredRetention {
 
     fn archive(&self, store: &ArchiveStore) -> Archive {
         Archive::new(store.clone(), Arc::clone(&self.0.clock))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_standalone_compactor_does_not_shorten_what_the_ingesters_have_kept() {
+        let (store, year_ms) = (ArchiveStore::in_memory(), 365 * 86_400_000);
+        let [compactor, ingester] = [(); 2].map(|()| {
+            StoredRetention::start(Some(RetentionSettings::default()), &Context::system())
+        });
+        compactor.leave_first_record();
+        ingester.set_earlier(EarlierRetention {
+            age_ms: year_ms,
+            bytes_max: None,
+            honors_config_file: true,
+            has_samples: true,
+        });
+        assert!(compactor.for_deleting(&store).await.is_err());
+        ingester.for_deleting(&store).await.unwrap();
+        let (_, config) = compactor.for_deleting(&store).await.unwrap();
+        assert_eq!(config.retention.longest_raw_ms().0, year_ms);
     }
 }

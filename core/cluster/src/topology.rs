@@ -32,6 +32,7 @@ pub struct Topology {
 
 /// The archive of a cluster, as its nodes have agreed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct ClusterArchive {
     /// Grows with every change of the rest.
     pub version: u64,

@@ -191,9 +191,9 @@ mod tests {
             assert_eq!(decompressed(Codec::Zstd, &with_size, BUDGET).await.as_ref(), Ok(&text));
             for codec in CODECS {
                 let members = [&text[..len / 2], &text[len / 2..]].map(|it| compressed(codec, it));
-                for body in [members.concat(), compressed(codec, &text)] {
-                    assert_eq!(decompressed(codec, &body, BUDGET).await.as_ref(), Ok(&text));
-                }
+                let (joined, whole) = (members.concat(), compressed(codec, &text));
+                assert_eq!(decompressed(codec, &joined, BUDGET).await.as_ref(), Ok(&text));
+                assert_eq!(decompressed(codec, &whole, BUDGET).await.as_ref(), Ok(&text));
             }
         }
     }

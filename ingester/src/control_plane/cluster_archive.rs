@@ -23,10 +23,12 @@ mod status;
 mod watch;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use archive::store::{ArchiveStore, Member, check_url, is_same_place};
 use chassis::grpc::Dialer;
 use cluster::{ArchiveLocation, Topology, TopologyWatch};
+use futures::FutureExt as _;
 use model::{Failure, FailureKind};
 use parking_lot::Mutex;
 use uuid::Uuid;
@@ -40,6 +42,9 @@ use crate::data_path::partitions::LocalPartition;
 use crate::data_path::retention::RetentionLimits;
 use crate::data_path::{copies, hand_over};
 use crate::role::Ingester;
+
+/// A new cluster is ready a moment before it has agreed on its archive.
+const FOUNDING_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub use process_archive::{ArchiveUsers, ProcessArchive};
 pub(crate) use status::ArchiveStatus;
@@ -230,12 +235,18 @@ impl Ingester {
         admin::propose(self.meta(), &MetaCommand::GiveUpArchive { version }).await.map(drop)
     }
 
-    /// Has the cluster bring its archive to `url`, or leave it where it is. Returns whether that is any news.
+    /// Starts moving the archive to `url`, or cancels a move. Returns whether that has changed anything.
     ///
     /// # Errors
     /// When the URL names no store, there is no archive, or the meta group has no leader.
     pub(crate) async fn move_archive(&self, url: Option<String>) -> Result<bool, Failure> {
         url.as_deref().map_or(Ok(()), check_url)?;
+        if self.host().config().has_archive {
+            let mut topology = self.topology.subscribe();
+            let founded = topology.wait_for(|it| it.archive.location.is_some()).map(drop);
+            // Without an archive after that, the move is refused below.
+            _ = tokio::time::timeout(FOUNDING_TIMEOUT, founded).await;
+        }
         let archive = self.topology.current().archive.clone();
         let refused =
             |text| Err(Failure::new(FailureKind::Invalid, "err-varve-order-refused", text));

@@ -254,18 +254,24 @@ impl Copier {
                 }
                 let (ingester, inbox) = (Arc::clone(&ingester), inbox.clone());
                 running.push(Box::pin(async move {
-                    if self.is_current(&ingester, &local).await {
-                        return (local.id, began, Ok(true));
-                    }
-                    let copied = match &*inbox.await {
-                        Ok(inbox) => {
-                            self.copy_samples(&ingester, &local, inbox, CopyRole::Leader).await
-                        }
-                        Err(failure) => Err(failure.clone()),
-                    };
-                    (local.id, began, copied)
+                    (local.id, began, self.copy_unless_current(&ingester, &local, inbox).await)
                 }));
             }
+        }
+    }
+
+    async fn copy_unless_current(
+        &self,
+        ingester: &Ingester,
+        local: &LocalPartition,
+        inbox: impl Future<Output = Arc<Result<Vec<Shipment>, Failure>>> + Send,
+    ) -> Result<bool, Failure> {
+        if self.is_current(ingester, local).await {
+            return Ok(true);
+        }
+        match &*inbox.await {
+            Ok(inbox) => self.copy_samples(ingester, local, inbox, CopyRole::Leader).await,
+            Err(failure) => Err(failure.clone()),
         }
     }
 

@@ -65,6 +65,9 @@ impl NodeArchive {
         let flags = RetentionFlags::of(config);
         let deletes = target.has(Role::Ingester) || target.has(Role::Compactor);
         let retention = StoredRetention::start(deletes.then_some(flags.with(file)?), context);
+        if !target.has(Role::Ingester) {
+            retention.leave_first_record();
+        }
         let has_queries = target.has(Role::Querier) || target.has(Role::Ruler);
         let cache_folder = has_queries.then(|| folder(CACHE_FOLDER));
         let registry = &mut context.metrics.lock();

@@ -129,7 +129,7 @@ fn configure_sinks(site: &Site) -> [WebhookSink; 3] {
         ),
     ];
     for (name, text) in files {
-        fs::write(site.path(name), text).unwrap();
+        fs::write(site.path(name), text).expect("there is room");
     }
     sinks
 }

@@ -397,12 +397,12 @@ async fn queries_wait_until_a_node_that_has_just_started_opens_the_archive() {
     let mut sides = Sides::new(&history, &history, 2, features(false));
     sides.hand_over(&history, false).await;
     for unopened in [ArchiveAccess::Closed(None), ArchiveAccess::Absent] {
-        let open = sides.opened.0.send_replace(unopened);
+        let open = sides.opened.access.send_replace(unopened);
         tokio::time::pause();
         let opening = async {
             tokio::time::sleep(OPEN_TIMEOUT / 2).await;
             tokio::time::resume();
-            sides.opened.0.send_replace(open);
+            sides.opened.access.send_replace(open);
         };
         let asking = sides.ask(|| range("sum(up)", -300, 10, STEP));
         let ([divided, whole], ()) = futures::future::join(asking, opening).await;

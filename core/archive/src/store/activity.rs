@@ -321,15 +321,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_pause_lasts_while_the_bucket_is_idle_and_no_longer_than_its_bound() {
         let [store, _] = processes().await;
+        let report = async |meanwhile: &[(u64, bool)]| {
+            for (after_s, is_idle) in meanwhile {
+                sleep(Duration::from_secs(*after_s)).await;
+                store.activity.set_idle(*is_idle);
+            }
+        };
         let paused = async |meanwhile: &[(u64, bool)]| {
             let began = Instant::now();
-            let report = async {
-                for (after_s, is_idle) in meanwhile {
-                    sleep(Duration::from_secs(*after_s)).await;
-                    store.activity.set_idle(*is_idle);
-                }
-            };
-            tokio::join!(store.pause(sleep(PAUSE), IDLE_PAUSE_MAX), report);
+            tokio::join!(store.pause(sleep(PAUSE), IDLE_PAUSE_MAX), report(meanwhile));
             began.elapsed().as_secs()
         };
         assert_eq!(paused(&[]).await, 10, "the cluster has said nothing");

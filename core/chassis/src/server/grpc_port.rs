@@ -105,9 +105,7 @@ impl GrpcPort {
                 async move {
                     slot.admit().await;
                     let response = route(&shared, methods, request).await;
-                    if slot.must_close() {
-                        slot.finish();
-                    }
+                    slot.must_close().then(|| slot.finish());
                     drop(call);
                     Ok::<_, Infallible>(response::from_http(response).await)
                 }

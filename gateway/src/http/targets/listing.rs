@@ -144,12 +144,13 @@ impl Listing {
                     None => (Vec::new(), None),
                 };
                 let has_room = |count: usize| filter.limit.is_none_or(|limit| count < limit);
-                for family in families {
-                    // As in Prometheus, the limit does not cut the families of a target short.
-                    if has_room(count) || target.as_ref() == Some(&family.target) {
-                        output.value(&family);
-                        (count, target) = (count + 1, Some(family.target));
-                    }
+                let mut families = families.into_iter();
+                // As in Prometheus, the limit does not cut the families of a target short.
+                while let Some(family) =
+                    families.find(|it| has_room(count) || target.as_ref() == Some(&it.target))
+                {
+                    output.value(&family);
+                    (count, target) = (count + 1, Some(family.target));
                 }
                 if !has_room(count) {
                     return;

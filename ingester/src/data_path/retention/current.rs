@@ -33,6 +33,7 @@ pub struct RawRetention {
 
 /// What the nodes have agreed on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct NodesRetention {
     pub(crate) limits: RetentionLimits,
     /// The longest age that any node is set to, which applies before any record has it; 0 without any.

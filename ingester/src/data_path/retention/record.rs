@@ -42,6 +42,7 @@ pub(crate) struct RetentionReport {
 
 /// The answers of a majority of the nodes.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Round {
     /// With this node's.
     pub(crate) reports: Vec<RetentionReport>,
