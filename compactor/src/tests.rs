@@ -1,6 +1,7 @@
 //! Real shipments of real heads, merged: what went in comes out, to the bit, whatever happens on the way.
 
 mod deletes;
+mod first_record;
 mod fleet;
 mod imports;
 mod late;

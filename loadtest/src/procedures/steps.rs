@@ -73,7 +73,7 @@ impl<'a> Operator<'a> {
         let forwarder = Forwarder::start(&site.folder().join("prometheus"), &site.urls()[0])?;
         let mut operator =
             Self { site, settings, history, forwarder, random: seed, lost, backup, previous };
-        operator.site.start(&operator.all(), &operator.settings)?;
+        operator.start_all()?;
         Ok(operator)
     }
 

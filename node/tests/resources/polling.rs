@@ -17,7 +17,9 @@ const DAY_MS: i64 = 86_400_000;
 
 /// Skips the test of conditional writes, which takes `moto` long.
 fn skip_probe(front: &Front, bucket: &str) {
-    ureq::put(format!("http://{}/{bucket}/nodes/probed", front.address)).send_empty().expect("moto stores it");
+    ureq::put(format!("http://{}/{bucket}/nodes/probed", front.address))
+        .send_empty()
+        .expect("moto stores it");
 }
 
 #[test]

@@ -209,7 +209,7 @@ impl ArchiveClient {
         if since_ms < self.completeness.since_ms() {
             return Ok(false);
         }
-        if self.archive.is_absent() {
+        if self.archive.is_absent() && !self.completeness.has_forgotten() {
             return Ok(true);
         }
         let (selector, window) = (Selector::new(vec![]), Window::Instant { lookback_ms: 1 });

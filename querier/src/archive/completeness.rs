@@ -23,13 +23,18 @@ pub(super) struct Completeness(Arc<Observed>);
 struct Observed {
     since_ms: AtomicI64,
     is_known: AtomicBool,
+    has_forgotten: AtomicBool,
 }
 
 impl Default for Completeness {
     /// The first answers tell more.
     fn default() -> Self {
         let since_ms = AtomicI64::new(TimestampMs::MIN);
-        Self(Arc::new(Observed { since_ms, is_known: AtomicBool::new(false) }))
+        Self(Arc::new(Observed {
+            since_ms,
+            is_known: AtomicBool::new(false),
+            has_forgotten: AtomicBool::new(false),
+        }))
     }
 }
 
@@ -46,7 +51,15 @@ impl Completeness {
 
     /// Forgets what partitions have said, because the cluster has given up an archive without samples.
     pub(super) fn reset(&self) {
+        if self.since_ms() > TimestampMs::MIN {
+            self.0.has_forgotten.store(true, Ordering::Relaxed);
+        }
         self.0.since_ms.store(TimestampMs::MIN, Ordering::Relaxed);
+    }
+
+    /// Whether [`Self::reset`] has forgotten anything. It may still be true, so partitions have to be asked again.
+    pub(super) fn has_forgotten(&self) -> bool {
+        self.0.has_forgotten.load(Ordering::Relaxed)
     }
 
     /// A warning if `needs` includes times that partitions have deleted after `archived`, the archive's newest day.

@@ -142,7 +142,7 @@ async fn the_queue_is_limited_and_two_compactors_merge_each_upload_once() {
     let target = service.target(&tenant, Day::NONE, &config).await.unwrap();
     assert!(target.is_imported(DAY, id) && !target.is_waiting(DAY, id));
     let tiers =
-        [0, 14, 15, 400, 2_000].map(|age| target.tier(Day(DAY.0 - age)).map_or("", Tier::name));
+        [0, 15, 16, 400, 2_000].map(|age| target.tier(Day(DAY.0 - age)).map_or("", Tier::name));
     assert_eq!(tiers, ["1h", "raw", "5m", "1d", ""]);
 }
 

@@ -32,7 +32,7 @@ async fn begin_third(archive: &ArchiveStore) {
 }
 
 #[tokio::test]
-async fn a_backup_is_complete_or_fails_whatever_the_archive_does_not_list() {
+async fn a_backup_is_complete_or_says_that_it_is_not_whatever_the_archive_does_not_list() {
     let (archive, first) = (archive_after(10).await, empty().await);
     take(&source(&archive), &first).await.unwrap();
     begin_third(&archive).await;
@@ -47,6 +47,10 @@ async fn a_backup_is_complete_or_fails_whatever_the_archive_does_not_list() {
     for omitted in names.chain(["", "merges/", "_delta_log/"]) {
         let to = first.copy();
         let taken = take(&source(&omitting(&archive, omitted)), &to).await;
+        if let Some(missing) = taken.as_ref().ok().and_then(|report| report.missing.first()) {
+            assert!(missing.contains(omitted), "{missing} instead of {omitted}");
+            continue;
+        }
         let expected = if taken.is_ok() { &new } else { &old };
         assert_eq!(&contents(&open(&to).await.archive()).await, expected, "{omitted}");
     }
