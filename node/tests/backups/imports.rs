@@ -74,7 +74,9 @@ fn purged_series_come_back_exactly_from_tables_inbox_and_recovery_copies() {
         &metrics,
         days_ms[3] - DAY_MS..this_second_ms() / HOUR_MS * HOUR_MS - HOUR_MS,
     );
-    import_days(&live, &metrics, &[days_ms[0], days_ms[1], days_ms[2], days_ms[3] - 2 * DAY_MS]);
+    // Retention counts from the archive's newest day. Without a recent one, old days would stay raw until the next upkeep.
+    import_days(&live, &metrics, &[days_ms[3] - 2 * DAY_MS]);
+    import_days(&live, &metrics, &days_ms[..3]);
     import_histograms(folder.path(), &live, days_ms[2]);
     let before = figures(&live, &days_ms);
     assert_eq!(before[2..5], [Some(1_440.0), Some(-7.0), Some(100.0)]);
