@@ -32,13 +32,17 @@ fn sections(command: &Command, parents: &str, page: &mut String) {
         flags.into_iter().for_each(|flag| row(flag, page));
     }
     let hidden = command.get_arguments().filter(|arg| arg.is_hide_set());
-    let mut unused: Vec<_> = hidden.filter_map(Arg::get_long).collect();
-    unused.retain(|name| !HONORED.contains(name));
-    if !unused.is_empty() {
-        unused.sort_unstable();
-        let unused = unused.join("`, `--");
-        write!(page, "\nFlags of Prometheus that are accepted but have no effect: `--{unused}`.\n")
-            .expect("a String takes any text");
+    let (honored, unused): (Vec<_>, Vec<_>) =
+        hidden.filter_map(Arg::get_long).partition(|name| HONORED.contains(name));
+    for (mut names, what) in
+        [(honored, "have their effect"), (unused, "are accepted but have no effect")]
+    {
+        if !names.is_empty() {
+            names.sort_unstable();
+            let names = names.join("`, `--");
+            write!(page, "\nFlags of Prometheus that {what}: `--{names}`.\n")
+                .expect("a String takes any text");
+        }
     }
     for child in command.get_subcommands().filter(|child| child.get_name() != "help") {
         sections(child, &format!("{name} "), page);

@@ -236,8 +236,14 @@ fn a_node_with_nothing_to_copy_does_not_need_its_archive_to_stop() {
     node.start();
     await_archive(&node, "used");
     site.write(&node, "kept", 0..1);
-    // It has the node copy now.
-    varve(&["backup", &site.path("backup"), "--url", &node.url()]);
+    node.stop();
+    // A node copies everything once after its start.
+    let started_ms = loadtest::clock::now_ms();
+    node.start();
+    await_eq("recovery copies", &true, || {
+        let report = site.restore("unused", &["--archive.url", &archive]).unwrap_or_default();
+        report["copied_until_ms"].as_i64() > Some(started_ms)
+    });
     fs::rename(&archive, site.path("away")).unwrap();
     let log = node.stop().log;
     assert!(!log.contains("last recovery copy"), "{log}");

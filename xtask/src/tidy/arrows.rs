@@ -63,7 +63,6 @@ const ARROWS: &[Row] = &[
             "config",
             "exposition",
             "head",
-            "head",
             "model",
             "promql",
             "remote-read",
