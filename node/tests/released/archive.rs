@@ -7,7 +7,7 @@ use loadtest::shim;
 use serde_json::Value as Json;
 
 use crate::answers::{END_S, differences, read, recorded_form};
-use crate::earlier::unpack;
+use crate::earlier::{V0_3_0, unpack};
 use crate::varve::Varve;
 
 const STORED: &str = "archive.tar.zst";
@@ -24,7 +24,8 @@ const EXPIRY_S: i64 = 2_082_758_400;
 pub(crate) fn check(version: &str) {
     let folder = tempfile::tempdir().expect("there is room");
     let node = start(version, folder.path());
-    assert!(node.await_blocks() > 0, "nothing was converted:\n{}", node.log());
+    // 0.3.0 has stored blocks already.
+    assert!(node.await_blocks() > 0 || version == V0_3_0, "nothing was converted:\n{}", node.log());
     let changed = differences(&read(version, EXPECTED), |question| ask(&node, question));
     assert!(changed.is_empty(), "{changed:#?}\n{}", node.log());
 }

@@ -9,13 +9,18 @@ use crate::varve::program;
 const EXPECTED: &str = "flags.json";
 pub(crate) const FILES: [&str; 1] = [EXPECTED];
 
+/// The record of 0.3.0 has these words from descriptions. They were never flags of these commands.
+const ONLY_MENTIONED: [&str; 2] = [" --web.enable-admin-api", "backup --archive.credentials-file."];
+
 /// Flags by command. The program itself is the empty command.
 type Commands = BTreeMap<String, BTreeSet<String>>;
 
 pub(crate) fn check(version: &str) {
     let expected: Commands = read(version, EXPECTED);
     assert!(expected.contains_key("run"), "{EXPECTED} lacks the main command");
-    assert_eq!(missing(&expected, &commands()), [""; 0]);
+    let mut missing = missing(&expected, &commands());
+    missing.retain(|it| !ONLY_MENTIONED.contains(&it.as_str()));
+    assert_eq!(missing, [""; 0]);
 }
 
 /// The commands and flags of `expected` that `found` lacks.
