@@ -43,8 +43,8 @@ use crate::data_path::retention::RetentionLimits;
 use crate::data_path::{copies, hand_over};
 use crate::role::Ingester;
 
-/// A new cluster is ready a moment before it has agreed on its archive.
-const FOUNDING_TIMEOUT: Duration = Duration::from_secs(10);
+/// A new cluster is ready a moment before it has agreed on its archive. The command line waits five seconds for a response.
+const FOUNDING_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub use process_archive::{ArchiveUsers, ProcessArchive};
 pub(crate) use status::ArchiveStatus;

@@ -73,8 +73,16 @@ impl<'a> Operator<'a> {
         let forwarder = Forwarder::start(&site.folder().join("prometheus"), &site.urls()[0])?;
         let mut operator =
             Self { site, settings, history, forwarder, random: seed, lost, backup, previous };
-        operator.start_all()?;
+        operator.site.start(&operator.all(), &operator.settings)?;
         Ok(operator)
+    }
+
+    /// Waits until the new cluster has had writes for a while, and is healthy.
+    pub(super) fn await_routine(&self) -> anyhow::Result<()> {
+        // The first request has many ticks.
+        self.history.await_more(1)?;
+        self.history.await_more(TICKS_BETWEEN)?;
+        self.await_health()
     }
 
     pub(super) fn describe(&self) -> String {
