@@ -51,7 +51,7 @@ impl LeaderView {
         Self::of_replica(ingester, local).filter(|_| local.group.leads())
     }
 
-    /// The same, whoever leads.
+    /// The view of this replica, whether or not it is the leader.
     pub(crate) fn of_replica(ingester: &Ingester, local: &LocalPartition) -> Option<Self> {
         if ingester.meta().deletes.is_behind_archive(&local.group.machine().deletes()) {
             return None;
