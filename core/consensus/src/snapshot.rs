@@ -69,6 +69,8 @@ pub(crate) struct Checkpoints {
     outgoing: Mutex<Vec<Weak<OutgoingSnapshot>>>,
     /// What the machine had applied when openraft let go of it; `None` also if it has applied something by half.
     left: Mutex<Option<Applied>>,
+    /// The [`Applied::term_bounds`] of the running machine.
+    pub(super) term_bounds: Mutex<Vec<LogId>>,
     ended: watch::Sender<EndedCheckpoints>,
 }
 
@@ -146,6 +148,7 @@ impl Checkpoints {
             received_bytes: Mutex::default(),
             outgoing: Mutex::default(),
             left: Mutex::default(),
+            term_bounds: Mutex::new(applied.term_bounds.clone()),
             ended: watch::Sender::new(EndedCheckpoints { count: 0, last: Ok(()) }),
         };
         Ok((Arc::new(checkpoints), applied))

@@ -230,6 +230,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 }
             };
             self.applied.advance(entry.log_id);
+            if self.applied.term_bounds.last() == Some(&entry.log_id) {
+                self.checkpoints.term_bounds.lock().clone_from(&self.applied.term_bounds);
+            }
             self.applied_end.set(index);
             has_all = self.machine.has_all_of(group);
             if has_all {
@@ -304,6 +307,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let covers = applied.clone();
         let replace = move || checkpoints.replace(&*machine, &view, &covers);
         blocking::run(replace).await.map_err(io::Error::other)?.map_err(io::Error::other)?;
+        self.checkpoints.term_bounds.lock().clone_from(&applied.term_bounds);
         (self.applied, self.is_whole) = (applied, true);
         Ok(())
     }

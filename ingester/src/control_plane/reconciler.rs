@@ -243,7 +243,9 @@ impl Reconciler {
         let known = table.node(node);
         if known.is_none() {
             // The founder is alone until it is on the list. Anybody else who is not has an old table.
-            let replication = config.replication_factor;
+            // A restore may have set the factor already.
+            let replication =
+                if table.replication > 1 { table.replication } else { config.replication_factor };
             let founds = self.meta.group.may_read();
             if !founds || !self.propose(MetaCommand::Replicate { replication }).await {
                 return;

@@ -60,7 +60,8 @@ impl PreparedRestore {
     }
 
     /// Writes everything into the logs, of which this node is still the only voter.
-    pub(crate) async fn apply(self, Opened { meta, partitions, .. }: &Opened) -> Result<(), Error> {
+    pub(crate) async fn apply(self, opened: &Opened) -> Result<(), Error> {
+        let Opened { meta, partitions, membership, .. } = opened;
         let location =
             self.url.clone().map_or(ArchiveLocation::Node(FIRST_NODE), ArchiveLocation::Url);
         let has_deletes = self.deletes.version > 0;
@@ -76,6 +77,9 @@ impl PreparedRestore {
             MetaCommand::FoundArchive { location },
         ];
         commands.extend(is_drill.then_some(MetaCommand::SetDrill { is_drill }));
+        // A node without peers can have only one replica.
+        let replication = self.replication().filter(|_| membership.is_some());
+        commands.extend(replication.map(|replication| MetaCommand::Replicate { replication }));
         let features = self.features.iter().filter_map(|name| ClusterFeature::named(name));
         commands.extend(features.map(|feature| MetaCommand::Enable { feature }));
         for command in commands {

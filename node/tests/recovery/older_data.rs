@@ -1,7 +1,7 @@
 //! A cluster that is started from older data gets back what only its archive has.
 
-use std::fs;
 use std::process::Command;
+use std::{fs, thread};
 
 use crate::calls::{await_states, delete_json, eventually};
 use crate::trio::{ask, varve};
@@ -98,4 +98,45 @@ fn a_take_over_merges_copies_shipments_and_edits_and_a_crash_needs_no_recovery()
     assert_eq!(count(&node, "kept"), 22 * SERIES, "{}", node.log());
     await_eq("the rule groups", &[false, true], || rule_groups(&node));
     await_eq("the silences", &vec!["lost".to_owned(), "new".to_owned()], || silences(&node));
+}
+
+#[test]
+fn a_majority_on_older_data_gets_the_lost_samples_and_silences_without_a_take_over() {
+    let site = Site::new();
+    let archive = site.path("archive");
+    let mut nodes = site
+        .cluster("old", &[("VARVE_ARCHIVE_URL", &archive), ("VARVE_ARCHIVE_COPY_INTERVAL", "1s")]);
+    let start = |nodes: &mut [Varve]| {
+        thread::scope(|scope| nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.start()))));
+    };
+    nodes.iter().for_each(|node| await_archive(node, "used"));
+    site.write(&nodes[0], "kept", 8..10);
+    varve(&["cluster", "status", "--wait=2m", "--url", &nodes[0].url()]);
+    for node in &mut nodes[..2] {
+        node.stop();
+        let older = node.folder.join("older");
+        assert!(
+            Command::new("cp").arg("-a").arg(&node.data).arg(older).status().unwrap().success()
+        );
+    }
+    start(&mut nodes[..2]);
+    nodes.iter().for_each(|node| await_archive(node, "used"));
+    site.write(&nodes[0], "kept", 0..8);
+    silence(&nodes[0], "lost");
+    site.await_copies(1);
+    assert!(nodes.iter().all(|node| !node.log().contains("older data")), "a restart loses nothing");
+    nodes.iter_mut().for_each(Varve::kill);
+
+    for node in &nodes[..2] {
+        fs::remove_dir_all(&node.data).unwrap();
+        fs::rename(node.folder.join("older"), &node.data).unwrap();
+    }
+    start(&mut nodes[..2]);
+    // The logs become longer than those that were copied.
+    (0..50).for_each(|at| site.write(&nodes[0], &format!("other_{at}"), 0..1));
+    silence(&nodes[0], "new");
+    // Its lease lets the others get theirs.
+    nodes[2].start();
+    await_eq("the samples", &(10 * SERIES), || count(&nodes[0], "kept"));
+    await_eq("the silences", &vec!["lost".to_owned(), "new".to_owned()], || silences(&nodes[0]));
 }

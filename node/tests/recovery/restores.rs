@@ -15,8 +15,9 @@ fn await_restored(node: &Varve) {
     varve(&["cluster", "status", "--wait=3m", "--url", &node.url()]);
 }
 
-/// Only last copies have what `stop` writes, and the samples and the silence before it. Returns the restored node.
-fn move_by_restore(site: &Site, stop: impl FnOnce(&mut [Varve])) -> Varve {
+/// Only last copies have what `stop` writes, and the samples and the silence before it. Returns the node that is restored from
+/// the directory `from`.
+fn move_by_restore(site: &Site, from: &str, stop: impl FnOnce(&mut [Varve])) -> Varve {
     let archive = site.path("archive");
     let mut nodes = site
         .cluster("old", &[("VARVE_ARCHIVE_URL", &archive), ("VARVE_ARCHIVE_COPY_INTERVAL", "1h")]);
@@ -24,7 +25,8 @@ fn move_by_restore(site: &Site, stop: impl FnOnce(&mut [Varve])) -> Varve {
     site.write(&nodes[0], "moved", 2..4);
     silence(&nodes[0], "last");
     stop(&mut nodes);
-    site.restore("new", &["--archive.url", &archive, "--apply", "--force"]).expect("it works");
+    let from = site.path(from);
+    site.restore("new", &["--archive.url", &from, "--apply", "--force"]).expect("it works");
     let mut node = site.node("new", &[]);
     node.start();
     await_restored(&node);
@@ -33,9 +35,11 @@ fn move_by_restore(site: &Site, stop: impl FnOnce(&mut [Varve])) -> Varve {
 }
 
 #[test]
-fn nodes_that_stop_together_leave_all_samples_in_the_archive() {
+fn nodes_that_stop_together_leave_all_samples_in_an_archive_that_has_just_moved() {
     let site = Site::new();
-    let node = move_by_restore(&site, |nodes| {
+    let node = move_by_restore(&site, "second", |nodes| {
+        // Most nodes get their leases there only some seconds later.
+        varve(&["archive", "move", &site.path("second"), "--url", &nodes[0].url()]);
         site.write(&nodes[1], "moved", 0..2);
         thread::scope(|scope| nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.stop()))));
     });
@@ -45,7 +49,7 @@ fn nodes_that_stop_together_leave_all_samples_in_the_archive() {
 #[test]
 fn nodes_that_stop_in_turn_leave_all_samples_in_the_archive() {
     let site = Site::new();
-    let node = move_by_restore(&site, |nodes| {
+    let node = move_by_restore(&site, "archive", |nodes| {
         nodes[0].stop();
         site.write(&nodes[2], "moved", 0..2);
         nodes[1..].iter_mut().for_each(|node| drop(node.stop()));
@@ -99,8 +103,10 @@ fn the_backup_of_a_replicated_cluster_is_not_restored_to_one_disk_unasked() {
         assert!(restore(name, &[flag]).expect("it is wanted")["single_copy"].is_string());
     }
     restore("new/0", &["--archive.url", &site.path("archive")]).expect("it is shared");
-    let mut nodes = site.cluster("new", &[]);
+    // The factor of the old cluster applies, as if `set-replication` had raised it.
+    let mut nodes = site.cluster("new", &[("VARVE_CLUSTER_REPLICATION_FACTOR", "2")]);
     await_restored(&nodes[1]);
+    assert_eq!(get(&nodes[1].url(), "/api/v1/status/cluster", &[])["replication_factor"], 3);
     nodes[0].kill();
     fs::remove_dir_all(&nodes[0].data).unwrap();
     assert_eq!(count(&nodes[1], "kept"), 2 * SERIES);

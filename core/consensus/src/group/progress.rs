@@ -35,6 +35,13 @@ impl<M: Machine> Group<M> {
         self.metrics().borrow_watched().last_applied.map(|applied| applied.index)
     }
 
+    /// When the leader that wrote the last applied entry up to `index` stood for election, by its term. That may be too late
+    /// if a clock was ahead. `None` if the entry precedes the recorded leader changes.
+    pub fn elected_ms(&self, index: u64) -> Option<model::TimestampMs> {
+        let bound = *self.checkpoints.term_bounds.lock().iter().rfind(|it| it.index <= index)?;
+        i64::try_from(bound.leader_id.term.0 / 1_000).ok()
+    }
+
     /// The index of the last entry that a checkpoint on disk covers.
     pub fn checkpointed_index(&self) -> Option<u64> {
         self.checkpoints.latest()?.last_log_id.map(|covered| covered.index)

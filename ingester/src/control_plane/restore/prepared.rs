@@ -43,7 +43,7 @@ pub struct PreparedRestore {
     pub reach_ms: TimestampMs,
     /// Where the archive is; `None` if it is in the data directory.
     pub url: Option<String>,
-    /// The names of the enabled features, and [`Self::DRILL`] for a drill.
+    /// The names of the enabled features, `replication=N` for a replicated cluster, and [`Self::DRILL`] for a drill.
     pub features: Vec<String>,
     /// The archive's list of deletes.
     pub deletes: Arc<DeleteList>,
@@ -57,6 +57,14 @@ impl PreparedRestore {
 
     /// Makes the cluster a drill, if it is among the features.
     pub const DRILL: &str = "drill";
+
+    /// Precedes the replication factor among the features, where older versions ignore it.
+    pub(crate) const REPLICATION: &str = "replication=";
+
+    /// The replication factor of the old cluster, if it is recorded.
+    pub(super) fn replication(&self) -> Option<u16> {
+        self.features.iter().find_map(|name| name.strip_prefix(Self::REPLICATION)?.parse().ok())
+    }
 
     /// Writes the file, which only its owner can read.
     ///

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use archive::leases::POLL_INTERVAL;
 use chassis::jitter;
 use futures::FutureExt as _;
 use futures::future::{join, join_all};
@@ -17,12 +18,15 @@ use tracing::{info, warn};
 
 use super::Copier;
 use super::state::HOME;
+use crate::control_plane::overview::archive::LeaseState;
 use crate::data_path::hand_over::LeaderView;
 use crate::data_path::partitions::LocalPartition;
 use crate::role::Ingester;
 
 /// The longest that the last copy delays a stop.
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// How long after the first node the others take their leases at the latest, unless they cannot use the archive.
+const PEER_LEASES_TIMEOUT: Duration = POLL_INTERVAL.saturating_mul(2);
 /// Another node may be copying the same partition.
 const ATTEMPTS_MAX: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -60,7 +64,11 @@ impl CopyRole {
         let (host, now_ms) = (ingester.host(), ingester.host().context().clock.now_ms());
         match self {
             Self::Leader => local.group.ensure_linearizable().await.ok().map(|()| now_ms),
-            Self::Stopped { led_ms } => led_ms.max(previous_ms).or(Some(host.copies.started_ms)),
+            Self::Stopped { led_ms } => {
+                // It has all that preceded its last term. An earlier time would look like a log that has gone back.
+                let elected_ms = local.group.elected_ms(u64::MAX).map(|ms| ms.min(now_ms));
+                led_ms.max(previous_ms).or(Some(host.copies.started_ms)).max(elected_ms)
+            }
         }
     }
 }
@@ -70,26 +78,37 @@ impl Ingester {
         self.host().copies.awaits_archive.store(is_awaited, Ordering::Relaxed);
     }
 
-    /// Waits for the archive if this node has acknowledged writes before it could copy them. Getting a lease needs the cluster,
-    /// so call it before the groups stop. Returns the time that remains for the last copy.
+    /// Waits until this node and the others can write their last copies. Getting a lease needs the cluster, so call it before
+    /// the groups stop. Returns the time that remains for the last copy.
     pub(crate) async fn await_archive_for_last_copy(&self) -> Duration {
         let deadline = Instant::now() + TIMEOUT;
-        let is_awaited = || self.host().copies.awaits_archive.load(Ordering::Relaxed);
-        if self.has_uncopied_writes() {
-            while is_awaited() && Instant::now() < deadline {
-                tokio::time::sleep(RETRY_PAUSE).await;
-            }
+        while Instant::now() < deadline
+            && (self.lacks_archive_for_writes() || self.is_needed_for_leases().boxed().await)
+        {
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
-        if self.has_uncopied_writes() && is_awaited() {
+        if self.lacks_archive_for_writes() {
             warn_of_no_copy("the node could not use its archive");
         }
         deadline.saturating_duration_since(Instant::now())
     }
 
-    fn has_uncopied_writes(&self) -> bool {
-        !self.copies_continuously()
+    /// Whether this node has acknowledged writes, and cannot copy them to the cluster's archive yet. Right after a move, it
+    /// may still be copying to the previous location.
+    fn lacks_archive_for_writes(&self) -> bool {
+        self.host().copies.awaits_archive.load(Ordering::Relaxed)
             && !self.host().config().archive_copy_interval.is_zero()
             && self.partitions().iter().any(|local| local.appender.has_proposed())
+    }
+
+    /// Whether this node has just taken its lease, and others still wait for theirs. In a new location, a node takes its first
+    /// lease only while a holder responds.
+    async fn is_needed_for_leases(&self) -> bool {
+        let started = self.host().copies.running.lock().as_ref().map(|copier| copier.started);
+        let holds_lease = *self.meta().health.lease.lock() == LeaseState::Held;
+        holds_lease
+            && started.is_some_and(|at| at.elapsed() < PEER_LEASES_TIMEOUT)
+            && self.overview().await.archive.is_some_and(|it| !it.waiting_nodes.is_empty())
     }
 
     /// Call it before the node gives up its leaderships.

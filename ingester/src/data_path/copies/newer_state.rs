@@ -68,8 +68,12 @@ impl Ingester {
         // After a second start, the log may already have had edits that are newer than the stored ones.
         let is_first_start =
             copies.previous_start_ms.load(Ordering::Relaxed) <= stored.state.taken_ms;
-        let revision = stored.state.revision.filter(|_| is_first_start);
-        let edits = StoredEdits { values, revision }.lost(opened, &edited_records(local));
+        // A node that did not go back with the others has opened entries that the log no longer has.
+        let has_base = !self.has_rewritten(local, opened.revision, stored.state.taken_ms);
+        let revision = stored.state.revision.filter(|_| is_first_start && has_base);
+        let empty = OpenedLogs::default();
+        let base = if is_first_start && !has_base { &empty } else { opened };
+        let edits = StoredEdits { values, revision }.lost(base, &edited_records(local));
         for edits in edits.chunks(RECORDS_PER_WRITE) {
             let mut write = RecordWrite::default();
             for (condition, value) in edits {

@@ -5,6 +5,7 @@
 //! | `varve cluster recover` | the surviving node, before it becomes the archive's owner |
 //! | a start on copies of the data directories | `varve archive take-over` |
 //! | `varve recover`, or the snapshot of a volume that still has its lease | a node whose log was shorter than the copies at its start, or is so at a copy |
+//! | a majority of the nodes on older data | a node that finds a later election at or before a copy's entry ([`Ingester::has_rewritten`]) |
 //!
 //! [`ProblemKind::RecoveryInProgress`] is set until the orphans are merged and all partitions have the receipt.
 
@@ -18,7 +19,7 @@ use archive::copies::{CopyManifest, RecoveryCopies, lineage};
 use archive::store::ArchiveStore;
 use chassis::problems::ProblemKind;
 use futures::FutureExt as _;
-use model::{Failure, PartitionId};
+use model::{Failure, PartitionId, TimestampMs};
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 use tracing::{debug, info, warn};
@@ -26,6 +27,7 @@ use tracing::{debug, info, warn};
 use super::newer_state::edited_records;
 use super::next_check;
 use super::state::HOME;
+use crate::data_path::partitions::LocalPartition;
 use crate::role::Ingester;
 
 const IN_PROGRESS: &str = "the cluster was started from older data: until a compactor has merged the recovery copies in \
@@ -33,6 +35,10 @@ const IN_PROGRESS: &str = "the cluster was started from older data: until a comp
 
 /// The pause between two checks of a recovery grows with its duration, up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// How far a term may be ahead of a leader's clock, after quick elections or by another node's clock. More than that causes a
+/// needless merge.
+const TERM_LEAD_MS_MAX: i64 = 2_000;
 
 /// The logs of a node before it served any request.
 #[derive(Debug, Default)]
@@ -95,9 +101,29 @@ impl Ingester {
     fn has_lost_entries_of(&self, manifest: &CopyManifest) -> bool {
         let copies = &self.host().copies;
         let end = copies.opened.get().and_then(|it| it.ends.get(&manifest.log.partition));
-        lineage(manifest.log.generation) == self.lineage()
-            && manifest.taken_ms < copies.started_ms
-            && end.is_some_and(|end| manifest.entry > *end)
+        let was_shorter =
+            manifest.taken_ms < copies.started_ms && end.is_some_and(|end| manifest.entry > *end);
+        let local = self.host().partitions().get(manifest.log.partition);
+        let is_rewritten =
+            local.is_some_and(|it| self.has_rewritten(&it, manifest.entry, manifest.taken_ms));
+        lineage(manifest.log.generation) == self.lineage() && (was_shorter || is_rewritten)
+    }
+
+    /// Whether the log has lost the `entry` of a copy from `taken_ms`, however long it is now. Every later leader would have
+    /// had that entry, and begun its term after it.
+    pub(super) fn has_rewritten(
+        &self,
+        local: &LocalPartition,
+        entry: u64,
+        taken_ms: TimestampMs,
+    ) -> bool {
+        let (started_ms, now_ms) =
+            (self.host().copies.started_ms, self.host().context().clock.now_ms());
+        // After a clock was ahead, terms stay in the future.
+        local.group.elected_ms(entry).filter(|ms| *ms <= now_ms).is_some_and(|elected_ms| {
+            elected_ms.saturating_sub(taken_ms) > TERM_LEAD_MS_MAX
+                || (taken_ms < started_ms && started_ms <= elected_ms)
+        })
     }
 
     /// Call it when the archive has orphans.

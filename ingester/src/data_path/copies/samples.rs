@@ -153,6 +153,14 @@ impl Copier {
         else {
             return Ok(ControlFlow::Break(false));
         };
+        let copied = directory.entry().zip(directory.taken_ms());
+        if copied.is_some_and(|(entry, copied_ms)| ingester.has_rewritten(local, entry, copied_ms))
+        {
+            // The node got its lease before it had this log.
+            Box::pin(self.copies.orphan_all()).await?;
+            ingester.begin_recovery();
+            return Ok(ControlFlow::Break(false));
+        }
         if role != CopyRole::Leader && directory.entry() >= Some(head.applied()) {
             return Ok(ControlFlow::Break(true));
         }

@@ -1,4 +1,4 @@
-//! Copies the records of partition 0 and the enabled features soon after they change.
+//! Copies the records of partition 0, the enabled features and the replication factor soon after they change.
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::last_copy::CopyRole;
 use super::status::{Secrets, Subject};
 use super::{Copier, Schedule, next_check};
+use crate::control_plane::restore::PreparedRestore;
 use crate::data_path::hand_over::LeaderView;
 use crate::data_path::partitions::LocalPartition;
 use crate::role::Ingester;
@@ -78,8 +79,17 @@ impl Copier {
         let Some(view) = LeaderView::of(ingester, local) else { return Ok(None) };
         let version = self.copies.next_state(lineage(view.log.generation)).await?;
         let may_lack_edits = &ingester.host().copies.may_lack_edits;
-        if may_lack_edits.load(Ordering::Relaxed) {
-            if let Some(stored) = self.copies.state_before(&version).await? {
+        let (is_suspect, is_first) =
+            (may_lack_edits.load(Ordering::Relaxed), self.state_revision.lock().is_none());
+        if is_suspect || is_first {
+            // So that the first entry of this term is applied.
+            if local.group.ensure_linearizable().await.is_err() {
+                return Ok(None);
+            }
+            let stored = self.copies.state_before(&version).await?;
+            if let Some(stored) =
+                stored.filter(|it| is_suspect || is_lost(ingester, local, &it.state))
+            {
                 Box::pin(ingester.adopt_state(local, stored)).await?;
             }
             may_lack_edits.store(false, Ordering::Relaxed);
@@ -101,8 +111,10 @@ impl Copier {
         let version = self.copies.next_state(lineage(view.log.generation)).await?;
         let stored = self.copies.state_before(&version).await?.map(|it| it.state);
         let applied = local.group.machine().applied();
-        if stored.as_ref().is_some_and(|it| it.revision.is_none_or(|revision| revision >= applied))
-        {
+        let is_newer = |it: &ClusterState| {
+            it.revision.is_none_or(|revision| revision >= applied) || is_lost(ingester, local, it)
+        };
+        if stored.as_ref().is_some_and(is_newer) {
             return Ok(true);
         }
         let taken_ms = role.complete_until_ms(ingester, local, stored.map(|it| it.taken_ms)).await;
@@ -190,7 +202,17 @@ fn pause_for(key: &str, bytes: u64) -> Option<Duration> {
     }
 }
 
+/// Whether `stored` includes entries that the log of `local` has lost.
+fn is_lost(ingester: &Ingester, local: &LocalPartition, stored: &ClusterState) -> bool {
+    stored.revision.is_some_and(|entry| ingester.has_rewritten(local, entry, stored.taken_ms))
+}
+
+/// The enabled features and the replication factor, as [`PreparedRestore::features`] has them.
 fn features(ingester: &Ingester) -> Vec<String> {
-    let meta = ingester.meta().group.machine();
-    meta.with_table(|table| table.enabled.iter().map(|it| it.name().to_owned()).collect())
+    ingester.meta().group.machine().with_table(|table| {
+        // A factor of 1 is also that of a single node, which may be restored as a cluster.
+        let replication = (table.replication > 1)
+            .then(|| format!("{}{}", PreparedRestore::REPLICATION, table.replication));
+        table.enabled.iter().map(|it| it.name().to_owned()).chain(replication).collect()
+    })
 }

@@ -249,3 +249,38 @@ async fn a_node_copies_changed_records_without_waiting_for_the_interval_while_it
     assert_eq!(node.ingester.copy_now(None).await.unwrap_err().id, "err-varve-archive-copy");
     node.stop().await;
 }
+
+/// A store that takes hours to respond.
+#[derive(Debug)]
+struct Stalled;
+
+impl StoreConditions for Stalled {
+    fn fate(&self) -> RequestFate {
+        RequestFate { way: Duration::from_secs(3_600), is_done: true, is_answered: true }
+    }
+
+    fn now_ms(&self) -> i64 {
+        NOW_MS
+    }
+}
+
+#[tokio::test]
+async fn a_stop_gives_up_on_an_unavailable_or_stalled_archive_after_20_seconds() {
+    let (folder, archive) = (tempfile::tempdir().unwrap(), TestArchive::new("memory:"));
+    let node = Node::start(folder.path(), &archive).await;
+    node.write_hours(0, 0, &mut SamplesBySeries::new()).await;
+    let (ingester, led) = (&node.ingester, node.ingester.led_partitions());
+    tokio::time::pause();
+    let began = tokio::time::Instant::now();
+    ingester.set_awaits_archive(true);
+    let remaining = ingester.await_archive_for_last_copy().await;
+    assert_eq!((began.elapsed().as_secs(), remaining), (20, Duration::ZERO));
+
+    ingester.set_awaits_archive(false);
+    crate::data_path::copies::start(ingester, simulated(Arc::new(Stalled)));
+    let began = tokio::time::Instant::now();
+    ingester.write_last_copy(led, ingester.await_archive_for_last_copy().await).await;
+    assert_eq!(began.elapsed().as_secs(), 20);
+    tokio::time::resume();
+    node.stop().await;
+}
