@@ -79,6 +79,7 @@ pub(crate) struct Copier {
     incremental: AsyncMutex<()>,
     /// Locked during a copy that may have hours of samples.
     pub(crate) full: AsyncMutex<()>,
+    started: Instant,
     stopped: CancellationToken,
 }
 
@@ -203,6 +204,7 @@ impl Copier {
             state_revision: Mutex::default(),
             incremental: AsyncMutex::default(),
             full: AsyncMutex::default(),
+            started: Instant::now(),
             stopped: CancellationToken::new(),
         }
     }
