@@ -21,7 +21,7 @@ use super::rewrite::{join, rest_of};
 use crate::archive::Archive;
 use crate::backlog::days_in;
 use crate::metrics::CompactorMetrics;
-use crate::retention::{KeptSeries, TenantRetention};
+use crate::retention::{KeptSeries, TenantRetention, intersection};
 
 /// Whose steps the tables' logs count: the last day that was written anew, for each choice of series that are kept.
 const APPLICATION: &str = "varve-retention";
@@ -189,7 +189,9 @@ impl TenantUpkeep<'_> {
             }
             let change = match rest {
                 Some(rest) => {
-                    let rest = mark_rest(&rest, &set.versions(), &sets);
+                    // The day may lack series that retention keeps, such as those that were imported as rollups.
+                    let sets = intersection(set.kept().map(Vec::as_slice), sets);
+                    let rest = mark_rest(&rest, &set.versions(), set.complete_of(&sets));
                     replace_rest(&snapshot, &set.files, &rest)
                 }
                 None => delete_files(&snapshot, &[]),
