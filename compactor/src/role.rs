@@ -268,6 +268,7 @@ impl Looker {
     async fn run(mut self, mut store_failure: StoreFailure, queued: &Notify) {
         let mut is_waiting = false;
         loop {
+            let began = Instant::now();
             let looked = store_failure.watch(Box::pin(self.look())).await;
             if let Err(failure) = &looked
                 && failure.id != "err-varve-archive-conflict"
@@ -283,7 +284,9 @@ impl Looker {
                 let pause = jitter::sleep(if is_waiting { PAUSE } else { self.pause });
                 // A claim that expires and a purge that becomes due change nothing in the store.
                 let is_done = looked.is_ok() && !self.has_open_merge && self.postponed.is_empty();
-                let longest = if is_done { IDLE_PAUSE_MAX } else { Duration::ZERO };
+                // A long look may have missed a change, although the store is idle again.
+                let is_idle = is_done && self.merger.archive.store.is_idle_since(began);
+                let longest = if is_idle { IDLE_PAUSE_MAX } else { Duration::ZERO };
                 tokio::select! {
                     biased;
                     () = queued.notified() => {}
