@@ -92,11 +92,6 @@ impl DaySet {
         self.days.values().find_map(|of| of.kept.as_ref())
     }
 
-    /// Which of the series in `sets` it has completely. None, if any series may be missing, as after the loss of a file.
-    pub(crate) fn complete_of<'a>(&self, sets: &'a [Vec<Matcher>]) -> &'a [Vec<Matcher>] {
-        if self.kept().is_some_and(Vec::is_empty) { &[] } else { sets }
-    }
-
     /// Which series have distributions.
     pub(crate) fn distributions(&self) -> &[Vec<Matcher>] {
         self.days.values().next().map_or(&[], |of| &of.distributions)
@@ -131,14 +126,6 @@ mod tests {
             DaySet { days: days.map(day).collect(), files: Vec::new() }
         };
         text.split_whitespace().map(set).collect()
-    }
-
-    #[test]
-    fn retention_does_not_make_a_day_with_lost_series_complete() {
-        let (mut set, kept) = (sets("1").remove(0), [vec![Matcher::equal("a", "b")]]);
-        assert_eq!(set.complete_of(&kept), kept);
-        set.days.values_mut().for_each(|day| day.kept = Some(Vec::new()));
-        assert!(set.complete_of(&kept).is_empty());
     }
 
     #[test]

@@ -191,7 +191,7 @@ impl TenantUpkeep<'_> {
                 Some(rest) => {
                     // The day may lack series that retention keeps, such as those that were imported as rollups.
                     let sets = intersection(set.kept().map(Vec::as_slice), sets);
-                    let rest = mark_rest(&rest, &set.versions(), set.complete_of(&sets));
+                    let rest = mark_rest(&rest, &set.versions(), &sets);
                     replace_rest(&snapshot, &set.files, &rest)
                 }
                 None => delete_files(&snapshot, &[]),
