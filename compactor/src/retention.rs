@@ -34,7 +34,7 @@ use promql::parse::MatchError;
 pub use self::first::EarlierRetention;
 pub use self::policy::RetentionSettings;
 use self::series::ChosenSeries;
-pub(crate) use self::series::{Distributions, satisfies};
+pub(crate) use self::series::{Distributions, intersection, satisfies};
 pub use self::stored::{RetentionInEffect, StoredRetention};
 pub use self::summary::{PendingRetention, RetentionSummary};
 

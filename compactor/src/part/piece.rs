@@ -6,11 +6,13 @@
 //! ```
 //!
 //! Unlike shipments, a piece may have only rollups, and its day may have any age. A new series starts at the finest tier that
-//! the piece, the retention and the day all have. Nothing that the tables have is removed or coarsened.
+//! the piece, the retention and the day all have, and finer tiers record that they lack it ([`absent`]). Nothing that
+//! retention keeps is removed or coarsened.
 //!
 //! Tables are committed finest first, and read coarsest first. Filling is idempotent, so an attempt that finds some of the
 //! commits derives the same coarser tiers as the interrupted one.
 
+mod absent;
 mod day_tables;
 mod idle;
 mod range;
@@ -25,7 +27,7 @@ use archive::imports::{ImportCounts, PieceManifest, PieceName, incomplete};
 use archive::raw::{DetailedRollups, Floats, HistogramRollups, Histograms, LabelColumns};
 use archive::tables::merge_of;
 use model::deletes::DeleteFilter;
-use model::{Day, Failure, Tier};
+use model::{Day, Failure, Labels, Tier};
 use parking_lot::Mutex;
 
 use self::day_tables::{DayTables, Rewritten};
@@ -111,21 +113,26 @@ impl PieceMerge {
             return Err(rejected("the day is set aside; run varve archive retry first"));
         }
         let is_new = self.numbers.is_empty() && self.histograms.is_empty();
+        let is_raw = self.numbers.has_all_samples() || self.histograms.has_all_samples();
         let keeps_raw = *day >= self.retention.of_tenant(tenant).first_day(Tier::Raw, self.newest);
         let has_rollups = self.manifest.tier > Tier::Raw && self.manifest.series() > 0;
-        if has_rollups && is_new && keeps_raw && *day > history.archived() {
+        if has_rollups && (is_new || is_raw) && keeps_raw && *day > history.archived() {
             let yesterday = Day::of(self.archive.clock.now_ms()).previous();
             if *day >= yesterday || !self.archive.inbox.list_day(*day).await?.is_empty() {
-                return Err(self.coarser_than(Tier::Raw));
+                return Err(rejected(&format!(
+                    "the source has {day} only at {} resolution, and Varve has not archived its own raw samples of that \
+                     day yet; import it again when varve archive ls shows a later day",
+                    self.manifest.tier.name()
+                )));
             }
         }
         Ok(())
     }
 
-    fn coarser_than(&self, stored: Tier) -> Failure {
+    fn coarser_than(&self, labels: &Labels, stored: Tier) -> Failure {
         rejected(&format!(
-            "Varve has {} at {} resolution, but the source only at {}; import it from a finer source, or after that \
-             tier has expired",
+            "Varve has a part of {labels} on {} at {} resolution, but the source only at {}; exclude that series with \
+             --match, delete it on that day first, or import it after that tier has expired",
             self.name.day,
             stored.name(),
             self.manifest.tier.name()
@@ -152,6 +159,7 @@ impl PieceMerge {
         {
             return Err(incomplete("its samples do not match the digest in its manifest"));
         }
+        Box::pin(piece.exclude_absent(&mut numbers, &mut histograms)).await?;
         let mut counts = numbers.counts;
         counts += histograms.counts;
         let counts = piece.archive.imports.first_counts(&piece.name, counts).await?;

@@ -6,7 +6,7 @@ use config::SeriesSetting;
 use model::{Labels, MatchOp, Matcher, TenantId};
 use promql::parse::parse_match;
 
-use super::{Reason, RetentionError, SELECTOR_BYTES_MAX, SELECTORS_MAX};
+use super::{KEPT_SETS_MAX, Reason, RetentionError, SELECTOR_BYTES_MAX, SELECTORS_MAX};
 
 /// Series by tenant and selector.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +24,31 @@ pub(crate) struct Distributions(Vec<ChosenSeries>);
 /// Whether a series satisfies all matchers.
 pub(crate) fn satisfies(labels: &Labels, matchers: &[Matcher]) -> bool {
     matchers.iter().all(|it| it.matches(labels.get(it.name()).unwrap_or_default()))
+}
+
+/// Sets of matchers for the series that satisfy one of `old`, and one of `new`. `None` stands for all series.
+pub(crate) fn intersection(
+    old: Option<&[Vec<Matcher>]>,
+    new: Vec<Vec<Matcher>>,
+) -> Vec<Vec<Matcher>> {
+    let Some(old) = old else { return new };
+    let both = |one: &[Matcher], other: &[Matcher]| -> Vec<Matcher> {
+        one.iter().chain(other.iter().filter(|it| !one.contains(it))).cloned().collect()
+    };
+    let mut sets = Vec::new();
+    for set in new {
+        if old.iter().any(|wider| wider.iter().all(|it| set.contains(it))) {
+            sets.push(set);
+        } else {
+            sets.extend(old.iter().map(|other| both(other, &set)));
+        }
+    }
+    if sets.len() > KEPT_SETS_MAX {
+        // Short sets cover more queries.
+        sets.sort_by_key(Vec::len);
+        sets.truncate(KEPT_SETS_MAX);
+    }
+    sets
 }
 
 impl ChosenSeries {

@@ -1,5 +1,6 @@
 //! Imported days: into new, live, expired and joined days, with bad input and interruptions.
 
+mod coarser;
 mod deletes;
 mod faults;
 mod late;
@@ -183,7 +184,8 @@ async fn an_import_fills_the_gaps_of_live_samples_and_never_coarsens_them() {
     ship(&mut [Partition::new(0, 1)], &live, &site.store).await;
     let replica = |range| minutes("up", DAY, range, 7_000);
     assert_eq!(site.import(Tier::Raw, &replica(0..60)).await, Ok([40, 20, 0]));
-    let error = site.import(Tier::OneHour, &minutes("new", DAY, 0..9, 1)).await.unwrap_err();
+    assert_eq!(site.import(Tier::OneHour, &replica(0..60)).await, Ok([0, 60, 0]));
+    let error = site.import(Tier::OneHour, &replica(0..70)).await.unwrap_err();
     assert!(error.contains("at raw resolution, but the source only at 1h"), "{error}");
     let all = [live, replica(0..10), replica(20..40), replica(50..60)].concat();
     assert_eq!(read(&site.store, DAY).await, expected(&all, DAY));

@@ -74,9 +74,7 @@ fn purged_series_come_back_exactly_from_tables_inbox_and_recovery_copies() {
         &metrics,
         days_ms[3] - DAY_MS..this_second_ms() / HOUR_MS * HOUR_MS - HOUR_MS,
     );
-    // Retention counts from the archive's newest day. Without a recent one, old days would stay raw until the next upkeep.
-    import_days(&live, &metrics, &[days_ms[3] - 2 * DAY_MS]);
-    import_days(&live, &metrics, &days_ms[..3]);
+    import_days(&live, &metrics, &[days_ms[0], days_ms[1], days_ms[2], days_ms[3] - 2 * DAY_MS]);
     import_histograms(folder.path(), &live, days_ms[2]);
     let before = figures(&live, &days_ms);
     assert_eq!(before[2..5], [Some(1_440.0), Some(-7.0), Some(100.0)]);
@@ -94,6 +92,15 @@ fn purged_series_come_back_exactly_from_tables_inbox_and_recovery_copies() {
         assert_eq!(figures(&live, &days_ms), before, "{said}");
     }
     assert_eq!(value(&live, "slo", days_ms[2] + 130_000), Some(100.0), "it has raw samples");
+
+    let longer = node(folder.path(), "longer").with_variable("VARVE_STORAGE_RETENTION_TIME", "90d");
+    let (longer, end_ms) = (started(longer), days_ms[2] + DAY_MS);
+    import_days(&longer, &["other"], &days_ms[2..3]);
+    let [start, end] = [days_ms[2] + 1, end_ms].map(seconds);
+    let selection = ["--generation=1", "--match=level", "--start", &start, "--end", &end];
+    varve(&[&import[..3], &selection[..], &["--verify", "--url", &longer.url()]].concat());
+    assert_eq!(value(&longer, "max_over_time(level[1d])", end_ms), Some(100.0));
+    assert_eq!(value(&longer, "other", days_ms[2] + 130_000), Some(100.0), "it stays raw");
 }
 
 #[test]

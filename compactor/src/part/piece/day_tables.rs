@@ -13,10 +13,12 @@ use archive::tables::days::{DayVersion, TableDay, days_of};
 use model::{Failure, Labels, Matcher, Tier};
 
 use super::PieceMerge;
+use super::absent::AbsentSeries;
 use crate::archive::Archive;
+use crate::backlog::days_in;
 use crate::new_files::NewFiles;
 use crate::part::tables::TableState;
-use crate::retention::{KEPT_SETS_MAX, satisfies};
+use crate::retention::{intersection, satisfies};
 
 /// The usual level of rollups would take over a third of the merge. `1h` and `1d`, which are kept longest, get it when upkeep
 /// joins their days.
@@ -52,6 +54,9 @@ pub(super) struct Rewritten {
     /// Whether retention has kept an imported series out of a tier in which queries would expect it.
     pub(super) lacks_series: [bool; 4],
     pub(super) lacks_distributions: bool,
+    pub(super) absent: AbsentSeries,
+    /// The kept sets of the tiers that exclude the absent series.
+    pub(super) narrowed: [Option<Vec<Vec<Matcher>>>; 4],
     /// Of what was read from the piece.
     pub(super) read: SeriesDigest,
     pub(super) counts: ImportCounts,
@@ -64,6 +69,7 @@ impl Rewritten {
             self.lacks_series[at] |= other.lacks_series[at];
         }
         self.lacks_distributions |= other.lacks_distributions;
+        self.absent.extend(other.absent);
         self.read.extend(other.read);
         self.counts += other.counts;
     }
@@ -77,19 +83,26 @@ impl DayTables {
         manifest: &PieceManifest,
         piece: &PieceTable,
     ) -> Result<Self, Failure> {
-        let (has_piece, mut tiers) = (!piece.files.is_empty(), Vec::new());
+        let (mut is_changed, mut tiers) = (!piece.files.is_empty(), Vec::new());
+        // A finer tier may have to exclude imported series of the other kind.
+        for table in &tables[..manifest.tier as usize] {
+            if !is_changed && manifest.series() > 0 {
+                is_changed = Box::pin(days_in(table)).await?.contains_key(&manifest.day);
+            }
+        }
         let mut has_coarser = false;
         for (tier, table) in Tier::ALL.into_iter().zip(tables).rev() {
             let mut state = Box::pin(TableState::read(table)).await?;
-            if has_piece && tier > Tier::FiveMinutes {
+            if is_changed && tier > Tier::FiveMinutes {
                 Box::pin(state.split::<R>(archive, tier, manifest.day)).await?;
             }
             let files = state.files(manifest.day);
             let day = days_of(files.iter().map(Arc::as_ref)).remove(&manifest.day);
             // A tier that the day has left would lack its other series.
-            let is_written = has_piece && tier >= manifest.tier && (day.is_some() || !has_coarser);
+            let is_written =
+                is_changed && (day.is_some() || (tier >= manifest.tier && !has_coarser));
             // Samples of both kinds decide where a series has gaps.
-            let is_read = if tier == Tier::Raw { manifest.tier == Tier::Raw } else { has_piece };
+            let is_read = is_changed || (tier == Tier::Raw && manifest.tier == Tier::Raw);
             has_coarser |= day.is_some();
             tiers.insert(0, DayTier { tier, state, files, day, is_read, is_written });
         }
@@ -118,7 +131,7 @@ impl DayTables {
         self.days().next().is_none()
     }
 
-    fn has_all_samples(&self) -> bool {
+    pub(super) fn has_all_samples(&self) -> bool {
         self.tiers[0].day.as_ref().is_some_and(|day| day.kept.is_none())
     }
 
@@ -135,7 +148,7 @@ impl DayTables {
         new: Rewritten,
         is_estimated: bool,
     ) -> Result<(), Failure> {
-        if new.files.iter().all(Vec::is_empty) {
+        if new.files.iter().all(Vec::is_empty) && new.narrowed.iter().all(Option::is_none) {
             return Ok(());
         }
         // Queries ignore rollups whose version is not that of raw, which is safe only if raw has all samples.
@@ -144,12 +157,11 @@ impl DayTables {
         let is_estimated = is_estimated || self.days().any(|day| day.is_estimated);
         let distributions = if new.lacks_distributions { &[][..] } else { &self.distributions };
         let retention = piece.retention.of_tenant(&piece.name.tenant);
-        for ((tier, files), lacks_series) in self.tiers.iter().zip(new.files).zip(new.lacks_series)
-        {
-            let mut kept = tier.kept().cloned();
-            if lacks_series {
+        for (at, (tier, files)) in self.tiers.iter().zip(new.files).enumerate() {
+            let mut kept = new.narrowed[at].as_ref().or_else(|| tier.kept()).cloned();
+            if new.lacks_series[at] {
                 let sets = retention.kept(tier.tier, piece.name.day, piece.newest).sets();
-                kept = Some(intersection(kept, sets));
+                kept = Some(intersection(kept.as_deref(), sets));
             }
             let day = TableDay { version, kept, import: Some(piece.number), ..TableDay::default() };
             match tier.tier {
@@ -189,7 +201,7 @@ impl DayTier {
         day: TableDay,
     ) -> Result<(), Failure> {
         if files.is_empty() {
-            if day.kept.as_ref().is_none_or(Vec::is_empty) {
+            if self.files.is_empty() && day.kept.as_ref().is_none_or(Vec::is_empty) {
                 return Ok(());
             }
             // A later import may bring the series that this tier keeps.
@@ -202,20 +214,4 @@ impl DayTier {
         let change = |merge| TableChange { transaction: Some(merge), ..change };
         self.state.commit(piece.number.cast_signed(), change).await
     }
-}
-
-/// Sets of matchers for the series that satisfy both.
-fn intersection(old: Option<Vec<Vec<Matcher>>>, new: Vec<Vec<Matcher>>) -> Vec<Vec<Matcher>> {
-    let Some(old) = old else { return new };
-    let both = |one: &[Matcher], other: &[Matcher]| -> Vec<Matcher> {
-        one.iter().chain(other.iter().filter(|it| !one.contains(it))).cloned().collect()
-    };
-    let mut sets = Vec::new();
-    for one in &old {
-        sets.extend(new.iter().map(|other| both(one, other)));
-    }
-    // Short sets cover more queries.
-    sets.sort_by_key(Vec::len);
-    sets.truncate(KEPT_SETS_MAX);
-    sets
 }

@@ -1,7 +1,7 @@
 //! Merges one range of metrics of an imported day into new files, which are not committed yet.
 
 use archive::day_files::{MetricRange, MetricRanges};
-use archive::imports::{check_labels, invalid};
+use archive::imports::{PieceManifest, check_labels, invalid};
 use archive::raw::{Floats, Histograms, compare_series};
 use model::rollup::SampleRollup as _;
 use model::{Failure, Labels, Tier, TimeRange, TimestampMs};
@@ -157,12 +157,16 @@ impl<'a, K: Kind> KindMerge<'a, K> {
             return Ok(());
         }
         let samples = self.accept(labels)?;
-        let Some(tier) = self.choose_tier(labels) else {
+        let PieceManifest { tier: source, overlap, .. } = self.piece.manifest;
+        let finer = self.stored_tier(labels).filter(|stored| *stored < source);
+        let Some(tier) = finer.map(|_| source).or_else(|| self.choose_tier(labels)) else {
             self.result.counts.expired += samples;
             return Ok(());
         };
         self.check_deletes(labels, tier)?;
-        let overlap = self.piece.manifest.overlap;
+        if finer == Some(Tier::Raw) {
+            self.series.derive(Tier::Raw, of);
+        }
         let dropped = if tier == Tier::Raw {
             preferred_ms.extend_from_slice(&self.series.samples.timestamps_ms);
             preferred_ms.sort_unstable();
@@ -170,9 +174,25 @@ impl<'a, K: Kind> KindMerge<'a, K> {
         } else {
             self.series.fill_rollups(overlap, tier, of)
         };
-        self.series.derive(tier, of);
         self.result.counts.added += samples - dropped;
         self.result.counts.dropped += dropped;
+        if let Some(finer) = finer {
+            if dropped == samples {
+                self.series.derive(finer, of);
+                return Ok(());
+            }
+            if self.kept[finer as usize..tier as usize].iter().any(|kept| kept.has(labels)) {
+                return Err(self.piece.coarser_than(labels, finer));
+            }
+            // They have expired, and would lack the imported samples.
+            for rollups in &mut self.series.rollups[..tier as usize - 1] {
+                rollups.clear();
+            }
+        }
+        self.series.derive(tier, of);
+        if self.piece.is_expected_in_finer_tier(labels) {
+            self.result.absent.add(labels);
+        }
         Ok(())
     }
 
@@ -182,17 +202,9 @@ impl<'a, K: Kind> KindMerge<'a, K> {
 
     /// Validates the imported series, and returns how many samples it has.
     fn accept(&mut self, labels: &Labels) -> Result<u64, Failure> {
-        let PieceMerge { manifest, numbers, histograms, progress, .. } = self.piece;
+        let PieceMerge { manifest, progress, .. } = self.piece;
         let checked = check_labels(labels).and_then(|()| self.series.check(manifest));
         checked.map_err(|what| invalid(format!("series {labels}: {what}")))?;
-        // Queries use a tier only if the tables of both kinds have it.
-        let tiers = numbers.tiers.iter().chain(&histograms.tiers);
-        let mut finer = tiers.filter(|it| it.tier < manifest.tier && it.day.is_some());
-        let stored = finer.find(|it| it.covers(labels)).map(|it| it.tier);
-        let stored = stored.or_else(|| self.series.finest_rollups());
-        if let Some(stored) = stored.filter(|tier| *tier < manifest.tier) {
-            return Err(self.piece.coarser_than(stored));
-        }
         let before = self.result.read.live;
         self.result.read.add(labels, self.series.imported_samples.samples());
         self.result.read.add(labels, self.series.imported_rollups.samples());
@@ -222,16 +234,24 @@ impl<'a, K: Kind> KindMerge<'a, K> {
         Ok(())
     }
 
-    /// The tier whose gaps are filled; `None` if the series is past retention.
-    fn choose_tier(&mut self, labels: &Labels) -> Option<Tier> {
-        let tiers = &self.tables.tiers;
+    /// The finest tier that has all that is stored of the series.
+    fn stored_tier(&self, labels: &Labels) -> Option<Tier> {
         // Of a series that has expired, raw has only late samples.
-        let is_complete = self.had_all_samples || tiers[0].covers(labels);
+        let is_complete = self.had_all_samples || self.tables.tiers[0].covers(labels);
         if is_complete && !self.series.samples.values.is_empty() {
             return Some(Tier::Raw);
         }
-        let stored = self.series.finest_rollups();
-        for (at, tier) in tiers.iter().enumerate().filter(|(_, tier)| tier.is_written) {
+        self.series.finest_rollups()
+    }
+
+    /// The tier whose gaps are filled; `None` if the series is past retention.
+    fn choose_tier(&mut self, labels: &Labels) -> Option<Tier> {
+        let (tiers, stored) = (&self.tables.tiers, self.stored_tier(labels));
+        if stored == Some(Tier::Raw) {
+            return stored;
+        }
+        let possible = tiers.iter().enumerate().skip(self.piece.manifest.tier as usize);
+        for (at, tier) in possible.filter(|(_, tier)| tier.is_written) {
             if stored == Some(tier.tier) {
                 break;
             }

@@ -16,7 +16,7 @@ async fn objects(site: &Site, directory: &str) -> Vec<String> {
 }
 
 /// Cuts the store off after each request of the waiting import. Another compactor finishes it from each distinct state.
-async fn interrupt(site: &Site, counts: [u64; 3], check: impl AsyncFn(&Site)) {
+pub(super) async fn interrupt(site: &Site, counts: [u64; 3], check: impl AsyncFn(&Site)) {
     let mut states = std::collections::BTreeSet::new();
     for requests in 0.. {
         let site = Site { store: site.store.copy(), retention: site.retention.clone(), ..*site };
