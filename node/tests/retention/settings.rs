@@ -198,6 +198,42 @@ fn a_lower_size_limit_waits_and_an_unchanged_one_does_not() {
 }
 
 #[test]
+fn one_command_applies_a_shorter_retention_on_a_full_disk() {
+    for has_archive in [true, false] {
+        let site = if has_archive { Site::with_history() } else { Site::new() };
+        let archive = if has_archive { &[][..] } else { &[NO_ARCHIVE][..] };
+        if !has_archive {
+            let mut node = site.start(&[NO_ARCHIVE, (RETENTION, "1y")]);
+            site.write_history(&node);
+            node.stop();
+        }
+        let (library, faults) = (site.shim(), site.folder.path().display().to_string());
+        let disk = [(shim::PRELOAD, &*library), (shim::FAULTS, &*faults), (shim::STATFS, "1")];
+        let node = site.start(&[archive, &disk[..], &[(RETENTION, "10d")][..]].concat());
+        await_status(&node, "a shorter retention takes effect at");
+        // The volume reports no free space, and checkpoints find none.
+        for fault in ["low", "cramped"] {
+            site.file(fault, "");
+        }
+        until(&node, "a rejected write", || {
+            write(&node, "new", &[site.now_ms]).1.contains("has 0 bytes left")
+        });
+        // Files count, since only their deletion frees space.
+        let has_day = |days| {
+            if !has_archive {
+                return has_sample(&node, "history", site.days_ago(days));
+            }
+            let folder = format!("tenants/anonymous/raw/day={}", Day::of(site.days_ago(days)));
+            fs::read_dir(site.archive().join(folder)).is_ok_and(|mut it| it.next().is_some())
+        };
+        assert_eq!([20, 3].map(has_day), [true; 2]);
+        apply(&node).expect("it is pending");
+        until(&node, "the old day to be deleted", || !has_day(20));
+        assert!(has_day(3), "{}", node.log());
+    }
+}
+
+#[test]
 fn right_after_a_restart_with_a_longer_retention_no_sample_within_it_is_dropped() {
     let site = Site::new();
     let mut node = site.start(&[(RETENTION, "2d")]);
