@@ -110,6 +110,11 @@ fn a_paused_archive_holds_samples_until_it_is_released_and_the_gap_is_reported()
         "{status}"
     );
 
+    let start = (T0_MS + 230 * HOUR_MS) / 1_000;
+    let delete = format!("/api/v1/admin/tsdb/delete_series?match[]=other&start={start}");
+    let (code, text) = node.client().post(&delete).expect("the node responds");
+    assert!(code == 503 && text.contains("varve archive move URL"), "{code} {text}");
+
     let shared = site.path("shared");
     move_archive(node, &shared);
     await_status(node, &format!("the archive lacks samples of {lost}"));

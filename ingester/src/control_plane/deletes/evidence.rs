@@ -141,6 +141,10 @@ fn archive_of(ingester: &Ingester, table: &Table) -> Result<Option<ArchiveDelete
     match (&table.archive.location, open) {
         (None, _) if !ingester.host().config().has_archive => Ok(None),
         (Some(location), Some((at, archive))) if *location == at => Ok(Some(archive)),
+        _ if ingester.topology.current().lone_archive_node().is_some() => Err(unavailable(
+            "archiving is paused, because the archive is in the directory of one of several nodes; move it to a \
+             store that all nodes can reach: varve archive move URL",
+        )),
         _ => Err(unavailable(format!(
             "node {} cannot write to the archive; its /api/v1/status/archive shows the reason",
             ingester.node()
