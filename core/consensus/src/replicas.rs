@@ -299,10 +299,24 @@ impl Replicas {
     }
 
     /// Reports a leader's snapshot that lacks what `replica` knows to be committed.
-    pub(crate) fn compare_snapshot(&self, id: GroupId, replica: &LocalReplica, snapshot: &Applied) {
-        if replica.last_committed().is_some_and(|own| snapshot_contradicts(snapshot, own)) {
+    ///
+    /// # Errors
+    /// When the snapshot is newer but no longer than the committed log. openraft panics on that, and accepts a later one.
+    pub(crate) fn compare_snapshot(
+        &self,
+        id: GroupId,
+        replica: &LocalReplica,
+        snapshot: &Applied,
+    ) -> Result<(), Status> {
+        let Some(own) = replica.last_committed() else { return Ok(()) };
+        if snapshot_contradicts(snapshot, own) {
             self.shared.environment.commits_conflict(id);
         }
+        if snapshot.log_id.is_some_and(|last| last > own && last.index <= own.index) {
+            let text = "the checkpoint ends before the entries that this replica has committed";
+            return Err(self.refuse(&MessageRefusal::Checkpoint(text.to_owned())));
+        }
+        Ok(())
     }
 
     /// Appends what `requests` carry to the replica that `way` leads to, and answers each in order.

@@ -110,7 +110,7 @@ impl RaftService {
         let checkpoints = Arc::clone(&replica.checkpoints);
         let id = message::receiver(&head.way.clone().unwrap_or_default());
         let mut receiver = self.take(move || SnapshotReceiver::begin(checkpoints, &head)).await?;
-        self.replicas.compare_snapshot(id, &replica, receiver.applied());
+        self.replicas.compare_snapshot(id, &replica, receiver.applied())?;
         let snapshot = loop {
             match self.next(&mut pieces).await? {
                 Some(Piece::Rows(rows)) => {

@@ -4,11 +4,13 @@ use std::sync::atomic::Ordering;
 
 use super::*;
 
-/// The disk of node 3 with a write that the next [`Trio`] lacks, as if that were restored from before its first election.
-async fn disk_with_lost_write() -> Disk {
+/// The disk of node 3 with writes that the next [`Trio`] lacks, as if that were restored from before its first election.
+async fn disk_with_lost_writes(count: usize) -> Disk {
     let mut trio = Trio::form().await;
-    trio.propose("x").await;
-    trio.all_have("ax").await;
+    for _ in 0..count {
+        trio.propose("x").await;
+    }
+    trio.all_have(&format!("a{}", "x".repeat(count))).await;
     let node = trio.nodes.remove(2);
     let last = trio.nodes[0].group.status().applied;
     until("the entry is applied", || node.group.status().applied >= last).await;
@@ -24,7 +26,7 @@ fn has_conflict(trio: &Trio) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_write_is_reported_although_the_same_election_was_repeated() {
-    let (disk, mut trio) = (disk_with_lost_write().await, Trio::form().await);
+    let (disk, mut trio) = (disk_with_lost_writes(1).await, Trio::form().await);
     trio.nodes.remove(2).stop().await;
     trio.propose("b").await;
     trio.return_node(3, disk).await;
@@ -34,7 +36,7 @@ async fn a_lost_write_is_reported_although_the_same_election_was_repeated() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_is_reported_only_if_it_replaces_a_committed_write() {
-    for lost in [None, Some(disk_with_lost_write().await)] {
+    for lost in [None, Some(disk_with_lost_writes(1).await)] {
         let (is_lost, mut trio) = (lost.is_some(), Trio::form().await);
         trio.nodes[2].group.checkpoint().await.unwrap();
         let outdated = trio.outdate().await;
@@ -43,6 +45,17 @@ async fn a_snapshot_is_reported_only_if_it_replaces_a_committed_write() {
         assert_eq!(has_conflict(&trio), is_lost);
         trio.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_that_is_shorter_than_the_lost_writes_is_refused() {
+    let (disk, mut trio) = (disk_with_lost_writes(20).await, Trio::form().await);
+    trio.nodes[2].group.checkpoint().await.unwrap();
+    drop(trio.outdate().await);
+    trio.return_node(3, disk).await;
+    until("it refuses", || trio.nodes[2].surroundings.refused("malformed") > 0).await;
+    assert_eq!((has_conflict(&trio), trio.nodes[2].surroundings.refused("stopped")), (true, 0));
+    trio.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
