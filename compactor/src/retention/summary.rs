@@ -2,9 +2,12 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
+use archive::leases::NodeLease;
 use archive::retention::{PendingPolicies, RetentionRecord};
 use archive::store::ArchiveStore;
+use config::RETENTION_DELAY_MS;
 use model::calendar::rfc3339;
 use model::size::{format_size, short};
 use model::{Clock, Failure, FailureKind, TimestampMs};
@@ -14,10 +17,14 @@ use crate::archive::Archive;
 use crate::role::Config;
 use crate::upkeep::inventory::Inventory;
 
+/// Within this time, a running process with a longer setting cancels a pending retention, even if the archive was idle.
+const OBJECTION_MS: i64 = 30_000;
+
 /// The retention of an archive.
 #[derive(Debug, Clone)]
 pub struct RetentionSummary {
     record: RetentionRecord,
+    read_ms: TimestampMs,
     /// What applies.
     pub current: Config,
     /// A shorter retention that has been requested.
@@ -64,20 +71,30 @@ impl RetentionSummary {
             let bytes = Inventory::current(archive).await?.bytes_lost(&current, &config);
             pending = Some(PendingRetention { config, due_ms: planned.due_ms, bytes });
         }
-        Ok(Self { record, current, pending })
+        Ok(Self { record, read_ms: archive.clock.now_ms(), current, pending })
     }
 
-    /// Applies the pending retention now, if there is one.
+    /// Applies the pending retention, if there is one. If it is new, other nodes first get the time to cancel it.
     ///
     /// # Errors
     /// When the store does not answer, or the retention has changed since it was read.
     pub async fn apply(&self, store: &ArchiveStore) -> Result<(), Failure> {
         let Some(next) = change::applied(&self.record) else { return Ok(()) };
+        if NodeLease::all(store).await?.len() > 1 {
+            tokio::time::sleep(self.objection_time()).await;
+        }
         next.create(store).await?;
         match RetentionRecord::newest(store, None).await? {
             Some(newest) if newest.policies == next.policies => Ok(()),
             _ => Err(changed_meanwhile()),
         }
+    }
+
+    /// What remains of [`OBJECTION_MS`]: all of it if the record does not show when the request was made.
+    fn objection_time(&self) -> Duration {
+        let due_ms = self.pending.as_ref().map_or(0, |pending| pending.due_ms);
+        let age_ms = self.read_ms.saturating_sub(due_ms.saturating_sub(RETENTION_DELAY_MS));
+        Duration::from_millis((OBJECTION_MS - age_ms.clamp(0, OBJECTION_MS)).unsigned_abs())
     }
 }
 
@@ -109,4 +126,51 @@ pub(super) fn when(due_ms: TimestampMs) -> String {
         return format!("waits for confirmation, because {why}");
     }
     format!("takes effect at {}", rfc3339(due_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use archive::leases::{Lease, LeaseRole};
+    use archive::testing::empty_archive;
+    use chassis::Context;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    /// An archive of `nodes` nodes, whose retention was shortened `age_ms` ago.
+    async fn shortened(nodes: u64, age_ms: i64) -> (ArchiveStore, RetentionSummary) {
+        let (store, clock) = (empty_archive(), Context::system().clock);
+        for node in 1..=nodes {
+            let lease = Lease::new(1, String::new(), String::new());
+            NodeLease::new(store.clone(), node).write(LeaseRole::Holder, &lease).await.unwrap();
+        }
+        let [long, short] = [30, 3].map(|days| RetentionRecord::of_raw(Some(days * 86_400_000)));
+        let due_ms = clock.now_ms() + RETENTION_DELAY_MS - age_ms;
+        let pending = Some(PendingPolicies { policies: short.policies, due_ms });
+        RetentionRecord { pending, ..long }.create(&store).await.unwrap();
+        let summary = RetentionSummary::read(&store, clock).await.unwrap().unwrap();
+        (store, summary)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn another_node_can_cancel_a_new_retention_while_it_is_being_applied() {
+        let (store, summary) = shortened(3, 0).await;
+        let canceled = RetentionRecord { number: 2, pending: None, ..summary.record.clone() };
+        let cancel = async {
+            sleep(Duration::from_secs(12)).await;
+            canceled.create(&store).await.unwrap();
+        };
+        let (applied, ()) = tokio::join!(summary.apply(&store), cancel);
+        assert_eq!(applied.unwrap_err().id, "err-varve-archive-conflict");
+        assert_eq!(RetentionRecord::newest(&store, None).await.unwrap(), Some(canceled));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_single_node_and_an_older_request_do_not_wait() {
+        for (nodes, age_ms) in [(1, 0), (3, OBJECTION_MS)] {
+            let ((store, summary), began) = (shortened(nodes, age_ms).await, Instant::now());
+            summary.apply(&store).await.unwrap();
+            assert_eq!(began.elapsed().as_secs(), 0);
+        }
+    }
 }
