@@ -2243,6 +2243,7 @@ components:
         scraping: { $ref: "#/components/schemas/Scraping" }
         rules: { $ref: "#/components/schemas/RuleEvaluation" }
         forwarding: { type: array, items: { $ref: "#/components/schemas/Forwarding" } }
+        awaits_archive: { type: boolean, description: "Whether the node has an `--archive.url` that the cluster has not adopted yet." }
         lacks_meta_quorum: { type: boolean, description: Whether the meta group has no leader with a quorum. }
         refused_tenants:
           type: array

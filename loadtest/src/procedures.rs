@@ -67,8 +67,7 @@ impl ProceduresArgs {
         writeln!(out, "seed {seed}: {}", operator.describe())?;
         thread::scope(|scope| {
             let sender = scope.spawn(|| history.send(&urls, &is_over));
-            let done = (0..self.steps).try_for_each(|step| {
-                (step == 0).then(|| operator.await_routine()).transpose()?;
+            let done = (0..self.steps).try_for_each(|_| {
                 let (procedure, watch) = (operator.choose(), Stopwatch::start());
                 operator.perform(procedure).with_context(|| format!("{procedure:?}"))?;
                 let samples = operator.check().with_context(|| format!("after {procedure:?}"))?;

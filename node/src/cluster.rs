@@ -213,6 +213,7 @@ mod tests {
             nodes: Vec::new(),
             partitions,
             archive: None,
+            awaits_archive: false,
             scraping: None,
             rules: None,
             forwarding: Vec::new(),

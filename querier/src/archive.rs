@@ -51,7 +51,7 @@ use std::time::Duration;
 
 use ::archive::MOVED;
 use ::archive::select::{ArchiveReader, ArchiveSnapshot, TierTimeline};
-use model::{Day, Failure, FailureKind, TenantId};
+use model::{Day, Failure, FailureKind, TenantId, TimestampMs};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -72,6 +72,10 @@ pub(crate) use tiers::shards::{Sharding, serve_shard};
 /// second or two.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The warning of [`Archive::set_unchecked`].
+pub(crate) const UNCHECKED: &str = "this cluster has never reached its --archive.url, so samples that an earlier cluster \
+                                    has stored there are missing";
+
 /// The archive of this process, once it is known to be the cluster's. Until then, queries that need it wait for a moment,
 /// and fail with 503 then. All clones are the same archive.
 #[derive(Debug, Clone)]
@@ -85,6 +89,8 @@ pub struct Archive {
 enum ArchiveAccess {
     /// The cluster has none.
     Absent,
+    /// The same, but the store that it should get is unreachable, and may have samples from before this time.
+    Unchecked(TimestampMs),
     /// It cannot be read, for this reason if one is known.
     Closed(Option<Failure>),
     Open(ArchiveReader),
@@ -100,6 +106,19 @@ impl Archive {
     pub fn set_absent(&self) {
         self.access.send_replace(ArchiveAccess::Absent);
         self.completeness.reset();
+    }
+
+    /// As [`Self::set_absent`], but reads of times before the first call warn that an earlier cluster may have had samples.
+    pub fn set_unchecked(&self, now_ms: TimestampMs) {
+        if !matches!(*self.access.borrow(), ArchiveAccess::Unchecked(_)) {
+            self.access.send_replace(ArchiveAccess::Unchecked(now_ms));
+        }
+    }
+
+    /// The warning of [`Self::set_unchecked`], if it applies to a read from `start_ms` on.
+    pub(crate) fn unchecked_warning(&self, start_ms: TimestampMs) -> Option<&'static str> {
+        matches!(*self.access.borrow(), ArchiveAccess::Unchecked(since_ms) if start_ms < since_ms)
+            .then_some(UNCHECKED)
     }
 
     /// Queries that need the archive fail with this, until it can be read.
@@ -120,7 +139,7 @@ impl Archive {
 
     /// Whether the partitions have all samples that there are, as far as this process has heard.
     pub(crate) fn is_absent(&self) -> bool {
-        matches!(*self.access.borrow(), ArchiveAccess::Absent)
+        matches!(*self.access.borrow(), ArchiveAccess::Absent | ArchiveAccess::Unchecked(_))
     }
 
     /// As [`Archive::snapshot`], for another process that has seen all days up to `archived` in it.
@@ -146,7 +165,9 @@ impl Archive {
                     );
                     return Err(Failure::new(FailureKind::Unavailable, reason.id, text));
                 }
-                ArchiveAccess::Absent | ArchiveAccess::Closed(None) => unopened(),
+                ArchiveAccess::Absent
+                | ArchiveAccess::Unchecked(_)
+                | ArchiveAccess::Closed(None) => unopened(),
             };
             // Partitions have given samples up, so there is an archive, and this process is about to hear of its place.
             if !matches!(timeout_at(deadline, access.changed()).await, Ok(Ok(()))) {

@@ -330,7 +330,9 @@ impl QueryEngine {
         let Executed { value, timings, traces } = finish_by(deadline, work).await?;
         // The client may take long to read the answer.
         limiter.release_permit();
-        let (warnings, infos) = render_some(&query.text, &limiter.take_annotations());
+        let (mut warnings, infos) = render_some(&query.text, &limiter.take_annotations());
+        let unchecked = self.shared.cache.origin().unchecked_warning(i64::MIN);
+        warnings.extend(unchecked.map(str::to_owned));
         let timings = Timings { total: started.elapsed(), ..timings };
         let statistics = query.statistics.and_then(|wanted| {
             let (recorder, samples_peak) = (limiter.recorder()?, limiter.samples_peak());

@@ -240,12 +240,16 @@ impl Ingester {
     /// # Errors
     /// When the URL names no store, there is no archive, or the meta group has no leader.
     pub(crate) async fn move_archive(&self, url: Option<String>) -> Result<bool, Failure> {
-        url.as_deref().map_or(Ok(()), check_url)?;
+        let invalid = |error| Failure { kind: FailureKind::Invalid, ..Failure::from(error) };
+        url.as_deref().map_or(Ok(()), check_url).map_err(invalid)?;
         if self.host().config().has_archive {
             let mut topology = self.topology.subscribe();
             let founded = topology.wait_for(|it| it.archive.location.is_some()).map(drop);
-            // Without an archive after that, the move is refused below.
-            _ = tokio::time::timeout(FOUNDING_TIMEOUT, founded).await;
+            if tokio::time::timeout(FOUNDING_TIMEOUT, founded).await.is_err() {
+                let text = "the cluster has not opened its archive yet; varve cluster status shows why. If \
+                            --archive.url is wrong, restart the nodes with another one";
+                return Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-away", text));
+            }
         }
         let archive = self.topology.current().archive.clone();
         let refused =
@@ -255,7 +259,8 @@ impl Ingester {
                 refused("the cluster has no archive to move; start its nodes with --archive.url")
             }
             (Some(ArchiveLocation::Url(now)), Some(url)) if is_same_place(now, url) => Ok(false),
-            _ => {
+            (Some(location), _) => {
+                url.as_deref().map_or(Ok(()), |url| self.check_move(location, url))?;
                 let command = MetaCommand::MoveArchive { url };
                 Ok(admin::propose(self.meta(), &command).await? == MetaReply::Changed)
             }

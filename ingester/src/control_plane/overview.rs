@@ -13,6 +13,7 @@ mod tasks;
 mod watch;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use model::TimestampMs;
 use model::machine::ReplicaLocation;
@@ -55,6 +56,9 @@ pub struct Overview {
     /// Where old samples are. `None` without an archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveOverview>,
+    /// Whether the node that was asked has an `--archive.url`, which the cluster has not adopted yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_archive: bool,
     /// The gateways that have scrape jobs. `None` without any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scraping: Option<ScrapingOverview>,
@@ -180,7 +184,9 @@ impl Overview {
     /// Asks every node what it has; `node` is this one, and has `here`.
     pub(crate) async fn gather(meta: &MetaAccess, node: u64, here: &[LocalPartition]) -> Self {
         let table = meta.group.machine().table();
-        Self::new(node, &table, &ask_all(meta, node, here, false).await)
+        let awaits_archive =
+            table.archive.location.is_none() && meta.health.awaits_archive.load(Ordering::Relaxed);
+        Self { awaits_archive, ..Self::new(node, &table, &ask_all(meta, node, here, false).await) }
     }
 
     /// What the table and the nodes' reports say together. A node without a report is silent.
@@ -235,6 +241,7 @@ impl Overview {
             nodes,
             partitions,
             archive,
+            awaits_archive: false,
             scraping: ScrapingOverview::new(table, reports),
             rules: RulesOverview::new(table, reports),
             forwarding: ForwardingOverview::all(reports),

@@ -41,6 +41,11 @@ impl SharedFolder {
         // There is one folder in a storage path.
         _ = self.0.set(store);
     }
+
+    /// Its path, if this node has had an archive since its start.
+    pub(crate) fn path(&self) -> Option<String> {
+        self.0.get().map(ToString::to_string)
+    }
 }
 
 impl ArchiveService {

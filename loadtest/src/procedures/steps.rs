@@ -73,16 +73,8 @@ impl<'a> Operator<'a> {
         let forwarder = Forwarder::start(&site.folder().join("prometheus"), &site.urls()[0])?;
         let mut operator =
             Self { site, settings, history, forwarder, random: seed, lost, backup, previous };
-        operator.site.start(&operator.all(), &operator.settings)?;
+        operator.start_all()?;
         Ok(operator)
-    }
-
-    /// Waits until the new cluster has had writes for a while, and is healthy.
-    pub(super) fn await_routine(&self) -> anyhow::Result<()> {
-        // The first request has many ticks.
-        self.history.await_more(1)?;
-        self.history.await_more(TICKS_BETWEEN)?;
-        self.await_health()
     }
 
     pub(super) fn describe(&self) -> String {
@@ -236,6 +228,8 @@ impl<'a> Operator<'a> {
         self.site.run("cluster recover --apply", [self.site.storage_flag(survivor)])?;
         (self.backup, self.previous) = (None, None);
         self.site.start(&[survivor], &self.settings)?;
+        // It must accept writes before the others have joined, and before it has merged anything.
+        self.history.await_more(1)?;
         self.site.start(&others, &self.settings)?;
         self.await_health()
     }

@@ -37,6 +37,9 @@ pub(super) fn of_availability(overview: &Overview) -> Vec<String> {
 /// Why archiving is stopped, which `--wait` also waits for.
 pub(super) fn of_archiving(overview: &Overview) -> Vec<String> {
     let mut lines = lines(overview.problems.iter().filter(|it| stops_archiving(it)));
+    if overview.awaits_archive {
+        lines.push("the cluster is not archiving yet: it is checking --archive.url".to_owned());
+    }
     let Some(archive) = &overview.archive else { return lines };
     lines.extend(super::show::one_copy(overview).filter(|_| !archive.is_released));
     let waiting = archive.waiting_nodes.iter();
@@ -44,9 +47,12 @@ pub(super) fn of_archiving(overview: &Overview) -> Vec<String> {
         format!("node {id} is not archiving yet: it is opening the archive, or waits for its lease")
     }));
     let copied = archive.copied_nodes.iter();
-    lines.extend(
-        copied.map(|id| format!("node {id} is not archiving: another process holds its lease")),
-    );
+    lines.extend(copied.map(|id| {
+        format!(
+            "node {id} is not archiving: another data directory has its lease; if that one is permanently gone, run \
+             varve archive take-over"
+        )
+    }));
     lines
 }
 

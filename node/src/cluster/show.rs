@@ -144,11 +144,8 @@ fn released(overview: &Overview) -> Option<String> {
 /// A rolling restart may be its remedy, so nothing waits for it.
 fn blocked_move(overview: &Overview) -> Option<String> {
     let archive = overview.archive.as_ref()?;
-    Some(format!(
-        "the archive cannot move to {}: {}",
-        archive.moves_to.as_ref()?,
-        archive.failure.as_ref()?
-    ))
+    let to = archive.moves_to.as_deref().unwrap_or("--archive.url");
+    Some(format!("the archive cannot move to {to}: {}", archive.failure.as_ref()?))
 }
 
 /// What there is to say when gateways have scrape jobs that are not executed, or not by all.

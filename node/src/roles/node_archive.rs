@@ -151,9 +151,13 @@ impl ArchiveUsers for Users {
         reader.map(set).boxed()
     }
 
-    fn query_without_archive(&self) {
+    fn query_without_archive(&self, may_have_history: bool) {
         self.retention.forget_store();
-        self.queries.set_absent();
+        if may_have_history {
+            self.queries.set_unchecked(self.clock.now_ms());
+        } else {
+            self.queries.set_absent();
+        }
     }
 
     fn fail_queries(&self, failure: Failure) {

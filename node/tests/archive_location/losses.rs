@@ -49,7 +49,16 @@ fn an_unreachable_archive_leaves_a_node_ready_but_not_healthy() {
         waited.as_ref().is_err_and(|it| it.contains("the archive cannot be used")),
         "{waited:?}"
     );
-    assert_eq!((try_write(&node, 0..2), count(&node, 0..2), readiness(&node)), (204, Some(2), 200));
+    assert!(waited.is_err_and(|it| it.contains("the cluster is not archiving yet")));
+    assert_eq!((try_write(&node, 0..2), readiness(&node)), (204, 200));
+    let (_, names) = node.client().get("/api/v1/labels", &[]).expect("the node responds");
+    let counted = query(&node, 0..2);
+    assert_eq!(counted["data"]["result"][0]["value"][1], "2");
+    for response in [names, counted.to_string()] {
+        assert!(response.contains("has never reached its --archive.url"), "{response}");
+    }
+    let moved = node.client().post("/api/v1/cluster/move-archive?url=memory:");
+    assert_eq!(moved.expect("the node responds").0, 400);
 }
 
 #[test]

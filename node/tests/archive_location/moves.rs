@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[test]
-fn memory_is_never_an_archive() {
+fn memory_is_never_an_archive_and_an_archive_does_not_move_into_itself() {
     let site = Site::new();
     let node = started(site.node("node"));
     await_state(&node, "used");
@@ -23,6 +23,9 @@ fn memory_is_never_an_archive() {
             "{result:?}"
         );
     }
+    let own = node.data.join("archive");
+    let nested = command(&node, &["archive", "move", &own.to_string_lossy(), "--no-wait"]);
+    assert!(nested.as_ref().is_err_and(|it| it.contains("they are the same")), "{nested:?}");
     let exit = site
         .node("other")
         .with_variable(URL, "memory:")
@@ -128,4 +131,16 @@ fn a_member_that_its_cluster_accepts_holds_its_lease() {
     await_state(&nodes[2], "used");
     write_and_archive(&nodes[0], HISTORY);
     assert_eq!(count(&nodes[2], HISTORY), Some(HISTORY.end));
+}
+
+#[test]
+fn the_status_says_why_a_local_archive_does_not_move_to_the_given_url() {
+    let site = Site::new();
+    let mut node = started(site.node("node"));
+    await_state(&node, "used");
+    node.stop();
+    let url = format!("s3://bucket?endpoint=http://{}", crate::varve::free_address());
+    let node = node.with_variable(URL, &url).with_variable("AWS_ACCESS_KEY_ID", "key");
+    let node = started(node.with_variable("AWS_SECRET_ACCESS_KEY", "secret"));
+    crate::await_status(&node, "the archive cannot move to --archive.url: node 1: ");
 }

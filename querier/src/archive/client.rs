@@ -182,7 +182,8 @@ impl ArchiveClient {
     }
 
     /// For reads from `start_ms` on whose results have no annotations. Call it before them, and the returned function
-    /// afterwards: it gives a warning if they have overlapped a restore, even one that has ended since.
+    /// afterwards: it gives a warning if they have overlapped a restore, even one that has ended since, or if the archive
+    /// was never reached.
     pub(crate) fn watch_restore(
         &self,
         start_ms: TimestampMs,
@@ -190,8 +191,14 @@ impl ArchiveClient {
         let before = self.restoring_reads.load(Ordering::Relaxed);
         move || {
             let was_restoring = self.restoring_reads.load(Ordering::Relaxed) != before;
-            (was_restoring && start_ms < self.completeness.since_ms()).then_some(RESTORING)
+            let is_affected = was_restoring && start_ms < self.completeness.since_ms();
+            is_affected.then_some(RESTORING).or_else(|| self.unchecked_warning(start_ms))
         }
+    }
+
+    /// As [`Archive::unchecked_warning`].
+    pub(crate) fn unchecked_warning(&self, start_ms: TimestampMs) -> Option<&'static str> {
+        self.archive.unchecked_warning(start_ms)
     }
 
     pub(super) fn partition_ids(&self) -> Vec<PartitionId> {

@@ -234,6 +234,13 @@ impl QueryEngine {
 /// Remote read and federation have no warnings, so they fail instead.
 fn check_restored(warning: Option<&str>) -> Result<(), Failure> {
     let Some(warning) = warning else { return Ok(()) };
+    if warning == crate::archive::UNCHECKED {
+        return Err(Failure::new(
+            FailureKind::Unavailable,
+            "err-varve-archive-away",
+            warning.to_owned(),
+        ));
+    }
     let text = format!("{warning}; retry when it is complete");
     Err(Failure::new(FailureKind::Unavailable, "err-varve-restore-in-progress", text))
 }

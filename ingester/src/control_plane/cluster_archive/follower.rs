@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use archive::leases::{NodeLease, POLL_INTERVAL};
@@ -37,6 +37,8 @@ pub(super) struct Follower {
     /// Has the topology, and reaches the folders of other nodes.
     pub(super) observer: Observer,
     pub(super) users: Box<dyn ArchiveUsers>,
+    /// Whether it holds its lease, or did in the archive's previous location.
+    pub(super) has_held_lease: AtomicBool,
 }
 
 /// What there is to know of the cluster: when it changes, the roles may need something else.
@@ -241,8 +243,7 @@ impl Follower {
             }
             let holds = matches!(last, Some(Standing::Holds { .. }));
             keeper.is_accepted = !holds && ingester.is_accepted().boxed().await;
-            let cluster = async { ingester.overview().await.leases() }.boxed();
-            let polled = keeper.poll(cluster).await;
+            let polled = keeper.poll(self.cluster_leases(ingester).boxed()).await;
             let is_silent = &ingester.meta().health.is_original_silent;
             is_silent.store(keeper.is_holder_silent(), Ordering::Relaxed);
             match polled {
@@ -268,6 +269,14 @@ impl Follower {
             }
             store.pause(tokio::time::sleep(POLL_INTERVAL), keeper.idle_pause()).await;
         }
+    }
+
+    /// Whether this node's cluster is the original. After a move, the node knows that even if the first new holder has died.
+    async fn cluster_leases(&self, ingester: &Ingester) -> LeaseState {
+        if self.has_held_lease.load(Ordering::Relaxed) {
+            return LeaseState::Held;
+        }
+        ingester.overview().await.leases()
     }
 
     /// Has a compactor without an ingester write whenever the nodes of its cluster hold their leases.
@@ -296,9 +305,10 @@ impl Follower {
         }
     }
 
-    /// Lets a stop wait for the archive, to write a last copy.
+    /// Lets `cluster status --wait` wait for the archive, and a stop, to write a last copy.
     fn report_awaited(&self, is_awaited: bool) {
         if let Some(ingester) = &self.ingester {
+            ingester.meta().health.awaits_archive.store(is_awaited, Ordering::Relaxed);
             ingester.set_awaits_archive(is_awaited);
         }
     }
@@ -318,6 +328,7 @@ impl Follower {
 
     fn note_standing(&self, archive: &str, standing: &Standing, now: &Situation) {
         self.report_lease(standing.state());
+        self.has_held_lease.store(standing.state() == LeaseState::Held, Ordering::Relaxed);
         self.report_awaited(matches!(standing, Standing::Waits));
         let problem = standing.problem(archive);
         if let Some(failure) = &problem {

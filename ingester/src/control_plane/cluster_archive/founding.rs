@@ -2,6 +2,7 @@
 //!
 //! If that belongs to another cluster, this one has probably started on empty disks in its place. Its answers would lack the
 //! history, and a restore would discard its writes. So the node is *suspended*: it is not ready, and rejects both.
+//! While the store is unreachable, that is unknown: the node works, and its queries warn.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -70,7 +71,7 @@ impl Follower {
         let needs_archive =
             self.has_handed_over() && self.observer.topology().current().archive.version == 0;
         if !needs_archive {
-            self.users.query_without_archive();
+            self.users.query_without_archive(self.may_have_history().await);
         }
         let Some(ingester) = own else {
             // Only ingesters propose one.
@@ -91,6 +92,16 @@ impl Follower {
         let visited = store.visit(&ingester.member()).await;
         visited.inspect_err(|error| suspend_if_foreign(ingester, error))?;
         Ok(ingester.found_archive(location).await?)
+    }
+
+    /// Whether the configured store could not be shown to be free of an earlier cluster's archive.
+    async fn may_have_history(&self) -> bool {
+        let is_new = self.observer.topology().current().archive.version == 0;
+        let Some(known) = self.archive.stores.configured().filter(|_| is_new) else { return false };
+        match self.ingester {
+            Some(_) => self.archive.has_failed_at_start.load(Ordering::Relaxed),
+            None => !matches!(timeout(OWNER_TIMEOUT, known.store.owner()).await, Ok(Ok(_))),
+        }
     }
 
     /// The cluster has an archive, so what was wrong with this node's proposal no longer matters.

@@ -8,8 +8,8 @@
 //! | the same, but the machine was restarted, or the folder was moved | contends, and takes it if the holder does not respond |
 //! | any other, or the folder is a copy | the same if its cluster accepts it; otherwise contends until an operator transfers it |
 //!
-//! A folder with another creation time is a copy, unless it has replaced its original: on the same host, it has the original's
-//! path, or that path no longer has a lease.
+//! A folder with another creation time is a copy, unless it has replaced its original: on the same machine, it has the
+//! original's path, or that path no longer has a lease. A host name is no evidence of that: pods of two namespaces share it.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -61,6 +61,9 @@ struct SavedLease {
     /// When the folder was created, in nanoseconds since the Unix epoch. Unlike `identity`, that survives a reboot, and the
     /// move of a volume to another machine. No program can set it, so a copy of the files has another one.
     created_ns: Option<u64>,
+    /// The result of [`machine`].
+    #[serde(default)]
+    machine: Option<String>,
 }
 
 /// Takes and renews the lease of this node.
@@ -71,6 +74,7 @@ pub(super) struct LeaseKeeper {
     folder: PathBuf,
     identity: Option<String>,
     created_ns: Option<u64>,
+    machine: Option<String>,
     /// Whether the folder in which the saved lease was taken is gone, or this one is in its place.
     has_replaced_original: bool,
     /// Whether the cluster treats this process as its node. Set by the caller before a poll.
@@ -104,15 +108,19 @@ impl LeaseKeeper {
         let read = blocking::run(move || {
             let file = fs::read(path.join(FILE)).unwrap_or_default();
             let saved = serde_json::from_slice::<SavedLease>(&file).ok();
-            let has_replaced = saved.as_ref().is_some_and(|it| replaces(&own, &it.lease.process));
-            (saved, identity(&path), created_ns(&path), has_replaced)
+            let machine = machine();
+            let local = saved.as_ref().filter(|it| machine.is_some() && it.machine == machine);
+            let has_replaced = local.is_some_and(|it| replaces(&own, &it.lease.process));
+            (saved, identity(&path), created_ns(&path), machine, has_replaced)
         });
-        let (saved, identity, created_ns, has_replaced_original) = read.await.unwrap_or_default();
+        let (saved, identity, created_ns, machine, has_replaced_original) =
+            read.await.unwrap_or_default();
         Self {
             node,
             folder,
             identity,
             created_ns,
+            machine,
             own: Lease::new(0, Uuid::new_v4().to_string(), process),
             has_replaced_original,
             is_accepted: false,
@@ -260,6 +268,7 @@ impl LeaseKeeper {
             lease: lease.clone(),
             identity: self.identity.clone(),
             created_ns: self.created_ns,
+            machine: self.machine.clone(),
         };
         let (folder, file) = (self.folder.clone(), saved.clone());
         let written = blocking::run(move || save(&folder, &file)).await;
@@ -319,6 +328,14 @@ fn replaces(own: &str, earlier: &str) -> bool {
     let is_gone = |path: &str| Path::new(path).join(FILE).try_exists().is_ok_and(|exists| !exists);
     let parts = own.split_once(':').zip(earlier.split_once(':'));
     own == earlier || parts.is_some_and(|((host, _), (other, path))| host == other && is_gone(path))
+}
+
+/// Identifies the installed system, across reboots. Machines that were made from one image differ in their machine ID.
+/// Containers may share that, but each has a new root directory.
+fn machine() -> Option<String> {
+    let id = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    let root_ns = created_ns(Path::new("/")).map(|ns| ns.to_string()).unwrap_or_default();
+    Some(format!("{} {root_ns}", id.trim())).filter(|machine| machine != " ")
 }
 
 fn identity(folder: &Path) -> Option<String> {

@@ -144,7 +144,7 @@ impl Mover {
         url: &str,
         version: u64,
     ) -> Result<Destination, Failure> {
-        self.check_place(location, url)?;
+        self.ingester.check_move(location, url)?;
         let is_own = is_same_place(url, &self.stores.own_place());
         if is_own {
             self.check_return(url).await?;
@@ -264,23 +264,6 @@ impl Mover {
         Ok(admin::propose(self.ingester.meta(), &command).await? == MetaReply::Changed)
     }
 
-    /// Refuses a place in the one where the archive is, or around it.
-    fn check_place(&self, location: &ArchiveLocation, url: &str) -> Result<(), Failure> {
-        let now = match location {
-            ArchiveLocation::Url(there) => Some(there.clone()),
-            ArchiveLocation::Node(node) => {
-                (*node == self.ingester.node()).then(|| self.stores.own_place())
-            }
-        };
-        if let Some(now) = now.filter(|now| is_nested_place(now, url)) {
-            return Err(refusal(format!(
-                "the archive cannot move from {now} to {url}: one contains the other; specify a separate location \
-                 with varve archive move"
-            )));
-        }
-        Ok(())
-    }
-
     /// Refuses a move to `url`, this node's own directory, unless the archive would work and stay there.
     async fn check_return(&self, url: &str) -> Result<(), Failure> {
         if self.ingester.topology.current().nodes.len() > 1 {
@@ -323,6 +306,25 @@ impl Mover {
             }
             _ => None,
         })
+    }
+}
+
+impl Ingester {
+    /// Refuses a destination that is the archive's `location`, inside it or around it.
+    pub(super) fn check_move(&self, location: &ArchiveLocation, url: &str) -> Result<(), Failure> {
+        let now = match location {
+            ArchiveLocation::Url(there) => Some(there.clone()),
+            ArchiveLocation::Node(node) => {
+                self.shared_folder.path().filter(|_| *node == self.node())
+            }
+        };
+        if let Some(now) = now.filter(|now| is_nested_place(now, url)) {
+            return Err(refusal(format!(
+                "the archive cannot move from {now} to {url}: they are the same, or one contains the other; specify a \
+                 separate location with varve archive move"
+            )));
+        }
+        Ok(())
     }
 }
 

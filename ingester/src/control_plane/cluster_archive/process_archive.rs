@@ -41,8 +41,8 @@ pub trait ArchiveUsers: Debug + Send + Sync {
     /// Queries read `store` from now on.
     fn query_from<'a>(&'a self, store: &'a ArchiveStore) -> BoxFuture<'a, ()>;
 
-    /// The cluster has no archive, so queries read only the partitions.
-    fn query_without_archive(&self);
+    /// The cluster has no archive, so queries read only the partitions. They warn if the configured store `may_have_history`.
+    fn query_without_archive(&self, may_have_history: bool);
 
     /// Queries that need the archive fail with `failure` from now on.
     fn fail_queries(&self, failure: Failure);
@@ -129,7 +129,8 @@ impl ProcessArchive {
             select(pin!(watch::run(&watcher, &stores)), pin!(stopping)).await;
         });
         let observer = Observer::new(ingester.topology(), ingester.dialer());
-        Follower { archive: self, ingester: Some(ingester), observer, users }.start(&context.tasks);
+        let (ingester, has_held_lease) = (Some(ingester), AtomicBool::new(false));
+        Follower { archive: self, ingester, observer, users, has_held_lease }.start(&context.tasks);
     }
 
     /// Follows the cluster's archive in the background, in a process without an ingester.
@@ -140,6 +141,7 @@ impl ProcessArchive {
         context: &Context,
     ) {
         restore::report(observer.topology(), context);
-        Follower { archive: self, ingester: None, observer, users }.start(&context.tasks);
+        let (ingester, has_held_lease) = (None, AtomicBool::new(false));
+        Follower { archive: self, ingester, observer, users, has_held_lease }.start(&context.tasks);
     }
 }

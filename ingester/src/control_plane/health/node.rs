@@ -45,6 +45,8 @@ pub(crate) struct NodeHealth {
     pub(crate) others: ReportedProblems,
     /// Of its lease in the archive.
     pub(crate) lease: Arc<Mutex<LeaseState>>,
+    /// Whether it is about to use a shared archive.
+    pub(crate) awaits_archive: Arc<AtomicBool>,
     /// If it is a copy: whether its original is down.
     pub(crate) is_original_silent: Arc<AtomicBool>,
     /// Whether it polls the archive for the cluster, and finds it idle.
@@ -63,6 +65,7 @@ impl NodeHealth {
             location: Arc::default(),
             others,
             lease: Arc::default(),
+            awaits_archive: Arc::default(),
             is_original_silent: Arc::default(),
             is_archive_idle: Arc::default(),
         }

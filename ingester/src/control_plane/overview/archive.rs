@@ -31,7 +31,7 @@ pub struct ArchiveOverview {
     /// Bytes of the whole archive, as far as it is known.
     #[serde(default)]
     pub total_bytes: u64,
-    /// Why the move does not go on at the moment.
+    /// Why the move does not continue, or why the move to `--archive.url` does not begin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
     /// Nodes that answer, and do not hold their lease at the URL yet.
@@ -87,7 +87,8 @@ impl ArchiveOverview {
         let is_idle = !nodes(|it| it.is_archive_idle && it.has_meta_quorum).is_empty()
             && reports.values().all(|report| report.level >= level::NOTICES);
         let moves_to = archive.moves_to.clone();
-        let reports = reports.iter().filter(|_| moves_to.is_some());
+        // A move from a node's directory to `--archive.url` begins only once that store works.
+        let reports = reports.iter().filter(|_| moves_to.is_some() || node.is_some());
         let told = reports.filter_map(|(node, report)| Some((node, report.archive_copy.as_ref()?)));
         let told: Vec<(&u64, &ArchiveCopy)> = told.collect();
         // One node copies, and each may lack something.

@@ -154,6 +154,18 @@ async fn files_that_have_replaced_their_original_get_its_lease() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_clone_with_the_host_name_and_path_of_a_stopped_original_is_a_copy() {
+    let node = NodeLease::new(empty_archive(), 1);
+    let (folder, first) = original(&node).await;
+    let (machine, created_ns) = (Some("another".to_owned()), Some(1));
+    let saved = SavedLease { identity: None, created_ns, machine, ..first.saved.unwrap() };
+    save(folder.path(), &saved).unwrap();
+    let mut clone = start(&node, &folder).await;
+    clone.created_ns = Some(2);
+    assert_eq!(run([&mut clone]).await, [Standing::Outdated { holder: first.own.process }]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_outdated_folder_that_its_cluster_accepts_gets_the_lease_unless_the_holder_runs() {
     let node = NodeLease::new(empty_archive(), 1);
     let (folder, _) = original(&node).await;

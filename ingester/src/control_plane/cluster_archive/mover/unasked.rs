@@ -35,15 +35,7 @@ impl Mover {
             ArchiveLocation::Node(_) if *location == ABANDONED => return Ok(false),
             ArchiveLocation::Node(_) if !is_nested_place(&known.url, &self.stores.own_place()) => {
                 let member = Member { has_handed_over: false, ..self.ingester.member() };
-                match known.store.visit(&member).await {
-                    Err(error) if error.is_final() => {
-                        warn!(
-                            "the archive stays in the data directory, because --archive.url cannot be used: {error}"
-                        );
-                        return Ok(true);
-                    }
-                    visited => _ = visited?,
-                }
+                known.store.visit(&member).await?;
             }
             ArchiveLocation::Url(_) | ArchiveLocation::Node(_) => return Ok(false),
         }
