@@ -8,13 +8,13 @@ use chassis::problems::{ProblemKind, Problems};
 use model::Failure;
 
 /// The errors that say something about the store, and not about one of its objects.
-const IDS: [&str; 3] =
-    ["err-varve-archive-refused", "err-varve-archive-away", "err-varve-archive-gone"];
+const IDS: [&str; 3] = ["err-varve-archive-refused", "err-varve-archive-away", GONE];
+const GONE: &str = "err-varve-archive-gone";
 
 /// An attempt that has not failed after this time shows that the store works. A merge may take hours.
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
 
-/// Sets the problem from the second failure in a row, and clears it when dropped.
+/// Sets the problem from the second failure in a row, or at once if the archive is gone, and clears it when dropped.
 #[derive(Debug)]
 pub(crate) struct StoreFailure {
     problems: Problems,
@@ -45,8 +45,16 @@ impl StoreFailure {
         outcome
     }
 
+    /// Notes how an attempt has ended, of which only the loss of the whole archive counts.
+    pub(crate) fn note_if_gone(&mut self, failure: Option<&Failure>) {
+        match failure.filter(|failure| failure.id == GONE) {
+            Some(failure) => self.note(failure),
+            None => self.clear(),
+        }
+    }
+
     fn note(&mut self, failure: &Failure) {
-        self.failures = self.failures.saturating_add(1);
+        self.failures = self.failures.saturating_add(if failure.id == GONE { 2 } else { 1 });
         if self.failures > 1 {
             let text = format!("the archive cannot be used, so compaction is paused: {failure}");
             self.problems.set(ProblemKind::ArchiveFailing, Some(text));
@@ -99,5 +107,8 @@ mod tests {
             }
             assert!(!problems.has(ProblemKind::ArchiveFailing), "{ending}");
         }
+        assert!(fail(&mut watcher, GONE).await);
+        watcher.note_if_gone(None);
+        assert!(!problems.has(ProblemKind::ArchiveFailing));
     }
 }

@@ -21,7 +21,7 @@ use model::Day;
 use self::contents::{ArchivedFile, Contents};
 pub(crate) use self::show::short;
 pub(crate) use self::verify::ProgressLine;
-use crate::cli::output::Output;
+use crate::cli::output::{Output, report};
 use crate::cli::print;
 use crate::cluster::command::{CommandArgs, WaitArgs};
 use crate::cluster::{overview, progress};
@@ -58,7 +58,8 @@ pub(crate) enum Archive {
         args: ArchiveArgs,
     },
     /// Allow queries to return the remaining data of days that have lost samples. Until then, queries of these days
-    /// fail. If the location is empty, a running node begins a new archive there.
+    /// fail. If the location is empty, a running node begins a new archive there. First copy missing files back from a
+    /// backup if you have one: an import cannot bring their raw samples back afterwards.
     AcceptLoss(ArchiveArgs),
     /// Copy a backup into the emptied archive of a cluster whose nodes are intact.
     Refill {
@@ -176,6 +177,12 @@ async fn accept_loss(args: &ArchiveArgs) -> anyhow::Result<()> {
     emptied::begin_again(args).await?;
     let contents = args.open().await?;
     let mut accepted = Box::pin(contents.gaps().accept_missing_files()).await?;
+    if !accepted.is_empty() {
+        report(
+            "warning: the missing files were removed from their tables; neither copying them back from a backup nor an \
+             import brings their raw samples back now, but varve archive restore --from can still read that backup",
+        );
+    }
     accepted.extend(contents.gaps().accept().await?);
     let mut days: Vec<String> = accepted.iter().map(ToString::to_string).collect();
     let unrestored = RestoreLosses::new(contents.store.clone()).accept().await?;

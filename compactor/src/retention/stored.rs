@@ -25,6 +25,7 @@ use super::{AGE_MS_MAX, Retention, problem};
 use crate::archive::Archive;
 use crate::metrics::RetentionMetrics;
 use crate::role::Config;
+use crate::store_failure::StoreFailure;
 
 /// Between two reads of the record.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -216,6 +217,8 @@ impl StoredRetention {
     async fn follow(&self, inputs: &Inputs, reported: &mut Option<(RetentionRecord, Instant)>) {
         let Some(store) = &inputs.store else { return std::future::pending().await };
         let mut has_failed = false;
+        // Between two shipments, this is the most frequent reader of the archive.
+        let mut store_failure = StoreFailure::new(self.0.problems.clone());
         loop {
             let followed = match self.refresh(store, inputs.may_write).await {
                 Ok(Some(record)) => self.report(store, record, reported).await,
@@ -227,6 +230,7 @@ impl StoredRetention {
                 warn!(%error, "failed to read or update the archive's retention; will retry");
             }
             has_failed = followed.is_err();
+            store_failure.note_if_gone(followed.as_ref().err());
             // A pending change becomes due without a change in the store.
             let is_pending = reported.as_ref().is_some_and(|(record, _)| record.pending.is_some());
             let longest = if has_failed || is_pending { 6 * POLL_INTERVAL } else { IDLE_PAUSE_MAX };

@@ -20,13 +20,14 @@ mod destination;
 mod generations;
 mod listing;
 mod manifest;
+mod refill;
 mod rotation;
 mod run;
 #[cfg(test)]
 mod tests;
 mod view;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -217,18 +218,21 @@ impl Backup {
                 top(path) == "merges" && (is_transferred || path.extension() == Some("json"));
             theirs.is_some() && (is_record || ["gaps", "unrestored"].contains(&top(path)))
         };
-        let is_foreign = |(path, bytes): (&Path, &u64)| {
-            self.manifest.get(path).is_none()
-                && !is_of_restore(path)
-                && !is_placeholder(path, *bytes)
-        };
-        if present.iter().any(is_foreign) || (theirs.is_some() && theirs != ours && !is_transferred)
+        let is_foreign = |path: &Path| !is_of_restore(path);
+        if self.unlisted(&present).any(is_foreign)
+            || (theirs.is_some() && theirs != ours && !is_transferred)
         {
             return Err(rejected(format!(
                 "{to} is not empty; restore the backup to an empty directory or prefix"
             )));
         }
         Ok(present)
+    }
+
+    /// Those of the `present` objects that it does not have.
+    fn unlisted<'a>(&'a self, present: &'a BTreeMap<Path, u64>) -> impl Iterator<Item = &'a Path> {
+        let objects = present.iter().filter(|(path, bytes)| !is_placeholder(path, **bytes));
+        objects.map(|(path, _)| path).filter(|path| self.manifest.get(path).is_none())
     }
 
     /// Makes `to` an ordinary archive of the original cluster. It can be repeated until a node uses `to`, also after a
@@ -239,10 +243,24 @@ impl Backup {
     /// # Errors
     /// When `to` has other objects, the generation is removed meanwhile, or a store fails.
     pub async fn copy_to(&self, to: &ArchiveStore) -> Result<Vec<Path>, Failure> {
-        let (stored, present) = (self.stored_sizes().await?, self.check_destination(to).await?);
+        let present = self.check_destination(to).await?;
+        self.copy_objects(to, &present, &BTreeSet::new()).await
+    }
+
+    /// Copies all objects except those in the `skipped` directories, and the owner last.
+    async fn copy_objects(
+        &self,
+        to: &ArchiveStore,
+        present: &BTreeMap<Path, u64>,
+        skipped: &BTreeSet<&str>,
+    ) -> Result<Vec<Path>, Failure> {
+        let stored = self.stored_sizes().await?;
         let copy = ArchiveCopy::new(self.store.clone(), to.clone());
         let (copy, mut copies, mut damaged) = (&copy, Vec::new(), Vec::new());
-        for entry in self.manifest.objects.iter().filter(|entry| entry.path.as_ref() != OWNER) {
+        for entry in &self.manifest.objects {
+            if entry.path.as_ref() == OWNER || skipped.contains(parent(&entry.path)) {
+                continue;
+            }
             let Some(bytes) = stored.get(entry.location()) else {
                 damaged.push(entry.path.clone());
                 continue;
@@ -303,6 +321,11 @@ fn is_placeholder(path: &Path, bytes: u64) -> bool {
 /// The first part of a name.
 fn top(path: &Path) -> &str {
     path.as_ref().split('/').next().unwrap_or_default()
+}
+
+/// All parts of a name but the last.
+fn parent(path: &Path) -> &str {
+    path.as_ref().rsplit_once('/').map_or("", |(directory, _)| directory)
 }
 
 /// An error of the store that a backup is written to. The causes are those of an archive, but the flags are not.

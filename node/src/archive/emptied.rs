@@ -34,12 +34,21 @@ pub(super) async fn refill(from: &str, args: &ArchiveArgs) -> anyhow::Result<()>
     let backup = Backup::open_generation(&store, args.generation).await?;
     let backup = backup.with_context(|| format!("there is no backup at {store}"))?;
     let to = open_store(&at(url))?.context("--archive.url is neither a bucket nor a directory")?;
-    let damaged: Vec<String> = backup.copy_to(&to).await?.iter().map(ToString::to_string).collect();
+    let cluster = backup.archive().owner().await?;
+    let cluster =
+        cluster.context("the backup has lost its varve.json; run varve archive verify")?;
+    let damaged = backup.refill(&to).await;
+    let damaged =
+        damaged.with_context(|| format!("cannot copy the backup of cluster {cluster}"))?;
+    let damaged: Vec<String> = damaged.iter().map(ToString::to_string).collect();
     print(&match args.output {
         Output::Text => format!(
-            "{to} has the archive again; varve cluster status names the days that the backup lacks"
+            "{to} has the archive of cluster {cluster} again; varve cluster status names the days that the backup lacks, or \
+             says that the archive belongs to another cluster"
         ),
-        Output::Json => serde_json::json!({ "damaged": damaged }).to_string(),
+        Output::Json => {
+            serde_json::json!({ "cluster": cluster.to_string(), "damaged": damaged }).to_string()
+        }
     })?;
     ensure!(
         damaged.is_empty(),

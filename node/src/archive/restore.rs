@@ -42,7 +42,8 @@ pub(crate) struct RestoreArgs {
     /// Transfer the archive to a new cluster and prepare --storage.path. Without this flag, nothing is changed.
     #[arg(long)]
     apply: bool,
-    /// Do not check whether the old cluster is running. If it is, it loses the use of the archive.
+    /// Do not check whether the old cluster is running. If it is, it loses the use of the archive. Has no effect with
+    /// --drill.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -99,16 +100,15 @@ impl RestoreArgs {
         ArchiveDeletes::new(source.clone()).newest().await?;
         let mut report = RestoreReport::read(&source, &survey, state.as_ref()).await?;
         let is_drill = self.purpose.drill || self.state.samples_only;
-        report.drill = is_drill;
+        (report.drill, report.is_in_place) = (is_drill, backup.is_none());
+        let accepts_one_copy = is_drill || self.purpose.single_copy;
         if is_own && backup.is_some() {
-            report.single_copy = lost_redundancy(&source).await?;
+            report.single_copy = lost_redundancy(&source, accepts_one_copy).await?;
         }
         if !self.apply {
             return report.print(self.archive.output);
         }
-        if let Some(text) =
-            report.single_copy.as_ref().filter(|_| !is_drill && !self.purpose.single_copy)
-        {
+        if let Some(text) = report.single_copy.as_ref().filter(|_| !accepts_one_copy) {
             bail!("{text}");
         }
         let unwritable =
@@ -123,7 +123,7 @@ impl RestoreArgs {
             report.set_warnings(&survey, state.as_ref(), damage);
         }
         let (cluster, clock) = (ingester::successor_id(survey.owner), Context::system().clock);
-        if !self.force {
+        if !self.force || self.purpose.drill {
             self.check_stopped(&survey, clock.now_ms()).await?;
         }
         let now_ms = clock.now_ms();
@@ -204,15 +204,24 @@ impl RestoreArgs {
 
     async fn check_stopped(&self, survey: &RestoreSurvey, now_ms: i64) -> anyhow::Result<()> {
         let cluster = survey.owner;
+        let remedy = |usual: &'static str| match self.purpose.drill || self.state.samples_only {
+            true => {
+                "a drill without --from would take its archive permanently; run varve backup, and restore that with \
+                 --from and an empty --archive.url"
+            }
+            false => usual,
+        };
         match survey.activity(now_ms).await? {
             Some(OwnerActivity::Responds(processes)) => bail!(
-                "cluster {cluster} is still running at {}; stop it, or add --force to take its archive anyway",
-                processes.join(" and ")
+                "cluster {cluster} is still running at {}; {}",
+                processes.join(" and "),
+                remedy("stop it, or add --force to take its archive anyway")
             ),
             // The objects of a backup were just copied.
             Some(OwnerActivity::WroteRecently(age_ms)) if self.from.is_none() => bail!(
-                "cluster {cluster} wrote to the archive {} minutes ago and may still be running; if it is stopped, add --force",
-                age_ms / 60_000
+                "cluster {cluster} wrote to the archive {} minutes ago and may still be running; {}",
+                age_ms / 60_000,
+                remedy("if it is stopped, add --force")
             ),
             _ => Ok(()),
         }
@@ -246,17 +255,26 @@ impl StateArgs {
 }
 
 /// Why the backup in `store` should not be restored into a data directory, if its cluster was replicated.
-async fn lost_redundancy(store: &ArchiveStore) -> anyhow::Result<Option<String>> {
+async fn lost_redundancy(
+    store: &ArchiveStore,
+    is_accepted: bool,
+) -> anyhow::Result<Option<String>> {
     let stored = match RecoveryCopies::new(store.clone()).newest_state().await {
         Err(error) if error.is_damage() => None,
         read => read?,
     };
     let replicas = stored.and_then(|it| it.state.replicas).filter(|replicas| *replicas > 1);
+    let advice = match is_accepted {
+        true => "",
+        false => {
+            "; set --archive.url to an empty bucket or shared directory that all nodes can reach, or accept that with \
+             --single-copy"
+        }
+    };
     Ok(replicas.map(|replicas| {
         format!(
             "the cluster kept {replicas} replicas, but the restored samples would be only in this data directory, and lost \
-             with its disk; set --archive.url to an empty bucket or shared directory that all nodes can reach, or accept that \
-             with --single-copy"
+             with its disk{advice}"
         )
     }))
 }

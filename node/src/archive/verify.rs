@@ -106,7 +106,14 @@ pub(super) async fn verify(
         0 => ArchiveGap::failure(&gaps)
             .or_else(|| RestoreLosses::failure(&losses))
             .map_or(Ok(()), |failure| Err(failure.into())),
-        damaged => bail!("{damaged} of {} files are damaged or missing", verified.files),
+        damaged if backup.is_some() => {
+            bail!("{damaged} of {} files are damaged or missing", verified.files)
+        }
+        damaged => bail!(
+            "{damaged} of {} files are damaged or missing; copy them from a backup, which has them under the same paths; \
+             only if no backup has them, run varve archive accept-loss, which cannot be undone",
+            verified.files
+        ),
     }
 }
 

@@ -13,6 +13,7 @@ use crate::cli::print;
 #[derive(Debug, Subcommand)]
 pub(super) enum GenerationCommand {
     /// List the generations of a backup.
+    #[command(alias = "list")]
     Ls {
         /// The backup's directory or bucket.
         #[arg(value_name = "URL")]
@@ -24,6 +25,7 @@ pub(super) enum GenerationCommand {
         output: Output,
     },
     /// Remove generations, and the objects that no other generation has. This cannot be undone.
+    #[command(aliases = ["remove", "delete"])]
     Rm {
         /// The backup's directory or bucket.
         #[arg(value_name = "URL")]

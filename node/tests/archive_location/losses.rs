@@ -84,12 +84,32 @@ fn an_archive_that_was_refilled_from_a_backup_works_and_can_be_restored() {
     let (archive, backup) = (site.path("archive"), site.path("backup"));
     let mut node = with_history(site.node("node").with_variable(URL, &archive));
     command(&node, &["backup", &backup]).expect("the backup is complete");
+    assert!(ask(&["backup", "list", &backup]).is_ok_and(|it| it.contains("GENERATION")));
     node.stop();
     empty(&archive);
     node.start();
     await_status(&node, "is empty, but previously held samples");
-    ask(&["archive", "refill", "--from", &backup, "--archive.url", &archive])
-        .expect("it is refilled");
+    await_status(&node, "varve archive refill");
+    let refill = || ask(&["archive", "refill", "--from", &backup, "--archive.url", &archive]);
+    let leave = |directory: &str| {
+        let path = format!("{archive}/{directory}/00000000000000000001.json");
+        fs::create_dir_all(format!("{archive}/{directory}")).expect("there is room");
+        fs::write(&path, "{}").expect("there is room");
+        path
+    };
+    for (directory, reason) in
+        [("photos", "contains photos/"), ("copies/state/1", "another cluster")]
+    {
+        let path = leave(directory);
+        let refusal = refill().expect_err("it is not of this cluster");
+        assert!(refusal.contains(reason), "{refusal}");
+        fs::remove_file(path).expect("it exists");
+    }
+    // Nodes keep writing recovery copies after the loss.
+    let copy = leave("copies/samples/0_9");
+    assert!(refill().expect("it is refilled").contains("has the archive of cluster "));
+    fs::remove_file(copy).expect("it was kept");
+    assert!(refill().is_err_and(|it| it.contains("is not empty")));
     await_state(&node, "used");
     await_all(&node, HISTORY);
 

@@ -100,7 +100,8 @@ fn the_backup_of_a_replicated_cluster_is_not_restored_to_one_disk_unasked() {
     assert!(refusal.contains("--archive.url") && refusal.contains("--single-copy"), "{refusal}");
     assert!(!fs::exists(site.path("new")).unwrap());
     for (name, flag) in [("chosen", "--single-copy"), ("drill", "--drill")] {
-        assert!(restore(name, &[flag]).expect("it is wanted")["single_copy"].is_string());
+        let report = restore(name, &[flag]).expect("it is wanted");
+        assert!(report["single_copy"].as_str().is_some_and(|it| !it.contains("--single-copy")));
     }
     restore("new/0", &["--archive.url", &site.path("archive")]).expect("it is shared");
     // The factor of the old cluster applies, as if `set-replication` had raised it.
@@ -242,6 +243,13 @@ fn a_node_with_nothing_to_copy_does_not_need_its_archive_to_stop() {
     node.start();
     await_archive(&node, "used");
     site.write(&node, "kept", 0..1);
+    let data = site.path("drill");
+    let drill =
+        ["archive", "restore", "--drill", "--archive.url", &archive, "--storage.path", &data];
+    let preview = eventually("a dry run", || ask(&drill));
+    assert!(preview.contains("takes over this archive"), "{preview}");
+    let refusal = ask(&[&drill[..], &["--apply", "--force"]].concat()).expect_err("it is running");
+    assert!(refusal.contains("with --from") && !refusal.contains("add --force"), "{refusal}");
     node.stop();
     // A node copies everything once after its start.
     let started_ms = loadtest::clock::now_ms();

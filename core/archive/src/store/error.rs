@@ -205,8 +205,8 @@ pub enum Error {
     },
     /// Samples were there, and nothing is.
     #[error(
-        "the archive {archive} is empty, but previously held samples of this cluster. Mount its directory, or restore \
-         its objects; if they are lost, run `varve archive accept-loss`"
+        "the archive {archive} is empty, but previously held samples of this cluster. Mount its directory, or copy a \
+         backup there with `varve archive refill`; without a backup, run `varve archive accept-loss`"
     )]
     Gone {
         /// The store.

@@ -167,8 +167,8 @@ mod tests {
         assert!(said.is_retryable() && !said.is_final(), "its folder may be mounted late");
         assert_eq!(
             said.to_string(),
-            "the archive memory: is empty, but previously held samples of this cluster. Mount its directory, or restore \
-             its objects; if they are lost, run `varve archive accept-loss`"
+            "the archive memory: is empty, but previously held samples of this cluster. Mount its directory, or copy a \
+             backup there with `varve archive refill`; without a backup, run `varve archive accept-loss`"
         );
         assert_eq!(store.owner().await.unwrap(), None, "nothing is left in the wrong place");
         own.has_handed_over = false;

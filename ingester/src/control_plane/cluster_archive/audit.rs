@@ -165,7 +165,7 @@ impl Audit<'_> {
             let more = if missing.len() > 1 { " and of more days" } else { "" };
             format!(
                 "the archive lacks files of {first}{more}, and queries that need them fail; `varve archive verify` lists \
-                 them; restore them from a backup, or run `varve archive accept-loss`"
+                 them; copy them from the same paths in a backup, or else run `varve archive accept-loss`"
             )
         }))
     }

@@ -14,6 +14,8 @@ use crate::control_plane::overview::{Overview, PartitionOverview, ProblemOvervie
 const QUORUM_GRACE: Duration = Duration::from_secs(5);
 /// How long the archive may fail before that is a problem. It has been retried by then.
 const ARCHIVE_GRACE: Duration = Duration::from_secs(10);
+/// Part of the message for an archive that is gone, which no retry brings back. Failures arrive here as text.
+const ARCHIVE_GONE: &str = "is empty, but previously held samples";
 /// How long no ruler may run before that is a problem. It takes a few seconds to start, or to find a new leader.
 const RULER_GRACE: Duration = Duration::from_secs(8);
 /// The most partitions that a message names.
@@ -118,6 +120,8 @@ impl Verdict {
 
     /// Takes what is wrong with the archive now, if anything.
     pub(super) fn note_archive(&mut self, failure: Option<String>) {
+        let is_gone = failure.as_ref().is_some_and(|text| text.contains(ARCHIVE_GONE));
+        self.archive.grace = if is_gone { Duration::ZERO } else { ARCHIVE_GRACE };
         self.archive.note(failure, &self.problems);
     }
 
@@ -314,6 +318,17 @@ mod tests {
         assert!(verdict.note_cluster(&without(&[0, 1])).unwrap().starts_with(text));
         assert!(verdict.note_cluster(&without(&[1])).unwrap().contains("for partition 1;"));
         assert_eq!(verdict.note_cluster(&without(&[0])), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_archive_that_is_gone_is_a_problem_at_once() {
+        let problems = Problems::default();
+        let mut verdict = Verdict::new(problems.clone());
+        verdict.note_archive(Some("it does not respond".to_owned()));
+        assert!(!problems.has(ProblemKind::ArchiveFailing));
+        let gone = archive::store::Error::Gone { archive: "memory:".to_owned() };
+        verdict.note_archive(Some(gone.to_string()));
+        assert!(problems.has(ProblemKind::ArchiveFailing));
     }
 
     #[test]

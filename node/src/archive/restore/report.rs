@@ -30,6 +30,9 @@ pub(super) struct RestoreReport {
     alertmanager_configurations: usize,
     retention: Option<String>,
     pub(super) drill: bool,
+    /// Whether the archive itself is transferred, rather than a copy of a backup.
+    #[serde(skip)]
+    pub(super) is_in_place: bool,
     /// Why the restored samples have less redundancy than they had, if so.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) single_copy: Option<String>,
@@ -60,6 +63,7 @@ impl RestoreReport {
             alertmanager_configurations: count("unit/notify/"),
             retention: retention.map(|it| it.current.to_string().replace('\n', "; ")),
             drill: false,
+            is_in_place: false,
             single_copy: None,
             warnings: warnings(survey, stored),
         })
@@ -114,6 +118,11 @@ impl RestoreReport {
                 "this is a drill: the cluster stays muted until you run varve cluster end-drill"
                     .to_owned(),
             );
+        }
+        if self.drill && self.is_in_place && self.new_cluster.is_none() {
+            let text = "warning: without --from, the drill takes over this archive permanently; to test a cluster that is \
+                        still in use, restore its backup with --from and an empty --archive.url";
+            lines.push(text.to_owned());
         }
         lines.push(match &self.new_cluster {
             None => "nothing was changed; add --apply to restore".to_owned(),
