@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use archive::backup::Backup;
 use archive::imports::Overlap;
 use archive::store;
@@ -23,7 +23,7 @@ use transfer::backup::GenerationSource;
 use transfer::blocks::BlockSource;
 use transfer::import::{DayAction, ImportOptions, ImportPlan, Importer};
 use transfer::remote_read::RemoteReadSource;
-use transfer::source::ImportSource;
+use transfer::source::{ImportSource, SourceFilter};
 use transfer::text::{FileFormat, FileSource};
 
 use self::bucket::BucketFlags;
@@ -229,8 +229,18 @@ impl ImportFlags {
         let tenant = tenant.or(self.tenant.as_deref()).map(TenantId::new).transpose()?;
         let (tenant, clock) =
             (tenant.unwrap_or_else(TenantId::anonymous), chassis::Context::system().clock);
-        let selectors = self.options()?.selectors;
+        let ImportOptions { selectors, range, .. } = self.options()?;
         let sources = GenerationSource::open(&backup, &tenant, &selectors, &clock, runtime)?;
+        let filter = SourceFilter { range, selectors };
+        if !sources.iter().any(|source| source.may_have_samples(&filter)) {
+            let mut lines = vec![format!(
+                "no series match in generation {} of the backup, for tenant {tenant}; check --match, --start, --end and \
+                 --source.tenant, or choose another --generation",
+                backup.generation()
+            )];
+            lines.extend(sources.first().map(GenerationSource::warnings).unwrap_or_default());
+            bail!("{}", lines.join("\n  "));
+        }
         // A day that fails at one resolution does not keep the other series from being imported.
         let results: Vec<_> = sources.iter().map(|source| self.run(source, runtime)).collect();
         results.into_iter().collect()

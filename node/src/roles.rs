@@ -224,7 +224,7 @@ impl Node {
             let name = target.process_name(&server);
             Ingesters::follow(cluster, name, &target, &context, &readiness).await?
         };
-        archive.process.check_owner(ingesters.own().map(AsRef::as_ref)).await;
+        archive.check_store(ingesters.own().map(AsRef::as_ref), &context).await;
         ingesters.health_monitor(&archive.process, &context, &readiness).start().await;
         let ingester = ingesters.own().cloned();
         if let Some(ingester) = &ingester {

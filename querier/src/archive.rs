@@ -50,7 +50,9 @@ mod widening;
 use std::time::Duration;
 
 use ::archive::MOVED;
+use ::archive::incomplete::IncompleteReason;
 use ::archive::select::{ArchiveReader, ArchiveSnapshot, TierTimeline};
+use chassis::problems::{ProblemKind, Problems};
 use model::{Day, Failure, FailureKind, TenantId, TimestampMs};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -72,16 +74,16 @@ pub(crate) use tiers::shards::{Sharding, serve_shard};
 /// second or two.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The warning of [`Archive::set_unchecked`].
-pub(crate) const UNCHECKED: &str = "this cluster has never reached its --archive.url, so samples that an earlier cluster \
-                                    has stored there are missing";
-
 /// The archive of this process, once it is known to be the cluster's. Until then, queries that need it wait for a moment,
 /// and fail with 503 then. All clones are the same archive.
 #[derive(Debug, Clone)]
 pub struct Archive {
     access: watch::Sender<ArchiveAccess>,
     completeness: Completeness,
+    /// Why reads may lack samples, and the time before which they may.
+    incomplete: watch::Sender<(Option<IncompleteReason>, TimestampMs)>,
+    /// Those of this process.
+    problems: Option<Problems>,
 }
 
 /// How a process reaches the archive of its cluster.
@@ -89,14 +91,18 @@ pub struct Archive {
 enum ArchiveAccess {
     /// The cluster has none.
     Absent,
-    /// The same, but the store that it should get is unreachable, and may have samples from before this time.
-    Unchecked(TimestampMs),
     /// It cannot be read, for this reason if one is known.
     Closed(Option<Failure>),
     Open(ArchiveReader),
 }
 
 impl Archive {
+    /// Not open yet. Reads warn while `problems` has a recovery, which begins before the partitions refer to the archive.
+    #[must_use]
+    pub fn new(problems: Problems) -> Self {
+        Self { problems: Some(problems), ..Self::default() }
+    }
+
     /// From now on queries read `reader`.
     pub fn set(&self, reader: ArchiveReader) {
         self.access.send_replace(ArchiveAccess::Open(reader));
@@ -108,17 +114,25 @@ impl Archive {
         self.completeness.reset();
     }
 
-    /// As [`Self::set_absent`], but reads of times before the first call warn that an earlier cluster may have had samples.
-    pub fn set_unchecked(&self, now_ms: TimestampMs) {
-        if !matches!(*self.access.borrow(), ArchiveAccess::Unchecked(_)) {
-            self.access.send_replace(ArchiveAccess::Unchecked(now_ms));
-        }
+    /// Sets or clears the warning for reads of times before `now_ms`. Repeating a reason keeps its first time.
+    pub fn set_incomplete(&self, reason: Option<IncompleteReason>, now_ms: TimestampMs) {
+        self.incomplete.send_modify(|known| {
+            if reason.is_none() || known.0 != reason {
+                *known = (reason, now_ms);
+            }
+        });
     }
 
-    /// The warning of [`Self::set_unchecked`], if it applies to a read from `start_ms` on.
-    pub(crate) fn unchecked_warning(&self, start_ms: TimestampMs) -> Option<&'static str> {
-        matches!(*self.access.borrow(), ArchiveAccess::Unchecked(since_ms) if start_ms < since_ms)
-            .then_some(UNCHECKED)
+    /// The warning for a read from `start_ms` on, if it may lack samples.
+    pub(crate) fn incomplete_warning(&self, start_ms: TimestampMs) -> Option<&'static str> {
+        let (reason, before_ms) = *self.incomplete.borrow();
+        // A cluster gets an archive only after it has reached the store.
+        let reason =
+            reason.filter(|it| *it != IncompleteReason::ArchiveUnreached || self.is_absent());
+        let is_recovering =
+            self.problems.as_ref().is_some_and(|it| it.has(ProblemKind::RecoveryInProgress));
+        let reason = reason.or_else(|| is_recovering.then_some(IncompleteReason::Restoring));
+        reason.filter(|_| start_ms < before_ms).map(IncompleteReason::warning)
     }
 
     /// Queries that need the archive fail with this, until it can be read.
@@ -139,7 +153,7 @@ impl Archive {
 
     /// Whether the partitions have all samples that there are, as far as this process has heard.
     pub(crate) fn is_absent(&self) -> bool {
-        matches!(*self.access.borrow(), ArchiveAccess::Absent | ArchiveAccess::Unchecked(_))
+        matches!(*self.access.borrow(), ArchiveAccess::Absent)
     }
 
     /// As [`Archive::snapshot`], for another process that has seen all days up to `archived` in it.
@@ -165,9 +179,7 @@ impl Archive {
                     );
                     return Err(Failure::new(FailureKind::Unavailable, reason.id, text));
                 }
-                ArchiveAccess::Absent
-                | ArchiveAccess::Unchecked(_)
-                | ArchiveAccess::Closed(None) => unopened(),
+                ArchiveAccess::Absent | ArchiveAccess::Closed(None) => unopened(),
             };
             // Partitions have given samples up, so there is an archive, and this process is about to hear of its place.
             if !matches!(timeout_at(deadline, access.changed()).await, Ok(Ok(()))) {
@@ -185,7 +197,8 @@ impl Default for Archive {
     /// Not open yet.
     fn default() -> Self {
         let access = watch::Sender::new(ArchiveAccess::Closed(None));
-        Self { access, completeness: Completeness::default() }
+        let incomplete = watch::Sender::new((None, TimestampMs::MAX));
+        Self { access, completeness: Completeness::default(), incomplete, problems: None }
     }
 }
 

@@ -326,13 +326,15 @@ impl QueryEngine {
         let planning = started.elapsed() - execution.timings.queue;
         let limiter = Arc::clone(&execution.limiter);
         let (offload, stop) = (execution.offload.clone(), limiter.stop().clone());
+        // Before the reads, since a recovery may end during them.
+        let incomplete = self.shared.cache.origin().incomplete_warning(i64::MIN);
         let work = run_offloadable(execution.run(program), offload, stop);
         let Executed { value, timings, traces } = finish_by(deadline, work).await?;
         // The client may take long to read the answer.
         limiter.release_permit();
         let (mut warnings, infos) = render_some(&query.text, &limiter.take_annotations());
-        let unchecked = self.shared.cache.origin().unchecked_warning(i64::MIN);
-        warnings.extend(unchecked.map(str::to_owned));
+        let incomplete = incomplete.filter(|text| !warnings.iter().any(|it| it.contains(*text)));
+        warnings.extend(incomplete.map(str::to_owned));
         let timings = Timings { total: started.elapsed(), ..timings };
         let statistics = query.statistics.and_then(|wanted| {
             let (recorder, samples_peak) = (limiter.recorder()?, limiter.samples_peak());

@@ -55,6 +55,7 @@ pub mod gaps;
 pub mod hand_over;
 pub mod imports;
 pub mod inbox;
+pub mod incomplete;
 pub mod leases;
 mod lru;
 pub mod merges;

@@ -3,6 +3,7 @@
 //! Each series of a day is read from the finest tier that has it, so raw samples and rollups arrive as they were stored.
 
 mod days;
+mod probe;
 mod reading;
 
 use std::collections::BTreeMap;
@@ -21,10 +22,14 @@ use promql::source::SampleBlock;
 use tokio::runtime::Handle;
 
 use self::days::{BackupDays, TenantTables};
+use self::probe::FirstSample;
 use self::reading::DaysReader;
 use crate::source::{
     ImportSource, InputError, SeriesSink, SourceFilter, SourceListing, SourceUnit,
 };
+
+/// How many purged deletes a warning names.
+const NAMED_DELETES_MAX: usize = 10;
 
 /// Some series of a backup. Consecutive days with the same files are a unit.
 #[derive(Debug)]
@@ -75,14 +80,30 @@ impl GenerationSource {
         }))
     }
 
-    fn warnings(&self) -> Vec<String> {
+    /// Whether `filter` may select a sample. It reads until the first one. An error is left to the import, which reports it.
+    #[must_use]
+    pub fn may_have_samples(&self, filter: &SourceFilter) -> bool {
+        let mut units = self.units.values().filter(|days| days.range().overlaps(filter.range));
+        units.any(|days| DaysReader::new(self, days, filter).read(&mut FirstSample).is_err())
+    }
+
+    /// What the generation lacks, and how deletes affect it.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
         let mut warnings: Vec<String> =
             self.missing.iter().map(|it| format!("the backup lacks {it}")).collect();
         let own = || self.deletes.deletes.iter().filter(|it| it.tenant == self.tenant);
-        if let Some(delete) = own().rfind(|it| it.state.is_irreversible()) {
+        let purged = own().filter(|it| it.state.is_irreversible());
+        let ids: Vec<String> = purged.map(|it| it.id.to_string()).collect();
+        let (earlier, named) = ids.split_at(ids.len().saturating_sub(NAMED_DELETES_MAX));
+        if !named.is_empty() {
+            let (noun, whose) =
+                if ids.len() == 1 { ("delete", "its") } else { ("deletes", "their") };
+            let more = if earlier.is_empty() { "" } else { " and earlier ones" };
             warnings.push(format!(
-                "this generation was taken after the purge of delete {}; for its samples, choose an earlier --generation",
-                delete.id
+                "this generation was taken after the purge of {noun} {}{more}; for {whose} samples, choose an earlier \
+                 --generation",
+                named.join(", ")
             ));
         }
         for delete in own().filter(|it| it.state == DeleteState::Hidden) {

@@ -7,6 +7,7 @@
 //! [`audit`] reports what the archive has lost. [`backup`] serves backups and snapshots.
 //! [`lease`] keeps a started copy of the data folder from writing to the archive.
 //! [`fence`] does the same for a cluster that a restore has replaced. [`watch`] polls the bucket for the whole cluster.
+//! [`older_data`] has queries warn after a start from a copy, or after a recovery.
 
 mod audit;
 pub(crate) mod backup;
@@ -17,6 +18,7 @@ mod founding;
 mod lease;
 mod local;
 mod mover;
+mod older_data;
 mod pause;
 mod process_archive;
 mod status;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use archive::incomplete::IncompleteReason;
 use archive::select::ArchiveReader;
 use archive::store::ArchiveStore;
 use chassis::{Context, Routes};
@@ -79,11 +80,19 @@ impl NodeArchive {
             process,
             imports,
             import_access,
-            queries: querier::Archive::default(),
+            queries: querier::Archive::new(context.problems.clone()),
             retention,
             flags,
             cache,
         })
+    }
+
+    /// Checks the store against the data of this node, before it serves its first request.
+    pub(super) async fn check_store(&self, ingester: Option<&Ingester>, context: &Context) {
+        self.process.check_owner(ingester).await;
+        let Some(ingester) = ingester else { return };
+        let reason = Box::pin(self.process.check_older_data(ingester)).await;
+        self.queries.set_incomplete(reason, context.clock.now_ms());
     }
 
     /// A compactor that deletes by the stored retention.
@@ -151,13 +160,13 @@ impl ArchiveUsers for Users {
         reader.map(set).boxed()
     }
 
-    fn query_without_archive(&self, may_have_history: bool) {
+    fn query_without_archive(&self) {
         self.retention.forget_store();
-        if may_have_history {
-            self.queries.set_unchecked(self.clock.now_ms());
-        } else {
-            self.queries.set_absent();
-        }
+        self.queries.set_absent();
+    }
+
+    fn warn_queries(&self, reason: Option<IncompleteReason>) {
+        self.queries.set_incomplete(reason, self.clock.now_ms());
     }
 
     fn fail_queries(&self, failure: Failure) {

@@ -59,6 +59,10 @@ fn a_backup_after_a_rollback_says_so_and_leaves_the_earlier_generation_whole() {
     import_days(&live, &["level"], &days_ms[..2]);
     write_minutes(&live, &["level"], days_ms[3] + HOUR_MS..days_ms[3] + 4 * HOUR_MS);
     back_up(&live, &backup);
+    // Each sample counts, wherever it is at this moment. The 240 that were written may be in transit.
+    let listed = varve(&["backup", "ls", &backup, "-o", "json"]);
+    let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();
+    assert!(matches!(listed[0]["samples"].as_u64(), Some(3_120..=3_600)), "{listed}");
     live.stop();
     fs::remove_dir_all(&live.data).unwrap();
     fs::rename(&copy, &live.data).unwrap();

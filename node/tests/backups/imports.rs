@@ -84,8 +84,12 @@ fn purged_series_come_back_exactly_from_tables_inbox_and_recovery_copies() {
     back_up(&live, &backup);
 
     let import = ["import", "backup", &backup, "--match", SELECTOR, "--url", &live.url()];
-    let said = varve(&[&import[..], &["--dry-run"]].concat());
+    let (code, said) = run(&[&import[..], &["--dry-run"]].concat());
+    assert!(code == Some(1) && said.contains("no series match in generation 2"), "{said}");
     assert!(said.contains("choose an earlier --generation"), "{said}");
+    let (code, said) =
+        run(&[&import[..3], &["--generation=1", "--match=levle"], &import[5..]].concat());
+    assert!(code == Some(1) && said.contains("no series match in generation 1"), "{said}");
     for _ in 0..2 {
         let (code, said) = run(&[&import[..], &["--generation=1", "--verify"]].concat());
         assert_eq!(code, Some(0), "{said}");

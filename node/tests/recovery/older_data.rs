@@ -13,6 +13,16 @@ fn rule_groups(node: &Varve) -> [bool; 2] {
     ["earlier", "later"].map(|name| text.contains(name))
 }
 
+/// Fails unless a query finds `expected` samples of `kept`, or warns.
+fn assert_complete_or_warns(node: &Varve, expected: i64) {
+    let query = [("query", "sum(count_over_time(kept[2d]))")];
+    let text = eventually("a query", || match node.client().get("/api/v1/query", &query) {
+        Ok((200, text)) => Ok(text),
+        other => Err(format!("{other:?}")),
+    });
+    assert!(text.contains(&format!("\"{expected}\"")) || text.contains("\"warnings\""), "{text}");
+}
+
 fn post_rule_group(node: &Varve, name: &str) {
     let (url, group) = (
         format!("{}/config/v1/rules/team", node.url()),
@@ -52,6 +62,7 @@ fn a_survivor_that_was_behind_gets_the_samples_and_silences_that_it_missed_but_n
         &survivor.data.display().to_string(),
     ]);
     survivor.start();
+    assert_complete_or_warns(survivor, 10 * SERIES);
     await_eq("the samples", &(10 * SERIES), || count(survivor, "kept"));
     await_eq("the end of the recovery", &false, || has_problem(survivor, "recovery_in_progress"));
     assert_eq!(count(survivor, "deleted"), 0);
@@ -88,14 +99,22 @@ fn a_take_over_merges_copies_shipments_and_edits_and_a_crash_needs_no_recovery()
     fs::remove_dir_all(&node.data).unwrap();
     fs::rename(&backup, &node.data).unwrap();
     node.start();
+    assert_complete_or_warns(&node, 22 * SERIES);
     // By now, the log is longer than the one that was copied.
     (0..100).for_each(|hour| site.write(&node, &format!("other_{hour}"), 0..1));
     silence(&node, "new");
     await_archive(&node, "read-only");
+    assert_complete_or_warns(&node, 22 * SERIES);
+    // Exports read from a copy, and share this check with federation.
+    let (status, text) = node.client().get("/federate", &[("match[]", "other_0")]).unwrap();
+    assert_eq!(status, 200, "{text}");
     eventually("the take-over", || ask(&["archive", "take-over", "--archive.url", &archive]));
+    assert_complete_or_warns(&node, 22 * SERIES);
     await_archive(&node, "used");
     varve(&["cluster", "status", "--wait=3m", "--url", &node.url()]);
     assert_eq!(count(&node, "kept"), 22 * SERIES, "{}", node.log());
+    let (_, text) = node.client().get("/api/v1/query", &[("query", "kept")]).unwrap();
+    assert!(!text.contains("\"warnings\""), "{text}");
     await_eq("the rule groups", &[false, true], || rule_groups(&node));
     await_eq("the silences", &vec!["lost".to_owned(), "new".to_owned()], || silences(&node));
 }

@@ -39,8 +39,7 @@ pub(crate) use resume::{ArchiveBasis, ResumableAnswer};
 const PREFETCH_BYTES: usize = 1 << 20;
 
 /// The warning of a response that has read the archive during a restore.
-pub(super) const RESTORING: &str =
-    "a restore from object storage is in progress, so older samples may still be missing";
+pub(super) const RESTORING: &str = ::archive::incomplete::IncompleteReason::Restoring.warning();
 
 /// Asks the partitions, and the archive for what has left them. Only the partitions have exemplars and metadata.
 #[derive(Debug, Clone)]
@@ -182,23 +181,27 @@ impl ArchiveClient {
     }
 
     /// For reads from `start_ms` on whose results have no annotations. Call it before them, and the returned function
-    /// afterwards: it gives a warning if they have overlapped a restore, even one that has ended since, or if the archive
-    /// was never reached.
+    /// afterwards: it gives a warning if they have overlapped a restore, even one that has ended since, or if samples may be
+    /// missing for another reason.
     pub(crate) fn watch_restore(
         &self,
         start_ms: TimestampMs,
     ) -> impl FnOnce() -> Option<&'static str> + Send {
         let before = self.restoring_reads.load(Ordering::Relaxed);
+        let earlier = self.incomplete_warning(start_ms);
         move || {
             let was_restoring = self.restoring_reads.load(Ordering::Relaxed) != before;
             let is_affected = was_restoring && start_ms < self.completeness.since_ms();
-            is_affected.then_some(RESTORING).or_else(|| self.unchecked_warning(start_ms))
+            is_affected
+                .then_some(RESTORING)
+                .or_else(|| self.incomplete_warning(start_ms))
+                .or(earlier)
         }
     }
 
-    /// As [`Archive::unchecked_warning`].
-    pub(crate) fn unchecked_warning(&self, start_ms: TimestampMs) -> Option<&'static str> {
-        self.archive.unchecked_warning(start_ms)
+    /// As [`Archive::incomplete_warning`].
+    pub(crate) fn incomplete_warning(&self, start_ms: TimestampMs) -> Option<&'static str> {
+        self.archive.incomplete_warning(start_ms)
     }
 
     pub(super) fn partition_ids(&self) -> Vec<PartitionId> {

@@ -12,6 +12,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
+use ::archive::incomplete::IncompleteReason;
 use cluster::client::SeriesRequest;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::future::try_join_all;
@@ -231,10 +232,11 @@ impl QueryEngine {
     }
 }
 
-/// Remote read and federation have no warnings, so they fail instead.
+/// Remote read and federation have no warnings, so they fail instead. A copy is exempt, since exports read from it.
 fn check_restored(warning: Option<&str>) -> Result<(), Failure> {
+    let warning = warning.filter(|it| *it != IncompleteReason::OutdatedCopy.warning());
     let Some(warning) = warning else { return Ok(()) };
-    if warning == crate::archive::UNCHECKED {
+    if warning == IncompleteReason::ArchiveUnreached.warning() {
         return Err(Failure::new(
             FailureKind::Unavailable,
             "err-varve-archive-away",

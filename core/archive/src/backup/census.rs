@@ -2,11 +2,13 @@
 //!
 //! The logs have the counts of table files. Shipments and recovery copies are read, which also verifies their checksums.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::{StreamExt as _, stream};
+use model::closed_days::Closing;
 use model::deletes::{DeleteList, DeleteState};
-use model::{Clock, Failure, Tier, TimeRange};
+use model::{Clock, Day, Failure, Tier, TimeRange};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
@@ -14,8 +16,9 @@ use super::{Backup, OBJECTS_AT_ONCE};
 use crate::copies::RecoveryCopies;
 use crate::deletes::ArchiveDeletes;
 use crate::error::ArchiveError;
+use crate::hand_over::{PartitionLog, Shipment};
 use crate::inbox::{Inbox, ShipmentObject, ShippedRow};
-use crate::merges::Merges;
+use crate::merges::{FINISHED_MAX, Merges};
 use crate::tables::{SampleTables, samples_of};
 
 /// Counts the samples of a shipped series in a time range. This crate cannot decode chunks.
@@ -47,6 +50,40 @@ impl Census {
     }
 }
 
+/// The samples that tables or shipments have. The objects that they came from are deleted only later, and must not count again.
+#[derive(Debug, Default)]
+struct Counted {
+    closes: BTreeMap<(PartitionLog, Day), Vec<Closing>>,
+    recovered: BTreeSet<Path>,
+}
+
+impl Counted {
+    /// What the recent merges have taken.
+    async fn by_merges(merges: &Merges) -> Result<Self, Failure> {
+        let newest = merges.newest().await?.map_or(0, |it| it.number);
+        let recent = Box::pin(merges.finished_after(newest.saturating_sub(FINISHED_MAX))).await;
+        let mut counted = Self::default();
+        // A damaged older record must not prevent a backup.
+        for merge in recent.unwrap_or_default() {
+            for (log, span) in merge.received {
+                counted.add((log, merge.day), span.to);
+            }
+            counted.recovered.extend(merge.recovered);
+        }
+        Ok(counted)
+    }
+
+    fn add(&mut self, of: (PartitionLog, Day), to: Closing) {
+        self.closes.entry(of).or_default().push(to);
+    }
+
+    /// Whether a restore has merged the object, or a close of its log and day `covers` it.
+    fn has(&self, path: &Path, of: (PartitionLog, Day), covers: impl Fn(Closing) -> bool) -> bool {
+        self.recovered.contains(path)
+            || self.closes.get(&of).is_some_and(|closes| closes.iter().copied().any(covers))
+    }
+}
+
 impl Backup {
     /// Its census without `missing`, and the shipments and recovery copies that cannot be read.
     pub(super) async fn count(
@@ -56,24 +93,33 @@ impl Backup {
     ) -> Result<(Census, Vec<Path>), Failure> {
         let archive = self.archive();
         let deletes = ArchiveDeletes::new(archive.clone()).newest().await?;
-        let archived = Merges::new(archive.clone()).newest().await?.unwrap_or_default().archived;
-        let (inbox, mut objects) = (Inbox::new(archive.clone()), Vec::new());
-        for object in inbox.list().await? {
-            let day = object.shipment.day;
+        let inbox = Inbox::new(archive.clone());
+        let (shipments, mut objects) = (inbox.list().await?, Vec::new());
+        let mut counted = Counted::by_merges(&Merges::new(archive.clone())).await?;
+        for object in &shipments {
+            let Shipment { log, day, span, .. } = object.shipment;
             let range = TimeRange::new(day.previous().end_ms().saturating_add(1), day.end_ms());
-            objects.push((object, range));
+            let is_new = !counted.has(&object.path, (log, day), |to| span.to <= to);
+            objects.push((object.clone(), range, is_new));
+        }
+        for ShipmentObject { shipment, .. } in &shipments {
+            counted.add((shipment.log, shipment.day), shipment.span.to);
         }
         // Each copy repeats open chunks, so only its new samples count.
-        let copies = RecoveryCopies::new(archive).inventory().await?.objects;
-        objects.extend(copies.iter().map(|it| (it.as_shipment(), it.copy.gap().range())));
+        for object in RecoveryCopies::new(archive).inventory().await?.objects {
+            let copy = &object.copy;
+            let covers = |to: Closing| copy.to <= to.entry && copy.newest_ms < to.before_ms;
+            let is_new = !counted.has(&object.path, (copy.log, copy.day), covers);
+            objects.push((object.as_shipment(), copy.gap().range(), is_new));
+        }
         let mut counts = Vec::new();
-        for (object, range) in &objects {
-            let counter = counter.filter(|_| object.shipment.day > archived);
+        for (object, range, is_new) in &objects {
+            let counter = counter.filter(|_| *is_new);
             counts.push(count_shipped(&inbox, object, *range, &deletes, counter));
         }
         let counts: Vec<_> = stream::iter(counts).buffered(OBJECTS_AT_ONCE).collect().await;
         let (mut samples, mut damaged) = (self.archived_samples(clock).await?, Vec::new());
-        for ((object, _), count) in objects.iter().zip(counts) {
+        for ((object, ..), count) in objects.iter().zip(counts) {
             match count {
                 Ok(count) => samples += count,
                 Err(error) if error.is_damage() || error.is_missing() => {

@@ -91,7 +91,7 @@ impl ImportTarget {
         Some(self.stored_tier(day).unwrap_or(kept))
     }
 
-    /// The finest tier that has a day already. A coarser piece is rejected if that tier keeps one of its series.
+    /// The finest tier that has a day already. A coarser piece may be rejected, if that tier cannot exclude its series.
     #[must_use]
     pub fn stored_tier(&self, day: Day) -> Option<Tier> {
         Tier::from_text(self.stored.get(&day.to_string())?)

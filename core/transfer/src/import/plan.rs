@@ -281,7 +281,7 @@ fn tier_warnings(days: &[PlannedDay], target: &ImportTarget) -> impl Iterator<It
     let new = || days.iter().filter(|it| it.action == DayAction::Import);
     let coarser = new().find(|it| target.stored_tier(it.day).is_some_and(|tier| tier < it.stored));
     let coarser = coarser.map(|PlannedDay { day, .. }| {
-        format!("days such as {day} will be rejected, because Varve has them at a finer resolution than the source")
+        format!("days such as {day} may be rejected, because Varve has them at a finer resolution than the source")
     });
     let is_old = |it: &&PlannedDay| it.day < Day::of(target.now_ms).previous();
     let old = new()

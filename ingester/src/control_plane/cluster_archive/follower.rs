@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use archive::leases::{NodeLease, POLL_INTERVAL};
+use archive::incomplete::IncompleteReason;
+use archive::leases::POLL_INTERVAL;
 use archive::store::{self, ArchiveStore, Member, is_same_place};
 use chassis::problems::ProblemKind;
 use chassis::{Tasks, jitter};
@@ -17,10 +18,10 @@ use futures::future::{join3, select};
 use model::Failure;
 use tracing::{error, info, warn};
 
-use super::lease::{LeaseKeeper, Standing};
+use super::lease::Standing;
 use super::process_archive::{ArchiveUsers, ProcessArchive};
 use super::status::ArchiveState;
-use super::{audit, cluster_member};
+use super::{audit, cluster_member, older_data};
 use crate::control_plane::overview::archive::LeaseState;
 use crate::http::observer::Observer;
 use crate::role::Ingester;
@@ -168,8 +169,10 @@ impl Follower {
         let store = self.store(location)?;
         let mut member = self.member();
         let is_recovered = matches!(location, ArchiveLocation::Url(_))
-            && !member.former_clusters.is_empty()
-            && store.owner().await?.is_some_and(|owner| member.former_clusters.contains(&owner));
+            && older_data::is_recovered(&store, &member).await?;
+        if is_recovered && own.is_some() {
+            self.users.warn_queries(Some(IncompleteReason::Restoring));
+        }
         match location {
             // It may have been recovered from a copy. Only the surviving node has a lease that can show that.
             ArchiveLocation::Url(_) if is_recovered => {
@@ -207,6 +210,9 @@ impl Follower {
         // A copy of the data folder has its own copy of an archive inside it.
         let is_shared = matches!(now.location, Some(ArchiveLocation::Url(_)))
             || (now.location == self.own_location() && self.own_folder().is_symlink());
+        if !is_shared {
+            self.users.warn_queries(None);
+        }
         match self.ingester.as_ref().filter(|_| is_shared) {
             // Without the lease, the audit only reads.
             Some(ingester) => tokio::select! {
@@ -230,9 +236,8 @@ impl Follower {
         now: &Situation,
         is_recovered: bool,
     ) -> Result<(), Refusal> {
-        let (archive, folder) = (store.to_string(), self.own_folder());
-        let lease = NodeLease::new(store.clone(), ingester.node()).in_lineage(ingester.lineage());
-        let mut keeper = LeaseKeeper::open(lease, folder.parent().unwrap_or(&folder)).await;
+        let archive = store.to_string();
+        let mut keeper = self.archive.lease_keeper(ingester, store).await;
         let mut last: Option<Standing> = None;
         loop {
             if let Ok(Some(owner)) = store.restored_after(ingester.lineage()).await {
@@ -249,12 +254,17 @@ impl Follower {
             match polled {
                 Ok(standing) if last.as_ref() == Some(&standing) => {}
                 Ok(standing) => {
+                    if matches!(standing, Standing::Outdated { .. } | Standing::Unconfirmed) {
+                        self.users.warn_queries(Some(IncompleteReason::OutdatedCopy));
+                    }
                     if !matches!(standing, Standing::Holds { .. }) {
                         self.archive.may_move.store(false, Ordering::Relaxed);
                         ingester.keep_samples();
                         self.users.compact(None);
                     } else if !holds {
                         ingester.protect_copies(store, is_recovered).boxed().await?;
+                        // If there is anything to merge, the recovery has begun, and queries warn of that.
+                        self.users.warn_queries(None);
                         self.take_over(store, now, is_recovered).await?;
                     }
                     self.note_standing(&archive, &standing, now);

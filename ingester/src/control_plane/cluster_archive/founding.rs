@@ -7,6 +7,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use archive::incomplete::IncompleteReason;
 use archive::store::{self, ArchiveStore};
 use chassis::problems::ProblemKind;
 use cluster::ArchiveLocation;
@@ -71,7 +72,9 @@ impl Follower {
         let needs_archive =
             self.has_handed_over() && self.observer.topology().current().archive.version == 0;
         if !needs_archive {
-            self.users.query_without_archive(self.may_have_history().await);
+            let may_have_history = self.may_have_history().await;
+            self.users.warn_queries(may_have_history.then_some(IncompleteReason::ArchiveUnreached));
+            self.users.query_without_archive();
         }
         let Some(ingester) = own else {
             // Only ingesters propose one.

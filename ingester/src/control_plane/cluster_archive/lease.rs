@@ -175,14 +175,9 @@ impl LeaseKeeper {
 
     /// Contends for the lease of another run. Returns `None` once this run may take it.
     async fn challenge(&mut self, stored: &Lease) -> Result<Option<Standing>, Failure> {
-        let is_latest = |it: &&SavedLease| it.lease == *stored || it.lease.serial > stored.serial;
-        let latest = self.saved.as_ref().filter(is_latest);
-        let is_copy = |it: &&SavedLease| {
-            !self.has_replaced_original
-                && it.created_ns.zip(self.created_ns).is_some_and(|(a, b)| a != b)
-        };
+        let latest = self.latest(stored);
         let is_latest = latest.is_some();
-        if let Some(saved) = latest.filter(|it| !is_copy(it)) {
+        if let Some(saved) = latest.filter(|it| !self.is_copy(it)) {
             let is_in_place = self.identity.is_some() && saved.identity == self.identity;
             if is_in_place || self.has_waited() {
                 return Ok(None);
@@ -203,6 +198,22 @@ impl LeaseKeeper {
             return Ok(Some(Standing::Waits));
         }
         Ok(Some(Standing::Outdated { holder: stored.process.clone() }))
+    }
+
+    /// Whether the stored lease shows that this folder is a copy, or older than another one. Call it before the first poll.
+    pub(super) async fn is_outdated(&self) -> bool {
+        let stored = self.node.read(LeaseRole::Holder).await.ok().flatten();
+        stored.is_some_and(|stored| self.latest(&stored).is_none_or(|it| self.is_copy(it)))
+    }
+
+    /// The folder's lease, unless `stored` has replaced it.
+    fn latest(&self, stored: &Lease) -> Option<&SavedLease> {
+        self.saved.as_ref().filter(|it| it.lease == *stored || it.lease.serial > stored.serial)
+    }
+
+    fn is_copy(&self, saved: &SavedLease) -> bool {
+        !self.has_replaced_original
+            && saved.created_ns.zip(self.created_ns).is_some_and(|(a, b)| a != b)
     }
 
     /// Whether a running holder would have responded by now.

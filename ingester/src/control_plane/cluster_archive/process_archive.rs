@@ -21,6 +21,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use archive::incomplete::IncompleteReason;
 use archive::store::{self, ArchiveStore, Stores};
 use chassis::open_files::OpenFileLimit;
 use chassis::problems::Problems;
@@ -41,8 +42,11 @@ pub trait ArchiveUsers: Debug + Send + Sync {
     /// Queries read `store` from now on.
     fn query_from<'a>(&'a self, store: &'a ArchiveStore) -> BoxFuture<'a, ()>;
 
-    /// The cluster has no archive, so queries read only the partitions. They warn if the configured store `may_have_history`.
-    fn query_without_archive(&self, may_have_history: bool);
+    /// The cluster has no archive, so queries read only the partitions.
+    fn query_without_archive(&self);
+
+    /// From now on, queries warn that earlier samples may be missing for this `reason`. `None` ends that.
+    fn warn_queries(&self, reason: Option<IncompleteReason>);
 
     /// Queries that need the archive fail with `failure` from now on.
     fn fail_queries(&self, failure: Failure);
