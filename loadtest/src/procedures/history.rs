@@ -1,6 +1,6 @@
 //! The sender, and the model: which samples were acknowledged, and which of them a procedure was allowed to lose.
 //!
-//! A *tick* has one sample of each series. Ticks are 20 minutes apart and sent five times a second, so that days reach the
+//! A *tick* has one sample of each series. Ticks are 10 minutes apart and sent five times a second, so that days reach the
 //! archive during the procedures.
 
 use std::collections::BTreeSet;
@@ -19,8 +19,8 @@ use crate::write_request;
 
 /// Enough for every partition to have some.
 const SERIES: u32 = 24;
-const TICK_MS: i64 = 20 * 60_000;
-const TICKS_PER_DAY: u32 = 72;
+const TICK_MS: i64 = 10 * 60_000;
+const TICKS_PER_DAY: u32 = 144;
 /// The first tick is this old, and the last one is now.
 const DAYS: u32 = 300;
 const TICK_PAUSE: Duration = Duration::from_millis(200);

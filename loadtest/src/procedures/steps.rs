@@ -256,7 +256,7 @@ impl<'a> Operator<'a> {
     }
 
     fn await_health(&self) -> anyhow::Result<()> {
-        self.site.run("cluster status --wait=3m", [self.url_flag()])
+        self.site.run("cluster status --wait=8m", [self.url_flag()])
     }
 
     /// What a command needs to open a shared archive.
