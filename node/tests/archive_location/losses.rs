@@ -49,7 +49,7 @@ fn an_unreachable_archive_leaves_a_node_ready_but_not_healthy() {
         waited.as_ref().is_err_and(|it| it.contains("the archive cannot be used")),
         "{waited:?}"
     );
-    assert!(waited.is_err_and(|it| it.contains("the cluster is not archiving yet")));
+    await_status(&node, "the cluster is not archiving yet");
     assert_eq!((try_write(&node, 0..2), readiness(&node)), (204, 200));
     let (_, names) = node.client().get("/api/v1/labels", &[]).expect("the node responds");
     let counted = query(&node, 0..2);

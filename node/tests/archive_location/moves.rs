@@ -142,5 +142,5 @@ fn the_status_says_why_a_local_archive_does_not_move_to_the_given_url() {
     let url = format!("s3://bucket?endpoint=http://{}", crate::varve::free_address());
     let node = node.with_variable(URL, &url).with_variable("AWS_ACCESS_KEY_ID", "key");
     let node = started(node.with_variable("AWS_SECRET_ACCESS_KEY", "secret"));
-    crate::await_status(&node, "the archive cannot move to --archive.url: node 1: ");
+    await_status(&node, "the archive cannot move to --archive.url: node 1: ");
 }

@@ -271,14 +271,14 @@ async fn a_stop_gives_up_on_an_unavailable_or_stalled_archive_after_20_seconds()
     node.write_hours(0, 0, &mut SamplesBySeries::new()).await;
     let (ingester, led) = (&node.ingester, node.ingester.led_partitions());
     tokio::time::pause();
-    let began = tokio::time::Instant::now();
+    let began = Instant::now();
     ingester.set_awaits_archive(true);
     let remaining = ingester.await_archive_for_last_copy().await;
     assert_eq!((began.elapsed().as_secs(), remaining), (20, Duration::ZERO));
 
     ingester.set_awaits_archive(false);
     crate::data_path::copies::start(ingester, simulated(Arc::new(Stalled)));
-    let began = tokio::time::Instant::now();
+    let began = Instant::now();
     ingester.write_last_copy(led, ingester.await_archive_for_last_copy().await).await;
     assert_eq!(began.elapsed().as_secs(), 20);
     tokio::time::resume();
