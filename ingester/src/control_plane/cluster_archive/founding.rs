@@ -41,6 +41,7 @@ impl ProcessArchive {
         let problem = format!("the archive cannot be used: {error}");
         self.problems.set(ProblemKind::ArchiveFailing, Some(problem));
         self.has_failed_at_start.store(true, Ordering::Relaxed);
+        self.may_have_history.store(may_hide_history(&error), Ordering::Relaxed);
         suspend_if_foreign(ingester, &error);
     }
 
@@ -102,8 +103,11 @@ impl Follower {
         let is_new = self.observer.topology().current().archive.version == 0;
         let Some(known) = self.archive.stores.configured().filter(|_| is_new) else { return false };
         match self.ingester {
-            Some(_) => self.archive.has_failed_at_start.load(Ordering::Relaxed),
-            None => !matches!(timeout(OWNER_TIMEOUT, known.store.owner()).await, Ok(Ok(_))),
+            Some(_) => self.archive.may_have_history.load(Ordering::Relaxed),
+            None => match timeout(OWNER_TIMEOUT, known.store.owner()).await {
+                Ok(owner) => owner.is_err_and(|error| may_hide_history(&error)),
+                Err(_) => true,
+            },
         }
     }
 
@@ -114,6 +118,12 @@ impl Follower {
             self.archive.problems.set(ProblemKind::ArchiveFailing, None);
         }
     }
+}
+
+/// A bucket that does not exist has no history. Any other error leaves that open.
+fn may_hide_history(error: &store::Error) -> bool {
+    let is_missing = |code: &str| matches!(code, "NoSuchBucket" | "ContainerNotFound");
+    !matches!(error, store::Error::Refused { code, .. } if is_missing(code))
 }
 
 /// Suspends the node if `error` shows that its proposal is an existing archive, and its cluster has never had one.

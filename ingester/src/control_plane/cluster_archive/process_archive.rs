@@ -68,6 +68,8 @@ pub struct ProcessArchive {
     pub(super) may_move: Arc<AtomicBool>,
     /// Whether [`Self::check_owner`] has set a problem that is not cleared yet.
     pub(super) has_failed_at_start: AtomicBool,
+    /// Whether that check could not show that the store has no archive.
+    pub(super) may_have_history: AtomicBool,
     pub(super) problems: Problems,
     pub(crate) status: ArchiveStatus,
 }
@@ -93,8 +95,15 @@ impl ProcessArchive {
             status.note(&known.store.to_string(), ArchiveState::Joining, None);
         }
         let (may_move, problems) = (Arc::default(), context.problems.clone());
-        let has_failed_at_start = AtomicBool::new(false);
-        Ok(Self { stores, has_own_folder, may_move, has_failed_at_start, problems, status })
+        Ok(Self {
+            stores,
+            has_own_folder,
+            may_move,
+            has_failed_at_start: AtomicBool::new(false),
+            may_have_history: AtomicBool::new(false),
+            problems,
+            status,
+        })
     }
 
     /// Whether samples are to leave this node, whatever the cluster has agreed on.
