@@ -94,7 +94,7 @@ async fn cached_results_follow_a_restore_and_lose_its_warning_when_it_ends() {
         for _ in 0..2 {
             let [found, expected] = sides.ask(request).await.map(|(_, body)| json(&body));
             assert_eq!(found["data"] == expected["data"], is_merged);
-            assert!(found["warnings"].to_string().contains("a restore from"), "{found}");
+            assert!(found["warnings"].to_string().contains("in progress"), "{found}");
         }
     }
     sides.archive.is_restoring = false;
@@ -139,7 +139,7 @@ async fn during_a_restore_lists_of_earlier_times_have_a_warning_and_remote_read_
             for path in ["/api/v1/series", "/api/v1/labels", "/api/v1/label/instance/values"] {
                 let (status, body) = answer(&sides.divided, get(path, &form)).await;
                 assert_eq!(status, 200);
-                assert_eq!(text(&body).contains("a restore from"), is_partial, "{path}");
+                assert_eq!(text(&body).contains("in progress"), is_partial, "{path}");
             }
             let (status, _) = answer(&sides.divided, remote_read("up", start, HELD)).await;
             assert_eq!(status, if is_partial { 503 } else { 200 });
@@ -157,7 +157,7 @@ async fn during_a_restore_federation_fails_if_the_lookback_reaches_restored_time
             let request = get("/federate", &[("match[]", "up".to_owned())]);
             let (status, body) = answer(&sides.divided, request).await;
             assert_eq!(status, expected, "{}", text(&body));
-            assert_eq!(text(&body).contains("a restore from"), expected == 503);
+            assert_eq!(text(&body).contains("in progress"), expected == 503);
         }
     }
 }
