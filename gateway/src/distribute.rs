@@ -36,6 +36,7 @@ use crate::metrics::GatewayMetrics;
 use crate::rejections::{Reason, Rejections};
 use crate::remote_write::Reserve;
 use crate::series_cache::{CacheSize, Fingerprint, SeriesCache, SeriesLocation};
+use crate::warnings::Warning;
 use partition_buffer::Frame;
 use sharder::{PartitionBuffers, Sharder};
 
@@ -61,6 +62,8 @@ pub(crate) struct WriteOutcome {
     /// What was not stored, and why. The rest is stored.
     pub(crate) rejections: Rejections,
     pub(crate) dropped: DroppedCounts,
+    /// Added by the handler of the request, at most one of each kind.
+    pub(crate) warnings: Vec<Warning>,
 }
 
 /// What the tenant's drop rules have dropped of a write.

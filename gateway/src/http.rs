@@ -16,6 +16,7 @@ mod rate;
 mod rejection_log;
 mod response;
 pub(crate) mod targets;
+mod warnings;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -27,7 +28,7 @@ use axum::response::Response;
 use axum::routing::{any, get};
 use chassis::access::Right;
 use chassis::server::check_web_page;
-use chassis::{Routes, Tasks, tenant};
+use chassis::{Context, Routes, tenant};
 use cluster::{Append, Appended, TimeSeries, Written};
 use model::forwarded::FORWARDED_BY_HEADER;
 use model::{Failure, FailureKind, TenantId};
@@ -52,6 +53,7 @@ use plain::Received;
 use rate::Rates;
 use rejection_log::{RejectionLog, Sender};
 use response::RequestError;
+use warnings::WarningStatus;
 
 /// Where senders of remote write send: Prometheus', Mimir's and Thanos' path, and VictoriaMetrics'
 /// and Cortex' old one.
@@ -67,6 +69,7 @@ pub(crate) struct WriteApi {
     metrics: Arc<GatewayMetrics>,
     rates: Rates,
     rejections: RejectionLog,
+    warning_status: WarningStatus,
     recent_metadata: RecentMetadata,
     pub(crate) otlp_options: CurrentOptions,
     buffers: BufferPool,
@@ -81,11 +84,12 @@ impl WriteApi {
         distributor: Arc<Distributor>,
         in_flight: Arc<Semaphore>,
         metrics: Arc<GatewayMetrics>,
-        tasks: Tasks,
+        context: &Context,
     ) -> Self {
         Self {
             rates: Rates::new(distributor.limits().clone()),
-            rejections: RejectionLog::new(tasks),
+            rejections: RejectionLog::new(context.tasks.clone()),
+            warning_status: WarningStatus::new(context),
             recent_metadata: RecentMetadata::default(),
             otlp_options: CurrentOptions::new(&config),
             buffers: BufferPool::default(),
@@ -223,8 +227,9 @@ impl WriteApi {
         self.distributor.limits().of(tenant).histogram_buckets_max()
     }
 
-    /// Logs what was rejected of a request whose other samples are stored.
+    /// Reports the warnings about a stored request, and logs what was rejected of it.
     fn log(&self, sender: &Sender, outcome: &WriteOutcome) {
+        self.report_warnings(sender, &outcome.warnings);
         let Some(first) = outcome.rejections.first() else { return };
         for (reason, samples) in outcome.rejections.failing() {
             let text = if reason == first.reason { &*first.text } else { reason.id() };

@@ -53,6 +53,7 @@ mod remote_write;
 mod role;
 mod scrape;
 mod series_cache;
+mod warnings;
 
 #[cfg(test)]
 #[path = "../tests/support/partitions.rs"]

@@ -55,8 +55,7 @@ impl Gateway {
         metrics.register(&mut context.metrics.lock(), &distributor);
         let in_flight = Arc::new(Semaphore::new(config.in_flight_bytes_max));
         let pages = PageStore::new(&config, context, &distributor, &metrics);
-        let tasks = context.tasks.clone();
-        let handler = WriteApi::new(config.clone(), distributor, in_flight, metrics, tasks);
+        let handler = WriteApi::new(config.clone(), distributor, in_flight, metrics, context);
         Ok(Self {
             handler: Arc::new(handler),
             pages: Arc::new(pages),

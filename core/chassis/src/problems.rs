@@ -68,6 +68,14 @@ pub enum ProblemKind {
     Drill,
     /// A delete that the cluster had missed waits for an operator to purge or undo it.
     DeleteHeld,
+    /// Different OTLP resources write to the same series.
+    OtlpResourcesMerged,
+    /// Influx points of one series are less than a millisecond apart.
+    InfluxPointsMerged,
+    /// Writes have a `THANOS-TENANT` header that has no effect.
+    ThanosTenantIgnored,
+    /// Both replicas of an HA pair are stored.
+    HaPairDuplicated,
 }
 
 /// The current problems of one node, shared by its clones.
@@ -106,6 +114,10 @@ impl ProblemKind {
         Self::RecoveryInProgress,
         Self::Drill,
         Self::DeleteHeld,
+        Self::OtlpResourcesMerged,
+        Self::InfluxPointsMerged,
+        Self::ThanosTenantIgnored,
+        Self::HaPairDuplicated,
     ];
 
     /// Its name in the metric and in the cluster status.
@@ -135,6 +147,10 @@ impl ProblemKind {
             Self::RecoveryInProgress => "recovery_in_progress",
             Self::Drill => "drill",
             Self::DeleteHeld => "delete_held",
+            Self::OtlpResourcesMerged => "otlp_resources_merged",
+            Self::InfluxPointsMerged => "influx_points_merged",
+            Self::ThanosTenantIgnored => "thanos_tenant_ignored",
+            Self::HaPairDuplicated => "ha_pair_duplicated",
         }
     }
 }

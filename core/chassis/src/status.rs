@@ -13,7 +13,7 @@ use serde::Serialize;
 /// The header with the failure's immutable id (`err-varve-…`).
 pub const ERROR_ID: HeaderName = HeaderName::from_static("x-varve-error");
 
-/// The header with a warning about an SQL result. It can be repeated.
+/// The header with a warning about a write or an SQL result. It can be repeated.
 pub const WARNING: HeaderName = HeaderName::from_static("x-varve-warning");
 
 /// The same for an info.
@@ -163,6 +163,14 @@ fn answer(failure: &Failure, content_type: &'static str, body: Body) -> Response
         response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(RETRY_AFTER_S));
     }
     response
+}
+
+/// `text` as a header value: truncated, and with `?` for everything but printable ASCII.
+#[must_use]
+pub fn printable(text: &str, bytes_max: usize) -> HeaderValue {
+    let ascii = text.chars().map(|it| if it.is_ascii_graphic() || it == ' ' { it } else { '?' });
+    HeaderValue::try_from(ascii.take(bytes_max).collect::<String>())
+        .expect("printable ASCII is a valid header value")
 }
 
 #[cfg(test)]

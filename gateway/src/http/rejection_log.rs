@@ -6,7 +6,8 @@
 //!                                                           none counted: forgotten
 //! ```
 //!
-//! So a sender with one kind of trouble makes a line a minute, however much it sends.
+//! So a sender with one kind of trouble makes a line a minute, however much it sends. Warnings about accepted writes are
+//! limited in the same way, but for each tenant, since they usually concern a whole fleet of senders.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -43,6 +44,8 @@ struct Trouble {
     sender: Sender,
     /// The reason's immutable id.
     reason: &'static str,
+    /// The writes are accepted.
+    is_warning: bool,
 }
 
 /// What was refused since the last line.
@@ -71,6 +74,17 @@ impl Sender {
     }
 }
 
+impl fmt::Display for Sender {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.address {
+            Some(address) => write!(f, "{address}")?,
+            None => f.write_str("an unknown address")?,
+        }
+        let tenant = self.tenant.as_ref().filter(|it| **it != TenantId::anonymous());
+        tenant.map_or(Ok(()), |tenant| write!(f, ", tenant {tenant}"))
+    }
+}
+
 impl RejectionLog {
     pub(super) fn new(tasks: Tasks) -> Self {
         Self { tasks, troubles: Arc::default(), write }
@@ -78,11 +92,20 @@ impl RejectionLog {
 
     /// Notes a request of which `samples` were refused; 0 when nobody knows how many it had.
     pub(super) fn note(&self, sender: &Sender, reason: &'static str, samples: u64, text: &str) {
+        self.count(Trouble { sender: sender.clone(), reason, is_warning: false }, samples, text);
+    }
+
+    /// Notes a warning about an accepted request.
+    pub(super) fn warn(&self, sender: &Sender, reason: &'static str, text: &str) {
+        let sender = Sender { address: None, tenant: sender.tenant.clone() };
+        self.count(Trouble { sender, reason, is_warning: true }, 0, text);
+    }
+
+    fn count(&self, mut trouble: Trouble, samples: u64, text: &str) {
         // A series may have as many labels as a request has room for, and its rejection names them.
         let text = text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
         let tally = Tally { requests: 1, samples, text };
         let mut troubles = self.troubles.lock();
-        let mut trouble = Trouble { sender: sender.clone(), reason };
         if troubles.len() >= TROUBLES_MAX && !troubles.contains_key(&trouble) {
             trouble.sender = Sender::default();
         }
@@ -136,11 +159,16 @@ impl Tally {
 }
 
 fn write(trouble: &Trouble, tally: &Tally) {
-    let Trouble { sender: Sender { address, tenant }, reason } = trouble;
+    let Trouble { sender: Sender { address, tenant }, reason, is_warning } = trouble;
     let Tally { requests, samples, text } = tally;
+    let tenant = tenant.as_ref().map(TenantId::as_str);
+    if *is_warning {
+        warn!(tenant, reason, requests, "writes are accepted with a warning: {text}");
+        return;
+    }
     warn!(
         sender = address.map_or_else(|| "others".to_owned(), |address| address.to_string()),
-        tenant = tenant.as_ref().map(TenantId::as_str),
+        tenant,
         reason,
         requests,
         samples = (*samples > 0).then_some(*samples),
@@ -201,5 +229,7 @@ mod tests {
         assert_eq!(lines().last().unwrap(), " a 1 1 ", "the sixth of them is counted");
         log.note(&sender(1), "b", 1, &"x".repeat(2 * TEXT_BYTES_MAX));
         assert_eq!(lines(), [format!(" b 1 1 {}", "x".repeat(TEXT_BYTES_MAX))]);
+        (1..=3).for_each(|last| log.warn(&sender(last), "c", "merged"));
+        assert_eq!(lines(), [" c 1 0 merged"], "senders share the line of a warning");
     }
 }

@@ -6,8 +6,8 @@ use chassis::status::{ERROR_ID, text};
 use cluster::Written;
 use model::{Failure, FailureKind};
 
-use super::permanent;
 use super::rate::{TOO_FAST, TooFast};
+use super::{permanent, warnings};
 use crate::distribute::WriteOutcome;
 use crate::remote_write::Version;
 
@@ -108,6 +108,7 @@ pub(super) fn of_outcome(outcome: &WriteOutcome, version: Version) -> Response {
     if let Some(written) = written {
         put_written(response.headers_mut(), written);
     }
+    response.headers_mut().extend(warnings::headers(&outcome.warnings));
     response
 }
 

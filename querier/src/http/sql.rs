@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
-use chassis::status::{INFO, WARNING, api_error};
+use chassis::status::{INFO, WARNING, api_error, printable};
 use futures::stream::{self, BoxStream, StreamExt};
 use model::{Failure, FailureKind};
 use sql::{SqlAnnotations, SqlFormat, SqlRows};
@@ -152,10 +152,7 @@ fn headers_of(annotations: &SqlAnnotations) -> HeaderMap {
         let omitted = texts.len().saturating_sub(HEADER_VALUES_MAX);
         let more = (omitted > 0).then(|| format!("{omitted} more; the JSON format has all"));
         for text in texts.iter().take(HEADER_VALUES_MAX).chain(&more) {
-            let ascii =
-                text.chars().map(|it| if it.is_ascii_graphic() || it == ' ' { it } else { '?' });
-            let value = HeaderValue::try_from(ascii.take(HEADER_BYTES_MAX).collect::<String>());
-            headers.append(&name, value.expect("printable ASCII is a valid header value"));
+            headers.append(&name, printable(text, HEADER_BYTES_MAX));
         }
     }
     headers

@@ -1,0 +1,101 @@
+//! Reports warnings about accepted writes in the response, the log and the cluster status. Few senders show a successful
+//! response to anybody, so the response alone is not enough.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::HeaderMap;
+use chassis::Context;
+use chassis::problems::ProblemKind;
+use chassis::status::{WARNING, printable};
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout_at};
+
+use super::WriteApi;
+use super::rejection_log::Sender;
+use super::response::TEXT_BYTES_MAX;
+use crate::warnings::Warning;
+
+/// How long the status shows a warning after its last request: longer than the intervals of senders.
+const SHOWN_FOR: Duration = Duration::from_mins(5);
+
+/// Shows the latest warning of each kind as a problem of this process. Clones share their state.
+#[derive(Debug, Clone)]
+pub(super) struct WarningStatus {
+    context: Context,
+    shown_until: Arc<Mutex<BTreeMap<ProblemKind, Instant>>>,
+}
+
+impl WriteApi {
+    /// Logs the warnings about a request, and shows them in the status.
+    pub(super) fn report_warnings(&self, sender: &Sender, warnings: &[Warning]) {
+        for Warning { kind, text } in warnings {
+            let text = format!("{text} (sent by {sender})");
+            self.rejections.warn(sender, kind.name(), &text);
+            if let Some(problem) = kind.problem() {
+                self.warning_status.show(problem, text);
+            }
+        }
+    }
+}
+
+impl WarningStatus {
+    pub(super) fn new(context: &Context) -> Self {
+        Self { context: context.clone(), shown_until: Arc::default() }
+    }
+
+    fn show(&self, kind: ProblemKind, message: String) {
+        let mut shown_until = self.shown_until.lock();
+        self.context.problems.set(kind, Some(message));
+        if shown_until.insert(kind, Instant::now() + SHOWN_FOR).is_none() {
+            self.context.tasks.spawn("expire-warning", self.clone().expire(kind));
+        }
+    }
+
+    async fn expire(self, kind: ProblemKind) {
+        let mut stopping = std::pin::pin!(self.context.tasks.stopping());
+        while let Some(end) = self.end_or_clear(kind) {
+            if timeout_at(end, &mut stopping).await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    /// When the problem ends. Clears it if that time has come.
+    fn end_or_clear(&self, kind: ProblemKind) -> Option<Instant> {
+        let mut shown_until = self.shown_until.lock();
+        let end = shown_until.get(&kind).copied().filter(|end| *end > Instant::now());
+        if end.is_none() {
+            shown_until.remove(&kind);
+            self.context.problems.set(kind, None);
+        }
+        end
+    }
+}
+
+/// The response headers for `warnings`.
+pub(super) fn headers(warnings: &[Warning]) -> HeaderMap {
+    warnings.iter().map(|warning| (WARNING, printable(&warning.text, TEXT_BYTES_MAX))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_status_shows_a_warning_until_it_is_no_longer_repeated() {
+        let (context, kind) = (Context::system(), ProblemKind::HaPairDuplicated);
+        let status = WarningStatus::new(&context);
+        let shown = || context.problems.current().remove(&kind);
+        for _ in 0..2 {
+            for message in ["first", "second"] {
+                status.show(kind, message.to_owned());
+                tokio::time::sleep(SHOWN_FOR * 3 / 4).await;
+                assert_eq!(shown().as_deref(), Some(message));
+            }
+            tokio::time::sleep(SHOWN_FOR / 2).await;
+            assert_eq!(shown(), None);
+        }
+    }
+}
