@@ -36,8 +36,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
 /// A new node reports a problem if no node of its cluster has held a lease for so long.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A copy assumes that its original is down if the holder has not renewed the lease for so long. That covers a restart.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(300);
+/// A process counts as running for so long after a write that it repeats at every poll.
+const ALIVE_TIME: Duration = POLL_INTERVAL.saturating_mul(RESPONSE_POLLS + 1);
 
 /// What this process may do with the archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,7 +68,6 @@ struct SavedLease {
 
 /// Takes and renews the lease of this node.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct LeaseKeeper {
     node: NodeLease,
     folder: PathBuf,
@@ -91,12 +90,10 @@ pub(super) struct LeaseKeeper {
     waits_since: Option<Instant>,
     /// `None` when a renewal is due.
     renewed: Option<Instant>,
-    /// In a copy: the holder's lease, and since when it is unchanged.
-    unchanged: Option<(Lease, Instant)>,
-    /// In a copy: whether the holder was seen renewing its lease.
-    has_holder_responded: bool,
-    /// In a copy: whether the holder has missed its chance to renew the lease.
-    is_holder_silent: bool,
+    /// In a copy: the holder's lease at the last poll.
+    holder: Option<Lease>,
+    /// In a copy that has seen the holder renew its lease: when the next renewal is overdue.
+    holder_alive_until: Option<Instant>,
 }
 
 impl LeaseKeeper {
@@ -130,9 +127,8 @@ impl LeaseKeeper {
             has_polled: false,
             waits_since: None,
             renewed: None,
-            unchanged: None,
-            has_holder_responded: false,
-            is_holder_silent: false,
+            holder: None,
+            holder_alive_until: None,
         }
     }
 
@@ -168,16 +164,13 @@ impl LeaseKeeper {
                 Err(error) => debug!(%error, "failed to renew the archive lease"),
             }
         }
-        let is_alive = |at: Instant| at.elapsed() < POLL_INTERVAL * (RESPONSE_POLLS + 1);
-        let contender = self.contended.as_ref().filter(|(at, _)| is_alive(*at));
+        let contender = self.contended.as_ref().filter(|(at, _)| at.elapsed() < ALIVE_TIME);
         Ok(Standing::Holds { contender: contender.map(|(_, process)| process.clone()) })
     }
 
     /// Contends for the lease of another run. Returns `None` once this run may take it.
     async fn challenge(&mut self, stored: &Lease) -> Result<Option<Standing>, Failure> {
-        let latest = self.latest(stored);
-        let is_latest = latest.is_some();
-        if let Some(saved) = latest.filter(|it| !self.is_copy(it)) {
+        if let Some(saved) = self.latest(stored).filter(|it| !self.is_copy(it)) {
             let is_in_place = self.identity.is_some() && saved.identity == self.identity;
             if is_in_place || self.has_waited() {
                 return Ok(None);
@@ -189,12 +182,10 @@ impl LeaseKeeper {
         // A copy may have read-only credentials.
         let has_contended = self.contend().await.is_ok();
         self.note_holder(stored, has_contended);
-        // The original has not run since it was copied, so it is not in a restart.
-        self.is_holder_silent |= is_latest && self.has_waited();
         if self.is_accepted && self.has_waited() {
             return Ok(None);
         }
-        if self.is_accepted && has_contended && !self.has_holder_responded {
+        if self.is_accepted && has_contended && self.holder_alive_until.is_none() {
             return Ok(Some(Standing::Waits));
         }
         Ok(Some(Standing::Outdated { holder: stored.process.clone() }))
@@ -226,19 +217,21 @@ impl LeaseKeeper {
         self.renewed.map_or(Duration::ZERO, |at| RENEWAL_INTERVAL.saturating_sub(at.elapsed()))
     }
 
-    /// Whether the original of this copy is down. Meaningful while the standing is [`Standing::Outdated`].
-    pub(super) const fn is_holder_silent(&self) -> bool {
-        self.is_holder_silent
+    /// Whether this copy has no evidence that its original is running. Meaningful while the standing is
+    /// [`Standing::Outdated`].
+    pub(super) fn is_holder_silent(&self) -> bool {
+        self.holder_alive_until.is_none_or(|until| until <= Instant::now())
     }
 
     /// A holder responds to a contender by renewing its lease. Without a contender, it does so only when a renewal is due.
     fn note_holder(&mut self, stored: &Lease, has_contended: bool) {
-        self.has_holder_responded |= self.unchanged.take_if(|(known, _)| known != stored).is_some();
-        let since = self.waits_since.filter(|_| self.unchanged.is_some());
+        let has_renewed = self.holder.replace(stored.clone()).map(|known| known != *stored);
+        let since = self.waits_since.filter(|_| has_renewed == Some(false));
         self.waits_since = has_contended.then(|| since.unwrap_or_else(Instant::now));
-        let (_, since) = self.unchanged.get_or_insert_with(|| (stored.clone(), Instant::now()));
-        let due = if has_contended { Duration::ZERO } else { RENEWAL_INTERVAL };
-        self.is_holder_silent = since.elapsed() >= due + SILENCE_TIMEOUT;
+        if has_renewed == Some(true) {
+            let due = if has_contended { Duration::ZERO } else { RENEWAL_INTERVAL };
+            self.holder_alive_until = Some(Instant::now() + due + ALIVE_TIME);
+        }
     }
 
     /// The standing of a node without a lease, whose cluster does not hold the others.
@@ -356,7 +349,7 @@ fn identity(folder: &Path) -> Option<String> {
 }
 
 /// `None` if the file system does not record it.
-fn created_ns(folder: &Path) -> Option<u64> {
+pub(super) fn created_ns(folder: &Path) -> Option<u64> {
     let created = fs::metadata(folder).ok()?.created().ok()?.duration_since(UNIX_EPOCH).ok()?;
     u64::try_from(created.as_nanos()).ok().filter(|ns| *ns > 0)
 }

@@ -80,13 +80,11 @@ async fn a_copy_notices_whether_its_original_runs() {
     let (folder, mut first) = original(&node).await;
     let copy = copy_of(&folder);
     let mut second = start(&node, &copy).await;
+    assert!(second.is_holder_silent(), "it has not seen the original yet");
     for _ in 0..12 {
         run([&mut second, &mut first]).await;
         assert!(!second.is_holder_silent());
     }
-    run([&mut second]).await;
-    assert!(!second.is_holder_silent(), "the original may be restarting");
-    tokio::time::sleep(SILENCE_TIMEOUT).await;
     run([&mut second]).await;
     assert!(second.is_holder_silent());
     run([&mut second, &mut first]).await;
@@ -162,7 +160,10 @@ async fn a_clone_with_the_host_name_and_path_of_a_stopped_original_is_a_copy() {
     save(folder.path(), &saved).unwrap();
     let mut clone = start(&node, &folder).await;
     clone.created_ns = Some(2);
-    assert_eq!(run([&mut clone]).await, [Standing::Outdated { holder: first.own.process }]);
+    let standing = clone.poll(undecided()).await.unwrap();
+    assert_eq!(standing, Standing::Outdated { holder: first.own.process });
+    assert!(clone.is_holder_silent(), "it notifies from its start");
+    assert_eq!(run([&mut clone]).await, [standing]);
 }
 
 #[tokio::test(start_paused = true)]
