@@ -89,8 +89,13 @@ impl NodeArchive {
 
     /// Checks the store against the data of this node, before it serves its first request.
     pub(super) async fn check_store(&self, ingester: Option<&Ingester>, context: &Context) {
-        self.process.check_owner(ingester).await;
         let Some(ingester) = ingester else { return };
+        if self.process.check_owner(ingester).await {
+            let (first_start_ms, now_ms) =
+                (self.process.first_start_ms().await, context.clock.now_ms());
+            let reason = Some(IncompleteReason::ArchiveUnreached);
+            return self.queries.set_incomplete(reason, first_start_ms.unwrap_or(now_ms));
+        }
         let reason = Box::pin(self.process.check_older_data(ingester)).await;
         self.queries.set_incomplete(reason, context.clock.now_ms());
     }

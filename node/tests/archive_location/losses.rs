@@ -43,7 +43,7 @@ fn an_unreachable_archive_leaves_a_node_ready_but_not_healthy() {
     let site = Site::new();
     let url = format!("s3://bucket?endpoint=http://{}", crate::varve::free_address());
     let node = site.node("node").with_variable(URL, &url).with_variable("AWS_ACCESS_KEY_ID", "key");
-    let node = started(node.with_variable("AWS_SECRET_ACCESS_KEY", "secret"));
+    let mut node = started(node.with_variable("AWS_SECRET_ACCESS_KEY", "secret"));
     let waited = command(&node, &["cluster", "status", "--wait=1s"]);
     assert!(
         waited.as_ref().is_err_and(|it| it.contains("the archive cannot be used")),
@@ -59,6 +59,16 @@ fn an_unreachable_archive_leaves_a_node_ready_but_not_healthy() {
     }
     let moved = node.client().post("/api/v1/cluster/move-archive?url=memory:");
     assert_eq!(moved.expect("the node responds").0, 400);
+
+    // A restart does not extend the warning to the time in which this cluster has run.
+    let ran_at = (loadtest::clock::now_ms() / 1_000 + 1).to_string();
+    node.stop();
+    let node = started(node);
+    let warns = |start: &str| {
+        let response = node.client().get("/api/v1/labels", &[("start", start)]);
+        response.expect("the node responds").1.contains("has never reached its --archive.url")
+    };
+    assert_eq!((warns("0"), warns(&ran_at)), (true, false));
 }
 
 #[test]

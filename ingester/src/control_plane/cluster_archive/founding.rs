@@ -4,18 +4,23 @@
 //! history, and a restore would discard its writes. So the node is *suspended*: it is not ready, and rejects both.
 //! While the store is unreachable, that is unknown: the node works, and its queries warn.
 
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use archive::incomplete::IncompleteReason;
 use archive::store::{self, ArchiveStore};
+use chassis::blocking;
 use chassis::problems::ProblemKind;
 use cluster::ArchiveLocation;
-use model::{Failure, FailureKind};
+use consensus::storage::STATE_FOLDER;
+use model::{Failure, FailureKind, TimestampMs};
 use tokio::time::timeout;
+use uuid::Uuid;
 
 use super::ProcessArchive;
 use super::follower::{Follower, Refusal};
+use super::lease::created_ns;
 use super::status::ArchiveState;
 use crate::role::Ingester;
 
@@ -23,26 +28,35 @@ use crate::role::Ingester;
 const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl ProcessArchive {
-    /// Checks the archive that a cluster without one would get, before `ingester` accepts its first write.
-    pub async fn check_owner(&self, ingester: Option<&Ingester>) {
-        let lacks_archive = |it: &&Ingester| it.topology.current().archive.location.is_none();
-        let Some(ingester) = ingester.filter(lacks_archive) else { return };
-        let Ok(Some((_, store))) = self.proposal(ingester) else { return };
+    /// Checks the archive that a cluster without one would get, before `ingester` accepts its first write. Returns whether
+    /// it may have the history of an earlier cluster.
+    pub async fn check_owner(&self, ingester: &Ingester) -> bool {
+        let known = ingester.topology.current().archive.clone();
+        let (None, Ok(Some((_, store)))) = (known.location, self.proposal(ingester)) else {
+            return false;
+        };
         let (archive, expected) = (store.to_string(), ingester.cluster_id());
-        let error = match timeout(OWNER_TIMEOUT, store.owner()).await {
-            Ok(Ok(Some(found))) if found != expected => {
+        let error = match owner(&store).await {
+            Ok(Some(found)) if found != expected => {
                 store::Error::OtherOwner { archive, found, expected }
             }
-            Ok(Ok(_)) => return,
-            Ok(Err(error)) => error,
-            Err(_) => store::Error::Away { archive, said: "it does not respond".to_owned() },
+            Ok(_) => return false,
+            Err(error) => error,
         };
         // Otherwise the status would be healthy until the failure has lasted for a while.
         let problem = format!("the archive cannot be used: {error}");
         self.problems.set(ProblemKind::ArchiveFailing, Some(problem));
         self.has_failed_at_start.store(true, Ordering::Relaxed);
-        self.may_have_history.store(may_hide_history(&error), Ordering::Relaxed);
         suspend_if_foreign(ingester, &error);
+        known.version == 0 && may_hide_history(&error)
+    }
+
+    /// When this node first started on its data folder, if the file system records that. An earlier cluster has no later
+    /// samples.
+    pub async fn first_start_ms(&self) -> Option<TimestampMs> {
+        let state = Path::new(&self.stores.own_place()).with_file_name(STATE_FOLDER);
+        let created_ns = blocking::run(move || created_ns(&state)).await.ok()??;
+        TimestampMs::try_from(created_ns / 1_000_000).ok()
     }
 
     /// The archive that this node proposes to a cluster without one.
@@ -63,7 +77,6 @@ impl ProcessArchive {
 impl Follower {
     /// Proposes this node's archive to a cluster that has none. All processes learn the result from the topology.
     pub(super) async fn found(&self) -> Result<(), Refusal> {
-        let ProcessArchive { stores, status, .. } = &self.archive;
         let own = self.ingester.as_ref();
         if let Some(ingester) = own {
             ingester.keep_samples();
@@ -72,24 +85,15 @@ impl Follower {
         // A replica that lags may still have receipts of an archive that was given up.
         let needs_archive =
             self.has_handed_over() && self.observer.topology().current().archive.version == 0;
+        let Some(ingester) = own else { return self.await_founding().await };
         if !needs_archive {
-            let may_have_history = self.may_have_history().await;
-            self.users.warn_queries(may_have_history.then_some(IncompleteReason::ArchiveUnreached));
             self.users.query_without_archive();
         }
-        let Some(ingester) = own else {
-            // Only ingesters propose one.
-            match stores.configured() {
-                Some(known) => status.note(&known.store.to_string(), ArchiveState::Joining, None),
-                None => status.note("", ArchiveState::None, None),
-            }
-            return Ok(());
-        };
         let Some((location, store)) = self.archive.proposal(ingester)? else {
             if needs_archive {
                 return Err(unknown_place());
             }
-            status.note("", ArchiveState::None, None);
+            self.archive.status.note("", ArchiveState::None, None);
             return Ok(());
         };
         // The cluster's decision cannot be undone, so the store is verified first.
@@ -98,17 +102,22 @@ impl Follower {
         Ok(ingester.found_archive(location).await?)
     }
 
-    /// Whether the configured store could not be shown to be free of an earlier cluster's archive.
-    async fn may_have_history(&self) -> bool {
+    /// Only ingesters propose an archive. Fails, and has queries warn, while the configured store may have an earlier
+    /// cluster's.
+    async fn await_founding(&self) -> Result<(), Refusal> {
+        let ProcessArchive { stores, status, .. } = &self.archive;
         let is_new = self.observer.topology().current().archive.version == 0;
-        let Some(known) = self.archive.stores.configured().filter(|_| is_new) else { return false };
-        match self.ingester {
-            Some(_) => self.archive.may_have_history.load(Ordering::Relaxed),
-            None => match timeout(OWNER_TIMEOUT, known.store.owner()).await {
-                Ok(owner) => owner.is_err_and(|error| may_hide_history(&error)),
-                Err(_) => true,
-            },
+        let error = match stores.configured().filter(|_| is_new) {
+            Some(known) => owner(&known.store).await.err().filter(may_hide_history),
+            None => None,
+        };
+        self.users.warn_queries(error.as_ref().map(|_| IncompleteReason::ArchiveUnreached));
+        self.users.query_without_archive();
+        match stores.configured() {
+            Some(known) => status.note(&known.store.to_string(), ArchiveState::Joining, None),
+            None => status.note("", ArchiveState::None, None),
         }
+        error.map_or(Ok(()), |error| Err(Failure::from(error).into()))
     }
 
     /// The cluster has an archive, so what was wrong with this node's proposal no longer matters.
@@ -118,6 +127,14 @@ impl Follower {
             self.archive.problems.set(ProblemKind::ArchiveFailing, None);
         }
     }
+}
+
+/// The cluster whose archive `store` has.
+async fn owner(store: &ArchiveStore) -> Result<Option<Uuid>, store::Error> {
+    timeout(OWNER_TIMEOUT, store.owner()).await.unwrap_or_else(|_| {
+        let said = "it does not respond".to_owned();
+        Err(store::Error::Away { archive: store.to_string(), said })
+    })
 }
 
 /// A bucket that does not exist has no history. Any other error leaves that open.

@@ -68,8 +68,6 @@ pub struct ProcessArchive {
     pub(super) may_move: Arc<AtomicBool>,
     /// Whether [`Self::check_owner`] has set a problem that is not cleared yet.
     pub(super) has_failed_at_start: AtomicBool,
-    /// Whether that check could not show that the store has no archive.
-    pub(super) may_have_history: AtomicBool,
     pub(super) problems: Problems,
     pub(crate) status: ArchiveStatus,
 }
@@ -100,7 +98,6 @@ impl ProcessArchive {
             has_own_folder,
             may_move,
             has_failed_at_start: AtomicBool::new(false),
-            may_have_history: AtomicBool::new(false),
             problems,
             status,
         })
