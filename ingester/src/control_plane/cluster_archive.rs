@@ -247,7 +247,10 @@ impl Ingester {
         if self.host().config().has_archive {
             let mut topology = self.topology.subscribe();
             let founded = topology.wait_for(|it| it.archive.location.is_some()).map(drop);
-            if tokio::time::timeout(FOUNDING_TIMEOUT, founded).await.is_err() {
+            // A cluster that has given up its archive may never get another one.
+            if tokio::time::timeout(FOUNDING_TIMEOUT, founded).await.is_err()
+                && self.topology.current().archive.version == 0
+            {
                 let text = "the cluster has not opened its archive yet; varve cluster status shows why. If \
                             --archive.url is wrong, restart the nodes with another one";
                 return Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-away", text));
@@ -257,12 +260,14 @@ impl Ingester {
         let refused =
             |text| Err(Failure::new(FailureKind::Invalid, "err-varve-order-refused", text));
         match (&archive.location, &url) {
-            (None, _) => {
-                refused("the cluster has no archive to move; start its nodes with --archive.url")
-            }
+            (None, _) => refused(
+                "the cluster has no archive to move; start its nodes with a working --archive.url",
+            ),
             (Some(ArchiveLocation::Url(now)), Some(url)) if is_same_place(now, url) => Ok(false),
             (Some(location), _) => {
-                url.as_deref().map_or(Ok(()), |url| self.check_move(location, url))?;
+                if let Some(url) = &url {
+                    self.check_move(location, self.shared_folder.path(), url)?;
+                }
                 let command = MetaCommand::MoveArchive { url };
                 Ok(admin::propose(self.meta(), &command).await? == MetaReply::Changed)
             }

@@ -39,6 +39,8 @@ use crate::role::Ingester;
 
 /// Between two looks at what is to be done, after a failure, and while a merge is awaited.
 const PAUSE: Duration = Duration::from_secs(2);
+/// The pause doubles up to this while something other than an operator's move keeps failing.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Between two reports of the progress.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Merges are held when a round has copied no more than that: it takes a few seconds.
@@ -102,9 +104,11 @@ impl Mover {
 
     /// Does what is to be done, again and again. Dropped as soon as the cluster wants something else.
     async fn attend(&self, archive: &ClusterArchive, done: &mut Done) {
-        let mut last = None;
+        let (mut last, mut pause) = (None, PAUSE);
         loop {
             let failure = Box::pin(self.step(archive, done)).await.err();
+            let backs_off = failure.is_some() && last.is_some() && archive.moves_to.is_none();
+            pause = if backs_off { PAUSE_MAX.min(pause * 2) } else { PAUSE };
             if let Some(failure) = &failure
                 && last.replace(failure.id) != Some(failure.id)
             {
@@ -114,7 +118,7 @@ impl Mover {
                 let failure = Some(failure.message.into_owned());
                 MoveProgress { failure, ..MoveProgress::default() }
             }));
-            jitter::sleep(PAUSE).await;
+            jitter::sleep(pause).await;
         }
     }
 
@@ -144,7 +148,7 @@ impl Mover {
         url: &str,
         version: u64,
     ) -> Result<Destination, Failure> {
-        self.ingester.check_move(location, url)?;
+        self.ingester.check_move(location, Some(self.stores.own_place()), url)?;
         let is_own = is_same_place(url, &self.stores.own_place());
         if is_own {
             self.check_return(url).await?;
@@ -310,13 +314,17 @@ impl Mover {
 }
 
 impl Ingester {
-    /// Refuses a destination that is the archive's `location`, inside it or around it.
-    pub(super) fn check_move(&self, location: &ArchiveLocation, url: &str) -> Result<(), Failure> {
+    /// Refuses a destination that is the archive's `location`, inside it or around it. `own_place` is this node's directory
+    /// for a local archive.
+    pub(super) fn check_move(
+        &self,
+        location: &ArchiveLocation,
+        own_place: Option<String>,
+        url: &str,
+    ) -> Result<(), Failure> {
         let now = match location {
             ArchiveLocation::Url(there) => Some(there.clone()),
-            ArchiveLocation::Node(node) => {
-                self.shared_folder.path().filter(|_| *node == self.node())
-            }
+            ArchiveLocation::Node(node) => own_place.filter(|_| *node == self.node()),
         };
         if let Some(now) = now.filter(|now| is_nested_place(now, url)) {
             return Err(refusal(format!(
