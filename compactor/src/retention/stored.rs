@@ -69,7 +69,8 @@ struct Inputs {
     /// `None` in a process that only reads.
     settings: Option<RetentionSettings>,
     earlier: Option<EarlierRetention>,
-    writes_first_record: bool,
+    /// Whether the process has an ingester. Only such a process writes the first record.
+    is_node: bool,
     store: Option<ArchiveStore>,
     may_write: bool,
 }
@@ -97,7 +98,7 @@ impl StoredRetention {
             inputs: watch::Sender::new(Inputs {
                 settings,
                 earlier: None,
-                writes_first_record: true,
+                is_node: true,
                 store: None,
                 may_write: false,
             }),
@@ -137,7 +138,7 @@ impl StoredRetention {
 
     /// Leaves the archive's first record to the ingesters, because only they know the retention that it has to continue.
     pub fn leave_first_record(&self) {
-        self.0.inputs.send_modify(|inputs| inputs.writes_first_record = false);
+        self.0.inputs.send_modify(|inputs| inputs.is_node = false);
     }
 
     /// Reads the stored retention, after storing the settings of this process; `None` without an archive or a record.
@@ -156,12 +157,12 @@ impl StoredRetention {
     /// # Errors
     /// As [`RetentionSummary::apply`], and when this process may not write to the archive.
     pub async fn apply(&self, summary: &RetentionSummary) -> Result<(), Failure> {
-        let Inputs { store, may_write, .. } = self.0.inputs.borrow().clone();
+        let Inputs { store, may_write, is_node, .. } = self.0.inputs.borrow().clone();
         let Some(store) = store.filter(|_| may_write) else {
             let text = "this node may not write to the archive; see /api/v1/status/archive, and use --url with a node that may";
             return Err(Failure::new(FailureKind::Invalid, "err-varve-order-refused", text));
         };
-        summary.apply(&store).await?;
+        summary.apply(&store, is_node).await?;
         self.refresh(&store, may_write).await?;
         // The log and the metrics follow at once.
         self.0.inputs.send_modify(|_| ());
@@ -260,7 +261,7 @@ impl StoredRetention {
         may_write: bool,
     ) -> Result<Option<RetentionRecord>, Failure> {
         let mut requests = self.0.requests.lock().await;
-        let Inputs { settings, earlier, writes_first_record, .. } = self.0.inputs.borrow().clone();
+        let Inputs { settings, earlier, is_node, .. } = self.0.inputs.borrow().clone();
         let Some(mut settings) = settings.filter(|_| may_write) else {
             return self.read(store).await;
         };
@@ -275,7 +276,7 @@ impl StoredRetention {
             let record = self.read(store).await?;
             let next = match &record {
                 Some(record) => change::next(record, &settings, self.0.clock.now_ms(), turn)?,
-                None if !writes_first_record => return Ok(None),
+                None if !is_node => return Ok(None),
                 None => Some(first::record(&self.archive(store), &settings, earlier).await?),
             };
             let Some(next) = next else {

@@ -18,7 +18,10 @@ use crate::role::Config;
 use crate::upkeep::inventory::Inventory;
 
 /// Within this time, a running process with a longer setting cancels a pending retention, even if the archive was idle.
-const OBJECTION_MS: i64 = 30_000;
+const OBJECTION_TIME: Duration = Duration::from_secs(30);
+
+/// A request of this age has been seen by every process, even if the caller's clock is off by minutes.
+const SETTLED_MS: i64 = 3_600_000;
 
 /// The retention of an archive.
 #[derive(Debug, Clone)]
@@ -75,13 +78,14 @@ impl RetentionSummary {
     }
 
     /// Applies the pending retention, if there is one. If it is new, other nodes first get the time to cancel it.
+    /// `is_node` says whether this process is one of the archive's nodes, and so has compared its own settings already.
     ///
     /// # Errors
     /// When the store does not answer, or the retention has changed since it was read.
-    pub async fn apply(&self, store: &ArchiveStore) -> Result<(), Failure> {
+    pub async fn apply(&self, store: &ArchiveStore, is_node: bool) -> Result<(), Failure> {
         let Some(next) = change::applied(&self.record) else { return Ok(()) };
-        if NodeLease::all(store).await?.len() > 1 {
-            tokio::time::sleep(self.objection_time()).await;
+        if !self.is_settled() && NodeLease::all(store).await?.len() > usize::from(is_node) {
+            tokio::time::sleep(OBJECTION_TIME).await;
         }
         next.create(store).await?;
         match RetentionRecord::newest(store, None).await? {
@@ -90,11 +94,10 @@ impl RetentionSummary {
         }
     }
 
-    /// What remains of [`OBJECTION_MS`]: all of it if the record does not show when the request was made.
-    fn objection_time(&self) -> Duration {
+    /// False if the record does not show when the request was made.
+    fn is_settled(&self) -> bool {
         let due_ms = self.pending.as_ref().map_or(0, |pending| pending.due_ms);
-        let age_ms = self.read_ms.saturating_sub(due_ms.saturating_sub(RETENTION_DELAY_MS));
-        Duration::from_millis((OBJECTION_MS - age_ms.clamp(0, OBJECTION_MS)).unsigned_abs())
+        self.read_ms.saturating_sub(due_ms.saturating_sub(RETENTION_DELAY_MS)) >= SETTLED_MS
     }
 }
 
@@ -154,22 +157,25 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn another_node_can_cancel_a_new_retention_while_it_is_being_applied() {
-        let (store, summary) = shortened(3, 0).await;
-        let canceled = RetentionRecord { number: 2, pending: None, ..summary.record.clone() };
-        let cancel = async {
-            sleep(Duration::from_secs(12)).await;
-            canceled.create(&store).await.unwrap();
-        };
-        let (applied, ()) = tokio::join!(summary.apply(&store), cancel);
-        assert_eq!(applied.unwrap_err().id, "err-varve-archive-conflict");
-        assert_eq!(RetentionRecord::newest(&store, None).await.unwrap(), Some(canceled));
+        // A cluster, a command beside a single node, and a caller whose clock is five minutes ahead.
+        for (nodes, is_node, age_ms) in [(3, true, 0), (1, false, 0), (3, true, 300_000)] {
+            let (store, summary) = shortened(nodes, age_ms).await;
+            let canceled = RetentionRecord { number: 2, pending: None, ..summary.record.clone() };
+            let cancel = async {
+                sleep(Duration::from_secs(12)).await;
+                canceled.create(&store).await.unwrap();
+            };
+            let (applied, ()) = tokio::join!(summary.apply(&store, is_node), cancel);
+            assert_eq!(applied.unwrap_err().id, "err-varve-archive-conflict");
+            assert_eq!(RetentionRecord::newest(&store, None).await.unwrap(), Some(canceled));
+        }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_single_node_and_an_older_request_do_not_wait() {
-        for (nodes, age_ms) in [(1, 0), (3, OBJECTION_MS)] {
+        for (nodes, age_ms) in [(1, 0), (3, SETTLED_MS)] {
             let ((store, summary), began) = (shortened(nodes, age_ms).await, Instant::now());
-            summary.apply(&store).await.unwrap();
+            summary.apply(&store, true).await.unwrap();
             assert_eq!(began.elapsed().as_secs(), 0);
         }
     }

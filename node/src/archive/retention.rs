@@ -71,7 +71,7 @@ async fn apply(
     output: Output,
 ) -> anyhow::Result<()> {
     let pending = summary.pending.as_ref().context(NOTHING_PENDING)?;
-    summary.apply(store).await.map_err(|failure| anyhow!(failure.message))?;
+    summary.apply(store, false).await.map_err(|failure| anyhow!(failure.message))?;
     print(&match output {
         Output::Text => format!(
             "compactors now delete up to {}B; archive retention by age:{}",
