@@ -14,6 +14,7 @@ use model::time::parse_duration_ms;
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
+const LOOKBACK_MS: i64 = 5 * MINUTE_MS;
 
 /// The longest time that a setting may name: a year. Sums of a few of them cannot overflow.
 const DURATION_MS_MAX: i64 = 366 * 24 * HOUR_MS;
@@ -48,7 +49,8 @@ pub struct Config {
     )]
     pub for_grace_ms: i64,
 
-    /// Maximum outage after which the `for` state of alerts is restored from the series ALERTS_FOR_STATE.
+    /// Maximum outage after which the `for` state of alerts is restored from the series ALERTS_FOR_STATE. Also
+    /// the longest time that an outage keeps an alert firing without a result.
     #[arg(
         long = "rules.alert.for-outage-tolerance",
         value_name = "DURATION",
@@ -78,6 +80,10 @@ pub struct Config {
     /// node from `--tenancy.enabled`, which all roles share.
     #[arg(skip)]
     pub tenancy_enabled: bool,
+
+    /// How long alerts are kept after an outage. Set by the node from `--query.lookback-delta`.
+    #[arg(skip = LOOKBACK_MS)]
+    pub lookback_ms: i64,
 
     /// Which pages of other sites may change rules and silences. Set by the node from `--web.cors.origin`.
     #[arg(skip)]
@@ -207,6 +213,7 @@ impl Default for Config {
             queue: QueueConfig::default(),
             notifications: NotificationConfig::default(),
             tenancy_enabled: false,
+            lookback_ms: LOOKBACK_MS,
             cors_origin: None,
             limits: None,
         }

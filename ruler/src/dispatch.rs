@@ -59,9 +59,9 @@ use self::routing::Routing;
 use self::store::{AlertStore, RecordKind, Tenant};
 use self::tenant_dispatcher::TenantDispatcher;
 use crate::config::Config;
-use crate::hold::AlertHold;
 use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
+use crate::outages::Outages;
 use crate::proposal::Proposer;
 use crate::role::RulerParts;
 use crate::send::SenderMetrics;
@@ -101,7 +101,7 @@ pub(crate) struct DispatcherParts {
     /// What receivers are reached by.
     pub(crate) services: Arc<dyn Connect>,
     /// `None` for a dispatcher that gets no alerts from rules.
-    pub(crate) hold: Option<Arc<AlertHold>>,
+    pub(crate) outages: Option<Arc<Outages>>,
 }
 
 /// A tenant whose people this process notifies. That ends when this is dropped.
@@ -117,7 +117,7 @@ impl Dispatcher {
     pub(crate) fn start(
         parts: &RulerParts,
         metrics: &Arc<RulerMetrics>,
-        hold: &Arc<AlertHold>,
+        outages: &Arc<Outages>,
     ) -> Arc<Self> {
         let proposer = Proposer {
             kind: "notify",
@@ -143,7 +143,7 @@ impl Dispatcher {
             records: Arc::clone(&parts.records),
             lease: Arc::clone(&parts.lease),
             services: Arc::new(services),
-            hold: Some(Arc::clone(hold)),
+            outages: Some(Arc::clone(outages)),
         };
         let dispatcher = Self::follow(own);
         let settings = Arc::clone(&parts.settings.borrow());

@@ -9,7 +9,6 @@
 //! refused leaves nothing behind but the alerts that it had recorded by then.
 
 mod expressions;
-mod holding;
 mod queries;
 mod restoration;
 
@@ -22,6 +21,7 @@ use alerting::evaluation::{
     AlertingStep, EvaluatedAlerts, EvaluationError, StepOutcome, end_alerts, ended_series, recorded,
 };
 use alerting::group::{AlertingRule, RecordingRule, Rule, RuleGroupId};
+use alerting::outage::{LastOutage, is_watchdog};
 use alerting::posted_alert::{Fingerprint, PostedAlert};
 use alerting::template::QueryAnswers;
 use bytes::Bytes;
@@ -32,10 +32,8 @@ use model::{Failure, Labels, Sample, TimestampMs};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use self::holding::Evidence;
 use crate::book::HeldGroup;
 use crate::dispatch::TooManyAlerts;
-use crate::hold::{Hold, is_watchdog};
 use crate::packed::pack;
 use crate::runner::{PENDING_RESULTS_MAX, RuleRunner, Turn};
 
@@ -55,8 +53,10 @@ pub(crate) struct RuleState {
     pub(crate) alerts: Arc<BTreeMap<Fingerprint, Alert>>,
     /// What it stored last.
     pub(crate) series: Arc<HashSet<Labels>>,
-    /// Since when it has had a result without interruption, from which a hold lets no alert begin.
-    withheld_since_ms: Option<TimestampMs>,
+    /// The instant of the last result that this process has applied to its alerts.
+    observed_ms: Option<TimestampMs>,
+    /// Pending alerts that the first result after an outage lacked. They resume if the next one has them.
+    interrupted: Arc<BTreeMap<Fingerprint, Alert>>,
     /// When the Alertmanagers of `alerting` were last told of each alert. All clones have the same.
     told_ms: Arc<Mutex<HashMap<Fingerprint, TimestampMs>>>,
 }
@@ -179,35 +179,28 @@ impl RuleEvaluation<'_> {
         state: &mut RuleState,
         mut turn: Turn<'a>,
     ) -> Result<(), EvaluationFailure> {
-        let was_restoring = self.runner.hold.is_restoring();
-        let result = self.query(&rule.expression, self.sample_ms()).await?;
+        let result = self.query(&rule.expression, self.sample_ms()).await;
+        if result.is_err() && self.has_exceeded_tolerance(state) {
+            self.resolve_all(rule_key, state).await?;
+        }
         // Native histograms count as zero, as in Prometheus.
         let value = |series: &TimeSeries| series.samples.first().map_or(0.0, |it| it.value);
-        let mut result: Vec<(Labels, f64)> =
-            result.into_iter().map(|series| (series.labels.clone(), value(&series))).collect();
-        let evidence = if was_restoring && !self.runner.hold.is_restoring() {
-            // The hold has ended, but this result may still lack history.
-            Evidence::Unusable
-        } else {
-            self.evidence(rule, state, !result.is_empty()).await
-        };
-        if evidence == Evidence::Unusable {
-            result.clear();
+        let result: Vec<(Labels, f64)> =
+            result?.into_iter().map(|series| (series.labels.clone(), value(&series))).collect();
+        let resumed = self.resumed(state).await;
+        let mut known = Arc::clone(&state.alerts);
+        if !resumed.is_empty() {
+            Arc::make_mut(&mut known).extend(resumed.clone());
         }
-        let mut evaluated = match self.step(rule, &state.alerts, &result).await? {
+        let mut evaluated = match self.step(rule, &known, &result).await? {
             Ok(evaluated) => evaluated,
-            Err(error @ EvaluationError::TooManyAlerts { .. })
-                if evidence == Evidence::Complete =>
-            {
-                let ended = end_alerts(&state.alerts, self.at_ms);
-                self.write_alerts(rule_key, &ended, state).await?;
-                state.alerts = Arc::new(ended.alerts);
-                self.tell_alertmanagers(state);
+            Err(error @ EvaluationError::TooManyAlerts { .. }) => {
+                self.resolve_all(rule_key, state).await?;
                 return Err(error.into());
             }
             Err(error) => return Err(error.into()),
         };
-        self.keep_held(rule, evidence, &mut evaluated, &state.alerts).await?;
+        let interrupted = self.apply_resumed(rule, resumed, state, &mut evaluated);
         if state.evaluated_ms.is_none() && state.alerts.is_empty() {
             self.restore(rule, &mut evaluated).await;
         }
@@ -224,11 +217,31 @@ impl RuleEvaluation<'_> {
         }
         self.write_alerts(rule_key, &evaluated, state).await?;
         state.alerts = Arc::new(evaluated.alerts);
+        (state.observed_ms, state.interrupted) = (Some(self.at_ms), Arc::new(interrupted));
         self.tell_alertmanagers(state);
         let sample_ms = self.sample_ms();
         let series = evaluated.series.into_iter();
         let series = series.map(|(labels, value)| time_series(labels, sample_ms, value));
         self.store(series.collect(), state).await
+    }
+
+    /// Whether an outage has prevented all results of a rule for longer than alerts are kept.
+    fn has_exceeded_tolerance(&self, state: &RuleState) -> bool {
+        let working_ms = self.runner.outages.working_ms();
+        let since_ms = state.observed_ms.map_or(working_ms, |at_ms| at_ms.max(working_ms));
+        self.at_ms - since_ms > self.runner.parts.config.outage_tolerance_ms
+    }
+
+    /// Ends all alerts of a rule whose evaluation fails.
+    async fn resolve_all(
+        &self,
+        rule_key: &str,
+        state: &mut RuleState,
+    ) -> Result<(), EvaluationFailure> {
+        let ended = end_alerts(&state.alerts, self.at_ms);
+        self.write_alerts(rule_key, &ended, state).await?;
+        state.alerts = Arc::new(ended.alerts);
+        Ok(())
     }
 
     /// What the result comes to, with the answers to all that the templates of the rule ask. The outer error is that
@@ -242,6 +255,9 @@ impl RuleEvaluation<'_> {
         let settings = Arc::clone(&self.runner.parts.settings.borrow());
         let mut answers = QueryAnswers::default();
         let mut asked = 0;
+        // A group with a query offset reaches the end of the outage that much later.
+        let last = self.runner.outages.last();
+        let outage = LastOutage { until_ms: last.until_ms + self.group.query_offset_ms, ..last };
         loop {
             let step = AlertingStep {
                 rule,
@@ -249,6 +265,7 @@ impl RuleEvaluation<'_> {
                 known,
                 result,
                 at_ms: self.at_ms,
+                outage: Some(outage),
                 external_labels: &settings.external_labels,
                 external_url: &settings.external_url,
                 local_zone: &settings.local_zone,
@@ -340,26 +357,35 @@ impl RuleEvaluation<'_> {
             return;
         }
         let (delay_ms, at_ms) = (parts.config.resend_delay_ms, self.at_ms);
-        // One that they do not hear of again has ended: this process may have died.
-        let ends_at_ms = at_ms + 4 * delay_ms.max(self.group.interval_ms());
+        let (is_outage, is_too_old) =
+            (self.runner.outages.is_ongoing(), self.has_exceeded_tolerance(state));
         let (alerts, mut told_ms) = (&state.alerts, state.told_ms.lock());
         told_ms.retain(|fingerprint, _| alerts.contains_key(fingerprint));
-        let stops_watchdog = self.runner.hold.now().is_some_and(Hold::stops_watchdog);
         let mut due = Vec::new();
         for (fingerprint, alert) in &**alerts {
-            if alert.is_due(told_ms.get(fingerprint).copied(), at_ms, delay_ms)
-                && !(stops_watchdog && is_watchdog(&alert.labels))
+            let is_withheld = (is_outage && is_watchdog(&alert.labels))
+                || (is_too_old && alert.state == AlertState::Firing);
+            if !is_withheld
+                && alert.is_due(told_ms.get(fingerprint).copied(), at_ms, delay_ms)
                 && let Some(posted) = alert.posted()
             {
                 told_ms.insert(*fingerprint, at_ms);
-                due.push(PostedAlert {
-                    ends_at_ms: posted.ends_at_ms.or(Some(ends_at_ms)),
-                    ..posted
-                });
+                let ends_at_ms = posted.ends_at_ms.or_else(|| Some(self.expires_ms(alert, state)));
+                due.push(PostedAlert { ends_at_ms, ..posted });
             }
         }
         drop(told_ms);
         alertmanagers.send(&self.group.id.tenant, due);
+    }
+
+    /// When an Alertmanager resolves a firing alert that it does not receive again. Nothing is sent while Varve is down, so
+    /// this has to cover the time for which an outage keeps the alert.
+    fn expires_ms(&self, alert: &Alert, state: &RuleState) -> TimestampMs {
+        let usual_ms = self.at_ms + self.runner.expiry_ms(self.group);
+        let result_ms = alert.keep_firing_since_ms.or(state.observed_ms);
+        let kept_ms = result_ms.filter(|_| !is_watchdog(&alert.labels));
+        let tolerance_ms = self.runner.parts.config.outage_tolerance_ms;
+        kept_ms.map_or(usual_ms, |since_ms| usual_ms.max(since_ms + tolerance_ms))
     }
 }
 

@@ -14,12 +14,12 @@
 //!
 //! # Guarantees
 //! - Rules of a group see what the rules before them have stored at the same instant.
-//! - An alert ends because an evaluation has found that, and never because there was none: not after a restart, nor while
-//!   partitions cannot be read. Nor does it end because samples could not be stored ([`hold`]).
+//! - Alerts fire as in Prometheus. Those that were firing when Varve stopped or could not store samples keep firing until it has
+//!   worked for one lookback delta, and for at most an hour without a result ([`outages`]).
 //! - Scrape jobs that a restart has lost are reported ([`lost_jobs`]). A copy of a cluster notifies nobody of its rules.
 //! - Varve's own failures are reported by alerts that need neither samples nor records ([`builtin`]).
 //! - A missing file removes no rules ([`removal`]).
-//! - Rules whose alerts do not change write no records. A ruler that owns anything writes a heartbeat every three seconds.
+//! - Rules whose alerts do not change write no records.
 //! - A group is evaluated at fixed instants. One that is missed is counted, and never made up.
 //!
 //! # Limits
@@ -33,13 +33,13 @@ mod builtin;
 mod config;
 mod dispatch;
 mod evaluation;
-mod hold;
 mod http;
 mod lost_jobs;
 mod measured_records;
 mod metrics;
 mod node_files;
 mod orphans;
+mod outages;
 mod owned_group;
 mod packed;
 mod proposal;

@@ -1,4 +1,4 @@
-//! Notices scrape jobs that a restart has lost, and sets that as a problem, which [holds](crate::hold) alerts.
+//! Notices scrape jobs that a restart has lost, and sets that as a problem.
 //!
 //! A cluster with rule groups has a record `scraped/JOB` for each job that a ruler's configuration has had. The record is
 //! deleted when no running ruler has the job, and a valid configuration that lists jobs omits it. A missing or invalid
@@ -125,7 +125,7 @@ impl LostJobs {
             if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
         let message = (!lost.is_empty()).then(|| {
             format!(
-                "scrape jobs have stopped because --config.file is missing or invalid, so alerts may not resolve: \
+                "scrape jobs have stopped because --config.file is missing or invalid: \
                  {}{more}; correct the configuration, or remove all jobs with scrape_configs: []",
                 named.join(", ")
             )

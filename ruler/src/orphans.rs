@@ -1,29 +1,28 @@
-//! Ends alerts whose group of rules is gone: nobody evaluates them any more, and people would be told of them for ever.
+//! Ends the alerts of removed groups when those of Prometheus would expire in its Alertmanager. A group that was only renamed
+//! has alerts of its own by then.
 //!
 //! One ruler does it, the owner of the first group; without any group, each does. Both find the same.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alerting::alert::Alert;
+use alerting::alert::{Alert, AlertState};
 use alerting::evaluation::end_alerts;
 use alerting::group::RuleGroupId;
 use alerting::posted_alert::Fingerprint;
-use alerting::record_key::parts;
-use chassis::jitter;
+use alerting::record_key::{parts, prefix};
 use cluster::records::{Condition, Record, RecordWriteError};
 use model::{Failure, TenantId};
+use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
 use crate::book::{HeldGroups, RuleBook};
 use crate::evaluation::alert_writes;
-use crate::hold::Hold;
 use crate::packed::unpack;
 use crate::runner::RuleRunner;
 
-/// From one look to the next. A group that was only renamed has alerts of its own by then, as with Prometheus and an
-/// Alertmanager.
+/// The longest time between two checks. They find groups whose removal this process has not seen, and delete old records.
 const INTERVAL: Duration = Duration::from_secs(300);
 
 /// The alerts of a rule, with the revisions of their records by key.
@@ -33,26 +32,62 @@ struct OrphanedRule {
     revisions: BTreeMap<String, u64>,
 }
 
-/// Looks for such alerts. Never completes.
+/// Looks for such alerts until the process stops.
 pub(crate) async fn end_orphans(runner: Arc<RuleRunner>, book: RuleBook) {
+    let (mut groups, mut known) = (book.subscribe(), Arc::<HeldGroups>::default());
+    // The removed groups whose alerts have not expired yet.
+    let mut expiries: BTreeMap<Arc<str>, Instant> = BTreeMap::new();
+    let mut next_check = Instant::now() + INTERVAL;
     loop {
-        jitter::sleep(INTERVAL).await;
-        let Some(held) = book.groups() else { continue };
+        let due = expiries.values().copied().fold(next_check, Instant::min);
+        let changed = timeout_at(due, groups.changed()).await;
+        let (now, held) = (Instant::now(), groups.borrow_and_update().clone());
+        if let Some(held) = &held {
+            for (unit, group) in known.iter().filter(|(unit, _)| !held.contains_key(*unit)) {
+                let expiry = Duration::from_millis(runner.expiry_ms(group).unsigned_abs());
+                expiries.insert(Arc::clone(unit), now + expiry);
+            }
+            known = Arc::clone(held);
+        }
+        match changed {
+            Ok(Ok(())) => continue,
+            Ok(Err(_)) => return,
+            Err(_) => next_check = now + INTERVAL,
+        }
+        expiries.retain(|_, expiry| *expiry > now);
         let units = Arc::clone(&runner.parts.lease.units().borrow());
-        let is_first = held.keys().next().is_none_or(|first| units.contains_key(first));
+        let is_first = known.keys().next().is_none_or(|first| units.contains_key(first));
+        let kept: BTreeSet<&str> = known.keys().chain(expiries.keys()).map(|it| &**it).collect();
         if is_first
-            // During a hold, a group that was only renamed may have no alerts of its own yet.
-            && !runner.hold.now().is_some_and(Hold::covers_all_rules)
-            && let Err(error) = end_orphans_once(&runner, &held).await
+            && held.is_some()
+            && let Err(error) = end_orphans_once(&runner, &kept).await
         {
             warn!(%error, "failed to resolve alerts of removed groups; will retry");
         }
     }
 }
 
-async fn end_orphans_once(runner: &RuleRunner, held: &HeldGroups) -> Result<(), RecordWriteError> {
+/// Sends the `ended` alerts of removed rules to the Alertmanagers of `alerting`, except those that another rule has taken over.
+pub(crate) async fn send_resolved(runner: &RuleRunner, tenant: &TenantId, ended: Vec<Alert>) {
+    if ended.is_empty() || !runner.alertmanagers.has_any() {
+        return;
+    }
+    let prefix = prefix("alert", &[tenant.as_str()]);
+    let Ok(found) = runner.parts.records.read(&prefix).await else { return };
+    let all = found.records.iter().filter_map(|record| unpack::<Alert>(&record.value).ok());
+    let firing: BTreeSet<Fingerprint> =
+        all.filter(|it| it.state == AlertState::Firing).map(|it| it.fingerprint()).collect();
+    let resolved = ended.iter().filter(|it| !firing.contains(&it.fingerprint()));
+    runner.alertmanagers.send(tenant, resolved.filter_map(Alert::posted).collect());
+}
+
+async fn end_orphans_once(
+    runner: &RuleRunner,
+    kept: &BTreeSet<&str>,
+) -> Result<(), RecordWriteError> {
     let records = &runner.parts.records;
-    let rules = orphaned_rules(&records.read("alert/").await?.records, held);
+    let rules = orphaned_rules(&records.read("alert/").await?.records, kept);
+    let mut ended: BTreeMap<TenantId, Vec<Alert>> = BTreeMap::new();
     for ((group, rule_key), rule) in rules {
         let evaluated = end_alerts(&rule.alerts, runner.now_ms());
         for mut write in alert_writes(&group, &rule_key, &evaluated) {
@@ -70,19 +105,23 @@ async fn end_orphans_once(runner: &RuleRunner, held: &HeldGroups) -> Result<(), 
                 Err(error) => return Err(error),
             }
         }
+        ended.entry(group.tenant).or_default().extend(evaluated.alerts.into_values());
+    }
+    for (tenant, ended) in ended {
+        send_resolved(runner, &tenant, ended).await;
     }
     Ok(())
 }
 
-/// The alerts whose groups are not `held`, by group and rule.
+/// The alerts whose groups are not among the `kept` units, by group and rule.
 fn orphaned_rules(
     records: &[Record],
-    held: &HeldGroups,
+    kept: &BTreeSet<&str>,
 ) -> BTreeMap<(RuleGroupId, String), OrphanedRule> {
     let mut rules: BTreeMap<_, OrphanedRule> = BTreeMap::new();
     for record in records {
         let Some((group, rule_key)) = place_of(&record.key) else { continue };
-        if held.contains_key(group.unit().as_str()) {
+        if kept.contains(group.unit().as_str()) {
             continue;
         }
         let alert: Result<Alert, Failure> = unpack(&record.value);

@@ -12,6 +12,7 @@ use std::time::Duration;
 use alerting::alert::Alert;
 use alerting::evaluation::end_alerts;
 use alerting::group::Rule;
+use alerting::outage::is_watchdog;
 use alerting::posted_alert::Fingerprint;
 use alerting::record_key::parts;
 use cluster::records::{Fence, RecordWriteError};
@@ -25,8 +26,8 @@ use tracing::{info, warn};
 
 use crate::book::HeldGroup;
 use crate::evaluation::{RuleEvaluation, RuleState, alert_writes};
-use crate::hold::is_watchdog;
 use crate::metrics::GroupCounters;
+use crate::orphans::send_resolved;
 use crate::packed::unpack;
 use crate::runner::RuleRunner;
 
@@ -57,6 +58,8 @@ pub(crate) struct GroupState {
 struct Leftovers {
     /// Alerts by the keys of their rules.
     alerts: BTreeMap<String, BTreeMap<Fingerprint, Alert>>,
+    /// When they are resolved, or sent again as resolved.
+    due_ms: Option<TimestampMs>,
     series: HashSet<Labels>,
 }
 
@@ -90,7 +93,6 @@ impl OwnedGroup {
     ) {
         let (begun, begun_ms) = (Instant::now(), runner.now_ms());
         let evaluation = RuleEvaluation { runner, group, fence: &self.fence, at_ms };
-        runner.hold.check().await;
         if let Err(error) = self.follow(group, &evaluation).await {
             warn!(group = %group.id, %error, "skipping group evaluation: failed to load its alerts");
             self.counters.failures.inc_by(group.rule_keys.len() as u64);
@@ -216,6 +218,9 @@ impl GroupState {
             known.remove(key).or(left).unwrap_or_default()
         };
         self.rules = group.rule_keys.iter().map(state).collect();
+        if self.leftovers.alerts.is_empty() {
+            self.leftovers.due_ms = None;
+        }
         for (key, state) in known {
             self.leftovers.series.extend(state.series.iter().cloned());
             if !state.alerts.is_empty() {
@@ -236,17 +241,27 @@ impl Leftovers {
         self.alerts.is_empty() && self.series.is_empty()
     }
 
+    /// Ends the alerts when those of Prometheus would expire. A rule that was only moved has its own by then.
     async fn end_alerts(&mut self, evaluation: &RuleEvaluation<'_>) {
+        let RuleEvaluation { runner, group, at_ms, .. } = *evaluation;
+        if self.alerts.is_empty()
+            || at_ms < *self.due_ms.get_or_insert(at_ms + runner.expiry_ms(group))
+        {
+            return;
+        }
+        self.due_ms = None;
         for (rule_key, known) in &mut self.alerts {
             match end_rule(evaluation, rule_key, known).await {
                 Ok(alerts) => *known = alerts,
                 Err(error) => {
-                    let group = evaluation.group.id.to_string();
+                    let group = group.id.to_string();
                     warn!(group, rule_key, %error, "cannot resolve alerts of a removed rule yet");
                 }
             }
         }
         self.alerts.retain(|_, known| !known.is_empty());
+        let ended = self.alerts.values().flat_map(BTreeMap::values).cloned().collect();
+        send_resolved(runner, &group.id.tenant, ended).await;
     }
 
     /// Ends the series that none of the rules has by now.

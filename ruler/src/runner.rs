@@ -11,11 +11,11 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tracing::warn;
 
 use crate::alertmanagers::AlertmanagerQueues;
-use crate::book::RuleBook;
+use crate::book::HeldGroup;
 use crate::dispatch::Dispatcher;
 use crate::evaluation::markers;
-use crate::hold::AlertHold;
 use crate::metrics::RulerMetrics;
+use crate::outages::Outages;
 use crate::role::RulerParts;
 
 /// Series and alerts of rules that wait for their writes without a turn. Enough for many rules to share one sync of the log.
@@ -29,8 +29,7 @@ pub(crate) struct RuleRunner {
     pub(crate) alertmanagers: Arc<AlertmanagerQueues>,
     /// Knows all alerts of the cluster.
     pub(crate) dispatcher: Arc<Dispatcher>,
-    pub(crate) book: RuleBook,
-    pub(crate) hold: Arc<AlertHold>,
+    pub(crate) outages: Arc<Outages>,
     /// What this process owns, with terms.
     units: watch::Receiver<Arc<BTreeMap<Arc<str>, u64>>>,
     turns: Semaphore,
@@ -52,12 +51,10 @@ impl RuleRunner {
         metrics: &Arc<RulerMetrics>,
         alertmanagers: &Arc<AlertmanagerQueues>,
         dispatcher: &Arc<Dispatcher>,
-        book: &RuleBook,
-        hold: Arc<AlertHold>,
+        outages: Arc<Outages>,
     ) -> Self {
         Self {
-            book: book.clone(),
-            hold,
+            outages,
             metrics: Arc::clone(metrics),
             alertmanagers: Arc::clone(alertmanagers),
             dispatcher: Arc::clone(dispatcher),
@@ -71,6 +68,11 @@ impl RuleRunner {
 
     pub(crate) fn now_ms(&self) -> TimestampMs {
         self.parts.context.clock.now_ms()
+    }
+
+    /// How long after Prometheus has last sent an alert of the group an Alertmanager resolves it.
+    pub(crate) fn expiry_ms(&self, group: &HeldGroup) -> i64 {
+        4 * self.parts.config.resend_delay_ms.max(group.interval_ms())
     }
 
     /// Waits until fewer than `--rules.max-concurrent-evals` rules are evaluated. Those that may read the archive or sources leave

@@ -56,7 +56,7 @@ pub struct Alert {
     /// When that ended. A pending alert may have fired earlier, and has both times then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resolved_at_ms: Option<TimestampMs>,
-    /// Since when it only fires because of `keep_firing_for`.
+    /// Since when it only fires because of `keep_firing_for` or an [outage](crate::outage).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_firing_since_ms: Option<TimestampMs>,
     /// A link to the graph of the rule's expression.

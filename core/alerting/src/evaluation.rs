@@ -17,6 +17,7 @@ use model::{Labels, LabelsBuilder, TimestampMs};
 
 use crate::alert::{ALERT_NAME, Alert, AlertState};
 use crate::group::{AlertingRule, RecordingRule, RuleText};
+use crate::outage::LastOutage;
 use crate::posted_alert::Fingerprint;
 use crate::template::{Expansion, QueryAnswers, RuleScope, escape_query};
 use crate::zone::TimeZone;
@@ -40,6 +41,8 @@ pub struct AlertingStep<'a> {
     pub result: &'a [(Labels, f64)],
     /// The instant of the evaluation. Neither alerts nor templates know of a query offset.
     pub at_ms: TimestampMs,
+    /// The latest outage of Varve, if any.
+    pub outage: Option<LastOutage>,
     /// The cluster's external labels, for templates.
     pub external_labels: &'a Labels,
     /// Under which URL users reach the cluster, without a slash at its end.
@@ -320,7 +323,10 @@ impl AlertingStep<'_> {
     /// What becomes of an alert whose series is not in the result; `None` when nothing is left of it.
     fn without_result(&self, old: &Alert) -> Option<Alert> {
         let since_ms = old.keep_firing_since_ms.unwrap_or(self.at_ms);
-        let is_kept = self.at_ms - since_ms < whole_ms(self.rule.keep_firing_for);
+        let is_kept = self.at_ms - since_ms < whole_ms(self.rule.keep_firing_for)
+            || self.outage.zip(old.fired_at_ms).is_some_and(|(outage, fired_at_ms)| {
+                outage.keeps(&old.labels, fired_at_ms, since_ms, self.at_ms)
+            });
         if old.state != AlertState::Firing || !is_kept {
             return ended(old, self.at_ms);
         }

@@ -22,6 +22,7 @@ pub mod interval;
 pub mod lint;
 pub mod notice;
 pub mod notification;
+pub mod outage;
 pub mod payload;
 pub mod posted_alert;
 pub mod record_key;

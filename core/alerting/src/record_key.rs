@@ -6,7 +6,6 @@
 //! | `unit/notify/TENANT` | `alertmanager.yml`, and where it is from | whoever edits or loads it |
 //! | `alert/TENANT/NAMESPACE/GROUP/RULE/FINGERPRINT` | an [`Alert`](crate::alert::Alert) | the group's owner |
 //! | `builtin/TENANT/FINGERPRINT` | a built-in [`Alert`](crate::alert::Alert), firing or recently resolved | the ruler that sent it |
-//! | `heartbeat/rules` | when samples could last be stored, and the last outage | any ruler that owns a unit |
 //! | `holder/TENANT/FILE/NODE` | in which folder a node has found a rule file | that node |
 //! | `posted/TENANT/FINGERPRINT` | a [`PostedAlert`](crate::posted_alert::PostedAlert) of another sender | any ruler |
 //! | `renewal/TENANT/ID` | later ends of such alerts | any ruler |

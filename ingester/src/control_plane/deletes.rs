@@ -10,7 +10,6 @@
 //! All progress is in the table, the partitions' logs and the archive. What this process remembers only saves time, so a
 //! crash or a new leader only delays a delete.
 
-mod alert_hold;
 mod evidence;
 mod metrics;
 mod requests;

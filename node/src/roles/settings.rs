@@ -75,6 +75,7 @@ impl Settings {
         }
         let ruler = ruler::Config {
             tenancy_enabled,
+            lookback_ms: config.querier.lookback_ms,
             cors_origin: Some(config.web.web_cors_origin.clone()),
             limits,
             ..config.ruler.clone()

@@ -144,7 +144,7 @@ impl FallbackDispatcher {
             Dispatcher::follow(DispatcherParts {
                 records: Arc::<MemoryRecords>::clone(&records),
                 lease: records,
-                hold: None,
+                outages: None,
                 ..self.shared.parts.clone()
             })
         });

@@ -15,6 +15,7 @@ use alerting::batch::flushed;
 use alerting::config::receiver::Receiver;
 use alerting::notice::{NoticeTerms, NoticeUpdate, NotificationLogEntry, decide};
 use alerting::notification::{Notification, NotificationReason};
+use alerting::outage::LastOutage;
 use alerting::posted_alert::PostedAlert;
 use alerting::route::RouteNode;
 use model::{Labels, TimestampMs};
@@ -35,6 +36,7 @@ pub(super) struct FlushTerms {
     /// Nobody knows whether alerts have ended: only those are told that fire.
     pub(super) firing_only: bool,
     pub(super) withheld: Withheld,
+    pub(super) outage: Option<LastOutage>,
 }
 
 /// The alerts that a flush leaves out.
@@ -72,8 +74,11 @@ pub(super) struct FlushMessage {
 
 impl TenantAlerts {
     /// What a group's receiver has to be told. `None` if the group has ended: nothing fires, and everybody knows.
-    pub(super) fn flush(&self, id: &GroupId, terms: FlushTerms) -> Option<Flush> {
+    pub(super) fn flush(&self, id: &GroupId, mut terms: FlushTerms) -> Option<Flush> {
         let group = self.group(id)?;
+        terms.firing_only |= terms.outage.is_some_and(|outage| {
+            self.alerts_of(group).any(|(_, held)| held.has_expired_in(outage, terms.at_ms))
+        });
         let (route, receiver) = self.routing.route(id.route)?;
         let alerts = self.alerts_to_tell(group, receiver, terms);
         if alerts.is_empty() {
@@ -121,6 +126,7 @@ impl TenantAlerts {
             first_flush_ms: 0,
             firing_only: false,
             withheld: Withheld::Nothing,
+            outage: None,
         };
         let alerts = self.alerts_to_tell(group, receiver, terms).into_iter();
         let first = alerts

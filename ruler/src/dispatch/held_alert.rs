@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
+use alerting::outage::{LastOutage, is_watchdog};
 use alerting::posted_alert::PostedAlert;
 use alerting::silence::{AlertSilences, SilenceIndex};
 use model::{Labels, TimestampMs};
 use parking_lot::Mutex;
 
 use super::tenant_alerts::GroupId;
-use crate::hold::is_watchdog;
 
 /// What all records together say of an alert.
 #[derive(Debug)]
@@ -100,6 +100,16 @@ impl HeldAlert {
     /// Whether it says that the rules of this cluster work. That of another sender speaks for that sender.
     pub(super) fn is_own_watchdog(&self) -> bool {
         is_watchdog(&self.alert.labels) && self.sources().any(|(_, it)| it.own_labels.is_some())
+    }
+
+    /// Whether it has expired by `at_ms`, possibly because its sender could not renew it during the `outage`.
+    pub(super) fn has_expired_in(&self, outage: LastOutage, at_ms: TimestampMs) -> bool {
+        let PostedAlert { labels, updated_at_ms, ends_at_ms, .. } = &*self.alert;
+        ends_at_ms.is_some_and(|ends_at_ms| {
+            (updated_at_ms + 1..=at_ms).contains(&ends_at_ms)
+                && self.sources().any(|(_, it)| it.times_out.is_some())
+                && outage.keeps(labels, *updated_at_ms, ends_at_ms, at_ms)
+        })
     }
 
     /// The ids of the tenant's `silences` that mute it at a time. They ascend.

@@ -34,7 +34,7 @@ use super::notifier::{FlushEnd, LATE_MS, Notifier};
 use super::routing::Routing;
 use super::store::RecordKind;
 use super::tenant_alerts::GroupId;
-use crate::hold::Hold;
+use crate::outages::Outages;
 use crate::packed::pack;
 
 /// How long the last owner waits for a majority before it goes on alone.
@@ -197,11 +197,12 @@ impl TenantDispatcher {
             Standing::Owner => false,
             Standing::Alone => true,
         };
-        let hold = self.hold().await;
+        let outages = self.notifier.parts.outages.as_deref();
+        let (outage, is_ongoing) =
+            (outages.map(Outages::last), outages.is_some_and(Outages::is_ongoing));
         let is_copy = self.notifier.parts.context.problems.has(ProblemKind::ClusterCopied);
-        // Other senders could not renew their alerts during the outage.
-        let firing_only = is_alone || is_copy || matches!(hold, Some(Hold::CatchUp { .. }));
-        let withheld = match is_alone || hold.is_some_and(Hold::stops_watchdog) {
+        let firing_only = is_alone || is_copy;
+        let withheld = match is_alone || is_ongoing {
             _ if self.notifier.parts.context.problems.has(ProblemKind::Drill) => Withheld::All,
             _ if is_copy => Withheld::AllOfCopy,
             true => Withheld::Watchdog,
@@ -210,19 +211,13 @@ impl TenantDispatcher {
         let now_ms = self.notifier.now_ms();
         for DueGroup { id, due_ms, first_flush_ms } in self.timers.take_due(now_ms) {
             let at_ms = if now_ms - due_ms < LATE_MS { due_ms } else { now_ms };
-            let terms = FlushTerms { at_ms, first_flush_ms, firing_only, withheld };
+            let terms = FlushTerms { at_ms, first_flush_ms, firing_only, withheld, outage };
             let flush = self.notifier.tenant.alerts.read().flush(&id, terms);
             match flush.filter(|flush| !flush.messages.is_empty()) {
                 Some(flush) => flushes.push(self.notifier.tell_all(id, flush, is_alone)),
                 None => self.finish(&id),
             }
         }
-    }
-
-    async fn hold(&self) -> Option<Hold> {
-        let hold = self.notifier.parts.hold.as_ref()?;
-        hold.check().await;
-        hold.now()
     }
 
     /// Whether this process owns the tenant, and knows all silences that somebody has an answer for.

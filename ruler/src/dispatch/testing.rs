@@ -136,7 +136,7 @@ impl Site {
             records: Arc::<FlawedRecords>::clone(&flawed),
             lease: flawed,
             services: Arc::new(services),
-            hold: None,
+            outages: None,
         });
         Self { dispatcher, records, receivers, clock, flaws: flaws.to_vec() }
     }

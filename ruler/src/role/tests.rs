@@ -3,7 +3,7 @@
 mod archive;
 mod concurrency;
 mod faults;
-mod holds;
+mod outages;
 mod sources;
 
 use cluster::records::Records;
@@ -142,7 +142,7 @@ async fn rules_that_a_reload_removes_end_with_their_alerts() {
     assert!(!site.samples.shown("other").is_empty());
     // People have a quarter of an hour to be told.
     assert_eq!(site.keys("alert/").await.len(), 1);
-    site.at(1400).await;
+    site.at(1700).await;
     assert_eq!(site.keys("alert/").await.len(), 0);
 }
 

@@ -100,6 +100,7 @@ impl<'a> EvaluatedRule<'a> {
                 known: &self.alerts,
                 result,
                 at_ms: scope.at_ms,
+                outage: None,
                 external_labels: &scope.test.external_labels,
                 external_url: &scope.test.external_url,
                 local_zone: &scope.test.local_zone,

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::evidence::begin_level;
 use super::steps::DeleteCluster as _;
-use super::{alert_hold, unavailable};
+use super::unavailable;
 use crate::role::Ingester;
 
 /// The time limit for recording a change, and again for confirming it.
@@ -73,7 +73,6 @@ async fn record(
             (delete.user, delete.requested_range) = (new.user.clone(), new.requested_range);
             delete.requested_ms = ingester.now_ms();
             delete.purge_at_ms = delete.requested_ms.saturating_add(millis(grace));
-            alert_hold::begin(ingester, &delete).await?;
             vec![DeleteChange::Add(Arc::new(delete))]
         }
         DeleteAction::Undo(id) | DeleteAction::Purge(id) if own.iter().all(|it| it.id != *id) => {

@@ -121,6 +121,7 @@ impl Simulation {
                 known,
                 result,
                 at_ms,
+                outage: None,
                 external_labels,
                 external_url,
                 answers: answers_so_far,

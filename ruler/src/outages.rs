@@ -1,0 +1,120 @@
+//! When Varve last stopped or could not store samples, as this process has seen it. [`alerting::outage`] says what that means
+//! for alerts.
+//!
+//! Every ruler has either seen an outage or started since, and a start counts as the end of one. So nothing is recorded.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alerting::outage::LastOutage;
+use chassis::problems::ProblemKind;
+use cluster::records::{RecordWrite, RecordWriteError};
+use futures::FutureExt;
+use model::TimestampMs;
+use parking_lot::Mutex;
+
+use crate::role::RulerParts;
+
+/// Between two checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A shorter time without a lease or without a check, such as an election, is no outage.
+pub(crate) const INTERRUPTION_MS_MIN: i64 = 8_000;
+
+/// The problems that are outages. Every process has them, whichever partition they concern.
+const CAUSES: [ProblemKind; 3] =
+    [ProblemKind::WritesRefused, ProblemKind::QuorumLost, ProblemKind::RestoreInProgress];
+
+/// Records of version 0.3.0, whose rulers would take an old heartbeat for an outage.
+const OBSOLETE_PREFIXES: [&str; 2] = ["heartbeat/", "deleted/"];
+
+/// Tracks outages.
+#[derive(Debug)]
+pub(crate) struct Outages {
+    parts: RulerParts,
+    seen: Mutex<Seen>,
+}
+
+/// The last moments at which Varve did and did not work. Both begin as the start of the process.
+#[derive(Debug, Clone, Copy)]
+struct Seen {
+    working_ms: TimestampMs,
+    outage_ms: TimestampMs,
+}
+
+impl Outages {
+    pub(crate) fn new(parts: &RulerParts) -> Arc<Self> {
+        let now_ms = parts.context.clock.now_ms();
+        let seen = Mutex::new(Seen { working_ms: now_ms, outage_ms: now_ms });
+        Arc::new(Self { parts: parts.clone(), seen })
+    }
+
+    /// Never completes.
+    pub(crate) async fn run(self: Arc<Self>) {
+        // The next start tries again if this fails.
+        let deleting = self.delete_obsolete_records().map(drop);
+        tokio::join!(deleting, self.check_periodically());
+    }
+
+    /// The latest outage.
+    pub(crate) fn last(&self) -> LastOutage {
+        let config = &self.parts.config;
+        LastOutage {
+            until_ms: self.check().outage_ms,
+            lookback_ms: config.lookback_ms,
+            tolerance_ms: config.outage_tolerance_ms,
+        }
+    }
+
+    /// When Varve last worked: now, unless an outage is ongoing.
+    pub(crate) fn working_ms(&self) -> TimestampMs {
+        self.check().working_ms
+    }
+
+    /// Whether samples cannot be stored, or it is unknown whether they can.
+    pub(crate) fn is_ongoing(&self) -> bool {
+        self.has_cause() || !self.parts.lease.is_fresh()
+    }
+
+    async fn check_periodically(&self) {
+        let ticker = self.parts.context.tasks.ticker();
+        loop {
+            self.check();
+            ticker.next(CHECK_INTERVAL).await;
+        }
+    }
+
+    fn has_cause(&self) -> bool {
+        CAUSES.into_iter().any(|kind| self.parts.context.problems.has(kind))
+    }
+
+    fn check(&self) -> Seen {
+        let mut seen = self.seen.lock();
+        let now_ms = self.parts.context.clock.now_ms();
+        // The last condition is for a clock that was set back.
+        if self.has_cause()
+            || now_ms - seen.working_ms >= INTERRUPTION_MS_MIN
+            || now_ms < seen.outage_ms
+        {
+            seen.outage_ms = now_ms;
+        }
+        if !self.is_ongoing() {
+            seen.working_ms = now_ms;
+        }
+        *seen
+    }
+
+    async fn delete_obsolete_records(&self) -> Result<(), RecordWriteError> {
+        // A cluster without rules or receivers may not have records enabled.
+        let mut units = self.parts.lease.units();
+        drop(units.wait_for(|units| !units.is_empty()).await);
+        for prefix in OBSOLETE_PREFIXES {
+            let found = self.parts.records.read(prefix).await?.records;
+            let deletes: Vec<String> = found.iter().map(|it| it.key.to_string()).collect();
+            if !deletes.is_empty() {
+                self.parts.records.write(RecordWrite { deletes, ..RecordWrite::default() }).await?;
+            }
+        }
+        Ok(())
+    }
+}
