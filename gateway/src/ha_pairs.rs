@@ -50,8 +50,6 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Samples may be so far ahead of the clock. Others are not stored.
 const AHEAD_MS_MAX: i64 = 10 * 60 * 1_000;
-/// Between two warnings about senders without a cluster label.
-const WARNING_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Finds out which replicas are elected. One for the whole gateway.
 #[derive(Debug)]
@@ -66,8 +64,6 @@ pub(crate) struct HaTracker {
     /// Reports that are over, and recoveries.
     news: watch::Sender<u64>,
     metrics: HaPairMetrics,
-    /// When a sender without a cluster label was last logged.
-    warned_at: Mutex<Option<Instant>>,
 }
 
 /// Who sends a request, by its first series.
@@ -80,15 +76,16 @@ pub(crate) struct HaSender {
 }
 
 impl HaSender {
-    /// `None` unless the series has both labels that a tenant's limits name.
+    /// `None` unless the series has the tenant's replica label, and its cluster label or a default for that.
     pub(crate) fn of(
         tenant: &TenantId,
         limits: &TenantLimits,
         first: &FirstSeries<'_>,
     ) -> Option<Self> {
-        let label = |name| first.label(name).filter(|value| value.len() <= NAME_BYTES_MAX);
-        let (cluster, replica) =
-            (label(&limits.ha_cluster_label)?, label(&limits.ha_replica_label)?);
+        let is_name = |value: &&str| (1..=NAME_BYTES_MAX).contains(&value.len());
+        let replica = first.label(&limits.ha_replica_label).filter(is_name)?;
+        let cluster = first.label(&limits.ha_cluster_label).unwrap_or(&limits.ha_default_cluster);
+        let cluster = Some(cluster).filter(is_name)?;
         let pair = HaPair { tenant: tenant.clone(), cluster: cluster.into() };
         Some(Self { pair, replica: replica.into(), timestamp_ms: first.timestamp_ms })
     }
@@ -111,31 +108,7 @@ impl HaTracker {
             awaited: Notify::new(),
             news: watch::Sender::new(0),
             metrics,
-            warned_at: Mutex::default(),
         }
-    }
-
-    /// As [`HaSender::of`]. A replica label without a cluster label is logged, because such a pair is stored twice.
-    pub(crate) fn sender(
-        &self,
-        tenant: &TenantId,
-        limits: &TenantLimits,
-        first: &FirstSeries<'_>,
-    ) -> Option<HaSender> {
-        let (cluster, replica) = (&limits.ha_cluster_label, &limits.ha_replica_label);
-        let sender = HaSender::of(tenant, limits, first);
-        if sender.is_none() && first.label(replica).is_some() && first.label(cluster).is_none() {
-            let mut warned_at = self.warned_at.lock();
-            if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-                *warned_at = Some(Instant::now());
-                warn!(
-                    %tenant,
-                    "a sender has the HA replica label `{replica}` but not the cluster label `{cluster}`, so it is not \
-                     deduplicated; give both replicas the same external label `{cluster}`, or set --ha-tracker.cluster"
-                );
-            }
-        }
-        sender
     }
 
     /// What becomes of a request. Mostly that is known at once.

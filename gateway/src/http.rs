@@ -24,7 +24,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use chassis::access::Right;
 use chassis::server::check_web_page;
@@ -47,6 +47,7 @@ use crate::otlp::CurrentOptions;
 use crate::remote_write::recent_metadata::RecentMetadata;
 use crate::remote_write::{RequestLimits, Version, decoder};
 use buffers::{BufferPool, RequestBuffers};
+use decompression::Codec;
 use ha_pairs::{Admission, ElectedReplica};
 use media_type::MediaError;
 use plain::Received;
@@ -115,9 +116,17 @@ impl WriteApi {
         let version = version.map_err(|error| error.failure())?;
         let tenant = tenant?;
         self.check_origin(request.headers())?;
+        let declares_zstd = media_type::declares_zstd(request.headers());
+        let tenant_warning = self.tenant_warning(&request);
         let mut received = self.read(request, tenant, self.config.sizes()).await?;
         let Received { tenant, buffers, lease } = &mut received;
-        Ok(self.store(version, tenant, lease, buffers).await?)
+        let stored = self.store(version, tenant, lease, buffers).await;
+        let mut outcome = stored.map_err(|failure| match failure.id {
+            "err-varve-not-snappy" if declares_zstd => Codec::Zstd.invalid("it has no zstd frame"),
+            _ => failure,
+        })?;
+        outcome.warnings.extend(tenant_warning);
+        Ok(outcome)
     }
 
     /// Reads the body as it is sent, unless the tenant has exceeded its rate.
@@ -159,8 +168,7 @@ impl WriteApi {
         lease: &mut body::Lease<'_>,
         buffers: &mut RequestBuffers,
     ) -> Result<WriteOutcome, Failure> {
-        let decoded_bytes = buffers.measure(self.config.sizes().decoded_bytes_max)?;
-        lease.extend(decoded_bytes)?;
+        let decoded_bytes = buffers.measure(self.config.sizes().decoded_bytes_max, lease).await?;
         self.metrics.count_bytes(buffers.compressed.len(), decoded_bytes);
         let replica = match self.admit(version, tenant, buffers).await? {
             Admission::Duplicate(sent) => return Ok(WriteOutcome::of_duplicate(sent)),
@@ -187,14 +195,16 @@ impl WriteApi {
         };
         let recent = &self.recent_metadata;
         let mut source = decoder(version, body, limits, v2, recent, &mut reserve)?;
+        let mut pair_warning = None;
         match replica {
-            None => self.suggest_pair(version, tenant, body, &mut *source),
+            None => pair_warning = self.pair_warning(version, tenant, body, &mut *source),
             Some(ElectedReplica { label, covered_ms, .. }) => {
                 source = Box::new(WithoutReplicaLabel::new(source, label, *covered_ms));
             }
         }
-        let outcome = self.distribute(tenant, &mut *source, partitions, lease).await?;
+        let mut outcome = self.distribute(tenant, &mut *source, partitions, lease).await?;
         drop(source);
+        outcome.warnings.extend(pair_warning);
         if let (Some(replica), Some(tracker)) = (replica, self.ha_pairs.get()) {
             tracker.note_stored(&replica.pair, partitions.newest_ms());
         }
@@ -285,6 +295,9 @@ pub(crate) fn router(handler: Arc<WriteApi>) -> Routes {
 }
 
 async fn write(State(handler): State<Arc<WriteApi>>, request: Request) -> Response {
+    if is_vmagent_handshake(&request) {
+        return "1".into_response();
+    }
     let tenant = tenant::of(&request, handler.config.tenancy_enabled);
     let sender = Sender::of(&request, tenant.as_ref().ok().cloned());
     let version = media_type::version(request.headers());
@@ -298,4 +311,10 @@ async fn write(State(handler): State<Arc<WriteApi>>, request: Request) -> Respon
     };
     handler.metrics.count_request(response.status());
     response
+}
+
+/// Whether an older vmagent asks for the version of VictoriaMetrics' protocol. Version 1 is remote write with zstd.
+fn is_vmagent_handshake(request: &Request) -> bool {
+    let mut parameters = request.uri().query().unwrap_or_default().split('&');
+    request.method() == Method::GET && parameters.any(|it| it.starts_with("get_vm_proto_version="))
 }

@@ -102,6 +102,8 @@ tenant_limits! {
     accept_ha_samples: bool = false,
     /// The label that equal senders have in common.
     ha_cluster_label: String = "cluster".to_owned(),
+    /// The cluster of senders that have only the replica label; empty if those are stored unchanged.
+    ha_default_cluster: String = String::new(),
     /// The label that tells them apart. It is not stored.
     ha_replica_label: String = "__replica__".to_owned(),
     /// Labels of a series, with the metric name.

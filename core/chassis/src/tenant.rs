@@ -1,4 +1,7 @@
 //! Whose data a request is about: what the header `X-Scope-OrgID` names, as far as the login allows it.
+//!
+//! `THANOS-TENANT` takes its place only where the request would have no tenant otherwise, so it never moves a working
+//! sender to another tenant.
 
 use std::sync::Arc;
 
@@ -9,6 +12,12 @@ use crate::access::{Login, Scope};
 
 /// The header that names the tenant when tenancy is enabled. Mimir, Loki and Tempo use the same one.
 const TENANT_HEADER: &str = "x-scope-orgid";
+
+/// The header that names the tenant in Thanos.
+pub const THANOS_HEADER: &str = "thanos-tenant";
+
+/// What Thanos' components send if they have no tenant.
+const THANOS_DEFAULT: &str = "default-tenant";
 
 /// The tenant that a request is about. Without tenancy the header has no effect, and everything belongs to one tenant.
 ///
@@ -52,10 +61,40 @@ pub fn visible<B>(request: &Request<B>, tenancy_enabled: bool) -> Result<Scope, 
     if !tenancy_enabled {
         return Ok(Scope::All);
     }
-    if !request.headers().contains_key(TENANT_HEADER) {
-        return Ok(scope(request.extensions()).clone());
+    let scope = scope(request.extensions());
+    if !request.headers().contains_key(header_name(request.headers(), scope)) {
+        return Ok(scope.clone());
     }
     all_of(request, tenancy_enabled).map(|tenants| Scope::Listed(tenants.ids().to_vec()))
+}
+
+/// A warning if the request has a `THANOS-TENANT` header that does not select its tenant.
+pub fn ignored_header<B>(request: &Request<B>, tenancy_enabled: bool) -> Option<String> {
+    let headers = request.headers();
+    let value = String::from_utf8_lossy(headers.get(THANOS_HEADER)?.as_bytes());
+    let used = all_of(request, tenancy_enabled).ok()?.to_string();
+    let is_used =
+        tenancy_enabled && header_name(headers, scope(request.extensions())) == THANOS_HEADER;
+    if is_used || ["", THANOS_DEFAULT, used.as_str()].contains(&&*value) {
+        return None;
+    }
+    let cause = if tenancy_enabled {
+        format!(
+            "X-Scope-OrgID or the login selects the tenant {used:.150}; set X-Scope-OrgID to the intended tenant, and \
+             remove THANOS-TENANT"
+        )
+    } else {
+        "tenancy is disabled, so all its values share the same series; use --tenancy.enabled, or replace the header with \
+         a label"
+            .to_owned()
+    };
+    Some(format!("the header THANOS-TENANT: {value:.150} is ignored, because {cause}"))
+}
+
+/// The header that selects the tenant. A login with a list of tenants has a default, which only `X-Scope-OrgID` overrides.
+fn header_name(headers: &HeaderMap, scope: &Scope) -> &'static str {
+    let has_tenant = headers.contains_key(TENANT_HEADER) || matches!(scope, Scope::Listed(_));
+    if has_tenant { TENANT_HEADER } else { THANOS_HEADER }
 }
 
 /// Whom the caller may reach: everybody where nobody has to log in.
@@ -65,7 +104,7 @@ fn scope(extensions: &Extensions) -> &Scope {
 
 /// Whom the header names; `None` without a header.
 fn named(headers: &HeaderMap, scope: &Scope) -> Result<Option<Tenants>, Failure> {
-    let mut values = headers.get_all(TENANT_HEADER).iter();
+    let mut values = headers.get_all(header_name(headers, scope)).iter();
     match (values.next(), values.next()) {
         (None, _) if matches!(scope, Scope::Listed(_)) => Ok(None),
         (Some(value), None) => {
@@ -182,6 +221,26 @@ mod tests {
             assert_eq!(see(login, names), (expected, Ok(Scope::All)), "{names:?}");
         }
         assert!(listed(&["a"]).contains(&tenant("a")) && !listed(&["a"]).contains(&tenant("b")));
+    }
+
+    #[test]
+    fn the_header_of_thanos_selects_a_tenant_or_gets_a_warning() {
+        let own = Scope::Listed(["a", "b"].map(|id| TenantId::new(id).unwrap()).to_vec());
+        for (thanos, names, scope, tenancy_enabled, expected, warns) in [
+            ("b", &[][..], Scope::All, true, "b", false),
+            ("b", &["b"], Scope::All, true, "b", false),
+            ("b", &["a"], Scope::All, true, "a", true),
+            ("b", &[], own.clone(), true, "a", true),
+            ("a", &[], own, true, "a", false),
+            ("b", &[], Scope::All, false, "anonymous", true),
+            ("default-tenant", &[], Scope::All, false, "anonymous", false),
+        ] {
+            let mut request = request(names);
+            request.headers_mut().insert(THANOS_HEADER, HeaderValue::from_static(thanos));
+            request.extensions_mut().insert(Arc::new(Login { scope, ..Login::anybody() }));
+            assert_eq!(of(&request, tenancy_enabled).unwrap().as_str(), expected);
+            assert_eq!(ignored_header(&request, tenancy_enabled).is_some(), warns, "{request:?}");
+        }
     }
 
     #[test]

@@ -29,6 +29,15 @@ pub struct HaTrackerConfig {
     )]
     pub cluster: String,
 
+    /// Treat all senders of a tenant that have the replica label but no cluster label as one HA pair with this name. By
+    /// default, they are not deduplicated. Per-tenant override: `ha_default_cluster` in `--limits.file`.
+    #[arg(
+        id = "ha_tracker_default_cluster",
+        long = "ha-tracker.default-cluster",
+        value_name = "NAME"
+    )]
+    pub default_cluster: Option<String>,
+
     /// Label that distinguishes the replicas of an HA pair; it is not stored. Per-tenant override: `ha_replica_label`
     /// in `--limits.file`.
     #[arg(
@@ -87,6 +96,7 @@ impl HaTrackerConfig {
     pub(crate) fn set_limits(&self, limits: &mut TenantLimits) {
         limits.accept_ha_samples = self.enable;
         limits.ha_cluster_label.clone_from(&self.cluster);
+        limits.ha_default_cluster = self.default_cluster.clone().unwrap_or_default();
         limits.ha_replica_label.clone_from(&self.replica);
     }
 
@@ -103,6 +113,7 @@ impl Default for HaTrackerConfig {
         Self {
             enable: false,
             cluster: "cluster".to_owned(),
+            default_cluster: None,
             replica: "__replica__".to_owned(),
             clusters_max: 100,
             update_timeout_ms: 15_000,

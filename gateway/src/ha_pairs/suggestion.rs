@@ -1,24 +1,26 @@
-//! Notices HA pairs that nobody has configured, and says once how to.
+//! Detects HA pairs that are not deduplicated, and suggests the flags for them.
 //!
-//! Two senders that scrape the same targets have the same series but for one label, and sooner or later two of their requests
+//! Two senders that scrape the same targets have the same series except for one label, and sooner or later two of their requests
 //! begin with the same one. Then the whole request has to have that label with that value: the replicas of a database may differ
 //! in a label `replica`, too, but they are not the only ones that a sender scrapes.
 //!
-//! Nothing is looked at a sample, and of at most twenty requests a second the first series.
+//! Apart from that confirmation, only the first series of a request is read.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
+use chassis::limits::TenantLimits;
 use model::{Failure, TenantId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tracing::warn;
 
 use crate::batch::{Batch, BatchSource};
 use crate::rejections::Rejections;
+use crate::remote_write::Version;
 use crate::remote_write::first_series::FirstSeries;
 use crate::series_cache::CacheView;
+use crate::warnings::{Warning, WarningKind};
 
 /// What senders call their replicas: as Mimir's documentation has it, the Prometheus operator, and Thanos' documentation.
 const REPLICA_LABELS: [&str; 3] = ["__replica__", "prometheus_replica", "replica"];
@@ -26,101 +28,151 @@ const REPLICA_LABELS: [&str; 3] = ["__replica__", "prometheus_replica", "replica
 const CLUSTER_LABELS: [&str; 2] = ["cluster", "prometheus"];
 /// First series that are remembered.
 const SERIES_MAX: usize = 4_096;
-/// Between two looks at a request.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// After a look at a whole request that was in vain.
+/// Confirmed pairs that are remembered.
+const PAIRS_MAX: usize = 1_024;
+/// The first series of remote write 2.0 comes after all symbols, so larger requests are only sampled.
+const SMALL_BYTES_MAX: usize = 16 << 10;
+/// Between two samples of those.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
+/// After a whole request was read in vain.
 const PAUSE: Duration = Duration::from_mins(1);
+/// A replica that has been silent for this long has stopped.
+const SILENCE_MAX: Duration = Duration::from_mins(3);
+/// How long a confirmation lasts.
+const CONFIRMED_FOR: Duration = Duration::from_mins(30);
 
-/// Looks at requests of tenants without HA pairs.
+/// The flag for a pair without a cluster label, and its condition.
+const DEFAULT_CLUSTER: &str =
+    "--ha-tracker.default-cluster=default if they are the only pair without a cluster label";
+
+/// Checks requests that are stored unchanged.
 #[derive(Debug)]
-pub(crate) struct PairDetector(Mutex<Seen>);
+pub(crate) struct PairDetector {
+    hasher: RandomState,
+    seen: Mutex<Seen>,
+}
 
 #[derive(Debug)]
 struct Seen {
-    /// `None` once there is nothing more to say.
-    next_look: Option<Instant>,
-    hasher: RandomState,
-    /// By the hash of a series without its replica label: that of the label's value.
-    replicas: HashMap<u64, u64>,
+    next_sample: Instant,
+    next_confirmation: Instant,
+    /// By the hash of a series without its replica label.
+    series: HashMap<u64, Sighting>,
+    /// By the hash of the tenant and the cluster.
+    pairs: HashMap<u64, ConfirmedPair>,
 }
 
-/// A request that seems to come from a second replica.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Suspicion {
-    label: &'static str,
-    value: String,
-    /// What both replicas have in common.
-    cluster: &'static str,
+#[derive(Debug, Clone, Copy)]
+struct Sighting {
+    /// The hash of the replica label's value.
+    replica: u64,
+    at: Instant,
+}
+
+#[derive(Debug)]
+struct ConfirmedPair {
+    until: Instant,
+    last: Sighting,
+    /// When a replica other than the last one was seen.
+    other_at: Instant,
+}
+
+/// The labels by which a request seems to come from a replica.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReplicaLabels<'a> {
+    name: &'static str,
+    value: &'a str,
+    /// The name and value of the cluster label.
+    cluster: Option<(&'static str, &'a str)>,
 }
 
 impl PairDetector {
     pub(crate) fn new() -> Self {
-        let (hasher, replicas) = (RandomState::new(), HashMap::new());
-        Self(Mutex::new(Seen { next_look: Some(Instant::now()), hasher, replicas }))
+        let (now, series, pairs) = (Instant::now(), HashMap::new(), HashMap::new());
+        let seen = Seen { next_sample: now, next_confirmation: now, series, pairs };
+        Self { hasher: RandomState::new(), seen: Mutex::new(seen) }
     }
 
-    /// Whether to look at the next request.
-    pub(crate) fn is_due(&self, now: Instant) -> bool {
-        self.0.lock().next_look.is_some_and(|next_look| next_look <= now)
+    /// The first series of a request, unless the request is skipped.
+    pub(crate) fn first_series<'a>(
+        &self,
+        version: Version,
+        body: &'a [u8],
+    ) -> Option<FirstSeries<'a>> {
+        if version == Version::V2 && body.len() > SMALL_BYTES_MAX {
+            let (mut seen, now) = (self.seen.lock(), Instant::now());
+            if now < seen.next_sample {
+                return None;
+            }
+            seen.next_sample = now + SAMPLE_INTERVAL;
+        }
+        FirstSeries::read(version, body)
     }
 
-    /// Compares the first series of a request with those of others.
-    pub(crate) fn look(
+    /// Warns while two replicas of a pair are sending. `confirm` tells whether the whole request has the replica label.
+    pub(crate) fn check(
         &self,
         tenant: &TenantId,
         first: &FirstSeries<'_>,
         now: Instant,
-    ) -> Option<Suspicion> {
-        let mut seen = self.0.lock();
-        seen.next_look = Some(now + LOOK_INTERVAL);
-        let (label, value) =
-            REPLICA_LABELS.iter().find_map(|label| Some((*label, first.label(label)?)))?;
-        let others = first.labels.iter().filter(|(name, _)| *name != label.as_bytes());
-        let series = (tenant.as_str(), label, others.collect::<Vec<_>>());
-        let (series, replica) = (seen.hasher.hash_one(series), seen.hasher.hash_one(value));
-        if seen.replicas.len() >= SERIES_MAX {
-            seen.replicas.clear();
+        confirm: impl FnOnce(&ReplicaLabels<'_>) -> bool,
+    ) -> Option<Warning> {
+        let labels = ReplicaLabels::of(first)?;
+        let others = first.labels.iter().filter(|(name, _)| *name != labels.name.as_bytes());
+        let pair = self.hasher.hash_one((tenant.as_str(), labels.name, labels.cluster));
+        let series = self.hasher.hash_one((pair, others.collect::<Vec<_>>()));
+        let last = Sighting { replica: self.hasher.hash_one(labels.value), at: now };
+        let mut seen = self.seen.lock();
+        if let Some(known) = seen.pairs.get_mut(&pair).filter(|it| now < it.until) {
+            let before = std::mem::replace(&mut known.last, last);
+            if before.replica != last.replica {
+                known.other_at = before.at;
+            }
+            return (now < known.other_at + SILENCE_MAX).then(|| labels.warning());
         }
-        let before = seen.replicas.insert(series, replica)?;
-        let is_shared = |name: &&&str| first.label(name).is_some();
-        let cluster = CLUSTER_LABELS.iter().find(is_shared).copied().unwrap_or(CLUSTER_LABELS[0]);
-        (before != replica).then(|| Suspicion { label, value: value.to_owned(), cluster })
-    }
-
-    /// Says how to configure the pair if all series of the request have the label. Reads `source` to its end.
-    pub(crate) fn confirm(
-        &self,
-        suspicion: &Suspicion,
-        tenant: &TenantId,
-        source: &mut dyn BatchSource,
-        cache: &CacheView<'_>,
-    ) {
-        let is_pair = suspicion.is_of_all(source, cache).unwrap_or(false);
-        let mut seen = self.0.lock();
-        seen.replicas.clear();
-        seen.next_look = (!is_pair).then(|| Instant::now() + PAUSE);
+        if seen.series.len() >= SERIES_MAX {
+            seen.series.clear();
+        }
+        let before = seen.series.insert(series, last)?;
+        let has_other = before.replica != last.replica && now < before.at + SILENCE_MAX;
+        if !has_other || now < seen.next_confirmation {
+            return None;
+        }
+        seen.next_confirmation = now + PAUSE;
         drop(seen);
-        if is_pair {
-            let Suspicion { label, cluster, .. } = suspicion;
-            warn!(
-                %tenant,
-                label,
-                "two senders write series that differ in only one label, so sums count everything twice; \
-                 --ha-tracker.enable --ha-tracker.cluster={cluster} --ha-tracker.replica={label} deduplicates them"
-            );
+        confirm(&labels).then(|| {
+            let known = ConfirmedPair { until: now + CONFIRMED_FOR, last, other_at: before.at };
+            self.seen.lock().add_pair(pair, known, now);
+            labels.warning()
+        })
+    }
+}
+
+impl Seen {
+    fn add_pair(&mut self, key: u64, pair: ConfirmedPair, now: Instant) {
+        self.pairs.retain(|_, known| now < known.until);
+        if self.pairs.len() < PAIRS_MAX {
+            self.pairs.insert(key, pair);
+            self.next_confirmation = now;
         }
     }
 }
 
-impl Suspicion {
-    /// Whether all series of a request have the label with the same value.
-    fn is_of_all(
+impl<'a> ReplicaLabels<'a> {
+    fn of(first: &FirstSeries<'a>) -> Option<Self> {
+        let label = |name: &'static str| Some((name, first.label(name)?));
+        let (name, value) = REPLICA_LABELS.into_iter().find_map(label)?;
+        Some(Self { name, value, cluster: CLUSTER_LABELS.into_iter().find_map(label) })
+    }
+
+    /// Whether all series of a request have the replica label with the same value. Reads `source` to its end.
+    pub(crate) fn is_of_all(
         &self,
         source: &mut dyn BatchSource,
         cache: &CacheView<'_>,
     ) -> Result<bool, Failure> {
         let (mut batch, mut rejections) = (Batch::default(), Rejections::default());
-        let wanted = (self.label.as_bytes(), self.value.as_bytes());
+        let wanted = (self.name.as_bytes(), self.value.as_bytes());
         let mut more = true;
         while more {
             more = source.next_batch(cache, &mut batch, &mut rejections)?;
@@ -132,6 +184,29 @@ impl Suspicion {
         }
         Ok(true)
     }
+
+    fn warning(&self) -> Warning {
+        let cluster = match self.cluster {
+            Some((name, _)) => format!("--ha-tracker.cluster={name}"),
+            None => DEFAULT_CLUSTER.to_owned(),
+        };
+        let text = format!(
+            "two senders write series that differ only in the label `{0}`, so sums count everything twice; to \
+             deduplicate them, set --ha-tracker.enable --ha-tracker.replica={0} {cluster}",
+            self.name
+        );
+        Warning { kind: WarningKind::HaPairDuplicated, text }
+    }
+}
+
+/// The warning about a sender that has a tenant's replica label, but not its cluster label.
+pub(crate) fn lacks_cluster(limits: &TenantLimits) -> Warning {
+    let (cluster, replica) = (&limits.ha_cluster_label, &limits.ha_replica_label);
+    let text = format!(
+        "a sender has the HA replica label `{replica}` but not the cluster label `{cluster}`, so it is not \
+         deduplicated; give both replicas the same external label `{cluster}`, or set {DEFAULT_CLUSTER}"
+    );
+    Warning { kind: WarningKind::HaPairDuplicated, text }
 }
 
 #[cfg(test)]
@@ -140,8 +215,8 @@ mod tests {
 
     use super::*;
     use crate::partitions::Partitions;
+    use crate::remote_write::RequestLimits;
     use crate::remote_write::v1::DecoderV1;
-    use crate::remote_write::{RequestLimits, Version};
     use crate::request::{WriteRequest, series};
     use crate::series_cache::SeriesCache;
 
@@ -157,35 +232,41 @@ mod tests {
         WriteRequest { timeseries, metadata: vec![] }.encode_to_vec()
     }
 
-    /// Looks at requests one after the other. Returns those that begin a suspicion, and whether anything is looked for then.
-    fn look(requests: &[&[&str]]) -> (Vec<usize>, bool) {
+    /// Checks requests, each at its minute, and returns the minutes of those that get a warning.
+    fn warned(requests: &[(u64, &[&str])]) -> Vec<u64> {
         let (detector, tenant) = (PairDetector::new(), TenantId::anonymous());
         let client = Partitions::new(1).client();
         let routes = cluster::IngesterClient::routes(&*client).current();
         let cache = SeriesCache::new(16, std::sync::Arc::clone(&routes));
-        let mut suspicions = Vec::new();
-        for (at, replicas) in requests.iter().enumerate() {
-            let body = body(replicas);
-            let first = FirstSeries::read(Version::V1, &body).unwrap();
-            if let Some(suspicion) = detector.look(&tenant, &first, Instant::now()) {
-                assert_eq!((suspicion.label, suspicion.cluster), ("replica", "prometheus"));
-                suspicions.push(at);
+        let (start, mut minutes) = (Instant::now(), Vec::new());
+        for (minute, replicas) in requests {
+            let (body, now) = (body(replicas), start + Duration::from_mins(*minute));
+            let first = detector.first_series(Version::V1, &body).unwrap();
+            let warning = detector.check(&tenant, &first, now, |labels| {
                 let view = cache.view(&tenant, &routes, false);
-                let mut source = DecoderV1::new(&body, LIMITS);
-                detector.confirm(&suspicion, &tenant, &mut source, &view);
+                labels.is_of_all(&mut DecoderV1::new(&body, LIMITS), &view).unwrap()
+            });
+            if let Some(Warning { text, .. }) = warning {
+                assert!(
+                    text.ends_with("replica=replica --ha-tracker.cluster=prometheus"),
+                    "{text}"
+                );
+                minutes.push(*minute);
             }
         }
-        (suspicions, detector.is_due(Instant::now() + 2 * PAUSE))
+        minutes
     }
 
     #[test]
-    fn a_second_replica_is_noticed_once() {
-        assert_eq!(look(&[&["a", "a"], &["a"], &["b", "b"]]), (vec![2], false));
+    fn a_pair_gets_warnings_while_both_replicas_send() {
+        let (a, b): (&[&str], &[&str]) = (&["a", "a"], &["b"]);
+        let requests = [(0, a), (1, a), (2, b), (3, a), (4, a), (5, a), (6, b), (40, a), (41, b)];
+        assert_eq!(warned(&requests), [2, 3, 4, 6, 41]);
     }
 
     #[test]
     fn replicas_that_one_sender_scrapes_are_no_pair() {
-        assert_eq!(look(&[&["a", "b"], &["b", "a"]]), (vec![1], true));
-        assert_eq!(look(&[&[""], &[""]]), (vec![], true), "they have no such label");
+        assert!(warned(&[(0, &["a", "b"]), (1, &["b", "a"])]).is_empty());
+        assert!(warned(&[(0, &[""]), (1, &[""])]).is_empty(), "they have no such label");
     }
 }

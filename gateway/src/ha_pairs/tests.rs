@@ -7,6 +7,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::{Request, header};
 use chassis::Context;
 use chassis::grpc::Dialer;
+use chassis::problems::ProblemKind;
 use cluster::client::HaPairsNode;
 use cluster::ha_pairs::HaElection;
 use cluster::{Topology, TopologyWatch};
@@ -31,7 +32,7 @@ struct Leader {
 }
 
 struct Bench {
-    _context: Context,
+    context: Context,
     partitions: Arc<Partitions>,
     leader: Arc<Leader>,
     gateway: Gateway,
@@ -81,9 +82,12 @@ impl HaPairsNode for Leader {
 
 impl Bench {
     fn new() -> Self {
+        Self::with(HaTrackerConfig { enable: true, ..HaTrackerConfig::default() })
+    }
+
+    fn with(ha_tracker: HaTrackerConfig) -> Self {
         let clock = Arc::new(ManualClock::new(100_000));
         let (context, partitions) = (Context::new(clock), Partitions::new(2));
-        let ha_tracker = HaTrackerConfig { enable: true, ..HaTrackerConfig::default() };
         let config = Config { ha_tracker, ..Config::default() };
         let gateway = Gateway::new(config, &context, partitions.client()).unwrap();
         let leader = Arc::new(Leader::default());
@@ -91,7 +95,7 @@ impl Bench {
         let topology = TopologyWatch::new(Topology::default());
         let dialer = Dialer::new(context.tasks.clone(), None);
         gateway.elect_ha_replicas(HaPairsClient::new(topology, local, dialer));
-        Self { _context: context, partitions, leader, gateway }
+        Self { context, partitions, leader, gateway }
     }
 
     /// Status and text of an answer, and how many samples it says are written.
@@ -169,6 +173,59 @@ async fn the_elected_replica_is_stored_and_everybody_is_told_so() {
     let told = bench.post(MEDIA_TYPE_V2, snappy(&request.encode_to_vec())).await;
     assert_eq!(told, (204, String::new(), Some("2".to_owned())), "its sender loses nothing");
     assert_eq!(bench.stored(), stored);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pair_with_only_a_replica_label_is_reported_unless_it_has_a_default_cluster() {
+    for (enable, replica, default_cluster, seconds) in [
+        (false, "replica", None, vec![1, 2]),
+        (true, "__replica__", None, vec![1, 2]),
+        (true, "replica", None, vec![1, 2]),
+        (true, "replica", Some("default".to_owned()), vec![1]),
+    ] {
+        let replica = replica.to_owned();
+        let bench = Bench::with(HaTrackerConfig {
+            enable,
+            replica,
+            default_cluster,
+            ..HaTrackerConfig::default()
+        });
+        for (replica, second) in [("a", 1), ("b", 2)] {
+            assert_eq!(
+                bench.write(&[("__name__", "up"), ("replica", replica)], &[second]).await,
+                204
+            );
+        }
+        assert_eq!(bench.seconds(), seconds);
+        let problem = bench.context.problems.current().remove(&ProblemKind::HaPairDuplicated);
+        let names_flag = problem.map(|text| text.contains("--ha-tracker.default-cluster"));
+        assert_eq!(names_flag, (seconds.len() == 2).then_some(true));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn zstd_requests_are_deduplicated_and_recovered() {
+    let bench = Bench::new();
+    let write = async |replica: &str, second: i64| {
+        let labels = [("__name__", "up"), ("__replica__", replica), ("cluster", "a")];
+        let timeseries = vec![series(&labels, &[(second * 1_000, 1.0)])];
+        let message = WriteRequest { timeseries, metadata: vec![] }.encode_to_vec();
+        let body = zstd::bulk::compress(&message, 1).unwrap();
+        assert_eq!(bench.post("application/x-protobuf", body).await.0, 204);
+    };
+    write("r1", 1).await;
+    write("r2", 2).await;
+    assert_eq!(bench.seconds(), [1]);
+    bench.leader.elect("r2", 1_000);
+    while !bench.seconds().contains(&3) {
+        write("r2", 3).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    assert_eq!(bench.seconds(), [1, 2, 3]);
+
+    let bomb = zstd::bulk::compress(&vec![0; (32 << 20) + 1], 1).unwrap();
+    let (status, text, _) = bench.post("application/x-protobuf", bomb).await;
+    assert!(status == 400 && text.contains("decoded size exceeds"), "{status} {text}");
 }
 
 #[tokio::test(start_paused = true)]

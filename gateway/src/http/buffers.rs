@@ -3,8 +3,11 @@
 
 use std::ops::{Deref, DerefMut};
 
+use model::Failure;
 use parking_lot::Mutex;
 
+use super::body::Lease;
+use super::decompression::Codec;
 use crate::distribute::sharder::PartitionBuffers;
 use crate::remote_write::v2::BuffersV2;
 use crate::remote_write::{DecodeError, decoded_len, decompress};
@@ -15,6 +18,9 @@ const IDLE_MAX: usize = 8;
 
 /// Buffers larger than this are freed after use: what one huge request needed is not kept.
 const KEPT_BYTES_MAX: usize = 8 << 20;
+
+/// How a zstd frame begins. No valid Snappy block does: it would begin with a reference to earlier output.
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 /// The buffers of one request.
 #[derive(Debug, Default)]
@@ -51,9 +57,29 @@ impl BufferPool {
 }
 
 impl RequestBuffers {
-    /// Returns how many bytes the decompressed body has, if that is no more than `bytes_max`.
-    pub(super) fn measure(&mut self, bytes_max: usize) -> Result<usize, DecodeError> {
-        self.decoded_bytes = decoded_len(&self.compressed, bytes_max)?;
+    /// Reserves the memory for a decompressed remote write body of at most `bytes_max`, and returns its size. A zstd body has
+    /// to be decompressed for that.
+    ///
+    /// The body tells its compression, because vmagent can send queued blocks with the header of the other one.
+    pub(super) async fn measure(
+        &mut self,
+        bytes_max: usize,
+        lease: &mut Lease<'_>,
+    ) -> Result<usize, Failure> {
+        if !self.compressed.starts_with(&ZSTD_MAGIC) {
+            self.decoded_bytes = decoded_len(&self.compressed, bytes_max)?;
+            lease.extend(self.decoded_bytes)?;
+            return Ok(self.decoded_bytes);
+        }
+        let result = Codec::Zstd.decompress(&self.compressed, bytes_max, lease, &mut self.decoded);
+        result.await.map_err(|failure| match failure.id {
+            // vmagent would retry a 413 forever.
+            "err-varve-body-too-large" => {
+                DecodeError::DecodedTooLarge { limit: bytes_max }.failure()
+            }
+            _ => failure,
+        })?;
+        (self.decoded_bytes, self.is_decompressed) = (self.decoded.len(), true);
         Ok(self.decoded_bytes)
     }
 

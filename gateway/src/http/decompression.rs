@@ -100,7 +100,7 @@ impl Codec {
         }
     }
 
-    fn invalid(self, cause: &str) -> Failure {
+    pub(super) fn invalid(self, cause: &str) -> Failure {
         let (name, id) = match self {
             Self::Gzip => ("gzip", "err-varve-not-gzip"),
             Self::Zstd => ("zstd", "err-varve-not-zstd"),

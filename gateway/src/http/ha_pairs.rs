@@ -23,10 +23,12 @@ use super::buffers::RequestBuffers;
 use crate::batch::BatchSource;
 use crate::distribute::WriteOutcome;
 use crate::ha_pairs::metrics::HaPairMetrics;
-use crate::ha_pairs::{Decision, HaOutcome, HaSender, HaTracker, HeldRequest, Recovery};
+use crate::ha_pairs::suggestion::lacks_cluster;
+use crate::ha_pairs::{Decision, HaOutcome, HaSender, HeldRequest, Recovery};
 use crate::remote_write::first_series::FirstSeries;
 use crate::remote_write::front::decompress_front;
 use crate::remote_write::{Version, v2};
+use crate::warnings::Warning;
 
 /// Bytes of a decompressed request of 1.0 in which its first series is looked for.
 const FRONT_BYTES: usize = 4 << 10;
@@ -84,7 +86,7 @@ impl WriteApi {
         let Some(tracker) = self.ha_pairs.get().filter(|_| limits.accept_ha_samples) else {
             return Ok(Admission::Unchanged);
         };
-        let Some(sender) = find_sender(tracker, version, tenant, &limits, buffers)? else {
+        let Some(sender) = find_sender(version, tenant, &limits, buffers)? else {
             self.metrics.ha_pairs.count(HaOutcome::NoReplica);
             return Ok(Admission::Unchanged);
         };
@@ -171,30 +173,30 @@ impl WriteApi {
         buffers: &mut RequestBuffers,
     ) -> Result<WriteOutcome, Failure> {
         let mut lease = Lease::new(&self.in_flight, self.config.in_flight_bytes_max);
-        lease.extend(buffers.measure(self.config.sizes().decoded_bytes_max)?)?;
+        buffers.measure(self.config.sizes().decoded_bytes_max, &mut lease).await?;
         self.store_as(Some(replica), version, &replica.pair.tenant, &mut lease, buffers).await
     }
 
-    /// Looks whether a request that is stored as it came is of an HA pair that nobody has configured.
-    pub(super) fn suggest_pair(
+    /// The warning if a request that is stored unchanged comes from a replica of an HA pair.
+    pub(super) fn pair_warning(
         &self,
         version: Version,
         tenant: &TenantId,
         body: &[u8],
         source: &mut dyn BatchSource,
-    ) {
-        let now = Instant::now();
-        if !self.pair_detector.is_due(now) || self.distributor.limits().of(tenant).accept_ha_samples
-        {
-            return;
+    ) -> Option<Warning> {
+        let first = self.pair_detector.first_series(version, body)?;
+        let limits = self.distributor.limits().of(tenant);
+        if limits.accept_ha_samples && first.label(&limits.ha_replica_label).is_some() {
+            let has_cluster = first.label(&limits.ha_cluster_label).is_some()
+                || HaSender::of(tenant, &limits, &first).is_some();
+            return (!has_cluster).then(|| lacks_cluster(&limits));
         }
-        let first = FirstSeries::read(version, body);
-        let suspicion = first.and_then(|first| self.pair_detector.look(tenant, &first, now));
-        if let Some(suspicion) = suspicion {
+        self.pair_detector.check(tenant, &first, Instant::now(), |replica| {
             let routes = self.distributor.followed_routes();
             let cache = self.distributor.cache().view(tenant, &routes, false);
-            self.pair_detector.confirm(&suspicion, tenant, source, &cache);
-        }
+            replica.is_of_all(source, &cache).unwrap_or(false)
+        })
     }
 }
 
@@ -221,7 +223,6 @@ impl ShownPair {
 
 /// Who sends a request, if it is of an HA pair. Of 1.0 the front tells that, mostly.
 fn find_sender(
-    tracker: &HaTracker,
     version: Version,
     tenant: &TenantId,
     limits: &TenantLimits,
@@ -231,10 +232,10 @@ fn find_sender(
         && let Some(front) = decompress_front(&buffers.compressed, FRONT_BYTES)
         && let Some(first) = FirstSeries::read(version, &front)
     {
-        return Ok(tracker.sender(tenant, limits, &first));
+        return Ok(HaSender::of(tenant, limits, &first));
     }
     let first = FirstSeries::read(version, buffers.decompressed()?.0);
-    Ok(first.and_then(|first| tracker.sender(tenant, limits, &first)))
+    Ok(first.and_then(|first| HaSender::of(tenant, limits, &first)))
 }
 
 /// Which replica of each HA pair of a tenant is stored.

@@ -1,5 +1,5 @@
-//! Which bodies are understood: `application/x-protobuf` with a message of remote write, in snappy. The parameter `proto`
-//! of the media type names the message.
+//! Which bodies are understood: `application/x-protobuf` with a message of remote write, in snappy, or in zstd as vmagent
+//! sends it. The parameter `proto` of the media type names the message.
 //!
 //! What a sender leaves out is taken to be remote write 1.0 in snappy, as `client_golang` does.
 
@@ -50,9 +50,15 @@ pub(super) fn version(headers: &HeaderMap) -> Result<Version, MediaError> {
         None => Version::V1,
     };
     match text(headers, &CONTENT_ENCODING) {
-        Some(got) if !got.eq_ignore_ascii_case(SNAPPY) => Err(MediaError::Encoding { got }),
+        Some(got) if !got.eq_ignore_ascii_case(SNAPPY) && !declares_zstd(headers) => {
+            Err(MediaError::Encoding { got })
+        }
         _ => Ok(version),
     }
+}
+
+pub(super) fn declares_zstd(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_ENCODING).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"zstd"))
 }
 
 fn version_of(content_type: &str) -> Result<Version, MediaError> {

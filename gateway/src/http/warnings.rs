@@ -5,17 +5,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::extract::Request;
 use axum::http::HeaderMap;
-use chassis::Context;
 use chassis::problems::ProblemKind;
 use chassis::status::{WARNING, printable};
+use chassis::{Context, tenant};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 use super::WriteApi;
 use super::rejection_log::Sender;
 use super::response::TEXT_BYTES_MAX;
-use crate::warnings::Warning;
+use crate::warnings::{Warning, WarningKind};
 
 /// How long the status shows a warning after its last request: longer than the intervals of senders.
 const SHOWN_FOR: Duration = Duration::from_mins(5);
@@ -28,6 +29,12 @@ pub(super) struct WarningStatus {
 }
 
 impl WriteApi {
+    /// The warning about a `THANOS-TENANT` header that has no effect.
+    pub(super) fn tenant_warning(&self, request: &Request) -> Option<Warning> {
+        let text = tenant::ignored_header(request, self.config.tenancy_enabled)?;
+        Some(Warning { kind: WarningKind::TenantHeaderIgnored, text })
+    }
+
     /// Logs the warnings about a request, and shows them in the status.
     pub(super) fn report_warnings(&self, sender: &Sender, warnings: &[Warning]) {
         for Warning { kind, text } in warnings {
