@@ -127,6 +127,8 @@ pub(crate) struct BatchSeries {
     pub(crate) is_delta: bool,
     /// The source generated it. It travels in separate frames, so that its rejections can be counted separately.
     pub(crate) is_generated: bool,
+    /// Its only sample is rejected, because another point has taken the millisecond. The source must have its labels.
+    pub(crate) is_surplus: bool,
     pub(crate) samples: u32,
     /// As many as `samples`, or none.
     pub(crate) starts: u32,
@@ -261,7 +263,7 @@ impl BatchSeries {
     #[inline]
     pub(crate) const fn is_plain(&self) -> bool {
         (self.starts | self.histograms | self.exemplars) == 0
-            && !(self.is_delta | self.is_generated)
+            && !(self.is_delta | self.is_generated | self.is_surplus)
     }
 
     /// Where its labels stand in the source's bytes; 0 when they stand in several places.

@@ -37,7 +37,9 @@ fn transcoded(json: &[u8]) -> Vec<u8> {
 #[test]
 fn the_unmutated_requests_are_valid() {
     assert_eq!(check("/v1/metrics", "application/json", OTLP), 200);
-    assert_eq!(check("/write", "", INFLUX.as_bytes()), 204);
+    let marked = [exposition::BYTE_ORDER_MARK, OTLP].concat();
+    assert_eq!(check("/v1/metrics", "application/json", &marked), 200);
+    assert_eq!(check("/write?timestamp=9", "", INFLUX.as_bytes()), 204);
     assert_eq!(check(TEXT, "", PAGE.as_bytes()), 204);
 }
 
@@ -54,7 +56,7 @@ proptest! {
 
     #[test]
     fn influx_is_stored_or_rejected(body in mutated(vec![INFLUX.into()])) {
-        check("/write?extra_label=d=x", "", &body);
+        check("/write?timestamp=9&extra_label=d=x", "", &body);
     }
 
     #[test]

@@ -68,6 +68,7 @@ mod request_v2;
 pub use self::config::Config;
 pub use self::exposition::lint::{LintProblem, LintReport, lint_page};
 pub use ha_pairs::config::HaTrackerConfig;
+pub use http::lines::handshake::influx_query;
 pub use http::targets::TargetsApi;
 pub use role::{Error, Gateway};
 pub use scrape::{PreviewOutcome, Scraper, Scraping, TargetPreview, preview_targets};

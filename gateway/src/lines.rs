@@ -34,6 +34,8 @@ pub(crate) struct Push<'a> {
     pub(crate) extra: &'a ExtraLabels,
     /// For samples without a timestamp.
     pub(crate) default_ms: TimestampMs,
+    /// `default_ms` is the gateway's time, not the sender's.
+    pub(crate) is_default_now: bool,
     pub(crate) limits: RequestLimits,
 }
 

@@ -6,6 +6,10 @@ use std::collections::BTreeMap;
 use cluster::RejectReason;
 use model::histogram::HistogramError;
 
+/// For senders whose points are less than a millisecond apart.
+pub(crate) const MILLISECOND_REMEDY: &str = "a series has one sample per millisecond, so add a tag \
+    that distinguishes the points, or aggregate them in the sender";
+
 /// Why samples, exemplars or metadata were not stored. Each reason has an immutable id, which is
 /// the `reason` label of the metrics and a heading in `docs/errors.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -14,6 +18,8 @@ pub(crate) enum Reason {
     InvalidLabels,
     /// A line of a push that cannot be parsed.
     InvalidLine,
+    /// An Influx point whose millisecond another point of its series has taken.
+    SameMillisecond,
     /// A label name twice.
     DuplicateLabel,
     /// More labels than `--limits.label-names-per-series-max`.
@@ -78,6 +84,7 @@ impl Reason {
         match self {
             Self::InvalidLabels => "err-varve-invalid-labels",
             Self::InvalidLine => "err-varve-invalid-line",
+            Self::SameMillisecond => "err-varve-same-millisecond",
             Self::DuplicateLabel => "err-varve-duplicate-label",
             Self::TooManyLabels => "err-varve-too-many-labels",
             Self::LabelNameTooLong => "err-varve-label-name-too-long",

@@ -12,6 +12,7 @@
 //! entries never exceeds the limit; the hash is keyed by a secret that never leaves the process, so
 //! nobody outside can make two series collide.
 
+pub(crate) mod recent_points;
 mod sweep_timer;
 mod table;
 
@@ -20,11 +21,12 @@ use std::sync::Arc;
 
 use cluster::RoutingTable;
 use model::{SeriesRef, TenantId, TimestampMs};
-use parking_lot::{RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use smallvec::SmallVec;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128_with_secret;
 
+use recent_points::RecentPoints;
 use sweep_timer::SWEEP_INTERVAL;
 use table::{Key, Table};
 
@@ -75,6 +77,7 @@ pub(crate) struct SeriesCache {
     /// inserts, for writing by whoever forgets.
     routes: RwLock<Arc<RoutingTable>>,
     shards: [RwLock<Table>; SHARDS],
+    recent_points: Mutex<RecentPoints>,
 }
 
 /// The size of the cache at one moment.
@@ -101,6 +104,11 @@ impl<'a> CacheView<'a> {
     #[inline]
     pub(crate) const fn hasher(&self) -> &LabelHasher<'a> {
         &self.hasher
+    }
+
+    /// Locks the latest points of all series.
+    pub(crate) fn recent_points(&self) -> MutexGuard<'a, RecentPoints> {
+        self.cache.recent_points.lock()
     }
 
     /// The same for series that lose a label before they are stored: with and without it, the same bytes are different series.
@@ -211,6 +219,7 @@ impl SeriesCache {
                 next_sweep += turn;
                 RwLock::new(Table::new(per_shard, next_sweep))
             }),
+            recent_points: Mutex::default(),
         }
     }
 

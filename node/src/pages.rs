@@ -9,23 +9,24 @@ mod markdown;
 use std::io::Write as _;
 use std::sync::{Arc, OnceLock};
 
+use axum::extract::Request;
 use axum::http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG,
     IF_NONE_MATCH, REFERRER_POLICY, VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{MethodRouter, get};
 use bytes::Bytes;
 use chassis::routes::RouteAccess;
 use chassis::server::WebUi;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use gateway::influx_query;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The paths of the pages. `/graph` is where Prometheus 2 had `/query`.
+/// The paths of the pages other than `/query`. `/graph` is where Prometheus 2 had that.
 const PAGES: &[&str] = &[
-    "/query",
     "/graph",
     "/explore",
     "/cardinality",
@@ -83,7 +84,18 @@ pub(crate) fn web_ui() -> WebUi {
         let answer = async move |headers: HeaderMap| asset.answer(&headers);
         routes.route(path, RouteAccess::ANY_LOGIN, get(answer))
     });
-    WebUi { routes, home: "query" }
+    WebUi { routes: routes.route("/query", RouteAccess::ANY_LOGIN, query(page)), home: "query" }
+}
+
+/// `/query` is also where Influx clients send statements, in the parameter `q`, which the page does not use. Every node
+/// responds to them, because a proxy that routes by path sends this one to the nodes that serve the web UI.
+fn query(page: Arc<Asset>) -> MethodRouter {
+    let page_or_statement = async move |request: Request| {
+        let mut parameters = request.uri().query().unwrap_or_default().split('&');
+        let has_statement = parameters.any(|parameter| parameter.starts_with("q="));
+        if has_statement { influx_query(request).await } else { page.answer(request.headers()) }
+    };
+    get(page_or_statement).post(influx_query)
 }
 
 impl Asset {

@@ -7,12 +7,15 @@
 //!
 //! [`InfluxLines`] only finds the end of the series key. The caller looks the key up in a cache, and parses the tags of new
 //! series with [`split_key`]. After an invalid line, reading continues with the next one.
+//!
+//! Clients disagree on whether a backslash in a name or tag is escaped. A line is read as if it were, and otherwise as
+//! InfluxDB reads it. The labels of a series depend only on the text of its key, as the cache requires.
 
-use memchr::{memchr2, memchr3};
+use memchr::{memchr2, memchr3, memmem};
 use model::TimestampMs;
 
 use crate::lines::{Cursor, Fault};
-use crate::{ByteRange, number};
+use crate::{BYTE_ORDER_MARK, ByteRange, number};
 
 /// The fields of a line are kept in memory until the whole line is known to be valid.
 const FIELDS_MAX: usize = 50_000;
@@ -30,6 +33,15 @@ pub enum InfluxPrecision {
     Milliseconds(i64),
 }
 
+/// How a client writes a backslash in a name or tag.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Backslash {
+    /// As Python's `influxdb`: in `C:\\ f=1`, the space ends the tag.
+    Doubled,
+    /// As Telegraf: in `D:\\ Data`, the second backslash escapes the space.
+    Single,
+}
+
 /// A reader of a request body.
 #[derive(Debug, Clone, Copy)]
 pub struct InfluxLines<'a> {
@@ -44,6 +56,8 @@ pub struct InfluxLine {
     pub key: ByteRange,
     /// If the line has one.
     pub timestamp_ms: Option<TimestampMs>,
+    /// The rest of the timestamp: less than a million.
+    pub nanoseconds: u32,
 }
 
 /// A numeric or boolean field.
@@ -70,18 +84,20 @@ impl InfluxPrecision {
         })
     }
 
-    fn milliseconds(self, time: i64) -> Option<TimestampMs> {
-        match (self, time.unsigned_abs()) {
+    /// Milliseconds, and the nanoseconds after them.
+    fn split(self, time: i64) -> Option<(TimestampMs, u32)> {
+        let (milliseconds, nanoseconds) = match (self, time.unsigned_abs()) {
             (Self::Nanoseconds, _) | (Self::Detected, 100_000_000_000_000_000..) => {
-                Some(time.div_euclid(1_000_000))
+                (time.div_euclid(1_000_000), time.rem_euclid(1_000_000))
             }
             (Self::Microseconds, _) | (Self::Detected, 100_000_000_000_000..) => {
-                Some(time.div_euclid(1_000))
+                (time.div_euclid(1_000), time.rem_euclid(1_000) * 1_000)
             }
-            (Self::Detected, 100_000_000_000..) => Some(time),
-            (Self::Detected, _) => Some(time * 1_000),
-            (Self::Milliseconds(unit), _) => time.checked_mul(unit),
-        }
+            (Self::Detected, 100_000_000_000..) => (time, 0),
+            (Self::Detected, _) => (time * 1_000, 0),
+            (Self::Milliseconds(unit), _) => (time.checked_mul(unit)?, 0),
+        };
+        Some((milliseconds, u32::try_from(nanoseconds).ok()?))
     }
 }
 
@@ -100,8 +116,17 @@ impl<'a> InfluxLines<'a> {
     /// Reads one line, and replaces `fields` with its fields, except for strings. Returns `None` for a comment or an empty
     /// line.
     pub fn read(&mut self, fields: &mut Vec<InfluxField>) -> Result<Option<InfluxLine>, Fault> {
-        fields.clear();
-        let line = self.parse(fields);
+        // Concatenated files have a mark in later lines, too.
+        if self.cursor.rest().starts_with(BYTE_ORDER_MARK) {
+            self.cursor.at += BYTE_ORDER_MARK.len();
+        }
+        let mut again = *self;
+        let mut line = self.parse(fields, Backslash::Doubled);
+        if line.is_err()
+            && let Ok(valid) = again.parse(fields, Backslash::Single)
+        {
+            (*self, line) = (again, Ok(valid));
+        }
         if !matches!(line, Ok(Some(_))) {
             self.cursor.line();
         }
@@ -109,21 +134,26 @@ impl<'a> InfluxLines<'a> {
         line
     }
 
-    fn parse(&mut self, fields: &mut Vec<InfluxField>) -> Result<Option<InfluxLine>, Fault> {
+    fn parse(
+        &mut self,
+        fields: &mut Vec<InfluxField>,
+        backslash: Backslash,
+    ) -> Result<Option<InfluxLine>, Fault> {
+        fields.clear();
         let cursor = &mut self.cursor;
         if is_at_end(cursor) || cursor.peek() == Some(b'#') {
             return Ok(None);
         }
-        let key = escaped(cursor, |rest| memchr3(b' ', b'\n', b'\\', rest));
+        let key = escaped(cursor, backslash, |rest| memchr3(b' ', b'\n', b'\\', rest));
         if is_at_end(cursor) {
             return Err(cursor.fault("expected a space and fields, such as value=1"));
         }
-        read_fields(cursor, fields)?;
+        read_fields(cursor, backslash, fields)?;
         if is_at_end(cursor) {
-            return Ok(Some(InfluxLine { key, timestamp_ms: None }));
+            return Ok(Some(InfluxLine { key, timestamp_ms: None, nanoseconds: 0 }));
         }
         let (length, time) = integer(cursor.rest());
-        let timestamp_ms = time.and_then(|time| self.precision.milliseconds(time));
+        let (timestamp_ms, nanoseconds) = time.and_then(|time| self.precision.split(time)).unzip();
         let before = *cursor;
         cursor.at += length;
         if time.is_some() && timestamp_ms.is_none() {
@@ -134,7 +164,7 @@ impl<'a> InfluxLines<'a> {
                 "expected an integer timestamp of at most 64 bits, and the end of the line",
             ));
         }
-        Ok(Some(InfluxLine { key, timestamp_ms }))
+        Ok(Some(InfluxLine { key, timestamp_ms, nanoseconds: nanoseconds.unwrap_or(0) }))
     }
 }
 
@@ -147,13 +177,18 @@ fn is_at_end(cursor: &mut Cursor<'_>) -> bool {
 
 /// Reads up to the first delimiter that is not escaped. `find` must find backslashes too.
 #[inline]
-fn escaped(cursor: &mut Cursor<'_>, find: impl Fn(&[u8]) -> Option<usize>) -> ByteRange {
+fn escaped(
+    cursor: &mut Cursor<'_>,
+    backslash: Backslash,
+    find: impl Fn(&[u8]) -> Option<usize>,
+) -> ByteRange {
     let start = cursor.at;
     loop {
         let rest = cursor.rest();
         cursor.at += find(rest).unwrap_or(rest.len());
         cursor.at += match cursor.rest() {
             [b'\\'] | [b'\\', b'\n', ..] => 1,
+            [b'\\', b'\\', ..] if backslash == Backslash::Single => 1,
             [b'\\', ..] => 2,
             _ => return ByteRange::new(start, cursor.at),
         };
@@ -162,10 +197,10 @@ fn escaped(cursor: &mut Cursor<'_>, find: impl Fn(&[u8]) -> Option<usize>) -> By
 
 /// Reads the name of a tag or field and its equals sign.
 #[inline]
-fn name(cursor: &mut Cursor<'_>) -> Option<ByteRange> {
+fn name(cursor: &mut Cursor<'_>, backslash: Backslash) -> Option<ByteRange> {
     // Names are too short for `memchr`. Lowercase letters and `_` pass with the first comparison.
     let ends = |byte: &u8| *byte <= b'\\' && matches!(byte, b'=' | b',' | b' ' | b'\n' | b'\\');
-    let name = escaped(cursor, |rest| rest.iter().position(ends));
+    let name = escaped(cursor, backslash, |rest| rest.iter().position(ends));
     (!name.is_empty() && take(cursor, b'=')).then_some(name)
 }
 
@@ -177,12 +212,17 @@ fn take(cursor: &mut Cursor<'_>, byte: u8) -> bool {
 }
 
 #[inline]
-fn read_fields(cursor: &mut Cursor<'_>, fields: &mut Vec<InfluxField>) -> Result<(), Fault> {
+fn read_fields(
+    cursor: &mut Cursor<'_>,
+    backslash: Backslash,
+    fields: &mut Vec<InfluxField>,
+) -> Result<(), Fault> {
     for _ in 0..FIELDS_MAX {
-        let name = name(cursor).ok_or_else(|| cursor.fault("expected a field as name=value"))?;
+        let name = name(cursor, backslash)
+            .ok_or_else(|| cursor.fault("expected a field as name=value"))?;
         let before = *cursor;
         if take(cursor, b'"') {
-            escaped(cursor, |rest| memchr2(b'"', b'\\', rest));
+            escaped(cursor, Backslash::Doubled, |rest| memchr2(b'"', b'\\', rest));
             if !take(cursor, b'"') || !cursor.peek().is_none_or(ends_value) {
                 // Strings may contain line breaks, but an unclosed one must not hide the next lines.
                 *cursor = before;
@@ -242,26 +282,44 @@ fn integer(text: &[u8]) -> (usize, Option<i64>) {
 pub fn split_key<'a>(
     body: &'a [u8],
     key: ByteRange,
+    each: impl FnMut(&'a [u8], &'a [u8]),
+) -> Result<&'a [u8], Fault> {
+    let is_single = memmem::find(key.of(body), br"\\").is_some()
+        && split_key_as(body, key, Backslash::Doubled, |_, _| {}).is_err();
+    split_key_as(body, key, if is_single { Backslash::Single } else { Backslash::Doubled }, each)
+}
+
+fn split_key_as<'a>(
+    body: &'a [u8],
+    key: ByteRange,
+    backslash: Backslash,
     mut each: impl FnMut(&'a [u8], &'a [u8]),
 ) -> Result<&'a [u8], Fault> {
     let bytes = ByteRange { start: 0, end: key.end }.of(body);
     let cursor = &mut Cursor { bytes, at: key.start as usize };
     let comma = |rest: &[u8]| memchr2(b',', b'\\', rest);
-    let measurement = escaped(cursor, comma);
+    let measurement = escaped(cursor, backslash, comma);
     if measurement.is_empty() {
         return Err(cursor.fault("expected a measurement"));
     }
     while take(cursor, b',') {
-        let name = name(cursor).ok_or_else(|| cursor.fault("expected a tag as name=value"))?;
-        each(name.of(body), escaped(cursor, comma).of(body));
+        let name =
+            name(cursor, backslash).ok_or_else(|| cursor.fault("expected a tag as name=value"))?;
+        each(name.of(body), escaped(cursor, backslash, comma).of(body));
     }
     Ok(measurement.of(body))
 }
 
 /// A name or tag value without its escapes. A backslash before any other byte is literal, as in `C:\temp`.
 pub fn unescape(mut text: &[u8]) -> impl Iterator<Item = u8> {
+    // If backslashes were doubled, the text would have ended at a delimiter that this finds.
+    let cursor = &mut Cursor { bytes: text, at: 0 };
+    escaped(cursor, Backslash::Doubled, |rest| memchr3(b' ', b',', b'\\', rest));
+    let is_doubled = cursor.rest().is_empty();
     std::iter::from_fn(move || {
-        if let [b'\\', b',' | b' ' | b'=' | b'\\', ..] = text {
+        if matches!(text, [b'\\', b',' | b' ' | b'=', ..])
+            || (is_doubled && text.starts_with(br"\\"))
+        {
             text = &text[1..];
         }
         text.split_off_first().copied()

@@ -26,6 +26,9 @@ pub use number::number;
 pub use openmetrics::{check_unit, exemplar};
 pub use series::{Syntax, is_series, labels, put_label, put_series};
 
+/// In UTF-8. Tools on Windows write it at the start of a file.
+pub const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
 /// A range of a buffer that is smaller than 4 GiB.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ByteRange {

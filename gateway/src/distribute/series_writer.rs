@@ -5,7 +5,7 @@ use model::TimestampMs;
 use super::WriteError;
 use super::partition_buffer::{BufferedSeries, PartitionBuffer};
 use crate::batch::{Batch, BatchSeries, BatchSource, ByteRange};
-use crate::rejections::{InvalidHistogram, Reason, Rejections};
+use crate::rejections::{InvalidHistogram, MILLISECOND_REMEDY, Reason, Rejections};
 
 /// What is left of a batch's lists, from which each series takes its own.
 #[derive(Debug)]
@@ -72,6 +72,9 @@ impl SeriesWriter<'_> {
         series: &mut BufferedSeries<'_>,
         data: &SeriesSamples<'_>,
     ) -> Result<(), WriteError> {
+        if data.series.is_surplus {
+            return self.reject_surplus(data);
+        }
         partition.push_samples(series, data.samples, data.starts);
         for at in data.histograms {
             let sent = self.source.histogram(*at).map_err(WriteError::Source)?;
@@ -94,6 +97,19 @@ impl SeriesWriter<'_> {
                 }
                 Err(reason) => self.rejections.count(reason, 1),
             }
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn reject_surplus(&mut self, data: &SeriesSamples<'_>) -> Result<(), WriteError> {
+        let labels = self.source.labels(self.batch, data.series).map_err(WriteError::Source)?;
+        for (timestamp_ms, _) in data.samples {
+            self.rejections.add(Reason::SameMillisecond, 1, || {
+                format!(
+                    "another point has the timestamp {timestamp_ms} ms; {MILLISECOND_REMEDY}: {labels}"
+                )
+            });
         }
         Ok(())
     }

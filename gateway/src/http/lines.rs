@@ -1,37 +1,40 @@
 //! The routes for Influx lines and pushed Prometheus text, with the responses that their clients rely on.
 
+pub(crate) mod handshake;
 mod parameters;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Path, Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::post;
 use chassis::access::Right;
-use chassis::form::Form;
-use chassis::routes::RouteAccess;
 use chassis::{Routes, status, tenant};
+use cluster::RejectReason;
 use model::{Clock, Failure, FailureKind, TenantId};
 use serde_json::json;
 
-use super::WriteApi;
 use super::rejection_log::Sender;
 use super::response::{RequestError, TEXT_BYTES_MAX};
+use super::{WriteApi, warnings};
 use crate::distribute::WriteOutcome;
 use crate::exposition::Format;
 use crate::lines::Push;
 use crate::lines::influx::InfluxSource;
 use crate::lines::text::TextSource;
+use crate::rejections::{MILLISECOND_REMEDY, Reason};
 use crate::remote_write::RequestLimits;
 use parameters::Parameters;
 
 /// The base URLs of InfluxDB, VictoriaMetrics and Mimir.
 const INFLUX_PREFIXES: [&str; 3] = ["", "/influx", "/api/v1/push/influx"];
 
-/// Some clients require this header. InfluxDB 1.8 has both write APIs.
-const INFLUX_VERSION: [(&str, &str); 1] = [("x-influxdb-version", "1.8.0")];
+/// Some clients require these headers. InfluxDB 1.8 has both write APIs.
+const INFLUX_HEADERS: [(&str, &str); 2] =
+    [("x-influxdb-version", "1.8.0"), ("x-influxdb-build", "OSS")];
 
 const TEXT_PATH: &str = "/api/v1/import/prometheus";
 
@@ -62,19 +65,15 @@ pub(crate) fn router(writes: Arc<WriteApi>, clock: Arc<dyn Clock>) -> Routes {
         .route(TEXT_PATH, Right::Write, post(handler(Endpoint::Text)).put(handler(Endpoint::Text)))
         .route(&format!("{TEXT_PATH}/metrics/{{*path}}"), Right::Write, group);
     for prefix in INFLUX_PREFIXES {
-        let ping = get(async || (StatusCode::NO_CONTENT, INFLUX_VERSION));
         routes = routes
             .route(&format!("{prefix}/write"), Right::Write, post(handler(Endpoint::InfluxV1)))
             .route(
                 &format!("{prefix}/api/v2/write"),
                 Right::Write,
                 post(handler(Endpoint::InfluxV2)),
-            )
-            .route(&format!("{prefix}/health"), RouteAccess::ANY_LOGIN, get(health))
-            .route(&format!("{prefix}/ping"), RouteAccess::ANY_LOGIN, ping)
-            .route(&format!("{prefix}/query"), RouteAccess::ANY_LOGIN, post(create_database));
+            );
     }
-    routes.with_state(LinesApi { writes, clock })
+    routes.with_state(LinesApi { writes, clock }).merge(handshake::routes())
 }
 
 async fn push_group(
@@ -85,30 +84,14 @@ async fn push_group(
     api.serve(Endpoint::Pushgateway(&key), request).await
 }
 
-async fn health() -> Response {
-    let health =
-        json!({"name": "varve", "status": "pass", "message": "ready for writes", "checks": []});
-    (INFLUX_VERSION, Json(health)).into_response()
-}
-
-/// Acknowledges the `CREATE DATABASE` that Telegraf sends at startup.
-async fn create_database(request: Request) -> Response {
-    let statement = Form::read(request).await.map(|form| form.take("q")).unwrap_or_default();
-    if statement.trim_start().to_ascii_uppercase().starts_with("CREATE DATABASE ") {
-        return (INFLUX_VERSION, Json(json!({"results": [{"statement_id": 0}]}))).into_response();
-    }
-    let expected = "CREATE DATABASE; InfluxQL is not supported, use PromQL at /api/v1/query";
-    let failure = parameters::invalid("statement", &statement, expected);
-    influx_error(status::text(&failure), &failure.message)
-}
-
 impl LinesApi {
     async fn serve(&self, endpoint: Endpoint<'_>, request: Request) -> Response {
         let tenant = tenant::of(&request, self.writes.config.tenancy_enabled);
         let sender = Sender::of(&request, tenant.as_ref().ok().cloned());
         let result = self.store(endpoint, request, tenant).await;
         self.writes.log_result(&sender, result.as_ref());
-        let response = match result.map(|outcome| partial_write(&outcome)) {
+        let headers = result.as_ref().map(|it| warnings::headers(&it.warnings)).unwrap_or_default();
+        let mut response = match result.map(|outcome| endpoint.partial_write(&outcome)) {
             Ok(None) => endpoint.success(),
             Ok(Some(failure)) => endpoint.error(status::text(&failure), &failure.message),
             Err(error) => {
@@ -116,6 +99,7 @@ impl LinesApi {
                 endpoint.error(error.into_text(), &message)
             }
         };
+        response.headers_mut().extend(headers);
         self.writes.metrics.count_request(response.status());
         response
     }
@@ -137,14 +121,22 @@ impl LinesApi {
             body: body.as_slice(),
             extra: &parameters.extra,
             default_ms: parameters.timestamp_ms.unwrap_or_else(|| self.clock.now_ms()),
+            is_default_now: parameters.timestamp_ms.is_none(),
             limits: RequestLimits {
                 samples_max: writes.config.request_samples_max,
                 buckets_max: writes.buckets_max(tenant),
             },
         };
-        if matches!(endpoint, Endpoint::InfluxV1 | Endpoint::InfluxV2) {
+        if endpoint.is_influx() {
             let mut source = InfluxSource::new(push, parameters.precision);
-            return Ok(writes.distribute(tenant, &mut source, partitions, lease).await?);
+            let mut outcome = writes.distribute(tenant, &mut source, partitions, lease).await?;
+            outcome.warnings.extend(source.warning());
+            // A query that follows the response must see all points.
+            if let Some(assigned_ms) = source.assigned_ms().filter(|it| *it > push.default_ms) {
+                let ahead_ms = assigned_ms - self.clock.now_ms().max(push.default_ms);
+                tokio::time::sleep(Duration::from_millis(ahead_ms.max(0).unsigned_abs())).await;
+            }
+            return Ok(outcome);
         }
         let format = format_of(content_type.as_ref(), push.body);
         let mut source = TextSource::new(push, format, writes.recent_metadata.view());
@@ -165,20 +157,28 @@ fn format_of(content_type: Option<&HeaderValue>, body: &[u8]) -> Format {
     })
 }
 
-/// Influx clients do not retry after the words "partial write".
-fn partial_write(outcome: &WriteOutcome) -> Option<Failure> {
-    let first = outcome.rejections.first()?;
-    let (rejected, sent) = (outcome.rejections.samples(), outcome.samples());
-    let mut text = format!("partial write: {rejected} of {sent} samples rejected: {}", first.text);
-    text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
-    Some(Failure::new(FailureKind::Invalid, first.reason.id(), text))
-}
-
 impl Endpoint<'_> {
+    const fn is_influx(self) -> bool {
+        matches!(self, Self::InfluxV1 | Self::InfluxV2)
+    }
+
+    /// Influx clients do not retry after the words "partial write".
+    fn partial_write(self, outcome: &WriteOutcome) -> Option<Failure> {
+        let first = outcome.rejections.first()?;
+        let (rejected, sent) = (outcome.rejections.samples(), outcome.samples());
+        let mut text =
+            format!("partial write: {rejected} of {sent} samples rejected: {}", first.text);
+        if self.is_influx() && first.reason == Reason::Ingester(RejectReason::DuplicateTimestamp) {
+            text = format!("{text}; {MILLISECOND_REMEDY}");
+        }
+        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+        Some(Failure::new(FailureKind::Invalid, first.reason.id(), text))
+    }
+
     fn success(self) -> Response {
         match self {
             Self::InfluxV1 | Self::InfluxV2 => {
-                (StatusCode::NO_CONTENT, INFLUX_VERSION).into_response()
+                (StatusCode::NO_CONTENT, INFLUX_HEADERS).into_response()
             }
             Self::Text => StatusCode::NO_CONTENT.into_response(),
             // Its Go client treats 204 as an error.
@@ -212,6 +212,6 @@ fn influx_error(response: Response, message: &str) -> Response {
         StatusCode::SERVICE_UNAVAILABLE => "unavailable",
         _ => "invalid",
     };
-    (parts, INFLUX_VERSION, Json(json!({"code": code, "message": message, "error": message})))
+    (parts, INFLUX_HEADERS, Json(json!({"code": code, "message": message, "error": message})))
         .into_response()
 }

@@ -68,6 +68,7 @@ const PERMANENT_ERRORS: &[(&str, FailureKind, &str)] = &[
     ),
     ("err-varve-invalid-push-parameter", Invalid, "fix the URL in the sender's configuration"),
     ("err-varve-invalid-line", Invalid, "fix the program that writes the line"),
+    ("err-varve-same-millisecond", Invalid, "add a tag, or aggregate the points in the sender"),
     ("err-varve-invalid-labels", Invalid, "fix the exporter, or drop the series there"),
     ("err-varve-duplicate-label", Invalid, "look for a relabelling rule that copies a label"),
     ("err-varve-too-many-labels", Invalid, LABELS),

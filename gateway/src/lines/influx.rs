@@ -1,21 +1,29 @@
 //! Influx lines as batches: one series for each numeric field, named as in Mimir.
+//!
+//! A series has one sample per millisecond. Further points are rejected, not moved: a retry in other batches or through
+//! another gateway would be moved elsewhere, and count twice. Only points without a timestamp take the next free millisecond.
 
 use exposition::Fault;
 use exposition::influx::{
     InfluxField, InfluxLine, InfluxLines, InfluxPrecision, split_key, unescape,
 };
 use model::labels::METRIC_NAME;
-use model::{Failure, FailureKind};
+use model::{Failure, FailureKind, TimestampMs};
 
 use super::{BATCH_LABELS_BYTES, InvalidLines, Push, PushHasher, Usage, gathered_labels};
 use crate::batch::{BATCH_FIELDS, Batch, BatchSeries, BatchSource, ByteRange, SentHistogram};
 use crate::exemplar::SentExemplar;
-use crate::labels::SentLabels;
-use crate::rejections::{InvalidHistogram, Rejections};
-use crate::series_cache::CacheView;
+use crate::labels::{SentLabels, shown};
+use crate::rejections::{InvalidHistogram, MILLISECOND_REMEDY, Rejections};
+use crate::series_cache::recent_points::{MillisecondClaim, PointIdentity};
+use crate::series_cache::{CacheView, SeriesLocation};
+use crate::warnings::{Warning, WarningKind};
 
 /// The labels of all fields of a line, which are in one batch.
 const LINE_LABELS_BYTES_MAX: usize = 8 << 20;
+
+/// The number of milliseconds that a point without a timestamp may choose from.
+const ASSIGNED_RANGE_MS: TimestampMs = 100;
 
 /// Reads a body of Influx lines.
 #[derive(Debug)]
@@ -26,8 +34,14 @@ pub(crate) struct InfluxSource<'a> {
     usage: Usage,
     /// Of the current line.
     fields: Vec<InfluxField>,
-    /// The series key of each series in the batch, whose `labels` are the name of its field until they are gathered.
-    keys: Vec<ByteRange>,
+    /// The line of each series in the batch, whose `labels` are the name of its field until they are gathered.
+    batch_lines: Vec<InfluxLine>,
+    /// Its number among the recent points, from the first batch on.
+    request: Option<u32>,
+    /// The latest timestamp that was assigned to a point without one.
+    assigned_ms: Option<TimestampMs>,
+    /// The key of the first line that repeats a series and timestamp.
+    repeated: Option<ByteRange>,
 }
 
 impl<'a> InfluxSource<'a> {
@@ -39,8 +53,26 @@ impl<'a> InfluxSource<'a> {
             lines,
             usage: Usage::default(),
             fields: Vec::new(),
-            keys: Vec::new(),
+            batch_lines: Vec::new(),
+            request: None,
+            assigned_ms: None,
+            repeated: None,
         }
+    }
+
+    /// The latest timestamp that was assigned to a point. It can be slightly in the future.
+    pub(crate) const fn assigned_ms(&self) -> Option<TimestampMs> {
+        self.assigned_ms
+    }
+
+    /// InfluxDB also merges points with exactly the same timestamp, so they are not rejected.
+    pub(crate) fn warning(&self) -> Option<Warning> {
+        let text = format!(
+            "the request has several points with the same series and timestamp, and only the first is stored; \
+             {MILLISECOND_REMEDY}: {:?}",
+            shown(self.repeated?.of(self.push.body))
+        );
+        Some(Warning { kind: WarningKind::PointsMerged, text })
     }
 
     fn fill(
@@ -50,7 +82,7 @@ impl<'a> InfluxSource<'a> {
         checks_tags: bool,
     ) -> Result<InvalidLines, Failure> {
         batch.clear();
-        self.keys.clear();
+        self.batch_lines.clear();
         let hasher = PushHasher::new(cache.hasher(), "influx", self.push.extra);
         let mut invalid = InvalidLines::default();
         let labels_end = self.usage.labels_bytes + BATCH_LABELS_BYTES;
@@ -103,18 +135,54 @@ impl<'a> InfluxSource<'a> {
                 samples: 1,
                 ..BatchSeries::default()
             });
-            self.keys.push(line.key);
+            self.batch_lines.push(line);
         }
     }
 
-    /// Builds the labels of the series that the cache does not know.
+    /// Claims a millisecond for each point, and marks those that get none. Returns whether there are any.
+    fn claim_milliseconds(&mut self, cache: &CacheView<'_>, batch: &mut Batch) -> bool {
+        let mut points = cache.recent_points();
+        let request = *self.request.get_or_insert_with(|| points.next_request());
+        let mut has_surplus = false;
+        for (i, line) in self.batch_lines.iter().enumerate() {
+            if batch.locations[i].is_some_and(|it| it.position == SeriesLocation::DROPPED_BY_TENANT)
+            {
+                continue;
+            }
+            let is_assigned = line.timestamp_ms.is_none() && self.push.is_default_now;
+            let nanoseconds =
+                if is_assigned { PointIdentity::NO_TIMESTAMP } else { line.nanoseconds };
+            let point = PointIdentity { nanoseconds, request, position: line.key.start };
+            let (print, timestamp_ms) = (batch.fingerprints[i], &mut batch.samples[i].0);
+            let claim = if is_assigned {
+                let free_ms = (*timestamp_ms..*timestamp_ms + ASSIGNED_RANGE_MS)
+                    .find(|time| points.claim(print, *time, point) == MillisecondClaim::Granted);
+                *timestamp_ms = free_ms.unwrap_or(*timestamp_ms);
+                self.assigned_ms = self.assigned_ms.max(free_ms);
+                free_ms.map_or(MillisecondClaim::Taken, |_| MillisecondClaim::Granted)
+            } else {
+                points.claim(print, *timestamp_ms, point)
+            };
+            match claim {
+                MillisecondClaim::Granted => {}
+                MillisecondClaim::Repeated => self.repeated = self.repeated.or(Some(line.key)),
+                MillisecondClaim::Taken => (batch.series[i].is_surplus, has_surplus) = (true, true),
+            }
+        }
+        has_surplus
+    }
+
+    /// Builds the labels of the series that the cache does not know, and those that a rejection shows.
     fn gather(&self, batch: &mut Batch) -> Result<(), Fault> {
         let Push { body, extra, .. } = self.push;
         let Batch { series, locations, gathered, .. } = batch;
-        let all = series.iter_mut().zip(&self.keys).zip(locations);
-        for ((series, key), _) in all.filter(|(_, location)| location.is_none()) {
+        let all = series.iter_mut().zip(&self.batch_lines).zip(locations);
+        for ((series, line), location) in all {
+            if series.is_gathered || (location.is_some() && !series.is_surplus) {
+                continue;
+            }
             let start = gathered.len();
-            let measurement = split_key(body, *key, |name, value| {
+            let measurement = split_key(body, line.key, |name, value| {
                 if name != METRIC_NAME.as_bytes() {
                     extra.put_own(gathered, identifier(name), unescape(value));
                 }
@@ -142,7 +210,7 @@ fn identifier(name: &[u8]) -> impl Iterator<Item = u8> {
 
 impl BatchSource for InfluxSource<'_> {
     fn rewind(&mut self) {
-        *self = Self::new(self.push, self.precision);
+        *self = Self { request: self.request, ..Self::new(self.push, self.precision) };
     }
 
     fn next_batch(
@@ -158,6 +226,9 @@ impl BatchSource for InfluxSource<'_> {
             (self.lines, self.usage) = start;
             invalid = self.fill(cache, batch, true)?;
             self.gather(batch).expect("the tags have been checked");
+        }
+        if self.claim_milliseconds(cache, batch) {
+            self.gather(batch).expect("the cache knows only series with valid tags");
         }
         invalid.report(self.push.body, batch, rejections);
         Ok(!self.lines.is_done())

@@ -123,6 +123,10 @@ fn lines_become_these_samples() {
             "m,a=1,b=2 value=1",
             r#"{__name__="m", a="x=y"} 1 @9"#,
         ),
+        ("/write", "\u{feff}m value=1", r#"{__name__="m"} 1 @9"#),
+        ("/write", "\u{feff}# a\n\u{feff}m value=1", r#"{__name__="m"} 1 @9"#),
+        (TEXT, "\u{feff}# a\n\u{feff}m 1", r#"{__name__="m"} 1 @9"#),
+        (TEXT, "\u{feff}m 1\n# EOF\n", r#"{__name__="m"} 1 @9"#),
         (TEXT, "m{a=\"1\"} 2\r\n", r#"{__name__="m", a="1"} 2 @9"#),
         (TEXT, "m 2 1700000000.5", r#"{__name__="m"} 2 @1700000000500"#),
         (TEXT, "m 2 1700000000123 # {a=\"b\"} 1", r#"{__name__="m"} 2 @1700000000123"#),
@@ -141,6 +145,87 @@ fn lines_become_these_samples() {
             (204, vec![expected.to_owned()]),
             "{body}"
         );
+    }
+}
+
+#[test]
+fn backslashes_in_tags_may_be_doubled_or_single() {
+    let fixture = Fixture::new();
+    let mut expected = Vec::new();
+    for (t, (tag, value)) in (1_800_000_000_000_i64..).zip([
+        (r"C:\\", r"C:\"),
+        (r"\\\\host\\a\\\ b", r"\\host\a\ b"),
+        (r"D:\\ Label:Data", r"D:\ Label:Data"),
+        (r"\\host\\ a\ b", r"\\host\ a b"),
+        (r"a\\,b", r"a\,b"),
+    ]) {
+        // The second request finds the series in the cache.
+        for _ in 0..2 {
+            let line = format!(r#"m,a={tag},b=x s="\\",f=1 {t}"#);
+            assert_eq!(fixture.post("/write", &line), 204, "{line}");
+        }
+        let labels = Labels::from_pairs([("__name__", "m_f"), ("a", value), ("b", "x")]);
+        expected.push(format!("{labels} 1 @{t}"));
+    }
+    assert_eq!(fixture.post("/write", r"n D:\\ f=1"), 204);
+    assert_eq!(fixture.post("/write", r"o,a=C:\\ f=1"), 204);
+    expected.push(r#"{__name__="n_D___f"} 1 @9"#.to_owned());
+    expected.push(r#"{__name__="o_f", a="C:\\"} 1 @9"#.to_owned());
+    expected.sort();
+    assert_eq!(fixture.stored(), expected);
+}
+
+#[test]
+fn further_points_of_a_millisecond_are_rejected_also_in_retries_and_later_requests() {
+    let line = |value: u8, micros: u8| format!("m value={value} 1800000000000{micros:03}000\n");
+    for values in [[1, 1, 1], [1, 2, 3]] {
+        let fixture = Fixture::new();
+        let send = |body: &str| fixture.send(Request::post("/write"), body.as_bytes());
+        let lines = [line(values[0], 0), line(values[1], 100), line(values[2], 200)];
+        let first = send(&lines.concat());
+        assert_eq!(first.0, 400);
+        for part in ["partial write: 2 of 3 samples", "1800000000000 ms", "add a tag", r#"\"m\""#] {
+            assert!(first.1.contains(part), "{}", first.1);
+        }
+        assert_eq!(send(&lines.concat()), first);
+        fixture.partitions.lose_refs();
+        assert_eq!(send(&lines.concat()), first);
+        assert_eq!(lines.map(|line| send(&line).0.as_u16()), [204, 400, 400]);
+        assert!(send(&line(7, 0)).1.contains("add a tag"));
+        assert_eq!(fixture.stored(), [r#"{__name__="m"} 1 @1800000000000"#]);
+    }
+}
+
+#[test]
+fn other_fields_and_tags_may_share_a_millisecond() {
+    let body = "m a=1 1000001\nm b=1 1000002\nm,t=x a=1 1000003\nm a=1 2000000\n";
+    let fixture = Fixture::new();
+    assert_eq!([(); 2].map(|()| fixture.post("/write?precision=ns", body)), [204; 2]);
+    assert_eq!(fixture.stored().len(), 4);
+}
+
+#[test]
+fn points_without_a_timestamp_take_the_next_free_millisecond() {
+    let fixture = Fixture::new();
+    assert_eq!(fixture.post("/write", "m value=1\nm value=1\nm value=2"), 204);
+    // The request is read twice.
+    fixture.partitions.lose_refs();
+    assert_eq!(fixture.post("/write", "m value=2"), 204);
+    let expected = ["1 @9", "1 @10", "2 @11", "2 @12"];
+    assert_eq!(fixture.stored(), expected.map(|it| format!(r#"{{__name__="m"}} {it}"#)));
+    let (_, text) = fixture.send(Request::post("/write"), "m value=1\n".repeat(100).as_bytes());
+    assert!(text.contains("partial write: 4 of 100 samples"), "{text}");
+}
+
+#[test]
+fn a_point_that_one_request_repeats_gets_a_warning_and_a_retry_does_not() {
+    let fixture = Fixture::new();
+    let line = "m value=1 1800000000\n";
+    for (count, has_warning) in [(1, false), (1, false), (2, true), (1, false)] {
+        let request = Request::post("/write").body(Body::from(line.repeat(count))).unwrap();
+        let response = fixture.runtime.block_on(fixture.gateway.router().oneshot(request)).unwrap();
+        assert_eq!(response.status(), 204);
+        assert_eq!(response.headers().contains_key(chassis::status::WARNING), has_warning);
     }
 }
 

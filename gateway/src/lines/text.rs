@@ -3,7 +3,7 @@
 //!
 //! Unlike a scrape, text is parsed line by line, so that an unclosed quote cannot affect the next line.
 
-use exposition::{Fault, Lines};
+use exposition::{BYTE_ORDER_MARK, Fault, Lines};
 use model::{Failure, FailureKind, TimestampMs};
 
 use super::{BATCH_LABELS_BYTES, InvalidLines, Push, PushHasher, Usage, gathered_labels, put_text};
@@ -91,7 +91,10 @@ impl Entries<'_> {
             self.is_done = entry.is_none();
             return Ok(entry);
         }
-        let start = self.line.end as usize;
+        let mut start = self.line.end as usize;
+        if self.body[start..].starts_with(BYTE_ORDER_MARK) {
+            start += BYTE_ORDER_MARK.len();
+        }
         let rest = &self.body[start..];
         let length = memchr::memchr(b'\n', rest).map_or(rest.len(), |end| end + 1);
         self.line = ByteRange::new(start, start + length);

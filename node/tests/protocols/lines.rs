@@ -28,6 +28,14 @@ pub(crate) fn post(node: &Varve, path: &str, headers: &str, body: &[u8]) -> Http
     send(&node.address, &[head.as_bytes(), body, b"\r\n0\r\n\r\n"].concat())
 }
 
+fn get(node: &Varve, path: &str) -> HttpResponse {
+    let request = format!(
+        "GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\nAuthorization: Token {TOKEN}\r\n\r\n",
+        node.address
+    );
+    send(&node.address, request.as_bytes())
+}
+
 fn json(response: &HttpResponse) -> Value {
     serde_json::from_slice(&response.body).expect("the response is JSON")
 }
@@ -85,9 +93,15 @@ fn influxdb_client_and_requests_like_telegrafs_write_with_a_token() {
         .with_variable("VARVE_WEB_LOGINS_FILE", logins.to_str().unwrap());
     node.start();
     let script = snippet(PAGE, "InfluxDBClient").replace(URL, &node.url())
-        + "\n    assert client.ping() and client.health().status == 'pass'\n";
+        + "
+    assert client.ping() and client.health().status == 'pass' and client.ready().status == 'ready'
+    assert client.buckets_api().find_bucket_by_name('a').name == 'a'
+    assert client.buckets_api().create_bucket(bucket_name='b').name == 'b'
+";
     run(python().arg("-c").arg(script).env("VARVE_TOKEN", TOKEN));
     assert_eq!(value(&node, r#"pump_rpm{site="north hall"} + pump_running"#), "1451");
+    let page = get(&node, "/query?g0.expr=up");
+    assert_eq!(page.header("content-type"), Some("text/html; charset=utf-8"));
 
     for (output, path) in
         [("influxdb", "/write?db=telegraf"), ("influxdb_v2", "/api/v2/write?bucket=&org=")]
@@ -97,6 +111,8 @@ fn influxdb_client_and_requests_like_telegrafs_write_with_a_token() {
         let created =
             post_form(&node, &format!("{base}/query"), "q", r#"CREATE DATABASE "telegraf""#);
         assert_eq!(created.to_string(), r#"{"results":[{"statement_id":0}]}"#);
+        let listed = get(&node, &format!("{base}/query?db=telegraf&q=SHOW+DATABASES"));
+        assert_eq!(json(&listed)["results"][0]["series"][0]["values"][0][0], "telegraf");
         let write = |token: &str, lines: &str| {
             let mut body = GzEncoder::new(Vec::new(), Compression::default());
             body.write_all(lines.as_bytes()).unwrap();

@@ -279,9 +279,8 @@ fn the_ingress_sends_documented_paths_to_the_role_that_serves_them() {
             let item = item["$ref"].as_str().map_or(item, |to| api.pointer(&to[1..]).unwrap());
             let expected = if item["post"]["tags"][0] == "Ingestion"
                 || path == "/api/v1/status/ha"
-                || path.ends_with("/ping")
-                || path == "/health"
-                || path.ends_with("/influx/health")
+                || ["/ping", "/health", "/ready", "/api/v2/orgs"].contains(&path.as_str())
+                || path.contains("/influx/")
             {
                 "varve-gateway"
             } else if item["get"]["tags"][0] == "Alertmanager"

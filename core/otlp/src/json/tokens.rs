@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use exposition::BYTE_ORDER_MARK;
+
 use super::Expected;
 
 /// A position in a JSON text. Every method skips leading whitespace.
@@ -12,8 +14,8 @@ pub(super) struct Tokens<'a> {
 }
 
 impl<'a> Tokens<'a> {
-    pub(super) const fn new(text: &'a [u8]) -> Self {
-        Self { rest: text, len: text.len() }
+    pub(super) fn new(text: &'a [u8]) -> Self {
+        Self { rest: text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text), len: text.len() }
     }
 
     pub(super) const fn offset(&self) -> usize {

@@ -28,7 +28,7 @@ spec:
             pathType: Exact
             backend: {service: {name: {{ $name }}-gateway, port: {name: api}}}
           {{- end }}
-          {{- range list "/write" "/api/v2/write" "/ping" "/health" "/influx" "/api/v1/push/influx" "/api/v1/import/prometheus" }}
+          {{- range list "/write" "/api/v2/write" "/api/v2/buckets" "/api/v2/orgs" "/ping" "/health" "/ready" "/influx" "/api/v1/push/influx" "/api/v1/import/prometheus" }}
           - path: {{ $prefix }}{{ . }}
             pathType: Prefix
             backend: {service: {name: {{ $name }}-gateway, port: {name: api}}}

@@ -1,0 +1,141 @@
+//! Which point has taken each millisecond of a series, for protocols with finer timestamps.
+//!
+//! A partition takes a second sample with the same millisecond and value for a retry. Only the gateway sees the rest of the
+//! timestamp, so only it can tell that a point would be lost.
+//!
+//! The table has a fixed size, and each bucket forgets its oldest entry. A point that it has forgotten, or that another
+//! gateway has received, is left to the partition. It never affects the timestamp of a point that has one, so retries stay
+//! idempotent on every gateway.
+
+use model::TimestampMs;
+
+use super::Fingerprint;
+
+/// 65,536 entries in 1.5 MiB. After 10,000 further points, 99.6% are still known.
+const BUCKET_BITS: u32 = 14;
+const BUCKET_ENTRIES: usize = 4;
+
+/// Odd, so that the milliseconds of a series never share a key.
+const SPREAD: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
+
+/// The latest points of all series.
+#[derive(Debug, Default)]
+pub(crate) struct RecentPoints {
+    /// Empty until the first point. The newest entry of a bucket is its first.
+    buckets: Vec<[Entry; BUCKET_ENTRIES]>,
+    last_request: u32,
+}
+
+/// What distinguishes the points of one series and millisecond.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct PointIdentity {
+    /// Nanoseconds after the millisecond, or [`Self::NO_TIMESTAMP`].
+    pub(crate) nanoseconds: u32,
+    /// From [`RecentPoints::next_request`].
+    pub(crate) request: u32,
+    /// Its position in the request, which may be read more than once.
+    pub(crate) position: u32,
+}
+
+/// Whether a point gets its millisecond.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MillisecondClaim {
+    /// It is the first point, or a retry of it.
+    Granted,
+    /// An earlier point of the same request has exactly the same timestamp.
+    Repeated,
+    /// The millisecond belongs to a point with another timestamp, or with none.
+    Taken,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Entry {
+    /// A hash of series and millisecond.
+    key: u64,
+    point: PointIdentity,
+}
+
+impl PointIdentity {
+    /// A point without a timestamp is never a retry of another one.
+    pub(crate) const NO_TIMESTAMP: u32 = u32::MAX;
+}
+
+impl RecentPoints {
+    pub(crate) const fn next_request(&mut self) -> u32 {
+        self.last_request = self.last_request.wrapping_add(1);
+        self.last_request
+    }
+
+    /// Assigns a millisecond of `series` to `point`, unless another point has it.
+    #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "key and bucket are parts of the hash")]
+    pub(crate) fn claim(
+        &mut self,
+        series: Fingerprint,
+        timestamp_ms: TimestampMs,
+        point: PointIdentity,
+    ) -> MillisecondClaim {
+        if self.buckets.is_empty() {
+            self.buckets = vec![[Entry::default(); BUCKET_ENTRIES]; 1 << BUCKET_BITS];
+        }
+        let hash = series.0 ^ u128::from(timestamp_ms.cast_unsigned()).wrapping_mul(SPREAD);
+        let (key, index) = (hash as u64, (hash >> (u128::BITS - BUCKET_BITS)) as usize);
+        let bucket = &mut self.buckets[index];
+        let Some(Entry { point: owner, .. }) = bucket.iter_mut().find(|entry| entry.key == key)
+        else {
+            bucket.copy_within(..BUCKET_ENTRIES - 1, 1);
+            bucket[0] = Entry { key, point };
+            return MillisecondClaim::Granted;
+        };
+        let has_same_timestamp = owner.nanoseconds == point.nanoseconds
+            && point.nanoseconds != PointIdentity::NO_TIMESTAMP;
+        if *owner == point || (has_same_timestamp && owner.request != point.request) {
+            *owner = point;
+            MillisecondClaim::Granted
+        } else if has_same_timestamp {
+            MillisecondClaim::Repeated
+        } else {
+            MillisecondClaim::Taken
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::MillisecondClaim::{Granted, Repeated, Taken};
+    use super::*;
+
+    #[test]
+    fn a_millisecond_belongs_to_its_first_point_and_to_retries_of_that() {
+        let (mut points, none) = (RecentPoints::default(), PointIdentity::NO_TIMESTAMP);
+        for (series, timestamp_ms, nanoseconds, request, position, expected) in [
+            (1, 5, 100, 1, 0, Granted),
+            (1, 5, 100, 1, 0, Granted),
+            (1, 5, 100, 1, 1, Repeated),
+            (1, 5, 200, 1, 2, Taken),
+            (1, 5, 200, 2, 0, Taken),
+            (1, 5, 100, 3, 7, Granted),
+            (1, 5, none, 4, 0, Taken),
+            (2, 5, 200, 4, 1, Granted),
+            (1, 6, none, 4, 0, Granted),
+            (1, 6, none, 4, 0, Granted),
+            (1, 6, none, 5, 0, Taken),
+        ] {
+            let point = PointIdentity { nanoseconds, request, position };
+            let claim = points.claim(Fingerprint(series), timestamp_ms, point);
+            assert_eq!(claim, expected, "{series} {timestamp_ms} {point:?}");
+        }
+    }
+
+    #[test]
+    fn a_full_table_grants_new_milliseconds_and_knows_the_latest() {
+        let mut points = RecentPoints::default();
+        let mut claim = |timestamp_ms, nanoseconds| {
+            let point = PointIdentity { nanoseconds, ..PointIdentity::default() };
+            points.claim(Fingerprint(1), timestamp_ms, point)
+        };
+        assert!((0..200_000).all(|timestamp_ms| claim(timestamp_ms, 0) == Granted));
+        assert!((199_000..200_000).all(|timestamp_ms| claim(timestamp_ms, 1) == Taken));
+        assert_eq!(claim(0, 1), Granted);
+    }
+}
