@@ -4,8 +4,8 @@
 //!  dyn Append ── series ─► TimeSeriesSource ─► batches ─► Distributor ─► partitions
 //! ```
 //!
-//! All limits of remote write hold: those of labels and buckets, of memory and time, and of the tenant's rate. External
-//! labels are not added: no stored series has them, and whoever reads from elsewhere gets them then.
+//! The limits of remote write on labels, buckets, memory and time apply. Beyond the tenant's rate and series limits there is
+//! a reserve. External labels are not added: no stored series has them, and whoever reads from elsewhere gets them then.
 //!
 //! In metrics, these samples count as received or discarded, but not as requests or bytes.
 
@@ -108,6 +108,9 @@ impl BatchSource for TimeSeriesSource<'_> {
             self.take_series(one, cache.hasher(), batch);
         }
         batch.look_up(cache);
+        for (series, location) in batch.series.iter_mut().zip(&batch.locations) {
+            series.is_generated = location.is_none();
+        }
         Ok(self.room > 0 && self.next.series < series.len())
     }
 
@@ -131,6 +134,10 @@ impl BatchSource for TimeSeriesSource<'_> {
     /// Its batches have no metadata.
     fn text(&self, _: ByteRange) -> &[u8] {
         &[]
+    }
+
+    fn uses_reserve(&self) -> bool {
+        true
     }
 }
 

@@ -83,6 +83,11 @@ pub(crate) trait BatchSource: Send {
     fn covered_ms(&self) -> Option<TimestampMs> {
         None
     }
+
+    /// Whether its generated series may use the reserve beyond the series limits. Never true of a sender's request.
+    fn uses_reserve(&self) -> bool {
+        false
+    }
 }
 
 /// Some series with their samples.

@@ -90,11 +90,12 @@ pub(crate) enum WriteError {
     Append(Failure),
 }
 
-/// Times of a whole request that each of its frames is judged by; see [`Destination`].
+/// The properties of a whole request that its frames are judged by; see [`Destination`].
 #[derive(Debug, Clone, Copy)]
-struct RequestTimes {
+struct RequestTerms {
     newest_ms: Option<TimestampMs>,
     covered_ms: Option<TimestampMs>,
+    uses_reserve: bool,
 }
 
 /// What one partition has said about its frames.
@@ -175,8 +176,8 @@ impl Distributor {
             self.metrics.count_evictions(self.cache.learn(routes, position, None, dropped));
         }
         let (newest_ms, covered_ms) = (buffers.newest_ms(), source.covered_ms());
-        let times = RequestTimes { newest_ms, covered_ms };
-        let acks = self.append_all(routes, times, buffers.take()).await?;
+        let terms = RequestTerms { newest_ms, covered_ms, uses_reserve: source.uses_reserve() };
+        let acks = self.append_all(routes, terms, buffers.take()).await?;
         // Prometheus counts samples as failed if the response does not report them as written.
         outcome.written = Some(outcome.dropped.total);
         for (position, mut ack) in acks {
@@ -184,7 +185,7 @@ impl Distributor {
                 self.cache.forget(position);
                 let one = self.sharder(tenant, routes, limits, rules, Some(position));
                 one.run(source, buffers, reserve).await?;
-                ack = self.append_again(routes, times, position, buffers.take()).await?;
+                ack = self.append_again(routes, terms, position, buffers.take()).await?;
             }
             ack.add_to(&mut outcome);
         }
@@ -250,14 +251,19 @@ impl Distributor {
     async fn append_all(
         &self,
         routes: &Arc<RoutingTable>,
-        RequestTimes { newest_ms, covered_ms }: RequestTimes,
+        RequestTerms { newest_ms, covered_ms, uses_reserve }: RequestTerms,
         by_position: Vec<(u16, Vec<Frame>)>,
     ) -> Result<Vec<(u16, PartitionAck)>, WriteError> {
         let mut writes = Vec::with_capacity(by_position.len());
         for (position, frames) in by_position {
             // Frames are made for the partitions of these routes only.
             let partition = &routes.partitions[usize::from(position)];
-            let to = Destination { newest_ms, covered_ms, ..routes.destination(partition) };
+            let to = Destination {
+                newest_ms,
+                covered_ms,
+                uses_reserve,
+                ..routes.destination(partition)
+            };
             let (unsent, ack) = (frames.into_iter(), PartitionAck::default());
             writes.push(PartitionWrite { position, to, unsent, ack });
         }
@@ -282,11 +288,11 @@ impl Distributor {
     async fn append_again(
         &self,
         routes: &Arc<RoutingTable>,
-        times: RequestTimes,
+        terms: RequestTerms,
         position: u16,
         frames: Vec<(u16, Vec<Frame>)>,
     ) -> Result<PartitionAck, WriteError> {
-        let acks = self.append_all(routes, times, frames).await?;
+        let acks = self.append_all(routes, terms, frames).await?;
         let ack = acks.into_iter().next().map(|(_, ack)| ack).unwrap_or_default();
         if ack.has_unknown_ref() {
             let text = format!(
@@ -312,7 +318,8 @@ impl Distributor {
         for write in writes {
             if let Some(Frame { bytes, new, is_generated }) = write.unsent.next() {
                 let is_deltas = has_deltas(&bytes);
-                frames.push((write.to, bytes));
+                let uses_reserve = write.to.uses_reserve && is_generated;
+                frames.push((Destination { uses_reserve, ..write.to }, bytes));
                 sent.push((write, new, is_deltas, is_generated));
             }
         }

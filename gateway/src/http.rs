@@ -69,6 +69,7 @@ pub(crate) struct WriteApi {
     in_flight: Arc<Semaphore>,
     metrics: Arc<GatewayMetrics>,
     rates: Rates,
+    rule_rates: Rates,
     rejections: RejectionLog,
     warning_status: WarningStatus,
     recent_metadata: RecentMetadata,
@@ -89,6 +90,7 @@ impl WriteApi {
     ) -> Self {
         Self {
             rates: Rates::new(distributor.limits().clone()),
+            rule_rates: Rates::for_rules(distributor.limits().clone()),
             rejections: RejectionLog::new(context.tasks.clone()),
             warning_status: WarningStatus::new(context),
             recent_metadata: RecentMetadata::default(),
@@ -222,13 +224,14 @@ impl WriteApi {
     ) -> Result<WriteOutcome, Failure> {
         let mut reserve = |bytes| lease.extend(bytes);
         let timeout = Duration::from_millis(self.config.write_timeout_ms);
+        let rates = if source.uses_reserve() { &self.rule_rates } else { &self.rates };
         let written = self.distributor.write(tenant, source, partitions, &mut reserve);
         let outcome = tokio::time::timeout(timeout, written)
             .await
             .map_err(|_| self.too_slow())?
             .map_err(|error| error.failure())?;
         self.metrics.count_outcome(tenant, &outcome);
-        self.rates.charge(tenant, outcome.samples() - outcome.dropped.samples());
+        rates.charge(tenant, outcome.samples() - outcome.dropped.samples());
         Ok(outcome)
     }
 
@@ -266,11 +269,11 @@ impl WriteApi {
     }
 }
 
-/// What this process itself has made comes without a request, and has the same limits.
+/// Rule results come without a request, and have a reserve beyond the limits of senders.
 #[async_trait]
 impl Append for WriteApi {
     async fn append(&self, tenant: &TenantId, series: &[TimeSeries]) -> Result<Appended, Failure> {
-        self.rates.check(tenant).map_err(|too_fast| too_fast.failure())?;
+        self.rule_rates.check(tenant).map_err(|too_fast| too_fast.rule_failure())?;
         let mut buffers = self.buffers.borrow();
         let mut source = TimeSeriesSource::new(series, self.buckets_max(tenant));
         let mut appended = Appended { written: Some(Written::default()), ..Appended::default() };

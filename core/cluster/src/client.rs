@@ -213,6 +213,8 @@ pub struct Destination {
     /// Up to this instant another sender has brought the same series. Of their samples only those are stored that are newer
     /// than all others of their series; the rest counts as written. `None` when nobody has.
     pub covered_ms: Option<TimestampMs>,
+    /// The frame has only rule results or the `up` of scrapes, whose new series may exceed the series limits.
+    pub uses_reserve: bool,
 }
 
 /// The messages of all sources, interleaved; one stream per node.

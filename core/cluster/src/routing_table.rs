@@ -39,7 +39,14 @@ impl RoutingTable {
     #[must_use]
     pub const fn destination(&self, partition: &PartitionRoute) -> Destination {
         let (PartitionRoute { id, generation }, epoch) = (*partition, self.slots.epoch());
-        Destination { partition: id, generation, epoch, newest_ms: None, covered_ms: None }
+        Destination {
+            partition: id,
+            generation,
+            epoch,
+            newest_ms: None,
+            covered_ms: None,
+            uses_reserve: false,
+        }
     }
 }
 

@@ -202,13 +202,18 @@ async fn a_long_list_takes_several_writes_also_within_a_series() {
 }
 
 #[tokio::test]
-async fn what_may_not_be_stored_can_be_appended_again() {
+async fn rule_results_and_senders_do_not_use_up_each_others_rate() {
     let config = Config { samples_per_second_max: 1, ..Config::default() };
     let bench = Bench::with_config(1, config);
-    let list = [named("a", &(0..100).map(|t| (t, 1.0)).collect::<Vec<_>>())];
-    assert_eq!(bench.append(&list).await, Ok(whole(100, 0)));
-    let too_fast = bench.append(&list).await.unwrap_err();
-    assert_eq!((too_fast.id, too_fast.is_retryable()), ("err-varve-sample-rate", true));
+    let samples: Vec<_> = (0..1_000).map(|t| (t, 1.0)).collect();
+    assert_eq!(bench.append(&[named("a", &samples)]).await, Ok(whole(1_000, 0)));
+    bench.send(&[("__name__", "sent")], &samples).await;
+    assert_eq!(bench.append(&[named("b", &samples)]).await, Ok(whole(1_000, 0)));
+}
+
+#[tokio::test]
+async fn what_may_not_be_stored_can_be_appended_again() {
+    let list = [named("a", &[(1, 1.0)])];
     let bench = Bench::new(1);
     bench.partitions.fail(0, FailureKind::Unavailable, "no leader");
     assert!(bench.append(&list).await.unwrap_err().is_retryable());

@@ -2,6 +2,8 @@
 //!
 //! A request is taken while its tenant owes nothing, and pays afterwards, also with what is not there yet. So
 //! one of any size gets through, and what is refused costs no more than its head.
+//!
+//! Rule results have buckets of their own, so that a sender at the limit cannot keep them from being stored.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -21,10 +23,17 @@ const BURST_S: f64 = 10.0;
 /// Tenants that may write at a time and still be counted. As long as there are more, the others write freely.
 const TENANTS_MAX: usize = 100_000;
 
+/// The lowest rate limit of rule results, in samples per second.
+const RULES_RATE_MIN: f64 = 10_000.0;
+
+/// As [`BURST_S`] for rule results: a group writes those of a whole evaluation interval at once.
+const RULES_BURST_S: f64 = 60.0;
+
 /// The buckets of all tenants.
 #[derive(Debug)]
 pub(super) struct Rates {
     limits: LimitsWatch,
+    is_for_rules: bool,
     /// Tenants that are not here have full ones.
     buckets: Mutex<HashMap<TenantId, Bucket>>,
 }
@@ -52,27 +61,46 @@ pub(super) struct TooFast {
 }
 
 impl TooFast {
-    /// For parts of this process. Senders are told by a status of its own.
-    pub(super) fn failure(&self) -> Failure {
-        Failure::new(FailureKind::Unavailable, TOO_FAST, self.to_string())
+    /// The error of a rule whose results are not stored.
+    pub(super) fn rule_failure(&self) -> Failure {
+        let Self { tenant, rate, .. } = self;
+        let text = format!(
+            "the rules of tenant {tenant} have exhausted their reserve of {rate} samples per second; evaluate them less \
+             often, or set a higher --limits.samples-per-second-max or ingestion_rate in --limits.file"
+        );
+        Failure::new(FailureKind::Unavailable, TOO_FAST, text)
     }
 }
 
 impl Rates {
     /// Full buckets for everybody.
     pub(super) fn new(limits: LimitsWatch) -> Self {
-        Self { limits, buckets: Mutex::default() }
+        Self { limits, is_for_rules: false, buckets: Mutex::default() }
+    }
+
+    /// The same for rule results.
+    pub(super) fn for_rules(limits: LimitsWatch) -> Self {
+        Self { is_for_rules: true, ..Self::new(limits) }
+    }
+
+    /// The rate of `tenant`, which is 0 without a limit, and the samples that its full bucket holds.
+    fn rate_and_burst(&self, tenant: &TenantId) -> (f64, f64) {
+        let limits = self.limits.of(tenant);
+        if !self.is_for_rules || limits.ingestion_rate == 0.0 {
+            return (limits.ingestion_rate, burst(&limits));
+        }
+        let rate = limits.ingestion_rate.max(RULES_RATE_MIN);
+        (rate, burst(&limits).max(rate * RULES_BURST_S))
     }
 
     /// Whether `tenant` may write now.
     pub(super) fn check(&self, tenant: &TenantId) -> Result<(), TooFast> {
-        let limits = self.limits.of(tenant);
-        let rate = limits.ingestion_rate;
+        let (rate, burst) = self.rate_and_burst(tenant);
         if rate == 0.0 {
             return Ok(());
         }
         let Some(bucket) = self.buckets.lock().get(tenant).copied() else { return Ok(()) };
-        let owed = bucket.missing(rate, Instant::now()) - burst(&limits);
+        let owed = bucket.missing(rate, Instant::now()) - burst;
         if owed <= 0.0 {
             return Ok(());
         }
@@ -83,7 +111,7 @@ impl Rates {
 
     /// Takes what `tenant` has written out of its bucket.
     pub(super) fn charge(&self, tenant: &TenantId, samples: u64) {
-        let rate = self.limits.of(tenant).ingestion_rate;
+        let (rate, _) = self.rate_and_burst(tenant);
         if rate == 0.0 {
             return;
         }
@@ -91,7 +119,7 @@ impl Rates {
         let mut buckets = self.buckets.lock();
         if buckets.len() >= TENANTS_MAX {
             buckets.retain(|tenant, bucket| {
-                let rate = self.limits.of(tenant).ingestion_rate;
+                let (rate, _) = self.rate_and_burst(tenant);
                 rate > 0.0 && bucket.missing(rate, now) > 0.0
             });
         }
@@ -173,6 +201,20 @@ mod tests {
         assert_eq!(waits(), [Some(2), Some(3), None, Some(40)]);
         replace(&[("sized", limited(10.0)), ("other", limited(1_000.0))]);
         assert_eq!(waits(), [Some(40), Some(40), None, None]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rule_results_have_a_bounded_rate_of_their_own() {
+        for (limit, samples, expected) in [
+            (0.0, 10_000_000, None),
+            (1.0, 600_000, None),
+            (1.0, 620_000, Some(2)),
+            (100_000.0, 6_300_000, Some(3)),
+        ] {
+            let rates = Rates::for_rules(LimitsWatch::new(limited(limit)));
+            rates.charge(&tenant("a"), samples);
+            assert_eq!(wait_s(&rates, &tenant("a")), expected, "{samples} samples at {limit}");
+        }
     }
 
     #[test]

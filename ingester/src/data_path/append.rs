@@ -21,6 +21,7 @@ mod expired;
 mod linger;
 mod proposer;
 mod queue;
+mod reserve;
 mod room;
 mod sift;
 
@@ -52,6 +53,7 @@ use bounds::Moment;
 use covered::cut_covered;
 use deltas::Temporality;
 use queue::Queue;
+use reserve::SeriesReserve;
 use room::Room;
 use sift::Refused;
 
@@ -76,6 +78,7 @@ pub(crate) struct Appender {
     timeout: Duration,
     limits: LimitsWatch,
     refused_series: RefusedSeries,
+    reserve: SeriesReserve,
     retention: CurrentRetention,
     archived: ArchiveLookup,
     out_of_order: OutOfOrderPermits,
@@ -158,6 +161,7 @@ impl Appender {
             timeout: parts.timeout,
             limits: parts.limits,
             refused_series: parts.refused_series,
+            reserve: SeriesReserve::default(),
             retention: parts.retention,
             archived: parts.archived,
             out_of_order: parts.out_of_order,
@@ -193,7 +197,9 @@ impl Appender {
         self.check_generation(to.generation)?;
         let (frame, covered) = cut_covered(frame, to.covered_ms, self.group.machine())?;
         let moment = Moment { now_ms: self.clock.now_ms(), extent, newest_ms: to.newest_ms };
-        let mut admitted = admission::admit(frame, &self.terms(moment))?;
+        let mut terms = self.terms(moment);
+        terms.room.uses_reserve = to.uses_reserve;
+        let mut admitted = admission::admit(frame, &terms)?;
         admitted.refused.splice(0..0, covered);
         Ok(AdmittedFrame { appender: self, generation: to.generation, moment, admitted })
     }
@@ -218,6 +224,8 @@ impl Appender {
             limits: &self.limits,
             routes: &self.routes,
             refused: &self.refused_series,
+            reserve: &self.reserve,
+            uses_reserve: false,
         };
         Terms { head: self.group.machine(), moment, retention: &self.retention, room }
     }

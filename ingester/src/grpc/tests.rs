@@ -355,6 +355,7 @@ impl Node {
             frame: Bytes::from_static(b"nonsense"),
             newest_ms: None,
             covered_ms: None,
+            uses_reserve: false,
         };
         let elsewhere = pb::AppendRequest { partition: 77, ..frame.clone() };
         let late = pb::AppendRequest { route_epoch: route_epoch - 1, ..frame.clone() };

@@ -24,6 +24,8 @@ pub struct RefusedSeries(Arc<Mutex<Tenants>>);
 struct Tenants {
     /// The last refusal by this process, with its reason.
     own: BTreeMap<String, (Instant, String)>,
+    /// The last refusal of a rule result or a scrape's `up`. It is separate, so that a sender's refusals do not hide it.
+    exhausted: Option<(Instant, String)>,
     /// Those of all nodes.
     reported: BTreeSet<String>,
 }
@@ -35,6 +37,15 @@ impl RefusedSeries {
         if tenants.own.len() < TENANTS_MAX || tenants.own.contains_key(tenant) {
             tenants.own.insert(tenant.to_owned(), (Instant::now(), reason));
         }
+    }
+
+    /// Records that a series of `metric` did not fit into the tenant's reserve for rule results and `up` either.
+    pub fn note_exhausted_reserve(&self, tenant: &str, metric: &str) {
+        let text = format!(
+            "; the reserve for rule results and `up` is exhausted, so alerts may not fire (tenant {tenant}, \
+             metric {metric})"
+        );
+        self.0.lock().exhausted = Some((Instant::now(), text));
     }
 
     /// The tenants whose series this process has refused recently.
@@ -53,8 +64,10 @@ impl RefusedSeries {
         let (named, rest) = tenants.split_at(tenants.len().min(NAMED_MAX));
         let more =
             if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+        let exhausted = self.0.lock().exhausted.clone().filter(|(at, _)| at.elapsed() < KEPT_FOR);
+        let exhausted = exhausted.map(|(_, text)| text).unwrap_or_default();
         Some(format!(
-            "new series are rejected, so alerts may not resolve, for tenant {}{more}: {reason}",
+            "new series are rejected, so alerts may not resolve, for tenant {}{more}: {reason}{exhausted}",
             named.join(", ")
         ))
     }

@@ -12,7 +12,7 @@ use crate::service::{EPOCH, LEADER, TERM};
 
 /// Without the cluster's id.
 pub(crate) fn encode_frame(to: Destination, frame: Bytes) -> pb::AppendRequest {
-    let Destination { partition, generation, epoch, newest_ms, covered_ms } = to;
+    let Destination { partition, generation, epoch, newest_ms, covered_ms, uses_reserve } = to;
     pb::AppendRequest {
         cluster: Bytes::new(),
         route_epoch: epoch,
@@ -21,13 +21,14 @@ pub(crate) fn encode_frame(to: Destination, frame: Bytes) -> pb::AppendRequest {
         frame,
         newest_ms,
         covered_ms,
+        uses_reserve,
     }
 }
 
 pub(crate) fn decode_frame(request: pb::AppendRequest) -> (Destination, Bytes) {
     let (partition, epoch) = (PartitionId(request.partition), request.route_epoch);
-    let pb::AppendRequest { generation, frame, newest_ms, covered_ms, .. } = request;
-    (Destination { partition, generation, epoch, newest_ms, covered_ms }, frame)
+    let pb::AppendRequest { generation, frame, newest_ms, covered_ms, uses_reserve, .. } = request;
+    (Destination { partition, generation, epoch, newest_ms, covered_ms, uses_reserve }, frame)
 }
 
 pub(crate) fn encode_refusal(status: &Status) -> pb::FrameRefusal {

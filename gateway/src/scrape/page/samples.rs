@@ -174,6 +174,11 @@ impl TargetSamples {
         row.text.of(if row.is_made { &self.texts } else { &self.body })
     }
 
+    /// Whether a row is the target's `up`, and not a series of that name from its page.
+    pub(super) fn is_up(&self, row: &SampleRow) -> bool {
+        matches!(self.text(row), [b'u', b'p', REPORT_MARK])
+    }
+
     /// The labels of a row's series; `None` if relabeling drops it.
     ///
     /// # Errors

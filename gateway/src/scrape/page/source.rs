@@ -74,7 +74,7 @@ impl<'a> SamplesSource<'a> {
         }
     }
 
-    /// Labels of the series that the cache does not know.
+    /// Labels of the series that the cache does not know. Only such an `up` may need the reserve, and frames of its own.
     fn gather_labels(&self, batch: &mut Batch) {
         let Batch { series, locations, gathered, .. } = batch;
         let new = series.iter_mut().zip(locations).filter(|(_, location)| location.is_none());
@@ -85,6 +85,7 @@ impl<'a> SamplesSource<'a> {
                 && let Some(row) = target.rows.get(at.end as usize)
             {
                 target.encode_labels(row, gathered);
+                series.is_generated = target.is_up(row);
             }
             series.labels = ByteRange::new(start, gathered.len());
             series.is_gathered = true;
@@ -213,6 +214,10 @@ impl BatchSource for SamplesSource<'_> {
     /// A scrape has only the limits of its job, which were applied when its page was read.
     fn label_limits(&self) -> Option<LabelLimits> {
         Some(LabelLimits::STORABLE)
+    }
+
+    fn uses_reserve(&self) -> bool {
+        true
     }
 }
 

@@ -124,7 +124,7 @@ impl Terms<'_> {
 
     /// Takes out of a frame the new series that there is no room for; `None` when there is for all.
     fn cut_excess(&self, view: &FrameView<'_>, tenant: &TenantId) -> Option<(Bytes, Refused)> {
-        let no_room = self.room.check(self.head, view, tenant)?;
+        let no_room = self.room.check(self.head, view, tenant, self.moment.now_ms)?;
         let why = |series| match series {
             FrameRef::New(index) => no_room[index as usize],
             FrameRef::Known(_) => None,
@@ -134,11 +134,13 @@ impl Terms<'_> {
         refused.text = refused.first.and_then(|first| {
             let labels = self.labels(view, first.series).unwrap_or_else(Labels::empty);
             let why = why(first.series)?;
-            // The series of an alert that is held would prolong its own hold.
-            if !matches!(labels.metric_name(), "ALERTS" | "ALERTS_FOR_STATE") {
-                self.room.refused.note(tenant.as_str(), why.to_string());
+            self.room.refused.note(tenant.as_str(), why.to_string());
+            let mut reserve = "";
+            if self.room.uses_reserve {
+                self.room.refused.note_exhausted_reserve(tenant.as_str(), labels.metric_name());
+                reserve = ", the reserve for rule results and `up` is exhausted";
             }
-            Some(format!("{why}, and there is no room for series {labels}"))
+            Some(format!("{why}{reserve}, and there is no room for series {labels}"))
         });
         Some((rest, refused))
     }

@@ -1,15 +1,16 @@
 //! Which of a frame's new series there is room for: in the node's memory, and under the tenant's limits.
 //!
 //! Series that are on their way at that moment are not counted yet, so many that come at once may go beyond a limit
-//! by as many.
+//! by as many. What alerts depend on may use a [reserve](super::reserve) beyond the limits.
 
 use chassis::limits::LimitsWatch;
 use chassis::problems::RefusedSeries;
 use cluster::{FrameView, RoutingTableWatch};
 use head::{Head, ReachedLimit, SeriesLimits};
 use model::shard::SLOT_COUNT;
-use model::{PartitionId, TenantId};
+use model::{PartitionId, TenantId, TimestampMs};
 
+use super::reserve::{SeriesReserve, Writer};
 use crate::data_path::gate::Shortage;
 
 /// What decides whether there is room.
@@ -23,6 +24,10 @@ pub(super) struct Room<'a> {
     pub(super) routes: &'a RoutingTableWatch,
     /// Records whose series did not fit.
     pub(super) refused: &'a RefusedSeries,
+    /// The series that were admitted beyond a limit.
+    pub(super) reserve: &'a SeriesReserve,
+    /// As in [`cluster::Destination`].
+    pub(super) uses_reserve: bool,
 }
 
 /// Why there is no room for a new series.
@@ -47,6 +52,29 @@ impl Room<'_> {
     /// Why new series of a frame do not fit, in its order; `None` for one that does, and in place of the list when all
     /// do.
     pub(super) fn check(
+        &self,
+        head: &Head,
+        view: &FrameView<'_>,
+        tenant: &TenantId,
+        now_ms: TimestampMs,
+    ) -> Option<Vec<Option<NoRoom>>> {
+        let mut no_room = self.check_limits(head, view, tenant)?;
+        self.reserve.sweep(head, now_ms);
+        let writer = if self.uses_reserve { Writer::Varve } else { Writer::Sender };
+        let size = writer.reserve_size(self.limits.of(tenant).max_global_series_per_user);
+        let share = self.share(head, size).unwrap_or_default() as usize;
+        for (position, labels) in writer.candidates(view) {
+            if no_room[position].is_some()
+                && self.reserve.take(tenant, writer, labels, share, now_ms)
+            {
+                no_room[position] = None;
+            }
+        }
+        no_room.iter().any(Option::is_some).then_some(no_room)
+    }
+
+    /// The same without the reserve.
+    fn check_limits(
         &self,
         head: &Head,
         view: &FrameView<'_>,

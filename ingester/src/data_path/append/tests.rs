@@ -35,6 +35,7 @@ const TO: Destination = Destination {
     epoch: 1,
     newest_ms: None,
     covered_ms: None,
+    uses_reserve: false,
 };
 /// What the process may use.
 const MEMORY_LIMIT: u64 = 17 << 20;

@@ -18,6 +18,7 @@ use proptest::prelude::{Strategy, prop, prop_assert_eq, proptest};
 use super::*;
 use crate::config::Config;
 use crate::data_path::append::bounds::FUTURE_MS_MAX;
+use crate::data_path::append::reserve::SeriesReserve;
 use crate::data_path::retention::CurrentRetention;
 
 const NO_REF: SeriesRef = SeriesRef(SeriesRef::LIMIT);
@@ -29,16 +30,23 @@ const KEPT_MS: i64 = 15 * DAY_MS;
 struct SeriesRules {
     limits: LimitsWatch,
     routes: RoutingTableWatch,
+    reserve: SeriesReserve,
+    refused: RefusedSeries,
 }
 
 /// By default settings, at [`BASE_MS`], on a node that has no samples elsewhere.
 fn terms<'a>(rig: &'a TestHead, rules: &'a SeriesRules) -> Terms<'a> {
     static RETENTION: LazyLock<CurrentRetention> =
         LazyLock::new(|| CurrentRetention::of(&Config::default()));
-    static REFUSED: LazyLock<RefusedSeries> = LazyLock::new(RefusedSeries::default);
     let moment = Moment { now_ms: BASE_MS, extent: Extent::NONE, newest_ms: None };
-    let room =
-        Room { shortage: None, limits: &rules.limits, routes: &rules.routes, refused: &REFUSED };
+    let room = Room {
+        shortage: None,
+        limits: &rules.limits,
+        routes: &rules.routes,
+        refused: &rules.refused,
+        reserve: &rules.reserve,
+        uses_reserve: false,
+    };
     Terms { head: &rig.head, moment, retention: &RETENTION, room }
 }
 
@@ -236,7 +244,12 @@ fn limit(series_max: usize, partitions: u32) -> SeriesRules {
 
 fn rules(limits: &TenantLimits, partitions: u32) -> SeriesRules {
     let table = RoutingTable { slots: shared_by(partitions), partitions: vec![] };
-    SeriesRules { limits: LimitsWatch::new(limits.clone()), routes: RoutingTableWatch::new(table) }
+    SeriesRules {
+        limits: LimitsWatch::new(limits.clone()),
+        routes: RoutingTableWatch::new(table),
+        reserve: SeriesReserve::default(),
+        refused: RefusedSeries::default(),
+    }
 }
 
 #[test]
@@ -345,4 +358,42 @@ fn what_another_partition_has_had_is_taken_whatever_its_age_and_number() {
     let whole = builder.finish();
     let admitted = admit(whole.clone(), &terms(&rig, &limit(1, 1))).unwrap();
     assert_eq!((admitted.frame, admitted.refused.len()), (whole, 0));
+}
+
+#[test]
+fn rule_results_and_up_have_a_bounded_reserve_beyond_each_limit() {
+    let series = |metric: &str, count: usize| {
+        let mut builder = FrameBuilder::default();
+        builder.start(&TenantId::anonymous());
+        for i in 0..count {
+            let new = labels(&[("__name__", metric), ("instance", &i.to_string())]);
+            let new = FrameRef::New(builder.add_series(new.encoded()));
+            builder.push(new, BASE_MS, if i < 10 { 1.0 } else { 0.0 });
+        }
+        builder.finish()
+    };
+    let mut rig = TestHead::new();
+    for metric in ["m", "up", "rule"] {
+        rig.write(&[(labels(&[("__name__", metric)]), BASE_MS, 1)]);
+    }
+    for (of_tenant, of_metric) in [(1, 0), (0, 1)] {
+        let limits = TenantLimits {
+            max_global_series_per_user: of_tenant,
+            max_global_series_per_metric: of_metric,
+            ..TenantLimits::default()
+        };
+        let rules = rules(&limits, 4);
+        let admitted = |metric, count, uses_reserve| {
+            let mut terms = terms(&rig, &rules);
+            terms.room.uses_reserve = uses_reserve;
+            let frame = admit(series(metric, count), &terms).unwrap().frame;
+            FrameView::parse(&frame).unwrap().new_series()
+        };
+        let is_reported = || rules.refused.message().unwrap().contains("reserve");
+        let sent = [("m", 20), ("up", 15), ("up", 300)];
+        assert_eq!(sent.map(|(metric, count)| admitted(metric, count, false)), [0, 5, 250]);
+        assert_eq!((admitted("up", 300, true), is_reported()), (300, false));
+        assert_eq!((admitted("rule", 2_000, true), is_reported()), (1_100, true));
+        assert_eq!((admitted("m", 5, false), is_reported()), (0, true));
+    }
 }
