@@ -21,6 +21,7 @@ mod warnings;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ::otlp::MergeDetector;
 use async_trait::async_trait;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method};
@@ -32,6 +33,7 @@ use chassis::{Context, Routes, tenant};
 use cluster::{Append, Appended, TimeSeries, Written};
 use model::forwarded::FORWARDED_BY_HEADER;
 use model::{Failure, FailureKind, TenantId};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::append::TimeSeriesSource;
@@ -74,6 +76,7 @@ pub(crate) struct WriteApi {
     warning_status: WarningStatus,
     recent_metadata: RecentMetadata,
     pub(crate) otlp_options: CurrentOptions,
+    merge_detector: Mutex<MergeDetector>,
     buffers: BufferPool,
     /// Knows which replicas of HA pairs are stored, once there is somebody to ask.
     pub(crate) ha_pairs: OnceLock<Arc<HaTracker>>,
@@ -95,6 +98,7 @@ impl WriteApi {
             warning_status: WarningStatus::new(context),
             recent_metadata: RecentMetadata::default(),
             otlp_options: CurrentOptions::new(&config),
+            merge_detector: Mutex::default(),
             buffers: BufferPool::default(),
             ha_pairs: OnceLock::new(),
             pair_detector: PairDetector::new(),

@@ -185,6 +185,32 @@ impl<'a> SentLabels<'a> {
         )
     }
 
+    /// Truncates long values, and removes labels with long names or beyond the size of the largest series that `limits` allow.
+    /// The labels that identify a target stay unchanged. Returns the name of the first label that was affected.
+    pub(crate) fn truncate(&mut self, limits: &LabelLimits) -> Option<&'a [u8]> {
+        let LabelLimits { names_per_series_max, name_bytes_max, value_bytes_max } = *limits;
+        let mut free_bytes = names_per_series_max.saturating_mul(name_bytes_max + value_bytes_max);
+        let mut first = None;
+        self.0.retain(|label| {
+            let (name, value) = *label;
+            if [METRIC_NAME, "job", "instance"].iter().any(|it| it.as_bytes() == name) {
+                return true;
+            }
+            let end = std::str::from_utf8(value)
+                .map_or(value.len(), |it| it.floor_char_boundary(value_bytes_max));
+            let fits = name.len() <= name_bytes_max && name.len() + end <= free_bytes;
+            if fits {
+                free_bytes -= name.len() + end;
+                label.1 = &value[..end];
+            }
+            if !fits || end < value.len() {
+                first.get_or_insert(name);
+            }
+            fits
+        });
+        first
+    }
+
     /// Takes a label out.
     pub(crate) fn remove(&mut self, name: &str) {
         self.0.retain(|(known, _)| *known != name.as_bytes());

@@ -1,6 +1,8 @@
 //! OTLP requests as a source of batches. The crate `otlp` translates them; the keys of its samples are the fingerprints of
 //! the series cache, so only new series get labels.
 
+mod warnings;
+
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -9,18 +11,18 @@ use config::ConfigFile;
 use model::{Failure, FailureKind};
 use otlp::{
     InvalidPoint, Options, OtlpBatch, OtlpError, OtlpLimits, OtlpMetadata, OtlpValue,
-    TranslationFlags, Translator,
+    SentResources, TranslationFlags, Translator,
 };
 use parking_lot::Mutex;
 
 use crate::batch::{Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, SentHistogram};
 use crate::config::Config;
 use crate::exemplar::SentExemplar;
-use crate::labels::SentLabels;
+use crate::labels::{LabelLimits, SentLabels, shown};
 use crate::rejections::{InvalidHistogram, Reason, Rejections};
 use crate::remote_write::RequestLimits;
 use crate::remote_write::recent_metadata::{MetadataPrint, RecentMetadata, RecentView};
-use crate::series_cache::{CacheView, Fingerprint};
+use crate::series_cache::{CacheView, Fingerprint, SeriesLocation};
 
 /// Metric families whose metadata one request stores. The next request stores that of others.
 const METADATA_MAX: usize = 20_000;
@@ -43,6 +45,12 @@ pub(crate) struct OtlpSource<'a> {
     recent: RecentView<'a>,
     /// The keys of the metadata that this request stores.
     metadata: HashSet<u128>,
+    body: &'a [u8],
+    options: &'a Options,
+    resources: SentResources<'a>,
+    label_limits: LabelLimits,
+    /// The first label of a `target_info` that exceeded the limits.
+    truncated_label: OnceLock<String>,
 }
 
 impl CurrentOptions {
@@ -84,6 +92,7 @@ impl<'a> OtlpSource<'a> {
         body: &'a [u8],
         options: &'a Options,
         RequestLimits { samples_max, buckets_max }: RequestLimits,
+        label_limits: LabelLimits,
         recent: &'a RecentMetadata,
     ) -> Self {
         Self {
@@ -91,6 +100,11 @@ impl<'a> OtlpSource<'a> {
             translated: OtlpBatch::default(),
             recent: recent.view(),
             metadata: HashSet::new(),
+            body,
+            options,
+            resources: SentResources::default(),
+            label_limits,
+            truncated_label: OnceLock::new(),
         }
     }
 
@@ -117,6 +131,10 @@ impl<'a> OtlpSource<'a> {
                 None => self.translator.labels(i, &mut self.translated)?,
             };
             let Some(labels) = labels else { continue };
+            if batch.locations[i].is_none_or(|it| it.position != SeriesLocation::DROPPED_BY_TENANT)
+            {
+                self.resources.add(&self.translated, i);
+            }
             let kept = batch.series.len();
             if kept < i {
                 batch.fingerprints[kept] = batch.fingerprints[i];
@@ -183,6 +201,7 @@ impl BatchSource for OtlpSource<'_> {
     fn rewind(&mut self) {
         self.translator.rewind();
         self.metadata.clear();
+        self.resources = SentResources::default();
     }
 
     fn next_batch(
@@ -208,7 +227,14 @@ impl BatchSource for OtlpSource<'_> {
 
     /// Empty for a known series.
     fn labels<'s>(&'s self, _: &'s Batch, series: &BatchSeries) -> Result<SentLabels<'s>, Failure> {
-        SentLabels::gather(self.translated.labels(series.labels).map(Ok))
+        let mut labels =
+            SentLabels::gather(self.translated.labels(series.labels).map(Ok::<_, Failure>))?;
+        if series.is_generated
+            && let Some(name) = labels.truncate(&self.label_limits)
+        {
+            self.truncated_label.get_or_init(|| shown(name).into_owned());
+        }
+        Ok(labels)
     }
 
     fn histogram(&self, at: ByteRange) -> Result<Result<SentHistogram, InvalidHistogram>, Failure> {

@@ -78,6 +78,11 @@ impl<'a> Attribute<'a> {
         Ok(attribute)
     }
 
+    /// Its value as it was sent.
+    pub(crate) fn encoded_value(&self) -> &'a [u8] {
+        self.value.rest()
+    }
+
     /// Its value as a label value.
     pub(crate) fn text(&self) -> Result<Cow<'a, str>, InvalidPoint> {
         AnyValue::read(self.value)?.text()

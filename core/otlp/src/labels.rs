@@ -118,6 +118,15 @@ pub(crate) fn has_target_info(resource: MessageReader<'_>) -> Result<bool, Proto
     Ok(true)
 }
 
+/// Whether one of the `attributes` of a resource is part of the labels of all its series.
+pub(crate) fn is_label(key: &[u8], attributes: &[Attribute<'_>], options: &Options) -> bool {
+    let identifies = match key {
+        SERVICE_NAMESPACE => attributes.iter().any(|it| it.key == SERVICE_NAME),
+        _ => IDENTIFYING.contains(&key),
+    };
+    identifies || options.promotes(&String::from_utf8_lossy(key))
+}
+
 fn of_resource<'a>(
     resource: MessageReader<'a>,
     options: &Options,

@@ -16,6 +16,7 @@ mod exemplars;
 mod histograms;
 pub mod json;
 mod labels;
+mod merged;
 mod messages;
 mod names;
 mod options;
@@ -25,6 +26,7 @@ mod translator;
 
 pub use batch::{OtlpBatch, OtlpExemplar, OtlpMetadata, OtlpSample, OtlpValue};
 pub use error::{InvalidPoint, OtlpError, RejectedPoint};
+pub use merged::{MergeDetector, MergedResources, SentResources};
 pub use options::{Options, TranslationFlags};
 pub use text::to_text;
 pub use translator::{OtlpLimits, Translator};

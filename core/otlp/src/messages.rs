@@ -77,6 +77,8 @@ pub(crate) struct Metric<'a> {
     pub(crate) number: u32,
     /// A hash of all that its metadata depends on.
     pub(crate) metadata_key: u128,
+    /// The part of the keys of its samples that comes from its resource.
+    pub(crate) resource_key: u128,
 }
 
 impl<'a> Repeated<'a> {

@@ -22,7 +22,7 @@ pub struct Options {
     pub(crate) flags: TranslationFlags,
     pub(crate) escapes: bool,
     pub(crate) adds_suffixes: bool,
-    promotes_all: bool,
+    pub(crate) promotes_all: bool,
     /// The ignored resource attributes if all are promoted, otherwise the promoted ones.
     listed: BTreeSet<String>,
     pub(crate) keeps_identifying: bool,

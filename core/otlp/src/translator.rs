@@ -210,8 +210,7 @@ impl<'a> Translator<'a> {
         if self.options.promotes_scope {
             let (scope, url) = (messages::field(message, 1)?, messages::field(message, 3)?);
             (self.origin.scope, self.origin.schema_url) = (scope.range(), url.range());
-            self.keys.scope =
-                combine(hash, [self.keys.resource, hash(scope.rest()), hash(url.rest())]);
+            self.keys.scope ^= combine(hash, [hash(scope.rest()), hash(url.rest())]).rotate_left(4);
         }
         Ok(())
     }
@@ -233,7 +232,8 @@ impl<'a> Translator<'a> {
         self.keys.metric = self.keys.scope ^ family;
         let metadata_key = self.keys.options ^ family ^ hash(metric.description).rotate_left(2);
         let (origin, number) = (self.origin, self.metric.number + 1);
-        self.metric = Metric { origin, number, metadata_key, ..metric };
+        let resource_key = self.keys.resource;
+        self.metric = Metric { origin, number, metadata_key, resource_key, ..metric };
         self.point = 0;
         let shared = [origin.resource, origin.scope, origin.schema_url];
         self.shared_bytes = self.scratch.len()

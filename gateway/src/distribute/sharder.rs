@@ -169,7 +169,12 @@ impl Sharder<'_> {
         writer: &mut SeriesWriter<'_>,
     ) -> Result<(), WriteError> {
         let NewSeries { fingerprint, labels: sent, data } = new;
-        let labels = match sent.check(&self.label_limits) {
+        let mut limits = self.label_limits;
+        if data.series.is_generated {
+            // `target_info` has a label for each resource attribute. Its source limits their total size.
+            limits.names_per_series_max = LabelLimits::STORABLE.names_per_series_max;
+        }
+        let labels = match sent.check(&limits) {
             Ok(labels) => labels,
             Err(error) => {
                 writer.reject(data.series, error.reason(), || sent.describe(&error));

@@ -23,6 +23,7 @@ use super::rejection_log::Sender;
 use super::response::RequestError;
 use super::{WriteApi, body};
 use crate::distribute::WriteOutcome;
+use crate::labels::LabelLimits;
 use crate::otlp::OtlpSource;
 use crate::remote_write::RequestLimits;
 
@@ -64,7 +65,7 @@ impl WriteApi {
                 let result = self.store_otlp(request, encoding, tenant).await;
                 self.log_result(&sender, result.as_ref().map(|(outcome, _)| outcome));
                 match result {
-                    Ok((outcome, points)) => encoding.success(points, outcome.rejections.first()),
+                    Ok((outcome, points)) => encoding.success(points, &outcome),
                     Err(error) => encoding.error(error),
                 }
             }
@@ -86,6 +87,7 @@ impl WriteApi {
         tenant: Result<TenantId, Failure>,
     ) -> Result<(WriteOutcome, u64), RequestError> {
         let sizes = self.config.otlp_sizes();
+        let tenant_warning = self.tenant_warning(&request);
         let mut received = match encoding {
             Encoding::Grpc => self.receive_grpc(request, tenant).await?,
             Encoding::Protobuf | Encoding::Json => self.receive(request, tenant, sizes).await?,
@@ -99,8 +101,12 @@ impl WriteApi {
             buckets_max: self.buckets_max(tenant),
         };
         let options = self.otlp_options.get();
-        let mut source = OtlpSource::new(body, &options, limits, &self.recent_metadata);
-        let outcome = self.distribute(tenant, &mut source, partitions, lease).await?;
+        let label_limits = LabelLimits::of(&self.distributor.limits().of(tenant));
+        let mut source =
+            OtlpSource::new(body, &options, limits, label_limits, &self.recent_metadata);
+        let mut outcome = self.distribute(tenant, &mut source, partitions, lease).await?;
+        outcome.warnings = source.warnings(tenant, &outcome.rejections, &self.merge_detector);
+        outcome.warnings.extend(tenant_warning);
         let rejected_points = source.finish(&outcome.rejections);
         Ok((outcome, rejected_points))
     }

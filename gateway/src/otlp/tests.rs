@@ -1,5 +1,7 @@
 //! OTLP through the series cache, into partitions in memory.
 
+mod resources;
+
 use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
@@ -126,8 +128,8 @@ async fn generated_labels_count_against_the_memory_of_requests() {
 async fn a_rejected_target_info_is_named_but_is_not_a_rejected_point() {
     let (gateway, partitions) = start();
     store(&gateway, "a", "gauge name:target_info\npoint job=j k=v int:2").await;
-    // Rejected by the partition, by a label limit, and by the translation.
-    for attribute in ["k=v".to_owned(), format!("k={}", "x".repeat(3_000)), "=v".to_owned()] {
+    // Rejected by the partition, and by the translation.
+    for attribute in ["k=v", "=v"] {
         let text = format!("resource service.name=j {attribute}\ngauge name:m\npoint");
         let (_, response) = send(&gateway, "a", &text).await;
         // Field 1 with the number of points, then the tag of the message.

@@ -3,12 +3,20 @@
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
+use cluster::RejectReason;
 use model::varint::put_uvarint;
 use model::{Failure, FailureKind};
 use serde_json::json;
 
+use crate::distribute::WriteOutcome;
 use crate::http::response::{RequestError, TEXT_BYTES_MAX};
-use crate::rejections::FirstRejection;
+use crate::http::warnings;
+use crate::rejections::Reason;
+use crate::warnings::WarningKind;
+
+/// For duplicates whose other sender is unknown, for example because it uses another gateway.
+const DUPLICATE_REMEDY: &str = "if several resources send this series, add an attribute that differs to \
+                                otlp.promote_resource_attributes in prometheus.yml, or give each its own service.instance.id";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Encoding {
@@ -41,9 +49,9 @@ impl Encoding {
         }
     }
 
-    /// An `ExportMetricsServiceResponse`, which has a `partial_success` only if something was rejected.
-    pub(super) fn success(self, rejected_points: u64, first: Option<&FirstRejection>) -> Response {
-        let body = match (self, first.map(|first| message(first.reason.id(), &first.text))) {
+    /// An `ExportMetricsServiceResponse`, which has a `partial_success` only for rejections and warnings.
+    pub(super) fn success(self, rejected_points: u64, outcome: &WriteOutcome) -> Response {
+        let body = match (self, partial_message(outcome)) {
             (Self::Json, None) => b"{}".to_vec(),
             (Self::Json, Some(text)) => {
                 let points = rejected_points.to_string();
@@ -59,7 +67,9 @@ impl Encoding {
                 delimited(1, &partial)
             }
         };
-        self.with_body(Response::default(), body)
+        let mut response = Response::default();
+        *response.headers_mut() = warnings::headers(&outcome.warnings);
+        self.with_body(response, body)
     }
 
     /// A `google.rpc.Status`. OTLP/HTTP uses only its message.
@@ -78,6 +88,19 @@ impl Encoding {
         *response.body_mut() = body.into();
         response
     }
+}
+
+/// The first rejection and the warnings, if there are any.
+fn partial_message(outcome: &WriteOutcome) -> Option<String> {
+    let first = outcome.rejections.first();
+    let mut parts: Vec<String> = first.iter().map(|it| message(it.reason.id(), &it.text)).collect();
+    if first.is_some_and(|it| it.reason == Reason::Ingester(RejectReason::DuplicateTimestamp))
+        && outcome.warnings.iter().all(|it| it.kind != WarningKind::ResourcesMerged)
+    {
+        parts.push(DUPLICATE_REMEDY.to_owned());
+    }
+    parts.extend(outcome.warnings.iter().map(|it| it.text.clone()));
+    (!parts.is_empty()).then(|| parts.join("; "))
 }
 
 /// Exporters log the message but no headers, so it includes the error ID.

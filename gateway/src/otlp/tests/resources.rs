@@ -1,0 +1,105 @@
+//! Resources that share their series, and resources that exceed the label limits.
+
+use std::sync::Arc;
+
+use config::ConfigFile;
+
+use super::{send, start, store, stored};
+
+/// A request of a resource with one counter.
+fn counter(attributes: &str, point: &str) -> String {
+    format!("resource {attributes}\ncounter name:c\npoint {point}\n")
+}
+
+/// Sends the requests to a new gateway, and returns the positions of those whose warning names `attribute`.
+async fn warned(section: &str, attribute: &str, requests: &[String]) -> Vec<usize> {
+    let (gateway, mut positions) = (start().0, Vec::new());
+    let file = Arc::new(ConfigFile::from_text("prometheus.yml", section).unwrap());
+    gateway.follow_config_file(move || Arc::clone(&file));
+    for (position, text) in requests.iter().enumerate() {
+        let (status, response) = send(&gateway, "a", text).await;
+        assert_eq!(status, 200);
+        if !response.is_empty() {
+            assert!(response.contains(&format!("differ in {attribute} write")), "{response}");
+            assert!(response.contains("promote_resource_attributes"), "{response}");
+            positions.push(position);
+        }
+    }
+    positions
+}
+
+/// Two resources that take turns, a second apart.
+fn alternating(one: &str, other: &str) -> Vec<String> {
+    let attributes = [one, other, one, other].into_iter();
+    attributes.zip(1..).map(|(it, second)| counter(it, &format!("t:{second}000"))).collect()
+}
+
+#[tokio::test]
+async fn resources_that_write_one_series_at_the_same_time_get_a_warning() {
+    let hosts = alternating("os=x host.name=a", "host.name=b os=x");
+    assert_eq!(warned("otlp: {}", "host.name", &hosts).await, [2, 3]);
+    assert_eq!(warned("otlp: {promote_scope_metadata: true}", "host.name", &hosts).await, [2, 3]);
+    let workers = alternating("service.instance.id=i", "service.instance.id=i pid=2");
+    assert_eq!(warned("otlp: {}", "pid", &workers).await, [2, 3]);
+    // At one timestamp, the second value is a retry or is rejected.
+    for value in ["int:1", "int:2"] {
+        let both = [counter("host.name=a", "int:1"), counter("host.name=b", value)];
+        assert_eq!(warned("otlp: {}", "host.name", &both).await, [1]);
+        assert_eq!(warned("otlp: {}", "host.name", &[both.concat()]).await, [0]);
+    }
+    let newcomer = [("h=a", "t:1000"), ("h=a", "t:2000"), ("h=b", "t:2000 int:2")];
+    assert_eq!(warned("otlp: {}", "h", &newcomer.map(|(a, b)| counter(a, b))).await, [2]);
+}
+
+#[tokio::test]
+async fn restarts_and_separate_series_get_no_warning() {
+    let requests =
+        |all: &[(&str, &str)]| -> Vec<String> { all.iter().map(|(a, b)| counter(a, b)).collect() };
+    let restart = requests(&[
+        ("pid=1", "t:1000"),
+        ("pid=1", "t:2000"),
+        ("pid=2", "t:4000"),
+        ("pid=2", "t:5000"),
+    ]);
+    let late_retry = [&restart[..], &restart[1..]].concat();
+    let rollback = requests(&[("v=1", "t:1000"), ("v=2", "t:2000"), ("v=1", "start:2500 t:3000")]);
+    let own_series =
+        requests(&[("h=a", "t:1000 n=a"), ("h=b", "t:1000 n=b"), ("h=a", "t:2000 n=a")]);
+    for requests in [
+        vec![restart.concat()],
+        restart,
+        late_retry,
+        rollback,
+        own_series,
+        alternating("a=1 b=2", "b=2 a=1"),
+        alternating("service.instance.id=a h=a", "service.instance.id=b h=b"),
+    ] {
+        assert!(warned("otlp: {}", "", &requests).await.is_empty(), "{requests:?}");
+    }
+    let hosts = alternating("h=a", "h=b");
+    assert!(warned("otlp: {promote_resource_attributes: [h]}", "", &hosts).await.is_empty());
+    let (gateway, _) = start();
+    for (tenant, text) in ["a", "b", "a", "b"].into_iter().zip(&hosts) {
+        store(&gateway, tenant, text).await;
+    }
+}
+
+#[tokio::test]
+async fn target_info_survives_long_and_many_attributes() {
+    let (gateway, partitions) = start();
+    let many: String = (0..100).map(|i| format!(" k{i}=v")).collect();
+    let (value, name) = ("€".repeat(1_000), "n".repeat(2_000));
+    let attributes = format!("service.name=j command={value} {name}=v{many} zone=z");
+    let (status, response) = send(&gateway, "a", &counter(&attributes, "int:1")).await;
+    assert!(
+        status == 200 && response.contains("\"command\" of target_info is truncated"),
+        "{response}"
+    );
+    store(&gateway, "a", &counter(&attributes, "t:2000")).await;
+    let all = stored(&partitions);
+    let infos: Vec<&String> = all.iter().filter(|it| it.contains("target_info")).collect();
+    assert_eq!(infos.len(), 2);
+    for label in [&*format!("command=\"{}\"", "€".repeat(682)), "k99=\"v\"", "zone=\"z\""] {
+        assert!(infos[1].contains(label), "{label}");
+    }
+}
