@@ -164,8 +164,7 @@ impl Shared {
             let message = settings.jobs.iter().find_map(|job| {
                 let (name, reason) = (&job.name, self.discovery.initial_failure(&job.targets)?);
                 Some(format!(
-                    "the service discovery of job {name} has failed since it started, so targets are not scraped, and \
-                     alerts may not resolve: {reason}"
+                    "the service discovery of job {name} has failed since it started, so targets are not scraped: {reason}"
                 ))
             });
             self.context.problems.set(ProblemKind::DiscoveryFailing, message);

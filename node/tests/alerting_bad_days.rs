@@ -8,7 +8,6 @@ mod trio;
 #[path = "cluster/varve.rs"]
 mod varve;
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -20,15 +19,15 @@ use loadtest::clock::{Stopwatch, now_ms};
 use loadtest::fleet::{Fleet, Shape};
 use loadtest::identity::Cadence;
 use loadtest::ledger::LoadPlan;
-use loadtest::process::signal;
 use loadtest::shim;
 use loadtest::webhooks::WebhookSink;
+use model::calendar::rfc3339;
 use serde_json::Value as Json;
 use varve::{Varve, await_for, free_address};
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Longer than the lookback of these tests, and than the shortest outage.
+/// How long a node is down.
 const OUTAGE: Duration = Duration::from_secs(9);
 
 /// `Down` fires for a scraped series, `Sent` for a received one.
@@ -39,7 +38,7 @@ groups:
   - {alert: Watchdog, expr: vector(1)}
   - {alert: Down, expr: up == 0}
   - {alert: Sent, expr: count(node_cpu_seconds_total) > 0}
-  - {alert: Absent, expr: absent(node_cpu_seconds_total) and on () vector(ARMED) == 1}
+  - {alert: Absent, expr: absent(node_cpu_seconds_total)}
 ";
 
 const PROMETHEUS: &str = "
@@ -75,17 +74,18 @@ impl Site {
         self
     }
 
-    /// How many different ends the external Alertmanager has received of each of these alerts, at least. Only a firing alert
-    /// gets later ones.
-    fn renewals(&self, names: &[&str]) -> usize {
+    /// The end of each copy of an alert that the external Alertmanager has received.
+    fn ends(&self, name: &str) -> Vec<String> {
         let received = self.external.received();
-        let count = |name: &&str| {
-            let alerts = received.iter().filter_map(|it| it.body.as_array()).flatten();
-            let own = alerts
-                .filter(|it| it["labels"]["alertname"] == *name && it["labels"]["site"] == "a");
-            own.filter_map(|it| it["endsAt"].as_str()).collect::<BTreeSet<_>>().len()
-        };
-        names.iter().map(count).min().unwrap_or_default()
+        let alerts = received.iter().filter_map(|it| it.body.as_array()).flatten();
+        let own =
+            alerts.filter(|it| it["labels"]["alertname"] == name && it["labels"]["site"] == "a");
+        own.filter_map(|it| it["endsAt"].as_str().map(str::to_owned)).collect()
+    }
+
+    /// How often it has received each of these alerts, at least.
+    fn renewals(&self, names: &[&str]) -> usize {
+        names.iter().map(|name| self.ends(name).len()).min().unwrap_or_default()
     }
 
     fn root(&self) -> &Path {
@@ -155,7 +155,7 @@ impl Site {
 
     /// Starts a node, and leaves it running with `Down` and `Sent` firing.
     fn start_with_alerts(&self, mut node: Varve) -> Varve {
-        self.write("rules/a.yml", &RULES.replace("ARMED", "0"));
+        self.write("rules/a.yml", RULES);
         node.start();
         let mut sent_ms = 0;
         await_that(&node, "the alerts", || {
@@ -168,17 +168,24 @@ impl Site {
         node
     }
 
-    /// Stops the node, and lets `Absent` fire from its next start on.
-    fn stop_and_arm(&self, mut node: Varve) {
+    /// Kills the node while its alerts fire.
+    fn kill(&self, mut node: Varve) {
         send_sample(&node);
         node.kill();
-        self.write("rules/a.yml", &RULES.replace("ARMED", "1"));
         drop(self.sink.take());
     }
 
-    fn assert_held(&self) {
-        let wrong = [("Down", "resolved"), ("Sent", "resolved"), ("Absent", "firing")];
-        assert_eq!(wrong.map(|(alert, status)| self.count(alert, status)), [0; 3], "{wrong:?}");
+    /// Waits until the samples are beyond the lookback, which resolves nothing and delays no alert.
+    fn assert_kept(&self, node: &Varve) {
+        await_that(node, "the kept alerts", || {
+            let alerts: Json = node.client().data("/api/v1/alerts", &[]).unwrap_or_default();
+            let alerts = alerts["alerts"].as_array().into_iter().flatten();
+            alerts.filter(|it| it["keepFiringSince"].is_string()).count() == 2
+        });
+        for alert in ["Absent", "Sent"] {
+            self.await_count(node, alert, "firing", self.count(alert, "firing") + 3);
+        }
+        assert_eq!(["Down", "Sent"].map(|alert| self.count(alert, "resolved")), [0; 2]);
     }
 }
 
@@ -227,13 +234,11 @@ fn await_status(node: &Varve, text: &str) {
 #[test]
 fn refused_writes_resolve_no_alert_and_are_reported() {
     let site = Site::new();
-    site.stop_and_arm(site.start_with_alerts(site.node()));
+    site.kill(site.start_with_alerts(site.node()));
     let mut node = site.node().with_variable("VARVE_INGESTER_MEMORY_LIMIT", "1048576");
     node.start();
-    // There is at most one a second, so all samples are older than the lookback by then.
-    site.await_count(&node, "VarveWritesRefused", "firing", 10);
-    site.await_count(&node, "Sent", "firing", 10);
-    site.assert_held();
+    site.await_count(&node, "VarveWritesRefused", "firing", 1);
+    site.assert_kept(&node);
     assert_eq!(site.count("Watchdog", "firing") + site.count("Watchdog", "resolved"), 0);
 }
 
@@ -253,15 +258,15 @@ fn a_full_disk_resolves_no_alert_in_any_alertmanager_and_is_reported() {
     site.write("low", "");
     site.await_count(&node, "VarveWritesRefused", "firing", 3);
     await_that(&node, "the built-in alert", || site.renewals(&["VarveWritesRefused"]) >= 3);
-    site.write("rules/a.yml", &RULES.replace("ARMED", "1"));
-    signal(node.pid(), "-HUP").expect("it runs");
     let watchdogs = || (site.count("Watchdog", "firing"), site.renewals(&["Watchdog"]));
     drop(site.external.take());
     let before = watchdogs();
-    // There is at most one a second, so all samples are older than the lookback by then.
-    await_that(&node, "held alerts", || site.renewals(&["Sent", "Down"]) >= 17);
-    site.assert_held();
-    assert_eq!((watchdogs(), site.renewals(&["Absent"])), (before, 0));
+    site.assert_kept(&node);
+    await_that(&node, "renewals", || site.renewals(&["Sent", "Down", "Absent"]) >= 3);
+    // They would outlast a stop, too.
+    let later = rfc3339(now_ms() + 30 * 60_000);
+    assert!([site.ends("Sent"), site.ends("Down")].concat().iter().all(|end| *end > later));
+    assert_eq!(watchdogs(), before);
 }
 
 #[test]
@@ -289,18 +294,16 @@ fn a_node_without_configuration_sends_its_alerts_through_the_others() {
 }
 
 #[test]
-fn after_downtime_alerts_wait_for_scrapes_and_senders() {
+fn after_downtime_alerts_are_kept_for_one_lookback() {
     let site = Site::new();
-    site.stop_and_arm(site.start_with_alerts(site.node()));
+    let node = || site.node().with_variable("VARVE_QUERY_LOOKBACK_DELTA", "15s");
+    site.kill(site.start_with_alerts(node()));
     Stopwatch::start().wait_until(OUTAGE);
-    let mut node = site.node();
+    let (mut node, started_ms) = (node(), now_ms());
     node.start();
-    await_that(&node, "several evaluations", || {
-        site.count("Sent", "firing") >= 5 || site.count("Sent", "resolved") > 0
-    });
-    site.assert_held();
     // The sender never returns.
     site.await_count(&node, "Sent", "resolved", 1);
+    assert!(now_ms() - started_ms >= 15_000, "{}", node.log());
     site.await_count(&node, "Absent", "firing", 1);
     assert_eq!(site.count("Down", "resolved"), 0);
 }
@@ -390,8 +393,9 @@ fn a_restart_that_loses_targets_series_or_the_ruler_is_reported() {
     node.stop();
     let mut node = node.without_variable("VARVE_CONFIG_FILE");
     node.start();
-    site.await_count(&node, "VarveScrapeJobsLost", "firing", 5);
-    assert_eq!(site.count("Down", "resolved"), 0);
+    site.await_count(&node, "VarveScrapeJobsLost", "firing", 1);
+    // A lost job keeps no alert.
+    site.await_count(&node, "Down", "resolved", 1);
     node.stop();
 
     site.write("targets.json", "[{\"targ");

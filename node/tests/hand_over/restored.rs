@@ -58,17 +58,15 @@ fn configure_alerting(node: &Varve) {
     assert_eq!(status, 200, "{text}");
 }
 
-/// Rules, routes, silences, and since when the alert is pending.
+/// Rules, routes and silences, once the alert is pending.
 fn alerting_state(node: &Varve) -> Vec<String> {
-    let mut since = None;
     wait("a pending alert", node, || {
         let alerts: Json = node.client().data("/api/v1/alerts", &[]).unwrap_or_default();
         let mut alerts = alerts["alerts"].as_array().into_iter().flatten();
-        since = alerts.find(|it| it["state"] == "pending").map(|it| it["activeAt"].to_string());
-        since.is_some()
+        alerts.any(|it| it["state"] == "pending")
     });
     let paths = ["/config/v1/rules", "/alerting/api/v1/alerts", "/api/v2/silences"];
-    paths.iter().map(|path| get(node, path)).chain(since).collect()
+    paths.iter().map(|path| get(node, path)).collect()
 }
 
 /// A request without an outcome may be stored or not.

@@ -1,6 +1,6 @@
 //! The tenants whose new series were refused recently. Their samples are incomplete, unlike those of other tenants.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,8 +26,6 @@ struct Tenants {
     own: BTreeMap<String, (Instant, String)>,
     /// The last refusal of a rule result or a scrape's `up`. It is separate, so that a sender's refusals do not hide it.
     exhausted: Option<(Instant, String)>,
-    /// Those of all nodes.
-    reported: BTreeSet<String>,
 }
 
 impl RefusedSeries {
@@ -67,21 +65,8 @@ impl RefusedSeries {
         let exhausted = self.0.lock().exhausted.clone().filter(|(at, _)| at.elapsed() < KEPT_FOR);
         let exhausted = exhausted.map(|(_, text)| text).unwrap_or_default();
         Some(format!(
-            "new series are rejected, so alerts may not resolve, for tenant {}{more}: {reason}{exhausted}",
+            "new series are rejected for tenant {}{more}: {reason}{exhausted}",
             named.join(", ")
         ))
-    }
-
-    /// Replaces the tenants that the nodes of the cluster have reported.
-    pub fn set_reported(&self, tenants: BTreeSet<String>) {
-        self.0.lock().reported = tenants;
-    }
-
-    /// Whether any node has refused series of a tenant recently.
-    #[must_use]
-    pub fn concerns(&self, tenant: &str) -> bool {
-        let tenants = self.0.lock();
-        tenants.reported.contains(tenant)
-            || tenants.own.get(tenant).is_some_and(|(at, _)| at.elapsed() < KEPT_FOR)
     }
 }

@@ -68,9 +68,7 @@ impl Verdict {
     /// Takes a view of the cluster. Returns what the process waits for unless each partition has had a quorum.
     pub(super) fn note_cluster(&mut self, overview: &Overview) -> Option<String> {
         self.writes.note(refused_writes(overview), &self.problems);
-        let refused = self.problems.refused_series();
-        refused.set_reported(overview.refused_tenants.iter().cloned().collect());
-        self.series.note(refused.message(), &self.problems);
+        self.series.note(self.problems.refused_series().message(), &self.problems);
         self.note_reported(overview);
         let lacking = without_quorum(overview);
         let all = overview.partitions.iter().map(|partition| partition.partition);
@@ -269,18 +267,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn refused_series_concern_their_tenants_until_none_was_refused_for_a_while() {
+    async fn refused_series_are_a_problem_until_none_was_refused_for_a_while() {
         let problems = Problems::default();
-        let (mut verdict, mut overview) = (Verdict::new(problems.clone()), moving());
-        let concerned = || ["a", "b", "c"].map(|it| problems.refused_series().concerns(it));
+        let mut verdict = Verdict::new(problems.clone());
         problems.refused_series().note("a", "the limit".to_owned());
-        overview.refused_tenants = vec!["b".to_owned()];
-        verdict.note_cluster(&overview);
-        assert_eq!(concerned(), [true, true, false]);
+        verdict.note_cluster(&moving());
         assert!(problems.current()[&ProblemKind::SeriesRefused].ends_with("tenant a: the limit"));
         tokio::time::advance(Duration::from_secs(150)).await;
         verdict.note_cluster(&moving());
-        assert_eq!((concerned(), problems.current().len()), ([false; 3], 0));
+        assert_eq!(problems.current().len(), 0);
     }
 
     #[tokio::test(start_paused = true)]

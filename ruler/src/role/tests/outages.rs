@@ -1,7 +1,13 @@
-//! Alerts while samples cannot be stored, and afterwards.
+//! Alerts while Varve is stopped or cannot store samples, and afterwards.
+
+use std::time::Duration;
 
 use chassis::problems::ProblemKind;
+use model::records::RecordWrite;
+use serde_json::Value;
 
+use crate::packed::{pack, unpack};
+use crate::status::RulerQuestion;
 use crate::testing::RulerSite;
 
 const RULES: &str = "
@@ -10,65 +16,225 @@ groups:
   rules:
   - {alert: Down, expr: up == 0}
   - {alert: Absent, expr: absent(sent)}
-  - {record: sent_missing, expr: absent(sent)}
-  - {alert: RecordedAbsent, expr: sent_missing == 1}
+  - {alert: Watchdog, expr: sent}
 ";
 
-/// The names of the active alerts, each with its job if it has one.
+/// The active alerts of the rules: each with its name, its job, and whether it is pending or kept.
 async fn active(site: &RulerSite) -> Vec<String> {
-    let alerts = site.get("/api/v1/alerts").await;
-    let names = alerts["alerts"].as_array().unwrap().iter().map(|alert| {
-        let label = |name: &str| alert["labels"][name].as_str().unwrap_or_default();
-        format!("{} {}", label("alertname"), label("job")).trim().to_owned()
+    let answer = site.get("/api/v1/rules").await;
+    let rules = answer["groups"][0]["rules"].as_array().unwrap().iter();
+    let names = rules.flat_map(|rule| rule["alerts"].as_array().unwrap()).map(|alert| {
+        let pending = (alert["state"] == "pending").then_some("pending");
+        let kept = alert["keepFiringSince"].is_string().then_some("kept");
+        let labels = ["alertname", "job"].map(|name| alert["labels"][name].as_str());
+        labels
+            .into_iter()
+            .chain([pending, kept])
+            .flatten()
+            .filter(|it| !it.is_empty())
+            .collect::<Vec<_>>()
+            .join(" ")
     });
     let mut names: Vec<String> = names.collect();
     names.sort();
     names
 }
 
-/// A ruler 100 seconds after its start, when the samples of its series stop.
+/// A ruler 100 seconds after its start, when the samples of its series stop. They are beyond the lookback after 390.
 async fn before_the_outage() -> RulerSite {
     let site = RulerSite::start(RULES);
     site.samples.add("up a", 0, 100, 0.0);
     site.samples.add("sent", 0, 100, 1.0);
     site.at(100).await;
-    assert_eq!(active(&site).await, ["Down a"]);
+    assert_eq!(active(&site).await, ["Down a", "Watchdog"]);
     site
 }
 
-#[tokio::test(start_paused = true)]
-async fn refused_writes_end_no_alert_and_only_samples_begin_one() {
-    let site = before_the_outage().await;
-    site.set_problem(ProblemKind::WritesRefused, true);
-    // Another partition still takes writes.
-    site.samples.add("up b", 600, 700, 0.0);
-    site.at(1200).await;
-    assert_eq!(active(&site).await, ["Down a", "Down b"]);
-    site.set_problem(ProblemKind::WritesRefused, false);
-    site.samples.add("up a", 1260, 2000, 1.0);
-    site.samples.add("sent", 1260, 2000, 1.0);
-    site.at(1490).await;
-    assert_eq!(active(&site).await, ["Down a", "Down b"]);
-    site.at(1560).await;
-    assert_eq!(active(&site).await, [""; 0]);
+fn pending_rule(duration: &str) -> String {
+    format!("groups: [{{name: g, rules: [{{alert: Down, expr: up == 0, for: {duration}}}]}}]")
+}
+
+/// Collects alerts as a ruler with Alertmanagers does. Returns the second at which each one of a name was collected, and in
+/// how many seconds from then it ends.
+async fn sent(site: &RulerSite, name: &str, from_s: u64, until_s: u64) -> Vec<(u64, i64)> {
+    let mut found = Vec::new();
+    for at_s in (from_s..until_s).step_by(5) {
+        site.at(at_s).await;
+        let answer = site.ruler.answer(pack(&RulerQuestion::Alerts)).await.unwrap();
+        let alerts: Vec<Value> = unpack(&answer).unwrap();
+        let now_ms = site.parts.context.clock.now_ms();
+        let own = alerts.iter().filter(|it| it["labels"]["alertname"] == name);
+        found.extend(own.map(|it| (at_s, (it["endsAtMs"].as_i64().unwrap() - now_ms) / 1000)));
+    }
+    found
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_downtime_alerts_wait_for_their_series_but_not_for_ever() {
+async fn an_outage_delays_no_alert_and_keeps_firing_ones_until_one_lookback_after_it() {
+    for cause in
+        [ProblemKind::WritesRefused, ProblemKind::QuorumLost, ProblemKind::RestoreInProgress]
+    {
+        let site = before_the_outage().await;
+        site.set_problem(cause, true);
+        // Another partition still takes writes.
+        site.samples.add("up b", 600, 700, 0.0);
+        site.at(635).await;
+        assert_eq!(active(&site).await, ["Absent", "Down a kept", "Down b"]);
+        site.at(1200).await;
+        site.set_problem(cause, false);
+        site.samples.add("sent", 1200, 2000, 1.0);
+        // It begins after the outage, and so is not kept.
+        site.samples.add("up c", 1230, 1300, 0.0);
+        site.samples.add("up c", 1305, 2000, 1.0);
+        site.at(1490).await;
+        assert_eq!(active(&site).await, ["Absent kept", "Down a kept", "Down b kept", "Watchdog"]);
+        site.at(1535).await;
+        assert_eq!(active(&site).await, ["Watchdog"]);
+        site.parts.context.tasks.stop();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_problems_and_short_interruptions_keep_no_alert() {
+    let site = before_the_outage().await;
+    site.set_problem(ProblemKind::DiscoveryFailing, true);
+    site.set_problem(ProblemKind::SeriesRefused, true);
+    site.at(300).await;
+    site.records.set_fresh(false);
+    site.at(304).await;
+    site.records.set_fresh(true);
+    site.at(425).await;
+    assert_eq!(active(&site).await, ["Absent"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_downtime_alerts_fire_at_once_and_are_kept_for_one_lookback() {
     let site = before_the_outage().await;
     site.parts.context.tasks.stop();
     site.at(700).await;
     let next = site.restart(RULES);
-    next.at(990).await;
+    for at_s in [735, 995] {
+        next.at(at_s).await;
+        assert_eq!(active(&next).await, ["Absent", "Down a kept"]);
+    }
+    next.at(1035).await;
+    assert_eq!(active(&next).await, ["Absent"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn restarts_do_not_extend_the_hour_without_a_result() {
+    let mut site = before_the_outage().await;
+    for at_s in (200..=3800).step_by(200) {
+        site.at(at_s).await;
+        site = site.restart(RULES);
+    }
+    site.at(3980).await;
+    assert_eq!(active(&site).await, ["Absent", "Down a kept"]);
+    site.at(4055).await;
+    assert_eq!(active(&site).await, ["Absent"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_in_which_queries_fail_keeps_alerts_for_an_hour() {
+    let site = before_the_outage().await;
+    site.set_problem(ProblemKind::QuorumLost, true);
+    site.samples.fail(Some("partition 3 cannot be read"));
+    site.at(3690).await;
+    assert!(active(&site).await.contains(&"Down a".to_owned()));
+    site.at(3735).await;
+    assert_eq!(active(&site).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pending_alert_is_not_kept() {
+    let site = RulerSite::start(&pending_rule("5m"));
+    site.samples.add("up a", 0, 100, 0.0);
+    site.samples.add("up a", 105, 400, 1.0);
+    site.at(100).await;
+    assert_eq!(active(&site).await, ["Down a pending"]);
+    site.set_problem(ProblemKind::WritesRefused, true);
+    site.at(140).await;
+    assert_eq!(active(&site).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_without_evaluations_does_not_count_towards_for() {
+    for is_restart in [true, false] {
+        let rules = pending_rule("5m");
+        let mut site = RulerSite::start(&rules);
+        site.samples.add("up a", 0, 2000, 0.0);
+        site.at(100).await;
+        site.records.set_fresh(false);
+        site.at(700).await;
+        if is_restart {
+            site = site.restart(&rules);
+        }
+        site.records.set_fresh(true);
+        site.at(800).await;
+        // The later start is recorded.
+        let site = site.restart(&rules);
+        site.at(870).await;
+        assert_eq!(active(&site).await, ["Down a pending"]);
+        site.at(975).await;
+        assert_eq!(active(&site).await, ["Down a"]);
+        site.parts.context.tasks.stop();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_for_resumes_if_the_second_evaluation_after_downtime_has_the_alert() {
+    let rules = pending_rule("20m");
+    let site = RulerSite::start(&rules);
+    site.samples.add("up a", 0, 100, 0.0);
+    site.at(100).await;
+    site.parts.context.tasks.stop();
+    site.at(700).await;
+    let next = site.restart(&rules);
+    while !next.keys("alert/").await.is_empty() {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    next.samples.add("up a", 700, 2000, 0.0);
+    next.at(1800).await;
+    assert_eq!(active(&next).await, ["Down a pending"]);
+    next.at(1890).await;
     assert_eq!(active(&next).await, ["Down a"]);
-    next.at(2400).await;
-    let waiting = active(&next).await;
-    assert!(
-        waiting.contains(&"Down a".into()) && !waiting.contains(&"Absent".into()),
-        "{waiting:?}"
-    );
-    next.at(2600).await;
-    assert_eq!(active(&next).await, ["Absent", "RecordedAbsent"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn alertmanagers_keep_alerts_through_downtime_except_the_watchdog() {
+    let site = before_the_outage().await;
+    assert!(sent(&site, "Down", 100, 200).await.last().unwrap().1 > 3_500);
+    assert!(sent(&site, "Watchdog", 200, 300).await.last().unwrap().1 <= 240);
+    site.set_problem(ProblemKind::WritesRefused, true);
+    sent(&site, "Watchdog", 300, 310).await;
+    assert_eq!(sent(&site, "Watchdog", 310, 600).await.len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_alert_of_a_removed_rule_ends_after_four_resend_delays_unless_it_was_moved() {
+    let other_rule = "groups: [{name: g, rules: [{record: one, expr: vector(1)}]}]";
+    let renamed = RULES.replace("name: g", "name: h");
+    for (rules, ends) in [("groups: []", true), (other_rule, true), (renamed.as_str(), false)] {
+        let site = before_the_outage().await;
+        site.samples.add("up a", 100, 1000, 0.0);
+        site.reload(rules);
+        let sent = sent(&site, "Down", 100, 700).await;
+        let ended_s = sent.iter().find(|(_, left_s)| *left_s <= 0).map(|(at_s, _)| *at_s);
+        assert_eq!(ended_s.is_some(), ends, "{rules}");
+        assert!(ended_s.is_none_or(|at_s| (340..400).contains(&at_s)), "{rules}: {ended_s:?}");
+        site.parts.context.tasks.stop();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_deletes_the_records_of_earlier_holds() {
+    let site = before_the_outage().await;
+    let puts =
+        vec![("heartbeat/rules".to_owned(), "1".into()), ("deleted/a/1".to_owned(), "1".into())];
+    site.parts.records.write(RecordWrite { puts, ..RecordWrite::default() }).await.unwrap();
+    let next = site.restart(RULES);
+    next.at(110).await;
+    assert_eq!((next.keys("heartbeat/").await, next.keys("deleted/").await), (vec![], vec![]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,115 +253,4 @@ async fn firing_alerts_without_any_receiver_are_a_problem() {
     assert_eq!(site.ask("POST", "/alerting/api/v1/alerts", &config).await.0, 201);
     site.at(120).await;
     assert_eq!(problems().len(), 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn while_targets_are_not_scraped_alerts_begin_and_end_only_by_their_own_series() {
-    let site = before_the_outage().await;
-    site.set_problem(ProblemKind::DiscoveryFailing, true);
-    site.samples.add("up b", 100, 600, 0.0);
-    site.samples.add("up b", 600, 2000, 1.0);
-    site.at(590).await;
-    assert_eq!(active(&site).await, ["Absent", "Down a", "Down b", "RecordedAbsent"]);
-    site.samples.add("sent", 600, 2000, 1.0);
-    site.at(700).await;
-    assert_eq!(active(&site).await, ["Absent", "Down a", "RecordedAbsent"]);
-    // Scrapes take a while to resume after the restart that corrects the configuration.
-    let next = site.restart(RULES);
-    next.at(980).await;
-    assert_eq!(active(&next).await, ["Absent", "Down a", "RecordedAbsent"]);
-    next.at(1040).await;
-    assert_eq!(active(&next).await, [""; 0]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_delete_holds_the_alerts_of_its_tenant_until_its_record_expires() {
-    for (tenant, is_held) in [("anonymous", true), ("other", false)] {
-        let site = before_the_outage().await;
-        site.at(380).await;
-        let until_ms = site.parts.context.clock.now_ms() + 150_000;
-        let puts = vec![(format!("deleted/{tenant}/{until_ms}"), "1".into())];
-        site.parts
-            .records
-            .write(model::records::RecordWrite { puts, ..Default::default() })
-            .await
-            .unwrap();
-        site.at(500).await;
-        assert_eq!(active(&site).await.contains(&"Down a".to_owned()), is_held);
-        site.at(570).await;
-        assert_eq!(active(&site).await, ["Absent", "RecordedAbsent"]);
-        site.parts.context.tasks.stop();
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn refused_series_hold_only_the_alerts_of_their_tenant() {
-    for (tenant, is_held) in [("anonymous", true), ("other", false)] {
-        let site = before_the_outage().await;
-        site.at(380).await;
-        site.parts.context.problems.refused_series().note(tenant, "the limit".to_owned());
-        site.at(500).await;
-        assert_eq!(active(&site).await.contains(&"Down a".to_owned()), is_held);
-        site.at(570).await;
-        assert_eq!(active(&site).await, ["Absent", "RecordedAbsent"]);
-        site.parts.context.tasks.stop();
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_lasting_outage_of_some_partitions_delays_real_alerts_by_ten_minutes() {
-    let site = RulerSite::start(
-        "
-groups:
-- name: g
-  rules:
-  - {alert: Errors, expr: 'avg_over_time(errors[1m]) > 1'}
-  - {alert: Stopped, expr: 'time() - max_over_time(timestamp(stopped)[1h:1m]) > 400'}
-  - {alert: TooFew, expr: count(errors) < 2}
-  - {record: stopped_missing, expr: absent(stopped)}
-  - {alert: RecordedAbsent, expr: stopped_missing == 1}
-",
-    );
-    site.samples.add("errors a", 0, 100, 0.0);
-    site.samples.add("errors b", 0, 100, 0.0);
-    site.samples.add("stopped", 0, 100, 0.0);
-    site.at(100).await;
-    site.set_problem(ProblemKind::WritesRefused, true);
-    // Its partition still takes writes.
-    site.samples.add("errors a", 200, 2000, 5.0);
-    site.at(790).await;
-    assert_eq!(active(&site).await, [""; 0]);
-    site.at(840).await;
-    assert_eq!(active(&site).await, ["Errors a"]);
-    site.at(1900).await;
-    assert_eq!(active(&site).await, ["Errors a"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn during_a_restore_missing_history_neither_resolves_nor_raises_an_alert() {
-    let site = before_the_outage().await;
-    site.set_problem(ProblemKind::RestoreInProgress, true);
-    site.samples.add("up b", 600, 1000, 0.0);
-    site.at(1500).await;
-    assert_eq!(active(&site).await, ["Down a", "Down b"]);
-    site.set_problem(ProblemKind::RestoreInProgress, false);
-    site.at(1900).await;
-    assert_eq!(active(&site).await, ["Absent", "RecordedAbsent"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_query_that_outlasts_the_restore_resolves_no_alert() {
-    let site = RulerSite::start("groups: [{name: g, rules: [{alert: Down, expr: up == 0}]}]");
-    site.samples.add("up a", 0, 100, 0.0);
-    site.at(100).await;
-    site.set_problem(ProblemKind::RestoreInProgress, true);
-    site.at(600).await;
-    let (before, gate) = (site.get("/api/v1/alerts").await, site.samples.gate.lock().await);
-    site.at(661).await;
-    site.samples.add("up a", 500, 900, 0.0);
-    site.set_problem(ProblemKind::RestoreInProgress, false);
-    drop(gate);
-    site.at(800).await;
-    assert_eq!(active(&site).await, ["Down a"]);
-    assert_eq!(site.get("/api/v1/alerts").await, before);
 }
