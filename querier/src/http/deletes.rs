@@ -75,7 +75,8 @@ impl DeleteApi {
             Failure::new(FailureKind::Disabled, "err-varve-admin-disabled", "admin APIs disabled")
         };
         let registry = self.registry.as_deref().ok_or_else(disabled)?;
-        for named in request.headers().get_all("x-scope-orgid") {
+        let names = ["x-scope-orgid", tenant::THANOS_HEADER];
+        for named in names.into_iter().flat_map(|name| request.headers().get_all(name)) {
             self.check_named(named.as_bytes())?;
         }
         let login = request.extensions().get::<Arc<Login>>();

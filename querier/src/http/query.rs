@@ -7,6 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
 use chassis::status::api_error;
+use chassis::tenant;
 use model::{Failure, Tenants, TimestampMs};
 use promql::grid::Grid;
 
@@ -42,6 +43,7 @@ pub(super) type GridOf = fn(&QueryApi, &Form) -> Result<(Grid, Option<TimestampM
 
 async fn ask(api: &QueryApi, request: Request, grid_of: GridOf) -> Result<Response, Failure> {
     let tenants = api.tenants(&request)?;
+    let ignored_tenant = tenant::ignored_header(&request, api.config.tenancy_enabled);
     let consistency = ConsistencyHeader::of(request.headers());
     let (wanted, origin) = (value_form(request.headers()), Origin::of(request.headers()));
     let reader = UsageReader::of(ReaderKind::Query, request.headers());
@@ -57,7 +59,7 @@ async fn ask(api: &QueryApi, request: Request, grid_of: GridOf) -> Result<Respon
     if limit > 0 && value.truncate(limit) {
         details.warnings.extend(warning().iter().map(|text| (*text).to_owned()));
     }
-    details.warnings.extend(deprecated);
+    details.warnings.extend(deprecated.into_iter().chain(ignored_tenant));
     let (form, body) = wanted.encode(value, &details)?;
     let mut response = typed(HeaderValue::from_static(form.media_type()), body);
     let cache_status = details.cache_status.and_then(|status| HeaderValue::try_from(status).ok());

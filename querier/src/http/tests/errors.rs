@@ -35,6 +35,13 @@ const TSDB: &str = "/api/v1/status/tsdb";
 const BAD: &str = "bad_data";
 
 #[tokio::test]
+async fn a_query_warns_that_thanos_tenant_has_no_effect() {
+    let request = Request::get("/api/v1/query?query=up").header("THANOS-TENANT", "a");
+    let (status, body) = Fixture::usual(1).send(request.body(Body::empty()).unwrap()).await;
+    assert!(status == StatusCode::OK && body.contains("THANOS-TENANT: a is ignored"), "{body}");
+}
+
+#[tokio::test]
 async fn instant_queries() {
     check(&[
         (
