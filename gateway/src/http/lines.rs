@@ -88,7 +88,11 @@ impl LinesApi {
     async fn serve(&self, endpoint: Endpoint<'_>, request: Request) -> Response {
         let tenant = tenant::of(&request, self.writes.config.tenancy_enabled);
         let sender = Sender::of(&request, tenant.as_ref().ok().cloned());
-        let result = self.store(endpoint, request, tenant).await;
+        let tenant_warning = self.writes.tenant_warning(&request);
+        let mut result = self.store(endpoint, request, tenant).await;
+        if let Ok(outcome) = &mut result {
+            outcome.warnings.extend(tenant_warning);
+        }
         self.writes.log_result(&sender, result.as_ref());
         let headers = result.as_ref().map(|it| warnings::headers(&it.warnings)).unwrap_or_default();
         let mut response = match result.map(|outcome| endpoint.partial_write(&outcome)) {
