@@ -37,7 +37,7 @@ pub(crate) use member::Member;
 pub(crate) enum SourceScope {
     /// None, and `query.labels` are not added. Stored replicas are still deduplicated.
     Cluster,
-    /// Those in `query.sources`, and all must respond.
+    /// Those in `query.sources`, and all must respond, unless a partial response is allowed.
     Rules,
     /// Those in `query.sources` and `remote_read`.
     All,

@@ -107,8 +107,14 @@ impl RuleRunner {
         grid: Grid,
     ) -> Result<Vec<TimeSeries>, Failure> {
         let (tenant, expression) = (tenant.clone(), self.parse(text)?);
-        let evaluation =
-            Evaluation { tenant, expression, grid, timeout: None, reads_sources: false };
+        let evaluation = Evaluation {
+            tenant,
+            expression,
+            grid,
+            timeout: None,
+            reads_sources: false,
+            allows_partial_response: false,
+        };
         Ok(self.parts.evaluator.evaluate(evaluation).await?.series)
     }
 

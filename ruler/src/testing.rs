@@ -166,7 +166,7 @@ impl Evaluate for MemorySamples {
         if let Some(why) = *self.failure.lock() {
             return Err(Failure::new(FailureKind::Unavailable, "err-varve-no-leader", why));
         }
-        let Evaluation { tenant, expression, grid, timeout, reads_sources } = evaluation;
+        let Evaluation { tenant, expression, grid, timeout, reads_sources, .. } = evaluation;
         if expression.text().contains(HANGING_RANGE) || (reads_sources && *self.sources_hang.lock())
         {
             tokio::time::sleep(timeout.unwrap_or(QUERY_TIMEOUT)).await;

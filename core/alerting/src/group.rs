@@ -39,6 +39,8 @@ pub struct RuleGroup {
     pub limit: usize,
     /// `sources: all`: its rules read `query.sources` as well as their own cluster.
     pub reads_sources: bool,
+    /// `partial_response_strategy: warn`: its rules are evaluated without the sources that fail.
+    pub allows_partial_response: bool,
     /// In their order, with the labels of the group among their own.
     pub rules: Vec<Rule>,
 }

@@ -45,8 +45,10 @@ pub struct Evaluation {
     pub grid: Grid,
     /// Shortens the time that a query may take.
     pub timeout: Option<Duration>,
-    /// Whether it also reads `query.sources`. Any source that fails then fails the evaluation, even an optional one.
+    /// Whether it also reads `query.sources`.
     pub reads_sources: bool,
+    /// Whether a source that fails is only a warning. Otherwise it fails the evaluation, even if it is optional.
+    pub allows_partial_response: bool,
 }
 
 /// The result of an expression.

@@ -37,6 +37,7 @@ impl Rules {
             grid: Grid::instant(T0_MS),
             timeout: None,
             reads_sources: false,
+            allows_partial_response: false,
         };
         let evaluated = self.evaluator.evaluate(evaluation).await.expect("a result");
         let named = evaluated.series.into_iter().map(|series| {

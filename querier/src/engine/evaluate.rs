@@ -19,9 +19,17 @@ impl Evaluate for QueryEngine {
     }
 
     async fn evaluate(&self, evaluation: Evaluation) -> Result<Evaluated, Failure> {
-        let Evaluation { tenant, expression, grid, timeout, reads_sources } = evaluation;
+        let Evaluation {
+            tenant,
+            expression,
+            grid,
+            timeout,
+            reads_sources,
+            allows_partial_response,
+        } = evaluation;
         let scope = if reads_sources { SourceScope::Rules } else { SourceScope::Cluster };
-        let sources = SourceOptions::new(scope);
+        let partial_response = allows_partial_response.then_some(true);
+        let sources = SourceOptions { partial_response, ..SourceOptions::new(scope) };
         // Groups move between nodes. One with another configuration file must not resolve their alerts.
         if reads_sources && !self.view(&sources).is_some_and(|view| view.has_sources(&tenant)) {
             let text = "the group has sources: all, but this node has no query.sources for its tenant; \

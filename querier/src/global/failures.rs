@@ -75,14 +75,15 @@ impl SourceView {
     /// Passes on the warnings in a response of `member`.
     ///
     /// # Errors
-    /// For a rule, or with `partial_response=false`, because a warning can mean that series are missing.
+    /// For a rule by default, or with `partial_response=false`, because a warning can mean that series are missing.
     pub(crate) fn warn(&self, member: &Member, warnings: Vec<String>) -> Result<(), Failure> {
         let name = member.source.as_ref().map_or("local", |source| &source.name);
         let is_stock = member.source.as_ref().is_some_and(|source| source.stock.is_some());
-        let is_strict = self.options.partial_response == Some(false) && !is_stock;
+        let by_default = self.options.scope != SourceScope::Rules;
+        let is_strict = !(self.options.partial_response.unwrap_or(by_default) || is_stock);
         let mut outcomes = self.outcomes.lock();
         for (i, warning) in warnings.into_iter().enumerate() {
-            if is_strict || self.options.scope == SourceScope::Rules {
+            if is_strict {
                 let text = format!("its response may be incomplete: {warning}");
                 return Err(SourceError::Unavailable(text).into_failure(name));
             }
@@ -197,9 +198,9 @@ impl SourceView {
     }
 
     fn may_be_missing(&self, source: &Source) -> bool {
-        let is_allowed = self.options.partial_response.unwrap_or(source.is_optional);
+        let by_default = source.is_optional && self.options.scope != SourceScope::Rules;
         // As in Prometheus, `remote_read` never fails a query.
-        self.options.scope != SourceScope::Rules && (is_allowed || source.stock.is_some())
+        self.options.partial_response.unwrap_or(by_default) || source.stock.is_some()
     }
 }
 

@@ -9,6 +9,7 @@ use cluster::{Evaluation, Expression, TimeSeries};
 use model::TimestampMs;
 use promql::ast::ValueType;
 use promql::grid::Grid;
+use tracing::warn;
 
 use super::expressions::lookback_ms;
 use super::{EvaluationFailure, RuleEvaluation};
@@ -53,8 +54,14 @@ impl RuleEvaluation<'_> {
             grid: Grid::instant(at_ms),
             timeout: may_hang.then_some(FAILING_ARCHIVE_TIMEOUT),
             reads_sources: self.group.rules.reads_sources,
+            allows_partial_response: self.group.rules.allows_partial_response,
         };
-        Ok(self.runner.parts.evaluator.evaluate(evaluation).await?.series)
+        let evaluated = self.runner.parts.evaluator.evaluate(evaluation).await?;
+        if self.group.rules.allows_partial_response && !evaluated.warnings.is_empty() {
+            let (group, warnings) = (&self.group.id.name, evaluated.warnings.join("; "));
+            warn!(%group, %warnings, "the result of a rule may be incomplete");
+        }
+        Ok(evaluated.series)
     }
 
     /// The same for a text.

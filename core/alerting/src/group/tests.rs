@@ -181,11 +181,27 @@ proptest! {
         let rule = RecordingRule { name: name.clone(), expression, labels: texts };
         let rules = vec![Rule::Recording(rule)];
         let (interval, query_offset, limit) = (None, None, 0);
-        let group = RuleGroup { name, interval, query_offset, limit, reads_sources: false, rules };
+        let group = RuleGroup { name, interval, query_offset, limit, reads_sources: false, allows_partial_response: false, rules };
         let again = RuleGroup::read(&group.to_yaml(), &RuleFileOptions::default()).unwrap();
         prop_assert_eq!(&again.name, &group.name);
         prop_assert_eq!(again.rules[0].labels(), group.rules[0].labels());
         prop_assert_eq!(again.rules[0].name(), group.rules[0].name());
+    }
+}
+
+#[test]
+fn only_a_group_that_reads_sources_allows_a_partial_response() {
+    for (keys, expected) in [
+        ("sources: all", false),
+        ("sources: all, partial_response_strategy: warn", true),
+        ("sources: all, partial_response_strategy: WARN", true),
+        ("sources: all, partial_response_strategy: abort", false),
+        ("sources: all, partial_response_strategy: [warn]", false),
+        ("partial_response_strategy: warn", false),
+    ] {
+        let read = |text: &str| RuleGroup::read(text, &RuleFileOptions::default()).unwrap();
+        let group = read(&format!("{{name: g, {keys}}}"));
+        assert_eq!(read(&group.to_yaml()).allows_partial_response, expected, "{keys}");
     }
 }
 

@@ -23,6 +23,8 @@ struct GroupKeys<'a> {
     limit: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     sources: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partial_response_strategy: Option<&'static str>,
     rules: Vec<RuleKeys<'a>>,
 }
 
@@ -55,7 +57,7 @@ impl RuleGroup {
     /// These versions would resolve the alerts of a group that they cannot parse, or that they evaluate without its sources.
     #[must_use]
     pub fn to_failing_yaml(&self) -> String {
-        let mut group = GroupKeys { sources: None, ..self.keys() };
+        let mut group = GroupKeys { sources: None, partial_response_strategy: None, ..self.keys() };
         for rule in &mut group.rules {
             rule.expr = UNSUPPORTED;
             rule.annotations.clear();
@@ -70,6 +72,7 @@ impl RuleGroup {
             query_offset: self.query_offset.map(text),
             limit: (self.limit > 0).then_some(self.limit),
             sources: self.reads_sources.then_some("all"),
+            partial_response_strategy: self.allows_partial_response.then_some("warn"),
             rules: self.rules.iter().map(RuleKeys::new).collect(),
         }
     }

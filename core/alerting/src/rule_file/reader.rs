@@ -24,12 +24,6 @@ pub(crate) struct Keys {
 
 const FILE: Keys = Keys { what: "a rule file", of: "rulefmt.RuleGroups", known: &["groups"] };
 
-/// Keys that Thanos and Mimir add to a group, and why each has no effect.
-const UNUSED: [(&str, &str); 2] = [
-    ("partial_response_strategy", "rules are never evaluated over partial data"),
-    ("align_evaluation_time_on_interval", "groups are spread over their interval"),
-];
-
 const GROUP: Keys = Keys {
     what: "a group",
     of: "rulefmt.RuleGroup",
@@ -102,14 +96,15 @@ impl<'a> Reader<'a> {
             let why = format!("groupname: \"{name}\" is repeated in the same file");
             self.note(&[node.place], &why);
         }
-        for (key, reason) in UNUSED {
-            let warning = |node: &&Node| (node.place, format!("{key} has no effect: {reason}"));
-            self.warnings.extend(fields.get(key).map(warning));
+        if let Some(node) = fields.get("align_evaluation_time_on_interval") {
+            let text = "align_evaluation_time_on_interval has no effect: groups are spread over their interval";
+            self.warnings.push((node.place, text.to_owned()));
         }
         let interval = self.duration(&fields, "interval").filter(|interval| !interval.is_zero());
         let query_offset = self.duration(&fields, "query_offset");
         let limit = self.limit(&fields);
         let reads_sources = self.reads_sources(&fields);
+        let allows_partial_response = self.allows_partial_response(&fields, reads_sources);
         let labels = self.texts(&fields, "labels");
         self.check_label_names(&labels);
         let mut rules = vec![];
@@ -127,6 +122,7 @@ impl<'a> Reader<'a> {
             query_offset,
             limit,
             reads_sources,
+            allows_partial_response,
             rules,
         })
     }
@@ -337,6 +333,25 @@ impl Reader<'_> {
             self.note(&[place], &format!("'sources' must be 'local' or 'all', not {text:?}"));
         }
         text == "all"
+    }
+
+    /// Thanos ignores the case. An unknown value is only a warning, because earlier versions accepted any.
+    fn allows_partial_response(&mut self, fields: &Fields<'_>, reads_sources: bool) -> bool {
+        let Some(node) = fields.get("partial_response_strategy") else { return false };
+        let strategy = match &node.value {
+            NodeValue::Null => return false,
+            NodeValue::Text(text) => Some(text.to_ascii_lowercase()),
+            NodeValue::List(_) | NodeValue::Map(_) | NodeValue::Invalid(_) => None,
+        };
+        let reason = match strategy.as_deref() {
+            Some("" | "abort") => return false,
+            Some("warn") if reads_sources => return true,
+            Some("warn") => "only a group with 'sources: all' can get a partial response",
+            _ => "it must be 'abort' or 'warn'",
+        };
+        let text = format!("partial_response_strategy has no effect: {reason}");
+        self.warnings.push((node.place, text));
+        false
     }
 
     /// Any negative number means none, as in Prometheus.

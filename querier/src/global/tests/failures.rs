@@ -129,7 +129,7 @@ async fn shared_runs_and_the_cache_keep_partial_and_complete_responses_apart() {
 }
 
 #[tokio::test]
-async fn rules_read_sources_only_on_request_and_never_in_part() {
+async fn rules_read_sources_and_accept_a_partial_response_only_on_request() {
     let remote = Remote::failing_after(1, x(&[], 10.0)).await;
     let stock = Remote::failing_after(0, vec![]).await;
     let section = section(&[remote.entry("b", "varve", "labels: {region: b}, optional: true")]);
@@ -139,15 +139,23 @@ async fn rules_read_sources_only_on_request_and_never_in_part() {
     );
     let local = querier(Arc::new(MemoryIngesters::new(1, x(&[], 1.0))), false);
     let evaluator = configured(local, &yaml).evaluator();
-    let regions = async |reads_sources| {
+    let regions = async |reads_sources, allows_partial_response| {
         let expression = Arc::new(Expression::parse("x + 0", evaluator.parse_options()).unwrap());
         let (tenant, grid) = (TenantId::anonymous(), Grid::instant((T0 + 300) * 1000));
-        let evaluation = Evaluation { tenant, expression, grid, timeout: None, reads_sources };
+        let evaluation = Evaluation {
+            tenant,
+            expression,
+            grid,
+            timeout: None,
+            reads_sources,
+            allows_partial_response,
+        };
         let evaluated = evaluator.evaluate(evaluation).await.map_err(|failure| failure.id);
         evaluated.map(|it| it.series.iter().map(|it| it.labels.to_string()).collect::<String>())
     };
-    assert_eq!(regions(false).await.unwrap(), "{}");
-    assert_eq!(regions(true).await.unwrap(), r#"{region="a"}{region="b"}"#);
-    assert_eq!(regions(true).await, Err("err-varve-source-failed"));
+    assert_eq!(regions(false, false).await.unwrap(), "{}");
+    assert_eq!(regions(true, false).await.unwrap(), r#"{region="a"}{region="b"}"#);
+    assert_eq!(regions(true, false).await, Err("err-varve-source-failed"));
+    assert_eq!(regions(true, true).await.unwrap(), r#"{region="a"}"#);
     assert_eq!(stock.take_requests(), 0);
 }

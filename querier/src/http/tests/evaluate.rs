@@ -19,7 +19,14 @@ async fn evaluate(fixture: &Fixture, text: &str, grid: Grid) -> Result<Evaluated
     let expression = Expression::parse(text, evaluator.parse_options()).unwrap();
     let (tenant, expression) = (TenantId::anonymous(), Arc::new(expression));
     evaluator
-        .evaluate(Evaluation { tenant, expression, grid, timeout: None, reads_sources: false })
+        .evaluate(Evaluation {
+            tenant,
+            expression,
+            grid,
+            timeout: None,
+            reads_sources: false,
+            allows_partial_response: false,
+        })
         .await
 }
 
