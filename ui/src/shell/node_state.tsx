@@ -2,12 +2,15 @@
 
 import { readiness } from "../api/readiness";
 import { isLoggedOut } from "../api/session";
+import { useBuiltinAlerts } from "../pages/alerts/builtin";
 import { Card } from "../parts/layout";
 import { Notice } from "../parts/notice";
 import { useStore } from "../store";
+import { address } from "./address";
 
 export function NodeNotices() {
   const { phase, text } = useStore(readiness);
+  const { page } = useStore(address);
   return (
     <>
       {useStore(isLoggedOut) && (
@@ -27,7 +30,18 @@ export function NodeNotices() {
         </Notice>
       )}
       {phase === "ready" && text.includes(", but ") && <Notice tone="warn" title={text} />}
+      {phase === "ready" && page !== "alerts" && <BuiltinNotice />}
     </>
+  );
+}
+
+function BuiltinNotice() {
+  const alerts = useBuiltinAlerts(30_000).filter((alert) => !alert.silencedBy);
+  if (alerts.length === 0) return null;
+  return (
+    <Notice tone="warn" title="Built-in alerts are firing:">
+      <a href="alerts">{alerts.map(({ labels }) => labels.alertname).join(", ")}</a>
+    </Notice>
   );
 }
 

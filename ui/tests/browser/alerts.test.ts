@@ -152,6 +152,8 @@ visit("an alert is silenced, and the silence is edited and expired", {}, async (
 
   await page.getByRole("link", { name: "Its alerts" }).click();
   await page.getByRole("link", { name: "silenced" }).click();
+  await page.goto(`${node.pages}/alerts`);
+  await page.getByRole("link", { name: "silenced" }).click();
   await page.getByRole("link", { name: "Edit" }).click();
   await page.getByLabel("Comment").fill("known");
   await button(page, "Save").click();

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Silence } from "../../src/pages/alerts/answers";
+import { keptBy } from "../../src/pages/alerts/kept";
 import { readDraft } from "../../src/pages/alerts/silence_draft";
 import { lacksQuorum, type Replica } from "../../src/pages/cluster/overview";
 import { byDashboard } from "../../src/pages/query_costs";
@@ -18,6 +19,13 @@ test("a silence lasts for a duration or until an end, and an edit keeps its exac
   assert.equal((read({ start: "2026-01-31 11:00:00" }, old) as Silence).startsAt, old.startsAt);
   for (const mistake of [{ matchers: "{}" }, { start: "soon" }, { end: "long" }, { end: "2026-01-30" }])
     assert.equal(typeof read(mistake), "string");
+});
+
+test("an alert is kept by an outage once its rule's keep_firing_for has passed", () => {
+  const [lastEvaluation, keepFiringSince] = ["2026-01-31T12:01:00Z", "2026-01-31T12:00:00Z"];
+  const causes = [0, 60, 61].map((keepFiringFor) => keptBy({ keepFiringFor, lastEvaluation }, { keepFiringSince }));
+  assert.deepEqual(causes, ["outage", "outage", "keep_firing_for"]);
+  assert.equal(keptBy({ lastEvaluation }, {}), undefined);
 });
 
 test("a partition needs most of its voters", () => {

@@ -16,7 +16,9 @@ import { isWebUrl } from "../../text/links";
 import { counted, formatCount, formatValue } from "../../text/number";
 import { isFound } from "../../text/search";
 import { parseValue } from "../query/result";
-import type { AlertGroup, PostedAlert, Rule, RuleGroup } from "./answers";
+import type { AlertGroup, PostedAlert, Rule, RuleAlert, RuleGroup } from "./answers";
+import { useBuiltinAlerts } from "./builtin";
+import { keptBy } from "./kept";
 
 const EVERY_MS = 5000;
 
@@ -64,11 +66,15 @@ export function AlertsPage() {
 function ByRule() {
   const asked = useAnswer<{ groups: RuleGroup[] }>("api/v1/rules?type=alert", { everyMs: EVERY_MS });
   const [search, state] = [useParameter("search"), useParameter("state")];
+  const builtin = useBuiltinAlerts(EVERY_MS);
+  const foundBuiltin = builtin.filter(
+    ({ labels }) => ["firing", ""].includes(state) && isFound(search, formatSeries(labels)),
+  );
   const list = ({ groups }: { groups: RuleGroup[] }) => {
     const all = groups.flatMap((group) =>
       group.rules.map((rule, i) => ({ group, rule, key: `${group.file}/${group.name}/${i}` })),
     );
-    const alerts = all.flatMap(({ rule }) => rule.alerts ?? []);
+    const alerts = [...builtin, ...all.flatMap(({ rule }) => rule.alerts ?? [])];
     const count = (wanted: string) => formatCount(alerts.filter((alert) => alert.state === wanted).length);
     const texts = (rule: Rule) => [rule, ...(rule.alerts ?? [])].map(({ labels }) => formatSeries(labels));
     const found = all
@@ -102,7 +108,18 @@ function ByRule() {
       </>
     );
   };
-  return <Loaded asked={asked}>{list}</Loaded>;
+  return (
+    <>
+      {foundBuiltin.length > 0 && (
+        <Card title="Built-in alerts">
+          <Bounded items={foundBuiltin} portion={20} noun="alerts">
+            {(alert) => <Active alert={alert} />}
+          </Bounded>
+        </Card>
+      )}
+      <Loaded asked={asked}>{list}</Loaded>
+    </>
+  );
 }
 
 function AlertingRule({ group, rule }: { group: RuleGroup; rule: Rule }) {
@@ -118,6 +135,8 @@ function AlertingRule({ group, rule }: { group: RuleGroup; rule: Rule }) {
             {alerts.length > 1 && `${formatCount(alerts.length)} `}
             {rule.state}
           </Badge>
+          {alerts.some((alert) => keptBy(rule, alert)) && <Badge tone="warn">kept</Badge>}
+          {alerts.length > 0 && alerts.every((alert) => alert.silencedBy) && <Badge tone="info">silenced</Badge>}
           {rule.health === "err" && <Badge tone="bad">fails</Badge>}
           <span class="muted">{group.name}</span>
         </button>
@@ -140,18 +159,48 @@ function AlertingRule({ group, rule }: { group: RuleGroup; rule: Rule }) {
             </>
           )}
           <Bounded items={alerts} portion={10} noun="alerts">
-            {({ labels, annotations, state, activeAt, value }) => (
-              <Alert labels={labels} annotations={annotations} since={activeAt} tone={stateTone(state)}>
-                <Badge tone={stateTone(state)}>{state}</Badge>
-                <span class="muted" title={value}>
-                  value {formatValue(parseValue(value))}
-                </span>
-              </Alert>
-            )}
+            {(alert) => <Active alert={alert} rule={rule} />}
           </Bounded>
         </div>
       )}
     </div>
+  );
+}
+
+/** A pending or firing alert. A built-in one has no rule. */
+function Active({ alert, rule }: { alert: RuleAlert; rule?: Rule }) {
+  const { labels, annotations, state, activeAt, keepFiringSince, value, silencedBy = [], inhibitedBy = [] } = alert;
+  const kept = rule && keptBy(rule, alert);
+  const tone = silencedBy.length + inhibitedBy.length > 0 ? "plain" : stateTone(state);
+  return (
+    <Alert labels={labels} annotations={annotations} since={activeAt} tone={tone}>
+      <Badge tone={stateTone(state)}>{state}</Badge>
+      {kept && <Badge tone="warn">{kept === "outage" ? "kept through an outage" : "kept by keep_firing_for"}</Badge>}
+      <Suppressions silencedBy={silencedBy} inhibitedBy={inhibitedBy} />
+      {rule && (
+        <span class="muted" title={value}>
+          {kept && "last "}value {formatValue(parseValue(value))}
+        </span>
+      )}
+      {keepFiringSince && (
+        <span class="muted">
+          left the result <Time at={keepFiringSince} isRelative />
+        </span>
+      )}
+    </Alert>
+  );
+}
+
+function Suppressions({ silencedBy, inhibitedBy }: { silencedBy: string[]; inhibitedBy: string[] }) {
+  return (
+    <>
+      {silencedBy.map((id) => (
+        <a class="badge info" href={withParameters("silences", { id })}>
+          silenced
+        </a>
+      ))}
+      {inhibitedBy.length > 0 && <Badge tone="info">inhibited</Badge>}
+    </>
   );
 }
 
@@ -217,12 +266,7 @@ function Posted({ labels, annotations, startsAt, generatorURL = "", status }: Po
   return (
     <Alert labels={labels} annotations={annotations} since={startsAt} tone={isTold ? "bad" : "plain"}>
       {isTold && <Badge tone="bad">firing</Badge>}
-      {silencedBy.map((id) => (
-        <a class="badge info" href={withParameters("silences", { id })}>
-          silenced
-        </a>
-      ))}
-      {inhibitedBy.length > 0 && <Badge tone="info">inhibited</Badge>}
+      <Suppressions silencedBy={silencedBy} inhibitedBy={inhibitedBy} />
       {mutedBy.length > 0 && <Badge tone="info">muted by {mutedBy.join(", ")}</Badge>}
       {isWebUrl(generatorURL) && <WebLink url={generatorURL} text="Source" />}
     </Alert>

@@ -7,7 +7,11 @@ export interface RuleAlert {
   annotations: Labels;
   state: string;
   activeAt: string;
+  keepFiringSince?: string;
   value: string;
+  silencedBy?: string[];
+  inhibitedBy?: string[];
+  builtin?: boolean;
 }
 
 export interface Rule {
@@ -22,6 +26,7 @@ export interface Rule {
   /** Only alerting rules have the rest. */
   state?: "firing" | "pending" | "inactive" | "unknown";
   duration?: number;
+  keepFiringFor?: number;
   annotations?: Labels;
   alerts?: RuleAlert[] | null;
 }
