@@ -931,6 +931,8 @@ paths:
       tags: [Rules]
       summary: List pending and firing alerts
       x-permission: read
+      parameters:
+        - { name: builtin, in: query, description: "List only the built-in alerts.", schema: { type: boolean } }
       responses:
         "200": { $ref: "#/components/responses/Success" }
         default: { $ref: "#/components/responses/Error" }

@@ -328,6 +328,16 @@ fn a_node_without_files_removes_nothing_and_reports_a_lost_quorum() {
 
     nodes.iter_mut().for_each(Varve::kill);
     site.await_count(&bare, "VarveQuorumLost", "firing", 1);
+    for (ends_at, status) in
+        [("2100-01-01T00:00:00Z", "firing"), ("2020-01-02T00:00:00Z", "resolved")]
+    {
+        let (labels, starts_at) =
+            (serde_json::json!({"alertname": "Posted"}), "2020-01-01T00:00:00Z");
+        let alerts =
+            serde_json::json!([{"labels": labels, "startsAt": starts_at, "endsAt": ends_at}]);
+        assert_eq!(bare.client().post_json("/api/v2/alerts", &alerts).expect("a response").0, 200);
+        site.await_count(&bare, "Posted", status, 1);
+    }
     assert_eq!(site.count("Kept", "resolved"), 0);
 }
 

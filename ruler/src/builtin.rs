@@ -2,13 +2,12 @@
 //! no record either.
 //!
 //! ```text
-//!  problems of nodes ─► every ruler ─┬► its copy of the tenant's alerts ─► receivers, if it owns the tenant
-//!                                    ├► its fallback dispatcher ─► receivers, while it has no lease
+//!  problems of nodes ─► every ruler ─┬► its copy of the tenant's alerts ─► receivers, if it owns the tenant or has no lease
 //!                                    └► the Alertmanagers of `alerting`
 //! ```
 //!
 //! They are also recorded when that is possible, so that they are resolved even if rulers restart or the tenant gets another
-//! owner. The owner records alerts and their ends; other rulers record the alerts of their fallback dispatchers.
+//! owner. The owner records alerts and their ends; other rulers record those that they have sent without a lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use chassis::problems::ProblemKind;
 use model::{Labels, TenantId, TimestampMs};
 use tokio::time::{Instant, timeout};
 
-use crate::dispatch::{BuiltinUpdate, FallbackDispatcher};
+use crate::dispatch::BuiltinUpdate;
 use crate::runner::RuleRunner;
 use crate::schedule::Schedule;
 
@@ -29,9 +28,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long an alert keeps firing after its problem has gone. Memory goes above and below its limit.
 const KEEP_FIRING: Duration = Duration::from_secs(10);
-
-/// How long a ruler has no lease before it assumes that no other ruler notifies.
-const ISOLATED_AFTER: Duration = Duration::from_secs(15);
 
 /// How long after its start a process resolves only its own alerts: roles take a while to notice their problems again.
 const SETTLE_TIME: Duration = Duration::from_secs(60);
@@ -58,7 +54,7 @@ struct Definition {
 const CONTESTED: &str = "VarveArchiveContested";
 
 /// Problems that stop notifications have none: it would not be delivered either.
-const DEFINITIONS: [Definition; 14] = [
+const DEFINITIONS: [Definition; 15] = [
     Definition {
         kind: ProblemKind::WritesRefused,
         name: "VarveWritesRefused",
@@ -143,6 +139,12 @@ const DEFINITIONS: [Definition; 14] = [
         severity: "warning",
         summary: "A delete may hide samples that were written after it.",
     },
+    Definition {
+        kind: ProblemKind::RulesWithoutFile,
+        name: "VarveRulesWithoutFile",
+        severity: "warning",
+        summary: "Rules are still evaluated, although no node has their file.",
+    },
 ];
 
 /// Raises and resolves the built-in alerts of one ruler.
@@ -151,10 +153,11 @@ pub(crate) struct BuiltinAlerts {
     runner: Arc<RuleRunner>,
     schedule: Arc<Schedule>,
     tenant: TenantId,
-    fallback: FallbackDispatcher,
     firing: BTreeMap<Fingerprint, FiringAlert>,
     /// The alerts that have ended in this process since it last updated the records.
     ended: BTreeSet<Fingerprint>,
+    /// Those of them that it has sent without a lease. The owner may have to send their ends.
+    ended_in_isolation: BTreeMap<Fingerprint, Alert>,
     /// The term in which this process last recorded the alerts if it owned the tenant, and which ones.
     recorded: Option<(Option<u64>, BTreeSet<Fingerprint>)>,
     recorded_at: Instant,
@@ -167,10 +170,8 @@ struct FiringAlert {
     seen: Instant,
     /// When it was last sent to the Alertmanagers of `alerting`.
     sent_ms: Option<TimestampMs>,
-    /// Whether the tenant's alerts have it.
-    is_shared: bool,
-    /// Whether the fallback dispatcher has it. That then also sends its end.
-    is_in_fallback: bool,
+    /// Whether it has fired while this process had no lease.
+    was_isolated: bool,
 }
 
 impl BuiltinAlerts {
@@ -179,10 +180,10 @@ impl BuiltinAlerts {
         Self {
             runner: Arc::clone(runner),
             schedule: Arc::clone(schedule),
-            fallback: FallbackDispatcher::new(&runner.dispatcher, &tenant),
             tenant,
             firing: BTreeMap::new(),
             ended: BTreeSet::new(),
+            ended_in_isolation: BTreeMap::new(),
             recorded: None,
             recorded_at: Instant::now(),
         }
@@ -191,21 +192,14 @@ impl BuiltinAlerts {
     /// Never completes.
     pub(crate) async fn run(mut self) {
         let started = Instant::now();
-        let (mut leased, mut was_isolated) = (started, false);
         loop {
             self.runner.parts.context.tasks.ticker().next(INTERVAL).await;
-            // A forgotten node gives up its lease, and the cluster reports it.
-            let is_forgotten = self.runner.parts.context.problems.has(ProblemKind::NodeForgotten);
-            if is_forgotten || self.runner.parts.lease.is_fresh() {
-                leased = Instant::now();
-            }
-            let is_isolated = leased.elapsed() >= ISOLATED_AFTER;
-            if is_isolated && !was_isolated {
+            let is_isolated = self.runner.dispatcher.is_isolated();
+            if is_isolated {
                 let settings = Arc::clone(&self.runner.parts.settings.borrow());
-                self.fallback.configure(&settings).await;
+                self.runner.dispatcher.stand_in_for_operator(&settings);
             }
             self.resend_rule_alerts();
-            was_isolated = is_isolated;
             for alert in self.current() {
                 self.raise(alert, is_isolated);
             }
@@ -229,29 +223,25 @@ impl BuiltinAlerts {
     fn raise(&mut self, alert: Alert, is_isolated: bool) {
         let (fingerprint, annotations) = (alert.fingerprint(), alert.annotations.clone());
         let seen = Instant::now();
-        let new =
-            FiringAlert { alert, seen, sent_ms: None, is_shared: false, is_in_fallback: false };
+        let new = FiringAlert { alert, seen, sent_ms: None, was_isolated: false };
         let firing = self.firing.entry(fingerprint).or_insert(new);
         (firing.alert.annotations, firing.seen) = (annotations, seen);
-        firing.is_in_fallback |= is_isolated;
-        firing.is_shared |= !firing.is_in_fallback;
-        if firing.is_shared {
-            self.runner.dispatcher.set_builtin(&self.tenant, fingerprint, firing.alert.posted());
-        }
-        if firing.is_in_fallback {
-            self.fallback.set(fingerprint, firing.alert.posted());
-        }
+        firing.was_isolated |= is_isolated;
+        self.ended_in_isolation.remove(&fingerprint);
+        self.runner.dispatcher.set_builtin(&self.tenant, fingerprint, firing.alert.posted());
     }
 
     fn resolve_ended(&mut self) {
-        let ends_at_ms = Some(self.runner.now_ms());
+        let resolved_at_ms = Some(self.runner.now_ms());
         let ended = self.firing.extract_if(.., |_, it| it.seen.elapsed() >= KEEP_FIRING);
-        for (fingerprint, FiringAlert { alert, .. }) in ended {
+        for (fingerprint, FiringAlert { alert, was_isolated, .. }) in ended {
             self.runner.dispatcher.set_builtin(&self.tenant, fingerprint, None);
-            self.fallback.set(fingerprint, None);
             self.ended.insert(fingerprint);
-            let resolved = alert.posted().map(|posted| PostedAlert { ends_at_ms, ..posted });
-            self.runner.alertmanagers.send(&self.tenant, resolved.into_iter().collect());
+            let alert = Alert { state: AlertState::Inactive, resolved_at_ms, ..alert };
+            self.runner.alertmanagers.send(&self.tenant, alert.posted().into_iter().collect());
+            if was_isolated {
+                self.ended_in_isolation.insert(fingerprint, alert);
+            }
         }
     }
 
@@ -289,24 +279,29 @@ impl BuiltinAlerts {
         }
         let fence = self.runner.dispatcher.fence(&self.tenant);
         let term = fence.as_ref().map(|fence| fence.term);
-        let own = self.firing.iter().filter(|(_, it)| term.is_some() || it.is_in_fallback);
-        let firing: BTreeMap<Fingerprint, &Alert> =
-            own.map(|(fingerprint, it)| (*fingerprint, &it.alert)).collect();
-        let wanted = Some((term, firing.keys().copied().collect::<BTreeSet<_>>()));
-        let is_due = match term {
-            Some(_) => self.recorded != wanted || self.recorded_at.elapsed() >= RECORDS_INTERVAL,
-            None => self.recorded != wanted && !firing.is_empty(),
-        };
+        let firing = self.firing.iter().filter(|(_, it)| term.is_some() || it.was_isolated);
+        let mut own: BTreeMap<Fingerprint, &Alert> =
+            firing.map(|(fingerprint, it)| (*fingerprint, &it.alert)).collect();
+        let wanted = Some((term, own.keys().copied().collect::<BTreeSet<_>>()));
+        own.extend(self.ended_in_isolation.iter().map(|(fingerprint, it)| (*fingerprint, it)));
+        let is_due = !self.ended_in_isolation.is_empty()
+            || match term {
+                Some(_) => {
+                    self.recorded != wanted || self.recorded_at.elapsed() >= RECORDS_INTERVAL
+                }
+                None => self.recorded != wanted && !own.is_empty(),
+            };
         if !is_due {
             self.recorded = wanted;
             return;
         }
-        let update = BuiltinUpdate { fence, firing, ended: &self.ended, is_settled };
+        let update = BuiltinUpdate { fence, own, ended: &self.ended, is_settled };
         let recording = self.runner.dispatcher.record_builtin(&self.tenant, update);
         let is_recorded = timeout(RECORDS_TIMEOUT, recording).await.is_ok_and(|it| it.is_ok());
         (self.recorded, self.recorded_at) = (wanted.filter(|_| is_recorded), Instant::now());
         if is_recorded {
             self.ended.clear();
+            self.ended_in_isolation.clear();
         }
     }
 }

@@ -24,6 +24,7 @@ pub(crate) mod posting;
 mod renewals;
 mod routing;
 pub(crate) mod silencing;
+mod stand_in;
 pub(crate) mod store;
 pub(crate) mod tenant_alerts;
 mod tenant_dispatcher;
@@ -47,7 +48,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-pub(crate) use self::builtin_alerts::{BuiltinUpdate, FallbackDispatcher};
+pub(crate) use self::builtin_alerts::BuiltinUpdate;
 pub(crate) use self::posted_configuration::{HeldConfiguration, PostedConfiguration};
 pub(crate) use self::posting::TooManyAlerts;
 pub use self::routing::AlertmanagerFile;
@@ -56,6 +57,7 @@ use self::delivery::{Connect, Services};
 use self::notifier::Notifier;
 use self::renewals::Renewals;
 use self::routing::Routing;
+use self::stand_in::StandIn;
 use self::store::{AlertStore, RecordKind, Tenant};
 use self::tenant_dispatcher::TenantDispatcher;
 use crate::config::Config;
@@ -87,6 +89,7 @@ pub(crate) struct Dispatcher {
     /// When it began.
     pub(crate) started_ms: TimestampMs,
     renewals: Arc<Renewals>,
+    stand_in: Arc<StandIn>,
 }
 
 /// What a dispatcher works with.
@@ -107,7 +110,8 @@ pub(crate) struct DispatcherParts {
 /// A tenant whose people this process notifies. That ends when this is dropped.
 #[derive(Debug)]
 struct OwnedTenant {
-    term: u64,
+    /// `None` if this process stands in for the owner.
+    term: Option<u64>,
     _running: oneshot::Sender<()>,
 }
 
@@ -172,9 +176,11 @@ impl Dispatcher {
         spawn(&parts.context, "alerts", Arc::clone(&store).follow());
         let started_ms = clock.now_ms();
         spawn(&parts.context, "renewals", Arc::clone(&renewals).run(records, clock));
-        let dispatcher = Arc::new(Self { parts, store, started_ms, renewals });
+        let dispatcher =
+            Arc::new(Self { parts, store, started_ms, renewals, stand_in: Arc::default() });
         let context = &dispatcher.parts.context;
         spawn(context, "notify", Arc::clone(&dispatcher).follow_units());
+        spawn(context, "alerts-unrecorded", Arc::clone(&dispatcher).record_backlogs());
         dispatcher
     }
 
@@ -200,47 +206,70 @@ impl Dispatcher {
         Err(Failure::new(FailureKind::Unavailable, "err-varve-alerts-behind", text))
     }
 
+    /// The same for taking over alerts, for which the configuration of this process is enough.
+    ///
+    /// # Errors
+    /// When there is none either.
+    pub(crate) async fn routed(&self, tenant: &TenantId) -> Result<Arc<Tenant>, Failure> {
+        if self.is_isolated() && self.store.is_configured(tenant) {
+            return Ok(self.store.tenant(tenant));
+        }
+        self.known(tenant).await
+    }
+
     /// Whether the cluster's records can be read and written.
     pub(crate) async fn is_ready(&self) -> bool {
         self.parts.records.read(NOTHING).await.is_ok()
     }
 
-    /// Notifies the people of each tenant as long as this process owns that.
+    /// Sends the notifications of each tenant as long as this process owns it, or stands in for its owner.
     async fn follow_units(self: Arc<Self>) {
         let mut units = self.parts.lease.units();
-        let mut owned: BTreeMap<Arc<str>, OwnedTenant> = BTreeMap::new();
+        let mut owned: BTreeMap<TenantId, OwnedTenant> = BTreeMap::new();
         loop {
+            let mut terms: BTreeMap<TenantId, Option<u64>> =
+                self.stand_in_tenants().into_iter().map(|tenant| (tenant, None)).collect();
             let current = Arc::clone(&units.borrow_and_update());
-            owned.retain(|unit, tenant| current.get(unit) == Some(&tenant.term));
-            for (unit, term) in &*current {
-                let Some(tenant) = RecordKind::Notify.tenant(unit) else { continue };
-                owned.entry(Arc::clone(unit)).or_insert_with(|| {
-                    info!(%tenant, term, "this node now sends the tenant's notifications");
-                    self.notify(tenant, Fence { unit: Arc::clone(unit), term: *term })
-                });
+            terms.extend(
+                current.iter().filter_map(|(unit, term)| {
+                    Some((RecordKind::Notify.tenant(unit)?, Some(*term)))
+                }),
+            );
+            owned.retain(|tenant, it| terms.get(tenant) == Some(&it.term));
+            for (tenant, term) in terms {
+                owned.entry(tenant).or_insert_with_key(|tenant| self.notify(tenant.clone(), term));
             }
-            if units.changed().await.is_err() {
-                return;
+            tokio::select! {
+                Ok(()) = units.changed() => {}
+                () = self.parts.context.tasks.ticker().next(stand_in::CHECK_INTERVAL) => {}
             }
         }
     }
 
-    /// Notifies the people of one tenant.
-    fn notify(self: &Arc<Self>, tenant: TenantId, fence: Fence) -> OwnedTenant {
+    fn notifier(&self, tenant: &TenantId, term: Option<u64>) -> Notifier {
+        Notifier {
+            parts: self.parts.clone(),
+            store: Arc::clone(&self.store),
+            tenant: self.store.tenant(tenant),
+            stand_in: Arc::clone(&self.stand_in),
+            fence: term
+                .map(|term| Fence { unit: RecordKind::Notify.key(tenant, &[]).into(), term }),
+        }
+    }
+
+    /// Sends the notifications of one tenant; without a `term`, as a stand-in.
+    fn notify(self: &Arc<Self>, tenant: TenantId, term: Option<u64>) -> OwnedTenant {
         let (running, ended) = oneshot::channel();
-        let (dispatcher, term) = (Arc::clone(self), fence.term);
+        let dispatcher = Arc::clone(self);
         let work = async move {
-            // A term is the revision at which it has begun: everything that the former owner has written is here then.
-            while !dispatcher.store.arrived(fence.term).await {
-                warn!(%tenant, "notifications are delayed until records are loaded");
+            if let Some(term) = term {
+                info!(%tenant, term, "this node now sends the tenant's notifications");
+                // A term is the revision at which it has begun: everything that the former owner has written is here then.
+                while !dispatcher.store.arrived(term).await {
+                    warn!(%tenant, "notifications are delayed until records are loaded");
+                }
             }
-            let notifier = Notifier {
-                parts: dispatcher.parts.clone(),
-                store: Arc::clone(&dispatcher.store),
-                tenant: dispatcher.store.tenant(&tenant),
-                fence,
-            };
-            TenantDispatcher::new(notifier).run().await;
+            TenantDispatcher::new(dispatcher.notifier(&tenant, term)).run().await;
         };
         spawn(&self.parts.context, "notify-tenant", async move {
             select(pin!(work), ended).await;

@@ -20,6 +20,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use chassis::access::Right;
+use chassis::problems::ProblemKind;
 use chassis::status::api_error;
 use chassis::{Routes, tenant};
 use model::{Failure, FailureKind, TenantId};
@@ -28,6 +29,7 @@ use tracing::warn;
 
 use crate::alertmanagers::AlertmanagerQueues;
 use crate::book::{HeldGroup, RuleBook};
+use crate::dispatch::Dispatcher;
 use crate::role::RulerParts;
 use crate::schedule::Schedule;
 use crate::status::{GroupStatus, TenantStatus};
@@ -42,6 +44,7 @@ pub(crate) struct RulesApi {
     pub(crate) book: RuleBook,
     pub(crate) schedule: Arc<Schedule>,
     pub(crate) alertmanagers: Arc<AlertmanagerQueues>,
+    pub(crate) dispatcher: Arc<Dispatcher>,
 }
 
 /// A group with what is known of it.
@@ -102,6 +105,10 @@ impl RulesApi {
         {
             warn!(%failure, "alert list is incomplete");
             status.warnings.push(format!("some alerts are unavailable: {failure}"));
+        }
+        if *tenant == self.parts.config.tenant_of_files() {
+            let mut problems = self.parts.context.problems.current();
+            status.warnings.extend(problems.remove(&ProblemKind::RulesWithoutFile));
         }
         let groups = held.into_iter().map(|held| {
             let status = status.groups.remove(&*held.unit).unwrap_or_default();

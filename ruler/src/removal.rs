@@ -7,7 +7,8 @@
 //!
 //! An empty file counts as one that the node could have found, and did not.
 //!
-//! A file that nobody has, and for whose removal there is no evidence, stays active until it is deleted over HTTP.
+//! A file that nobody has, and for whose removal there is no evidence, stays active and is reported as a problem, until it
+//! returns or is deleted over HTTP.
 
 mod holders;
 
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::record_key::{key, prefix};
+use chassis::problems::ProblemKind;
 use cluster::records::{Condition, RecordWrite, RecordWriteError};
 use model::{Failure, TenantId};
 use serde::{Deserialize, Serialize};
@@ -35,6 +37,9 @@ use crate::status::RulerQuestion;
 /// Between two surveys. A file must be missing in two of them: a new leader knows all rulers only after three seconds.
 const INTERVAL: Duration = Duration::from_secs(4);
 
+/// The surveys after which a missing file is reported. A node with evidence of its removal has ended it by then.
+const REPORTED_AFTER: u32 = 4;
+
 /// The files and scrape jobs that rulers have, by the keys of their records. A key that ends with a slash stands for all below it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LoadedFiles(BTreeSet<String>);
@@ -49,6 +54,8 @@ pub(crate) struct FileRemoval {
     seen: BTreeSet<String>,
     /// The files that nobody had in the last survey, with the number of such surveys in a row.
     missing: BTreeMap<String, u32>,
+    /// Those that are reported. A survey that fails does not change them.
+    reported: BTreeSet<String>,
     foreign: ForeignFiles,
 }
 
@@ -103,6 +110,7 @@ impl FileRemoval {
             tenant,
             seen,
             missing: BTreeMap::new(),
+            reported: BTreeSet::new(),
             foreign: ForeignFiles::default(),
         }
     }
@@ -115,6 +123,7 @@ impl FileRemoval {
                 debug!(%error, "failed to clean up removed rule files; will retry");
                 self.missing.clear();
             }
+            self.report();
         }
     }
 
@@ -125,6 +134,7 @@ impl FileRemoval {
         self.seen.retain(|name| active.contains(name));
         self.seen.extend(own.iter().cloned());
         self.foreign.retain(|name| active.contains(name) && !self.seen.contains(name));
+        self.reported.retain(|name| active.contains(name) && !own.contains(name));
         let before = std::mem::take(&mut self.missing);
         if active.is_subset(&own) || !self.parts.lease.is_fresh() {
             return Ok(());
@@ -137,6 +147,7 @@ impl FileRemoval {
                 self.foreign.observe(name);
             }
             if loaded.has_rule_file(&self.tenant, name) {
+                self.reported.remove(name);
                 continue;
             }
             let surveys = before.get(name).map_or(1, |surveys| surveys.saturating_add(1));
@@ -149,15 +160,29 @@ impl FileRemoval {
             let held = held.filter(|_| !self.foreign.contains(name));
             if held.is_some_and(|held| is_removed(&settings, name, &held, was_seen)) {
                 self.end(name).await?;
-            } else if surveys == 2 {
-                warn!(
-                    file = name,
-                    "no running node has this rule file, and its rules stay active; start a node that has it, restore \
-                     the file, or delete its rules with DELETE /config/v1/rules/FILE"
-                );
+            } else if surveys >= REPORTED_AFTER {
+                self.reported.insert(name.clone());
             }
         }
         Ok(())
+    }
+
+    fn report(&self) {
+        let message = self.reported.first().map(|first| {
+            let more = match self.reported.len() - 1 {
+                0 => String::new(),
+                others => format!(" and {others} more"),
+            };
+            format!(
+                "rules stay active although no running node has their file: {first}{more}; restore the file, start a node \
+                 that has it, or delete its rules with DELETE /config/v1/rules/FILE"
+            )
+        });
+        let (problems, kind) = (&self.parts.context.problems, ProblemKind::RulesWithoutFile);
+        if let Some(message) = message.as_ref().filter(|_| !problems.has(kind)) {
+            warn!("{message}");
+        }
+        problems.set(kind, message);
     }
 
     async fn end(&self, name: &str) -> Result<(), RecordWriteError> {

@@ -133,7 +133,13 @@ impl Ruler {
         let (stopping, mut is_stopping) = watch::channel(false);
         let is_stopping = async move { drop(is_stopping.wait_for(|it| *it).await) };
         spawn(&parts.context, "rules", Arc::clone(&schedule).run(is_stopping));
-        let api = RulesApi { parts: parts.clone(), book, schedule, alertmanagers };
+        let api = RulesApi {
+            parts: parts.clone(),
+            book,
+            schedule,
+            alertmanagers,
+            dispatcher: Arc::clone(&dispatcher),
+        };
         Ok(Self { api: Arc::new(api), dispatcher, stopping })
     }
 

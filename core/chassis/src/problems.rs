@@ -68,6 +68,8 @@ pub enum ProblemKind {
     Drill,
     /// A delete that the cluster had missed waits for an operator to purge or undo it.
     DeleteHeld,
+    /// Rules are still evaluated, although no running ruler has their file.
+    RulesWithoutFile,
     /// Different OTLP resources write to the same series.
     OtlpResourcesMerged,
     /// Influx points of one series are less than a millisecond apart.
@@ -114,6 +116,7 @@ impl ProblemKind {
         Self::RecoveryInProgress,
         Self::Drill,
         Self::DeleteHeld,
+        Self::RulesWithoutFile,
         Self::OtlpResourcesMerged,
         Self::InfluxPointsMerged,
         Self::ThanosTenantIgnored,
@@ -147,6 +150,7 @@ impl ProblemKind {
             Self::RecoveryInProgress => "recovery_in_progress",
             Self::Drill => "drill",
             Self::DeleteHeld => "delete_held",
+            Self::RulesWithoutFile => "rules_without_file",
             Self::OtlpResourcesMerged => "otlp_resources_merged",
             Self::InfluxPointsMerged => "influx_points_merged",
             Self::ThanosTenantIgnored => "thanos_tenant_ignored",

@@ -91,6 +91,23 @@ async fn the_end_of_an_alert_is_recorded_for_the_next_owner() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_end_of_an_alert_that_only_an_isolated_ruler_knew_is_recorded() {
+    let site = RulerSite::start("groups: []");
+    assert_eq!(site.ask("POST", "/alerting/api/v1/alerts", CONFIG).await.0, 201);
+    site.records.give_away("unit/notify/anonymous");
+    site.records.set_fresh(false);
+    site.set_problem(ProblemKind::WritesRefused, true);
+    site.at(30).await;
+    let alerts = site.get("/api/v1/alerts?builtin=true").await;
+    assert_eq!(alerts["alerts"][0]["builtin"], true);
+    site.set_problem(ProblemKind::WritesRefused, false);
+    site.at(50).await;
+    site.records.set_fresh(true);
+    site.at(55).await;
+    assert_eq!(recorded_states(&site).await, [AlertState::Inactive]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_alert_sent_without_a_lease_is_resolved_after_its_ruler_restarts() {
     let site = RulerSite::start("groups: []");
     assert_eq!(site.ask("POST", "/alerting/api/v1/alerts", CONFIG).await.0, 201);

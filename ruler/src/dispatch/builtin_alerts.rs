@@ -6,15 +6,16 @@ use std::sync::Arc;
 use alerting::alert::{Alert, AlertState};
 use alerting::posted_alert::{Fingerprint, PostedAlert};
 use bytes::Bytes;
-use cluster::records::{Fence, MemoryRecords, RecordWrite, RecordWriteError, Records};
+use cluster::records::{Fence, RecordWrite, RecordWriteError};
 use model::{TenantId, TimestampMs};
-use tracing::warn;
 
+use super::Dispatcher;
 use super::store::RecordKind;
 use super::tenant_alerts::ENDED_KEPT_MS;
-use super::{AlertmanagerFile, Dispatcher, DispatcherParts};
-use crate::node_files::RulerSettings;
 use crate::packed::{pack, unpack};
+
+/// Begins the key under which a process holds a built-in alert that it has raised.
+pub(super) const IN_MEMORY: &str = "memory/";
 
 /// How long an alert that another ruler has recorded fires at least. The owner resolves only what it has notified of.
 const RECORDED_FIRING_MS_MIN: i64 = 10_000;
@@ -22,23 +23,14 @@ const RECORDED_FIRING_MS_MIN: i64 = 10_000;
 /// What a ruler knows of the built-in alerts when it records them.
 #[derive(Debug)]
 pub(crate) struct BuiltinUpdate<'a> {
-    /// `None` unless it owns the tenant. Only the owner resolves and deletes alerts.
+    /// `None` unless it owns the tenant. Only the owner resolves and deletes the alerts of other processes.
     pub(crate) fence: Option<Fence>,
-    pub(crate) firing: BTreeMap<Fingerprint, &'a Alert>,
+    /// The alerts that it sends: those that fire, and those whose end is not recorded yet.
+    pub(crate) own: BTreeMap<Fingerprint, &'a Alert>,
     /// The alerts that it has seen end.
     pub(crate) ended: &'a BTreeSet<Fingerprint>,
     /// Whether it has run long enough to know all problems.
     pub(crate) is_settled: bool,
-}
-
-/// Notifies of built-in alerts while this process has no lease, and the tenant may have no owner. It is a dispatcher of its
-/// own over records in memory, with the last known configuration and silences.
-#[derive(Debug)]
-pub(crate) struct FallbackDispatcher {
-    shared: Arc<Dispatcher>,
-    tenant: TenantId,
-    /// Started when it is first needed.
-    own: Option<Arc<Dispatcher>>,
 }
 
 impl Dispatcher {
@@ -50,7 +42,7 @@ impl Dispatcher {
         alert: Option<PostedAlert>,
     ) {
         // Not the key of its record: the alert fires as long as either of the two says so.
-        let key: Arc<str> = format!("memory/{fingerprint}").into();
+        let key: Arc<str> = format!("{IN_MEMORY}{fingerprint}").into();
         let tenant = self.store.tenant_or_insert(tenant);
         match alert {
             Some(alert) => tenant.alerts.write().put_rule_alert(&key, alert, 0),
@@ -84,14 +76,15 @@ impl Dispatcher {
         let recorded = self.parts.records.read(&key("")).await?.records;
         let now_ms = self.now_ms();
         let (mut puts, mut deletes) = (BTreeMap::<String, Bytes>::new(), Vec::new());
-        for (fingerprint, alert) in &update.firing {
+        for (fingerprint, alert) in &update.own {
             let alert = Alert { recorded_at_ms: now_ms, ..Alert::clone(alert) };
             puts.insert(key(&fingerprint.to_string()), pack(&alert));
         }
         for record in recorded {
             let Ok(alert) = unpack::<Alert>(&record.value) else { continue };
             if puts.contains_key(&*record.key) {
-                if alert.resolved_at_ms.is_none() {
+                let own = update.own.get(&alert.fingerprint());
+                if own.is_some_and(|own| own.resolved_at_ms.or(alert.resolved_at_ms).is_none()) {
                     puts.remove(&*record.key);
                 }
             } else if update.resolves(&alert, now_ms) {
@@ -125,68 +118,4 @@ impl BuiltinUpdate<'_> {
         let has_expired = alert.resolved_at_ms.is_some_and(|at_ms| now_ms - at_ms >= ENDED_KEPT_MS);
         self.fence.is_some() && has_expired
     }
-}
-
-impl FallbackDispatcher {
-    pub(crate) fn new(shared: &Arc<Dispatcher>, tenant: &TenantId) -> Self {
-        Self { shared: Arc::clone(shared), tenant: tenant.clone(), own: None }
-    }
-
-    /// Takes over the configuration and silences of the cluster. A process that has never seen them uses its own file.
-    pub(crate) async fn configure(&mut self, settings: &RulerSettings) {
-        let mut puts = self.shared_records();
-        if puts.is_empty() {
-            let files = AlertmanagerFile::proposed(settings, &self.tenant);
-            puts.extend(files.into_iter().flat_map(|file| file.records));
-        }
-        let own = self.own.get_or_insert_with(|| {
-            let records = Arc::new(MemoryRecords::default());
-            Dispatcher::follow(DispatcherParts {
-                records: Arc::<MemoryRecords>::clone(&records),
-                lease: records,
-                outages: None,
-                ..self.shared.parts.clone()
-            })
-        });
-        if let Err(error) = replace(&*own.parts.records, &self.tenant, puts).await {
-            warn!(%error, "built-in alerts may not be sent without a quorum");
-        }
-    }
-
-    /// As [`Dispatcher::set_builtin`].
-    pub(crate) fn set(&self, fingerprint: Fingerprint, alert: Option<PostedAlert>) {
-        if let Some(own) = &self.own {
-            own.set_builtin(&self.tenant, fingerprint, alert);
-        }
-    }
-
-    /// The tenant's silences, and then its configuration; nothing if it has none.
-    fn shared_records(&self) -> Vec<(String, Bytes)> {
-        let tenant = self.shared.store.tenant(&self.tenant);
-        let alerts = tenant.alerts.read();
-        if alerts.routing.record.is_unconfigured() {
-            return Vec::new();
-        }
-        let silences = alerts.silences.iter();
-        let silences =
-            silences.map(|it| (RecordKind::Silence.key(&self.tenant, &[&it.id]), pack(&**it)));
-        let key = RecordKind::Notify.key(&self.tenant, &[]);
-        silences.chain([(key, pack(&alerts.routing.record))]).collect()
-    }
-}
-
-/// Replaces the silences of an earlier outage. One record at a time: a write has a limited size.
-async fn replace(
-    records: &dyn Records,
-    tenant: &TenantId,
-    puts: Vec<(String, Bytes)>,
-) -> Result<(), RecordWriteError> {
-    for record in records.read(&RecordKind::Silence.key(tenant, &[""])).await?.records {
-        let deletes = vec![record.key.to_string()];
-        records.write(RecordWrite { deletes, ..RecordWrite::default() }).await?;
-    }
-    for put in puts {
-        records.write(RecordWrite { puts: vec![put], ..RecordWrite::default() }).await?;
-    }
-    Ok(())
 }

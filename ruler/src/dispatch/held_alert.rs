@@ -11,7 +11,12 @@ use alerting::silence::{AlertSilences, SilenceIndex};
 use model::{Labels, TimestampMs};
 use parking_lot::Mutex;
 
+use super::builtin_alerts::IN_MEMORY;
+use super::store::RecordKind;
 use super::tenant_alerts::GroupId;
+
+/// An alert that is posted with an end less than this far ahead was resolved by its sender, and does not expire.
+const CLOCK_SKEW_MS: i64 = 2_000;
 
 /// What all records together say of an alert.
 #[derive(Debug)]
@@ -97,6 +102,18 @@ impl HeldAlert {
         true
     }
 
+    /// Its labels without the external ones, if it is a built-in alert.
+    pub(crate) fn builtin_labels(&self) -> Option<&Labels> {
+        let is_builtin =
+            |key: &str| key.starts_with(IN_MEMORY) || key.starts_with(RecordKind::Builtin.name());
+        self.sources().find(|(key, _)| is_builtin(key))?.1.own_labels.as_ref()
+    }
+
+    /// Whether it is a built-in alert that this process has raised.
+    pub(super) fn is_raised_here(&self) -> bool {
+        self.sources().any(|(key, _)| key.starts_with(IN_MEMORY))
+    }
+
     /// Whether it says that the rules of this cluster work. That of another sender speaks for that sender.
     pub(super) fn is_own_watchdog(&self) -> bool {
         is_watchdog(&self.alert.labels) && self.sources().any(|(_, it)| it.own_labels.is_some())
@@ -106,7 +123,7 @@ impl HeldAlert {
     pub(super) fn has_expired_in(&self, outage: LastOutage, at_ms: TimestampMs) -> bool {
         let PostedAlert { labels, updated_at_ms, ends_at_ms, .. } = &*self.alert;
         ends_at_ms.is_some_and(|ends_at_ms| {
-            (updated_at_ms + 1..=at_ms).contains(&ends_at_ms)
+            (updated_at_ms + CLOCK_SKEW_MS..=at_ms).contains(&ends_at_ms)
                 && self.sources().any(|(_, it)| it.times_out.is_some())
                 && outage.keeps(labels, *updated_at_ms, ends_at_ms, at_ms)
         })

@@ -17,6 +17,7 @@ use tracing::{debug, warn};
 use super::DispatcherParts;
 use super::delivery::Kept;
 use super::flush::{Flush, FlushMessage};
+use super::stand_in::StandIn;
 use super::store::{AlertStore, Tenant};
 use super::tenant_alerts::GroupId;
 use crate::packed::pack;
@@ -60,7 +61,9 @@ pub(super) struct Notifier {
     pub(super) parts: DispatcherParts,
     pub(super) store: Arc<AlertStore>,
     pub(super) tenant: Arc<Tenant>,
-    pub(super) fence: Fence,
+    pub(super) stand_in: Arc<StandIn>,
+    /// `None` if this process [stands in](super::stand_in) for the owner.
+    pub(super) fence: Option<Fence>,
 }
 
 impl Notifier {
@@ -70,7 +73,7 @@ impl Notifier {
 
     /// Whether nobody else can own the tenant.
     pub(super) fn may_tell(&self) -> bool {
-        self.parts.lease.is_fresh()
+        self.fence.is_some() && self.parts.lease.is_fresh()
     }
 
     /// Sends all messages of a flush, each in a task of its own: none waits for another receiver, nor until a long text is
@@ -193,7 +196,7 @@ impl Notifier {
         self,
         write: RecordWrite,
     ) -> BoxFuture<'static, Result<u64, RecordWriteError>> {
-        let write = RecordWrite { fence: Some(self.fence.clone()), ..write };
+        let write = RecordWrite { fence: self.fence.clone(), ..write };
         async move { self.parts.records.write(write).await }.boxed()
     }
 }

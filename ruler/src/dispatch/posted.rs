@@ -52,6 +52,13 @@ impl PostedRecord {
         }
     }
 
+    /// The size of its labels, annotations and link.
+    pub(crate) fn text_bytes(&self) -> usize {
+        let texts = self.labels.iter().chain(&self.annotations);
+        texts.map(|(name, value)| name.len() + value.len()).sum::<usize>()
+            + self.generator_url.len()
+    }
+
     /// The alert as notifications have it.
     pub(crate) fn into_alert(self) -> PostedAlert {
         PostedAlert {

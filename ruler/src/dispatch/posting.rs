@@ -1,7 +1,7 @@
 //! Alerts that others post: writes what is new about them.
 //!
 //! An answer is given once that is on a majority of disks. Several rulers may get the same alert at the same time, so each write
-//! holds only if nobody was faster; then it is decided anew.
+//! holds only if nobody was faster; then it is decided anew. Alerts that cannot be written are [kept in memory](super::stand_in).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use bytes::Bytes;
 use chassis::jitter;
 use cluster::records::{Condition, RecordWrite, RecordWriteError};
 use model::{Failure, FailureKind, Labels, TenantId, TimestampMs};
+use tokio::time::timeout;
 
 use super::Dispatcher;
 use super::posted::{Change, PostedRecord};
@@ -23,6 +24,9 @@ const ATTEMPTS_MAX: usize = 10;
 
 /// From one attempt to the next.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long a request waits for its alerts to be written: longer than an election, and half of Prometheus' timeout.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The most bytes that are written at once.
 const WRITE_BYTES_MAX: usize = 1 << 20;
@@ -46,21 +50,50 @@ pub(crate) struct TooManyAlerts {
     alerts_max: usize,
 }
 
+/// Alerts that are new or differ, each with the revision of its record, or 0 if it has none.
+pub(super) type Changes = BTreeMap<Fingerprint, (PostedRecord, u64)>;
+
 /// What has to be written of posted alerts.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Posting {
-    /// What is new or differs, with the revision of what is known.
-    records: BTreeMap<Fingerprint, (PostedRecord, u64)>,
-    /// What only ends later: when it will, and when that is known to be.
-    renewals: BTreeMap<Fingerprint, (TimestampMs, TimestampMs)>,
+    records: Changes,
+    /// What only ends later, with the end that is known.
+    renewals: BTreeMap<Fingerprint, ((PostedRecord, u64), TimestampMs)>,
 }
 
 impl Dispatcher {
     /// Takes over alerts that somebody has posted.
     ///
     /// # Errors
-    /// When there are too many, or they cannot be written.
+    /// When there are too many, or nobody would be notified of them.
     pub(crate) async fn post(
+        &self,
+        tenant: &TenantId,
+        alerts: &[PostedRecord],
+    ) -> Result<(), PostError> {
+        if !self.is_isolated() && !self.stand_in_tenants().contains(tenant) {
+            match timeout(RECORD_TIMEOUT, self.record_posted(tenant, alerts)).await {
+                Ok(Err(PostError::Failed(Failure {
+                    kind: FailureKind::Unavailable | FailureKind::Timeout,
+                    ..
+                })))
+                | Err(_) => {}
+                Ok(outcome) => return outcome,
+            }
+        }
+        let known = self.routed(tenant).await?;
+        let Posting { records, renewals } =
+            Posting::new(&known.alerts.read(), alerts, self.now_ms());
+        let renewed = renewals.into_iter().map(|(alert, (change, _))| (alert, change));
+        let is_known = |alert: &Fingerprint| known.alerts.read().posted(*alert).is_some();
+        let (changed, new): (Changes, Changes) =
+            renewed.chain(records).partition(|(alert, _)| is_known(alert));
+        self.add_unrecorded(tenant, changed)?;
+        self.check_room(tenant, new.len())?;
+        Ok(self.add_unrecorded(tenant, new)?)
+    }
+
+    async fn record_posted(
         &self,
         tenant: &TenantId,
         alerts: &[PostedRecord],
@@ -69,11 +102,11 @@ impl Dispatcher {
             let known = self.known(tenant).await?;
             let now_ms = self.now_ms();
             let posting = Posting::new(&known.alerts.read(), alerts, now_ms);
-            for (alert, (ends_at_ms, known_ms)) in &posting.renewals {
-                self.renewals.add((tenant.clone(), *alert), *ends_at_ms, *known_ms, now_ms);
+            for (alert, ((record, _), known_ms)) in &posting.renewals {
+                self.renewals.add((tenant.clone(), *alert), record.ends_at_ms, *known_ms, now_ms);
             }
             // Known alerts come first: they would expire if they were refused together with the new ones.
-            let (new, changed): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            let (new, changed): (Changes, Changes) =
                 posting.records.into_iter().partition(|(_, (_, revision))| *revision == 0);
             let mut written = self.write_posting(tenant, changed).await;
             if written.is_ok() && !new.is_empty() {
@@ -109,10 +142,10 @@ impl Dispatcher {
     }
 
     /// Returns the revision at which everything is written.
-    async fn write_posting(
+    pub(super) async fn write_posting(
         &self,
         tenant: &TenantId,
-        records: BTreeMap<Fingerprint, (PostedRecord, u64)>,
+        records: Changes,
     ) -> Result<u64, RecordWriteError> {
         if records.is_empty() {
             return Ok(0);
@@ -153,8 +186,7 @@ impl Posting {
             match (merged.change_since(known.as_ref(), now_ms), known) {
                 (Change::None, _) => {}
                 (Change::Renewal, Some(known)) if !posting.records.contains_key(&fingerprint) => {
-                    let renewal = (merged.ends_at_ms, known.ends_at_ms);
-                    posting.renewals.insert(fingerprint, renewal);
+                    posting.renewals.insert(fingerprint, ((merged, revision), known.ends_at_ms));
                 }
                 _ => drop(posting.records.insert(fingerprint, (merged, revision))),
             }

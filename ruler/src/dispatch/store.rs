@@ -110,17 +110,21 @@ impl AlertStore {
         tokio::time::timeout(ARRIVAL_TIMEOUT, arrival).await.is_ok()
     }
 
-    /// Waits until all silences of a tenant are here that somebody has an answer for.
+    /// Waits until all of a tenant's records of a kind are here whose writes have been acknowledged.
     ///
     /// # Errors
     /// When nobody can say which these are, or they do not arrive.
-    pub(super) async fn silences_arrived(&self, tenant: &TenantId) -> Result<(), Failure> {
-        let silences = self.records.read(&RecordKind::Silence.key(tenant, &[""])).await?.records;
-        let newest = silences.iter().map(|record| record.revision).max().unwrap_or_default();
+    pub(super) async fn caught_up(
+        &self,
+        kind: RecordKind,
+        tenant: &TenantId,
+    ) -> Result<(), Failure> {
+        let found = self.records.read(&kind.key(tenant, &[""])).await?.records;
+        let newest = found.iter().map(|record| record.revision).max().unwrap_or_default();
         if self.arrived(newest).await {
             return Ok(());
         }
-        let text = format!("silences were not loaded within {ARRIVAL_TIMEOUT:?}");
+        let text = format!("{} records were not loaded within {ARRIVAL_TIMEOUT:?}", kind.name());
         Err(Failure::new(FailureKind::Unavailable, "err-varve-alerts-behind", text))
     }
 
@@ -139,6 +143,16 @@ impl AlertStore {
     /// Whether a tenant's alerts have an owner.
     pub(super) fn is_configured(&self, id: &TenantId) -> bool {
         !Arc::ptr_eq(&self.tenant(id).alerts.read().routing, &self.unconfigured)
+    }
+
+    /// Applies the value of a configuration's record, unless the tenant has a configuration.
+    pub(super) fn configure_by_default(&self, tenant: &Tenant, record: &[u8]) {
+        let Ok(routing) = Routing::from_record(record, &*self.services) else { return };
+        let mut alerts = tenant.alerts.write();
+        if alerts.routing.record.is_unconfigured() {
+            alerts.set_routing(Arc::new(routing));
+            tenant.changed.notify_one();
+        }
     }
 
     fn tenants(&self) -> Vec<Arc<Tenant>> {

@@ -41,6 +41,8 @@ pub(crate) struct TenantAlerts {
     pub(super) batches: HashMap<Arc<str>, Batch>,
     /// When the last alert of each record of renewals ends.
     pub(super) renewals: BTreeMap<Arc<str>, TimestampMs>,
+    /// Posted alerts that [could not be recorded](super::stand_in) yet.
+    pub(super) unrecorded: BTreeMap<Fingerprint, PostedRecord>,
     alerts: HashMap<Fingerprint, HeldAlert>,
     /// The alert that each record is about.
     fingerprints: HashMap<Arc<str>, Fingerprint>,
@@ -79,6 +81,7 @@ impl TenantAlerts {
             notices: NoticeLog::default(),
             batches: HashMap::new(),
             renewals: BTreeMap::new(),
+            unrecorded: BTreeMap::new(),
             alerts: HashMap::new(),
             fingerprints: HashMap::new(),
             groups: BTreeMap::new(),
@@ -227,6 +230,11 @@ impl TenantAlerts {
     /// All alerts.
     pub(crate) fn alerts(&self) -> impl Iterator<Item = &HeldAlert> {
         self.alerts.values()
+    }
+
+    /// The alert that a rule has raised with these labels.
+    pub(crate) fn of_rule(&self, labels: &Labels) -> Option<&HeldAlert> {
+        self.alerts.get(&Fingerprint::of(&with_added(labels, &self.routing.external_labels)))
     }
 
     /// Who is told of a group.

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //!  group due ─► lease fresh? ─► all silences here? ─► decide ─► deliver ─► write the notice
-//!                  └─ no, for 30 s: go on from memory, and tell only of what fires
+//!                  └─ no, for a while: go on from memory
 //! ```
 //!
 //! A message is repeated only if this process ends between its arrival and its notice. It has the same number then, by which
 //! receivers can tell.
 //!
-//! **Without a majority** nobody knows who owns the tenant, nor whether an alert has ended. People would rather hear of a fire
-//! twice than never, so the last owner goes on after 30 seconds, says nothing of ends, and writes later what it has told.
+//! **Without a quorum**, nobody knows who owns the tenant. A duplicate notification is better than none, so the last owner
+//! goes on, and records later what it has sent. Other rulers [stand in](super::stand_in) for the alerts that only they have.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -37,7 +37,7 @@ use super::tenant_alerts::GroupId;
 use crate::outages::Outages;
 use crate::packed::pack;
 
-/// How long the last owner waits for a majority before it goes on alone.
+/// How long an owner that has a lease waits for the silences before it goes on alone.
 const ALONE_AFTER: Duration = Duration::from_secs(30);
 
 /// Until it looks again whether it may send.
@@ -61,6 +61,8 @@ pub(super) struct TenantDispatcher {
     routing: Option<Arc<Routing>>,
     /// Since when something waits because it is not known who owns the tenant.
     unsure_since: Option<Instant>,
+    /// When it may look again. An instant, so that a stream of changes cannot postpone it.
+    retry_at: Instant,
     /// What has to be written about groups; `None` for those that have ended.
     pending: BTreeMap<Arc<str>, Option<Bytes>>,
 }
@@ -72,7 +74,7 @@ enum Standing {
     Owner,
     /// Perhaps somebody else.
     Unsure,
-    /// Nobody is known, and this process was the last.
+    /// Nobody is known, and this process was the last or stands in.
     Alone,
 }
 
@@ -86,6 +88,7 @@ impl TenantDispatcher {
             timers: GroupTimers::default(),
             routing: None,
             unsure_since: None,
+            retry_at: Instant::now(),
             pending: BTreeMap::new(),
         }
     }
@@ -96,13 +99,14 @@ impl TenantDispatcher {
         let (mut flushes, mut writes) = (Flushes::new(), FuturesUnordered::new());
         let mut cleaning = FuturesUnordered::new();
         let mut clean = tokio::time::interval(jitter::spread(CLEAN_INTERVAL));
+        let is_owner = self.notifier.fence.is_some();
         clean.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             if self.follow_groups() {
                 // They go by an earlier configuration.
                 flushes.clear();
             }
-            if writes.is_empty() && !self.pending.is_empty() {
+            if is_owner && writes.is_empty() && !self.pending.is_empty() {
                 writes.push(self.write_pending());
             }
             let pause = self.pause();
@@ -120,7 +124,7 @@ impl TenantDispatcher {
                 () = tenant.changed.notified() => {}
                 () = tokio::time::sleep(pause) => self.begin_flushes(&mut flushes).await,
                 Some(()) = cleaning.next() => {}
-                _ = clean.tick(), if cleaning.is_empty() && self.unsure_since.is_none() => {
+                _ = clean.tick(), if is_owner && cleaning.is_empty() && self.unsure_since.is_none() => {
                     let over = tenant.alerts.read().over(&self.timers.keys(), self.notifier.now_ms());
                     cleaning.push(tidy_records(self.notifier.clone(), over).boxed());
                 }
@@ -132,10 +136,7 @@ impl TenantDispatcher {
     fn pause(&self) -> Duration {
         let Some(due_ms) = self.timers.next_due_ms() else { return SLEEP_MAX };
         let left = Duration::from_millis((due_ms - self.notifier.now_ms()).max(0).unsigned_abs());
-        match self.unsure_since {
-            Some(_) if left.is_zero() => jitter::spread(RETRY_INTERVAL),
-            _ => left.min(SLEEP_MAX),
-        }
+        left.max(self.retry_at.saturating_duration_since(Instant::now())).min(SLEEP_MAX)
     }
 
     /// Begins with groups that are new. Looks at all if the configuration is another one, and says so.
@@ -193,7 +194,10 @@ impl TenantDispatcher {
             return;
         }
         let is_alone = match self.standing().await {
-            Standing::Unsure => return,
+            Standing::Unsure => {
+                self.retry_at = Instant::now() + jitter::spread(RETRY_INTERVAL);
+                return;
+            }
             Standing::Owner => false,
             Standing::Alone => true,
         };
@@ -201,7 +205,6 @@ impl TenantDispatcher {
         let (outage, is_ongoing) =
             (outages.map(Outages::last), outages.is_some_and(Outages::is_ongoing));
         let is_copy = self.notifier.parts.context.problems.has(ProblemKind::ClusterCopied);
-        let firing_only = is_alone || is_copy;
         let withheld = match is_alone || is_ongoing {
             _ if self.notifier.parts.context.problems.has(ProblemKind::Drill) => Withheld::All,
             _ if is_copy => Withheld::AllOfCopy,
@@ -211,8 +214,12 @@ impl TenantDispatcher {
         let now_ms = self.notifier.now_ms();
         for DueGroup { id, due_ms, first_flush_ms } in self.timers.take_due(now_ms) {
             let at_ms = if now_ms - due_ms < LATE_MS { due_ms } else { now_ms };
-            let terms = FlushTerms { at_ms, first_flush_ms, firing_only, withheld, outage };
-            let flush = self.notifier.tenant.alerts.read().flush(&id, terms);
+            let terms =
+                FlushTerms { at_ms, first_flush_ms, firing_only: is_copy, withheld, outage };
+            let alerts = self.notifier.tenant.alerts.read();
+            let is_own = self.notifier.fence.is_some() || alerts.has_unrecorded(&id);
+            let flush = if is_own { alerts.flush(&id, terms) } else { None };
+            drop(alerts);
             match flush.filter(|flush| !flush.messages.is_empty()) {
                 Some(flush) => flushes.push(self.notifier.tell_all(id, flush, is_alone)),
                 None => self.finish(&id),
@@ -222,15 +229,17 @@ impl TenantDispatcher {
 
     /// Whether this process owns the tenant, and knows all silences that somebody has an answer for.
     async fn standing(&mut self) -> Standing {
-        let Notifier { store, tenant, .. } = &self.notifier;
-        let is_current =
-            self.notifier.may_tell() && store.silences_arrived(&tenant.id).await.is_ok();
+        let Notifier { parts, store, tenant, stand_in, fence } = &self.notifier;
+        let is_current = self.notifier.may_tell()
+            && store.caught_up(RecordKind::Silence, &tenant.id).await.is_ok();
         if is_current && self.notifier.may_tell() {
             self.unsure_since = None;
             return Standing::Owner;
         }
         let since = *self.unsure_since.get_or_insert_with(Instant::now);
-        if since.elapsed() < ALONE_AFTER { Standing::Unsure } else { Standing::Alone }
+        let is_alone =
+            fence.is_none() || stand_in.is_isolated(parts) || since.elapsed() >= ALONE_AFTER;
+        if is_alone { Standing::Alone } else { Standing::Unsure }
     }
 
     /// A flush is over, and the group as well if nobody has to hear of it again.

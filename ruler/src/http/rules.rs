@@ -12,7 +12,7 @@ use model::{Failure, TimestampMs};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::alerts::ShownAlert;
+use super::alerts::{AlertView, ShownAlert};
 use super::rule_filter::{RuleFilter, token};
 use super::{RulesApi, ShownGroup, answer};
 use crate::status::RuleStatus;
@@ -91,11 +91,15 @@ async fn list(api: &RulesApi, request: Request) -> Result<(RuleGroups, Vec<Strin
     let form = Form::read(request).await.and_then(Form::whole)?;
     let filter = RuleFilter::read(&form)?;
     let (groups, warnings) = api.groups(&tenant).await?;
-    Ok((select(&groups, &filter)?, warnings))
+    Ok((api.with_alerts(&tenant, |view| select(&groups, &filter, view))?, warnings))
 }
 
 /// The groups that somebody wants to see, as far as they fit the page.
-fn select(groups: &[ShownGroup], filter: &RuleFilter) -> Result<RuleGroups, Failure> {
+fn select(
+    groups: &[ShownGroup],
+    filter: &RuleFilter,
+    view: &AlertView<'_>,
+) -> Result<RuleGroups, Failure> {
     let mut first = 0;
     if let Some(page) = filter.page.as_ref().filter(|page| !page.token.is_empty()) {
         let found = groups.iter().position(|group| token(&group.held.id) == page.token);
@@ -104,7 +108,7 @@ fn select(groups: &[ShownGroup], filter: &RuleFilter) -> Result<RuleGroups, Fail
     let groups_max = filter.page.as_ref().map_or(usize::MAX, |page| page.groups_max);
     let mut shown = RuleGroups { groups: vec![], group_next_token: None };
     for group in groups[first..].iter().filter(|group| filter.shows_group(&group.held.id)) {
-        let entry = GroupEntry::new(group, filter);
+        let entry = GroupEntry::new(group, filter, view);
         if entry.rules.is_empty() {
             continue;
         }
@@ -118,12 +122,13 @@ fn select(groups: &[ShownGroup], filter: &RuleFilter) -> Result<RuleGroups, Fail
 }
 
 impl GroupEntry {
-    fn new(group: &ShownGroup, filter: &RuleFilter) -> Self {
+    fn new(group: &ShownGroup, filter: &RuleFilter, view: &AlertView<'_>) -> Self {
         let ShownGroup { held, status } = group;
         let unknown = RuleStatus::default();
+        let view = (!filter.excludes_alerts).then_some(view);
         let rules = held.rules.rules.iter().zip(&held.rule_keys);
         let rules = rules.filter(|(rule, _)| filter.shows_rule(rule)).map(|(rule, key)| {
-            RuleEntry::new(rule, status.rules.get(key).unwrap_or(&unknown), filter.excludes_alerts)
+            RuleEntry::new(rule, status.rules.get(key).unwrap_or(&unknown), view)
         });
         Self {
             name: held.id.name.clone(),
@@ -138,7 +143,8 @@ impl GroupEntry {
 }
 
 impl RuleEntry {
-    fn new(rule: &Rule, status: &RuleStatus, excludes_alerts: bool) -> Self {
+    /// Without a `view`, the rule's alerts are left out.
+    fn new(rule: &Rule, status: &RuleStatus, view: Option<&AlertView<'_>>) -> Self {
         let labels = rule.labels().into_iter();
         let alerting = match rule {
             Rule::Alerting(rule) => Some(rule),
@@ -152,10 +158,9 @@ impl RuleEntry {
             labels: labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
             alerts: alerting.map(|rule| {
                 let texts = rule.annotations.iter();
-                let alerts = || status.alerts.iter().map(ShownAlert::new).collect();
                 RuleAlerts {
                     annotations: texts.map(|(k, v)| (k.clone(), v.text().to_owned())).collect(),
-                    alerts: (!excludes_alerts).then(alerts),
+                    alerts: view.map(|view| status.alerts.iter().map(|it| view.show(it)).collect()),
                 }
             }),
             health: RuleHealth::new(status),

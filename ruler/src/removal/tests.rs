@@ -52,17 +52,23 @@ fn only_a_node_that_could_have_found_a_file_removes_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_file_that_nobody_has_stays_until_it_is_deleted_over_http() {
+async fn a_file_that_nobody_has_stays_and_is_reported_until_it_is_deleted_over_http() {
     let site = RulerSite::start(GROUP);
     site.at(10).await;
     let next = site.restart_with(RulerSettings { rule_files: vec![], ..settings_of(GROUP, 0) });
     next.at(600).await;
     assert_eq!(next.keys("unit/rules/").await.len(), 1);
+    let (_, rules) = next.ask("GET", "/api/v1/rules", "").await;
+    assert!(rules.contains("no running node has their file: /etc/rules.yml;"), "{rules}");
+    let alerts = next.get("/api/v1/alerts").await;
+    assert_eq!(alerts["alerts"][0]["labels"]["alertname"], "VarveRulesWithoutFile");
     let path = format!("/config/v1/rules/{}", FILE.replace('/', "%2F"));
     assert_eq!(next.ask("DELETE", &path, "").await.0, 202);
     assert_eq!(next.keys("unit/rules/").await, [""; 0]);
+    next.at(630).await;
+    assert_eq!(next.get("/api/v1/alerts").await["alerts"], serde_json::json!([]));
     let restored = next.restart(GROUP);
-    restored.at(610).await;
+    restored.at(640).await;
     assert_eq!(restored.keys("unit/rules/").await.len(), 1, "it needs no reload");
 }
 
@@ -94,6 +100,7 @@ async fn a_file_stays_while_the_nodes_that_have_it_are_down() {
     holder.at(620).await;
     assert_eq!(holder.keys("unit/rules/").await.len(), 1);
     assert_eq!(holder.keys("holder/").await.len(), 2, "those of a.yml");
+    assert!(!holder.parts.context.problems.has(ProblemKind::RulesWithoutFile));
 }
 
 #[tokio::test(start_paused = true)]

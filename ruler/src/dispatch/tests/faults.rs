@@ -60,14 +60,14 @@ async fn told_without_a_majority(flaws: &[Flaw]) -> Vec<String> {
     site.records.set_fresh(false);
     site.post("one", 1.0, Some(3.0)).await;
     site.post("two", 3.0, None).await;
-    site.at(120.0).await;
+    site.at(17.0).await;
     site.stop();
     site.told().iter().filter_map(|line| Some(line.split_once(' ')?.1.to_owned())).collect()
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_majority_people_are_told_of_what_fires_and_of_no_end() {
-    let expected = ["[0] first notification: one", "[0] new alerts added: two"];
+async fn an_owner_without_a_lease_waits_for_a_failover() {
+    let expected = ["[0] first notification: one"];
     assert_eq!(told_without_a_majority(&[]).await, expected);
     assert_ne!(told_without_a_majority(&[Flaw::EndlessLease]).await, expected);
 }

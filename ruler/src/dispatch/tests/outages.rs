@@ -1,11 +1,14 @@
 //! What people are told while rulers and the records come and go.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cluster::records::Records;
+use model::TenantId;
 
-use super::config;
-use crate::dispatch::testing::Site;
+use super::{JOB_DOWN_INHIBITS, config, silence};
+use crate::dispatch::posted::PostedRecord;
+use crate::dispatch::testing::{Site, at_ms};
 
 const ROUTE: &str = "group_by: [], group_wait: 1s, group_interval: 10s";
 
@@ -62,19 +65,84 @@ async fn a_ruler_that_may_have_lost_its_units_says_nothing_until_it_is_the_last_
     site.records.set_fresh(false);
     site.post("one", 1.0, Some(3.0)).await;
     site.post("two", 3.0, None).await;
-    site.at(41.0).await;
+    site.at(17.0).await;
     assert_eq!(site.told(), ["2.0 [0] first notification: one"], "somebody else may say it");
     site.at(60.0).await;
-    let alone = site.told();
-    assert_eq!(alone.len(), 2, "{alone:?}");
-    assert!(alone[1].ends_with("[0] new alerts added: two"), "nothing of the end: {alone:?}");
+    let expected = ["first notification: one", "new alerts added: one (1-3), two"];
+    assert_eq!(reasons(&site), expected);
     site.records.set_fresh(true);
     site.at(80.0).await;
-    let told = site.told();
-    assert_eq!(told.len(), 3, "{told:?}");
-    assert!(told[2].ends_with("[0] some alerts resolved: one (1-3), two"), "{told:?}");
+    assert_eq!(reasons(&site), expected);
     let written = site.records.read("notice/").await.unwrap().records;
     assert_eq!(written.len(), 1);
+}
+
+/// The notifications without their times.
+fn reasons(site: &Site) -> Vec<String> {
+    site.told().iter().filter_map(|line| Some(line.split_once("] ")?.1.to_owned())).collect()
+}
+
+const BY_NAME: &str = "group_by: [alertname], group_wait: 1s, group_interval: 1s";
+
+#[tokio::test(start_paused = true)]
+async fn without_a_quorum_any_ruler_stands_in_and_the_owner_continues_afterwards() {
+    let owner = Site::start(&config(BY_NAME, &[""], JOB_DOWN_INHIBITS)).await;
+    let site = owner.beside();
+    site.at(1.0).await;
+    silence(&site, "silenced", 1.0, 900.0).await;
+    site.post("JobDown", 1.0, None).await;
+    site.at(5.0).await;
+    site.post("ends", 5.0, None).await;
+    site.at(10.0).await;
+    owner.stop();
+    site.records.set_fresh(false);
+    site.at(30.0).await;
+    for name in ["JobDown", "InstanceDown", "silenced", "during"] {
+        site.post(name, 30.0, None).await;
+    }
+    site.at(40.0).await;
+    site.post("ends", 5.0, Some(40.0)).await;
+    site.at(50.0).await;
+    let mut expected = vec![
+        "first notification: JobDown",
+        "first notification: ends",
+        "first notification: during",
+        "all alerts resolved: ends (5-40)",
+    ];
+    assert_eq!(reasons(&site), expected);
+    assert_eq!(site.records.read("posted/").await.unwrap().records.len(), 2);
+    site.records.set_fresh(true);
+    site.at(55.0).await;
+    site.stop();
+    let next = owner.restart();
+    next.at(60.0).await;
+    next.post("during", 30.0, Some(60.0)).await;
+    next.at(70.0).await;
+    expected.push("all alerts resolved: during (30-60)");
+    assert_eq!(reasons(&next), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn alerts_that_cannot_be_recorded_have_a_limit_that_spares_known_ones() {
+    let site = Site::start("route: {receiver: a}\nreceivers: [{name: a}]").await;
+    site.records.set_fresh(false);
+    site.at(30.0).await;
+    let post = async |number: usize, ends_at_s: f64| {
+        let record = PostedRecord {
+            labels: BTreeMap::from([("alertname".to_owned(), format!("{number:02}"))]),
+            annotations: BTreeMap::from([("text".to_owned(), "x".repeat(1 << 20))]),
+            starts_at_ms: at_ms(30.0),
+            ends_at_ms: at_ms(ends_at_s),
+            times_out: false,
+            updated_at_ms: at_ms(30.0),
+            generator_url: String::new(),
+        };
+        site.dispatcher.post(&TenantId::anonymous(), &[record]).await.is_ok()
+    };
+    for number in 0..32 {
+        assert_eq!(post(number, 300.0).await, number < 31, "{number}");
+    }
+    assert!(post(0, 400.0).await);
 }
 
 #[tokio::test(start_paused = true)]

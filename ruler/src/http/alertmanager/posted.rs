@@ -48,7 +48,7 @@ pub(super) async fn post(
         alert.check(index)?;
     }
     let now_ms = dispatcher.now_ms();
-    let timeout_ms = dispatcher.known(&tenant).await?.alerts.read().routing.resolve_timeout_ms();
+    let timeout_ms = dispatcher.routed(&tenant).await?.alerts.read().routing.resolve_timeout_ms();
     let records = alerts.into_iter().map(|alert| alert.into_record(now_ms, timeout_ms));
     let (mut valid, mut mistakes) = (Vec::new(), Vec::new());
     for record in records {
@@ -147,8 +147,7 @@ fn check_record(record: &PostedRecord) -> Result<(), String> {
             return Err(format!("invalid {what}: invalid name \"\""));
         }
     }
-    let texts = labels.iter().chain(annotations).map(|(name, value)| name.len() + value.len());
-    let bytes = texts.sum::<usize>() + record.generator_url.len();
+    let bytes = record.text_bytes();
     if bytes > ALERT_BYTES_MAX {
         let fingerprint = Fingerprint::of(&Labels::from_pairs(labels));
         return Err(format!(

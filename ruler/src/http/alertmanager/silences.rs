@@ -9,7 +9,7 @@ use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use chassis::audit::AuditDetail;
 use chassis::form::Form;
-use model::{Matcher, TimestampMs};
+use model::{Failure, Matcher, TimestampMs};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -127,7 +127,7 @@ pub(super) async fn set(
             Refusal::no_silence(Some(error.to_string()))
         }
         SilencingError::Refused(refused) => Refusal::senseless(refused),
-        SilencingError::Failed(failure) => failure.into(),
+        SilencingError::Failed(failure) => not_stored(&dispatcher, failure),
     })
 }
 
@@ -156,8 +156,16 @@ pub(super) async fn expire(
     let answer = |()| AuditDetail::of(format!("tenant {tenant}"), Response::default());
     expired.map(answer).map_err(|error| match error {
         SilencingError::Refused(_) => Refusal::no_silence(None),
-        SilencingError::Failed(failure) => failure.into(),
+        SilencingError::Failed(failure) => not_stored(&dispatcher, failure),
     })
+}
+
+fn not_stored(dispatcher: &Dispatcher, mut failure: Failure) -> Refusal {
+    if !dispatcher.parts.lease.is_fresh() {
+        let text = "silences cannot be changed without a quorum, but existing silences still apply";
+        failure.message = format!("{text}: {}", failure.message).into();
+    }
+    failure.into()
 }
 
 /// Returns an id as records have it.

@@ -1,0 +1,208 @@
+//! Notifications while records cannot be written, mostly because there is no quorum.
+//!
+//! ```text
+//!  posted and built-in alerts ─► this ruler's copy of the tenant's alerts ─► receivers
+//!                                  └─ when records work again: notification log, then posted alerts ─► records
+//! ```
+//!
+//! The tenant's owner may be gone, and knows nothing of these alerts anyway. So the ruler that has them stands in for it, for
+//! the groups that contain one. Its copy has the last known configuration, silences, alerts and notification log, so it
+//! suppresses and repeats as the owner would. Several rulers may stand in at once, and then send the same notification.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alerting::posted_alert::Fingerprint;
+use chassis::problems::ProblemKind;
+use cluster::records::RecordWriteError;
+use model::{Failure, FailureKind, TenantId};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::debug;
+
+use super::posted::PostedRecord;
+use super::posting::Changes;
+use super::store::RecordKind;
+use super::tenant_alerts::{GroupId, TenantAlerts};
+use super::{AlertmanagerFile, Dispatcher, DispatcherParts};
+use crate::node_files::RulerSettings;
+
+/// How long a ruler has no lease, or cannot record alerts, before it stands in. A failover takes much less.
+const STAND_IN_AFTER: Duration = Duration::from_secs(15);
+
+/// Between two checks.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The most bytes of posted alerts that a process accepts until it can record them. Resolved ones count, too.
+const UNRECORDED_BYTES_MAX: usize = 32 << 20;
+
+/// What an alert counts in addition to its texts.
+const ALERT_OVERHEAD_BYTES: usize = 1 << 10;
+
+/// What decides whether this process stands in for the owner of a tenant.
+#[derive(Debug, Default)]
+pub(super) struct StandIn {
+    /// When it noticed that it has no lease. A pause of the process does not count: the lease may be back at once.
+    lease_lost: Mutex<Option<Instant>>,
+    /// Locked before the alerts of a tenant.
+    backlogs: Mutex<BTreeMap<TenantId, Backlog>>,
+}
+
+/// A tenant with alerts or notifications that only this process knows.
+#[derive(Debug)]
+struct Backlog {
+    since: Instant,
+    bytes: usize,
+}
+
+impl StandIn {
+    /// Whether this process has had no lease for so long that it assumes that no other ruler notifies.
+    pub(super) fn is_isolated(&self, parts: &DispatcherParts) -> bool {
+        let mut lost = self.lease_lost.lock();
+        // A forgotten node gives up its lease, and the cluster reports it.
+        if parts.lease.is_fresh() || parts.context.problems.has(ProblemKind::NodeForgotten) {
+            *lost = None;
+            return false;
+        }
+        lost.get_or_insert_with(Instant::now).elapsed() >= STAND_IN_AFTER
+    }
+}
+
+impl Backlog {
+    fn new() -> Self {
+        Self { since: Instant::now(), bytes: 0 }
+    }
+}
+
+impl Dispatcher {
+    /// As [`StandIn::is_isolated`].
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.stand_in.is_isolated(&self.parts)
+    }
+
+    /// The tenants for whose owners this process stands in now.
+    pub(super) fn stand_in_tenants(&self) -> Vec<TenantId> {
+        let is_isolated = self.is_isolated();
+        let backlogs = self.stand_in.backlogs.lock();
+        let due =
+            backlogs.iter().filter(|(_, it)| is_isolated || it.since.elapsed() >= STAND_IN_AFTER);
+        due.map(|(tenant, _)| tenant.clone()).collect()
+    }
+
+    /// Stands in for the operator's tenant, which has the built-in alerts. A process that has never seen a configuration of the
+    /// cluster uses its own file.
+    pub(crate) fn stand_in_for_operator(&self, settings: &RulerSettings) {
+        let id = self.parts.config.tenant_of_files();
+        let tenant = self.store.tenant_or_insert(&id);
+        if tenant.alerts.read().routing.record.is_unconfigured() {
+            let files = AlertmanagerFile::proposed(settings, &id);
+            for record in files.iter().flat_map(|file| file.records.values()) {
+                self.store.configure_by_default(&tenant, record);
+            }
+        }
+        self.stand_in.backlogs.lock().entry(id).or_insert_with(Backlog::new);
+    }
+
+    /// Takes over posted alerts in memory, to be recorded later.
+    ///
+    /// # Errors
+    /// When there is no room for them.
+    pub(super) fn add_unrecorded(&self, id: &TenantId, changes: Changes) -> Result<(), Failure> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let mut backlogs = self.stand_in.backlogs.lock();
+        let added = self.store.tenant(id).alerts.read().added_bytes(&changes);
+        if backlogs.values().map(|it| it.bytes).sum::<usize>() + added > UNRECORDED_BYTES_MAX {
+            let text = format!(
+                "alerts cannot be stored in the cluster, and this node keeps at most {UNRECORDED_BYTES_MAX} bytes of them in \
+                 memory; see `varve cluster status`"
+            );
+            return Err(Failure::new(FailureKind::TooMany, "err-varve-too-many-alerts", text));
+        }
+        backlogs.entry(id.clone()).or_insert_with(Backlog::new).bytes += added;
+        let tenant = self.store.tenant_or_insert(id);
+        let mut alerts = tenant.alerts.write();
+        for (alert, (record, revision)) in changes {
+            // It replaces what its record says, so that it can also end the alert.
+            let key: Arc<str> = RecordKind::Posted.key(id, &[&alert.to_string()]).into();
+            alerts.put_posted(&key, record.clone(), revision);
+            alerts.unrecorded.insert(alert, record);
+        }
+        tenant.changed.notify_one();
+        Ok(())
+    }
+
+    /// Records what only this process knows, as soon as that is possible. Never completes.
+    pub(super) async fn record_backlogs(self: Arc<Self>) {
+        loop {
+            self.parts.context.tasks.ticker().next(CHECK_INTERVAL).await;
+            if self.is_isolated() {
+                continue;
+            }
+            let tenants: Vec<TenantId> = self.stand_in.backlogs.lock().keys().cloned().collect();
+            for tenant in tenants {
+                if let Err(error) = self.record_backlog(&tenant).await {
+                    debug!(%tenant, %error, "failed to record posted alerts; will retry");
+                }
+            }
+        }
+    }
+
+    async fn record_backlog(&self, id: &TenantId) -> Result<(), RecordWriteError> {
+        // The rest of the cluster may have gone on without this process.
+        self.store.caught_up(RecordKind::Renewal, id).await?;
+        self.store.caught_up(RecordKind::Notice, id).await?;
+        // These come first, or the owner would repeat the notifications.
+        self.notifier(id, None).write_notices().await;
+        let tenant = self.store.tenant(id);
+        let taken = tenant.alerts.read().unrecorded.clone();
+        let changes = tenant.alerts.read().still_current(&taken);
+        self.write_posting(id, changes).await?;
+        let mut backlogs = self.stand_in.backlogs.lock();
+        let mut alerts = tenant.alerts.write();
+        alerts.unrecorded.retain(|alert, record| taken.get(alert) != Some(&*record));
+        if alerts.unrecorded.is_empty() {
+            backlogs.remove(id);
+        } else {
+            let bytes = alerts.unrecorded.values().map(counted_bytes).sum();
+            backlogs.insert(id.clone(), Backlog { bytes, ..Backlog::new() });
+        }
+        Ok(())
+    }
+}
+
+impl TenantAlerts {
+    /// Whether a group has an alert that the tenant's owner may not know.
+    pub(super) fn has_unrecorded(&self, id: &GroupId) -> bool {
+        let mut alerts = self.group(id).into_iter().flat_map(|group| self.alerts_of(group));
+        alerts.any(|(alert, held)| self.unrecorded.contains_key(&alert) || held.is_raised_here())
+    }
+
+    fn added_bytes(&self, changes: &Changes) -> usize {
+        let added = changes.iter().map(|(alert, (record, _))| {
+            counted_bytes(record)
+                .saturating_sub(self.unrecorded.get(alert).map_or(0, counted_bytes))
+        });
+        added.sum()
+    }
+
+    /// Those of the `unrecorded` alerts that no other ruler has updated or renewed since, with the revisions of their records.
+    fn still_current(&self, unrecorded: &BTreeMap<Fingerprint, PostedRecord>) -> Changes {
+        let current = unrecorded.iter().filter_map(|(alert, own)| {
+            let Some((known, revision)) = self.posted(*alert) else {
+                return Some((*alert, (own.clone(), 0)));
+            };
+            let is_renewed =
+                own.ends_at_ms > own.updated_at_ms && known.ends_at_ms > own.ends_at_ms;
+            let is_current = !is_renewed && known.updated_at_ms <= own.updated_at_ms;
+            is_current.then(|| (*alert, (own.clone(), revision)))
+        });
+        current.collect()
+    }
+}
+
+fn counted_bytes(record: &PostedRecord) -> usize {
+    record.text_bytes() + ALERT_OVERHEAD_BYTES
+}
