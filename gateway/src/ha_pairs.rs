@@ -12,7 +12,7 @@
 //! ```
 //!
 //! As in Mimir, the first series speaks for all of its request, and a tenant's limits say whether pairs are looked for, and by
-//! which labels.
+//! which labels. A default cluster can stand in for a missing cluster label.
 
 pub(crate) mod config;
 mod held;

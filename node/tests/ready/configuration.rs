@@ -84,19 +84,22 @@ fn habits_from_prometheus_get_a_hint() {
 }
 
 #[test]
-fn a_replica_label_without_a_cluster_label_is_logged_once() {
+fn a_replica_label_without_a_cluster_label_is_logged_once_and_shown_in_the_status() {
     let folder = tempfile::tempdir().expect("there is room");
-    let mut node = Varve::new(folder.path())
+    let mut node = listening_node(folder.path());
+    node.start();
+    let mut gateway = standalone(&node, "gateway")
         .with_variable("VARVE_HA_TRACKER_ENABLE", "true")
         .with_variable("VARVE_HA_TRACKER_REPLICA", "replica");
-    node.start();
+    gateway.start();
     let (warning, now_ms) = ("but not the cluster label `cluster`", this_second_ms());
     for labels in ["job=a", "cluster=a replica=a"] {
-        write(&node, &format!("__name__=up {labels} 1@{now_ms}"));
+        write(&gateway, &format!("__name__=up {labels} 1@{now_ms}"));
     }
-    assert!(!node.log().contains(warning), "{}", node.log());
+    assert!(!gateway.log().contains(warning), "{}", gateway.log());
     for replica in ["a", "b"] {
-        write(&node, &format!("__name__=up replica={replica} 1@{now_ms}"));
+        write(&gateway, &format!("__name__=up replica={replica} 1@{now_ms}"));
     }
-    assert_eq!(await_text(warning, &node, || node.log()).matches(warning).count(), 1);
+    assert_eq!(await_text(warning, &gateway, || gateway.log()).matches(warning).count(), 1);
+    await_status(&node, "--ha-tracker.default-cluster");
 }
