@@ -15,7 +15,7 @@ pub(crate) struct Warning {
 pub(crate) enum WarningKind {
     /// Different OTLP resources write to the same series.
     ResourcesMerged,
-    /// Influx points of one series are less than a millisecond apart.
+    /// Several points of one series have the same millisecond.
     PointsMerged,
     /// The header `THANOS-TENANT` has no effect.
     TenantHeaderIgnored,
@@ -30,7 +30,7 @@ impl WarningKind {
     pub(crate) const fn problem(self) -> Option<ProblemKind> {
         match self {
             Self::ResourcesMerged => Some(ProblemKind::OtlpResourcesMerged),
-            Self::PointsMerged => Some(ProblemKind::InfluxPointsMerged),
+            Self::PointsMerged => Some(ProblemKind::PointsMerged),
             Self::TenantHeaderIgnored => Some(ProblemKind::ThanosTenantIgnored),
             Self::HaPairDuplicated => Some(ProblemKind::HaPairDuplicated),
             Self::TargetInfoTruncated => None,

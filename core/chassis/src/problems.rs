@@ -72,8 +72,8 @@ pub enum ProblemKind {
     RulesWithoutFile,
     /// Different OTLP resources write to the same series.
     OtlpResourcesMerged,
-    /// Influx points of one series are less than a millisecond apart.
-    InfluxPointsMerged,
+    /// Several points of one series have the same millisecond.
+    PointsMerged,
     /// Writes have a `THANOS-TENANT` header that has no effect.
     ThanosTenantIgnored,
     /// Both replicas of an HA pair are stored.
@@ -118,7 +118,7 @@ impl ProblemKind {
         Self::DeleteHeld,
         Self::RulesWithoutFile,
         Self::OtlpResourcesMerged,
-        Self::InfluxPointsMerged,
+        Self::PointsMerged,
         Self::ThanosTenantIgnored,
         Self::HaPairDuplicated,
     ];
@@ -152,7 +152,7 @@ impl ProblemKind {
             Self::DeleteHeld => "delete_held",
             Self::RulesWithoutFile => "rules_without_file",
             Self::OtlpResourcesMerged => "otlp_resources_merged",
-            Self::InfluxPointsMerged => "influx_points_merged",
+            Self::PointsMerged => "points_merged",
             Self::ThanosTenantIgnored => "thanos_tenant_ignored",
             Self::HaPairDuplicated => "ha_pair_duplicated",
         }
