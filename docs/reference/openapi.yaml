@@ -753,14 +753,60 @@ paths:
         default: { $ref: "#/components/responses/Error" }
   /influx/health: { $ref: "#/paths/~1health" }
   /api/v1/push/influx/health: { $ref: "#/paths/~1health" }
-  /influx/query:
+  /ready:
+    get:
+      tags: [Ingestion]
+      summary: Answer the readiness check of an Influx client
+      x-permission: any
+      responses:
+        "200": { description: The gateway is running., content: { application/json: { schema: { type: object } } } }
+        default: { $ref: "#/components/responses/Error" }
+  /influx/ready: { $ref: "#/paths/~1ready" }
+  /api/v1/push/influx/ready: { $ref: "#/paths/~1ready" }
+  /api/v2/buckets:
+    get:
+      tags: [Ingestion]
+      summary: Find the bucket of an Influx client
+      x-permission: any
+      responses:
+        "200": { description: Every name exists., content: { application/json: { schema: { type: object } } } }
+        default: { $ref: "#/components/responses/Error" }
     post:
       tags: [Ingestion]
-      summary: Acknowledge an Influx client's CREATE DATABASE
+      summary: Acknowledge an Influx client's new bucket
+      x-permission: any
+      requestBody: { content: { application/json: {} } }
+      responses:
+        "201": { description: Nothing has changed., content: { application/json: { schema: { type: object } } } }
+        default: { $ref: "#/components/responses/Error" }
+  /influx/api/v2/buckets: { $ref: "#/paths/~1api~1v2~1buckets" }
+  /api/v1/push/influx/api/v2/buckets: { $ref: "#/paths/~1api~1v2~1buckets" }
+  /api/v2/orgs:
+    get:
+      tags: [Ingestion]
+      summary: Find the organization of an Influx client
+      x-permission: any
+      responses:
+        "200": { description: Every name exists., content: { application/json: { schema: { type: object } } } }
+        default: { $ref: "#/components/responses/Error" }
+  /influx/api/v2/orgs: { $ref: "#/paths/~1api~1v2~1orgs" }
+  /api/v1/push/influx/api/v2/orgs: { $ref: "#/paths/~1api~1v2~1orgs" }
+  /influx/query:
+    parameters: [{ name: q, in: query, description: InfluxQL statements., schema: { type: string } }]
+    get:
+      tags: [Ingestion]
+      summary: Respond to the statements that an Influx client sends before it writes
+      x-permission: any
+      responses:
+        "200": { description: Nothing has changed., content: { application/json: { schema: { type: object } } } }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Ingestion]
+      summary: Respond to the statements that an Influx client sends before it writes
       x-permission: any
       requestBody: { content: { application/x-www-form-urlencoded: {} } }
       responses:
-        "200": { description: Nothing has changed. }
+        "200": { description: Nothing has changed., content: { application/json: { schema: { type: object } } } }
         default: { $ref: "#/components/responses/Error" }
   /api/v1/push/influx/query: { $ref: "#/paths/~1influx~1query" }
   /api/v1/import/prometheus:
@@ -1948,6 +1994,7 @@ paths:
   /query:
     get:
       tags: [Web UI]
+      description: "With the parameter `q`, the same as `/influx/query`."
       summary: Show a page of the web UI
       x-permission: any
       responses:
@@ -1955,7 +2002,7 @@ paths:
         default: { $ref: "#/components/responses/Error" }
     post:
       tags: [Web UI]
-      summary: Acknowledge an Influx client's CREATE DATABASE
+      summary: Respond to the statements that an Influx client sends before it writes
       x-permission: any
       requestBody: { content: { application/x-www-form-urlencoded: {} } }
       responses:
