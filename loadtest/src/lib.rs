@@ -11,6 +11,7 @@
 //!  procedures: random sequences of the manual's procedures under a steady sender, checked against a model
 //!  year: what Grafana asks for, of a cluster with a year in its archive, and of a Prometheus
 //!  old_graphs: the shipped dashboards over two years, from a node that has downsampled them and from a Prometheus
+//!  alert_campaign: the same alerts from Varve and from Prometheus with Alertmanager, through outages and limits
 //!  alerts: what rules, alerts and notifications cost, and how long people wait for them
 //!  access: what passwords, TLS, HA pairs and the limits of tenants cost
 //!  scrape: the same targets for a node and a Prometheus, and then for three nodes that share them
@@ -31,6 +32,7 @@
 
 pub mod access;
 mod acks;
+pub mod alert_campaign;
 pub mod alerts;
 pub mod answer;
 pub mod archive;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use loadtest::access::AccessArgs;
+use loadtest::alert_campaign::AlertCampaignArgs;
 use loadtest::alerts::AlertsArgs;
 use loadtest::archive::{ArchiveArgs, StoresArgs};
 use loadtest::blast::{Blast, BlastReport, Pace, run_for};
@@ -60,6 +61,8 @@ enum Command {
     Archive(ArchiveArgs),
     /// Run random sequences of the manual's procedures under a steady sender, and check that none loses samples.
     Procedures(ProceduresArgs),
+    /// Compare notifications with those of Prometheus and Alertmanager, through outages, limits and other conditions.
+    Alerts(AlertCampaignArgs),
     /// Compare Grafana's queries over an archived year with Prometheus, and measure queries.
     Year(YearArgs),
     /// Compare the shipped dashboards over two downsampled years with a Prometheus that has the raw samples.
@@ -71,7 +74,7 @@ enum Command {
     /// Measure clusters of 1 to 12 nodes, idle and under a steady load; or three nodes at their maximum rate.
     Cluster(ClusterArgs),
     /// Measure rules, alerts and notifications.
-    Alerts(AlertsArgs),
+    AlertsBench(AlertsArgs),
     /// Measure what passwords, TLS, HA pairs and the limits of tenants cost.
     Access(AccessArgs),
     /// Measure the impact of a noisy tenant on others, and of a query over all series on writes.
@@ -186,12 +189,13 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Chaos(args) => args.run(&mut out).map(verdict),
         Command::Archive(args) => args.run(&mut out).map(verdict),
         Command::Procedures(args) => args.run(&mut out).map(verdict),
+        Command::Alerts(args) => args.run(&mut out).map(verdict),
         Command::Year(args) => args.run(&mut out).map(verdict),
         Command::OldGraphs(args) => args.run(&mut out).map(verdict),
         Command::Stores(args) => args.run(&mut out).map(verdict),
         Command::Scrape(args) => args.run(&mut out).map(verdict),
         Command::Cluster(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
-        Command::Alerts(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
+        Command::AlertsBench(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Access(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Neighbors(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Growth(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),

@@ -5,7 +5,7 @@
 
 mod forwarder;
 mod history;
-mod site;
+pub(crate) mod site;
 mod steps;
 
 use std::io::Write;

@@ -50,6 +50,7 @@ pub struct ServerProcess {
     base_arguments: Vec<String>,
     /// Besides those that each of its kind gets.
     arguments: Vec<String>,
+    environment: Vec<(&'static str, String)>,
     /// The file that Prometheus always gets.
     configuration: String,
     child: Option<Child>,
@@ -129,6 +130,7 @@ impl ServerProcess {
             binary,
             folder,
             arguments,
+            environment: Vec::new(),
             configuration,
             child: None,
         })
@@ -144,6 +146,18 @@ impl ServerProcess {
         let address = process.url.trim_start_matches("http://");
         process.base_arguments = vec![format!("-httpListenAddr={address}")];
         process.arguments = arguments.to_vec();
+        Ok(process)
+    }
+
+    /// Debian's Alertmanager with this configuration file, and without a cluster port.
+    pub(crate) fn of_alertmanager(folder: PathBuf, configuration: &Path) -> anyhow::Result<Self> {
+        let mut process = Self::new(Product::Prometheus, "prometheus-alertmanager".into(), folder)?;
+        process.base_arguments = vec![
+            format!("--config.file={}", configuration.display()),
+            format!("--storage.path={}", process.folder.join("data").display()),
+            format!("--web.listen-address={}", process.url.trim_start_matches("http://")),
+            "--cluster.listen-address=".to_owned(),
+        ];
         Ok(process)
     }
 
@@ -178,6 +192,17 @@ impl ServerProcess {
         self
     }
 
+    /// Replaces the configuration file of a Prometheus, for its next reload or start.
+    pub(crate) fn write_configuration(&mut self, configuration: String) -> anyhow::Result<()> {
+        self.configuration = configuration;
+        Ok(fs::write(self.configuration_path(), &self.configuration)?)
+    }
+
+    /// Sets an environment variable from its next start on.
+    pub(crate) fn set_variable(&mut self, name: &'static str, value: &str) {
+        self.environment.push((name, value.to_owned()));
+    }
+
     /// Starts it; returns how long it took until it was ready.
     ///
     /// # Errors
@@ -199,13 +224,14 @@ impl ServerProcess {
         let child = Command::new(&self.binary)
             .args(&self.base_arguments)
             .args(&self.arguments)
+            .envs(self.environment.iter().cloned())
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()
             .with_context(|| {
                 format!(
-                    "start {}; the peers are Debian packages: apt-get install prometheus victoria-metrics",
+                    "start {}; the peers are Debian packages: apt-get install prometheus prometheus-alertmanager victoria-metrics",
                     self.binary.display()
                 )
             })?;

@@ -102,7 +102,7 @@ impl Bench {
             Subject { deletes: true, .. } => command.arg("deletes"),
             Subject { cluster: true, .. } => command.arg("cluster"),
             Subject { global: true, .. } => command.arg("global-bench"),
-            Subject { alerts: true, .. } => command.arg("alerts"),
+            Subject { alerts: true, .. } => command.arg("alerts-bench"),
             Subject { access: true, .. } => command.arg("access"),
             Subject { neighbors: true, .. } => command.arg("neighbors"),
             Subject { .. } => command.arg("peers"),

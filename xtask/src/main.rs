@@ -102,6 +102,12 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
+    /// Compare notifications with those of Prometheus and Alertmanager; `alerts -- --help` lists all arguments.
+    Alerts {
+        /// Arguments for `varve-loadtest alerts`.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        args: Vec<String>,
+    },
     /// Compare Grafana's queries over an archived year with Prometheus, and measure queries; `year -- --help` lists
     /// all arguments.
     Year {
@@ -204,6 +210,7 @@ fn run(Cli { command, cargo }: Cli) -> Result<()> {
         Command::Chaos { before, args } => up::chaos(&cargo, before.as_deref(), &args),
         Command::Archive { args } => up::archive(&cargo, &args),
         Command::Procedures { args } => up::procedures(&cargo, &args),
+        Command::Alerts { args } => up::alerts(&cargo, &args),
         Command::Scrape { args } => up::scrape(&cargo, &args),
         Command::Retention => tiers::retention(&cargo),
         Command::HaPairs => up::ha_pairs(&cargo),

@@ -206,6 +206,16 @@ pub(crate) fn procedures(cargo: &Cargo, args: &[String]) -> Result<()> {
     succeed(procedures.args(args))
 }
 
+/// Compares notifications with those of Prometheus and Alertmanager. The load is small, so the quick build is enough.
+///
+/// # Errors
+/// When something does not compile, or a notification is missing, late or false.
+pub(crate) fn alerts(cargo: &Cargo, args: &[String]) -> Result<()> {
+    let varve = cargo.quick()?.program("varve")?;
+    let mut alerts = Command::new(cargo.quick()?.program("varve-loadtest")?);
+    succeed(alerts.arg("alerts").arg("--varve").arg(varve).args(args))
+}
+
 /// Has a cluster answer queries of a year, beside a Prometheus.
 ///
 /// # Errors

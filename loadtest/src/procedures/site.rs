@@ -11,11 +11,11 @@ use crate::archive::object_store::{ObjectStore, StoreProduct};
 use crate::server::{Product, ServerProcess, free_address};
 
 /// The machines of a cluster. A single node runs on the first.
-pub(super) const MACHINES: usize = 3;
+pub(crate) const MACHINES: usize = 3;
 
 /// Where the cluster has its archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum ArchivePlace {
+pub(crate) enum ArchivePlace {
     /// It has none.
     Nowhere,
     /// In the data directory of the only node.
@@ -26,16 +26,18 @@ pub(super) enum ArchivePlace {
 
 /// The flags with which nodes start.
 #[derive(Debug, Clone)]
-pub(super) struct Settings {
+pub(crate) struct Settings {
     /// 1 or [`MACHINES`].
-    pub(super) nodes: usize,
-    pub(super) archive: ArchivePlace,
+    pub(crate) nodes: usize,
+    pub(crate) archive: ArchivePlace,
     /// Of each machine.
-    pub(super) retentions: [&'static str; MACHINES],
+    pub(crate) retentions: [&'static str; MACHINES],
+    /// Further flags of all nodes.
+    pub(crate) flags: Vec<String>,
 }
 
 #[derive(Debug)]
-pub(super) struct Site {
+pub(crate) struct Site {
     varve: PathBuf,
     folder: PathBuf,
     processes: Vec<ServerProcess>,
@@ -47,7 +49,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) fn new(varve: &Path, folder: &Path, weed: Option<&Path>) -> anyhow::Result<Self> {
+    pub(crate) fn new(varve: &Path, folder: &Path, weed: Option<&Path>) -> anyhow::Result<Self> {
         let process = |machine| {
             let folder = folder.join(format!("node-{machine}"));
             ServerProcess::new(Product::Varve, varve.to_owned(), folder)
@@ -66,16 +68,16 @@ impl Site {
         })
     }
 
-    pub(super) fn folder(&self) -> &Path {
+    pub(crate) fn folder(&self) -> &Path {
         &self.folder
     }
 
-    pub(super) fn urls(&self) -> Vec<String> {
+    pub(crate) fn urls(&self) -> Vec<String> {
         self.processes.iter().map(|process| process.url.clone()).collect()
     }
 
     /// The URL of an empty location for an archive or a backup.
-    pub(super) fn new_location(&mut self) -> String {
+    pub(crate) fn new_location(&mut self) -> String {
         self.locations += 1;
         let name = format!("location-{}", self.locations);
         match &self.bucket {
@@ -88,18 +90,23 @@ impl Site {
     }
 
     /// The flag `--PREFIX.credentials-file`, if locations need one.
-    pub(super) fn credentials(&self, prefix: &str) -> Option<String> {
+    pub(crate) fn credentials(&self, prefix: &str) -> Option<String> {
         let [_, flag] = self.bucket.as_ref()?.flags();
         Some(flag.replacen("archive", prefix, 1))
     }
 
     /// The flag that names a machine's data directory.
-    pub(super) fn storage_flag(&self, machine: usize) -> String {
+    pub(crate) fn storage_flag(&self, machine: usize) -> String {
         format!("--storage.path={}", self.data(machine).display())
     }
 
+    /// Sets an environment variable of all nodes, from their next start on.
+    pub(crate) fn set_variable(&mut self, name: &'static str, value: &str) {
+        self.processes.iter_mut().for_each(|process| process.set_variable(name, value));
+    }
+
     /// Starts nodes together, and waits until each is ready.
-    pub(super) fn start(&mut self, machines: &[usize], settings: &Settings) -> anyhow::Result<()> {
+    pub(crate) fn start(&mut self, machines: &[usize], settings: &Settings) -> anyhow::Result<()> {
         for machine in machines {
             let flags = self.flags(*machine, settings);
             let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
@@ -110,21 +117,21 @@ impl Site {
     }
 
     /// Sends SIGTERM to nodes, and waits until they have ended.
-    pub(super) fn stop(&mut self, machines: &[usize]) -> anyhow::Result<()> {
+    pub(crate) fn stop(&mut self, machines: &[usize]) -> anyhow::Result<()> {
         self.in_parallel(machines, ServerProcess::stop)
     }
 
-    pub(super) fn kill(&mut self, machines: &[usize]) -> anyhow::Result<()> {
+    pub(crate) fn kill(&mut self, machines: &[usize]) -> anyhow::Result<()> {
         self.in_parallel(machines, ServerProcess::kill)
     }
 
     /// Gives machines an empty disk.
-    pub(super) fn wipe(&self, machines: &[usize]) -> anyhow::Result<()> {
+    pub(crate) fn wipe(&self, machines: &[usize]) -> anyhow::Result<()> {
         Ok(machines.iter().try_for_each(|machine| fs::remove_dir_all(self.data(*machine)))?)
     }
 
     /// Copies the data directories of stopped nodes aside.
-    pub(super) fn save(&self, machines: &[usize]) -> anyhow::Result<()> {
+    pub(crate) fn save(&self, machines: &[usize]) -> anyhow::Result<()> {
         machines.iter().map(|machine| self.data(*machine)).try_for_each(|data| {
             let copied = Command::new("cp").arg("-a").arg(&data).arg(saved(&data)).status()?;
             ensure!(copied.success(), "cannot copy {}", data.display());
@@ -133,14 +140,14 @@ impl Site {
     }
 
     /// Replaces the data directories with what [`Self::save`] has copied.
-    pub(super) fn put_back(&self, machines: &[usize]) -> anyhow::Result<()> {
+    pub(crate) fn put_back(&self, machines: &[usize]) -> anyhow::Result<()> {
         self.wipe(machines)?;
         let mut directories = machines.iter().map(|machine| self.data(*machine));
         Ok(directories.try_for_each(|data| fs::rename(saved(&data), data))?)
     }
 
     /// Runs `varve` with the `words` of a command and further `flags`. Fails unless it exits with 0.
-    pub(super) fn run(
+    pub(crate) fn run(
         &self,
         words: &str,
         flags: impl IntoIterator<Item = String>,
@@ -159,6 +166,7 @@ impl Site {
             "--web.enable-admin-api".to_owned(),
             format!("--storage.retention.time={}", settings.retentions[machine]),
         ];
+        flags.extend_from_slice(&settings.flags);
         flags.extend(self.credentials("archive"));
         flags.extend(match &settings.archive {
             ArchivePlace::Nowhere => Some("--archive.url=none".to_owned()),
@@ -173,7 +181,7 @@ impl Site {
         flags
     }
 
-    fn data(&self, machine: usize) -> PathBuf {
+    pub(crate) fn data(&self, machine: usize) -> PathBuf {
         self.folder.join(format!("node-{machine}/data"))
     }
 

@@ -68,7 +68,8 @@ impl<'a> Operator<'a> {
             3 => (MACHINES, ArchivePlace::Nowhere),
             _ => (1, shared),
         };
-        let settings = Settings { nodes, archive, retentions: [RETENTION; MACHINES] };
+        let settings =
+            Settings { nodes, archive, retentions: [RETENTION; MACHINES], flags: Vec::new() };
         let (lost, backup, previous) = Default::default();
         let forwarder = Forwarder::start(&site.folder().join("prometheus"), &site.urls()[0])?;
         let mut operator =

@@ -1,0 +1,111 @@
+//! The conditions: for each, the flags of the nodes, and what happens to them.
+
+use self::Step::{
+    AddDeadTarget, AddFailingDiscovery, DeleteSeries, FillDisks, Incident, KillMajority, LoseRules,
+    MoveDirectories, PostAlert, Recover, RemoveJobs, Reported, Resolve, Restore, Stop,
+};
+
+pub(super) const CONDITIONS: &[Condition] = &[
+    Condition::new("healthy", &[Incident, Resolve, Incident, Resolve]),
+    Condition::new("short-stop", &[Stop, Recover(10), Incident, Resolve]),
+    Condition::new("long-stop", &[Stop, Recover(45), Incident, Resolve]),
+    Condition::new(
+        "repeated-stops",
+        &[Stop, Recover(10), Incident, Resolve, Stop, Recover(10), Incident, Resolve],
+    ),
+    Condition::new(
+        "lost-quorum",
+        &[KillMajority, Reported("VarveQuorumLost"), PostAlert, Recover(20), Incident, Resolve],
+    ),
+    Condition::new(
+        "full-disk",
+        &[FillDisks, Reported("VarveWritesRefused"), Recover(30), Incident, Resolve],
+    ),
+    Condition::new(
+        "moved-directory",
+        &[Stop, MoveDirectories, Recover(0), Incident, Resolve, Stop, Recover(0), Incident],
+    ),
+    Condition::new("restore", &[Stop, Restore, Recover(0), Incident, Resolve]),
+    Condition::new(
+        "rules-without-file",
+        &[Stop, LoseRules, Recover(0), Incident, Resolve, Reported("VarveRulesWithoutFile")],
+    ),
+    Condition::new("removed-jobs", &[Incident, RemoveJobs]),
+    Condition::new(
+        "discovery",
+        &[AddFailingDiscovery, Incident, Reported("VarveDiscoveryFailing"), Resolve, Incident],
+    ),
+    Condition {
+        // The job whose discovery fails belongs to the default tenant.
+        flags: &["--tenancy.enabled", "--rules.tenant=team"],
+        ..Condition::new("other-tenant", &[AddFailingDiscovery, Incident, Resolve])
+    },
+    Condition {
+        flags: &["--limits.series-max=120"],
+        flood_status: Some(400),
+        ..Condition::new(
+            "series-limit",
+            &[Reported("VarveSeriesRefused"), AddDeadTarget, Incident, Resolve],
+        )
+    },
+    Condition {
+        flags: &["--limits.samples-per-second-max=10"],
+        flood_status: Some(429),
+        ..Condition::new("rate-limit", &[Incident, Resolve])
+    },
+    Condition::new("delete", &[Incident, DeleteSeries, Resolve]),
+];
+
+#[derive(Debug)]
+pub(super) struct Condition {
+    pub(super) name: &'static str,
+    pub(super) steps: &'static [Step],
+    pub(super) flags: &'static [&'static str],
+    /// If set, a sender exceeds a limit during all steps, and must get this status.
+    pub(super) flood_status: Option<u16>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    /// The targets fail, with two short spikes of load. Waits for the pages.
+    Incident,
+    /// The targets are healthy again. Waits for the resolutions.
+    Resolve,
+    /// Stops all nodes.
+    Stop,
+    KillMajority,
+    FillDisks,
+    /// Waits for a built-in alert.
+    Reported(&'static str),
+    /// Stops Prometheus and Alertmanager for so many seconds, and until Varve has been repaired and accepts writes. The next
+    /// incident begins before the repair.
+    Recover(u64),
+    /// Sends an alert to both, as another Prometheus would.
+    PostAlert,
+    /// Replaces the data directories with copies, as if on other machines.
+    MoveDirectories,
+    /// Restores the archive to empty disks.
+    Restore,
+    /// Replaces Varve's rule directory with an empty one.
+    LoseRules,
+    /// Removes `scrape_configs`. Varve restarts; Prometheus reloads, because it would forget its alerts.
+    RemoveJobs,
+    AddFailingDiscovery,
+    AddDeadTarget,
+    /// Deletes a series that no rule reads.
+    DeleteSeries,
+}
+
+impl Condition {
+    const fn new(name: &'static str, steps: &'static [Step]) -> Self {
+        Self { name, steps, flags: &[], flood_status: None }
+    }
+
+    pub(super) fn applies_to(&self, nodes: usize) -> bool {
+        nodes > 1 || !self.steps.contains(&KillMajority)
+    }
+
+    pub(super) fn needs_archive(&self) -> bool {
+        self.steps.contains(&MoveDirectories) || self.steps.contains(&Restore)
+    }
+}
