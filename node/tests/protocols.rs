@@ -1,5 +1,7 @@
 //! OTLP, Influx lines and pushed text, from real client libraries to real nodes.
 
+#[path = "protocols/delta_alerts.rs"]
+mod delta_alerts;
 #[path = "protocols/deltas.rs"]
 mod deltas;
 #[path = "protocols/drop_rules.rs"]
