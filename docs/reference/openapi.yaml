@@ -695,14 +695,14 @@ paths:
       - name: Content-Encoding
         in: header
         description: The compression of the body.
-        schema: { type: string, enum: [snappy] }
+        schema: { type: string, enum: [snappy, zstd] }
     post:
       tags: [Ingestion]
       summary: Remote write 1.0 or 2.0
       description: "Requires the `gateway` role."
       x-permission: write
       requestBody:
-        description: "A Snappy-compressed `WriteRequest`. For 2.0, add `;proto=io.prometheus.write.v2.Request` to the content type."
+        description: "A compressed `WriteRequest`. For 2.0, add `;proto=io.prometheus.write.v2.Request` to the content type."
         required: true
         content: { application/x-protobuf: {} }
       responses:
