@@ -113,7 +113,7 @@ impl ResultRows {
         is_ordered: bool,
         limiter: Arc<QueryLimiter>,
     ) -> Result<Self, Failure> {
-        let SeriesSet { grid, roster, tiles } = set;
+        let SeriesSet { grid, roster, tiles, .. } = set;
         let mut places = vec![];
         for (number, tile) in tiles.iter().enumerate() {
             let view = TileView::new(tile, grid.steps).map_err(|error| error.failure)?;

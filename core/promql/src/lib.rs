@@ -19,6 +19,7 @@ pub mod ast;
 pub mod bind;
 pub mod check;
 pub mod derive;
+pub mod downsampled;
 pub mod expression;
 pub mod fragment;
 pub mod functions;

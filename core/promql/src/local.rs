@@ -7,6 +7,7 @@ use arrow_array::RecordBatch;
 use model::{Histogram, Labels, TimestampMs};
 
 use crate::annotation::Annotation;
+use crate::downsampled::OldestRead;
 use crate::fragment::{Fragment, ScalarOperand};
 use crate::grid::Grid;
 use crate::meter::Meter;
@@ -117,7 +118,9 @@ impl Local<'_> {
             .iter()
             .map(|partitions| partitions.iter().map(|it| SharedRoster::clone(&it.roster)).collect())
             .collect();
-        let context = BindContext { grid: body.grid, removal, rosters: &rosters, sets, is_last };
+        let oldest: Vec<_> = body.fragments.iter().map(OldestRead::of_fragment).collect();
+        let (grid, rosters, oldest) = (body.grid, &rosters[..], &oldest[..]);
+        let context = BindContext { grid, removal, rosters, oldest, sets, is_last };
         let bound = body.tree.bind(&context, self.rt)?;
         let (mut running, mut tiles) = (bound.start(self.rt)?, vec![]);
         for (fragment, partitions) in inboxes.iter().enumerate() {
@@ -134,7 +137,7 @@ impl Local<'_> {
         }
         self.rt.release(bound.table_bytes());
         let roster = SharedRoster::clone(bound.roster());
-        Ok(SeriesSet { grid: body.grid, roster, tiles })
+        Ok(SeriesSet { grid, roster, tiles, oldest: bound.oldest_read() })
     }
 
     fn samples(&self, fragment: &Fragment) -> Result<LocalResult, OpError> {

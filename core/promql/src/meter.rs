@@ -34,6 +34,11 @@ impl<'a> Meter<'a> {
         Self { rt, left: PACE, charged_bytes: 0, pending_bytes: 0 }
     }
 
+    /// The query that it meters.
+    pub(crate) const fn runtime(&self) -> &'a dyn OperatorRuntime {
+        self.rt
+    }
+
     /// Counts a look at so many values.
     ///
     /// # Errors

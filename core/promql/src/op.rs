@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use model::{Failure, FailureKind};
+use model::{Failure, FailureKind, TimestampMs};
 
 use crate::annotation::Annotation;
 use crate::ast::Span;
@@ -35,6 +35,11 @@ pub trait OperatorRuntime: fmt::Debug + Send + Sync {
 
     /// Keeps an annotation for the query's answer; the same one twice is kept once.
     fn annotate(&self, _annotation: Annotation) {}
+
+    /// The newest time for which the sources that have ended gave approximate values from downsampled data.
+    fn approximate_until_ms(&self) -> Option<TimestampMs> {
+        None
+    }
 
     /// Who wants to know what the query does; mostly nobody.
     fn observer(&self) -> Option<&dyn QueryObserver> {

@@ -132,6 +132,11 @@ impl<'a> RowRef<'a> {
         !self.histograms.is_empty() || count_present(self.cells) > 0
     }
 
+    /// Whether there is a value at `step`.
+    pub(crate) fn has_value_at(self, step: usize) -> bool {
+        !matches!(self.at(step), Cell::Absent)
+    }
+
     /// The value at `step`; looks histograms up by bisection, so loops over all steps should walk
     /// along [`Row::histograms`] instead.
     #[must_use]

@@ -3,6 +3,7 @@
 use arrow_array::RecordBatch;
 
 use crate::ast::BinaryOp;
+use crate::downsampled::OldestRead;
 use crate::fragment::ScalarOperand;
 use crate::grid::Grid;
 use crate::kernel::scalar::combine;
@@ -19,6 +20,8 @@ pub struct SeriesSet {
     pub roster: SharedRoster,
     /// Their rows.
     pub tiles: Vec<RecordBatch>,
+    /// What was read for them.
+    pub oldest: OldestRead,
 }
 
 /// What is computed from two scalars.

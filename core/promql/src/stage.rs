@@ -28,6 +28,7 @@ use model::Labels;
 
 use crate::ast::{AggregateOp, BinaryOp, Grouping, Matching, Span};
 use crate::bind::{BucketMap, DuplicateMap, GroupMap, MatchTable, Relabel, SetTable};
+use crate::downsampled::OldestRead;
 use crate::fragment::{Duplicates, Fragment, MapStep, PartialAggregate, ScalarOperand, Window};
 use crate::grid::Grid;
 use crate::observe::StepMapping;
@@ -219,6 +220,8 @@ pub struct BindContext<'a> {
     /// `rosters[f][p]` is the roster that partition `p` sent for fragment `f`; the caller chooses the
     /// order of partitions.
     pub rosters: &'a [Vec<SharedRoster>],
+    /// What each fragment reads.
+    pub oldest: &'a [OldestRead],
     /// What the program's earlier stages have left, by the number of the stage.
     pub sets: &'a [Option<Arc<SeriesSet>>],
     /// Whether this is the query's last stage.
@@ -242,6 +245,7 @@ pub struct BoundStage(Arc<Bound>);
 struct Bound {
     grid: Grid,
     roster: SharedRoster,
+    oldest: OldestRead,
     /// Number of partitions of each fragment.
     partitions: Vec<usize>,
     leaves: Vec<BoundLeaf>,
@@ -293,7 +297,8 @@ enum LeafKind {
 struct BoundNode {
     /// `None` for the output.
     target: Option<Target>,
-    operands: usize,
+    /// What each of its operands reads.
+    operands: Vec<OldestRead>,
     /// Of the rows that it makes.
     steps: usize,
     kind: NodeKind,
@@ -393,11 +398,12 @@ impl FinalStage {
         rt: &dyn OperatorRuntime,
     ) -> Result<BoundStage, OpError> {
         let mut binder = Binder::new(context, rt);
-        let roster = binder.root(self)?;
+        let (roster, oldest) = binder.root(self)?;
         let Binder { leaves, nodes, needs, meter, .. } = binder;
         Ok(BoundStage(Arc::new(Bound {
             grid: context.grid,
             roster,
+            oldest,
             partitions: context.rosters.iter().map(Vec::len).collect(),
             leaves,
             nodes,
@@ -405,17 +411,6 @@ impl FinalStage {
             table_bytes: meter.finish()?,
             explanation: self.to_string(),
         })))
-    }
-}
-
-impl BoundNode {
-    /// The cells that it works with beside rows that it keeps: a row of its own, and the times and
-    /// values of one that windows look at.
-    fn scratch_cells(&self) -> usize {
-        match &self.kind {
-            NodeKind::Window { kind } => self.steps + 2 * kind.grid.steps,
-            _ => self.steps,
-        }
     }
 }
 
@@ -440,6 +435,12 @@ impl BoundStage {
     #[must_use]
     pub fn grid(&self) -> Grid {
         self.0.grid
+    }
+
+    /// What the output is computed from.
+    #[must_use]
+    pub fn oldest_read(&self) -> OldestRead {
+        self.0.oldest
     }
 
     /// What it will hold at least.

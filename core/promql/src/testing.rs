@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use model::{FailureKind, Labels, TenantId};
 
 use crate::ast::{AggregateOp, Grouping, Span};
+use crate::downsampled::OldestRead;
 use crate::fragment::{Fragment, MapStep, PartialAggregate, Selector, Window};
 use crate::grid::Grid;
 use crate::memory::MemorySource;
@@ -78,6 +79,7 @@ pub(crate) fn finish(
         grid,
         removal: NameRemoval::Immediate,
         rosters: &rosters,
+        oldest: &vec![OldestRead::NOTHING; sent.len()],
         sets: &[],
         is_last: true,
     };

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use ::archive::select::{Stretch, TierDays};
 use model::rollup::CutGrid;
 use model::{Day, Tier, TimeRange, TimestampMs};
-use promql::annotation::Annotation;
+use promql::annotation::{Annotation, Level};
 use promql::ast::Span;
 
 /// Other clusters recognize this text ([`thinned_until`]).
@@ -91,6 +91,20 @@ enum Loss {
 pub(crate) fn thinned_until(annotation: &Annotation) -> Option<Day> {
     let (day, rest) = annotation.text.split_once("up to ")?.1.split_once(", ")?;
     Day::parse(day).filter(|_| rest.starts_with(THINNED))
+}
+
+/// If `annotation` says that values are approximate because of downsampling: the last day of these. Shards, the cache and
+/// other clusters all pass annotations on, also those of older versions.
+pub(crate) fn approximate_until(annotation: &Annotation) -> Option<Day> {
+    if annotation.level != Level::Info {
+        return None;
+    }
+    let day_after = |prefix: &str| {
+        let (day, _) = annotation.text.strip_prefix(prefix)?.split_once([' ', ','])?;
+        Day::parse(day)
+    };
+    let last = ["Data up to ", "Some data up to ", "up to "].into_iter().find_map(day_after);
+    last.or_else(|| day_after("Data before ").map(Day::previous))
 }
 
 impl Cover {

@@ -10,6 +10,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use futures::future::try_join_all;
 use futures::stream::StreamExt;
 use model::{Failure, Tenants};
+use promql::downsampled::OldestRead;
 use promql::fragment::Fragment;
 use promql::grid::Grid;
 use promql::meter::Meter;
@@ -177,7 +178,8 @@ impl Execution {
         self.limiter.release(table_bytes - label_bytes);
         let bytes =
             label_bytes + tiles.iter().map(RecordBatch::get_array_memory_size).sum::<usize>();
-        Ok(Computed { set: SeriesSet { grid, roster, tiles }, bytes })
+        let oldest = plan.stage().oldest_read();
+        Ok(Computed { set: SeriesSet { grid, roster, tiles, oldest }, bytes })
     }
 
     /// Asks the partitions for their series, and plans what is computed from them. Without `reads_samples` the plan is
@@ -193,6 +195,7 @@ impl Execution {
         if let Some(start_ms) = fragments.iter().map(|fragment| fragment.needs().start_ms).min() {
             self.shared.cache.enter_archive_from(start_ms, &self.limiter).await?;
         }
+        let oldest: Vec<_> = fragments.iter().map(OldestRead::of_fragment).collect();
         let opened = fragments.into_iter().map(|fragment| self.open(fragment, reads_samples));
         let opened = try_join_all(opened).await?;
         let series = opened.iter().map(|(_, answers)| answers.series()).sum::<usize>();
@@ -202,7 +205,8 @@ impl Execution {
         let rosters = opened.iter().map(|(_, answers)| answers.rosters(&self.limiter));
         let rosters = rosters.collect::<Result<Rosters, OpError>>()?;
         let Binding { sets, removal, is_last, .. } = binding;
-        let context = BindContext { grid, removal, rosters: &rosters, sets, is_last };
+        let context =
+            BindContext { grid, removal, rosters: &rosters, oldest: &oldest, sets, is_last };
         let bound = tree.bind(&context, &*self.limiter)?;
         let leaf = |(fragment, answers): (Fragment, FragmentAnswers)| {
             let leaf = RemoteFragmentExec::new(fragment, answers)?;

@@ -122,6 +122,6 @@ impl Execution {
             shards: self.limiter.recorder().map(QueryRecorder::take_shards).unwrap_or_default(),
         };
         let roster = SharedRoster::clone(stage.roster());
-        Ok((explained, SeriesSet { grid, roster, tiles: vec![] }))
+        Ok((explained, SeriesSet { grid, roster, tiles: vec![], oldest: stage.oldest_read() }))
     }
 }

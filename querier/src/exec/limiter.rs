@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use datafusion::execution::memory_pool::MemoryReservation;
-use model::{Failure, FailureKind, TenantId};
+use model::{Failure, FailureKind, TenantId, TimestampMs};
 use parking_lot::Mutex;
 use promql::account::Account;
 use promql::annotation::{Annotation, AnnotationSet};
@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::query_pool::{QueryMemory, QueryPool};
 use super::recorder::QueryRecorder;
+use crate::archive::approximate_until;
 use crate::cache::CacheUse;
 use crate::engine::admission::AdmissionPermit;
 
@@ -40,6 +41,8 @@ pub(crate) struct QueryLimiter {
     samples: AtomicUsize,
     samples_peak: AtomicUsize,
     annotations: AnnotationSet,
+    /// What the annotations say about downsampled data.
+    approximate_until_ms: Mutex<Option<TimestampMs>>,
     deadline: Instant,
     stop: CancellationToken,
     recorder: Option<QueryRecorder>,
@@ -73,6 +76,7 @@ impl QueryLimiter {
             samples: AtomicUsize::new(0),
             samples_peak: AtomicUsize::new(0),
             annotations: AnnotationSet::default(),
+            approximate_until_ms: Mutex::new(None),
             deadline,
             stop: CancellationToken::new(),
             recorder: None,
@@ -223,7 +227,15 @@ impl OperatorRuntime for QueryLimiter {
     }
 
     fn annotate(&self, annotation: Annotation) {
+        if let Some(day) = approximate_until(&annotation) {
+            let mut until_ms = self.approximate_until_ms.lock();
+            *until_ms = (*until_ms).max(Some(day.end_ms()));
+        }
         self.annotations.add(annotation);
+    }
+
+    fn approximate_until_ms(&self) -> Option<TimestampMs> {
+        *self.approximate_until_ms.lock()
     }
 
     fn observer(&self) -> Option<&dyn QueryObserver> {

@@ -47,6 +47,7 @@ async fn a_plan_is_one_node_over_its_fragments() {
         grid,
         removal: NameRemoval::Immediate,
         rosters: &[answers.rosters(&limiter).unwrap()],
+        oldest: &[promql::downsampled::OldestRead::of_fragment(&fragment)],
         sets: &[],
         is_last: true,
     };

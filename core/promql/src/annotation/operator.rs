@@ -1,6 +1,6 @@
 //! What is said about operators and aggregations.
 
-use super::Annotation;
+use super::{Annotation, Level};
 use crate::ast::Span;
 
 /// An operator has no result for two kinds of values, each `float` or `histogram`.
@@ -28,4 +28,12 @@ pub fn ignored_histogram(span: Span, aggregation: &str) -> Annotation {
 pub fn mixed_group(span: Span) -> Annotation {
     let text = "encountered a mix of histograms and floats for aggregation";
     Annotation::warning(span, text)
+}
+
+/// An operator that needs unique series has chosen among [downsampled](crate::downsampled) ones. Prometheus has no such text.
+#[must_use]
+pub fn overlapping_series() -> Annotation {
+    let text = "several series match where only one is allowed; downsampled data does not show whether they \
+                existed at the same time, so the one that appeared last was used";
+    Annotation { level: Level::Warning, text: text.to_owned(), span: None }
 }

@@ -151,7 +151,7 @@ pub(super) fn apply(
         tiles.push(tile);
         Ok(())
     })?;
-    Ok(SeriesSet { grid: set.grid, roster, tiles })
+    Ok(SeriesSet { grid: set.grid, roster, tiles, oldest: set.oldest })
 }
 
 /// Gives `out` the rows of series 0, 1, 2, … in tiles of `builder`, which has one column of cells.

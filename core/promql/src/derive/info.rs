@@ -10,8 +10,10 @@ use std::sync::Arc;
 use model::{FailureKind, Labels, LabelsBuilder, Matcher};
 
 use super::InfoJoin;
+use crate::annotation::operator::overlapping_series;
+use crate::downsampled::Run;
 use crate::meter::Meter;
-use crate::op::OpError;
+use crate::op::{OpError, OperatorRuntime};
 use crate::roster::{Roster, SharedRoster, labels_bytes};
 use crate::row::{Cell, Row};
 use crate::series_set::SeriesSet;
@@ -30,12 +32,22 @@ type Infos<'a> = BTreeMap<&'a str, Newest>;
 struct Newest {
     series: Vec<u32>,
     times_s: Vec<f64>,
+    /// Only for downsampled steps, where each series seems to have a sample at the time of the step.
+    runs: Vec<Option<Run>>,
+}
+
+/// Conflicts at the first `steps` steps are not errors, because these are [downsampled](crate::downsampled).
+#[derive(Clone, Copy)]
+struct Tolerance<'a> {
+    steps: usize,
+    rt: &'a dyn OperatorRuntime,
 }
 
 /// What a series is called with the labels of its infos. These mostly stay the same from step to step.
 struct Enriched<'a> {
     labels: &'a Labels,
     infos: Option<&'a Infos<'a>>,
+    tolerance: Tolerance<'a>,
     /// The info series of the step before, and the name that came of them.
     last: Option<(Vec<u32>, Option<Labels>)>,
 }
@@ -52,8 +64,11 @@ pub(super) fn apply(
     let (asked, present) = asked(base)?;
     let others: Vec<&Labels> = present.into_iter().filter(|labels| !is_info(labels)).collect();
     check_numbers(infos, &others)?;
-    let known = known(times, &others, &asked, meter)?;
-    let mut results = Results { steps: base.grid.steps, ..Results::default() };
+    let (rt, oldest) = (meter.runtime(), base.oldest.and(times.oldest));
+    let tolerance = Tolerance { steps: times.oldest.approximate_steps(rt), rt };
+    let known = known(times, &others, &asked, tolerance, meter)?;
+    let (steps, approximate_steps) = (base.grid.steps, oldest.approximate_steps(rt));
+    let mut results = Results { steps, approximate_steps, ..Results::default() };
     let mut row = Row::default();
     for tile in &base.tiles {
         let view = TileView::new(tile, base.grid.steps)?;
@@ -62,7 +77,8 @@ pub(super) fn apply(
             let labels = &base.roster.series[*series as usize];
             let is_leaving = base.roster.is_leaving(*series as usize);
             let passes = is_info(labels);
-            let mut enriched = Enriched { labels, infos: known.get(&target(labels)), last: None };
+            let infos = known.get(&target(labels));
+            let mut enriched = Enriched { labels, infos, tolerance, last: None };
             for step in 0..row.steps() {
                 meter.values(STEP_COST)?;
                 let value = row.at(step);
@@ -80,7 +96,7 @@ pub(super) fn apply(
             }
         }
     }
-    results.into_set(base)
+    Ok(SeriesSet { oldest, ..results.into_set(base)? })
 }
 
 /// What finding the place of a value costs, beside looking at it.
@@ -109,10 +125,12 @@ fn known<'a>(
     times: &'a SeriesSet,
     base: &[&Labels],
     asked: &[bool],
+    tolerance: Tolerance<'_>,
     meter: &mut Meter<'_>,
 ) -> Result<HashMap<Labels, Infos<'a>>, OpError> {
     let mut all: HashMap<Labels, Infos<'a>> = HashMap::new();
     let (wanted, steps) = (Wanted::by(base), times.grid.steps);
+    let (approximate_steps, mut row) = (tolerance.steps.min(steps), Row::default());
     for tile in &times.tiles {
         let view = TileView::new(tile, steps)?;
         for (i, series) in view.series().iter().enumerate() {
@@ -125,27 +143,45 @@ fn known<'a>(
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => {
                     meter.charge(steps * (size_of::<u32>() + size_of::<f64>()))?;
+                    meter.charge(approximate_steps * size_of::<Option<Run>>())?;
                     let (series, times_s) = (vec![NOBODY; steps], vec![f64::NAN; steps]);
-                    entry.insert(Newest { series, times_s })
+                    entry.insert(Newest { series, times_s, runs: vec![None; approximate_steps] })
                 }
             };
+            let mut runs = vec![];
+            if approximate_steps > 0 {
+                view.copy_row(i, &mut row)?;
+                runs = Run::all(row.as_ref());
+            }
             for step in (0..steps).filter(|step| asked[*step]) {
                 let Some(time_s) = view.cell(i, step) else { continue };
-                newest.offer(step, *series, time_s, &times.roster)?;
+                let run = runs.get(step).copied().flatten();
+                newest.offer(step, *series, (time_s, run), &times.roster, tolerance)?;
             }
         }
     }
     Ok(all)
 }
 
+impl Tolerance<'_> {
+    /// Whether a conflict at `step` is tolerated, in which case it warns.
+    fn accepts(self, step: usize) -> bool {
+        if step < self.steps {
+            self.rt.annotate(overlapping_series());
+        }
+        step < self.steps
+    }
+}
+
 impl Newest {
-    /// Keeps the newest.
+    /// Keeps the newest, and of equally new ones the most plausible.
     fn offer(
         &mut self,
         step: usize,
         series: u32,
-        time_s: f64,
+        (time_s, run): (f64, Option<Run>),
         roster: &Roster,
+        tolerance: Tolerance<'_>,
     ) -> Result<(), OpError> {
         let (other, other_s) = (self.series[step], self.times_s[step]);
         if other != NOBODY && other_s > time_s {
@@ -153,15 +189,21 @@ impl Newest {
         }
         #[expect(clippy::float_cmp, reason = "both are whole milliseconds")]
         if other != NOBODY && other_s == time_s {
-            return Err(wrong(format!(
-                "found duplicate series for info metric: existing {} @ {}, new {} @ {}",
-                roster.series[other as usize],
-                other_s * 1_000.0,
-                roster.series[series as usize],
-                time_s * 1_000.0,
-            )));
+            let [existing, new] = [other, series].map(|it| &roster.series[it as usize]);
+            if !tolerance.accepts(step) {
+                let at_ms = time_s * 1_000.0;
+                return Err(wrong(format!(
+                    "found duplicate series for info metric: existing {existing} @ {at_ms}, new {new} @ {at_ms}"
+                )));
+            }
+            if (run, new) < (self.runs[step], existing) {
+                return Ok(());
+            }
         }
         (self.series[step], self.times_s[step]) = (series, time_s);
+        if let Some(kept) = self.runs.get_mut(step) {
+            *kept = run;
+        }
         Ok(())
     }
 }
@@ -183,8 +225,12 @@ impl Enriched<'_> {
         }
         let infos: Vec<u32> = newest.collect();
         let labels = infos.iter().map(|series| &roster.series[*series as usize]);
-        let named = enriched(self.labels, labels, data)?;
-        self.last = Some((infos, named.clone()));
+        let (named, conflict) = enriched(self.labels, labels, data);
+        match conflict {
+            None => self.last = Some((infos, named.clone())),
+            Some(_) if self.tolerance.accepts(step) => {}
+            Some(name) => return Err(wrong(format!("conflicting label: {name}"))),
+        }
         Ok(named)
     }
 }
@@ -236,15 +282,16 @@ fn target(labels: &Labels) -> Labels {
 }
 
 /// The labels of a series with those of its infos; `None` when it has no info although the matchers
-/// ask for one.
+/// ask for one. Also returns the first label on which infos disagree, which keeps its first value.
 fn enriched<'a>(
     labels: &Labels,
     infos: impl ExactSizeIterator<Item = &'a Labels>,
     data: &[Matcher],
-) -> Result<Option<Labels>, OpError> {
+) -> (Option<Labels>, Option<&'a str>) {
     if infos.len() == 0 {
-        return Ok(data.iter().all(Matcher::matches_empty).then(|| labels.clone()));
+        return (data.iter().all(Matcher::matches_empty).then(|| labels.clone()), None);
     }
+    let mut conflict = None;
     let mut added: BTreeMap<&str, &str> = BTreeMap::new();
     for (name, value) in infos.flat_map(Labels::iter) {
         let is_asked_for = data.is_empty() || data.iter().any(|it| it.name() == name);
@@ -252,9 +299,8 @@ fn enriched<'a>(
             continue;
         }
         if added.get(name).is_some_and(|other| *other != value) {
-            return Err(wrong(format!("conflicting label: {name}")));
-        }
-        if labels.get(name).is_none() {
+            conflict = conflict.or(Some(name));
+        } else if labels.get(name).is_none() {
             added.insert(name, value);
         }
     }
@@ -262,13 +308,14 @@ fn enriched<'a>(
     for (name, value) in added {
         builder.set(name, value);
     }
-    Ok(Some(builder.build()))
+    (Some(builder.build()), conflict)
 }
 
 /// The rows of the results.
 #[derive(Default)]
 struct Results {
     steps: usize,
+    approximate_steps: usize,
     places: HashMap<Labels, usize>,
     series: Vec<Labels>,
     leaving: Vec<bool>,
@@ -298,6 +345,10 @@ impl Results {
         };
         let row = &mut self.rows[place];
         if !matches!(row.at(step), Cell::Absent) {
+            let tolerance = Tolerance { steps: self.approximate_steps, rt: meter.runtime() };
+            if tolerance.accepts(step) {
+                return Ok(());
+            }
             return Err(wrong("vector cannot contain metrics with the same labelset".to_owned()));
         }
         match value {
@@ -328,7 +379,7 @@ impl Results {
         }
         let leaving = if self.leaving.contains(&true) { self.leaving } else { vec![] };
         let roster = SharedRoster::new(Roster { series: self.series, leaving });
-        Ok(SeriesSet { grid: base.grid, roster, tiles })
+        Ok(SeriesSet { grid: base.grid, roster, tiles, oldest: base.oldest })
     }
 }
 

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use super::join::Join;
 use super::node::{RowNode, Rows};
-use crate::ast::{BinaryOp, Span};
+use crate::ast::{BinaryOp, MatchCardinality, Span};
 use crate::bind::{MatchGroup, MatchTable};
+use crate::downsampled::OldestRead;
 use crate::kernel::element::{OperatorAnnotations, combine};
 use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
@@ -21,6 +22,8 @@ use crate::tile::is_absent;
 pub(super) struct BinaryNode {
     operator: Operator,
     table: Arc<MatchTable>,
+    /// What the many side and the one side read.
+    oldest: [OldestRead; 2],
     /// Rows that wait.
     rows: Sides,
     /// What is computed at the end.
@@ -50,6 +53,8 @@ pub(super) struct Sides {
     /// At which steps the many side has any value at all; kept only when the one side has
     /// duplicates, which matter at no other steps.
     pub(super) many_steps: Vec<bool>,
+    /// How many of the first steps of the many side are downsampled; known at the end.
+    pub(super) many_approximate_steps: usize,
 }
 
 /// A result to be computed.
@@ -81,14 +86,22 @@ impl Operator {
 }
 
 impl BinaryNode {
-    pub(super) fn new(operator: Operator, table: Arc<MatchTable>, steps: usize) -> Self {
+    pub(super) fn new(
+        operator: Operator,
+        table: Arc<MatchTable>,
+        operands: &[OldestRead],
+        steps: usize,
+    ) -> Self {
+        let many = usize::from(table.is_swapped());
+        let oldest = [operands[many], operands[1 - many]];
         let rows = Sides {
             many: Rows::new(steps, table.many.len()),
             one: Rows::new(steps, table.one.len()),
             many_steps: vec![false; if table.has_several_ones { steps } else { 0 }],
+            many_approximate_steps: 0,
         };
         let scratch = Row::absent(steps);
-        Self { operator, table, rows, pairs: vec![], join: None, scratch, pair_bytes: 0 }
+        Self { operator, table, oldest, rows, pairs: vec![], join: None, scratch, pair_bytes: 0 }
     }
 
     fn take_many(
@@ -160,6 +173,30 @@ impl BinaryNode {
         (group.is_simple() && !has_filling).then(|| group.variants[0].ones[0])
     }
 
+    /// Where a side must be unique and is [downsampled](crate::downsampled), keeps one series of each group at each step.
+    /// With a group modifier, the many side conflicts only in equal results, which the next operator merges.
+    fn resolve_overlaps(&mut self, meter: &mut Meter<'_>) -> Result<(), OpError> {
+        let [many_steps, one_steps] = self.oldest.map(|it| it.approximate_steps(meter.runtime()));
+        self.rows.many_approximate_steps = many_steps;
+        if many_steps == 0 && one_steps == 0 {
+            return Ok(());
+        }
+        let table = &self.table;
+        let is_one_to_one = table.matching.cardinality == MatchCardinality::OneToOne;
+        for group in &table.groups {
+            if is_one_to_one && group.many.len() > 1 {
+                self.rows.many.keep_most_plausible(&group.many, many_steps, meter)?;
+            }
+            if group.has_several_ones() {
+                let ones = group.variants.iter().flat_map(|variant| variant.ones.iter().copied());
+                let mut ones: Vec<u32> = ones.collect();
+                meter.sort_by(&mut ones, |a, b| table.compare_ones(*a, *b))?;
+                self.rows.one.keep_most_plausible(&ones, one_steps, meter)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Lists the results of a group; none of a simple one, whose result has passed on already.
     fn list(&mut self, group: usize, meter: &mut Meter<'_>) -> Result<(), OpError> {
         let of = &self.table.groups[group];
@@ -197,6 +234,7 @@ impl RowNode for BinaryNode {
 
     fn close(&mut self, rt: &dyn OperatorRuntime) -> Result<usize, OpError> {
         let mut meter = Meter::new(rt);
+        self.resolve_overlaps(&mut meter)?;
         Join::check_ones(&self.table, &self.rows, &mut meter)?;
         for group in 0..self.table.groups.len() {
             self.list(group, &mut meter)?;

@@ -9,6 +9,7 @@ use super::{
 use crate::bind::{
     DuplicateMap, GroupMap, Relabel, drop_names, remove_leaving, roster_without_name,
 };
+use crate::downsampled::OldestRead;
 use crate::fragment::{Duplicates, MapStep};
 use crate::grid::Grid;
 use crate::meter::Meter;
@@ -31,6 +32,7 @@ pub(super) struct Producer {
     pub(super) roster: SharedRoster,
     /// How many rows will come at least.
     pub(super) rows: usize,
+    oldest: OldestRead,
     from: Source,
 }
 
@@ -49,6 +51,10 @@ impl Producer {
     fn with_rows(self, rows: usize) -> Self {
         Self { rows, ..self }
     }
+
+    fn reading(self, oldest: OldestRead) -> Self {
+        Self { oldest, ..self }
+    }
 }
 
 impl<'a> Binder<'a> {
@@ -64,16 +70,19 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// Binds a whole tree and returns the series of its results; names that were to leave at the end
-    /// leave.
-    pub(super) fn root(&mut self, stage: &FinalStage) -> Result<SharedRoster, OpError> {
+    /// Binds a whole tree and returns the series of its results and what it reads. Names whose removal is
+    /// delayed are removed.
+    pub(super) fn root(
+        &mut self,
+        stage: &FinalStage,
+    ) -> Result<(SharedRoster, OldestRead), OpError> {
         let mut root = self.bind(stage)?;
         if self.context.is_last && root.roster.leaving.contains(&true) {
             root.roster = remove_leaving(&root.roster, &mut self.meter)?;
             root = self.unique(root, false)?;
         }
         self.keeps(root.rows);
-        Ok(root.roster)
+        Ok((root.roster, root.oldest))
     }
 
     /// So many rows of the present grid will be held together.
@@ -89,7 +98,8 @@ impl<'a> Binder<'a> {
                 Some(Some(set)) => {
                     let rows = set.tiles.iter().map(|tile| tile.num_rows()).sum();
                     let leaf = LeafKind::Set(Arc::clone(set));
-                    Ok(self.leaf(SharedRoster::clone(&set.roster), leaf).with_rows(rows))
+                    let all = self.leaf(SharedRoster::clone(&set.roster), leaf);
+                    Ok(all.with_rows(rows).reading(set.oldest))
                 }
                 _ => Ok(self.leaf(SharedRoster::default(), LeafKind::Nothing)),
             },
@@ -126,7 +136,8 @@ impl<'a> Binder<'a> {
             FinalStage::Broadcast { grid, inner } => {
                 let inner = self.on_grid(*grid, inner)?;
                 let (roster, rows) = (SharedRoster::clone(&inner.roster), inner.rows);
-                Ok(self.node(&[inner], roster, NodeKind::Broadcast).with_rows(rows))
+                let oldest = inner.oldest.broadcast();
+                Ok(self.node(&[inner], roster, NodeKind::Broadcast).with_rows(rows).reading(oldest))
             }
             FinalStage::Subquery { grid, inner, .. } => {
                 let inner = self.on_grid(*grid, inner)?;
@@ -156,7 +167,7 @@ impl<'a> Binder<'a> {
                 let (op, span, groups) = (*op, *span, roster.len());
                 let (fragment, metric) = (*fragment, metric.clone());
                 let merge = LeafKind::Merge { fragment, op, span, metric, groups, of };
-                Ok(self.leaf(roster, merge))
+                Ok(self.leaf(roster, merge).reading(self.context.oldest[fragment]))
             }
             FinalStage::Series { fragment, duplicates, is_leaving, is_whole } => {
                 let (roster, offsets) = self.joined(*fragment, *is_leaving)?;
@@ -164,7 +175,8 @@ impl<'a> Binder<'a> {
                 let cells = rows.saturating_mul(self.grid.steps);
                 self.needs.cells = self.needs.cells.saturating_add(cells);
                 let leaf = LeafKind::Series { fragment: *fragment, offsets };
-                let all = self.leaf(roster, leaf).with_rows(rows);
+                let oldest = self.context.oldest[*fragment];
+                let all = self.leaf(roster, leaf).with_rows(rows).reading(oldest);
                 match duplicates {
                     Duplicates::None => Ok(all),
                     Duplicates::Merge => self.unique(all, false),
@@ -233,7 +245,9 @@ impl<'a> Binder<'a> {
             counted: *counted,
             roster: SharedRoster::clone(&inner.roster),
         };
-        let result = self.node(&[inner], roster, NodeKind::Window { kind: Arc::new(kind) });
+        let oldest = inner.oldest.windows(*grid, *reference, window.width_ms());
+        let kind = NodeKind::Window { kind: Arc::new(kind) };
+        let result = self.node(&[inner], roster, kind).reading(oldest);
         if drops_name { self.unique_now(result, true) } else { Ok(result) }
     }
 
@@ -272,7 +286,8 @@ impl<'a> Binder<'a> {
 
     pub(super) fn leaf(&mut self, roster: SharedRoster, kind: LeafKind) -> Producer {
         self.leaves.push(BoundLeaf { target: None, steps: self.grid.steps, kind });
-        Producer { roster, rows: 0, from: Source::Leaf(self.leaves.len() - 1) }
+        let from = Source::Leaf(self.leaves.len() - 1);
+        Producer { roster, rows: 0, oldest: OldestRead::NOTHING, from }
     }
 
     pub(super) fn node(
@@ -289,8 +304,9 @@ impl<'a> Binder<'a> {
                 Source::Node(node) => self.nodes[node].target = target,
             }
         }
-        let (operands, steps) = (operands.len(), self.grid.steps);
-        self.nodes.push(BoundNode { target: None, operands, steps, kind });
-        Producer { roster, rows: 0, from: Source::Node(at) }
+        let operands: Vec<OldestRead> = operands.iter().map(|it| it.oldest).collect();
+        let oldest = operands.iter().copied().fold(OldestRead::NOTHING, OldestRead::and);
+        self.nodes.push(BoundNode { target: None, operands, steps: self.grid.steps, kind });
+        Producer { roster, rows: 0, oldest, from: Source::Node(at) }
     }
 }

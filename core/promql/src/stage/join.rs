@@ -139,7 +139,7 @@ impl Join {
                 self.taken.push((result, vec![false; one.steps()]));
             }
             let taken = &mut self.taken[place].1;
-            for step in (0..one.steps()).filter(defined) {
+            for step in (rows.many_approximate_steps..one.steps()).filter(defined) {
                 if std::mem::replace(&mut taken[step], true) {
                     return Err(table.several_matches());
                 }

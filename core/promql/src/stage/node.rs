@@ -2,8 +2,11 @@
 
 use hashbrown::HashMap;
 
+use crate::annotation::operator::overlapping_series;
+use crate::downsampled::{Run, retain_steps};
 use crate::fragment::MapStep;
 use crate::kernel::map::map_row;
+use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
 use crate::row::{Row, RowRef, StepHistogram};
 use crate::tile::rows_per_tile;
@@ -77,6 +80,41 @@ impl Rows {
             histograms: HashMap::new(),
             reserved_bytes: 0,
         }
+    }
+
+    /// At each of the first `steps` steps, leaves a value only to the most plausible of `series`; of equal ones, to the
+    /// last. Warns if that removes any.
+    pub(super) fn keep_most_plausible(
+        &mut self,
+        series: &[u32],
+        steps: usize,
+        meter: &mut Meter<'_>,
+    ) -> Result<(), OpError> {
+        let mut best: Vec<(Option<Run>, u32)> = vec![(None, 0); steps.min(self.steps)];
+        let mut overlap = false;
+        for candidate in series {
+            meter.values(self.steps)?;
+            let runs = self.get(*candidate).map(Run::all).unwrap_or_default();
+            for (best, run) in best.iter_mut().zip(runs).filter(|(_, run)| run.is_some()) {
+                overlap |= best.0.is_some();
+                if run >= best.0 {
+                    *best = (run, *candidate);
+                }
+            }
+        }
+        if !overlap {
+            return Ok(());
+        }
+        meter.runtime().annotate(overlapping_series());
+        let mut row = Row::default();
+        for candidate in series {
+            meter.values(self.steps)?;
+            let Some(kept) = self.get(*candidate) else { continue };
+            row.copy_from(kept);
+            retain_steps(&mut row, |step| best.get(step).is_none_or(|it| it.1 == *candidate));
+            self.replace(*candidate, row.as_ref(), meter.runtime())?;
+        }
+        Ok(())
     }
 
     /// Keeps a copy of `row`.

@@ -7,7 +7,7 @@ use arrow_array::RecordBatch;
 
 use super::node::RowNode;
 use super::traced::TracedNode;
-use super::{Bound, BoundNode, LeafKind, Target};
+use super::{Bound, BoundNode, LeafKind, NodeKind, Target};
 use crate::ast::{AggregateOp, Span};
 use crate::kernel::aggregate::{AggregateAnnotations, GroupStates};
 use crate::meter::Meter;
@@ -52,6 +52,17 @@ struct RunningNode {
     node: Box<dyn RowNode>,
 }
 
+impl BoundNode {
+    /// The cells that it works with beside rows that it keeps: a row of its own, and the times and
+    /// values of one that windows look at.
+    fn scratch_cells(&self) -> usize {
+        match &self.kind {
+            NodeKind::Window { kind } => self.steps + 2 * kind.grid.steps,
+            _ => self.steps,
+        }
+    }
+}
+
 impl RunningStage {
     pub(super) fn start(bound: Arc<Bound>, rt: &dyn OperatorRuntime) -> Result<Self, OpError> {
         let steps = bound.grid.steps;
@@ -76,11 +87,11 @@ impl RunningStage {
         let row_bytes = (row_cells + rows_per_tile(steps) * steps) * size_of::<f64>();
         rt.reserve(row_bytes)?;
         let nodes = bound.nodes.iter().enumerate().map(|(number, node)| {
-            let mut running = node.kind.start(node.steps, rt)?;
+            let mut running = node.kind.start(node.steps, &node.operands, rt)?;
             if rt.observer().is_some() {
                 running = Box::new(TracedNode::new(number, running));
             }
-            Ok(RunningNode { open: node.operands, node: running })
+            Ok(RunningNode { open: node.operands.len(), node: running })
         });
         let nodes = nodes.collect::<Result<_, OpError>>()?;
         let (row, output) = (Row::absent(steps), TileBuilder::for_series(steps));

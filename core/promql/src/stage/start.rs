@@ -15,10 +15,11 @@ use super::quantile::QuantileNode;
 use super::set::SetNode;
 use super::sort::SortNode;
 use super::topk::TopkNode;
-use super::unique::UniqueNode;
+use super::unique::{Overlaps, UniqueNode};
 use super::window::WindowNode;
 use crate::ast::{AggregateOp, Span};
 use crate::bind::GroupMap;
+use crate::downsampled::OldestRead;
 use crate::fragment::{PartialTopk, ScalarOperand};
 use crate::kernel::aggregate::{AggregateAnnotations, GroupStates};
 use crate::kernel::element::OperatorAnnotations;
@@ -35,6 +36,7 @@ impl NodeKind {
     pub(super) fn start(
         &self,
         steps: usize,
+        operands: &[OldestRead],
         rt: &dyn OperatorRuntime,
     ) -> Result<Box<dyn RowNode>, OpError> {
         Ok(match self {
@@ -45,6 +47,8 @@ impl NodeKind {
                 names: Arc::clone(names),
                 rows: Rows::new(steps, map.sharers.len()),
                 firsts: HashMap::new(),
+                oldest: operands[0],
+                overlaps: Overlaps::default(),
             }),
             Self::Aggregate { op, span, series, map } => Box::new(AggregateNode {
                 map: Arc::clone(map),
@@ -57,7 +61,7 @@ impl NodeKind {
             Self::Binary { op, is_bool, span, table } => {
                 let annotations = OperatorAnnotations::default();
                 let operator = Operator { op: *op, is_bool: *is_bool, span: *span, annotations };
-                Box::new(BinaryNode::new(operator, Arc::clone(table), steps))
+                Box::new(BinaryNode::new(operator, Arc::clone(table), operands, steps))
             }
             Self::SetOperator { op, table } => {
                 Box::new(SetNode::new(*op, Arc::clone(table), steps))

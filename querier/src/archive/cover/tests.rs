@@ -204,3 +204,17 @@ proptest! {
         prop_assert_eq!(cover.annotation(Span::new(0, 1)).is_none(), is_exact);
     }
 }
+
+#[test]
+fn the_last_approximate_day_is_read_from_each_annotation() {
+    let (until, span) = (Day(DAYS.start), Span::default());
+    for loss in [Loss::Sketched, Loss::Shared, Loss::Widened, Loss::Thinned] {
+        let approximation = Some(Approximation { tier: Tier::OneHour, until, loss });
+        let cover = Cover { approximation, estimated: Some(until), ..Cover::default() };
+        for annotation in [cover.annotation(span), cover.estimate_annotation(span)] {
+            assert_eq!(approximate_until(&annotation.unwrap()), Some(until), "{loss:?}");
+        }
+    }
+    let other = promql::annotation::range::possibly_no_counter(span, &format!("up to {until}, "));
+    assert_eq!(approximate_until(&other), None);
+}

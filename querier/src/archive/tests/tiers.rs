@@ -6,6 +6,7 @@ mod floats;
 mod imported;
 mod month;
 mod old_graphs;
+mod rollbacks;
 mod shards;
 mod sql_tables;
 

@@ -56,7 +56,7 @@ fn two_years() -> History {
 }
 
 /// Archives the days of `ages`, and keeps each in the tiers whose default retention has not ended.
-async fn downsampled(history: &History, ages: &[i64]) -> Sides {
+pub(super) async fn downsampled(history: &History, ages: &[i64]) -> Sides {
     let mut sides = Sides::new(history, history, 1, features(false));
     for age in ages {
         let day = Day(Day::of(MIDNIGHT * 1000).0 - age);
@@ -90,7 +90,7 @@ fn panels() -> BTreeSet<String> {
 }
 
 /// Of a native histogram, a point has the count.
-fn lines((status, body): &(u16, Bytes)) -> Lines {
+pub(super) fn lines((status, body): &(u16, Bytes)) -> Lines {
     assert_eq!(*status, 200, "{}", text(body));
     let line = |of: &Value| {
         let points = [&of["values"], &of["histograms"]].into_iter().filter_map(Value::as_array);
