@@ -1,8 +1,8 @@
 //! The conditions: for each, the flags of the nodes, and what happens to them.
 
 use self::Step::{
-    AddDeadTarget, AddFailingDiscovery, DeleteSeries, FillDisks, Incident, KillMajority, LoseRules,
-    MoveDirectories, PostAlert, Recover, RemoveJobs, Reported, Resolve, Restore, Stop,
+    AddDeadTarget, AddFailingDiscovery, DeleteSeries, FillDisks, Healthy, Incident, KillMajority,
+    LoseRules, MoveDirectories, PostAlert, Recover, RemoveJobs, Reported, Resolve, Restore, Stop,
 };
 
 pub(super) const CONDITIONS: &[Condition] = &[
@@ -25,7 +25,7 @@ pub(super) const CONDITIONS: &[Condition] = &[
         "moved-directory",
         &[Stop, MoveDirectories, Recover(0), Incident, Resolve, Stop, Recover(0), Incident],
     ),
-    Condition::new("restore", &[Stop, Restore, Recover(0), Incident, Resolve]),
+    Condition::new("restore", &[Stop, Restore, Recover(0), Healthy, Incident, Resolve]),
     Condition::new(
         "rules-without-file",
         &[Stop, LoseRules, Recover(0), Incident, Resolve, Reported("VarveRulesWithoutFile")],
@@ -86,6 +86,8 @@ pub(super) enum Step {
     MoveDirectories,
     /// Restores the archive to empty disks.
     Restore,
+    /// Waits until the cluster reports no problem. A restore is an outage until then.
+    Healthy,
     /// Replaces Varve's rule directory with an empty one.
     LoseRules,
     /// Removes `scrape_configs`. Varve restarts; Prometheus reloads, because it would forget its alerts.

@@ -109,7 +109,7 @@ impl Trial {
     fn start(&mut self) -> anyhow::Result<()> {
         self.configure()?;
         self.start_nodes()?;
-        self.site.run("cluster status --wait=2m", [format!("--url={}", self.site.urls()[0])])?;
+        self.await_health()?;
         self.reference.start()?;
         self.await_firing(&[])
     }
@@ -135,6 +135,7 @@ impl Trial {
             Step::PostAlert => self.post_alert(),
             Step::MoveDirectories => self.move_directories(),
             Step::Restore => self.restore(),
+            Step::Healthy => self.await_health(),
             Step::LoseRules => {
                 fs::rename(self.path("rules"), self.path("rules.lost"))?;
                 Ok(fs::create_dir(self.path("rules"))?)
@@ -225,6 +226,10 @@ impl Trial {
         succeed(QueryClient::new(&self.reference.prometheus.url).post("/-/reload"))?;
         self.standing = vec![WATCHDOG, "Absent"];
         self.await_firing(&[])
+    }
+
+    fn await_health(&self) -> anyhow::Result<()> {
+        self.site.run("cluster status --wait=2m", [format!("--url={}", self.site.urls()[0])])
     }
 
     /// Waits until exactly the standing alerts and `others` are firing, by the notifications of both.
