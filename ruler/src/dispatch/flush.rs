@@ -76,11 +76,13 @@ impl TenantAlerts {
     /// What a group's receiver has to be told. `None` if the group has ended: nothing fires, and everybody knows.
     pub(super) fn flush(&self, id: &GroupId, mut terms: FlushTerms) -> Option<Flush> {
         let group = self.group(id)?;
-        terms.firing_only |= terms.outage.is_some_and(|outage| {
-            self.alerts_of(group).any(|(_, held)| held.has_expired_in(outage, terms.at_ms))
-        });
         let (route, receiver) = self.routing.route(id.route)?;
-        let alerts = self.alerts_to_tell(group, receiver, terms);
+        let mut alerts = self.alerts_to_tell(group, receiver, terms);
+        let has_expired = |outage| alerts.iter().any(|it| it.has_expired_in(outage, terms.at_ms));
+        if terms.outage.is_some_and(has_expired) {
+            terms.firing_only = true;
+            alerts = self.alerts_to_tell(group, receiver, terms);
+        }
         if alerts.is_empty() {
             return None;
         }
