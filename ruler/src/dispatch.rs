@@ -20,7 +20,7 @@ mod notice_log;
 mod notifier;
 pub(crate) mod posted;
 mod posted_configuration;
-pub(crate) mod posting;
+mod posting;
 mod renewals;
 mod routing;
 pub(crate) mod silencing;
@@ -39,7 +39,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use chassis::{Context, Routes};
 use cluster::records::{Condition, Fence, RecordWrite, RecordWriteError, Records, RulerLease};
 use futures::future::select;
@@ -52,11 +51,11 @@ pub(crate) use self::builtin_alerts::BuiltinUpdate;
 pub(crate) use self::posted_configuration::{HeldConfiguration, PostedConfiguration};
 pub(crate) use self::posting::TooManyAlerts;
 pub use self::routing::AlertmanagerFile;
+pub(crate) use self::routing::unconfigured_record;
 
 use self::delivery::{Connect, Services};
 use self::notifier::Notifier;
 use self::renewals::Renewals;
-use self::routing::Routing;
 use self::stand_in::StandIn;
 use self::store::{AlertStore, RecordKind, Tenant};
 use self::tenant_dispatcher::TenantDispatcher;
@@ -65,7 +64,8 @@ use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
 use crate::outages::Outages;
 use crate::proposal::Proposer;
-use crate::role::RulerParts;
+use crate::records::read_record;
+use crate::role::{RulerParts, spawn};
 use crate::send::SenderMetrics;
 
 /// What the log says where alerts are only shown.
@@ -285,7 +285,7 @@ impl Dispatcher {
         let key = RecordKind::Notify.key(tenant, &[]);
         let write = RecordWrite {
             conditions: vec![Condition { key: key.clone(), revision: 0 }],
-            puts: vec![(key, Routing::unconfigured_record())],
+            puts: vec![(key, unconfigured_record())],
             ..RecordWrite::default()
         };
         match self.parts.records.write(write).await {
@@ -300,11 +300,6 @@ impl Dispatcher {
     }
 }
 
-/// The value of a record that has a tenant's alerts be looked after although nobody is told.
-pub(crate) fn unconfigured_record() -> Bytes {
-    Routing::unconfigured_record()
-}
-
 /// Whether the cluster has receivers for a tenant. Waits for a quorum.
 ///
 /// # Errors
@@ -315,21 +310,10 @@ pub(crate) async fn is_configured(
 ) -> Result<bool, Failure> {
     let (key, deadline) = (RecordKind::Notify.key(tenant, &[]), Instant::now() + QUORUM_TIMEOUT);
     loop {
-        match records.read(&key).await {
-            Ok(found) => {
-                let mut own = found.records.iter().filter(|record| *record.key == *key);
-                return Ok(own.any(|record| record.value != unconfigured_record()));
-            }
+        match read_record(records, &key).await {
+            Ok(found) => return Ok(found.is_some_and(|it| it.value != unconfigured_record())),
             Err(failure) if Instant::now() >= deadline => return Err(failure),
             Err(_) => chassis::jitter::sleep(Duration::from_secs(1)).await,
         }
     }
-}
-
-/// Runs `work` until it is over, or the node stops.
-fn spawn(context: &Context, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
-    let stopping = context.tasks.stopping();
-    context.tasks.spawn(name, async move {
-        select(pin!(work), pin!(stopping)).await;
-    });
 }

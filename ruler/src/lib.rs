@@ -43,6 +43,7 @@ mod outages;
 mod owned_group;
 mod packed;
 mod proposal;
+mod records;
 mod removal;
 mod role;
 mod rule_files;

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use chassis::problems::ProblemKind;
 use cluster::records::{RecordWrite, RecordWriteError};
 use config::ConfigFile;
-use tracing::{debug, warn};
+use tracing::debug;
 
 use crate::book::RuleBook;
-use crate::removal::LoadedFiles;
+use crate::removal::{LoadedFiles, report_missing};
 use crate::role::RulerParts;
 
 /// Begins the keys.
@@ -27,9 +27,6 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Jobs must be missing in so many surveys in a row: a new leader knows all rulers only after three seconds.
 const SURVEYS_MIN: u32 = 3;
-
-/// The most jobs that a message names.
-const NAMED_MAX: usize = 5;
 
 /// The scrape jobs of a configuration.
 #[derive(Debug, Clone)]
@@ -120,21 +117,12 @@ impl LostJobs {
     }
 
     fn report(&self, lost: &[&str]) {
-        let (named, rest) = lost.split_at(lost.len().min(NAMED_MAX));
-        let more =
-            if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-        let message = (!lost.is_empty()).then(|| {
+        report_missing(&self.parts, ProblemKind::ScrapeJobsLost, lost, |jobs| {
             format!(
-                "scrape jobs have stopped because --config.file is missing or invalid: \
-                 {}{more}; correct the configuration, or remove all jobs with scrape_configs: []",
-                named.join(", ")
+                "scrape jobs have stopped because --config.file is missing or invalid: {jobs}; correct the \
+                 configuration, or remove all jobs with scrape_configs: []"
             )
         });
-        let (problems, kind) = (&self.parts.context.problems, ProblemKind::ScrapeJobsLost);
-        if let Some(message) = message.as_ref().filter(|_| !problems.has(kind)) {
-            warn!("{message}");
-        }
-        problems.set(kind, message);
     }
 }
 

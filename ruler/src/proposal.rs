@@ -24,7 +24,7 @@ use alerting::record_key::{UNIT, key, parts, prefix};
 use bytes::Bytes;
 use chassis::jitter;
 use cluster::records::{Condition, Record, RecordSet, RecordWrite, RecordWriteError, Records};
-use model::{Failure, FailureKind};
+use model::Failure;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -34,6 +34,7 @@ use crate::dispatch::unconfigured_record;
 use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
 use crate::packed::json;
+use crate::records::contended;
 
 /// Begins the keys of what nodes have proposed.
 const PROPOSED: &str = "proposed";
@@ -166,8 +167,7 @@ impl Proposer {
                 Err(_) => jitter::sleep(RETRY_INTERVAL / 10).await,
             }
         }
-        let text = "repeated conflicts with other nodes changing the same records; retrying";
-        Err(Failure::new(FailureKind::Unavailable, "err-varve-records-contended", text))
+        Err(contended("the configuration"))
     }
 
     fn plan(&self, node: NodeFiles<'_>, proposed: &RecordSet, held: &RecordSet) -> Plan {

@@ -40,6 +40,9 @@ const INTERVAL: Duration = Duration::from_secs(4);
 /// The surveys after which a missing file is reported. A node with evidence of its removal has ended it by then.
 const REPORTED_AFTER: u32 = 4;
 
+/// The most files or jobs that a message names.
+const NAMED_MAX: usize = 5;
+
 /// The files and scrape jobs that rulers have, by the keys of their records. A key that ends with a slash stands for all below it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LoadedFiles(BTreeSet<String>);
@@ -168,21 +171,13 @@ impl FileRemoval {
     }
 
     fn report(&self) {
-        let message = self.reported.first().map(|first| {
-            let more = match self.reported.len() - 1 {
-                0 => String::new(),
-                others => format!(" and {others} more"),
-            };
+        let files: Vec<&str> = self.reported.iter().map(String::as_str).collect();
+        report_missing(&self.parts, ProblemKind::RulesWithoutFile, &files, |files| {
             format!(
-                "rules stay active although no running node has their file: {first}{more}; restore the file, start a node \
-                 that has it, or delete its rules with DELETE /config/v1/rules/FILE"
+                "rules stay active although no running node has their file: {files}; restore the file, start a node that \
+                 has it, or delete its rules with DELETE /config/v1/rules/FILE"
             )
         });
-        let (problems, kind) = (&self.parts.context.problems, ProblemKind::RulesWithoutFile);
-        if let Some(message) = message.as_ref().filter(|_| !problems.has(kind)) {
-            warn!("{message}");
-        }
-        problems.set(kind, message);
     }
 
     async fn end(&self, name: &str) -> Result<(), RecordWriteError> {
@@ -202,6 +197,22 @@ impl FileRemoval {
         }
         Ok(())
     }
+}
+
+/// Sets a problem with a message that lists the first few `names`, or clears it if there are none.
+pub(crate) fn report_missing(
+    parts: &RulerParts,
+    kind: ProblemKind,
+    names: &[&str],
+    message: impl FnOnce(String) -> String,
+) {
+    let (named, rest) = names.split_at(names.len().min(NAMED_MAX));
+    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+    let message = (!names.is_empty()).then(|| message(named.join(", ") + &more));
+    if let Some(message) = message.as_ref().filter(|_| !parts.context.problems.has(kind)) {
+        warn!("{message}");
+    }
+    parts.context.problems.set(kind, message);
 }
 
 /// The files whose groups are evaluated; `None` if that is not known yet.

@@ -204,7 +204,11 @@ impl Ruler {
 }
 
 /// Runs something until the node stops.
-fn spawn(context: &Context, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
+pub(crate) fn spawn(
+    context: &Context,
+    name: &'static str,
+    work: impl Future<Output = ()> + Send + 'static,
+) {
     let stopping = context.tasks.stopping();
     context.tasks.spawn(name, async move {
         select(pin!(work), pin!(stopping)).await;

@@ -20,6 +20,7 @@ use tracing::{debug, info};
 
 use crate::book::{HeldGroup, HeldGroups, RuleBook};
 use crate::owned_group::OwnedGroup;
+use crate::role::spawn;
 use crate::runner::RuleRunner;
 
 /// The longest sleep. The clock may be set meanwhile, and a lease may be fresh again.
@@ -190,15 +191,10 @@ impl Schedule {
     /// Ends the series of a group that is gone from the cluster, but for those with which another one goes on.
     fn end_later(self: &Arc<Self>, owned: Arc<OwnedGroup>) {
         let (schedule, gone_ms) = (Arc::clone(self), self.runner.now_ms());
-        let context = &self.runner.parts.context;
-        let stopping = context.tasks.stopping();
-        context.tasks.spawn("rule-group-end", async move {
-            let work = async {
-                let interval = owned.state().group.interval;
-                tokio::time::sleep(interval * END_INTERVALS).await;
-                schedule.end_series(&owned, gone_ms).await;
-            };
-            select(pin!(work), pin!(stopping)).await;
+        spawn(&self.runner.parts.context, "rule-group-end", async move {
+            let interval = owned.state().group.interval;
+            tokio::time::sleep(interval * END_INTERVALS).await;
+            schedule.end_series(&owned, gone_ms).await;
         });
     }
 

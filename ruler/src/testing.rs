@@ -52,7 +52,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Shows the time of a runtime, which a test may have paused.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct TestClock(Instant);
+pub(crate) struct TestClock(pub(crate) Instant);
 
 /// Series in memory, which answer queries and take samples.
 #[derive(Debug, Default)]

@@ -1,14 +1,12 @@
 //! The alerts on their way to one Alertmanager, which a task of its own sends: one that hangs delays no other.
 
 use std::collections::VecDeque;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use bytes::Bytes;
 use client::ClientRequest;
-use futures::future::select;
 use model::TenantId;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -17,7 +15,7 @@ use tracing::{error, warn};
 
 use super::{AlertmanagerClient, AlertmanagerEntry, SentAlert};
 use crate::metrics::RulerMetrics;
-use crate::role::RulerParts;
+use crate::role::{RulerParts, spawn};
 
 /// Whose alerts they are, where there are several tenants. Mimir's Alertmanager wants to know it.
 const TENANT: HeaderName = HeaderName::from_static("x-scope-orgid");
@@ -75,11 +73,9 @@ impl AlertQueue {
             has_failed: AtomicBool::new(false),
             metrics: Arc::clone(metrics),
         });
-        let (running, stopping) = (Arc::clone(&queue), parts.context.tasks.stopping());
-        parts.context.tasks.spawn("alertmanager", async move {
-            // By then the ruler has waited for it.
-            select(pin!(running.run()), pin!(stopping)).await;
-        });
+        let running = Arc::clone(&queue);
+        // When the node stops, the ruler has already waited for the queue.
+        spawn(&parts.context, "alertmanager", async move { running.run().await });
         queue
     }
 

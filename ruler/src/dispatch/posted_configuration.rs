@@ -163,7 +163,7 @@ mod tests {
         let record = posted.clone().record(&Labels::empty()).unwrap();
         let held = HeldConfiguration::read(&record).unwrap();
         assert_eq!(held, Some(HeldConfiguration { file: String::new(), shown: posted }));
-        let unconfigured = Routing::unconfigured_record();
+        let unconfigured = crate::dispatch::unconfigured_record();
         assert_eq!(HeldConfiguration::read(&unconfigured).unwrap(), None);
     }
 

@@ -18,29 +18,19 @@ use super::posted::{Change, PostedRecord};
 use super::store::RecordKind;
 use super::tenant_alerts::TenantAlerts;
 use crate::packed::pack;
+use crate::records::contended;
 
 /// How often a write is tried against others.
-const ATTEMPTS_MAX: usize = 10;
+pub(super) const ATTEMPTS_MAX: usize = 10;
 
 /// From one attempt to the next.
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a request waits for its alerts to be written: longer than an election, and half of Prometheus' timeout.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The most bytes that are written at once.
 const WRITE_BYTES_MAX: usize = 1 << 20;
-
-/// Why posted alerts are not taken over.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum PostError {
-    /// There is no room.
-    #[error(transparent)]
-    TooMany(#[from] TooManyAlerts),
-    /// They may be written, or not.
-    #[error(transparent)]
-    Failed(#[from] Failure),
-}
 
 /// There is no room for more alerts of a tenant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -61,6 +51,12 @@ struct Posting {
     renewals: BTreeMap<Fingerprint, ((PostedRecord, u64), TimestampMs)>,
 }
 
+impl From<TooManyAlerts> for Failure {
+    fn from(error: TooManyAlerts) -> Self {
+        Self::new(FailureKind::TooMany, "err-varve-too-many-alerts", error.to_string())
+    }
+}
+
 impl Dispatcher {
     /// Takes over alerts that somebody has posted.
     ///
@@ -70,14 +66,12 @@ impl Dispatcher {
         &self,
         tenant: &TenantId,
         alerts: &[PostedRecord],
-    ) -> Result<(), PostError> {
+    ) -> Result<(), Failure> {
         if !self.is_isolated() && !self.stand_in_tenants().contains(tenant) {
             match timeout(RECORD_TIMEOUT, self.record_posted(tenant, alerts)).await {
-                Ok(Err(PostError::Failed(Failure {
-                    kind: FailureKind::Unavailable | FailureKind::Timeout,
-                    ..
-                })))
-                | Err(_) => {}
+                Ok(Err(it))
+                    if matches!(it.kind, FailureKind::Unavailable | FailureKind::Timeout) => {}
+                Err(_) => {}
                 Ok(outcome) => return outcome,
             }
         }
@@ -90,14 +84,14 @@ impl Dispatcher {
             renewed.chain(records).partition(|(alert, _)| is_known(alert));
         self.add_unrecorded(tenant, changed)?;
         self.check_room(tenant, new.len())?;
-        Ok(self.add_unrecorded(tenant, new)?)
+        self.add_unrecorded(tenant, new)
     }
 
     async fn record_posted(
         &self,
         tenant: &TenantId,
         alerts: &[PostedRecord],
-    ) -> Result<(), PostError> {
+    ) -> Result<(), Failure> {
         for _ in 0..ATTEMPTS_MAX {
             let known = self.known(tenant).await?;
             let now_ms = self.now_ms();
@@ -119,13 +113,12 @@ impl Dispatcher {
                     self.store.arrived(revision).await;
                     return Ok(());
                 }
-                Err(RecordWriteError::Failed(failure)) => return Err(failure.into()),
+                Err(RecordWriteError::Failed(failure)) => return Err(failure),
                 // Another ruler has got the same alert.
                 Err(_) => jitter::sleep(RETRY_INTERVAL).await,
             }
         }
-        let text = "repeated conflicts with other rulers writing the same alerts; please retry";
-        Err(Failure::new(FailureKind::Unavailable, "err-varve-records-contended", text).into())
+        Err(contended("an alert"))
     }
 
     /// Checks that a tenant may have so many alerts more; a limit of 0 is none.

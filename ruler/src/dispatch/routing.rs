@@ -136,6 +136,11 @@ impl AlertmanagerFile {
     }
 }
 
+/// The record that gives a tenant without a configuration an owner for its alerts and silences.
+pub(crate) fn unconfigured_record() -> Bytes {
+    pack(&RoutingRecord::unconfigured())
+}
+
 /// The labels of a route, without those whose template is invalid.
 fn parse_labels(route: &RouteNode, templates: &TemplateSet) -> BTreeMap<String, Template> {
     let labels = route.labels.iter();
@@ -158,11 +163,6 @@ impl Routing {
     pub(super) fn unconfigured(services: &dyn Connect) -> Self {
         let routing = Self::new(RoutingRecord::unconfigured(), services);
         routing.expect("one route and a receiver without settings are always valid")
-    }
-
-    /// The record that has a tenant's alerts be looked after although nobody has configured anything.
-    pub(super) fn unconfigured_record() -> Bytes {
-        pack(&RoutingRecord::unconfigured())
     }
 
     /// Reads the value of a record.

@@ -1,22 +1,16 @@
 //! Silences that people make, change and end. Once they have an answer, it holds for every flush that begins later.
 
-use std::time::Duration;
-
 use alerting::silence::{KnownSilences, PostedSilence, Silence, SilenceError, SilenceLimits};
 use chassis::jitter;
 use cluster::records::{Condition, RecordWrite, RecordWriteError};
-use model::{Failure, FailureKind, TenantId};
+use model::{Failure, TenantId};
 use uuid::Uuid;
 
 use super::Dispatcher;
+use super::posting::{ATTEMPTS_MAX, RETRY_INTERVAL};
 use super::store::RecordKind;
 use crate::packed::{pack, unpack};
-
-/// How often a change is tried against others.
-const ATTEMPTS_MAX: usize = 10;
-
-/// From one attempt to the next.
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+use crate::records::{contended, read_record};
 
 /// Why a silence is not changed.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -56,7 +50,7 @@ impl Dispatcher {
             }
             jitter::sleep(RETRY_INTERVAL).await;
         }
-        Err(contended().into())
+        Err(contended("the silence").into())
     }
 
     /// Ends a silence. One that has ended stays as it is.
@@ -77,7 +71,7 @@ impl Dispatcher {
             }
             jitter::sleep(RETRY_INTERVAL).await;
         }
-        Err(contended().into())
+        Err(contended("the silence").into())
     }
 
     /// Reads a silence as it is at this moment, with its revision.
@@ -90,8 +84,7 @@ impl Dispatcher {
             return Ok(None);
         }
         let key = RecordKind::Silence.key(tenant, &[id]);
-        let records = self.parts.records.read(&key).await?.records;
-        let record = records.into_iter().find(|record| *record.key == *key);
+        let record = read_record(&*self.parts.records, &key).await?;
         record.map(|record| Ok((unpack(&record.value)?, record.revision))).transpose()
     }
 
@@ -124,9 +117,4 @@ impl Dispatcher {
             Err(_) => Ok(false),
         }
     }
-}
-
-fn contended() -> Failure {
-    let text = "repeated conflicts with concurrent updates to the silence; please retry";
-    Failure::new(FailureKind::Unavailable, "err-varve-records-contended", text)
 }

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alerting::alert_matcher::MatcherFields;
 use alerting::config::AlertmanagerConfig;
 use alerting::notification::Notification;
 use alerting::posted_alert::PostedAlert;
+use alerting::silence::PostedSilence;
 use alerting::template::TemplateSet;
 use alerting::zone::TimeZone;
 use async_trait::async_trait;
@@ -25,9 +27,7 @@ use crate::config::Config;
 use crate::packed::pack;
 use crate::send::ConfigSource;
 use crate::testing::flaws::{Flaw, FlawedRecords};
-
-/// When tests begin.
-pub(crate) const START_MS: TimestampMs = 1_767_225_600_000;
+use crate::testing::{START_MS, TestClock};
 
 /// How long an alert fires whose sender names no end.
 const RESOLVE_TIMEOUT_MS: i64 = 300_000;
@@ -38,17 +38,13 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a busy integration waits for another one, if that waits for it, too.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Shows the time of a runtime, which a test may have paused.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct RuntimeClock(Instant);
-
 /// A ruler that notifies.
 #[derive(Debug)]
 pub(crate) struct Site {
     pub(crate) dispatcher: Arc<Dispatcher>,
     pub(crate) records: MemoryRecords,
     pub(crate) receivers: Arc<Receivers>,
-    pub(crate) clock: RuntimeClock,
+    pub(crate) clock: TestClock,
     flaws: Vec<Flaw>,
 }
 
@@ -78,21 +74,9 @@ pub(crate) struct Told {
 #[derive(Debug)]
 struct Receiving {
     receivers: Arc<Receivers>,
-    clock: RuntimeClock,
+    clock: TestClock,
     /// Whether one is told at a time.
     is_in_line: bool,
-}
-
-impl RuntimeClock {
-    fn now_s(self) -> f64 {
-        self.0.elapsed().as_secs_f64()
-    }
-}
-
-impl Clock for RuntimeClock {
-    fn now_ms(&self) -> TimestampMs {
-        START_MS + i64::try_from(self.0.elapsed().as_millis()).expect("tests are short")
-    }
 }
 
 impl Site {
@@ -103,7 +87,7 @@ impl Site {
 
     /// The same with something that goes wrong.
     pub(crate) async fn start_with(config: &str, flaws: &[Flaw]) -> Self {
-        let (records, clock) = (MemoryRecords::default(), RuntimeClock(Instant::now()));
+        let (records, clock) = (MemoryRecords::default(), TestClock(Instant::now()));
         let site = Self::join(records, Arc::default(), clock, flaws);
         site.configure(config).await;
         site
@@ -123,7 +107,7 @@ impl Site {
     fn join(
         records: MemoryRecords,
         receivers: Arc<Receivers>,
-        clock: RuntimeClock,
+        clock: TestClock,
         flaws: &[Flaw],
     ) -> Self {
         let is_in_line = flaws.contains(&Flaw::OneAtATime);
@@ -200,6 +184,20 @@ impl Site {
     }
 }
 
+/// A silence of the alerts whose names match `names`, between two times in seconds after the start.
+pub(crate) fn posted_silence(names: &str, from_s: f64, to_s: f64) -> PostedSilence {
+    let (name, value) = ("alertname".to_owned(), names.to_owned());
+    PostedSilence {
+        id: String::new(),
+        matchers: vec![MatcherFields { name, value, is_regex: true, is_equal: true }],
+        starts_at_ms: Some(at_ms(from_s)),
+        ends_at_ms: at_ms(to_s),
+        created_by: "me".to_owned(),
+        comment: "because".to_owned(),
+        annotations: BTreeMap::new(),
+    }
+}
+
 /// So many seconds after the start.
 #[expect(clippy::cast_possible_truncation, reason = "tests take less than a day")]
 pub(crate) fn at_ms(seconds: f64) -> TimestampMs {
@@ -262,7 +260,7 @@ impl Deliver for Receiving {
     ) -> Result<Kept, String> {
         let fails = || {
             let until_s = self.receivers.failing.lock().get(&integration).copied();
-            until_s.is_some_and(|until_s| self.clock.now_s() < until_s)
+            until_s.is_some_and(|until_s| self.clock.0.elapsed().as_secs_f64() < until_s)
         };
         let _turn = match self.is_in_line {
             true => Some(self.receivers.line.lock().await),
@@ -279,8 +277,11 @@ impl Deliver for Receiving {
             }
             tokio::time::sleep(ATTEMPT_INTERVAL).await;
         }
-        let told =
-            Told { at_s: self.clock.now_s(), integration, notification: notification.clone() };
+        let told = Told {
+            at_s: self.clock.0.elapsed().as_secs_f64(),
+            integration,
+            notification: notification.clone(),
+        };
         self.receivers.told.lock().push(told);
         self.receivers.has_told.notify_all();
         if *self.receivers.are_mute.lock() {

@@ -3,15 +3,12 @@
 mod faults;
 mod outages;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alerting::alert_matcher::MatcherFields;
-use alerting::silence::PostedSilence;
 use model::TenantId;
 
 use super::posted::PostedRecord;
-use super::testing::{Site, at_ms};
+use super::testing::{Site, at_ms, posted_silence};
 use crate::testing::flaws::Flaw;
 
 /// A route and a receiver with so many webhooks.
@@ -32,21 +29,7 @@ const JOB_DOWN_INHIBITS: &str = "inhibit_rules: [{source_matchers: [alertname=Jo
                                  target_matchers: [alertname=InstanceDown], equal: [zone]}]";
 
 async fn silence(site: &Site, value: &str, from_s: f64, to_s: f64) -> String {
-    let matcher = MatcherFields {
-        name: "alertname".to_owned(),
-        value: value.to_owned(),
-        is_regex: true,
-        is_equal: true,
-    };
-    let posted = PostedSilence {
-        id: String::new(),
-        matchers: vec![matcher],
-        starts_at_ms: Some(at_ms(from_s)),
-        ends_at_ms: at_ms(to_s),
-        created_by: "me".to_owned(),
-        comment: "because".to_owned(),
-        annotations: BTreeMap::new(),
-    };
+    let posted = posted_silence(value, from_s, to_s);
     site.dispatcher.set_silence(&TenantId::anonymous(), &posted).await.unwrap()
 }
 

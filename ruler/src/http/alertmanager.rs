@@ -97,7 +97,7 @@ fn tenant_of(dispatcher: &Dispatcher, request: &Request) -> Result<TenantId, Fai
 }
 
 /// The same for a request that changes something. Pages of other sites could silence everything.
-fn writer_of(dispatcher: &Dispatcher, request: &Request) -> Result<TenantId, Failure> {
+pub(super) fn writer_of(dispatcher: &Dispatcher, request: &Request) -> Result<TenantId, Failure> {
     check_web_page(request.headers(), dispatcher.parts.config.cors_origin.as_ref())?;
     tenant_of(dispatcher, request)
 }

@@ -12,20 +12,20 @@ use std::sync::Arc;
 use alerting::record_key::key;
 use axum::body::to_bytes;
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
 use axum::routing::get;
 use bytes::Bytes;
 use chassis::Routes;
 use chassis::access::Right;
-use chassis::status::{ERROR_ID, text};
-use cluster::records::{Condition, Record, RecordWrite, RecordWriteError};
 use config::yaml;
 use model::{Failure, FailureKind, TenantId};
 
 use super::RulesApi;
-use super::edit::yaml_text;
+use super::alertmanager::writer_of;
+use super::edit::{EditError, Edited, yaml_text};
 use crate::dispatch::{CONFIGURATION, HeldConfiguration, PostedConfiguration, unconfigured_record};
+use crate::records::read_record;
 use crate::removal::LoadedFiles;
 
 /// The same API below the URL of Grafana's data source.
@@ -34,17 +34,6 @@ const GRAFANA_PATH: &str = "/alerting/grafana/api/v1/alerts";
 /// The largest body, in bytes.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
-/// Why a request is not done.
-#[derive(Debug, PartialEq, Eq)]
-enum ConfigurationError {
-    /// Nobody has configured anything.
-    Missing,
-    /// What holds is from a file.
-    OfFile(String),
-    /// Everything else.
-    Failed(Failure),
-}
-
 /// The routes. A configuration contains passwords, so reading it needs the right to change it.
 pub(super) fn router() -> Routes<Arc<RulesApi>> {
     let methods = get(show).post(set).delete(remove);
@@ -52,14 +41,14 @@ pub(super) fn router() -> Routes<Arc<RulesApi>> {
     routes.route(GRAFANA_PATH, Right::Rules, methods)
 }
 
-async fn show(
-    State(api): State<Arc<RulesApi>>,
-    request: Request,
-) -> Result<Response, ConfigurationError> {
+async fn show(State(api): State<Arc<RulesApi>>, request: Request) -> Edited {
     let tenant = api.tenant(&request)?;
     let (_, held) = api.configuration(&tenant).await?;
     let held = held.or_else(|| is_from_grafana(&request).then(HeldConfiguration::unconfigured));
-    let held = held.ok_or(ConfigurationError::Missing)?;
+    let held = held.ok_or_else(|| {
+        let text = "alertmanager storage object not found".to_owned();
+        EditError::Refused(StatusCode::NOT_FOUND, "err-varve-no-alertmanager-config", text)
+    })?;
     let shown = serde_saphyr::to_string(&held.shown).expect("texts have a form in YAML");
     Ok(yaml_text(shown))
 }
@@ -71,11 +60,8 @@ fn is_from_grafana(request: &Request) -> bool {
         || agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Grafana/"))
 }
 
-async fn set(
-    State(api): State<Arc<RulesApi>>,
-    request: Request,
-) -> Result<Response, ConfigurationError> {
-    let tenant = api.writer(&request)?;
+async fn set(State(api): State<Arc<RulesApi>>, request: Request) -> Edited {
+    let tenant = writer_of(&api.dispatcher, &request)?;
     let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
     let body = body.map_err(|_| {
         let text = format!("a configuration must not exceed {BODY_BYTES_MAX} bytes");
@@ -91,11 +77,8 @@ async fn set(
     Ok(StatusCode::CREATED.into_response())
 }
 
-async fn remove(
-    State(api): State<Arc<RulesApi>>,
-    request: Request,
-) -> Result<Response, ConfigurationError> {
-    let tenant = api.writer(&request)?;
+async fn remove(State(api): State<Arc<RulesApi>>, request: Request) -> Edited {
+    let tenant = writer_of(&api.dispatcher, &request)?;
     // Somebody still has to look after the tenant's alerts and silences.
     api.configure(&tenant, unconfigured_record()).await?;
     Ok(StatusCode::OK.into_response())
@@ -111,70 +94,30 @@ impl RulesApi {
         &self,
         tenant: &TenantId,
     ) -> Result<(u64, Option<HeldConfiguration>), Failure> {
-        let key = key(CONFIGURATION, &[tenant.as_str()]);
-        let records = self.parts.records.read(&key).await?.records;
-        match records.into_iter().find(|record| *record.key == *key) {
-            Some(Record { value, revision, .. }) => {
-                Ok((revision, HeldConfiguration::read(&value)?))
-            }
+        match read_record(&*self.parts.records, &key(CONFIGURATION, &[tenant.as_str()])).await? {
+            Some(record) => Ok((record.revision, HeldConfiguration::read(&record.value)?)),
             None => Ok((0, None)),
         }
     }
 
     /// Has the value of a record hold, unless that of a file does which a running ruler has.
-    async fn configure(&self, tenant: &TenantId, value: Bytes) -> Result<(), ConfigurationError> {
+    async fn configure(&self, tenant: &TenantId, value: Bytes) -> Result<(), EditError> {
         let (revision, held) = self.configuration(tenant).await?;
         if let Some(held) = held.filter(|held| !held.file.is_empty()) {
             let loaded = LoadedFiles::of_cluster(&self.parts).await;
             if !loaded.is_ok_and(|loaded| !loaded.has_alertmanager_file(tenant)) {
-                return Err(ConfigurationError::OfFile(held.file));
-            }
-        }
-        let key = key(CONFIGURATION, &[tenant.as_str()]);
-        let write = RecordWrite {
-            conditions: vec![Condition { key: key.clone(), revision }],
-            puts: vec![(key, value)],
-            ..RecordWrite::default()
-        };
-        match self.parts.records.write(write).await {
-            Ok(_) => Ok(()),
-            Err(RecordWriteError::Failed(failure)) => Err(failure.into()),
-            Err(error) => {
-                let text = format!("the configuration was modified concurrently: {error}");
-                let kind = FailureKind::Unavailable;
-                Err(Failure::new(kind, "err-varve-records-contended", text).into())
-            }
-        }
-    }
-}
-
-impl From<Failure> for ConfigurationError {
-    fn from(failure: Failure) -> Self {
-        Self::Failed(failure)
-    }
-}
-
-impl IntoResponse for ConfigurationError {
-    fn into_response(self) -> Response {
-        let refusal = |status: StatusCode, id: &'static str, text: String| {
-            let id = [(ERROR_ID, HeaderValue::from_static(id))];
-            (status, id, format!("{text}\n")).into_response()
-        };
-        match self {
-            Self::Missing => refusal(
-                StatusCode::NOT_FOUND,
-                "err-varve-no-alertmanager-config",
-                "alertmanager storage object not found".to_owned(),
-            ),
-            Self::OfFile(file) => {
                 let text = format!(
-                    "the active configuration is from {file}: change that file, and reload a node that has it; it \
-                     can be changed here once no running node has --alertmanager.config-file"
+                    "the active configuration is from {}: change that file, and reload a node that has it; it can be \
+                     changed here once no running node has --alertmanager.config-file",
+                    held.file
                 );
-                refusal(StatusCode::CONFLICT, "err-varve-alertmanager-from-file", text)
+                let id = "err-varve-alertmanager-from-file";
+                return Err(EditError::Refused(StatusCode::CONFLICT, id, text));
             }
-            Self::Failed(failure) => text(&failure),
         }
+        Ok(self
+            .put("the configuration", key(CONFIGURATION, &[tenant.as_str()]), value, revision)
+            .await?)
     }
 }
 

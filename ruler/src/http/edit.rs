@@ -10,41 +10,42 @@ use std::sync::Arc;
 use alerting::group::{RuleGroup, RuleGroupId};
 use alerting::record_key::prefix;
 use alerting::rule_file::RuleFileOptions;
-use axum::body::{Body, to_bytes};
+use axum::body::to_bytes;
 use axum::extract::{Path, Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use bytes::Bytes;
 use chassis::Routes;
 use chassis::access::Right;
 use chassis::audit::AuditDetail;
 use chassis::routes::RouteAccess;
-use chassis::server::check_web_page;
 use chassis::status::{ERROR_ID, text};
 use cluster::records::{Condition, Record, RecordWrite, RecordWriteError};
 use model::{Failure, FailureKind, TenantId};
 use serde_json::{Value, json};
 
 use super::RulesApi;
+use super::alertmanager::writer_of;
 use crate::packed::unpack;
+use crate::records::{contended, read_record};
 use crate::removal::LoadedFiles;
 use crate::rule_files::{GroupRecord, RULES};
 
 /// The largest group that is read, in bytes.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
-/// Why a request is not done.
-#[derive(Debug, PartialEq, Eq)]
-enum EditError {
-    /// What is asked for is not there, in Mimir's words.
-    Missing(&'static str),
-    /// The group is from a file.
-    OfFile(String),
-    /// Everything else.
-    Failed(Failure),
+/// Why a request for rules or an Alertmanager configuration fails.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum EditError {
+    /// With the status that Mimir's clients expect, and the ID of the error.
+    #[error("{2}")]
+    Refused(StatusCode, &'static str, String),
+    #[error(transparent)]
+    Failed(#[from] Failure),
 }
 
-type Edited = Result<Response, EditError>;
+pub(super) type Edited = Result<Response, EditError>;
 
 /// The routes.
 pub(super) fn router() -> Routes<Arc<RulesApi>> {
@@ -76,8 +77,7 @@ async fn group(
     request: Request,
 ) -> Edited {
     let id = RuleGroupId { tenant: api.tenant(&request)?, namespace, name };
-    let record = api.record(&id).await?.ok_or(EditError::Missing("group does not exist"))?;
-    Ok(yaml_text(record.yaml().to_owned()))
+    Ok(yaml_text(api.record(&id).await?.yaml().to_owned()))
 }
 
 async fn set(
@@ -85,7 +85,7 @@ async fn set(
     Path(namespace): Path<String>,
     request: Request,
 ) -> Edited {
-    let tenant = api.writer(&request)?;
+    let tenant = writer_of(&api.dispatcher, &request)?;
     let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
     let body = body.map_err(|_| {
         let text = format!("a rule group must not exceed {BODY_BYTES_MAX} bytes");
@@ -101,21 +101,18 @@ async fn set(
         let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
         invalid(errors.join(", "))
     })?;
-    api.check_limits(&tenant, &namespace, &rules).await?;
+    let id = RuleGroupId { tenant, namespace, name: rules.name.clone() };
+    api.check_limits(&id, &rules).await?;
     let record = GroupRecord::new(&rules, api.parts.settings.borrow().defaults, false);
     let value = record.pack(&rules.name).map_err(invalid)?;
-    let known = api.records_of(&tenant, Some(&namespace)).await?;
+    let known = api.records_of(&id.tenant, Some(&id.namespace)).await?;
     if known.iter().any(|(_, record)| record.is_from_file) {
-        return Err(EditError::OfFile(namespace));
+        return Err(of_file(&id.namespace));
     }
-    let id = RuleGroupId { tenant, namespace, name: rules.name };
     let known = known.iter().find(|(record, _)| *record.key == *id.unit());
     let revision = known.map_or(0, |(record, _)| record.revision);
-    let conditions = vec![Condition { key: id.unit(), revision }];
-    let write =
-        RecordWrite { conditions, puts: vec![(id.unit(), value)], ..RecordWrite::default() };
-    let detail = format!("group {} of tenant {}", id.name, id.tenant);
-    Ok(AuditDetail::of(detail, api.write(write).await?))
+    api.put("the group", id.unit(), value, revision).await?;
+    Ok(accepted(format!("group {} of tenant {}", id.name, id.tenant)))
 }
 
 async fn delete_group(
@@ -123,9 +120,8 @@ async fn delete_group(
     Path((namespace, name)): Path<(String, String)>,
     request: Request,
 ) -> Edited {
-    let id = RuleGroupId { tenant: api.writer(&request)?, namespace, name };
-    let known = api.record(&id).await?.ok_or(EditError::Missing("group does not exist"))?;
-    if known.is_from_file {
+    let id = RuleGroupId { tenant: writer_of(&api.dispatcher, &request)?, namespace, name };
+    if api.record(&id).await?.is_from_file {
         api.check_file_is_gone(&id.tenant, &id.namespace).await?;
     }
     api.delete(&id.tenant, vec![id.unit()]).await
@@ -136,10 +132,10 @@ async fn delete_namespace(
     Path(namespace): Path<String>,
     request: Request,
 ) -> Edited {
-    let tenant = api.writer(&request)?;
+    let tenant = writer_of(&api.dispatcher, &request)?;
     let records = api.records_of(&tenant, Some(&namespace)).await?;
     if records.is_empty() {
-        return Err(EditError::Missing("group namespace does not exist"));
+        return Err(missing("group namespace"));
     }
     if records.iter().any(|(_, record)| record.is_from_file) {
         api.check_file_is_gone(&tenant, &namespace).await?;
@@ -149,29 +145,18 @@ async fn delete_namespace(
 }
 
 impl RulesApi {
-    /// Whose rules a request changes. Pages of other sites could silence everything.
-    pub(super) fn writer(&self, request: &Request) -> Result<TenantId, Failure> {
-        check_web_page(request.headers(), self.parts.config.cors_origin.as_ref())?;
-        self.tenant(request)
-    }
-
     /// Refuses to delete the groups of a file that a running ruler has, or may have.
     async fn check_file_is_gone(&self, tenant: &TenantId, file: &str) -> Result<(), EditError> {
         let loaded = LoadedFiles::of_cluster(&self.parts).await;
         match loaded.is_ok_and(|loaded| !loaded.has_rule_file(tenant, file)) {
             true => Ok(()),
-            false => Err(EditError::OfFile(file.to_owned())),
+            false => Err(of_file(file)),
         }
     }
 
     /// Refuses a group that has too many rules, or is one too many. What files have is the operator's, and has no limit.
-    async fn check_limits(
-        &self,
-        tenant: &TenantId,
-        namespace: &str,
-        group: &RuleGroup,
-    ) -> Result<(), Failure> {
-        let limits = self.parts.config.limits_of(tenant);
+    async fn check_limits(&self, id: &RuleGroupId, group: &RuleGroup) -> Result<(), Failure> {
+        let limits = self.parts.config.limits_of(&id.tenant);
         let (rules, rules_max) = (group.rules.len(), limits.ruler_max_rules_per_rule_group);
         if rules_max > 0 && rules > rules_max {
             let name = "ruler_max_rules_per_rule_group";
@@ -184,8 +169,7 @@ impl RulesApi {
         if groups_max == 0 {
             return Ok(());
         }
-        let known = self.records_of(tenant, None).await?;
-        let unit = group_unit(tenant, namespace, &group.name);
+        let (known, unit) = (self.records_of(&id.tenant, None).await?, id.unit());
         let others =
             known.iter().filter(|(record, group)| !group.is_from_file && *record.key != *unit);
         let groups = others.count();
@@ -198,11 +182,9 @@ impl RulesApi {
         Ok(())
     }
 
-    async fn record(&self, id: &RuleGroupId) -> Result<Option<GroupRecord>, Failure> {
-        let unit = id.unit();
-        let found = self.parts.records.read(&unit).await?.records;
-        let found = found.into_iter().find(|record| *record.key == *unit);
-        found.map(|record| unpack(&record.value)).transpose()
+    async fn record(&self, id: &RuleGroupId) -> Result<GroupRecord, EditError> {
+        let found = read_record(&*self.parts.records, &id.unit()).await?;
+        Ok(unpack(&found.ok_or_else(|| missing("group"))?.value)?)
     }
 
     /// The groups of a tenant, or of one of its namespaces, with every change that was answered before.
@@ -234,29 +216,48 @@ impl RulesApi {
     }
 
     async fn delete(&self, tenant: &TenantId, deletes: Vec<String>) -> Edited {
-        let deleted = self.write(RecordWrite { deletes, ..RecordWrite::default() }).await?;
-        Ok(AuditDetail::of(format!("tenant {tenant}"), deleted))
+        self.write("the group", RecordWrite { deletes, ..RecordWrite::default() }).await?;
+        Ok(accepted(format!("tenant {tenant}")))
     }
 
-    async fn write(&self, write: RecordWrite) -> Edited {
+    /// Replaces the record of a `subject` if it still has the `revision`.
+    pub(super) async fn put(
+        &self,
+        subject: &str,
+        key: String,
+        value: Bytes,
+        revision: u64,
+    ) -> Result<(), Failure> {
+        let conditions = vec![Condition { key: key.clone(), revision }];
+        let puts = vec![(key, value)];
+        self.write(subject, RecordWrite { conditions, puts, ..RecordWrite::default() }).await
+    }
+
+    async fn write(&self, subject: &str, write: RecordWrite) -> Result<(), Failure> {
         match self.parts.records.write(write).await {
-            Ok(_) => {}
-            Err(RecordWriteError::Failed(failure)) => return Err(failure.into()),
-            Err(error @ (RecordWriteError::Fenced { .. } | RecordWriteError::Conflict { .. })) => {
-                let text = format!("the group was modified concurrently: {error}");
-                let kind = FailureKind::Unavailable;
-                return Err(Failure::new(kind, "err-varve-records-contended", text).into());
-            }
+            Ok(_) => Ok(()),
+            Err(RecordWriteError::Failed(failure)) => Err(failure),
+            Err(_) => Err(contended(subject)),
         }
-        let body = json!({ "status": "success", "data": null, "errorType": "", "error": "" });
-        Ok((StatusCode::ACCEPTED, axum::Json(body)).into_response())
     }
 }
 
-/// The key of a group's record.
-fn group_unit(tenant: &TenantId, namespace: &str, name: &str) -> String {
-    let (tenant, namespace, name) = (tenant.clone(), namespace.to_owned(), name.to_owned());
-    RuleGroupId { tenant, namespace, name }.unit()
+fn accepted(audit_detail: String) -> Response {
+    let body = json!({ "status": "success", "data": null, "errorType": "", "error": "" });
+    AuditDetail::of(audit_detail, (StatusCode::ACCEPTED, axum::Json(body)).into_response())
+}
+
+fn missing(what: &str) -> EditError {
+    let text = format!("{what} does not exist");
+    EditError::Refused(StatusCode::NOT_FOUND, "err-varve-no-such-rule-group", text)
+}
+
+fn of_file(file: &str) -> EditError {
+    let text = format!(
+        "the groups of {file} are from a file: change it, and reload a node that has it; they can be deleted here once no \
+         running node has the file"
+    );
+    EditError::Refused(StatusCode::CONFLICT, "err-varve-rules-from-file", text)
 }
 
 /// A refusal by the limit `name`.
@@ -277,34 +278,14 @@ fn yaml(namespaces: &BTreeMap<String, Vec<Value>>) -> Response {
 
 /// An answer in YAML.
 pub(super) fn yaml_text(text: String) -> Response {
-    let mut response = Response::new(Body::from(text));
-    let yaml = HeaderValue::from_static("application/yaml");
-    response.headers_mut().insert(header::CONTENT_TYPE, yaml);
-    response
-}
-
-impl From<Failure> for EditError {
-    fn from(failure: Failure) -> Self {
-        Self::Failed(failure)
-    }
+    ([(header::CONTENT_TYPE, "application/yaml")], text).into_response()
 }
 
 impl IntoResponse for EditError {
     fn into_response(self) -> Response {
-        let refusal = |status: StatusCode, id: &'static str, text: String| {
-            let id = [(ERROR_ID, HeaderValue::from_static(id))];
-            (status, id, format!("{text}\n")).into_response()
-        };
         match self {
-            Self::Missing(what) => {
-                refusal(StatusCode::NOT_FOUND, "err-varve-no-such-rule-group", what.to_owned())
-            }
-            Self::OfFile(file) => {
-                let text = format!(
-                    "the groups of {file} are from a file: change it, and reload a node that has it; they can be deleted \
-                     here once no running node has the file"
-                );
-                refusal(StatusCode::CONFLICT, "err-varve-rules-from-file", text)
+            Self::Refused(status, id, text) => {
+                (status, [(ERROR_ID, id)], text + "\n").into_response()
             }
             Self::Failed(failure) => text(&failure),
         }

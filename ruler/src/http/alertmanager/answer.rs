@@ -113,12 +113,6 @@ impl Refusal {
         Self { status: StatusCode::NOT_FOUND, id: "err-varve-no-such-silence", body }
     }
 
-    /// There is no room for more alerts.
-    pub(super) fn too_many(text: String) -> Self {
-        let id = "err-varve-too-many-alerts";
-        Self { status: StatusCode::TOO_MANY_REQUESTS, id, body: RefusalBody::Text(text) }
-    }
-
     pub(super) const fn removed() -> Self {
         let id = "err-varve-alertmanager-v1";
         Self { status: StatusCode::GONE, id, body: RefusalBody::Removed }

@@ -19,7 +19,6 @@ use super::answer::{Invalid, Refusal};
 use super::{BODY_BYTES_MAX, date, writer_of};
 use crate::dispatch::Dispatcher;
 use crate::dispatch::posted::PostedRecord;
-use crate::dispatch::posting::PostError;
 
 /// The most bytes of labels, annotations and link of one alert. Its record has 64 KiB.
 const ALERT_BYTES_MAX: usize = 48 << 10;
@@ -57,10 +56,7 @@ pub(super) async fn post(
             Err(mistake) => mistakes.push(mistake),
         }
     }
-    dispatcher.post(&tenant, &valid).await.map_err(|error| match error {
-        PostError::TooMany(_) => Refusal::too_many(error.to_string()),
-        PostError::Failed(failure) => failure.into(),
-    })?;
+    dispatcher.post(&tenant, &valid).await?;
     match mistakes.is_empty() {
         true => Ok(Response::default()),
         false => Err(Refusal::senseless(mistakes.join("\n"))),

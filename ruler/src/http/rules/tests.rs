@@ -1,14 +1,11 @@
 //! `/api/v1/rules` to the letter: fields, filters, pages, refusals.
 
-use std::collections::BTreeMap;
-
-use alerting::alert_matcher::MatcherFields;
-use alerting::silence::PostedSilence;
 use expect_test::expect;
 use model::TenantId;
 use serde_json::{Value, json};
 
-use crate::testing::{RulerSite, START_MS};
+use crate::dispatch::testing::posted_silence;
+use crate::testing::RulerSite;
 
 const RULES: &str = "
 groups:
@@ -56,16 +53,7 @@ fn without_times(value: &mut Value) {
 async fn a_firing_alert_names_its_silences() {
     let site = RulerSite::start("groups: [{name: g, rules: [{alert: A, expr: vector(1)}]}]");
     site.at(40).await;
-    let (name, value) = ("alertname".to_owned(), "A".to_owned());
-    let silence = PostedSilence {
-        id: String::new(),
-        matchers: vec![MatcherFields { name, value, is_regex: false, is_equal: true }],
-        starts_at_ms: None,
-        ends_at_ms: START_MS + 100_000,
-        created_by: "me".to_owned(),
-        comment: "known".to_owned(),
-        annotations: BTreeMap::new(),
-    };
+    let silence = posted_silence("A", 40.0, 100.0);
     let id = site.ruler.dispatcher.set_silence(&TenantId::anonymous(), &silence).await.unwrap();
     let rules = site.get("/api/v1/rules").await;
     assert_eq!(rules["groups"][0]["rules"][0]["alerts"][0]["silencedBy"], json!([id]));
