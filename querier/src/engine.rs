@@ -383,6 +383,9 @@ impl QueryEngine {
     fn check_allowed(&self, query: &QueryRequest, expr: &Expr) -> Result<(), Failure> {
         check_type(query, expr)?;
         self.allowance.check_expression(query, expr)?;
+        if query.filter.restricts() {
+            query.filter.check_selectors(expr.selectors().len())?;
+        }
         let tenants = query.tenants.ids();
         let range_ms = query.range_end_ms.map_or(0, |end_ms| end_ms - query.grid.start_ms);
         self.allowance.check_length(tenants, range_ms)
@@ -416,6 +419,7 @@ impl QueryEngine {
         let execution = Execution {
             shared,
             tenants: query.tenants.clone(),
+            filter: query.filter.clone(),
             view,
             grid: query.grid,
             is_range: query.is_range(),

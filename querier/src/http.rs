@@ -67,44 +67,41 @@ impl QueryApi {
 
 /// The routes of the query API.
 pub(crate) fn router(api: Arc<QueryApi>) -> Routes {
+    let filtered = RouteAccess::from(Right::Read).with_series_filters();
     Routes::new()
-        .route("/api/v1/query", Right::Read, get(query::instant).post(query::instant))
-        .route("/api/v1/query_range", Right::Read, get(query::range).post(query::range))
-        .route("/api/v1/query_explain", Right::Read, get(explain::explain).post(explain::explain))
-        .route(
-            "/api/v1/format_query",
-            Right::Read,
-            get(expression::format).post(expression::format),
-        )
+        .route("/api/v1/query", filtered, get(query::instant).post(query::instant))
+        .route("/api/v1/query_range", filtered, get(query::range).post(query::range))
+        .route("/api/v1/query_explain", filtered, get(explain::explain).post(explain::explain))
+        .route("/api/v1/format_query", filtered, get(expression::format).post(expression::format))
         .route(
             "/api/v1/parse_query",
-            Right::Read,
+            filtered,
             get(expression::describe_tree).post(expression::describe_tree),
         )
-        .route("/api/v1/query_exemplars", Right::Read, get(exemplars::query).post(exemplars::query))
+        .route("/api/v1/query_exemplars", filtered, get(exemplars::query).post(exemplars::query))
         .route("/api/v1/sql", Right::Read, get(sql::query).post(sql::query))
-        .route("/api/v1/read", Right::Read, post(read::read))
+        .route("/api/v1/read", filtered, post(read::read))
         .route("/api/v1/fragment", Right::Read, post(pushdown::fragment))
         .route("/api/v1/index", Right::Read, post(pushdown::index))
-        .route("/federate", Right::Read, get(federate::federate))
-        .route("/api/v1/series", Right::Read, get(labels::series).post(labels::series))
-        .route("/api/v1/labels", Right::Read, get(labels::names).post(labels::names))
-        .route("/api/v1/label/{name}/values", Right::Read, get(labels::values))
-        .route("/api/v1/metadata", Right::Read, get(metadata::metadata))
+        .route("/federate", filtered, get(federate::federate))
+        .route("/api/v1/series", filtered, get(labels::series).post(labels::series))
+        .route("/api/v1/labels", filtered, get(labels::names).post(labels::names))
+        .route("/api/v1/label/{name}/values", filtered, get(labels::values))
+        .route("/api/v1/metadata", filtered, get(metadata::metadata))
         .route("/api/v1/features", RouteAccess::ANY_LOGIN, get(language::features))
         .route(
             "/api/v1/cardinality/label_names",
-            Right::Read,
+            filtered,
             get(cardinality::label_names).post(cardinality::label_names),
         )
         .route(
             "/api/v1/cardinality/label_values",
-            Right::Read,
+            filtered,
             get(cardinality::label_values).post(cardinality::label_values),
         )
         .route(
             "/api/v1/cardinality/active_series",
-            Right::Read,
+            filtered,
             get(cardinality::active_series).post(cardinality::active_series),
         )
         .route("/api/v1/usage", Right::Read, get(usage::report).post(usage::report))

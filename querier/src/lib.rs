@@ -58,6 +58,7 @@ mod merged;
 mod metrics;
 mod names;
 mod role;
+mod series_filter;
 mod sql_source;
 mod tenant_federation;
 #[cfg(test)]

@@ -28,6 +28,7 @@ use crate::engine::{QueryEngine, QueryRequest};
 use crate::exec::limiter::{QueryLimiter, canceled};
 use crate::global::lists::{GlobalIndex, text_bytes};
 use crate::global::{SourceOptions, SourceScope};
+use crate::series_filter::SeriesFilter;
 use crate::tenant_federation::{FederatedIndex, SeriesQuery};
 use crate::usage::ReaderKind;
 use in_memory::{PromqlResult, SeriesList};
@@ -148,6 +149,7 @@ impl Reads {
         let TimeRange { start_ms, end_ms } = range;
         QueryRequest {
             tenants: self.tenants.clone(),
+            filter: SeriesFilter::NONE,
             text,
             grid: step_ms.map_or(Grid::instant(start_ms), |ms| Grid::range(start_ms, end_ms, ms)),
             range_end_ms: step_ms.map(|_| end_ms),

@@ -2,15 +2,19 @@
 //! reads them, and the words in which they are refused.
 
 mod multipart;
+mod series_filters;
 
 use std::fmt::Display;
 use std::num::{IntErrorKind, ParseIntError};
+use std::ops::Range;
 
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{Extensions, Method, Uri, header};
 use bytes::Bytes;
 use model::{Failure, FailureKind};
+
+pub(crate) use series_filters::RejectsSeriesFilters;
 
 /// The largest form. A query may have 1 MiB, and each of its bytes may be escaped.
 const FORM_BYTES_MAX: usize = 4 << 20;
@@ -25,6 +29,10 @@ pub struct Form {
     pairs: Vec<(String, String)>,
     /// Why a pair was passed over.
     malformed: Option<Failure>,
+    /// Whether that may have been one of [`Form::extra_labels`] or [`Form::extra_filters`].
+    has_lost_filter: bool,
+    /// The pairs that come from the query string.
+    of_url: Range<usize>,
 }
 
 /// A query that is too long to be a part of its request's `Uri`. The server leaves it in the extensions.
@@ -35,7 +43,7 @@ impl Form {
     /// Reads the parameters of `request`. What is malformed is passed over, and missed by those who need it.
     ///
     /// # Errors
-    /// When the form is too large or cut off.
+    /// When the form is too large or cut off, or has series filters that its route does not apply.
     pub async fn read(request: Request) -> Result<Self, Failure> {
         let (parts, body) = request.into_parts();
         let mut form = Self::default();
@@ -47,16 +55,27 @@ impl Form {
         let is = |known: &str| has_form && media_type.eq_ignore_ascii_case(known);
         if is("application/x-www-form-urlencoded") {
             form.extend(&read_body(body).await?);
-            form.extend(query);
+            form.extend_from_url(query);
         } else if is("multipart/form-data") {
             // As in Go, the query string wins here, and only here.
-            form.extend(query);
+            form.extend_from_url(query);
             let body = read_body(body).await?;
             form.pairs.extend(multipart::fields(content_type, &String::from_utf8_lossy(&body)));
         } else {
-            form.extend(query);
+            form.extend_from_url(query);
+        }
+        if parts.extensions.get::<RejectsSeriesFilters>().is_some() {
+            form.reject_series_filters()?;
         }
         Ok(form)
+    }
+
+    /// The parameters in the URL of `request`, for a route whose body is no form.
+    #[must_use]
+    pub fn of_url(request: &Request) -> Self {
+        let mut form = Self::default();
+        form.extend_from_url(query_string(request.uri(), request.extensions()).unwrap_or_default());
+        form
     }
 
     /// The same form, if nothing of it was passed over. Some of Prometheus' routes insist on that.
@@ -93,16 +112,26 @@ impl Form {
         pairs.find(|(n, _)| n == name).map(|(_, value)| value).unwrap_or_default()
     }
 
+    fn extend_from_url(&mut self, query: &[u8]) {
+        let start = self.pairs.len();
+        self.extend(query);
+        self.of_url = start..self.pairs.len();
+    }
+
     fn extend(&mut self, encoded: &[u8]) {
         let pairs = || encoded.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty());
         if pairs().count() > PAIRS_MAX {
             self.malformed = Some(malformed("number of URL query parameters exceeded limit"));
+            self.has_lost_filter |= series_filters::is_named_in(encoded);
             return;
         }
         for pair in pairs() {
             match read_pair(pair) {
                 Ok(pair) => self.pairs.push(pair),
-                Err(failure) => self.malformed = self.malformed.take().or(Some(failure)),
+                Err(failure) => {
+                    self.malformed = self.malformed.take().or(Some(failure));
+                    self.has_lost_filter |= series_filters::is_named_in(pair);
+                }
             }
         }
     }

@@ -47,6 +47,8 @@ pub struct RouteAccess {
     is_audited: bool,
     /// Applies to the methods that need `admin`.
     admin_scope: AdminScope,
+    /// Whether the handlers apply `extra_label` and `extra_filters[]`.
+    applies_series_filters: bool,
 }
 
 /// What a request that needs [`Right::Admin`] can affect.
@@ -86,13 +88,32 @@ impl RouteAccess {
     }
 
     const fn of(reading: Requirement, changing: Requirement) -> Self {
-        Self { reading, changing, is_audited: true, admin_scope: AdminScope::Cluster }
+        Self {
+            reading,
+            changing,
+            is_audited: true,
+            admin_scope: AdminScope::Cluster,
+            applies_series_filters: false,
+        }
     }
 
     /// Keeps its changes out of the audit log. For what programs send all the time, such as alerts.
     #[must_use]
     pub const fn without_audit(self) -> Self {
         Self { is_audited: false, ..self }
+    }
+
+    /// Declares that the response has only what `extra_label` and `extra_filters[]` allow.
+    #[must_use]
+    pub const fn with_series_filters(self) -> Self {
+        Self { applies_series_filters: true, ..self }
+    }
+
+    /// Whether a request with `method` must not have those parameters. A route without a right shows nobody's data, and
+    /// for a write they are no restriction.
+    pub(crate) fn rejects_series_filters(&self, method: &Method) -> bool {
+        !self.applies_series_filters
+            && matches!(self.needed(method), Requirement::Right(right) if right != Right::Write)
     }
 
     /// What a caller needs for a request with `method`.

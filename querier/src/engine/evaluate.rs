@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::{QueryEngine, QueryRequest, invalid};
 use crate::global::{SourceOptions, SourceScope};
+use crate::series_filter::SeriesFilter;
 use crate::usage::ReaderKind;
 use crate::value::{ResultRow, ResultRows, Value};
 
@@ -38,6 +39,7 @@ impl Evaluate for QueryEngine {
         }
         let query = QueryRequest {
             tenants: tenant.into(),
+            filter: SeriesFilter::NONE,
             text: expression.text().to_owned(),
             grid,
             range_end_ms: (!grid.is_instant()).then(|| grid.end_ms()),

@@ -31,6 +31,7 @@ use crate::exec::trace::{trace_plan, trace_shard};
 use crate::exec::{PromqlExec, from_datafusion};
 use crate::global::SourceView;
 use crate::metrics::QuerierMetrics;
+use crate::series_filter::SeriesFilter;
 use crate::value::{ResultRows, Value};
 
 /// Series beyond which looking at their labels takes longer than waking another thread.
@@ -55,6 +56,8 @@ pub(super) struct Execution {
     pub(super) shared: SharedResources,
     /// Whose series.
     pub(super) tenants: Tenants,
+    /// Which of them may be read.
+    pub(super) filter: SeriesFilter,
     /// `None` if it reads only this cluster, as it is stored.
     pub(super) view: Option<Arc<SourceView>>,
     /// When the query is evaluated.
@@ -252,10 +255,21 @@ impl Execution {
         let SharedResources { cache, metrics, .. } = &self.shared;
         let (limiter, tenants) = (&self.limiter, &self.tenants);
         let fragment = Fragment { reads_samples, account: limiter.account(), ..fragment };
-        let answers =
-            FragmentAnswers::open(cache, self.view.as_ref(), &fragment, tenants, limiter, metrics)
-                .await?;
-        Ok((fragment, answers))
+        let view = self.view.as_ref();
+        if !self.filter.restricts() {
+            let answers =
+                FragmentAnswers::open(cache, view, &fragment, tenants, limiter, metrics).await?;
+            return Ok((fragment, answers));
+        }
+        let mut opened = vec![];
+        for matchers in self.filter.narrow(&fragment.selector.matchers) {
+            let mut part = fragment.clone();
+            part.selector.matchers = matchers;
+            opened.push(async move {
+                FragmentAnswers::open(cache, view, &part, tenants, limiter, metrics).await
+            });
+        }
+        Ok((fragment, FragmentAnswers::concat(try_join_all(opened).await?)))
     }
 
     async fn execute(&self, plan: &PromqlExec) -> Result<Vec<RecordBatch>, Failure> {

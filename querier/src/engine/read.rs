@@ -30,6 +30,7 @@ use super::{QueryEngine, finish_by};
 use crate::cache::CacheUse;
 use crate::exec::limiter::QueryLimiter;
 use crate::exec::recorder::QueryRecorder;
+use crate::series_filter::SeriesFilter;
 use crate::tenant_federation::FederatedTenant;
 use crate::value::ResultRows;
 
@@ -172,6 +173,7 @@ impl QueryEngine {
         let mut execution = Execution {
             shared: self.shared.clone(),
             tenants: tenants.clone(),
+            filter: SeriesFilter::NONE,
             view: None,
             grid: fragment.grid,
             is_range: true,

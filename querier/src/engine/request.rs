@@ -10,11 +10,13 @@ use promql::grid::Grid;
 
 use super::report::StatisticsWanted;
 use crate::global::SourceOptions;
+use crate::series_filter::SeriesFilter;
 
 /// All that decides the answer to a range query, as panels ask it.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct RangeQuery {
     tenants: Tenants,
+    filter: SeriesFilter,
     text: String,
     start_ms: TimestampMs,
     end_ms: TimestampMs,
@@ -31,6 +33,8 @@ pub(super) struct RangeQuery {
 pub(crate) struct QueryRequest {
     /// Whose series.
     pub(crate) tenants: Tenants,
+    /// Which of them may be read.
+    pub(crate) filter: SeriesFilter,
     /// The query's text.
     pub(crate) text: String,
     /// When it is evaluated.
@@ -68,6 +72,7 @@ impl QueryRequest {
             self.uses_cache && self.client.is_none() && self.omissions.is_none() && !is_watched;
         self.range_end_ms.filter(|_| is_usual).map(|end_ms| RangeQuery {
             tenants: self.tenants.clone(),
+            filter: self.filter.clone(),
             text: self.text.clone(),
             start_ms: self.grid.start_ms,
             end_ms,

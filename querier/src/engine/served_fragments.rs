@@ -22,6 +22,7 @@ use crate::exec::limiter::QueryLimiter;
 use crate::exec::query_pool::QueryMemory;
 use crate::exec::recorder::QueryRecorder;
 use crate::global::{SourceOptions, SourceScope, SourceView};
+use crate::series_filter::SeriesFilter;
 
 impl QueryEngine {
     /// The id of this cluster; empty if it is not known yet.
@@ -76,6 +77,7 @@ impl QueryEngine {
             let execution = Execution {
                 shared: self.shared.clone(),
                 tenants: tenants.clone(),
+                filter: SeriesFilter::NONE,
                 view: self.served_view(options),
                 grid,
                 is_range: true,

@@ -70,6 +70,12 @@ impl FragmentAnswers {
         Ok(Self { answers, current: 0, passed: 0 })
     }
 
+    /// The unread answers of fragments that differ only in their matchers, and share no series.
+    pub(crate) fn concat(parts: Vec<Self>) -> Self {
+        let answers = parts.into_iter().flat_map(|part| part.answers).collect();
+        Self { answers, current: 0, passed: 0 }
+    }
+
     /// How many series, or groups, there are in all rosters.
     pub(crate) fn series(&self) -> usize {
         let rosters = self.answers.iter().flat_map(|answer| answer.open.rosters());

@@ -28,6 +28,7 @@ use super::limit::read_integer;
 use super::list_memory::series_json_bytes;
 use super::{QueryApi, bad_data, typed};
 use crate::encode::put_series;
+use crate::series_filter::SeriesFilter;
 
 /// Entries of a list unless told otherwise.
 const LIMIT: usize = 20;
@@ -221,7 +222,8 @@ impl CardinalityRequest {
                 TimeRange::new(api.clock.now_ms() - ACTIVE_MS, TimeRange::ALL.end_ms)
             }
         };
-        let matcher_sets = selector.into_iter().collect();
+        let matcher_sets =
+            SeriesFilter::read(&self.form)?.narrow_all(selector.into_iter().collect())?;
         Ok(SeriesRequest { tenant: self.tenant.clone(), matcher_sets, range, limit: 0 })
     }
 

@@ -1,5 +1,5 @@
 //! How fresh and how complete an answer has to be: `read_consistency` and `partial_response`. Beside them,
-//! [`super::resolution`], and Thanos' `dedup` and `replicaLabels[]`.
+//! [`super::resolution`], Thanos' `dedup` and `replicaLabels[]`, and the [series filter](crate::series_filter).
 //!
 //! By default it is both, or the request fails. A client that settles for less is told so in the answer's warnings. On
 //! a single node without sources the first two change nothing: it always gives the whole and newest answer.
@@ -20,6 +20,7 @@ use super::form::Form;
 use super::{QueryApi, bad_data, bad_parameter, resolution};
 use crate::engine::QueryRequest;
 use crate::global::{SourceOptions, SourceScope};
+use crate::series_filter::SeriesFilter;
 
 /// Stands for the parameter `read_consistency` where only headers can be set, such as in Grafana's data sources.
 const CONSISTENCY_HEADER: &str = "x-read-consistency";
@@ -29,6 +30,9 @@ const STALE: &str = "stale read: the newest samples may be missing";
 
 /// The most values of `replicaLabels[]`.
 const REPLICA_LABELS_MAX: usize = 16;
+
+/// Parameters that change a result in VictoriaMetrics or Thanos. Here they cause a warning.
+const UNSUPPORTED: [&str; 4] = ["round_digits", "latency_offset", "storeMatch[]", "shard_info"];
 
 /// The headers of a request that decide what is read.
 #[derive(Debug)]
@@ -49,6 +53,9 @@ pub(super) struct ReadSettings {
     /// Which sources are read, and how.
     pub(super) sources: SourceOptions,
     omissions: Option<Arc<Omissions>>,
+    pub(super) filter: SeriesFilter,
+    /// Those of [`UNSUPPORTED`] that the request has.
+    ignored: Vec<&'static str>,
 }
 
 impl ConsistencyHeader {
@@ -94,11 +101,12 @@ impl ReadSettings {
             "" => header.parse()?,
             text => text.parse().map_err(|error| bad_parameter("read_consistency", error))?,
         };
+        let denies_partial = matches!(form.first("deny_partial_response"), "1" | "true");
         let sources = SourceOptions {
             scope: header.scope,
             dedup: flag(form, "dedup")?.unwrap_or(true),
             replica_labels: replica_labels(form)?,
-            partial_response: flag(form, "partial_response")?,
+            partial_response: flag(form, "partial_response")?.or(denies_partial.then_some(false)),
         };
         let omissions = (sources.partial_response == Some(true)).then(Arc::<Omissions>::default);
         let resolution = resolution::of(form)?;
@@ -109,7 +117,9 @@ impl ReadSettings {
         let client = is_special.then(|| api.client.reading(options)).flatten();
         let stale = ReadOptions { consistency, ..ReadOptions::default() };
         let is_stale = consistency == Consistency::Stale && api.client.reading(stale).is_some();
-        Ok(Self { client, is_stale, uses_cache, sources, omissions })
+        let filter = SeriesFilter::read(form)?;
+        let ignored = UNSUPPORTED.into_iter().filter(|name| !form.first(name).is_empty()).collect();
+        Ok(Self { client, is_stale, uses_cache, sources, omissions, filter, ignored })
     }
 
     /// `query` with these settings.
@@ -118,6 +128,7 @@ impl ReadSettings {
             client: self.client.clone().filter(|_| !self.uses_cache),
             omissions: self.omissions.clone().filter(|_| self.client.is_some()),
             sources: self.sources.clone(),
+            filter: self.filter.clone(),
             ..query
         }
     }
@@ -131,7 +142,11 @@ impl ReadSettings {
     pub(super) fn warnings(&self) -> Vec<String> {
         let stale = self.is_stale.then(|| STALE.to_owned());
         let missing = self.omissions.as_ref().and_then(|omissions| omissions.warning());
-        stale.into_iter().chain(missing).collect()
+        let ignored = self
+            .ignored
+            .iter()
+            .map(|name| format!("parameter {name:?} is not supported, and was ignored"));
+        stale.into_iter().chain(missing).chain(ignored).collect()
     }
 }
 

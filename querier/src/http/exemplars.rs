@@ -49,9 +49,10 @@ async fn find(api: &QueryApi, request: Request) -> Result<Option<Body>, Failure>
         // Without a selector, the ingesters would return those of every series.
         return Ok(None);
     }
-    let query = SeriesQuery { matcher_sets, range: TimeRange::new(start_ms, end_ms), limit: 0 };
-    api.engine.check_selectors(tenants, &query.matcher_sets, 0)?;
+    api.engine.check_selectors(tenants, &matcher_sets, 0)?;
     let settings = ReadSettings::new(api, consistency, &form)?;
+    let matcher_sets = settings.filter.narrow_all(matcher_sets)?;
+    let query = SeriesQuery { matcher_sets, range: TimeRange::new(start_ms, end_ms), limit: 0 };
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
         let series = reads.index(tenants).exemplars(&query).await?;

@@ -13,10 +13,13 @@ use promql::usage::LabelUse;
 
 use super::accept::Accepted;
 use super::form::Form;
+use super::labels::selectors;
+use super::query::lookback;
 use super::{QueryApi, bad_data, typed};
 use crate::encode::exposition::{ExposedSeries, ExposedValue, Syntax};
 use crate::engine::read::StoredSelection;
 use crate::names::Escaping;
+use crate::series_filter::SeriesFilter;
 use crate::usage::ReaderKind;
 use crate::value::{ResultRow, ResultRows};
 
@@ -28,16 +31,22 @@ async fn answer(api: &QueryApi, request: Request) -> Result<Response, Failure> {
     let tenants = api.tenants(&request)?;
     let (syntax, escaping) = negotiate(request.headers());
     let form = Form::read(request).await?.whole()?;
-    let matcher_sets = form.all("match[]").map(parse_selector).collect::<Result<Vec<_>, _>>();
+    let matcher_sets = selectors(&form).map(parse_selector).collect::<Result<Vec<_>, _>>();
     let matcher_sets = matcher_sets.map_err(|errors| bad_data(errors.to_string()))?;
     api.engine.check_selectors(&tenants, &matcher_sets, 0)?;
     for matchers in &matcher_sets {
         api.engine.usage().record(&tenants, matchers, LabelUse::ALL, &ReaderKind::Federate.into());
     }
     let now_ms = api.clock.now_ms();
-    let range = TimeRange::new(now_ms.saturating_sub(api.config.lookback_ms), now_ms);
+    let asked_ms = lookback(&form)?;
+    api.engine.allowance().check_length(tenants.ids(), asked_ms.unwrap_or(0))?;
+    let lookback_ms = asked_ms.unwrap_or(api.config.lookback_ms);
+    let range = TimeRange::new(now_ms.saturating_sub(lookback_ms), now_ms);
+    let filter = SeriesFilter::read(&form)?;
+    filter.check_selectors(matcher_sets.len())?;
     let select = |matchers| StoredSelection { tenants: tenants.clone(), matchers, range };
-    let selections: Vec<StoredSelection> = matcher_sets.into_iter().map(select).collect();
+    let selections: Vec<StoredSelection> =
+        matcher_sets.iter().flat_map(|set| filter.narrow(set)).map(select).collect();
     let (engine, external) = (&*api.engine, &api.config.external_labels);
     let body = engine.as_query(&tenants, |limiter| async move {
         let mut newest = vec![];

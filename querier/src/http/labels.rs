@@ -75,14 +75,15 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> 
     let consistency = ConsistencyHeader::of_list(request.headers());
     let reader = UsageReader::of(ReaderKind::List, request.headers());
     let form = Form::read(request).await?.whole()?;
-    if form.all("match[]").next().is_none() {
+    if selectors(&form).next().is_none() {
         return Err(bad_data("no match[] parameter provided"));
     }
     let blame = |failure: Failure| bad_parameter("match[]", failure.message);
-    let query = LabelQuery::read(&form, blame)?;
+    let mut query = LabelQuery::read(&form, blame)?;
     api.engine.check_selectors(tenants, &query.series.matcher_sets, 0)?;
     let settings = ReadSettings::new(api, consistency, &form)?;
     api.engine.usage().record_list(tenants, &query.series.matcher_sets, None, &reader);
+    query.series.matcher_sets = settings.filter.narrow_all(query.series.matcher_sets)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
@@ -102,13 +103,14 @@ async fn list_names(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let consistency = ConsistencyHeader::of_list(request.headers());
     let reader = UsageReader::of(ReaderKind::List, request.headers());
     let form = Form::read(request).await?;
-    let query = LabelQuery::read(&form, identity)?;
+    let mut query = LabelQuery::read(&form, identity)?;
     api.engine.check_selectors(tenants, &query.series.matcher_sets, 0)?;
     let settings = ReadSettings::new(api, consistency, &form)?;
     // Outside dashboards, lists of label and metric names serve autocompletion, and would mark everything as used.
     if reader.dashboard.is_some() {
         api.engine.usage().record_list(tenants, &query.series.matcher_sets, None, &reader);
     }
+    query.series.matcher_sets = settings.filter.narrow_all(query.series.matcher_sets)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
@@ -128,12 +130,13 @@ async fn list_values(api: &QueryApi, name: &str, request: Request) -> Result<Bod
         return Err(bad_data("invalid label name: \"\""));
     }
     let form = Form::read(request).await?;
-    let query = LabelQuery::read(&form, identity)?;
+    let mut query = LabelQuery::read(&form, identity)?;
     api.engine.check_selectors(tenants, &query.series.matcher_sets, 0)?;
     let settings = ReadSettings::new(api, consistency, &form)?;
     if reader.dashboard.is_some() || name != METRIC_NAME {
         api.engine.usage().record_list(tenants, &query.series.matcher_sets, Some(&*name), &reader);
     }
+    query.series.matcher_sets = settings.filter.narrow_all(query.series.matcher_sets)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
@@ -168,11 +171,16 @@ impl LabelQuery {
         let limit = limit_of(form)?;
         let start_ms = time_or(form, "start", TimeRange::ALL.start_ms)?;
         let end_ms = time_or(form, "end", TimeRange::ALL.end_ms)?;
-        let matcher_sets = form.all("match[]").map(|text| matchers(text).map_err(&blame));
+        let matcher_sets = selectors(form).map(|text| matchers(text).map_err(&blame));
         let matcher_sets = matcher_sets.collect::<Result<_, Failure>>()?;
         let (range, wanted) = (TimeRange::new(start_ms, end_ms), one_more(limit));
         Ok(Self { series: SeriesQuery { matcher_sets, range, limit: wanted }, limit })
     }
+}
+
+/// The values of `match[]`, and of `match`, which VictoriaMetrics accepts too.
+pub(super) fn selectors(form: &Form) -> impl Iterator<Item = &str> {
+    form.all("match[]").chain(form.all("match"))
 }
 
 fn matchers(text: &str) -> Result<Vec<Matcher>, Failure> {

@@ -8,7 +8,8 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use cluster::client::FamilyMetadata;
-use model::Failure;
+use model::labels::METRIC_NAME;
+use model::{Failure, TimeRange};
 use promql::op::OperatorRuntime;
 
 use super::consistency::{ConsistencyHeader, ReadSettings};
@@ -18,7 +19,11 @@ use super::list_reads::ListReads;
 use super::{QueryApi, bad_data, respond};
 use crate::encode::put_comma;
 use crate::encode::text::put_string;
-use crate::global::lists::record_bytes;
+use crate::global::lists::{record_bytes, text_bytes};
+use crate::tenant_federation::SeriesQuery;
+
+/// What the name of a series can have after that of its family.
+const SUFFIXES: [&str; 7] = ["", "_total", "_count", "_bucket", "_sum", "_gcount", "_info"];
 
 pub(super) async fn metadata(State(api): State<Arc<QueryApi>>, request: Request) -> Response {
     respond(list(&api, request).await)
@@ -34,14 +39,28 @@ async fn list(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let settings = ReadSettings::new(api, consistency, &form)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
-        let records = reads.index(tenants).metadata(family).await?;
+        let mut records = reads.index(tenants).metadata(family).await?;
         limiter.reserve(records.iter().map(record_bytes).sum())?;
+        if settings.filter.restricts() {
+            // Metadata has no labels, so a family is shown if any of its series is.
+            let matcher_sets = settings.filter.narrow(&[]);
+            let allowed = SeriesQuery { matcher_sets, range: TimeRange::ALL, limit: 0 };
+            api.engine.enter_archive_from(allowed.range.start_ms, &limiter).await?;
+            let names = reads.index(tenants).label_values(METRIC_NAME, &allowed).await?;
+            limiter.reserve(names.iter().map(String::as_str).map(text_bytes).sum())?;
+            records.retain(|record| has_series(&record.family, &names));
+        }
         let families = by_family(&records, per_family_max);
         let mut body = vec![];
         reads.put_body(&mut body, &[], |out| put_families(out, &families, families_max));
         Ok(Body::from(limiter.charge_answer(body)?))
     });
     answer.await
+}
+
+/// Whether any of the sorted metric `names` belongs to `family`.
+fn has_series(family: &str, names: &[String]) -> bool {
+    SUFFIXES.iter().any(|suffix| names.binary_search(&format!("{family}{suffix}")).is_ok())
 }
 
 /// The records of each family, each once, and at most so many.

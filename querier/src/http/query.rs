@@ -22,6 +22,7 @@ use crate::encode::AnswerFormat;
 use crate::engine::QueryRequest;
 use crate::engine::report::StatisticsWanted;
 use crate::global::{SourceOptions, SourceScope};
+use crate::series_filter::SeriesFilter;
 use crate::usage::{ReaderKind, UsageReader};
 
 /// The most steps between the first and the last point of a series.
@@ -90,6 +91,7 @@ pub(super) fn query_request(
     let (grid, range_end_ms) = grid_of(api, &form)?;
     Ok(QueryRequest {
         tenants,
+        filter: SeriesFilter::NONE,
         grid,
         range_end_ms,
         timeout: timeout(&form)?,
@@ -187,10 +189,11 @@ pub(super) fn timeout(form: &Form) -> Result<Option<Duration>, Failure> {
     }
 }
 
-fn lookback(form: &Form) -> Result<Option<i64>, Failure> {
-    match form.first("lookback_delta") {
-        "" => Ok(None),
-        text => {
+/// `lookback_delta`, which VictoriaMetrics calls `max_lookback`.
+pub(super) fn lookback(form: &Form) -> Result<Option<i64>, Failure> {
+    match form.all("lookback_delta").chain(form.all("max_lookback")).next() {
+        None | Some("") => Ok(None),
+        Some(text) => {
             let ns = read_duration_ns(text).map_err(|error| {
                 bad_data(format!("error parsing lookback delta duration: {error}"))
             })?;

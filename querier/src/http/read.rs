@@ -26,10 +26,12 @@ use proto::remote_read::label_matcher::Type;
 use proto::remote_read::read_request::ResponseType;
 use proto::remote_read::{LabelMatcher, Query, ReadRequest};
 
+use super::form::Form;
 use super::time::clamp_time;
 use super::{QueryApi, typed};
 use crate::encode::samples::{put_element, put_frames, put_series};
 use crate::engine::read::{Pages, StoredSelection};
+use crate::series_filter::SeriesFilter;
 use crate::usage::ReaderKind;
 use crate::value::{ResultRow, ResultRows};
 use external::ExternalLabels;
@@ -73,10 +75,11 @@ async fn answer(api: Arc<QueryApi>, request: Request) -> Result<Response, Failur
         true => Labels::empty(),
         false => api.config.external_labels.clone(),
     };
+    let filter = Arc::new(SeriesFilter::read(&Form::of_url(&request))?);
     let request = read_request(request.into_body()).await?;
     let form = negotiate(&request.accepted_response_types)?;
     let selections = request.queries.into_iter().map(|query| select(&tenants, query, &external));
-    let selections = selections.collect::<Result<Vec<_>, Failure>>()?;
+    let mut selections = selections.collect::<Result<Vec<_>, Failure>>()?;
     for Selection { stored, .. } in &selections {
         let range_ms = stored.range.end_ms.saturating_sub(stored.range.start_ms);
         api.engine.check_selectors(&tenants, std::slice::from_ref(&stored.matchers), range_ms)?;
@@ -84,6 +87,12 @@ async fn answer(api: Arc<QueryApi>, request: Request) -> Result<Response, Failur
     let reader = ReaderKind::RemoteRead.into();
     for Selection { stored, .. } in &selections {
         api.engine.usage().record(&tenants, &stored.matchers, LabelUse::ALL, &reader);
+    }
+    filter.check_selectors(selections.len())?;
+    let required = filter.required();
+    for Selection { stored, external } in &mut selections {
+        stored.matchers.extend_from_slice(&required);
+        external.restrict(&filter);
     }
     match form {
         ResponseType::Samples => {

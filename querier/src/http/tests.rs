@@ -14,6 +14,7 @@ mod pushdown;
 mod read;
 mod recorded_usage;
 mod report;
+mod series_filters;
 mod sql_engine;
 mod sql_formats;
 mod usage_report;

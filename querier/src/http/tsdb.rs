@@ -11,7 +11,7 @@ use promql::op::OperatorRuntime;
 use serde::Serialize;
 
 use super::form::Form;
-use super::{QueryApi, bad_data};
+use super::{QueryApi, bad_data, bad_parameter};
 
 /// The length of the lists unless told otherwise.
 const TOP: usize = 10;
@@ -60,7 +60,13 @@ pub(super) async fn blocks() -> Response {
 async fn ask(api: &QueryApi, request: Request) -> Result<Cardinality, Failure> {
     let tenants = api.tenants(&request)?;
     let form = Form::read(request).await?;
-    let top = match form.first("limit") {
+    // VictoriaMetrics counts other series with these.
+    if let Some(name) =
+        ["match[]", "date", "focusLabel"].into_iter().find(|name| !form.first(name).is_empty())
+    {
+        return Err(bad_parameter(name, "not supported; use /api/v1/cardinality/label_values"));
+    }
+    let top = match form.all("limit").chain(form.all("topN")).next().unwrap_or_default() {
         "" => TOP,
         text => text
             .parse()

@@ -19,6 +19,7 @@ use super::requests::{LARGE_REQUESTS_MAX, SMALL_BYTES_MAX};
 use super::{Reach, check_web_page};
 use crate::access::{Login, Right, Scope};
 use crate::audit::{self, AuditDetail, AuditRecord};
+use crate::form::{Form, RejectsSeriesFilters};
 use crate::routes::{AdminScope, Requirement, RouteAccess, RouteTable};
 use crate::status::{self, ERROR_ID};
 
@@ -59,11 +60,14 @@ impl ServedRoutes {
     pub(super) async fn answer(
         &self,
         access: Option<RouteAccess>,
-        request: Request,
+        mut request: Request,
         next: Next,
     ) -> Response {
         let Some(access) = access else { return next.run(request).await };
         let refusal = self.refusal(access, &request);
+        if access.rejects_series_filters(request.method()) {
+            request.extensions_mut().insert(RejectsSeriesFilters);
+        }
         let is_recorded = access.is_recorded(request.method());
         let mut audited = is_recorded.then(|| AuditedRequest::new(&request));
         let response = match refusal {
@@ -80,13 +84,16 @@ impl ServedRoutes {
         response
     }
 
-    /// Rejects a caller without the permission, and a command from another site's web page: a browser adds its user's
-    /// login to the requests of any page.
+    /// Rejects a caller without the permission, series filters that the route would ignore, and a command from another
+    /// site's web page: a browser adds its user's login to the requests of any page.
     fn refusal(&self, access: RouteAccess, request: &Request) -> Option<Response> {
         let method = request.method();
         let mut checked = self.check_caller(access, request);
         if checked.is_ok() && access.is_order(method) {
             checked = check_web_page(request.headers(), Some(&self.reach.origins));
+        }
+        if checked.is_ok() && access.rejects_series_filters(method) {
+            checked = Form::of_url(request).reject_series_filters();
         }
         checked.err().map(|failure| refuse(&failure, access.needed(method), request.uri().path()))
     }

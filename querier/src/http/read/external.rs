@@ -11,9 +11,12 @@
 //! label are rewritten for the store, where it may be absent.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use model::matcher::MatcherError;
 use model::{Labels, LabelsBuilder, MatchOp, Matcher};
+
+use crate::series_filter::SeriesFilter;
 
 /// External labels, and the matchers of one read.
 #[derive(Debug, Clone)]
@@ -21,11 +24,18 @@ pub(super) struct ExternalLabels {
     labels: Labels,
     /// Matchers that cannot be rewritten for the store. They are applied to the labels that the reader sees.
     left: Vec<Matcher>,
+    /// Applies to the stored labels, as in a query.
+    filter: Option<Arc<SeriesFilter>>,
 }
 
 impl ExternalLabels {
     pub(super) const fn new(labels: Labels) -> Self {
-        Self { labels, left: Vec::new() }
+        Self { labels, left: Vec::new(), filter: None }
+    }
+
+    /// Shows only the series that `filter` allows.
+    pub(super) fn restrict(&mut self, filter: &Arc<SeriesFilter>) {
+        self.filter = Some(Arc::clone(filter));
     }
 
     /// The matchers that select in the store the series that satisfy `matcher` for the reader.
@@ -53,6 +63,9 @@ impl ExternalLabels {
 
     /// The labels that a reader sees; `None` for a series that it has not asked for.
     pub(super) fn show<'a>(&self, stored: &'a Labels) -> Option<Cow<'a, Labels>> {
+        if self.filter.as_ref().is_some_and(|filter| !filter.allows(stored)) {
+            return None;
+        }
         let mut shown = Cow::Borrowed(stored);
         // Usually the sender has set all of them already.
         if self.labels.iter().any(|(name, _)| stored.get(name).is_none()) {

@@ -284,3 +284,22 @@ async fn a_remote_read_counts_as_usage() {
     let expected = [r#"[__name__="up"] AllExcept({}): 2 by remote read"#];
     assert_eq!(recorded_usage::recorded(&fixture).await, expected);
 }
+
+#[tokio::test]
+async fn series_filters_apply_to_remote_read() {
+    let filters = encode(&[
+        ("extra_label", "code=200"),
+        ("extra_filters[]", r#"{instance="a"}"#),
+        ("extra_filters[]", r#"{instance="c"}"#),
+    ]);
+    let body = snappy(&request(vec![query("http_total", any(), 0, 60)], vec![]));
+    let request = Request::post(format!("/api/v1/read?{filters}")).body(Body::from(body)).unwrap();
+    let fixture = Fixture::usual(3);
+    let response = fixture.querier.router().oneshot(request).await.unwrap();
+    let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+    let body = snap::raw::Decoder::new().decompress_vec(&body).unwrap();
+    let response = ReadResponse::decode(&*body).unwrap();
+    let labels = response.results[0].timeseries.iter().flat_map(|series| &series.labels);
+    let values: Vec<_> = labels.map(|label| label.value.as_str()).collect();
+    assert_eq!(values, ["http_total", "200", "a", "http_total", "200", "c"]);
+}
