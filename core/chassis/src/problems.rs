@@ -181,12 +181,6 @@ impl Problems {
         self.own.lock().contains_key(&kind)
     }
 
-    /// Whether this process has a problem of this kind, or another one has reported it.
-    #[must_use]
-    pub fn is_in_cluster(&self, kind: ProblemKind) -> bool {
-        self.has(kind) || self.reported.lock().contains_key(&kind)
-    }
-
     /// The tenants that [`ProblemKind::SeriesRefused`] concerns.
     #[must_use]
     pub const fn refused_series(&self) -> &RefusedSeries {

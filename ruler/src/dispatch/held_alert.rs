@@ -178,6 +178,22 @@ mod tests {
     }
 
     #[test]
+    fn only_an_expiry_that_an_outage_may_have_caused_waits_for_the_sender() {
+        let outage = LastOutage { until_ms: 100, lookback_ms: 50, tolerance_ms: 1_000 };
+        for (updated_at_ms, ends_at_ms, at_ms, waits) in [
+            (10, 20, 149, true),
+            (10, 20, 150, false),
+            (10, 130, 120, false),
+            (20, 20, 120, false),
+            (101, 110, 120, false),
+        ] {
+            let source = source(updated_at_ms, ends_at_ms, 1);
+            let held = HeldAlert::new(&"posted/a".into(), source, Box::default());
+            assert_eq!(held.has_expired_in(outage, at_ms), waits, "{updated_at_ms} {at_ms}");
+        }
+    }
+
+    #[test]
     fn an_alert_lasts_as_long_as_one_of_its_records_says() {
         let [a, b]: [Arc<str>; 2] = ["posted/a".into(), "posted/b".into()];
         let mut held = HeldAlert::new(&b, source(10, 20, 1), Box::default());
