@@ -8,8 +8,6 @@ use std::time::Duration;
 
 use alerting::outage::LastOutage;
 use chassis::problems::ProblemKind;
-use cluster::records::{RecordWrite, RecordWriteError};
-use futures::FutureExt;
 use model::TimestampMs;
 use parking_lot::Mutex;
 
@@ -24,9 +22,6 @@ pub(crate) const INTERRUPTION_MS_MIN: i64 = 8_000;
 /// The problems that are outages. Every process has them, whichever partition they concern.
 const CAUSES: [ProblemKind; 3] =
     [ProblemKind::WritesRefused, ProblemKind::QuorumLost, ProblemKind::RestoreInProgress];
-
-/// Records of version 0.3.0, whose rulers would take an old heartbeat for an outage.
-const OBSOLETE_PREFIXES: [&str; 2] = ["heartbeat/", "deleted/"];
 
 /// Tracks outages.
 #[derive(Debug)]
@@ -51,9 +46,10 @@ impl Outages {
 
     /// Never completes.
     pub(crate) async fn run(self: Arc<Self>) {
-        // The next start tries again if this fails.
-        let deleting = self.delete_obsolete_records().map(drop);
-        tokio::join!(deleting, self.check_periodically());
+        loop {
+            self.check();
+            self.parts.context.tasks.ticker().next(CHECK_INTERVAL).await;
+        }
     }
 
     /// The latest outage.
@@ -76,14 +72,6 @@ impl Outages {
         self.has_cause() || !self.parts.lease.is_fresh()
     }
 
-    async fn check_periodically(&self) {
-        let ticker = self.parts.context.tasks.ticker();
-        loop {
-            self.check();
-            ticker.next(CHECK_INTERVAL).await;
-        }
-    }
-
     fn has_cause(&self) -> bool {
         CAUSES.into_iter().any(|kind| self.parts.context.problems.has(kind))
     }
@@ -102,19 +90,5 @@ impl Outages {
             seen.working_ms = now_ms;
         }
         *seen
-    }
-
-    async fn delete_obsolete_records(&self) -> Result<(), RecordWriteError> {
-        // A cluster without rules or receivers may not have records enabled.
-        let mut units = self.parts.lease.units();
-        drop(units.wait_for(|units| !units.is_empty()).await);
-        for prefix in OBSOLETE_PREFIXES {
-            let found = self.parts.records.read(prefix).await?.records;
-            let deletes: Vec<String> = found.iter().map(|it| it.key.to_string()).collect();
-            if !deletes.is_empty() {
-                self.parts.records.write(RecordWrite { deletes, ..RecordWrite::default() }).await?;
-            }
-        }
-        Ok(())
     }
 }

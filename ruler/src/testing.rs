@@ -62,8 +62,6 @@ pub(crate) struct MemorySamples {
     failure: Mutex<Option<&'static str>>,
     /// Whether queries find nothing, and do not say that this is wrong.
     is_lost: Mutex<bool>,
-    /// While it is locked, queries read their samples but do not return.
-    pub(crate) gate: tokio::sync::Mutex<()>,
     /// Whether queries that read sources time out.
     pub(crate) sources_hang: Mutex<bool>,
     /// How long a write takes.
@@ -173,7 +171,6 @@ impl Evaluate for MemorySamples {
             return Err(Failure::new(FailureKind::Timeout, "err-varve-query-timeout", "timed out"));
         }
         let source = self.source();
-        drop(self.gate.lock().await);
         let context = PlanContext {
             tenant: &tenant,
             grid,

@@ -179,17 +179,17 @@ mod tests {
 
     #[test]
     fn only_an_expiry_that_an_outage_may_have_caused_waits_for_the_sender() {
-        let outage = LastOutage { until_ms: 100, lookback_ms: 50, tolerance_ms: 1_000 };
-        for (updated_at_ms, ends_at_ms, at_ms, waits) in [
+        let outage = LastOutage { until_ms: 100_000, lookback_ms: 50_000, tolerance_ms: 1_000_000 };
+        for (updated_s, ends_s, at_s, waits) in [
             (10, 20, 149, true),
             (10, 20, 150, false),
             (10, 130, 120, false),
             (20, 20, 120, false),
             (101, 110, 120, false),
         ] {
-            let source = source(updated_at_ms, ends_at_ms, 1);
+            let source = source(updated_s * 1000, ends_s * 1000, 1);
             let held = HeldAlert::new(&"posted/a".into(), source, Box::default());
-            assert_eq!(held.has_expired_in(outage, at_ms), waits, "{updated_at_ms} {at_ms}");
+            assert_eq!(held.has_expired_in(outage, at_s * 1000), waits, "{updated_s} {at_s}");
         }
     }
 

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use chassis::problems::ProblemKind;
-use model::records::RecordWrite;
 use serde_json::Value;
 
 use crate::packed::{pack, unpack};
@@ -224,17 +223,6 @@ async fn the_alert_of_a_removed_rule_ends_after_four_resend_delays_unless_it_was
         assert!(ended_s.is_none_or(|at_s| (340..400).contains(&at_s)), "{rules}: {ended_s:?}");
         site.parts.context.tasks.stop();
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_start_deletes_the_records_of_earlier_holds() {
-    let site = before_the_outage().await;
-    let puts =
-        vec![("heartbeat/rules".to_owned(), "1".into()), ("deleted/a/1".to_owned(), "1".into())];
-    site.parts.records.write(RecordWrite { puts, ..RecordWrite::default() }).await.unwrap();
-    let next = site.restart(RULES);
-    next.at(110).await;
-    assert_eq!((next.keys("heartbeat/").await, next.keys("deleted/").await), (vec![], vec![]));
 }
 
 #[tokio::test(start_paused = true)]
