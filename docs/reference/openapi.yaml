@@ -43,6 +43,8 @@ paths:
       - { $ref: "#/components/parameters/replicaLabels" }
       - { $ref: "#/components/parameters/resolution" }
       - { $ref: "#/components/parameters/mode" }
+      - { $ref: "#/components/parameters/required_label" }
+      - { $ref: "#/components/parameters/extra_filters" }
     get:
       tags: [Queries]
       summary: Evaluate an instant query
@@ -89,6 +91,8 @@ paths:
       - { $ref: "#/components/parameters/replicaLabels" }
       - { $ref: "#/components/parameters/resolution" }
       - { $ref: "#/components/parameters/mode" }
+      - { $ref: "#/components/parameters/required_label" }
+      - { $ref: "#/components/parameters/extra_filters" }
     get:
       tags: [Queries]
       summary: Evaluate a range query
@@ -119,6 +123,8 @@ paths:
       - { $ref: "#/components/parameters/replicaLabels" }
       - { $ref: "#/components/parameters/resolution" }
       - { $ref: "#/components/parameters/mode" }
+      - { $ref: "#/components/parameters/required_label" }
+      - { $ref: "#/components/parameters/extra_filters" }
     get:
       tags: [Queries]
       summary: Show the plan of a query
@@ -160,6 +166,8 @@ paths:
       - { $ref: "#/components/parameters/query" }
       - { $ref: "#/components/parameters/start" }
       - { $ref: "#/components/parameters/end" }
+      - { $ref: "#/components/parameters/required_label" }
+      - { $ref: "#/components/parameters/extra_filters" }
     get:
       tags: [Queries]
       summary: Query exemplars
@@ -253,6 +261,8 @@ paths:
       - { $ref: "#/components/parameters/partial" }
       - { $ref: "#/components/parameters/dedup" }
       - { $ref: "#/components/parameters/replicaLabels" }
+      - { $ref: "#/components/parameters/required_label" }
+      - { $ref: "#/components/parameters/extra_filters" }
     get:
       tags: [Queries]
       summary: Find series
@@ -279,6 +289,8 @@ paths:
       - { $ref: "#/components/parameters/partial" }
       - { $ref: "#/components/parameters/dedup" }
       - { $ref: "#/components/parameters/replicaLabels" }
+      - { $ref: "#/components/parameters/required_label" }
+      - { $ref: "#/components/parameters/extra_filters" }
     get:
       tags: [Queries]
       summary: List label names
@@ -306,6 +318,8 @@ paths:
       - { $ref: "#/components/parameters/partial" }
       - { $ref: "#/components/parameters/dedup" }
       - { $ref: "#/components/parameters/replicaLabels" }
+      - { $ref: "#/components/parameters/required_label" }
+      - { $ref: "#/components/parameters/extra_filters" }
     get:
       tags: [Queries]
       summary: List the values of a label
@@ -322,6 +336,8 @@ paths:
         in: query
         description: The maximum number of entries per metric.
         schema: { type: integer }
+      - { $ref: "#/components/parameters/required_label" }
+      - { $ref: "#/components/parameters/extra_filters" }
     get:
       tags: [Queries]
       summary: List metric metadata
@@ -330,7 +346,10 @@ paths:
         "200": { $ref: "#/components/responses/Success" }
         default: { $ref: "#/components/responses/Error" }
   /api/v1/read:
-    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/required_label" }
+      - { $ref: "#/components/parameters/extra_filters" }
     post:
       tags: [Queries]
       summary: Remote read
@@ -377,7 +396,11 @@ paths:
           content: { application/vnd.varve.pushdown.v1: {} }
         default: { $ref: "#/components/responses/Error" }
   /federate:
-    parameters: [{ $ref: "#/components/parameters/tenant" }, { $ref: "#/components/parameters/match" }]
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/match" }
+      - { $ref: "#/components/parameters/required_label" }
+      - { $ref: "#/components/parameters/extra_filters" }
     get:
       tags: [Queries]
       summary: Return the latest samples for federation
@@ -542,6 +565,8 @@ paths:
       - { $ref: "#/components/parameters/selector" }
       - { $ref: "#/components/parameters/count" }
       - { $ref: "#/components/parameters/limit" }
+      - { $ref: "#/components/parameters/required_label" }
+      - { $ref: "#/components/parameters/extra_filters" }
     get:
       tags: [Cardinality]
       summary: Count the values of each label
@@ -572,6 +597,8 @@ paths:
       - { $ref: "#/components/parameters/selector" }
       - { $ref: "#/components/parameters/count" }
       - { $ref: "#/components/parameters/limit" }
+      - { $ref: "#/components/parameters/required_label" }
+      - { $ref: "#/components/parameters/extra_filters" }
     get:
       tags: [Cardinality]
       summary: Count the series of each label value
@@ -595,6 +622,8 @@ paths:
     parameters:
       - { $ref: "#/components/parameters/tenant" }
       - { name: selector, in: query, description: A series selector., schema: { type: string }, required: true }
+      - { $ref: "#/components/parameters/required_label" }
+      - { $ref: "#/components/parameters/extra_filters" }
     get:
       tags: [Cardinality]
       summary: List active series
@@ -2081,6 +2110,16 @@ components:
       in: query
       description: "`NAME=VALUE`, a label for all series."
       schema: { type: array, items: { type: string } }
+    required_label:
+      name: extra_label
+      in: query
+      description: "`NAME=VALUE`. Only series with all of these labels are read."
+      schema: { type: array, items: { type: string } }
+    extra_filters:
+      name: "extra_filters[]"
+      in: query
+      description: "Only series that match any of these selectors are read."
+      schema: { type: array, maxItems: 64, items: { type: string } }
     push_timestamp:
       name: timestamp
       in: query

@@ -123,7 +123,7 @@ impl WriteApi {
         let tenant = tenant?;
         self.check_origin(request.headers())?;
         let declares_zstd = media_type::declares_zstd(request.headers());
-        let tenant_warning = self.tenant_warning(&request);
+        let ignored = [self.tenant_warning(&request), warnings::extra_label(&request)];
         let mut received = self.read(request, tenant, self.config.sizes()).await?;
         let Received { tenant, buffers, lease } = &mut received;
         let stored = self.store(version, tenant, lease, buffers).await;
@@ -131,7 +131,7 @@ impl WriteApi {
             "err-varve-not-snappy" if declares_zstd => Codec::Zstd.invalid("it has no zstd frame"),
             _ => failure,
         })?;
-        outcome.warnings.extend(tenant_warning);
+        outcome.warnings.extend(ignored.into_iter().flatten());
         Ok(outcome)
     }
 

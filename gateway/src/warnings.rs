@@ -19,6 +19,8 @@ pub(crate) enum WarningKind {
     PointsMerged,
     /// The header `THANOS-TENANT` has no effect.
     TenantHeaderIgnored,
+    /// The parameter `extra_label` has no effect.
+    ExtraLabelIgnored,
     /// Both replicas of an HA pair are stored.
     HaPairDuplicated,
     /// Resource attributes exceed the label limits.
@@ -32,6 +34,7 @@ impl WarningKind {
             Self::ResourcesMerged => Some(ProblemKind::OtlpResourcesMerged),
             Self::PointsMerged => Some(ProblemKind::PointsMerged),
             Self::TenantHeaderIgnored => Some(ProblemKind::ThanosTenantIgnored),
+            Self::ExtraLabelIgnored => Some(ProblemKind::ExtraLabelIgnored),
             Self::HaPairDuplicated => Some(ProblemKind::HaPairDuplicated),
             Self::TargetInfoTruncated => None,
         }

@@ -76,6 +76,8 @@ pub enum ProblemKind {
     PointsMerged,
     /// Writes have a `THANOS-TENANT` header that has no effect.
     ThanosTenantIgnored,
+    /// Remote write or OTLP requests have an `extra_label` parameter that has no effect.
+    ExtraLabelIgnored,
     /// Both replicas of an HA pair are stored.
     HaPairDuplicated,
 }
@@ -120,6 +122,7 @@ impl ProblemKind {
         Self::OtlpResourcesMerged,
         Self::PointsMerged,
         Self::ThanosTenantIgnored,
+        Self::ExtraLabelIgnored,
         Self::HaPairDuplicated,
     ];
 
@@ -154,6 +157,7 @@ impl ProblemKind {
             Self::OtlpResourcesMerged => "otlp_resources_merged",
             Self::PointsMerged => "points_merged",
             Self::ThanosTenantIgnored => "thanos_tenant_ignored",
+            Self::ExtraLabelIgnored => "extra_label_ignored",
             Self::HaPairDuplicated => "ha_pair_duplicated",
         }
     }

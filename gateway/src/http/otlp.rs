@@ -21,7 +21,7 @@ use super::buffers::RequestBuffers;
 use super::plain::{Compression, Received};
 use super::rejection_log::Sender;
 use super::response::RequestError;
-use super::{WriteApi, body};
+use super::{WriteApi, body, warnings};
 use crate::distribute::WriteOutcome;
 use crate::labels::LabelLimits;
 use crate::otlp::OtlpSource;
@@ -87,7 +87,7 @@ impl WriteApi {
         tenant: Result<TenantId, Failure>,
     ) -> Result<(WriteOutcome, u64), RequestError> {
         let sizes = self.config.otlp_sizes();
-        let tenant_warning = self.tenant_warning(&request);
+        let ignored = [self.tenant_warning(&request), warnings::extra_label(&request)];
         let mut received = match encoding {
             Encoding::Grpc => self.receive_grpc(request, tenant).await?,
             Encoding::Protobuf | Encoding::Json => self.receive(request, tenant, sizes).await?,
@@ -106,7 +106,7 @@ impl WriteApi {
             OtlpSource::new(body, &options, limits, label_limits, &self.recent_metadata);
         let mut outcome = self.distribute(tenant, &mut source, partitions, lease).await?;
         outcome.warnings = source.warnings(tenant, &outcome.rejections, &self.merge_detector);
-        outcome.warnings.extend(tenant_warning);
+        outcome.warnings.extend(ignored.into_iter().flatten());
         let rejected_points = source.finish(&outcome.rejections);
         Ok((outcome, rejected_points))
     }

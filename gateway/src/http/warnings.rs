@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::extract::Request;
 use axum::http::HeaderMap;
+use chassis::form::Form;
 use chassis::problems::ProblemKind;
 use chassis::status::{WARNING, printable};
 use chassis::{Context, tenant};
@@ -79,6 +80,14 @@ impl WarningStatus {
         }
         end
     }
+}
+
+/// The warning about `extra_label` in remote write or OTLP. Adding the label would rename the series of existing senders.
+pub(super) fn extra_label(request: &Request) -> Option<Warning> {
+    let is_absent = Form::of_url(request).extra_labels().is_ok_and(|labels| labels.is_empty());
+    let text = "the parameter extra_label has no effect on remote write and OTLP, so series are stored without the label; set it \
+                in the sender, such as with external_labels or vmagent's -remoteWrite.label";
+    (!is_absent).then(|| Warning { kind: WarningKind::ExtraLabelIgnored, text: text.to_owned() })
 }
 
 /// The response headers for `warnings`.

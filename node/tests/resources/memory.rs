@@ -110,4 +110,27 @@ fn only_the_target_that_lost_series_has_an_error() {
         node.client().vector("long", now_ms()).is_ok_and(|series| series.len() == 1)
     });
     assert_eq!(target_state(&node, &targets, 1), ("up".to_owned(), String::new()));
+    node.stop();
+    check_reserve(node);
+}
+
+/// A tenant far above its series limit still gets the `up` of a new target, a rule's result over it, and the alert.
+fn check_reserve(node: Varve) {
+    let dead = free_address().expect("a port is free");
+    let config = format!(
+        "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: [rules.yml]\n\
+         scrape_configs: [{{job_name: dead, static_configs: [{{targets: ['{dead}']}}]}}]"
+    );
+    let rules = "groups: [{name: g, rules: [{record: down, expr: 'up{job=\"dead\"} == 0'}, {alert: Down, expr: down}]}]";
+    let limits = "overrides: {anonymous: {max_global_series_per_user: 1}}";
+    for (name, text) in [("prometheus.yml", &*config), ("rules.yml", rules), ("limits.yml", limits)]
+    {
+        fs::write(node.folder.join(name), text).expect("the folder is writable");
+    }
+    let limits = node.folder.join("limits.yml").display().to_string();
+    let mut node = node.with_variable("VARVE_LIMITS_FILE", &limits);
+    node.start();
+    let count = |query: &str| node.client().vector(query, now_ms()).map(|series| series.len()).ok();
+    await_that("the alert", &node, || count("ALERTS{alertname=\"Down\"}") == Some(1));
+    assert_eq!(count("scrape_samples_scraped{job=\"dead\"}"), Some(0));
 }
