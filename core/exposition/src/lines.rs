@@ -16,6 +16,7 @@ pub struct Lines<'p> {
     pub(super) cursor: Cursor<'p>,
     /// What the last `TYPE` line says.
     pub(super) kind: MetricKind,
+    pub(super) accepts_dump: bool,
 }
 
 /// Some bytes, and a place in them.
@@ -37,7 +38,13 @@ pub struct Fault {
 impl<'p> Lines<'p> {
     /// A reader at the start of `page`.
     pub const fn new(page: &'p [u8]) -> Self {
-        Self { cursor: Cursor::new(page), kind: MetricKind::Unknown }
+        Self { cursor: Cursor::new(page), kind: MetricKind::Unknown, accepts_dump: false }
+    }
+
+    /// Lets the text format have the metric name as a label, as `promtool tsdb dump` writes it. No scrape accepts that.
+    #[must_use]
+    pub const fn accepting_dump(self) -> Self {
+        Self { accepts_dump: true, ..self }
     }
 
     /// The bytes that have not been read yet.

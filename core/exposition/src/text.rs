@@ -11,10 +11,11 @@
 
 use memchr::memchr;
 use model::TimestampMs;
+use model::labels::METRIC_NAME;
 
 use super::lines::{Cursor, Fault, Lines};
 use super::number::number;
-use super::series::{Syntax, quoted_name, read_series, unescaped};
+use super::series::{Syntax, quoted_name, read_labels, read_series, unescaped};
 use super::{
     ByteRange, MetadataEntry, MetadataText, MetricKind, PageEntry, SampleEntry, SeriesText,
 };
@@ -74,7 +75,10 @@ impl Lines<'_> {
     fn text_sample(&mut self) -> Result<SampleEntry, Fault> {
         let cursor = &mut self.cursor;
         let start = cursor.at;
-        read_series(cursor, Syntax::Text, |_, _| {})?;
+        match self.accepts_dump.then_some(*cursor).and_then(after_dumped_series) {
+            Some(after) => *cursor = after,
+            None => read_series(cursor, Syntax::Text, |_, _| {})?,
+        }
         let series = SeriesText { at: ByteRange::new(start, cursor.at), is_made: false };
         cursor.skip_blanks();
         let before = *cursor;
@@ -90,6 +94,18 @@ impl Lines<'_> {
         }
         Ok(SampleEntry { series, value, timestamp_ms, kind: self.kind, ..SampleEntry::default() })
     }
+}
+
+/// The place after a series such as `{__name__="up", job="a"}`, if one is next.
+fn after_dumped_series(mut cursor: Cursor<'_>) -> Option<Cursor<'_>> {
+    if !cursor.take(b"{") {
+        return None;
+    }
+    let mut has_name = false;
+    let mut each = |name: &[u8], _: &[u8]| has_name |= name == METRIC_NAME.as_bytes();
+    // A name that stands alone is then an error, so such a series is left to `read_series`.
+    read_labels(&mut cursor, Syntax::Text, &mut true, &mut each).ok()?;
+    has_name.then_some(cursor)
 }
 
 /// The name of a family in a line of metadata.

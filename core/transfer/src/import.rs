@@ -14,6 +14,7 @@
 //! - Memory depends on the number of threads and on the largest day of one series, not on the size of the source.
 
 mod api;
+mod conflicts;
 mod continuity;
 mod day;
 mod error;

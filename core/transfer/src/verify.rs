@@ -17,6 +17,7 @@ use model::{Day, Histogram, Labels, MatchOp, Matcher, Rollup, Tier, TimeRange};
 use serde::{Deserialize, Serialize};
 use tsdb::ChunkSamples;
 
+pub(crate) use self::compare::Value;
 use self::compare::{GAP_MS, Outcome, Totals, compare_samples};
 use crate::endpoint::HttpEndpoint;
 use crate::fetch::{json, with_retries};

@@ -96,7 +96,22 @@ fn an_imported_file_is_exported_with_the_samples_that_promtool_reads_in_it() {
 
     let changed = shell(&node, 1, "sed '3s/b 1/b 2/' in.txt | varve import text - -y --verify");
     assert!(changed.contains("Varve has 1 and the source 2"), "{changed}");
+    assert!(changed.contains("skipped 1 values that differ from Varve's"), "{changed}");
     assert!(shell(&node, 1, "varve import text in.om -y").contains("in.om, line 1, column"));
+
+    let dumped = shell(&node, 0, "promtool tsdb dump out | varve import text - -y --verify");
+    assert!(dumped.contains(": 0 samples added") && dumped.contains("verified 360"), "{dumped}");
+
+    let t = this_second_ms() - 5 * DAY_MS;
+    let json = format!(
+        r#"{{"metric":{{"__name__":"m"}},"values":[1,5,9,1],"timestamps":[{t},{t},{t},{t}]}}"#
+    );
+    let lossy = shell(&node, 1, &format!("echo '{json}' | varve import vm-json - -y --verify"));
+    for expected in
+        ["skipped 2 conflicting values", "skipped 1 repeated", "Varve lacks 2", "5 after 1"]
+    {
+        assert!(lossy.contains(expected), "{lossy}");
+    }
 }
 
 #[test]

@@ -12,9 +12,11 @@ use model::rollup::{DetailedRollup, HistogramRollup};
 use model::{Day, Labels, MatchOp, Matcher, Rollup, Tier};
 
 use super::Importer;
+use super::conflicts::{CONFLICTING, REPEATED};
 use super::error::ImportFailure;
 use super::join::{DayJoin, JoinedSeries, coarsen, roll_up};
 use super::plan::{ImportPlan, PlannedDay, range_of, with_margin};
+use super::report::SkippedSamples;
 use super::sink::UnitSink;
 use super::spill::SpilledDay;
 use crate::remote_read::{RemoteReadSource, VARVE_READ_PATH};
@@ -39,7 +41,15 @@ impl Importer<'_> {
             spilled.add(&live);
         }
         let directory = self.work.subdirectory()?;
-        let (manifest, existing) = self.write_piece(directory.path(), options, spilled, stop)?;
+        let join = DayJoin::new(day, spilled, overlap);
+        let mut join = join.map_err(|error| self.work.failure(error))?;
+        let manifest = self.write_piece(directory.path(), options, &mut join, stop)?;
+        let (existing, mut skipped) = (join.existing, std::mem::take(&mut join.conflicts.skipped));
+        drop(join);
+        // Blocks repeat samples wherever they overlap. In a file, a repeat may be a separate event.
+        if self.preread.lock().is_empty() {
+            skipped.remove(REPEATED);
+        }
         for file in manifest.files() {
             let bytes = fs::read(directory.path().join(&file.name));
             let bytes = bytes.map_err(|error| self.work.failure(error))?;
@@ -50,6 +60,7 @@ impl Importer<'_> {
         self.uploaded.lock().insert((day, id));
         let mut report = self.report.lock();
         report.existing_samples += existing;
+        report.add_skipped(&skipped);
         report
             .thinned_days
             .extend((planned.is_thinned && manifest.series() > 0).then(|| day.to_string()));
@@ -82,16 +93,14 @@ impl Importer<'_> {
         Ok(sink.finish(read)?.days.remove(&day).unwrap_or_default())
     }
 
-    /// Also returns how many samples were dropped because Varve has them.
     fn write_piece(
         &self,
         directory: &Path,
         options: PieceOptions,
-        spilled: SpilledDay,
+        join: &mut DayJoin,
         stop: &AtomicBool,
-    ) -> Result<(PieceManifest, u64), ImportFailure> {
+    ) -> Result<PieceManifest, ImportFailure> {
         let failure = |error| self.work.failure(error);
-        let mut join = DayJoin::new(options.day, spilled, options.overlap).map_err(failure)?;
         let mut writer = PieceWriter::new(directory, options);
         while let Some(series) = join.next_series().map_err(failure)? {
             if stop.load(Ordering::Relaxed) {
@@ -99,7 +108,7 @@ impl Importer<'_> {
             }
             push(&mut writer, &series).map_err(|error| self.piece_failure(error))?;
         }
-        Ok((writer.finish().map_err(|error| self.piece_failure(error))?, join.existing))
+        writer.finish().map_err(|error| self.piece_failure(error))
     }
 
     fn piece_failure(&self, error: PieceError) -> ImportFailure {
@@ -144,6 +153,11 @@ impl Importer<'_> {
             report.errors.insert(format!(
                 "{day} cannot be verified: the source has downsampled it, and returned only the first and the last \
                  sample of each rollup"
+            ));
+        }
+        if let Some(SkippedSamples { count, example }) = join.conflicts.skipped.get(CONFLICTING) {
+            report.errors.insert(format!(
+                "{day}: Varve lacks {count} {CONFLICTING} of the source, such as {example}"
             ));
         }
         if verified.differing_series > 0 {

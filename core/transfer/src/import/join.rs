@@ -13,11 +13,13 @@ use model::rollup::{DetailedRollup, HistogramRollup, SampleRollup};
 use model::sample::is_stale;
 use model::{Day, Histogram, Labels, Rollup, Tier, TimeRange, TimestampMs};
 
+use super::conflicts::Conflicts;
 use super::plan::range_of;
 use super::record::{LIVE, RecordKind, SpillRecord, SpillValue};
 use super::sink::within;
 use super::spill::{RunMerge, SpilledDay};
 use super::stored_rollups::add_samples;
+use crate::verify::Value;
 
 /// Reads a spilled day, series by series.
 #[derive(Debug)]
@@ -32,6 +34,7 @@ pub(super) struct DayJoin {
     stored_histograms: DayBuffer<HistogramRollup>,
     /// Samples that were dropped because Varve has that time.
     pub(super) existing: u64,
+    pub(super) conflicts: Conflicts,
 }
 
 /// What is imported of a series.
@@ -68,6 +71,7 @@ impl DayJoin {
             stored_floats,
             stored_histograms,
             existing: 0,
+            conflicts: Conflicts::new(range),
         })
     }
 
@@ -84,6 +88,7 @@ impl DayJoin {
             }
             source
                 .sort_by(|a, b| (&a.series.replica, a.origin).cmp(&(&b.series.replica, b.origin)));
+            self.conflicts.series = labels.clone();
             self.join(&source, &live)?;
             let it = self.current(labels.clone());
             let samples = it.floats.values.len() + it.histograms.values.len();
@@ -107,14 +112,19 @@ impl DayJoin {
 
     fn join(&mut self, source: &[SpillRecord], live: &[SpillRecord]) -> io::Result<()> {
         let mut replicas = source.chunk_by(|a, b| a.series.replica == b.series.replica);
-        self.joined.read(replicas.next().unwrap_or_default())?;
+        self.joined.read(replicas.next().unwrap_or_default(), &mut self.conflicts)?;
         for replica in replicas {
-            self.other.read(replica)?;
+            self.other.read(replica, &mut self.conflicts)?;
             self.other.yield_to(&self.joined.times_ms(), self.overlap);
             self.joined.add(&self.other);
         }
         let live_ms = self.live_times_ms(live)?;
         if !live_ms.is_empty() {
+            for (t, own) in self.joined.values() {
+                if let Some(kept) = self.other.value_at(t) {
+                    self.conflicts.with_varve(t, kept, own);
+                }
+            }
             let before = self.joined.count(self.range);
             self.joined.yield_to(&live_ms, self.overlap);
             self.existing += before - self.joined.count(self.range);
@@ -138,9 +148,10 @@ impl DayJoin {
         Ok(())
     }
 
-    /// Varve's samples in the margins may come from this very import. These must not displace their own neighbors.
+    /// Reads Varve's samples into `other`. Those in the margins may come from this very import, and must not displace their
+    /// own neighbors.
     fn live_times_ms(&mut self, live: &[SpillRecord]) -> io::Result<Vec<TimestampMs>> {
-        self.other.read(live)?;
+        self.other.read(live, &mut Conflicts::new(self.range))?;
         let mut live_ms = self.other.times_ms();
         if live_ms.is_empty() {
             return Ok(live_ms);
@@ -203,8 +214,8 @@ fn drop_live_windows<R>(rollups: &mut DayBuffer<R>, tier: Tier, live_ms: &[Times
 }
 
 impl MixedSamples {
-    /// Replaces the samples with the union of those in `records`.
-    fn read(&mut self, records: &[SpillRecord]) -> io::Result<()> {
+    /// Replaces the samples with the union of those in `records`, and counts what that drops.
+    fn read(&mut self, records: &[SpillRecord], conflicts: &mut Conflicts) -> io::Result<()> {
         self.floats.clear();
         self.histograms.clear();
         for record in records {
@@ -214,13 +225,44 @@ impl MixedSamples {
                 _ => {}
             }
         }
-        sort_and_deduplicate(&mut self.floats);
+        conflicts.among_rollups(records)?;
+        if !self.floats.timestamps_ms.is_sorted_by(|a, b| a < b) {
+            self.floats.sort();
+            conflicts.among(self.floats.samples(), |value| Value::float(*value));
+            sort_and_deduplicate(&mut self.floats);
+        }
         if !self.histograms.timestamps_ms.is_sorted_by(|a, b| a < b) {
+            self.histograms.sort();
+            conflicts.among(self.histograms.samples(), |value| Value::histogram(value));
             sort_and_deduplicate(&mut self.histograms);
             self.forget_hints();
         }
+        for (t, histogram) in self.histograms.timestamps_ms.iter().zip(&self.histograms.values) {
+            if let Some(kept) = self.float_at(*t) {
+                conflicts.in_source(*t, kept, Value::histogram(histogram));
+            }
+        }
         select(&mut self.histograms, &self.floats.timestamps_ms, Overlap::Union);
         Ok(())
+    }
+
+    /// The floats, and then the histograms.
+    fn values(&self) -> impl Iterator<Item = (TimestampMs, Value<'_>)> {
+        let floats = self.floats.values.iter().map(|value| Value::float(*value));
+        let histograms = self.histograms.values.iter().map(|value| Value::histogram(value));
+        let times_ms = self.floats.timestamps_ms.iter().chain(&self.histograms.timestamps_ms);
+        times_ms.copied().zip(floats.chain(histograms))
+    }
+
+    fn float_at(&self, t: TimestampMs) -> Option<Value<'_>> {
+        Some(Value::float(self.floats.values[self.floats.timestamps_ms.binary_search(&t).ok()?]))
+    }
+
+    fn value_at(&self, t: TimestampMs) -> Option<Value<'_>> {
+        self.float_at(t).or_else(|| {
+            let at = self.histograms.timestamps_ms.binary_search(&t).ok()?;
+            Some(Value::histogram(&self.histograms.values[at]))
+        })
     }
 
     fn times_ms(&self) -> Vec<TimestampMs> {

@@ -8,6 +8,7 @@ use model::histogram::ResetHint;
 use model::{Histogram, Labels, Matcher, Rollup, Tier, TimeRange};
 use proptest::prelude::*;
 
+use super::conflicts::{CONFLICTING, DIFFERING, REPEATED};
 use super::join::{DayJoin, JoinedSeries, roll_up};
 use super::plan::{piece_id, range_of, units_by_day};
 use super::*;
@@ -145,6 +146,52 @@ fn varve_is_preferred_and_then_replicas_by_name_also_across_midnight() {
         join(&units, DAY, |it| (it.labels, pairs(it.floats))),
         [(labels("up"), expected.concat())]
     );
+}
+
+/// What `day` drops, by reason.
+fn conflicts(units: &[SpilledUnit], day: Day) -> BTreeMap<&'static str, SkippedSamples> {
+    let mut spilled = SpilledDay::default();
+    units.iter().filter_map(|unit| unit.days.get(&day)).for_each(|runs| spilled.add(runs));
+    let mut join = DayJoin::new(day, spilled, Overlap::Fill).unwrap();
+    while join.next_series().unwrap().is_some() {}
+    join.conflicts.skipped
+}
+
+#[test]
+fn dropped_values_are_counted_once_in_their_day_but_not_those_of_other_replicas() {
+    let values = vec![1.0, 5.0, 9.0, 1.0, model::sample::stale_nan()];
+    let histogram =
+        |count| Arc::new(Histogram { count, zero_count: count, ..Histogram::default() });
+    let units = [
+        spill_up("", Some(0), &DayBuffer { values, ..buffer([1; 5], 0.0) }),
+        spill_up("", Some(1), &buffer([1, 2, 3], 7.0)),
+        spill(&file(Tier::Raw, ""), Some(2), |sink| {
+            sink.series(&labels("up")).unwrap();
+            sink.histograms(buffer([2, 4], histogram(1.0)).samples()).unwrap();
+            sink.histograms(buffer([4], histogram(2.0)).samples()).unwrap();
+        }),
+        spill_up("replica=b", Some(3), &buffer([1], 8.0)),
+        spill_up("", None, &DayBuffer { values: vec![7.0, 6.0], ..buffer([2, 3], 0.0) }),
+    ];
+    let found = conflicts(&units, DAY);
+    assert_eq!([CONFLICTING, REPEATED, DIFFERING].map(|what| found[what].count), [5, 1, 1]);
+    let example = &found[CONFLICTING].example;
+    let start = r#"{__name__="up"} at 2024-10-04T00:00:00.001Z: 5 after 1; "#;
+    assert!(example.starts_with(start), "{example}");
+    assert!(conflicts(&units, DAY.previous()).is_empty());
+}
+
+#[test]
+fn rollups_of_the_same_times_conflict_if_their_sums_differ() {
+    let hour = |number, value: f64| {
+        let samples = buffer((1..=60).map(|minute| minute * 60_000), value);
+        spill(&file(Tier::OneHour, ""), Some(number), |sink| {
+            sink.series(&labels("up")).unwrap();
+            sink.rollups(roll_up::<Rollup>(samples.samples(), Tier::OneHour).samples()).unwrap();
+        })
+    };
+    assert!(conflicts(&[hour(0, 1.0), hour(1, 1.0)], DAY).is_empty());
+    assert_eq!(conflicts(&[hour(0, 1.0), hour(1, 2.0)], DAY)[CONFLICTING].count, 60);
 }
 
 #[test]

@@ -66,6 +66,10 @@ impl Grouped {
         Ok(index)
     }
 
+    pub(super) fn text(&self, index: usize) -> &[u8] {
+        &self.series[index].text
+    }
+
     #[inline]
     pub(super) fn push(&mut self, index: usize, sample: Sample) {
         let series = &mut self.series[index];

@@ -1,10 +1,12 @@
 //! The formats with one sample per line, parsed as a scrape is.
 //!
 //! Unlike a scrape, OpenMetrics may have empty lines, and may continue after `# EOF`, so that files can be concatenated. It must
-//! end with `# EOF`, which shows that it is not truncated.
+//! end with `# EOF`, which shows that it is not truncated. The text format may have the lines of `promtool tsdb dump`.
 
 use exposition::{Fault, Lines, MetricKind, PageEntry, SampleEntry, Syntax};
-use model::Sample;
+use model::sample::stale_nan;
+use model::{Labels, Sample};
+use promql::parse::series_notation;
 
 use super::grouped::Grouped;
 use super::input::Input;
@@ -55,13 +57,13 @@ impl Reader<'_> {
                 input.error(at, "unexpected zero byte; the file is damaged, or is not text")
             );
         }
-        let mut lines = Lines::new(page);
+        let mut lines = Lines::new(page).accepting_dump();
         while !lines.rest().is_empty() {
             let start = page.len() - lines.rest().len();
             let predicted = self.grouped.predicted();
             let predicted = predicted
                 .and_then(|(index, text)| Some((index, lines.sample_of(text, self.syntax)?)));
-            let (index, sample) =
+            let (index, mut sample) =
                 match predicted.map_or_else(|| self.parse(&mut lines, page), |it| Ok(Some(it))) {
                     Ok(Some(sample)) => sample,
                     Ok(None) => continue,
@@ -80,6 +82,10 @@ impl Reader<'_> {
                 };
                 let at = last_line_start(&page[..page.len() - lines.rest().len() - 1]);
                 return Err(input.error(at, implausible(sample.timestamp_ms, unit)));
+            }
+            // A dump has NaN for each stale marker, which as a number would spoil every sum and rate that includes it.
+            if sample.value.is_nan() && is_dumped(self.grouped.text(index)) {
+                sample.value = stale_nan();
             }
             self.is_terminated = false;
             self.grouped.push(index, sample);
@@ -119,16 +125,31 @@ impl Reader<'_> {
         let missing =
             || Fault::whole("the sample has no timestamp; an import needs one after each value");
         let (timestamp_ms, text) = (timestamp_ms.ok_or_else(missing)?, series.at.of(page));
-        let index = self.grouped.index(text, || {
-            // `le` stays as it is written: `--normalize-le` decides, as for all sources.
-            checked_labels(&mut exposition::labels(text, MetricKind::Unknown)?)
-                .map_err(Fault::whole)
-        })?;
+        let index = self.grouped.index(text, || series_labels(text))?;
         if exemplar.is_some() {
             self.sink.skipped("exemplars", 1, &String::from_utf8_lossy(text));
         }
         Ok(Some((index, Sample { timestamp_ms, value })))
     }
+}
+
+/// Whether a series that has been read is one that only a dump can have.
+fn is_dumped(series: &[u8]) -> bool {
+    series.starts_with(b"{") && !exposition::is_series(series, Syntax::Text)
+}
+
+fn series_labels(series: &[u8]) -> Result<Labels, Fault> {
+    if !is_dumped(series) {
+        // `le` stays as it is written: `--normalize-le` decides, as for all sources.
+        let mut pairs = exposition::labels(series, MetricKind::Unknown)?;
+        return checked_labels(&mut pairs).map_err(Fault::whole);
+    }
+    // A dump has all of Go's escapes, as PromQL does. The text format has only three.
+    let text =
+        std::str::from_utf8(series).map_err(|_| Fault::whole("invalid UTF-8 in a series"))?;
+    let mut pairs =
+        series_notation::labels(text).map_err(|error| Fault::whole(error.to_string()))?;
+    checked_labels(&mut pairs).map_err(Fault::whole)
 }
 
 fn last_line_start(text: &[u8]) -> usize {

@@ -110,6 +110,25 @@ fn text_may_have_comments_blanks_and_line_feeds_in_values() {
 }
 
 #[test]
+fn text_may_be_a_dump_of_promtool_which_no_scrape_accepts() {
+    let file = r#"# a comment
+{A="1", __name__="m", job="a\tb\u00e4"} 5 1700000000000
+{A="1", __name__="m", job="a\tb\u00e4"} NaN 1700000000001
+{__name__="n.o", "p.q"="}"} 1e+06 1700000000002
+{"r"} NaN 1700000000003
+"#;
+    expect![[r#"
+        {A="1", __name__="m", job="a\tbä"} 0=5.0 1=stale
+        {__name__="n.o", "p.q"="}"} 2=1000000.0
+        {__name__="r"} 3=NaN
+    "#]]
+    .assert_eq(&read_all_ways(Text, file));
+    assert!(read(Text, br#"{job="a"} 5 1700000000000"#, 64).contains("metric name not set"));
+    let scraped = exposition::Lines::new(file.as_bytes()).text_entry(&mut vec![]);
+    assert!(scraped.is_err_and(|fault| fault.what == "metric name not set"));
+}
+
+#[test]
 fn json_has_the_special_values_of_old_and_new_versions() {
     let file = r#"{"metric":{"__name__":"a","b":"\u00e4]"},"values":[0.30000000000000004,null,"-Infinity"],"timestamps":[1700000000000,1700000000001,1700000000002]}
 

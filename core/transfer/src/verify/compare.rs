@@ -72,8 +72,9 @@ pub(super) fn compare_samples(
     })
 }
 
+/// The value of a sample.
 #[derive(Clone, Copy)]
-enum Value<'a> {
+pub(crate) enum Value<'a> {
     /// Of either kind.
     Stale,
     Float(f64),
@@ -82,15 +83,22 @@ enum Value<'a> {
 
 fn value_at(samples: &ChunkSamples, t: TimestampMs) -> Option<Value<'_>> {
     if let Ok(index) = samples.timestamps_ms.binary_search(&t) {
-        let value = samples.values[index];
-        return Some(if is_stale(value) { Value::Stale } else { Value::Float(value) });
+        return Some(Value::float(samples.values[index]));
     }
     let histogram = &samples.histograms[samples.histogram_timestamps_ms.binary_search(&t).ok()?];
-    Some(if histogram.is_stale() { Value::Stale } else { Value::Histogram(histogram) })
+    Some(Value::histogram(histogram))
 }
 
-impl Value<'_> {
-    fn is_same(self, other: Self) -> bool {
+impl<'a> Value<'a> {
+    pub(crate) const fn float(value: f64) -> Self {
+        if is_stale(value) { Self::Stale } else { Self::Float(value) }
+    }
+
+    pub(crate) const fn histogram(histogram: &'a Histogram) -> Self {
+        if histogram.is_stale() { Self::Stale } else { Self::Histogram(histogram) }
+    }
+
+    pub(crate) fn is_same(self, other: Self) -> bool {
         // Chunks add empty buckets, and change reset hints.
         let numbers = |it: &Histogram| -> Vec<u64> {
             let buckets = it.buckets().filter(|bucket| bucket.count != 0.0);
