@@ -8,9 +8,10 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use config::ConfigFile;
+use model::frame::DeltaStart;
 use model::{Failure, FailureKind};
 use otlp::{
-    InvalidPoint, Options, OtlpBatch, OtlpError, OtlpLimits, OtlpMetadata, OtlpValue,
+    InvalidPoint, Options, OtlpBatch, OtlpError, OtlpLimits, OtlpMetadata, OtlpSample, OtlpValue,
     SentResources, TranslationFlags, Translator,
 };
 use parking_lot::Mutex;
@@ -167,7 +168,7 @@ impl<'a> OtlpSource<'a> {
                 batch.samples.push((sample.timestamp_ms, value));
                 if sample.start_ms != 0 || sample.is_delta {
                     series.starts = 1;
-                    batch.starts.push(sample.start_ms);
+                    batch.starts.push(start_column(sample));
                 }
             }
             OtlpValue::Histogram(histogram) => {
@@ -241,7 +242,7 @@ impl BatchSource for OtlpSource<'_> {
         let sample = &self.translated.samples[at.start as usize];
         Ok(Ok(SentHistogram {
             timestamp_ms: sample.timestamp_ms,
-            start_ms: Some(sample.start_ms).filter(|start_ms| *start_ms != 0),
+            start_ms: Some(start_column(sample)).filter(|start_ms| *start_ms != 0),
             value: self.translated.histograms[at.end as usize].clone(),
         }))
     }
@@ -256,6 +257,15 @@ impl BatchSource for OtlpSource<'_> {
 
     fn text(&self, at: ByteRange) -> &[u8] {
         self.translated.text(at)
+    }
+}
+
+/// What a frame has as the start of `sample`.
+#[inline]
+fn start_column(sample: &OtlpSample) -> i64 {
+    match sample.is_delta {
+        true => DeltaStart::encode(sample.timestamp_ms, sample.start_ms, sample.source),
+        false => sample.start_ms,
     }
 }
 

@@ -122,6 +122,11 @@ pub struct Config {
     #[serde(skip)]
     pub has_archive: bool,
 
+    /// Whether a sample of 0 is stored at each new start timestamp. Set by the node from `--enable-feature`.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub adds_start_zeros: bool,
+
     /// Whether the node will report the retention that is stored with the archive. If the cluster has an archive, nothing
     /// expires until then. Set by the node.
     #[arg(skip)]
@@ -278,6 +283,7 @@ impl Default for Config {
             archive_copy_interval: Duration::from_secs(5 * 60),
             archive_secrets_key_file: None,
             has_archive: false,
+            adds_start_zeros: false,
             awaits_stored_retention: false,
             requested_retention: None,
             storage_path: None,

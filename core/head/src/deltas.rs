@@ -1,12 +1,15 @@
 //! Converts a frame of deltas into an ordinary frame of running totals, which the leader then proposes.
 //!
-//! There is no state but the samples: the total of a series is its newest sample, and a sample at the timestamp of a delta
-//! keeps it from counting again. So totals survive whatever samples survive. [`series`] has the rules.
+//! The samples are the only replicated state: the total of a series is its newest sample, and a sample at the timestamp of a delta
+//! keeps it from counting again, unless the leader's [`identities`] prove that it is another one. So totals survive whatever
+//! samples survive. [`series`] has the rules.
 //!
 //! The result is valid only if nothing else writes to its series between the read and the apply. The caller ensures that.
 
+mod identities;
 mod lookup;
 mod series;
+mod start_zeros;
 mod value;
 
 use std::collections::BTreeMap;
@@ -14,7 +17,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use model::append::RejectReason;
 use model::deletes::{DeleteFilter, DeletedRanges};
-use model::frame::{FrameBuilder, FrameError, FrameRef, FrameView, into_unordered};
+use model::frame::{DeltaStart, FrameBuilder, FrameError, FrameRef, FrameView, into_unordered};
 use model::sample::STALE_NAN_BITS;
 use model::storage::StorageError;
 use model::tenant::TenantIdError;
@@ -24,10 +27,17 @@ use crate::append::each_histogram;
 use crate::applied_frame::{AppliedFrame, SampleOutcome};
 use crate::head::Head;
 use crate::lookup::StoredValue;
+use identities::CountedDeltas;
 use series::SeriesSum;
+
+pub use identities::DeltaIdentities;
+pub use start_zeros::add_start_zeros;
 
 /// Deltas that need a search of chunks, from which on a frame takes milliseconds.
 const SLOW_DELTAS_MIN: usize = 128;
+
+/// Floats and buckets that the baselines of one frame may have together, unless each is a single sample.
+const BASELINE_VALUES_MAX: usize = 1 << 18;
 
 /// A frame of deltas whose series have been looked up.
 #[derive(Debug)]
@@ -43,12 +53,12 @@ pub struct DeltaFrame {
     builder: FrameBuilder,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Delta {
     /// An encoded [`FrameRef`], the same for all deltas of a series. It is new only if the partition lacks the series.
     series: u32,
     t: TimestampMs,
-    /// 0 if unknown.
+    /// The frame's start column.
     start_ms: TimestampMs,
     value: StoredValue,
 }
@@ -59,6 +69,7 @@ pub struct DeltaOutcome {
     counts: AppliedFrame,
     /// As [`DeltaFrame::refs`].
     refs: Vec<FrameRef>,
+    counted: CountedDeltas,
 }
 
 /// Why a frame of deltas cannot be summed.
@@ -85,7 +96,10 @@ pub enum DeltaSumError {
 struct Totals {
     builder: FrameBuilder,
     bytes_max: usize,
+    /// The same for all series, so that the buckets of a classic histogram are extrapolated alike.
+    baseline_samples_max: usize,
     outcome: AppliedFrame,
+    counted: CountedDeltas,
     has_late_samples: bool,
 }
 
@@ -163,24 +177,39 @@ impl DeltaFrame {
     pub fn sum(
         mut self,
         head: &Head,
+        identities: &DeltaIdentities,
         window_ms: i64,
         bytes_max: usize,
     ) -> Result<(Bytes, DeltaOutcome), DeltaSumError> {
-        let (builder, outcome) = (std::mem::take(&mut self.builder), AppliedFrame::default());
-        let mut totals = Totals { builder, bytes_max, outcome, has_late_samples: false };
+        let values: usize = self.deltas.iter().map(|delta| 1 + delta.value.buckets()).sum();
+        let mut totals = Totals {
+            builder: std::mem::take(&mut self.builder),
+            bytes_max,
+            baseline_samples_max: BASELINE_VALUES_MAX / values.max(1),
+            outcome: AppliedFrame::default(),
+            counted: CountedDeltas::default(),
+            has_late_samples: false,
+        };
         let filter = head.delete_filter(&self.tenant);
         for deltas in self.deltas.chunk_by(|a, b| a.series == b.series) {
             let series = deltas[0].series;
             let deleted = self.deleted_ranges(head, &filter, series);
             // The lock is released between series, so that a slow frame does not delay apply.
             let state = head.read_loaded(series)?;
-            let sum = SeriesSum { state: &state, store: head.store(), series, deleted, window_ms };
+            let sum = SeriesSum {
+                state: &state,
+                store: head.store(),
+                identities,
+                series,
+                deleted,
+                window_ms,
+            };
             sum.add_all(deltas, &mut totals);
         }
         // The gateway sends everything again. A delta with a stale ref may belong to the same sample as one without.
         if totals.outcome.rejected.iter().any(|(reason, _)| *reason == RejectReason::UnknownRef) {
             totals.builder.restart();
-            totals.outcome = AppliedFrame::default();
+            (totals.outcome, totals.counted) = Default::default();
             totals.count(&self.deltas, SampleOutcome::Rejected(RejectReason::UnknownRef));
         }
         let frame = totals.builder.finish();
@@ -189,7 +218,10 @@ impl DeltaFrame {
         }
         // The window was checked here. Apply must not reject the proof of a delta that it counts.
         let frame = if totals.has_late_samples { into_unordered(&frame) } else { frame };
-        Ok((frame, DeltaOutcome { counts: totals.outcome, refs: self.refs }))
+        Ok((
+            frame,
+            DeltaOutcome { counts: totals.outcome, refs: self.refs, counted: totals.counted },
+        ))
     }
 
     fn deleted_ranges(&self, head: &Head, filter: &DeleteFilter, series: u32) -> DeletedRanges {
@@ -201,6 +233,13 @@ impl DeltaFrame {
             FrameRef::New(index) => Labels::from_encoded(&self.labels[index as usize]).ok(),
         };
         labels.map(|labels| filter.ranges(&labels)).unwrap_or_default()
+    }
+}
+
+impl Delta {
+    #[inline]
+    fn start(&self) -> DeltaStart {
+        DeltaStart::decode(self.t, self.start_ms)
     }
 }
 
@@ -226,6 +265,9 @@ impl Totals {
         let is_stored = matches!(outcome, SampleOutcome::Accepted | SampleOutcome::Duplicate);
         for delta in deltas {
             self.outcome.count(outcome, SeriesRef(delta.series), delta.t);
+            if outcome == SampleOutcome::Accepted {
+                self.counted.push(delta);
+            }
             let is_histogram = matches!(delta.value, StoredValue::Histogram(_));
             self.outcome.histograms += u32::from(is_stored && is_histogram);
         }
@@ -233,13 +275,17 @@ impl Totals {
 }
 
 impl DeltaOutcome {
-    /// Makes the outcome of the totals count deltas, which is what the sender sent.
-    pub fn add_to(self, applied: &mut AppliedFrame) {
-        let Self { counts: mut own, refs } = self;
+    /// Makes the outcome of the totals count deltas, which is what the sender sent, and records their identities.
+    pub fn add_to(self, applied: &mut AppliedFrame, identities: &mut DeltaIdentities) {
+        let Self { counts: mut own, refs, counted } = self;
         applied.new_refs = refs.into_iter().map(|series| applied.series(series)).collect();
         // Only if another command, such as a delete, came between the read and the apply.
         let rejected = applied.rejected.iter().filter(|(reason, _)| reason.fails_the_request());
         let rejected: u32 = rejected.map(|(_, count)| count).sum();
+        match rejected {
+            0 => identities.record(counted, |series| applied.series(FrameRef::decode(series))),
+            _ => identities.clear(),
+        }
         applied.accepted = own.accepted.saturating_sub(rejected);
         applied.duplicates = own.duplicates;
         applied.histograms = own.histograms.min(applied.stored());

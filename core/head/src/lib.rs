@@ -79,7 +79,7 @@ pub use closed::{
     ChangedLabels, ChangedSamples, ChangedSeries, ClosedPartition, ClosedSeries, DamagedChunk,
     ShippedChunks, UnreadableSamples,
 };
-pub use deltas::{DeltaFrame, DeltaOutcome, DeltaSumError};
+pub use deltas::{DeltaFrame, DeltaIdentities, DeltaOutcome, DeltaSumError, add_start_zeros};
 pub use digest::StateDigest;
 pub use evicted::IDLE_MS_MIN;
 pub use extent::Extent;

@@ -37,6 +37,7 @@
 //! below feature level 3 ignore it. It is 2 for a sender's samples to which no out-of-order window applies, which needs
 //! feature level 10. It is 3 if the frame ends with its out-of-order window, an i64 of milliseconds, which needs level 12.
 //! It is 4 if the values are deltas. Such a frame never enters a log: the leader replaces it with one of running totals.
+//! Its starts are [`DeltaStart`]s.
 //!
 //! Version 2 is written for frames whose sections F, G and H are empty, as nearly all are. A start of 0 is
 //! not known.
@@ -44,6 +45,7 @@
 //! Integrity is the log entry's business (crc32c); shape is checked here, before any allocation.
 
 mod builder;
+mod delta_start;
 mod exemplars;
 mod histograms;
 mod refs;
@@ -54,6 +56,7 @@ use bytes::Bytes;
 use crate::{Failure, FailureKind, SeriesRef};
 
 pub use builder::FrameBuilder;
+pub use delta_start::DeltaStart;
 pub use exemplars::ExemplarRecord;
 pub use histograms::HistogramRun;
 pub use refs::Refs;

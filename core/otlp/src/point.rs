@@ -23,6 +23,8 @@ const NO_RECORDED_VALUE: u64 = 1;
 pub(crate) struct DataPoint {
     pub(crate) start_ms: TimestampMs,
     pub(crate) timestamp_ms: TimestampMs,
+    /// Its start and timestamp as they were sent.
+    pub(crate) times_ns: [u64; 2],
     /// Of a gauge or sum.
     pub(crate) value: f64,
     /// From the first attribute to the end of the last.
@@ -72,8 +74,14 @@ impl DataPoint {
             }
             let Some(tag) = message.tag()? else { return Ok(point) };
             match (tag.field, kind) {
-                (2, _) => point.start_ms = milliseconds(message.fixed64(tag)?),
-                (3, _) => point.timestamp_ms = milliseconds(message.fixed64(tag)?),
+                (2, _) => {
+                    point.times_ns[0] = message.fixed64(tag)?;
+                    point.start_ms = milliseconds(point.times_ns[0]);
+                }
+                (3, _) => {
+                    point.times_ns[1] = message.fixed64(tag)?;
+                    point.timestamp_ms = milliseconds(point.times_ns[1]);
+                }
                 (4, _) if is_number => point.value = f64::from_bits(message.fixed64(tag)?),
                 (6, _) if is_number => point.value = message.fixed64(tag)?.cast_signed() as f64,
                 (field, _) if field == u32::from(attributes) => {

@@ -5,7 +5,9 @@ mod properties;
 
 use config::sections::otlp::Otlp;
 
-use crate::{NESTING_MAX, Options, OtlpError, TranslationFlags, to_text};
+use crate::{
+    NESTING_MAX, Options, OtlpBatch, OtlpError, OtlpLimits, TranslationFlags, Translator, to_text,
+};
 use notation::request;
 
 /// Type, name and unit, and the name with underscores and suffixes, with underscores only, and with suffixes only.
@@ -141,4 +143,22 @@ fn the_deprecated_field_of_scopes_is_read() {
     let mut old = notation::parse(text);
     old.children[0].children[0].number = 1000;
     assert_eq!(to_text(&notation::encode(&old), &Options::default()), translate(text));
+}
+
+#[test]
+fn the_source_of_a_delta_depends_only_on_its_resource_and_nanoseconds() {
+    let source = |resource: &str, nanoseconds: u64, secret: u128| {
+        let mut body = request(&format!("resource {resource}\ncounter name:c delta\npoint int:1"));
+        let sent = 1_000_000_000_u64.to_le_bytes();
+        let at = body.windows(8).position(|bytes| bytes == sent).unwrap();
+        body[at..at + 8].copy_from_slice(&(1_000_000_000 + nanoseconds).to_le_bytes());
+        let (options, limits) = (Options::default(), OtlpLimits { samples_max: 9, buckets_max: 9 });
+        let mut batch = OtlpBatch::default();
+        Translator::new(&body, &options, limits).read(&|_: &[u8]| secret, &mut batch).unwrap();
+        batch.samples[0].source
+    };
+    let first = source("a=1 b=2", 0, 1);
+    assert_eq!(source("b=2 a=1", 0, 2), first);
+    assert_ne!(source("a=1 b=3", 0, 1), first);
+    assert_ne!(source("a=1 b=2", 1, 1), first);
 }

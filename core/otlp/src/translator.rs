@@ -71,6 +71,8 @@ pub struct Translator<'a> {
     totals: Totals,
     /// The input of a hash.
     scratch: Vec<u8>,
+    /// The last resource that had a delta, and the hash of its attributes.
+    delta_resource: (ByteRange, u64),
 }
 
 /// Each includes the one before it.
@@ -114,6 +116,7 @@ impl<'a> Translator<'a> {
             last_rejected: None,
             totals: Totals::default(),
             scratch: Vec::new(),
+            delta_resource: (ByteRange::default(), 0),
         }
     }
 

@@ -166,6 +166,7 @@ impl Host {
             retention: self.retention.clone(),
             archived: self.archived.clone(),
             out_of_order: self.out_of_order.clone(),
+            adds_start_zeros: self.config.adds_start_zeros,
             queue_bytes_max: usize::try_from(self.config.queue_bytes_max).unwrap_or(usize::MAX),
         };
         let appender = Appender::new(parts, &self.context.tasks);

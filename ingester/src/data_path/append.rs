@@ -36,9 +36,10 @@ use chassis::problems::RefusedSeries;
 use cluster::{AppendAck, Destination, RoutingTableWatch};
 use consensus::{COMMAND_BYTES_MAX, Group, GroupError, Proposal};
 use head::command::{encode_frames, encode_frames_of_generations};
-use head::{Extent, Head, HeadReply};
+use head::{DeltaIdentities, Extent, Head, HeadReply};
 use model::frame::{OUT_OF_ORDER_WINDOW_MS, into_unordered, with_out_of_order_window};
 use model::{Clock, Failure, FailureKind, PartitionId};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -82,6 +83,9 @@ pub(crate) struct Appender {
     retention: CurrentRetention,
     archived: ArchiveLookup,
     out_of_order: OutOfOrderPermits,
+    adds_start_zeros: bool,
+    /// Only the one entry with deltas that is in flight locks it.
+    identities: Arc<Mutex<DeltaIdentities>>,
     queue: Queue,
     /// Whether this replica has proposed samples since it was opened.
     has_proposed: AtomicBool,
@@ -115,6 +119,8 @@ pub(crate) struct AppenderParts {
     pub(crate) archived: ArchiveLookup,
     /// Whether frames may have a wider out-of-order window.
     pub(crate) out_of_order: OutOfOrderPermits,
+    /// Whether a sample of 0 is stored at each new start timestamp.
+    pub(crate) adds_start_zeros: bool,
     /// Bytes that may wait.
     pub(crate) queue_bytes_max: usize,
 }
@@ -165,6 +171,8 @@ impl Appender {
             retention: parts.retention,
             archived: parts.archived,
             out_of_order: parts.out_of_order,
+            adds_start_zeros: parts.adds_start_zeros,
+            identities: Arc::default(),
             queue: Queue::new(parts.queue_bytes_max),
             has_proposed: AtomicBool::new(false),
             stop: tasks.stop_token(),
@@ -201,6 +209,9 @@ impl Appender {
         terms.room.uses_reserve = to.uses_reserve;
         let mut admitted = admission::admit(frame, &terms)?;
         admitted.refused.splice(0..0, covered);
+        if self.adds_start_zeros {
+            self.add_start_zeros(&mut admitted)?;
+        }
         Ok(AdmittedFrame { appender: self, generation: to.generation, moment, admitted })
     }
 
@@ -280,9 +291,9 @@ impl Appender {
             Ok(HeadReply::Frames(applied)) if applied.len() == expected => applied,
             Ok(_) => {
                 let text = format!("the reply does not match the expected {expected} frames");
-                return refuse(batch, &internal(text));
+                return self.refuse(batch, &internal(text));
             }
-            Err(error) => return refuse(batch, &unknown(error.to_string())),
+            Err(error) => return self.refuse(batch, &unknown(error.to_string())),
         };
         for (waiting, mut applied) in batch.into_iter().zip(applied) {
             if applied.is_elsewhere {
@@ -290,7 +301,7 @@ impl Appender {
                 continue;
             }
             if let Temporality::Summed(outcome) = waiting.temporality {
-                outcome.add_to(&mut applied);
+                outcome.add_to(&mut applied, &mut self.identities.lock());
             }
             if let Err(failure) = deleted::check(&applied, &waiting.frame, self.group.machine()) {
                 waiting.answer.send(Err(failure)).ok();
@@ -311,6 +322,16 @@ impl Appender {
             }
             // Whoever waited may have given up.
             waiting.answer.send(Ok(ack)).ok();
+        }
+    }
+
+    /// Fails the frames of an entry that may still be applied.
+    fn refuse(&self, batch: Vec<Waiting>, failure: &Failure) {
+        for waiting in batch {
+            if matches!(waiting.temporality, Temporality::Summed(_)) {
+                self.identities.lock().clear();
+            }
+            waiting.answer.send(Err(failure.clone())).ok();
         }
     }
 }
@@ -392,12 +413,6 @@ fn check_size(frame: &[u8]) -> Result<(), Failure> {
          --limits.histogram-buckets-max"
     );
     Err(Failure::new(FailureKind::TooLarge, "err-varve-message-too-large", text))
-}
-
-fn refuse(batch: Vec<Waiting>, failure: &Failure) {
-    for waiting in batch {
-        waiting.answer.send(Err(failure.clone())).ok();
-    }
 }
 
 /// A partition that another node leads, or nobody.

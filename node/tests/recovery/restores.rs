@@ -230,7 +230,8 @@ fn a_delta_that_is_retried_after_a_restore_counts_once() {
     await_restored(&restored);
     let series =
         restored.client().matrix("orders_total[1h]", site.now_ms).expect("the node responds");
-    let values: Vec<&str> = series[0].values.iter().map(|(_, value)| &**value).collect();
+    let mut values: Vec<&str> = series[0].values.iter().map(|(_, value)| &**value).collect();
+    values.dedup();
     assert_eq!(values, ["0", "990", "1000", "0", "10"]);
 }
 

@@ -16,6 +16,14 @@ pub struct TermFence {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
 }
 
+impl TermFence {
+    /// The term's number. While it is the same, no other replica has led.
+    #[must_use]
+    pub const fn term(&self) -> u64 {
+        self.leader.term.0
+    }
+}
+
 impl<M: Machine> Group<M> {
     /// Waits until this leader has applied its log, including the entries of earlier leaders. Proposals that have not been
     /// answered yet may be missing. Sends no message.

@@ -9,6 +9,7 @@ use model::sample::is_stale;
 use model::storage::StorageError;
 use model::{SeriesKey, SeriesRef, TenantId, TimeRange, TimestampMs};
 
+use super::series::RunningTotal;
 use crate::head::Head;
 use crate::lookup::StoredValue;
 use crate::sealed_chunks::{WINDOW_MS, window_hour};
@@ -48,18 +49,18 @@ impl Head {
 }
 
 impl State {
-    /// The newest timestamp and the total of a series; `None` if it is not in memory.
+    /// The total of a series; `None` if it is not in memory.
     #[inline]
     pub(super) fn running_total(
         &self,
         series: u32,
         store: &StoreView<'_>,
-    ) -> Result<Option<(TimestampMs, Option<StoredValue>)>, StorageError> {
+    ) -> Result<Option<RunningTotal>, StorageError> {
         let Some((page, at)) = self.pages.find(series) else { return Ok(None) };
         let open = page.open(at);
         let newest_ms = open.last_ms();
         if newest_ms == TimestampMs::MIN {
-            return Ok(Some((newest_ms, None)));
+            return Ok(Some(RunningTotal::EMPTY));
         }
         let newest = if open.newest_is_float() {
             Some(StoredValue::Float(open.last_bits()))
@@ -67,11 +68,14 @@ impl State {
             let histogram = self.histograms.of(series).and_then(|own| own.newest());
             histogram.map(|histogram| StoredValue::Histogram(Arc::new(histogram)))
         };
-        let total = match newest.filter(|value| !value.is_stale()) {
-            None => self.value_before(newest_ms.saturating_add(1), series, store)?,
-            newest => newest,
+        let (value, is_stale) = match newest.filter(|value| !value.is_stale()) {
+            None => (
+                self.value_before(newest_ms.saturating_add(1), series, store)?,
+                self.stored(newest_ms, series, store)?.is_none_or(|value| value.is_stale()),
+            ),
+            newest => (newest, false),
         };
-        Ok(Some((newest_ms, total)))
+        Ok(Some(RunningTotal { newest_ms, value, is_stale, has_late_deltas: false }))
     }
 
     /// The last value before `t`.

@@ -20,6 +20,15 @@ impl StoredValue {
         }
     }
 
+    /// The number of buckets; 0 for a float.
+    #[inline]
+    pub(super) fn buckets(&self) -> usize {
+        match self {
+            Self::Float(_) => 0,
+            Self::Histogram(it) => it.positive.counts.len() + it.negative.counts.len(),
+        }
+    }
+
     /// The sum; `None` if it is not finite, or the two differ in type or in custom bounds.
     #[inline]
     pub(super) fn plus(&self, delta: &Self) -> Option<Self> {

@@ -1,5 +1,8 @@
 //! Each acknowledged delta is in its total once, in any order and whatever happens to the stored samples.
 
+mod bursts;
+mod start_zeros;
+
 use model::Histogram;
 use model::append::RejectReason;
 use model::closed_days::Receipt;
@@ -11,7 +14,7 @@ use proptest::test_runner::RngSeed;
 
 use super::*;
 use crate::command::{encode_deletes, encode_seal_pages};
-use crate::{DeltaFrame, DeltaSumError};
+use crate::{DeltaFrame, DeltaIdentities, DeltaSumError};
 
 const MINUTE_MS: i64 = 60_000;
 const WINDOW_MS: i64 = 120 * MINUTE_MS;
@@ -38,11 +41,22 @@ fn resolve(rig: &TestHead, fill: impl FnOnce(&mut FrameBuilder)) -> DeltaFrame {
     DeltaFrame::resolve(&rig.head, &builder.finish()).unwrap()
 }
 
+/// Sends a frame to a leader that has no identities.
 fn send(rig: &mut TestHead, window_ms: i64, fill: impl FnOnce(&mut FrameBuilder)) -> AppliedFrame {
-    let (frame, outcome) = resolve(rig, fill).sum(&rig.head, window_ms, 1 << 20).unwrap();
+    send_to(rig, &mut DeltaIdentities::default(), window_ms, fill)
+}
+
+fn send_to(
+    rig: &mut TestHead,
+    identities: &mut DeltaIdentities,
+    window_ms: i64,
+    fill: impl FnOnce(&mut FrameBuilder),
+) -> AppliedFrame {
+    let (frame, outcome) =
+        resolve(rig, fill).sum(&rig.head, identities, window_ms, 11 << 20).unwrap();
     let mut applied = rig.apply(frames(&[&frame])).remove(0);
     assert_eq!((applied.duplicates, &*applied.rejected), (0, &[][..]), "apply stores all totals");
-    outcome.add_to(&mut applied);
+    outcome.add_to(&mut applied, identities);
     applied
 }
 
@@ -73,12 +87,17 @@ fn floats(rig: &TestHead) -> Vec<(i64, f64)> {
         .collect()
 }
 
+/// As [`floats`], without samples that repeat the previous millisecond.
+fn steps(rig: &TestHead) -> Vec<(i64, f64)> {
+    floats(rig).chunk_by(|a, b| (a.0 + 1, a.1) == *b).map(|run| run[0]).collect()
+}
+
 /// The samples of `h`, without staleness markers.
 fn histograms(rig: &TestHead) -> Vec<Histogram> {
     let (tenant, matchers) = (&TenantId::anonymous(), &[Matcher::equal("__name__", "h")]);
     let mut scan = rig.head.select(&Selection { tenant, matchers, range: TimeRange::ALL }).unwrap();
     let mut block = SampleBlock::default();
-    assert!(scan.next(100, &mut block).unwrap());
+    assert!(scan.next(100_000, &mut block).unwrap());
     block
         .histograms(0)
         .values
@@ -96,9 +115,8 @@ fn a_delta_that_its_successor_has_overtaken_counts_once() {
     let retried = add(&mut rig, &points);
     assert_eq!(retried.duplicates, 2);
     assert_eq!(retried.rejected, [(RejectReason::DuplicateTimestamp, 2)], "the late ones");
-    let expected =
-        [(100, 0.0), (101, 0.0), (200, 2.0), (201, 3.0), (300, 3.0), (400, 11.0), (401, 15.0)];
-    assert_eq!(floats(&rig), expected);
+    let expected = [(100, 0.0), (200, 2.0), (201, 3.0), (300, 3.0), (400, 11.0), (401, 15.0)];
+    assert_eq!(steps(&rig), expected);
 }
 
 #[test]
@@ -113,7 +131,7 @@ fn no_zero_precedes_a_restored_sample_and_a_retry_is_in_no_later_total() {
         for point in points {
             add(&mut rig, &[point]);
         }
-        assert_eq!(floats(&rig), expected);
+        assert_eq!(steps(&rig), expected);
     }
 }
 
@@ -124,7 +142,7 @@ fn deltas_of_one_millisecond_add_up_in_a_frame_and_are_rejected_in_another() {
     assert_eq!((first.accepted, first.new_refs), (2, vec![SeriesRef(0); 2]));
     assert_eq!(add(&mut rig, &both).duplicates, 2);
     assert_eq!(add(&mut rig, &[(0, 100, 5.0)]).rejected, [(RejectReason::DuplicateTimestamp, 1)]);
-    assert_eq!(floats(&rig), [(1, 0.0), (100, 3.0)]);
+    assert_eq!(steps(&rig), [(1, 0.0), (100, 3.0)]);
 }
 
 #[test]
@@ -138,7 +156,7 @@ fn a_different_delta_at_a_used_timestamp_is_never_taken_for_a_retry() {
         let rejected = add(&mut rig, &[(0, t, value)]).rejected;
         assert_eq!(rejected, [(RejectReason::DuplicateTimestamp, 1)], "{value} at {t}");
     }
-    assert_eq!(floats(&rig), stored);
+    assert_eq!(steps(&rig), stored);
 }
 
 #[test]
@@ -154,7 +172,7 @@ fn a_rejected_delta_leaves_the_total_unchanged() {
         (0..2).for_each(|series| it.push(FrameRef::Known(SeriesRef(series)), BASE_MS + 900, 1.0));
     });
     assert_eq!(unknown.rejected, [(RejectReason::UnknownRef, 2)]);
-    assert_eq!(floats(&rig), [(101, 0.0), (200, 1.0)]);
+    assert_eq!(steps(&rig), [(101, 0.0), (200, 1.0)]);
 }
 
 #[test]
@@ -163,7 +181,7 @@ fn a_late_delta_before_all_remaining_samples_is_no_reset() {
     add(&mut rig, &[(-200, -100, 7.0), (100, 200, 1.0)]);
     rig.apply(encode_retention(BASE_MS));
     assert_eq!(add(&mut rig, &[(-100, 100, 2.0)]).accepted, 1);
-    assert_eq!(floats(&rig), [(100, 8.0), (200, 8.0), (201, 10.0)]);
+    assert_eq!(steps(&rig), [(100, 8.0), (200, 8.0), (201, 10.0)]);
 }
 
 #[test]
@@ -224,12 +242,13 @@ fn histograms_add_up_at_a_resolution_that_bounds_their_buckets() {
         assert_eq!(add_histogram(&mut rig, n * 100, delta).histograms, 1);
         assert_eq!(add_histogram(&mut rig, n * 100, delta).duplicates, 1);
     }
-    let stored: Vec<_> = histograms(&rig).iter().map(|it| (it.schema, it.count)).collect();
+    let stored: Vec<_> = histograms(&rig)[63..].iter().map(|it| (it.schema, it.count)).collect();
     assert_eq!(stored, [(8, 0.0), (8, 200.0), (8, 200.0), (7, 400.0), (3, 405.0)]);
     let known = FrameRef::Known(SeriesRef(0));
     let large =
         resolve(&rig, |it| it.push_histogram(known, BASE_MS + 900, None, &deltas[0]).unwrap());
-    assert!(matches!(large.sum(&rig.head, WINDOW_MS, 60), Err(DeltaSumError::TooLarge(60))));
+    let summed = large.sum(&rig.head, &DeltaIdentities::default(), WINDOW_MS, 60);
+    assert!(matches!(summed, Err(DeltaSumError::TooLarge(60))));
 }
 
 #[test]
@@ -247,7 +266,7 @@ fn new_custom_bounds_restart_the_total() {
         [(RejectReason::InvalidDelta, 1)]
     );
     assert_eq!(
-        histograms(&rig).iter().map(|it| it.count).collect::<Vec<_>>(),
+        histograms(&rig)[63..].iter().map(|it| it.count).collect::<Vec<_>>(),
         [0.0, 2.0, 4.0, 0.0, 2.0]
     );
 }

@@ -5,6 +5,7 @@ use exposition::protobuf::{MessageReader, ProtobufError};
 use model::Histogram;
 use model::histogram::ResetHint;
 use model::sample::stale_nan;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{Translator, combine};
 use crate::batch::Role;
@@ -34,6 +35,9 @@ impl<'a> Translator<'a> {
         // The total would decrease, which queries take for a counter reset.
         if sample.is_delta && kind == Kind::Counter && point.value < 0.0 && !point.is_stale {
             return Err(InvalidPoint::NegativeDelta);
+        }
+        if sample.is_delta {
+            sample.source = self.delta_source(&point);
         }
         if let Some(field) = point.exemplars_field {
             let start = batch.exemplars.len();
@@ -74,6 +78,7 @@ impl<'a> Translator<'a> {
             value: float(point, point.value),
             is_delta: self.metric.temporality == Temporality::Delta
                 && !self.options.flags.native_deltas,
+            source: 0,
             exemplars: ByteRange::default(),
             is_generated: self.metric.kind == Kind::TargetInfo,
             metric: batch.metrics.len() - 1,
@@ -81,6 +86,22 @@ impl<'a> Translator<'a> {
             attributes: point.attributes,
             role: Role::Whole,
         }
+    }
+
+    /// [`OtlpSample::source`]. The order of the resource's attributes does not matter, since a retry may be encoded again.
+    #[inline]
+    fn delta_source(&mut self, point: &DataPoint) -> u64 {
+        let resource = self.origin.resource;
+        if self.delta_resource.0 != resource {
+            let (mut attributes, mut hash) = (Repeated::new(reader(self.body, resource), 1), 0_u64);
+            // A malformed resource fails the request when labels are built.
+            while let Ok(Some(attribute)) = attributes.read() {
+                hash = hash.wrapping_add(xxh3_64(attribute.rest()));
+            }
+            self.delta_resource = (resource, hash);
+        }
+        let times = point.times_ns.map(u64::to_le_bytes);
+        xxh3_64_with_seed(times.as_flattened(), self.delta_resource.1)
     }
 
     /// Hashes attributes without the fields between them, which change from request to request.

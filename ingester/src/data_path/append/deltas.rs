@@ -12,10 +12,11 @@ use std::sync::Arc;
 use chassis::blocking;
 use consensus::{COMMAND_BYTES_MAX, GroupError, TermFence};
 use head::{DeltaFrame, DeltaOutcome, DeltaSumError};
-use model::frame::OUT_OF_ORDER_WINDOW_MS;
+use model::frame::{FrameView, OUT_OF_ORDER_WINDOW_MS};
 use model::{Failure, FailureKind};
 
-use super::admission::invalid;
+use super::admission::{Admitted, invalid};
+use super::sift::Refused;
 use super::{AdmittedFrame, Appender, ENTRY_BYTES, Waiting, unknown};
 use crate::planted::{self, Bug};
 
@@ -64,6 +65,17 @@ impl Appender {
         }
     }
 
+    /// Adds the zeros of `created-timestamp-zero-ingestion` to a frame of cumulative samples.
+    pub(super) fn add_start_zeros(&self, admitted: &mut Admitted) -> Result<(), Failure> {
+        let added = head::add_start_zeros(self.group.machine(), &admitted.frame);
+        if let Some((frame, zeros)) = added.map_err(failure)? {
+            let view = FrameView::parse(&frame).map_err(|error| invalid(&error))?;
+            admitted.refused.push(Refused::with_added(&view, zeros));
+            admitted.frame = frame;
+        }
+        Ok(())
+    }
+
     /// Sums the deltas in `batch`. Frames that fail are answered, and those that must wait return to the queue.
     ///
     /// # Errors
@@ -74,6 +86,8 @@ impl Appender {
     ) -> Result<Option<TermFence>, GroupError> {
         let is_fenced = !planted::has(Bug::DeltasBesideEntryInFlight);
         let fence = if is_fenced { Some(self.group.fence().await?) } else { None };
+        let term = fence.as_ref().map_or(0, TermFence::term);
+        self.identities.lock().advance(term, self.clock.now_ms());
         let has_several = batch.iter().filter(|it| it.temporality.is_deltas()).count() > 1;
         let (mut series, mut deferred, mut bytes) =
             (has_several.then(BTreeSet::new), Vec::new(), 0);
@@ -119,7 +133,8 @@ impl Appender {
             series.extend(deltas.series_ids());
         }
         let is_slow = deltas.is_slow(&head);
-        let sum = move || deltas.sum(&head, window_ms, TOTALS_BYTES_MAX);
+        let identities = Arc::clone(&self.identities);
+        let sum = move || deltas.sum(&head, &identities.lock(), window_ms, TOTALS_BYTES_MAX);
         // This task proposes for all partitions of the node.
         let summed = match is_slow {
             true => blocking::run(sum).await.map_err(|error| unknown(error.to_string()))?,

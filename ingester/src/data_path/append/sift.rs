@@ -18,6 +18,8 @@ pub(super) struct Refused {
     pub(super) text: Option<String>,
     /// What was taken out because it is stored already.
     written: Written,
+    /// What was added, and so must not be reported to the sender.
+    added: Written,
 }
 
 /// Why a sample is taken out of a frame.
@@ -140,6 +142,12 @@ impl<'a> SiftedFrame<'a> {
 }
 
 impl Refused {
+    /// For a frame that has all its new series, and `added` samples that its sender did not send.
+    pub(super) fn with_added(view: &FrameView<'_>, added: Written) -> Self {
+        let places = (0..).take(view.new_series()).map(Some).collect();
+        Self { places, added, ..Self::default() }
+    }
+
     /// Makes the answer for what was left of the frame that for the whole one.
     pub(super) fn add_to(self, ack: &mut AppendAck) {
         let left = std::mem::take(&mut ack.new_refs);
@@ -149,6 +157,12 @@ impl Refused {
         let samples = self.written.samples + self.written.histograms;
         ack.duplicates += u32::try_from(samples).unwrap_or(u32::MAX);
         ack.written = ack.written.map(|written| written + self.written);
+        let added = self.added.samples + self.added.histograms;
+        ack.accepted = ack.accepted.saturating_sub(u32::try_from(added).unwrap_or(u32::MAX));
+        if let Some(written) = &mut ack.written {
+            written.samples = written.samples.saturating_sub(self.added.samples);
+            written.histograms = written.histograms.saturating_sub(self.added.histograms);
+        }
         ack.rejected.extend(self.by_reason);
         ack.first_rejection = ack.first_rejection.take().or(self.text);
     }

@@ -102,6 +102,7 @@ impl Bench {
             retention: CurrentRetention::of(&Config::default()),
             archived: ArchiveLookup::of(config),
             out_of_order: OutOfOrderPermits::default(),
+            adds_start_zeros: config.adds_start_zeros,
             queue_bytes_max: 1 << 20,
         };
         let appender = Appender::new(parts, &tasks);

@@ -3,6 +3,7 @@
 use head::command::encode_split_end;
 use head::split::SplitEnd;
 use head::testing::{metric_of, read};
+use model::frame::DeltaStart;
 use model::{SlotSet, TimeRange};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -99,4 +100,36 @@ async fn deltas_are_rejected_while_a_node_is_too_old() {
     let failure = bench.append(deltas(&[(0, 0)])).await.unwrap_err();
     assert_eq!((failure.id, failure.is_retryable()), ("err-varve-deltas-unsupported", true));
     assert_eq!(bench.appender.group.logged_bytes(), 0);
+}
+
+#[tokio::test]
+async fn concurrent_deltas_of_one_millisecond_count_once_for_each_source() {
+    let bench = start(Duration::from_millis(2)).await;
+    let request = |source: u64| {
+        let mut builder = FrameBuilder::default();
+        builder.start_deltas(&TenantId::anonymous());
+        let new = FrameRef::New(builder.add_series(series(0).encoded()));
+        builder.push_started(new, NOW_MS, DeltaStart::encode(NOW_MS, 0, source << 32), 1.0);
+        bench.append(builder.finish())
+    };
+    let acks = futures::future::join_all((0..4).chain(0..4).map(request)).await;
+    assert!(acks.into_iter().all(|ack| ack.unwrap().rejected.is_empty()));
+    assert_eq!(total(&bench, 0), 4.0);
+}
+
+#[tokio::test]
+async fn a_zero_at_a_start_timestamp_is_stored_but_not_acknowledged() {
+    let config = Config { adds_start_zeros: true, ..Config::default() };
+    let bench = Bench::start_with_config(Duration::ZERO, LONG, 0, &config).await;
+    let mut builder = FrameBuilder::default();
+    builder.start(&TenantId::anonymous());
+    let new = FrameRef::New(builder.add_series(series(0).encoded()));
+    builder.push_started(new, NOW_MS, NOW_MS - 20_000, 6.0);
+    let ack = bench.append(builder.finish()).await.unwrap();
+    assert_eq!(
+        (ack.accepted, ack.written.unwrap().samples, ack.new_refs),
+        (1, 1, vec![SeriesRef(0)])
+    );
+    let stored = read(bench.appender.group.machine(), &[], TimeRange::ALL);
+    assert_eq!(stored[&series(0)].first_key_value(), Some((&(NOW_MS - 20_000), &0)));
 }
