@@ -118,6 +118,11 @@ pub struct Config {
     #[serde(skip)]
     pub otlp_native_deltas: bool,
 
+    /// Whether scrapes prefer protobuf, and read `_created` lines as start timestamps. Set by the node from `--enable-feature`.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub reads_created_timestamps: bool,
+
     /// Whether OTLP series get the labels `__type__` and `__unit__`. Set by the node from `--enable-feature`.
     #[arg(skip)]
     #[serde(skip)]
@@ -239,6 +244,7 @@ impl Default for Config {
             disables_remote_write: false,
             disables_otlp: false,
             otlp_native_deltas: false,
+            reads_created_timestamps: false,
             type_and_unit_labels: false,
             lookback_ms: LOOKBACK_MS,
             cors_origin: None,

@@ -10,6 +10,7 @@
 //! What is taken and what fails is as in Prometheus, oddities included, and a page that fails says where. Any page is read
 //! in a time and memory in proportion to its length.
 
+mod created_lines;
 mod custom_buckets;
 mod format;
 pub(crate) mod lint;
@@ -24,6 +25,7 @@ use model::TimestampMs;
 
 use crate::batch::ByteRange;
 use crate::exemplar::SentExemplar;
+use created_lines::CreatedLines;
 use custom_buckets::CustomBuckets;
 pub(crate) use format::{Format, accept_header};
 use protobuf::Families;
@@ -52,6 +54,8 @@ pub(crate) struct PageReader<'p> {
 enum Rest<'p> {
     Text(Lines<'p>),
     OpenMetrics(Lines<'p>),
+    /// OpenMetrics, with start timestamps in place of `_created` series.
+    Created(Lines<'p>, Box<CreatedLines>),
     Protobuf(Box<Families<'p>>),
 }
 
@@ -65,6 +69,13 @@ impl<'p> PageReader<'p> {
         let custom_buckets =
             forms.converts_classic.then(|| Box::new(CustomBuckets::new(forms.always_classic)));
         Self { page, made: Vec::new(), rest, custom_buckets }
+    }
+
+    /// Reads the `_created` lines of OpenMetrics as start timestamps instead of samples.
+    pub(crate) fn read_created_lines(&mut self) {
+        if let Rest::OpenMetrics(lines) = &self.rest {
+            self.rest = Rest::Created(lines.clone(), Box::default());
+        }
     }
 
     /// The next entry; `None` at the end. With `guesses`, it takes a line apart from behind, without a look at its labels.
@@ -101,6 +112,7 @@ impl<'p> PageReader<'p> {
                 Some(sample) => return Ok(Some(PageEntry::Sample(sample))),
                 None => lines.open_metrics_entry(&mut self.made),
             },
+            Rest::Created(lines, created) => created.entry(self.page, lines, &mut self.made),
             Rest::Protobuf(families) => families.entry(&mut self.made),
         };
         entry.map_err(|fault| fault.within(self.page))
@@ -121,7 +133,7 @@ impl<'p> PageReader<'p> {
     /// Whether a guessed text is one series and nothing else.
     pub(crate) fn is_series(&self, text: SeriesText) -> bool {
         let syntax = match self.rest {
-            Rest::OpenMetrics(_) => Syntax::OpenMetrics,
+            Rest::OpenMetrics(_) | Rest::Created(..) => Syntax::OpenMetrics,
             Rest::Text(_) | Rest::Protobuf(_) => Syntax::Text,
         };
         exposition::is_series(self.text(text), syntax)
@@ -146,7 +158,7 @@ impl<'p> PageReader<'p> {
         let text = at.of(self.page);
         let read = match self.rest {
             Rest::Protobuf(_) => protobuf::read_exemplar(text),
-            Rest::Text(_) | Rest::OpenMetrics(_) => {
+            Rest::Text(_) | Rest::OpenMetrics(_) | Rest::Created(..) => {
                 let mut exemplar = SentExemplar::default();
                 let read =
                     exposition::exemplar(text, |name, value| exemplar.push_label((name, value)));

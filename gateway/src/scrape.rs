@@ -103,6 +103,7 @@ struct Shared {
     /// Whose series are that no label gives to a tenant.
     tenant: TenantId,
     has_tenants: bool,
+    reads_created_timestamps: bool,
 }
 
 impl Scraper {
@@ -130,6 +131,7 @@ impl Scraper {
             port,
             tenant: TenantId::new(&config.scrape_tenant).unwrap_or_else(|_| TenantId::anonymous()),
             has_tenants: config.tenancy_enabled,
+            reads_created_timestamps: config.reads_created_timestamps,
         });
         shared.metrics.register(&mut context.metrics.lock(), &shared);
         let (followed, stopping) = (Arc::clone(&shared), context.tasks.stopping());

@@ -103,7 +103,8 @@ pub struct Config {
 
     /// Experimental features to enable, separated by commas: promql-experimental-functions,
     /// promql-extended-range-selectors, promql-binop-fill-modifiers, promql-delayed-name-removal,
-    /// use-start-timestamps, type-and-unit-labels, otlp-native-delta-ingestion.
+    /// use-start-timestamps, type-and-unit-labels, otlp-native-delta-ingestion,
+    /// created-timestamp-zero-ingestion.
     #[arg(long = "enable-feature", value_name = "NAMES")]
     pub features: Vec<String>,
 

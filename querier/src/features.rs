@@ -43,8 +43,11 @@ impl Features {
             "promql-delayed-name-removal" => self.removal = NameRemoval::Delayed,
             "use-start-timestamps" => self.uses_starts = true,
             "type-and-unit-labels" => self.counters = CounterSign::Type,
-            // The gateway reads the first. The second is its default.
-            "otlp-native-delta-ingestion" | "otlp-deltatocumulative" | "" => {}
+            // Other roles read the first two. The third is the default.
+            "created-timestamp-zero-ingestion"
+            | "otlp-native-delta-ingestion"
+            | "otlp-deltatocumulative"
+            | "" => {}
             _ => warn!(feature = name, "no such feature for --enable-feature"),
         }
     }

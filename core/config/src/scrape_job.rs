@@ -69,6 +69,8 @@ pub struct ScrapeRequest {
     pub params: BTreeMap<String, Vec<String>>,
     /// The formats that are asked for, the best one first.
     pub protocols: Vec<ScrapeProtocol>,
+    /// Neither the job nor `global` has `scrape_protocols`.
+    has_default_protocols: bool,
     /// That of a target which does not say one that is known.
     pub fallback_protocol: Option<ScrapeProtocol>,
     /// `metric_name_escaping_scheme`.
@@ -99,6 +101,8 @@ pub struct PageSettings {
     pub histograms: HistogramSettings,
     /// `extra_scrape_metrics`.
     pub has_extra_metrics: bool,
+    /// The `_created` lines of OpenMetrics are start timestamps, not samples.
+    pub reads_created_lines: bool,
 }
 
 /// The most that a page may have.
@@ -133,6 +137,8 @@ pub struct HistogramSettings {
 impl ScrapeJob {
     /// The job that a section describes, which inherits from `global`.
     pub(super) fn new(mut job: Job, global: &Global) -> Result<Self, String> {
+        let has_default_protocols =
+            job.own.scrape_protocols.is_none() && global.scrape_protocols.is_none();
         job.own.inherit(global)?;
         let shown = shown::section(&job)?;
         let With { own, inline: targets } = job;
@@ -151,19 +157,31 @@ impl ScrapeJob {
             dropped_targets_max: count(own.keep_dropped_targets),
             failure_log: own.scrape_failure_log_file.as_ref().map(PathBuf::from),
             name: own.job_name.clone().unwrap_or_default(),
-            request: request(own),
+            request: request(own, has_default_protocols),
             shown,
         })
+    }
+
+    /// The job as it is scraped with `--enable-feature=created-timestamp-zero-ingestion`.
+    #[must_use]
+    pub fn with_created_timestamps(&self) -> Self {
+        let mut job = self.clone();
+        job.page.reads_created_lines = true;
+        if job.request.has_default_protocols {
+            job.request.protocols = ScrapeProtocol::usual(true);
+        }
+        job
     }
 }
 
 /// Every setting has a value by now that does not stand for nothing.
-fn request(job: JobSettings) -> ScrapeRequest {
+fn request(job: JobSettings, has_default_protocols: bool) -> ScrapeRequest {
     ScrapeRequest {
         scheme: if job.scheme == Some(Scheme::Https) { "https" } else { "http" },
         path: job.metrics_path.unwrap_or_default(),
         params: job.params.unwrap_or_default(),
         protocols: job.scrape_protocols.unwrap_or_default(),
+        has_default_protocols,
         fallback_protocol: job.fallback_scrape_protocol,
         escaping: job.metric_name_escaping_scheme.unwrap_or(EscapingScheme::Unset),
         is_compressed: job.enable_compression == Some(true),
@@ -193,6 +211,7 @@ fn page_settings(job: &JobSettings) -> Result<PageSettings, String> {
             converts_classic: job.convert_classic_histograms_to_nhcb == Some(true),
         },
         has_extra_metrics: job.extra_scrape_metrics == Some(true),
+        reads_created_lines: false,
     })
 }
 

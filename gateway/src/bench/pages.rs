@@ -52,6 +52,7 @@ impl Pages {
             limits: PageLimits::default(),
             histograms: HistogramSettings::default(),
             has_extra_metrics: false,
+            reads_created_lines: false,
         };
         Self {
             runtime: runtime.expect("a runtime"),

@@ -38,7 +38,9 @@ impl Settings {
         let limits = Some(limits.clone());
         let features = config.querier.features.iter().flat_map(|names| names.split(','));
         let is_enabled = |feature: &str| features.clone().any(|name| name.trim() == feature);
+        let adds_start_zeros = is_enabled("created-timestamp-zero-ingestion");
         let gateway = gateway::Config {
+            reads_created_timestamps: adds_start_zeros,
             otlp_native_deltas: is_enabled("otlp-native-delta-ingestion"),
             type_and_unit_labels: is_enabled("type-and-unit-labels"),
             disables_remote_write: config.flags.is_off("web.enable-remote-write-receiver"),
@@ -62,6 +64,7 @@ impl Settings {
         querier.validate().map_err(querier::Error::from)?;
         let ingester = ingester::Config {
             has_archive,
+            adds_start_zeros,
             requested_retention: Some(requested),
             limits: limits.clone(),
             ..of_ingester(config, file)

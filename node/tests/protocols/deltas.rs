@@ -1,4 +1,4 @@
-//! OTLP deltas in real processes: exact totals through leader kills, and the flag that stores them unchanged.
+//! OTLP deltas in real processes: exact totals through leader kills, and the flags that store them unchanged or add zeros.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -26,7 +26,11 @@ fn request(start_ms: i64, n: i32) -> Vec<u8> {
     let points =
         attributes.iter().map(|attributes| SentPoint { attributes, start_ms, timestamp_ms, value });
     let metric = SentMetric { name: "orders", kind: SentKind::Delta, points: points.collect() };
-    let body = encode(&[("service.name", "shop"), ("region", "eu")], &[metric]);
+    post(encode(&[("service.name", "shop"), ("region", "eu")], &[metric]))
+}
+
+/// The HTTP request with this body.
+fn post(body: Vec<u8>) -> Vec<u8> {
     let head = format!(
         "POST /v1/metrics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-type: application/x-protobuf\r\n\
          content-length: {}\r\n\r\n",
@@ -57,6 +61,42 @@ fn deliver(urls: &[String], start_ms: i64, n: i32) {
     let (request, mut urls) =
         (request(start_ms, n), urls.iter().cycle().skip(n.unsigned_abs() as usize));
     await_for("an acknowledgement", TIMEOUT, || attempt(urls.next()?, &request)).expect("it comes");
+}
+
+/// Sends one point of the metric `name`, whose interval is 20 seconds.
+fn send_point(
+    url: &str,
+    resource: &[(&str, &str)],
+    name: &str,
+    kind: SentKind,
+    timestamp_ms: i64,
+    value: f64,
+) {
+    let point = SentPoint { attributes: &[], start_ms: timestamp_ms - 20_000, timestamp_ms, value };
+    let request = post(encode(resource, &[SentMetric { name, kind, points: vec![point] }]));
+    await_for("an acknowledgement", TIMEOUT, || attempt(url, &request)).expect("it comes");
+}
+
+/// Asserts that `query` returns one series.
+fn assert_holds(node: &Varve, query: &str) {
+    let result =
+        await_for("a result", TIMEOUT, || node.client().vector(query, this_second_ms()).ok());
+    assert_eq!(result.map(|it| it.len()), Some(1), "{query}");
+}
+
+/// Short-lived processes, and bursts of which each follows a pause.
+fn check_sparse_deltas(nodes: &[Varve], start_ms: i64) {
+    for (n, node) in (0..10_i64).zip(nodes.iter().cycle()) {
+        let (instance, timestamp_ms) = (n.to_string(), start_ms + n * 50_000);
+        let resource = [("service.name", "cron"), ("service.instance.id", instance.as_str())];
+        send_point(&node.url(), &resource, "runs", SentKind::Delta, timestamp_ms, 1.0);
+        send_point(&node.url(), &[], "failures", SentKind::Delta, timestamp_ms, 4.0);
+        assert_holds(
+            node,
+            &format!("increase(failures_total[5s] @ {}) >= 4", timestamp_ms / 1_000 + 1),
+        );
+    }
+    assert_holds(&nodes[0], "round(sum(increase(runs_total[1h])), 0.25) == 10");
 }
 
 /// Sends the requests after `sent`, up to `last`. Some are repeated as if their response was lost.
@@ -110,16 +150,23 @@ fn totals_are_exact_through_three_leader_kills() {
     }
     assert_all(&nodes[0], "min_over_time(orders_total[1h])", 0);
     assert_all(&nodes[0], "resets(orders_total[1h])", 0);
+    check_sparse_deltas(&nodes, start_ms);
 }
 
 #[test]
-fn native_delta_ingestion_stores_deltas_unchanged() {
+fn feature_flags_store_deltas_unchanged_and_zeros_at_start_timestamps() {
     let directory = tempfile::tempdir().expect("there is room");
-    let features = "otlp-deltatocumulative,otlp-native-delta-ingestion";
+    let features =
+        "otlp-deltatocumulative,otlp-native-delta-ingestion,created-timestamp-zero-ingestion";
     let mut node = Varve::new(directory.path()).with_variable("VARVE_ENABLE_FEATURE", features);
     node.start();
     let start_ms = this_second_ms() - 600_000;
     (1..=3).for_each(|n| deliver(&[node.url()], start_ms, n));
     assert_all(&node, r#"sum_over_time({__name__=~"orders.*"}[1h])"#, 6);
+    send_point(&node.url(), &[], "jobs", SentKind::Cumulative, start_ms, 6.0);
+    assert_holds(
+        &node,
+        "count_over_time(jobs_total[1h]) == 2 and min_over_time(jobs_total[1h]) == 0",
+    );
     assert!(!node.log().contains("no such feature"));
 }

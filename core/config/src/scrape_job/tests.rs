@@ -210,3 +210,16 @@ fn jobs_of_other_files_are_scraped_as_well() {
     let error = ConfigFile::reload(&path).unwrap_err().to_string();
     assert!(error.contains("unknown key `global`"), "{error}");
 }
+
+#[test]
+fn created_timestamps_prefer_protobuf_unless_protocols_are_set() {
+    let set = "{scrape_protocols: [PrometheusText0.0.4]}";
+    for (global, settings, first) in [
+        ("{}", "{}", ScrapeProtocol::PrometheusProto),
+        (set, "{}", ScrapeProtocol::PrometheusText0),
+        ("{}", set, ScrapeProtocol::PrometheusText0),
+    ] {
+        let job = job(global, settings).with_created_timestamps();
+        assert_eq!((job.request.protocols[0], job.page.reads_created_lines), (first, true));
+    }
+}

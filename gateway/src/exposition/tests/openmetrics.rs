@@ -180,3 +180,34 @@ fn what_prometheus_takes_is_taken() {
         check(page, &expected);
     }
 }
+
+#[test]
+fn created_lines_become_the_start_timestamps_of_their_own_samples() {
+    let page = r#"# TYPE c counter
+c_total{a="none"} 1
+c_total{a="1",b="2"} 2
+c_created{b="2",a="1"} 10.5
+c_total{a="last"} 3
+# TYPE h histogram
+h_bucket{le="+Inf"} 4
+h_count 4
+h_created 20
+# TYPE g_created gauge
+g_created 30
+# EOF
+"#;
+    let starts = |forms| {
+        let mut reader = PageReader::new(page.as_bytes(), Format::OpenMetrics, forms);
+        reader.read_created_lines();
+        let entries = std::iter::from_fn(|| reader.next(true).expect("a valid page"));
+        let start = |entry| match entry {
+            PageEntry::Sample(sample) => Some(sample.start_ms.unwrap_or(0)),
+            PageEntry::Histogram(histogram) => Some(histogram.start_ms.unwrap_or(0)),
+            PageEntry::Metadata(_) => None,
+        };
+        entries.filter_map(start).collect::<Vec<_>>()
+    };
+    assert_eq!(starts(HistogramForms::default()), [0, 10_500, 0, 20_000, 20_000, 0]);
+    let converted = HistogramForms { converts_classic: true, ..HistogramForms::default() };
+    assert_eq!(starts(converted), [0, 10_500, 0, 20_000, 0]);
+}

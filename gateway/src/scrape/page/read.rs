@@ -85,6 +85,9 @@ pub(super) async fn read(
         new_label_bytes: 0,
     };
     let mut reader = PageReader::new(&body, format, target.histogram_forms());
+    if target.settings.reads_created_lines {
+        reader.read_created_lines();
+    }
     for run in 1_u32.. {
         match walk.read_run(&mut reader, &body) {
             Ok(true) => {}

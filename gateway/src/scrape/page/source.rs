@@ -256,6 +256,7 @@ mod tests {
             limits: PageLimits::default(),
             histograms: HistogramSettings::default(),
             has_extra_metrics: false,
+            reads_created_lines: false,
         };
         let target = LabeledTarget::new(TenantId::anonymous(), &LabelMap::new(), &settings);
         let mut samples = TargetSamples::new(Arc::new(target), 1_000);

@@ -109,6 +109,7 @@ fn settings() -> PageSettings {
         limits: PageLimits::default(),
         histograms: HistogramSettings::default(),
         has_extra_metrics: false,
+        reads_created_lines: false,
     }
 }
 
