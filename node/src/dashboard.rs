@@ -133,15 +133,26 @@ impl Dashboard {
         }
     }
 
-    /// The type of a data source, if the file has it.
+    /// The type of a data source, if the file has it. Grafana follows a variable even if the saved type is outdated, so if
+    /// the two disagree, the one that uses PromQL counts.
     pub(crate) fn plugin<'a>(&'a self, source: &'a Value) -> Option<&'a str> {
-        source["type"].as_str().filter(|it| !it.is_empty()).or_else(|| {
-            let reference = source.as_str().or(source["uid"].as_str())?;
-            let name = reference.strip_prefix('$')?.trim_matches(['{', '}']);
-            let mut known = self.variables().iter().chain(elements(&self.0["__inputs"]));
-            let known = known.find(|it| it["name"] == name && it["type"] == "datasource")?;
-            known["query"].as_str().or(known["pluginId"].as_str())
-        })
+        let saved = source["type"].as_str().filter(|it| !it.is_empty());
+        let of_variable = self.variable_plugin(source);
+        of_variable.filter(|it| is_promql_plugin(it)).or(saved).or(of_variable)
+    }
+
+    /// The type of the variable that a data source refers to, as `$name`, `${name}`, `${name:format}` or `[[name]]`.
+    fn variable_plugin(&self, source: &Value) -> Option<&str> {
+        let reference =
+            [source, &source["uid"], &source["name"]].into_iter().find_map(Value::as_str)?;
+        let name = reference.strip_prefix('$').or_else(|| reference.strip_prefix("[["))?;
+        let name = name.trim_start_matches('{').split(['}', ']', ':']).next()?;
+        let classic = self.variables().iter().chain(elements(&self.0["__inputs"]));
+        let classic = classic.filter(|it| it["type"] == "datasource");
+        let v2 =
+            elements(&self.0["variables"]).iter().filter(|it| it["kind"] == "DatasourceVariable");
+        let known = classic.chain(v2.map(|it| &it["spec"])).find(|it| it["name"] == name)?;
+        known["query"].as_str().or(known["pluginId"].as_str())
     }
 }
 

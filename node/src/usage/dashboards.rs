@@ -41,7 +41,8 @@ impl<'a> Search<'a> {
             return elements(value).iter().for_each(|it| self.visit(it, place, is_promql));
         };
         let group = value["group"].as_str().filter(|_| value["kind"] == "DataQuery");
-        let is_promql = match self.dashboard.plugin(&value["datasource"]).or(group) {
+        let plugin = self.dashboard.plugin(&value["datasource"]);
+        let is_promql = match group.filter(|it| is_promql_plugin(it)).or(plugin).or(group) {
             // Grafana's mixed data source has the type `datasource`.
             Some(plugin) => plugin == "datasource" || is_promql_plugin(plugin),
             // Panels do not inherit the data source of their row.

@@ -87,6 +87,30 @@ fn queries_are_found_in_all_parts_of_a_dashboard() {
 }
 
 #[test]
+fn a_query_counts_if_its_saved_type_or_its_variable_uses_promql() {
+    let variables = json!([
+        {"name": "ds", "type": "datasource", "query": "prometheus"},
+        {"name": "logs", "type": "datasource", "query": "loki"},
+    ]);
+    for (plugin, uid, expected) in [
+        ("influxdb", "${ds}", "a *"),
+        ("influxdb", "${ds:raw}", "a *"),
+        ("influxdb", "[[ds]]", "a *"),
+        ("prometheus", "$logs", "a *"),
+        ("loki", "$logs", ""),
+    ] {
+        let target = json!({"expr": "a", "datasource": {"type": plugin, "uid": uid}});
+        let model = json!({"templating": {"list": variables}, "panels": [{"targets": [target]}]});
+        assert_eq!(uses(&analyzed(model)).concat(), expected, "{plugin} {uid}");
+    }
+    let query = json!({"kind": "DataQuery", "group": "influxdb", "datasource": {"name": "${ds}"}, "spec": {"expr": "a"}});
+    let variable =
+        json!({"kind": "DatasourceVariable", "spec": {"name": "ds", "pluginId": "prometheus"}});
+    let v2 = json!({"variables": [variable], "elements": {"panel-1": {"query": query}}});
+    assert_eq!(uses(&analyzed(v2)), ["a *"]);
+}
+
+#[test]
 fn queries_in_alert_templates_count() {
     let folder = tempfile::tempdir().unwrap();
     let summary = "load is {{ query `load1` }}";
