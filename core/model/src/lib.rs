@@ -23,6 +23,7 @@ pub mod chunk;
 pub mod clock;
 pub mod closed_days;
 pub mod codec;
+pub mod csv;
 mod day;
 pub mod deletes;
 pub mod exemplar;

@@ -5,6 +5,7 @@ use std::io::{self, BufWriter, Write};
 
 use clap::ValueEnum;
 use model::calendar::rfc3339;
+use model::csv;
 
 use super::result::{ShownSeries, series_name};
 use crate::cli::output::report;
@@ -67,29 +68,29 @@ fn write_table(out: &mut dyn Write, series: &[ShownSeries]) -> io::Result<()> {
 fn write_csv(out: &mut dyn Write, series: &[ShownSeries]) -> io::Result<()> {
     let names: BTreeSet<&str> =
         series.iter().flat_map(|it| &it.labels).map(|(name, _)| name).collect();
-    write!(out, "{}", POINT_COLUMNS.join(","))?;
-    for name in &names {
-        let prefix =
-            if POINT_COLUMNS.contains(&name.trim_start_matches("label_")) { "label_" } else { "" };
-        write!(out, ",{}", csv_field(&format!("{prefix}{name}")))?;
-    }
-    writeln!(out)?;
+    let columns = names.iter().map(|name| {
+        let is_taken = POINT_COLUMNS.contains(&name.trim_start_matches("label_"));
+        format!("{}{name}", if is_taken { "label_" } else { "" })
+    });
+    let mut row = vec![];
+    csv::put_fields(
+        &mut row,
+        POINT_COLUMNS.map(str::to_owned).into_iter().chain(columns).map(Some),
+    );
+    row.push(b'\n');
+    out.write_all(&row)?;
     for series in series {
-        let values = names.iter().map(|name| series.labels.get(name).unwrap_or_default());
-        let labels = values.fold(String::new(), |row, value| row + "," + &csv_field(value));
+        let labels: Vec<Option<&str>> = names.iter().map(|name| series.labels.get(name)).collect();
         for (ms, value) in &series.points {
-            writeln!(out, "{},{}{labels}", rfc3339(*ms), csv_field(&value.to_string()))?;
+            let (time, value) = (rfc3339(*ms), value.to_string());
+            let point = [Some(time.as_str()), Some(value.as_str())];
+            row.clear();
+            csv::put_fields(&mut row, point.into_iter().chain(labels.iter().copied()));
+            row.push(b'\n');
+            out.write_all(&row)?;
         }
     }
     Ok(())
-}
-
-fn csv_field(text: &str) -> String {
-    if text.contains([',', '"', '\n', '\r']) {
-        format!("\"{}\"", text.replace('"', "\"\""))
-    } else {
-        text.to_owned()
-    }
 }
 
 #[cfg(test)]
@@ -132,6 +133,19 @@ mod tests {
             1970-01-01T00:00:01.000Z,+Inf,c.d,
         "#]]
         .assert_eq(&written(MATRIX, write_csv));
+    }
+
+    #[test]
+    fn csv_has_no_formulas_in_names_labels_or_strings() {
+        let vector = r#"{"resultType":"vector","result":[
+            {"metric":{"=2+2":"=1+1","a":"+1+1","b":"@SUM(1)","c":"x;=1","le":"+Inf"},"value":[1,"-1"]}]}"#;
+        expect![[r#"
+            timestamp,value,"'=2+2",a,b,c,le
+            1970-01-01T00:00:01.000Z,-1,"'=1+1","'+1+1","'@SUM(1)","x;=1",+Inf
+        "#]]
+        .assert_eq(&written(vector, write_csv));
+        let string = written(r#"{"resultType":"string","result":[1,"=1"]}"#, write_csv);
+        assert!(string.ends_with(",\"'=1\"\n"), "{string}");
     }
 
     #[test]

@@ -1,9 +1,10 @@
 // Tables as CSV (RFC 4180). Labels come from anybody who can send samples, so no cell may become a formula.
+// core/model/src/csv.rs escapes the same texts.
 
 export type Cell = string | number;
 
-const NUMBER = /^[+-]?\d+(\.\d+)?(e[+-]?\d+)?$/i;
-const FORMULA = /^(\s*[=+\-@＝＋－＠]|[\t\r\n])/;
+const NUMBER = /^[+-]?((\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?|inf|infinity|nan)$/i;
+const FORMULA = /^([\s\u0085]*[=+\-@＝＋－＠]|[\t\r\n])/;
 
 export function formatCsv(rows: Cell[][]): string {
   return rows.map((row) => `${row.map(formatCell).join(",")}\r\n`).join("");

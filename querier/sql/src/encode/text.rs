@@ -11,6 +11,7 @@ use datafusion::arrow::datatypes::{
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use model::calendar::rfc3339;
+use model::csv;
 use serde_json::{Value, json};
 
 use super::SqlAnnotations;
@@ -19,9 +20,6 @@ use super::columns::type_name;
 /// Many JSON parsers read all numbers as doubles, which round larger integers, and decimals with more digits.
 const EXACT_INTEGER_MAX: u64 = 1 << 53;
 const EXACT_DIGITS_MAX: usize = 15;
-
-/// Spreadsheets evaluate a cell that starts with one of these.
-const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
 const NANOS_PER_MS: i64 = 1_000_000;
 
@@ -71,11 +69,7 @@ impl TextWriter {
 
     pub(super) fn csv(schema: &Schema) -> Self {
         let mut out = Vec::new();
-        for field in schema.fields() {
-            put_csv_text(&mut out, field.name());
-            out.push(b',');
-        }
-        out.pop();
+        csv::put_fields(&mut out, schema.fields().iter().map(|field| Some(field.name())));
         out.push(b'\n');
         Self { is_json: false, has_rows: false, out }
     }
@@ -123,7 +117,7 @@ impl TextWriter {
             (Cell::Token(text) | Cell::Text(text), true) => {
                 serde_json::to_writer(&mut self.out, text).expect("a Vec accepts any string");
             }
-            (Cell::Text(text), false) => put_csv_text(&mut self.out, text),
+            (Cell::Text(text), false) => csv::put_field(&mut self.out, text),
         }
     }
 
@@ -201,23 +195,5 @@ fn float(value: impl zmij::Float, buffer: &mut String) -> Cell<'_> {
         "inf" => Cell::Token("+Inf"),
         "-inf" => Cell::Token("-Inf"),
         finite => Cell::Literal(finite),
-    }
-}
-
-/// Label values come from anybody who can write samples, so none may become a formula. Numbers such as `le="+Inf"` are
-/// harmless, and stay as they are.
-fn put_csv_text(out: &mut Vec<u8>, text: &str) {
-    let is_formula = text.starts_with(['\t', '\r', '\n'])
-        || (text.trim_start().starts_with(FORMULA_STARTS) && text.parse::<f64>().is_err());
-    // Some spreadsheets also split at semicolons and tabs.
-    let has_separator =
-        text.bytes().any(|byte| matches!(byte, b',' | b';' | b'"' | b'\t' | b'\r' | b'\n'));
-    if is_formula || has_separator || text.is_empty() {
-        out.push(b'"');
-        out.extend(is_formula.then_some(b'\''));
-        out.extend_from_slice(text.replace('"', "\"\"").as_bytes());
-        out.push(b'"');
-    } else {
-        out.extend_from_slice(text.as_bytes());
     }
 }
