@@ -60,6 +60,8 @@ pub(super) struct Cover {
     pub(super) approximate_days: Vec<Stretch>,
     /// `None` if everything is exact.
     approximation: Option<Approximation>,
+    /// The newest day after that one on which windows are widened to distributions.
+    widened_later: Option<Approximation>,
     /// The newest day whose rollups are read and have estimated values.
     estimated: Option<Day>,
 }
@@ -107,6 +109,30 @@ pub(crate) fn approximate_until(annotation: &Annotation) -> Option<Day> {
     last.or_else(|| day_after("Data before ").map(Day::previous))
 }
 
+impl Approximation {
+    fn annotation(self, span: Span) -> Annotation {
+        let Self { tier, until, loss } = self;
+        let tier = tier.name();
+        let text = match loss {
+            Loss::Thinned => {
+                format!("up to {until}, {THINNED} {tier} are left")
+            }
+            Loss::Sketched => format!(
+                "up to {until}, quantiles come from sketches of each {tier}, and may be off by 1 %"
+            ),
+            Loss::Widened => format!(
+                "Data up to {until} is downsampled to distributions of {tier}, so these values are approximate: ranges \
+                 are widened to whole intervals."
+            ),
+            Loss::Shared => format!(
+                "Data up to {until} is downsampled to {tier}, so these values are approximate: ranges that start or \
+                 end within an interval are interpolated."
+            ),
+        };
+        Annotation::info(span, text)
+    }
+}
+
 impl Cover {
     /// The best that the archive's `days` allow. On `late` days partitions have samples, too, which no rollup knows:
     /// they are joined with the finest tier.
@@ -143,25 +169,12 @@ impl Cover {
 
     /// What the user is told about the selector at `span`.
     pub(super) fn annotation(&self, span: Span) -> Option<Annotation> {
-        let Approximation { tier, until, loss } = self.approximation?;
-        let tier = tier.name();
-        let text = match loss {
-            Loss::Thinned => {
-                format!("up to {until}, {THINNED} {tier} are left")
-            }
-            Loss::Sketched => format!(
-                "up to {until}, quantiles come from sketches of each {tier}, and may be off by 1 %"
-            ),
-            Loss::Widened => format!(
-                "Data up to {until} is downsampled to distributions of {tier}, so these values are approximate: ranges \
-                 are widened to whole intervals."
-            ),
-            Loss::Shared => format!(
-                "Data up to {until} is downsampled to {tier}, so these values are approximate: ranges that start or \
-                 end within an interval are interpolated."
-            ),
-        };
-        Some(Annotation::info(span, text))
+        Some(self.approximation?.annotation(span))
+    }
+
+    /// The info about widened distributions that follow thinned days, if there are any.
+    pub(super) fn later_annotation(&self, span: Span) -> Option<Annotation> {
+        Some(self.widened_later?.annotation(span))
     }
 
     /// The info about imported rollups for the selector at `span`, if some are read.
@@ -193,6 +206,9 @@ impl Cover {
             self.approximate_days.push(Stretch { tier: next.tier, range });
         }
         let before = self.approximation.filter(|before| before.loss >= next.loss);
+        if next.loss == Loss::Widened && before.is_some_and(|before| before.loss > next.loss) {
+            self.widened_later = Some(next);
+        }
         self.approximation = Some(match before {
             Some(before) if before.loss > next.loss => before,
             Some(before) => Approximation { tier: before.tier.max(next.tier), ..next },

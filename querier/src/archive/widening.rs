@@ -74,16 +74,17 @@ impl Widening {
     /// What the answer to `fragment` says about the precision of `cover`: one info for each tier that was widened to.
     pub(super) fn annotations(&self, fragment: &Fragment, cover: &Cover) -> Vec<Annotation> {
         let span = fragment.selector.span;
-        let estimate = cover.estimate_annotation(span);
+        let others =
+            cover.later_annotation(span).into_iter().chain(cover.estimate_annotation(span));
         if self.days.is_empty() {
-            return cover.annotation(span).into_iter().chain(estimate).collect();
+            return cover.annotation(span).into_iter().chain(others).collect();
         }
         let newest: BTreeMap<Tier, TimestampMs> =
             self.days.iter().map(|days| (days.tier, days.range.end_ms)).collect();
         let info = |(tier, end_ms): (Tier, TimestampMs)| {
             Annotation::info(span, self.text(&fragment.window, tier, Day::of(end_ms + 1)))
         };
-        newest.into_iter().map(info).chain(estimate).collect()
+        newest.into_iter().map(info).chain(others).collect()
     }
 
     fn text(&self, window: &Window, tier: Tier, before: Day) -> String {

@@ -218,3 +218,14 @@ fn the_last_approximate_day_is_read_from_each_annotation() {
     let other = promql::annotation::range::possibly_no_counter(span, &format!("up to {until}, "));
     assert_eq!(approximate_until(&other), None);
 }
+
+#[test]
+fn widened_distributions_are_reported_after_thinned_days() {
+    let (mut cover, span) = (Cover::default(), Span::default());
+    for (day, loss) in DAYS.zip([Loss::Thinned, Loss::Widened, Loss::Widened]) {
+        cover.note(Approximation { tier: Tier::OneHour, until: Day(day), loss });
+    }
+    let found = [cover.annotation(span), cover.later_annotation(span)];
+    let days = found.map(|annotation| approximate_until(&annotation.unwrap()));
+    assert_eq!(days, [Some(Day(DAYS.start)), Some(Day(DAYS.start + 2))]);
+}
