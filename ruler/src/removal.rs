@@ -47,6 +47,8 @@ const NAMED_MAX: usize = 5;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LoadedFiles(BTreeSet<String>);
 
+type TenantFile = (TenantId, String);
+
 /// Looks for removed rule files.
 #[derive(Debug)]
 pub(crate) struct FileRemoval {
@@ -56,9 +58,9 @@ pub(crate) struct FileRemoval {
     /// The active files that this process has had since its start.
     seen: BTreeSet<String>,
     /// The files that nobody had in the last survey, with the number of such surveys in a row.
-    missing: BTreeMap<String, u32>,
+    missing: BTreeMap<TenantFile, u32>,
     /// Those that are reported. A survey that fails does not change them.
-    reported: BTreeSet<String>,
+    reported: BTreeSet<TenantFile>,
     foreign: ForeignFiles,
 }
 
@@ -137,41 +139,49 @@ impl FileRemoval {
         self.seen.retain(|name| active.contains(name));
         self.seen.extend(own.iter().cloned());
         self.foreign.retain(|name| active.contains(name) && !self.seen.contains(name));
-        self.reported.retain(|name| active.contains(name) && !own.contains(name));
+        // Other tenants have files after a change of `--rules.tenant`. These are only reported.
+        let groups = self.book.groups().unwrap_or_default();
+        let ids = groups.values().filter(|it| it.is_from_file).map(|it| &it.id);
+        let files = ids.map(|id| (id.tenant.clone(), id.namespace.clone()));
+        let lacking: BTreeSet<TenantFile> =
+            files.filter(|(tenant, name)| *tenant != self.tenant || !own.contains(name)).collect();
+        self.reported.retain(|file| lacking.contains(file));
         let before = std::mem::take(&mut self.missing);
-        if active.is_subset(&own) || !self.parts.lease.is_fresh() {
+        if lacking.is_empty() || !self.parts.lease.is_fresh() {
             return Ok(());
         }
         let loaded = LoadedFiles::of_cluster(&self.parts).await?;
-        for name in active.difference(&own) {
-            if self.parts.node.is_none()
-                && loaded.0.contains(&key(RULES, &[self.tenant.as_str(), name]))
+        for file in &lacking {
+            let (tenant, name) = file;
+            let is_own = *tenant == self.tenant;
+            if is_own
+                && self.parts.node.is_none()
+                && loaded.0.contains(&key(RULES, &[tenant.as_str(), name]))
             {
                 self.foreign.observe(name);
             }
-            if loaded.has_rule_file(&self.tenant, name) {
-                self.reported.remove(name);
+            if loaded.has_rule_file(tenant, name) {
+                self.reported.remove(file);
                 continue;
             }
-            let surveys = before.get(name).map_or(1, |surveys| surveys.saturating_add(1));
-            self.missing.insert(name.clone(), surveys);
+            let surveys = before.get(file).map_or(1, |surveys| surveys.saturating_add(1));
+            self.missing.insert(file.clone(), surveys);
             if surveys < 2 {
                 continue;
             }
-            let (held, was_seen) =
-                (former_holding(&self.parts, name).await?, self.seen.contains(name));
-            let held = held.filter(|_| !self.foreign.contains(name));
-            if held.is_some_and(|held| is_removed(&settings, name, &held, was_seen)) {
+            let held = former_holding(&self.parts, name).await?;
+            let held = held.filter(|_| is_own && !self.foreign.contains(name));
+            if held.is_some_and(|it| is_removed(&settings, name, &it, self.seen.contains(name))) {
                 self.end(name).await?;
             } else if surveys >= REPORTED_AFTER {
-                self.reported.insert(name.clone());
+                self.reported.insert(file.clone());
             }
         }
         Ok(())
     }
 
     fn report(&self) {
-        let files: Vec<&str> = self.reported.iter().map(String::as_str).collect();
+        let files: Vec<&str> = self.reported.iter().map(|(_, name)| name.as_str()).collect();
         report_missing(&self.parts, ProblemKind::RulesWithoutFile, &files, |files| {
             format!(
                 "rules stay active although no running node has their file: {files}; restore the file, start a node that \
