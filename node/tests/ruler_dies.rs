@@ -8,7 +8,7 @@
 //! | a ruler is killed | here; `ruler/src/role/tests/faults.rs`, `ruler/src/dispatch/tests/faults.rs` |
 //! | … between a receiver's answer and the record of it | here; `ruler/src/dispatch/tests/faults.rs` |
 //! | a ruler stands still, and goes on | here; `ruler/src/role/tests/faults.rs`, `ruler/src/dispatch/tests/faults.rs` |
-//! | there is no majority | `ruler/src/dispatch/tests/{outages,faults}.rs` |
+//! | there is no majority | `ruler/src/dispatch/tests/outages.rs` |
 //! | partitions cannot be read | `ruler/src/role/tests/faults.rs` |
 //! | a silence comes while people are told | `ruler/src/dispatch/tests/faults.rs` |
 //! | an alert ends and fires again under a silence | `ruler/src/dispatch/tests.rs`, `core/alerting/src/notice/tests.rs` |

@@ -35,8 +35,6 @@ pub(crate) enum Flaw {
     NoStarts,
     /// Whoever has lost a unit may write for it all the same.
     NoFences,
-    /// The lease seems to be fresh for ever.
-    EndlessLease,
     /// This ruler does not hear that a unit has another owner: it has stood still.
     DeafToLosses,
     /// This ruler owns nothing.
@@ -151,7 +149,7 @@ impl RulerLease for FlawedRecords {
     }
 
     fn is_fresh(&self) -> bool {
-        self.has(Flaw::EndlessLease) || self.records.is_fresh()
+        self.records.is_fresh()
     }
 
     async fn ask(&self, question: Bytes) -> Vec<(String, Result<Bytes, Failure>)> {

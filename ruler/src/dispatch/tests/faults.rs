@@ -51,27 +51,6 @@ async fn a_message_of_which_nobody_knows_whether_it_arrived_comes_once_more_as_t
     assert_ne!(numbers, [numbers[0]; 2]);
 }
 
-/// What people are told, but for the times, while nobody knows who owns their notifications.
-async fn told_without_a_majority(flaws: &[Flaw]) -> Vec<String> {
-    let site = Site::start_with(&config(ROUTE, &[""], ""), flaws).await;
-    site.at(1.0).await;
-    site.post("one", 1.0, None).await;
-    site.at(3.0).await;
-    site.records.set_fresh(false);
-    site.post("one", 1.0, Some(3.0)).await;
-    site.post("two", 3.0, None).await;
-    site.at(17.0).await;
-    site.stop();
-    site.told().iter().filter_map(|line| Some(line.split_once(' ')?.1.to_owned())).collect()
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_owner_without_a_lease_waits_for_a_failover() {
-    let expected = ["[0] first notification: one"];
-    assert_eq!(told_without_a_majority(&[]).await, expected);
-    assert_ne!(told_without_a_majority(&[Flaw::EndlessLease]).await, expected);
-}
-
 /// What people are told by a ruler that hears late of what others write. One of these takes a silence just before a
 /// flush.
 async fn told_under_a_silence(flaws: &[Flaw]) -> Vec<String> {
