@@ -4,49 +4,32 @@ use promql::ast::{At, DurationExpr, DurationKind, Expr, ExprKind};
 
 /// An upper bound of how far ranges and offsets take an expression into the past.
 pub(super) fn lookback_ms(expr: &Expr) -> i64 {
-    let length_ms = |duration: Option<&DurationExpr>| match duration.map(|it| &it.kind) {
-        None => 0,
-        Some(DurationKind::Literal(ms)) => (*ms).max(0),
-        Some(_) => i64::MAX,
-    };
-    let (mut selectors_ms, mut subqueries_ms) = (0_i64, 0_i64);
-    for part in subexpressions(expr) {
-        let (range, offset, at) = match &part.kind {
-            ExprKind::Vector(selector) => (None, &selector.offset, selector.at),
-            ExprKind::Matrix { selector, range, .. } => {
-                (Some(range), &selector.offset, selector.at)
-            }
-            ExprKind::Subquery(it) => (Some(&it.range), &it.offset, it.at),
-            _ => continue,
-        };
-        if matches!(at, Some(At::Timestamp(_))) {
-            return i64::MAX;
+    match &expr.kind {
+        ExprKind::Vector(it) => own_ms(None, it.offset.as_ref(), it.at),
+        ExprKind::Matrix { selector: it, range, .. } => {
+            own_ms(Some(range), it.offset.as_ref(), it.at)
         }
-        let own_ms = length_ms(range).saturating_add(length_ms(offset.as_ref()));
-        if matches!(part.kind, ExprKind::Subquery(_)) {
-            subqueries_ms = subqueries_ms.saturating_add(own_ms);
-        } else {
-            selectors_ms = selectors_ms.max(own_ms);
+        ExprKind::Subquery(it) => own_ms(Some(&it.range), it.offset.as_ref(), it.at)
+            .saturating_add(lookback_ms(&it.inner)),
+        ExprKind::Paren(inner) | ExprKind::Unary { inner, .. } => lookback_ms(inner),
+        ExprKind::Binary(it) => lookback_ms(&it.left).max(lookback_ms(&it.right)),
+        ExprKind::Aggregate(it) => {
+            it.param.iter().map(lookback_ms).fold(lookback_ms(&it.inner), i64::max)
         }
+        ExprKind::Call { args, .. } => args.iter().map(lookback_ms).fold(0, i64::max),
+        _ => 0,
     }
-    selectors_ms.saturating_add(subqueries_ms)
 }
 
-/// An expression and all below it.
-fn subexpressions(expr: &Expr) -> Vec<&Expr> {
-    let (mut found, mut open) = (Vec::new(), vec![expr]);
-    while let Some(part) = open.pop() {
-        match &part.kind {
-            ExprKind::Paren(inner) | ExprKind::Unary { inner, .. } => open.push(inner),
-            ExprKind::Binary(binary) => open.extend([&binary.left, &binary.right]),
-            ExprKind::Aggregate(it) => open.extend(it.param.iter().chain([&it.inner])),
-            ExprKind::Call { args, .. } => open.extend(args),
-            ExprKind::Subquery(subquery) => open.push(&subquery.inner),
-            _ => {}
-        }
-        found.push(part);
+fn own_ms(range: Option<&DurationExpr>, offset: Option<&DurationExpr>, at: Option<At>) -> i64 {
+    let length_ms = |duration: &DurationExpr| match &duration.kind {
+        DurationKind::Literal(ms) => (*ms).max(0),
+        _ => i64::MAX,
+    };
+    match at {
+        Some(At::Timestamp(_)) => i64::MAX,
+        _ => range.map_or(0, length_ms).saturating_add(offset.map_or(0, length_ms)),
     }
-    found
 }
 
 #[cfg(test)]
