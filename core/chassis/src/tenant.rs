@@ -14,7 +14,7 @@ use crate::access::{Login, Scope};
 const TENANT_HEADER: &str = "x-scope-orgid";
 
 /// The header that names the tenant in Thanos.
-pub const THANOS_HEADER: &str = "thanos-tenant";
+const THANOS_HEADER: &str = "thanos-tenant";
 
 /// What Thanos' components send if they have no tenant.
 const THANOS_DEFAULT: &str = "default-tenant";

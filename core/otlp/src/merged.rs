@@ -188,6 +188,9 @@ impl MergeDetector {
             for point in sighting.points.iter().take(count) {
                 let writer = Writer { last_ms: point.timestamp_ms, ..writer };
                 let before = self.series.insert(sighting.identity ^ point.key, writer, 0);
+                // While the other resource was alone, only its identity was kept up to date.
+                let before =
+                    before.map(|it| rival.filter(|r| r.content == it.content).unwrap_or(it));
                 if let Some(before) = before.filter(|it| it.overlaps(&writer)) {
                     certain.get_or_insert((writer, before, Some(point.metric)));
                 }

@@ -75,9 +75,13 @@ impl DeleteApi {
             Failure::new(FailureKind::Disabled, "err-varve-admin-disabled", "admin APIs disabled")
         };
         let registry = self.registry.as_deref().ok_or_else(disabled)?;
-        let names = ["x-scope-orgid", tenant::THANOS_HEADER];
-        for named in names.into_iter().flat_map(|name| request.headers().get_all(name)) {
+        for named in request.headers().get_all("x-scope-orgid") {
             self.check_named(named.as_bytes())?;
+        }
+        if !self.queries.config.tenancy_enabled
+            && let Some(text) = tenant::ignored_header(request, false)
+        {
+            return Err(Failure::new(FailureKind::Invalid, "err-varve-invalid-tenant", text));
         }
         let login = request.extensions().get::<Arc<Login>>();
         let original = request.extensions().get::<OriginalUri>();

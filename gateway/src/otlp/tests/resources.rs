@@ -47,6 +47,8 @@ async fn resources_that_write_one_series_at_the_same_time_get_a_warning() {
         assert_eq!(warned("otlp: {}", "host.name", &both).await, [1]);
         assert_eq!(warned("otlp: {}", "host.name", &[both.concat()]).await, [0]);
     }
+    let backfill = [("h=a", "t:1000"), ("h=a", "t:3000"), ("h=b", "t:2000")];
+    assert_eq!(warned("otlp: {}", "h", &backfill.map(|(a, b)| counter(a, b))).await, [2]);
     let newcomer = [("h=a", "t:1000"), ("h=a", "t:2000"), ("h=b", "t:2000 int:2")];
     assert_eq!(warned("otlp: {}", "h", &newcomer.map(|(a, b)| counter(a, b))).await, [2]);
 }
