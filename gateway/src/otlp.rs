@@ -52,6 +52,8 @@ pub(crate) struct OtlpSource<'a> {
     label_limits: LabelLimits,
     /// The first label of a `target_info` that exceeded the limits.
     truncated_label: OnceLock<String>,
+    /// The first metric with a point whose millisecond another point has taken.
+    merged_metric: Option<String>,
 }
 
 impl CurrentOptions {
@@ -106,6 +108,7 @@ impl<'a> OtlpSource<'a> {
             resources: SentResources::default(),
             label_limits,
             truncated_label: OnceLock::new(),
+            merged_metric: None,
         }
     }
 
@@ -125,6 +128,7 @@ impl<'a> OtlpSource<'a> {
         let samples = self.translated.samples.iter();
         batch.fingerprints.extend(samples.map(|sample| Fingerprint::from_bits(sample.key)));
         batch.look_up(cache);
+        self.claim_milliseconds(cache, batch);
         let mut described = None;
         for i in 0..self.translated.samples.len() {
             let labels = match batch.locations[i] {

@@ -33,6 +33,8 @@ pub struct OtlpSample {
     pub key: u128,
     /// Its timestamp.
     pub timestamp_ms: TimestampMs,
+    /// The rest of the timestamp of a gauge or native delta. Other samples are totals, so a repeated one adds nothing.
+    pub nanoseconds: Option<u32>,
     /// Its start timestamp, or 0.
     pub start_ms: TimestampMs,
     /// Its value.

@@ -9,6 +9,7 @@ use axum::extract::Request;
 use chassis::Context;
 use config::ConfigFile;
 use parking_lot::Mutex;
+use serde_json::json;
 use tower::ServiceExt;
 
 use super::notation::request;
@@ -59,6 +60,29 @@ async fn known_series_are_sent_without_labels_or_metadata() {
     partitions.lose_refs();
     store(&gateway, "a", &at(3000)).await;
     assert_eq!(partitions.stored().iter().filter(|(_, t, _)| *t == 3000).count(), 701);
+}
+
+#[tokio::test]
+async fn gauge_points_within_a_millisecond_get_a_warning_and_retries_and_totals_do_not() {
+    let (gateway, partitions) = start();
+    for (kind, nanoseconds, has_warning) in [
+        ("gauge", 1, false),
+        ("gauge", 1, false),
+        ("gauge", 2, true),
+        ("sum", 1, false),
+        ("sum", 2, false),
+    ] {
+        let point = json!({"timeUnixNano": 1_000_000_000 + nanoseconds, "asInt": 1});
+        let points = json!({"aggregationTemporality": 2, "dataPoints": [point]});
+        let metric = json!({"name": kind, kind: points});
+        let body = json!({"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]});
+        let post = Request::post("/v1/metrics").header("content-type", "application/json");
+        let post = post.header("x-scope-orgid", "a").body(Body::from(body.to_string())).unwrap();
+        let response = gateway.router().oneshot(post).await.unwrap();
+        let is_warned = response.headers().contains_key(chassis::status::WARNING);
+        assert_eq!((response.status().as_u16(), is_warned), (200, has_warning), "{body}");
+    }
+    assert_eq!(partitions.stored().len(), 2);
 }
 
 #[tokio::test]

@@ -6,7 +6,11 @@ use otlp::MergeDetector;
 use parking_lot::Mutex;
 
 use super::OtlpSource;
+use crate::batch::Batch;
+use crate::labels::shown;
 use crate::rejections::{Reason, Rejections};
+use crate::series_cache::recent_points::{MillisecondClaim, PointIdentity};
+use crate::series_cache::{CacheView, SeriesLocation};
 use crate::warnings::{Warning, WarningKind};
 
 impl OtlpSource<'_> {
@@ -35,6 +39,37 @@ impl OtlpSource<'_> {
                  label limits; shorten the attribute, or raise --limits.label-value-bytes-max or --limits.label-name-bytes-max"
             ),
         });
-        merged.into_iter().chain(truncated).collect()
+        let points = self.merged_metric.as_ref().map(|name| Warning {
+            kind: WarningKind::PointsMerged,
+            text: format!(
+                "a series of {name:?} has several points within one millisecond, and only the first is stored; add an \
+                 attribute that distinguishes the points, or record them in a histogram"
+            ),
+        });
+        merged.into_iter().chain(truncated).chain(points).collect()
+    }
+
+    /// Finds points that their partition would take for retries. `batch` has one location for each translated sample.
+    pub(super) fn claim_milliseconds(&mut self, cache: &CacheView<'_>, batch: &Batch) {
+        // Most batches need no lock.
+        let (mut points, mut merged) = (None, None);
+        for (i, sample) in self.translated.samples.iter().enumerate() {
+            let Some(nanoseconds) = sample.nanoseconds else { continue };
+            let points = points.get_or_insert_with(|| cache.recent_points());
+            let point = PointIdentity { nanoseconds, ..PointIdentity::default() };
+            if points.claim(batch.fingerprints[i], sample.timestamp_ms, point)
+                == MillisecondClaim::Taken
+                && batch.locations[i]
+                    .is_none_or(|it| it.position != SeriesLocation::DROPPED_BY_TENANT)
+            {
+                merged = merged.or(Some(sample.metric));
+            }
+        }
+        drop(points);
+        if let (Some(metric), None) = (merged, &self.merged_metric) {
+            let metadata = self.translator.metadata(metric, &mut self.translated);
+            self.merged_metric =
+                metadata.map(|it| shown(self.translated.text(it.family)).into_owned());
+        }
     }
 }

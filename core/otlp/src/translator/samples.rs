@@ -71,9 +71,12 @@ impl<'a> Translator<'a> {
     /// The sample of a point of the current metric, if that is a gauge or sum.
     #[inline]
     pub(super) fn sample(&self, point: &DataPoint, key: u128, batch: &OtlpBatch<'a>) -> OtlpSample {
+        let is_observation =
+            self.metric.kind == Kind::Gauge || self.metric.is_native_delta(self.options);
         OtlpSample {
             key,
             timestamp_ms: point.timestamp_ms,
+            nanoseconds: is_observation.then(|| (point.times_ns[1] % 1_000_000) as u32),
             start_ms: point.start_ms,
             value: float(point, point.value),
             is_delta: self.metric.temporality == Temporality::Delta
