@@ -2,7 +2,8 @@
 
 use self::Step::{
     AddDeadTarget, AddFailingDiscovery, DeleteSeries, FillDisks, Healthy, Incident, KillMajority,
-    LoseRules, MoveDirectories, PostAlert, Recover, RemoveJobs, Reported, Resolve, Restore, Stop,
+    LoseRules, MoveDirectories, PostAlert, Recover, RemoveJobs, Reported, Resolve, RestartInTurn,
+    Restore, Stop,
 };
 
 pub(super) const CONDITIONS: &[Condition] = &[
@@ -13,6 +14,7 @@ pub(super) const CONDITIONS: &[Condition] = &[
         "repeated-stops",
         &[Stop, Recover(10), Incident, Resolve, Stop, Recover(10), Incident, Resolve],
     ),
+    Condition::new("rolling-restart", &[Incident, RestartInTurn, Resolve, Incident]),
     Condition::new(
         "lost-quorum",
         &[KillMajority, Reported("VarveQuorumLost"), PostAlert, Recover(20), Incident, Resolve],
@@ -73,6 +75,8 @@ pub(super) enum Step {
     Resolve,
     /// Stops all nodes.
     Stop,
+    /// Kills and starts one node after the other, while the reference keeps running.
+    RestartInTurn,
     KillMajority,
     FillDisks,
     /// Waits for a built-in alert.
@@ -104,7 +108,7 @@ impl Condition {
     }
 
     pub(super) fn applies_to(&self, nodes: usize) -> bool {
-        nodes > 1 || !self.steps.contains(&KillMajority)
+        nodes > 1 || !(self.steps.contains(&KillMajority) || self.steps.contains(&RestartInTurn))
     }
 
     pub(super) fn needs_archive(&self) -> bool {

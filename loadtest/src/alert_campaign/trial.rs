@@ -118,10 +118,17 @@ impl Trial {
         match step {
             Step::Incident => self.incident(),
             Step::Resolve => {
+                // Otherwise, a false resolution could pass for the real one.
+                self.await_firing(&INCIDENT_ALERTS)?;
                 self.targets.set_failing(false);
                 self.await_firing(&[])
             }
             Step::Stop => self.stop_nodes(),
+            Step::RestartInTurn => (0..MACHINES).try_for_each(|machine| {
+                self.site.kill(&[machine])?;
+                self.site.start(&[machine], &self.settings)?;
+                self.await_health()
+            }),
             Step::KillMajority => {
                 self.down = (1..MACHINES).collect();
                 self.site.kill(&self.down)
