@@ -96,7 +96,7 @@ pub enum DeltaSumError {
 struct Totals {
     builder: FrameBuilder,
     bytes_max: usize,
-    /// The same for all series, so that the buckets of a classic histogram are extrapolated alike.
+    /// The share of each delta in [`BASELINE_VALUES_MAX`].
     baseline_samples_max: usize,
     outcome: AppliedFrame,
     counted: CountedDeltas,

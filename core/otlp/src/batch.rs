@@ -41,7 +41,8 @@ pub struct OtlpSample {
     pub value: OtlpValue,
     /// The value must be added to the total of its series.
     pub is_delta: bool,
-    /// Of a delta, a hash of its resource and its nanosecond timestamps. Unlike `key`, it is the same in all processes.
+    /// Of a delta, a hash of its resource, its nanosecond timestamps and, in a classic histogram, the whole point's values. Unlike
+    /// `key`, it is the same in all processes.
     pub source: u64,
     /// It is a sample of `target_info`, and belongs to no data point.
     pub is_generated: bool,

@@ -146,7 +146,7 @@ fn the_deprecated_field_of_scopes_is_read() {
 }
 
 #[test]
-fn the_source_of_a_delta_depends_only_on_its_resource_and_nanoseconds() {
+fn the_source_of_a_sum_depends_only_on_its_resource_and_nanoseconds() {
     let source = |resource: &str, nanoseconds: u64, secret: u128| {
         let mut body = request(&format!("resource {resource}\ncounter name:c delta\npoint int:1"));
         let sent = 1_000_000_000_u64.to_le_bytes();
@@ -161,4 +161,18 @@ fn the_source_of_a_delta_depends_only_on_its_resource_and_nanoseconds() {
     assert_eq!(source("b=2 a=1", 0, 2), first);
     assert_ne!(source("a=1 b=3", 0, 1), first);
     assert_ne!(source("a=1 b=2", 1, 1), first);
+}
+
+#[test]
+fn equal_series_of_different_histogram_deltas_have_different_sources() {
+    let sources = ["sum:2 counts:1,0", "sum:2 counts:1,0", "sum:3 counts:1,0", "sum:2 counts:0,1"];
+    let [first, retry, others @ ..] = sources.map(|values| {
+        let body = request(&format!("histogram name:h delta\npoint count:1 bounds:5 {values}"));
+        let (options, limits) = (Options::default(), OtlpLimits { samples_max: 9, buckets_max: 9 });
+        let mut batch = OtlpBatch::default();
+        Translator::new(&body, &options, limits).read(&|_: &[u8]| 0, &mut batch).unwrap();
+        batch.samples.iter().map(|sample| sample.source).collect::<Vec<_>>()
+    });
+    assert_eq!(first, retry);
+    assert!(others.concat().iter().all(|source| !first.contains(source)));
 }

@@ -57,7 +57,7 @@ pub fn add_start_zeros(
             let series = FrameRef::decode(sample.series);
             match value {
                 StoredValue::Float(bits) => {
-                    builder.push_started(series, t, start_ms, f64::from_bits(*bits))
+                    builder.push_started(series, t, start_ms, f64::from_bits(*bits));
                 }
                 StoredValue::Histogram(value) => {
                     let start_ms = Some(start_ms).filter(|ms| *ms != 0);

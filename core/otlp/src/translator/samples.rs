@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::{Translator, combine};
 use crate::batch::Role;
 use crate::messages::{Kind, Repeated, Temporality, reader};
-use crate::point::DataPoint;
+use crate::point::{DataPoint, Observations};
 use crate::{InvalidPoint, OtlpBatch, OtlpSample, OtlpValue, exemplars, histograms};
 
 impl<'a> Translator<'a> {
@@ -104,7 +104,15 @@ impl<'a> Translator<'a> {
             self.delta_resource = (resource, hash);
         }
         let times = point.times_ns.map(u64::to_le_bytes);
-        xxh3_64_with_seed(times.as_flattened(), self.delta_resource.1)
+        let source = xxh3_64_with_seed(times.as_flattened(), self.delta_resource.1);
+        if self.metric.kind != Kind::Histogram {
+            return source;
+        }
+        // Two different points may have equal values in some of their series, which must count nevertheless.
+        let Observations { count, sum, counts, .. } = &self.observations;
+        let words =
+            [*count, sum.unwrap_or(0.0).to_bits()].into_iter().chain(counts.iter().copied());
+        words.fold(source, |hash, word| xxh3_64_with_seed(&word.to_le_bytes(), hash))
     }
 
     /// Hashes attributes without the fields between them, which change from request to request.
