@@ -3,8 +3,6 @@
 //! The node notices that within one poll of its lease. What it writes until then is in its own lineage, or a merge that
 //! follows the same rules as those of the new cluster.
 
-use std::sync::atomic::Ordering;
-
 use chassis::problems::ProblemKind;
 use model::{Failure, FailureKind};
 use uuid::Uuid;
@@ -20,7 +18,7 @@ impl Follower {
         self.users.compact(None);
         let health = &ingester.meta().health;
         // Notifications continue, since the new cluster may not have started.
-        health.is_original_silent.store(true, Ordering::Relaxed);
+        *health.original_alive_until.lock() = None;
         // Standalone compactors follow this.
         *health.lease.lock() = LeaseState::Refused;
         let text = format!(

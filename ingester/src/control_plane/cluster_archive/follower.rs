@@ -249,8 +249,7 @@ impl Follower {
             let holds = matches!(last, Some(Standing::Holds { .. }));
             keeper.is_accepted = !holds && ingester.is_accepted().boxed().await;
             let polled = keeper.poll(self.cluster_leases(ingester).boxed()).await;
-            let is_silent = &ingester.meta().health.is_original_silent;
-            is_silent.store(keeper.is_holder_silent(), Ordering::Relaxed);
+            *ingester.meta().health.original_alive_until.lock() = keeper.holder_alive_until();
             match polled {
                 Ok(standing) if last.as_ref() == Some(&standing) => {}
                 Ok(standing) => {

@@ -217,10 +217,10 @@ impl LeaseKeeper {
         self.renewed.map_or(Duration::ZERO, |at| RENEWAL_INTERVAL.saturating_sub(at.elapsed()))
     }
 
-    /// Whether this copy has no evidence that its original is running. Meaningful while the standing is
+    /// Until when this copy has evidence that its original is running. Meaningful while the standing is
     /// [`Standing::Outdated`].
-    pub(super) fn is_holder_silent(&self) -> bool {
-        self.holder_alive_until.is_none_or(|until| until <= Instant::now())
+    pub(super) const fn holder_alive_until(&self) -> Option<Instant> {
+        self.holder_alive_until
     }
 
     /// A holder responds to a contender by renewing its lease. Without a contender, it does so only when a renewal is due.
@@ -228,10 +228,12 @@ impl LeaseKeeper {
         let has_renewed = self.holder.replace(stored.clone()).map(|known| known != *stored);
         let since = self.waits_since.filter(|_| has_renewed == Some(false));
         self.waits_since = has_contended.then(|| since.unwrap_or_else(Instant::now));
-        if has_renewed == Some(true) {
-            let due = if has_contended { Duration::ZERO } else { RENEWAL_INTERVAL };
-            self.holder_alive_until = Some(Instant::now() + due + ALIVE_TIME);
-        }
+        let due = if has_contended { Duration::ZERO } else { RENEWAL_INTERVAL };
+        let overdue = Instant::now() + due + ALIVE_TIME;
+        self.holder_alive_until = match has_renewed {
+            Some(true) => Some(overdue),
+            _ => self.holder_alive_until.map(|until| until.min(overdue)),
+        };
     }
 
     /// The standing of a node without a lease, whose cluster does not hold the others.

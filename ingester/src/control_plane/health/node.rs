@@ -18,6 +18,7 @@ use consensus::Transport;
 use futures::future::select;
 use parking_lot::Mutex;
 use proto::meta::{CallingNode, HealthReport, Problem, ReportAnswer, ReportRequest};
+use tokio::time::Instant;
 use tracing::{debug, error};
 
 use super::reported::{self, ReportedProblems};
@@ -47,8 +48,8 @@ pub(crate) struct NodeHealth {
     pub(crate) lease: Arc<Mutex<LeaseState>>,
     /// Whether it is about to use a shared archive.
     pub(crate) awaits_archive: Arc<AtomicBool>,
-    /// If it is a copy: whether its original is down.
-    pub(crate) is_original_silent: Arc<AtomicBool>,
+    /// If it is a copy: until when its original counts as running. A store that hangs does not extend that.
+    pub(crate) original_alive_until: Arc<Mutex<Option<Instant>>>,
     /// Whether it polls the archive for the cluster, and finds it idle.
     pub(crate) is_archive_idle: Arc<AtomicBool>,
 }
@@ -66,7 +67,7 @@ impl NodeHealth {
             others,
             lease: Arc::default(),
             awaits_archive: Arc::default(),
-            is_original_silent: Arc::default(),
+            original_alive_until: Arc::default(),
             is_archive_idle: Arc::default(),
         }
     }
@@ -93,7 +94,10 @@ impl NodeHealth {
             problems,
             awaits_archive_lease: lease == LeaseState::Undecided,
             is_copy: lease == LeaseState::Refused,
-            is_original_silent: self.is_original_silent.load(Ordering::Relaxed),
+            is_original_silent: self
+                .original_alive_until
+                .lock()
+                .is_none_or(|it| it <= Instant::now()),
             is_archive_idle: self.is_archive_idle.load(Ordering::Relaxed),
             refused_tenants: self.problems.refused_series().own_tenants(),
         }

@@ -133,7 +133,7 @@ impl Verdict {
     /// Takes what the leases in the archive say about the cluster. Without a quorum, they may be those of one restored node.
     pub(super) fn note_leases(&mut self, leases: LeaseState, overview: &Overview) {
         let message = "this cluster is a copy or a restored backup, so it sends no notifications except \
-                       VarveArchiveContested while the original may be running; if that is permanently gone, run varve \
+                       VarveArchiveContested while the original is running; to replace the original, stop it and run varve \
                        archive take-over";
         match leases {
             LeaseState::Refused if overview.is_restored() => self.copy.note(None, &self.problems),

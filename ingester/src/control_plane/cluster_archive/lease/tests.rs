@@ -22,6 +22,10 @@ fn copy_of(folder: &TempDir) -> TempDir {
     copy
 }
 
+fn is_holder_silent(copy: &LeaseKeeper) -> bool {
+    copy.holder_alive_until().is_none_or(|until| until <= Instant::now())
+}
+
 async fn start(node: &NodeLease, folder: &TempDir) -> LeaseKeeper {
     LeaseKeeper::open(node.clone(), folder.path()).await
 }
@@ -80,15 +84,15 @@ async fn a_copy_notices_whether_its_original_runs() {
     let (folder, mut first) = original(&node).await;
     let copy = copy_of(&folder);
     let mut second = start(&node, &copy).await;
-    assert!(second.is_holder_silent(), "it has not seen the original yet");
+    assert!(is_holder_silent(&second), "it has not seen the original yet");
     for _ in 0..12 {
         run([&mut second, &mut first]).await;
-        assert!(!second.is_holder_silent());
+        assert!(!is_holder_silent(&second));
     }
     run([&mut second]).await;
-    assert!(second.is_holder_silent());
+    assert!(is_holder_silent(&second));
     run([&mut second, &mut first]).await;
-    assert!(!second.is_holder_silent());
+    assert!(!is_holder_silent(&second));
 }
 
 #[tokio::test(start_paused = true)]
@@ -162,7 +166,7 @@ async fn a_clone_with_the_host_name_and_path_of_a_stopped_original_is_a_copy() {
     clone.created_ns = Some(2);
     let standing = clone.poll(undecided()).await.unwrap();
     assert_eq!(standing, Standing::Outdated { holder: first.own.process });
-    assert!(clone.is_holder_silent(), "it notifies from its start");
+    assert!(is_holder_silent(&clone), "it notifies from its start");
     assert_eq!(run([&mut clone]).await, [standing]);
 }
 
