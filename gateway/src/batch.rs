@@ -130,7 +130,8 @@ pub(crate) struct BatchSeries {
     pub(crate) is_guessed: bool,
     /// Its samples and histograms are deltas, which the partition's leader adds to the series' total.
     pub(crate) is_delta: bool,
-    /// The source generated it. It travels in separate frames, so that its rejections can be counted separately.
+    /// The source generated it: `target_info`, or a new rule result or `up`. It travels in separate frames, so that its
+    /// rejections can be counted separately, and it can [use the reserve](BatchSource::uses_reserve).
     pub(crate) is_generated: bool,
     /// Its only sample is rejected, because another point has taken the millisecond. The source must have its labels.
     pub(crate) is_surplus: bool,

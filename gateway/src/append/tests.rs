@@ -184,6 +184,14 @@ async fn a_rejected_sample_takes_no_other_with_it() {
 }
 
 #[tokio::test]
+async fn the_limit_on_label_names_applies() {
+    let names = (0..64).map(|i| format!("label_{i}")).chain(["__name__".to_owned()]);
+    let wide = one(Labels::from_pairs(names.map(|name| (name, "a"))), &[(1, 1.0)]);
+    let appended = Bench::new(1).append(&[wide]).await.unwrap();
+    assert_eq!(appended.rejected.values().sum::<u64>(), 1);
+}
+
+#[tokio::test]
 async fn a_long_list_takes_several_writes_also_within_a_series() {
     let bench = Bench::new(1);
     let samples: Vec<_> = (0..50_000).map(|t| (t, t as f64)).collect();
@@ -195,8 +203,9 @@ async fn a_long_list_takes_several_writes_also_within_a_series() {
     bench.partitions.lose_refs();
     bench.partitions.take_newest_ms();
     assert_eq!(bench.append(&list).await.unwrap(), whole(55_000, 0));
+    // The last write has a second frame for its new series.
     let newest = bench.partitions.take_newest_ms();
-    assert_eq!(newest, [19_999, 19_999, 39_999, 49_999].map(Some));
+    assert_eq!(newest, [19_999, 19_999, 39_999, 49_999, 49_999].map(Some));
     assert_eq!(bench.stored_of(r#"{__name__="long"}"#), samples);
     assert_eq!(bench.partitions.stored().len(), 55_000);
 }

@@ -170,7 +170,7 @@ impl Sharder<'_> {
     ) -> Result<(), WriteError> {
         let NewSeries { fingerprint, labels: sent, data } = new;
         let mut limits = self.label_limits;
-        if data.series.is_generated {
+        if data.series.is_generated && !writer.source.uses_reserve() {
             // `target_info` has a label for each resource attribute. Its source limits their total size.
             limits.names_per_series_max = LabelLimits::STORABLE.names_per_series_max;
         }

@@ -17,6 +17,7 @@ use chassis::tenant;
 use cluster::client::{
     Count, CountedLabel, LabelCardinalityRequest, SelectedCardinality, SeriesRequest,
 };
+use model::labels::METRIC_NAME;
 use model::{Failure, FailureKind, TenantId, TimeRange};
 use promql::op::OperatorRuntime;
 use promql::parse::{MatchError, parse_match};
@@ -108,7 +109,14 @@ async fn count_values(api: &QueryApi, request: Request) -> Result<Response, Fail
     let request = CardinalityRequest::read(api, request).await?;
     let names = request.label_names()?;
     let (series, limit) = (request.series(api, request.method()?)?, request.limit()?);
-    let found = request.count(api, series, names, limit).await?;
+    let mut found = request.count(api, series.clone(), names, limit).await?;
+    let filter = SeriesFilter::read(&request.form)?;
+    if filter.restricts() {
+        // The total is that of the whole tenant otherwise.
+        let allowed = SeriesRequest { matcher_sets: filter.narrow(&[]), ..series };
+        let metrics = request.count(api, allowed, vec![METRIC_NAME.to_owned()], 0).await?;
+        found.series = metrics.labels.iter().map(|label| label.series).sum();
+    }
     Ok(json(&values_answer(found)))
 }
 

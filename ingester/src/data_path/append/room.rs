@@ -58,8 +58,12 @@ impl Room<'_> {
         tenant: &TenantId,
         now_ms: TimestampMs,
     ) -> Option<Vec<Option<NoRoom>>> {
-        let mut no_room = self.check_limits(head, view, tenant)?;
+        // Most frames have none, and cost nothing here.
+        if view.new_series() == 0 {
+            return None;
+        }
         self.reserve.sweep(head, now_ms);
+        let mut no_room = self.check_limits(head, view, tenant)?;
         let writer = if self.uses_reserve { Writer::Varve } else { Writer::Sender };
         let size = writer.reserve_size(self.limits.of(tenant).max_global_series_per_user);
         let share = self.share(head, size).unwrap_or_default() as usize;
@@ -80,10 +84,6 @@ impl Room<'_> {
         view: &FrameView<'_>,
         tenant: &TenantId,
     ) -> Option<Vec<Option<NoRoom>>> {
-        // Most frames have none, and cost nothing here.
-        if view.new_series() == 0 {
-            return None;
-        }
         if let Some(shortage) = self.shortage {
             let known = head.knows(tenant, view)?.into_iter();
             return Some(known.map(|is_known| (!is_known).then_some(shortage.into())).collect());
