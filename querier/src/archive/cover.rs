@@ -110,6 +110,7 @@ pub(crate) fn approximate_until(annotation: &Annotation) -> Option<Day> {
 }
 
 impl Approximation {
+    /// Queriers of all versions read how these texts begin ([`approximate_until`]).
     fn annotation(self, span: Span) -> Annotation {
         let Self { tier, until, loss } = self;
         let tier = tier.name();
@@ -177,7 +178,7 @@ impl Cover {
         Some(self.widened_later?.annotation(span))
     }
 
-    /// The info about imported rollups for the selector at `span`, if some are read.
+    /// The info about imported rollups for the selector at `span`, if some are read. [`approximate_until`] reads it.
     pub(super) fn estimate_annotation(&self, span: Span) -> Option<Annotation> {
         let until = self.estimated?;
         let text = format!(

@@ -87,6 +87,7 @@ impl Widening {
         newest.into_iter().map(info).chain(others).collect()
     }
 
+    /// Queriers of all versions read how this text begins ([`super::approximate_until`]).
     fn text(&self, window: &Window, tier: Tier, before: Day) -> String {
         let (name, width_ms) = (tier.name(), window.width_ms());
         // In this mode, finer data may still exist.

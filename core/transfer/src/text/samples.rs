@@ -86,6 +86,8 @@ impl Reader<'_> {
             // A dump has NaN for each stale marker, which as a number would spoil every sum and rate that includes it.
             if sample.value.is_nan() && is_dumped(self.grouped.text(index)) {
                 sample.value = stale_nan();
+                let series = String::from_utf8_lossy(self.grouped.text(index));
+                self.sink.skipped("NaN values that became stale markers", 1, &series);
             }
             self.is_terminated = false;
             self.grouped.push(index, sample);

@@ -118,6 +118,7 @@ fn text_may_be_a_dump_of_promtool_which_no_scrape_accepts() {
 {"r"} NaN 1700000000003
 "#;
     expect![[r#"
+        NaN values that became stale markers 1
         {A="1", __name__="m", job="a\tbä"} 0=5.0 1=stale
         {__name__="n.o", "p.q"="}"} 2=1000000.0
         {__name__="r"} 3=NaN
