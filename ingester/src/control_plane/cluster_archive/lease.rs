@@ -68,6 +68,7 @@ struct SavedLease {
 
 /// Takes and renews the lease of this node.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct LeaseKeeper {
     node: NodeLease,
     folder: PathBuf,
