@@ -102,10 +102,10 @@ impl Dispatcher {
             // Known alerts come first: they would expire if they were refused together with the new ones.
             let (new, changed): (Changes, Changes) =
                 posting.records.into_iter().partition(|(_, (_, revision))| *revision == 0);
-            let mut written = self.write_posting(tenant, changed).await;
+            let mut written = self.write_posting(tenant, changed, Vec::new()).await;
             if written.is_ok() && !new.is_empty() {
                 self.check_room(tenant, new.len())?;
-                written = self.write_posting(tenant, new).await;
+                written = self.write_posting(tenant, new, Vec::new()).await;
             }
             match written {
                 Ok(revision) => {
@@ -134,22 +134,29 @@ impl Dispatcher {
         }
     }
 
-    /// Returns the revision at which everything is written.
+    /// Writes alerts together with the notification log entries about them, and returns the revision of the last write. If
+    /// they need several writes, the order is such that the owner never sends a new page for a part of them.
     pub(super) async fn write_posting(
         &self,
         tenant: &TenantId,
         records: Changes,
+        notices: Vec<(String, Bytes)>,
     ) -> Result<u64, RecordWriteError> {
-        if records.is_empty() {
+        if records.is_empty() && notices.is_empty() {
             return Ok(0);
         }
         self.ensure_unit(tenant).await?;
-        let (mut write, mut bytes, mut revision) = (RecordWrite::default(), 0, 0);
+        let (mut puts, mut firing) = (Vec::new(), Vec::new());
         for (alert, (record, known)) in records {
             let key = RecordKind::Posted.key(tenant, &[&alert.to_string()]);
-            let value: Bytes = pack(&record);
-            bytes += value.len();
-            write.conditions.push(Condition { key: key.clone(), revision: known });
+            let list = if record.ends_at_ms <= self.now_ms() { &mut puts } else { &mut firing };
+            list.push((key, pack(&record), Some(known)));
+        }
+        puts.extend(notices.into_iter().map(|(key, value)| (key, value, None)).chain(firing));
+        let (mut write, mut bytes, mut revision) = (RecordWrite::default(), 0, 0);
+        for (key, value, known) in puts {
+            bytes += key.len() + value.len();
+            write.conditions.extend(known.map(|revision| Condition { key: key.clone(), revision }));
             write.puts.push((key, value));
             if bytes > WRITE_BYTES_MAX {
                 revision = self.parts.records.write(std::mem::take(&mut write)).await?;

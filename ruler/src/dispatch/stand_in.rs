@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  posted and built-in alerts ─► this ruler's copy of the tenant's alerts ─► receivers
-//!                                  └─ when records work again: notification log, then posted alerts ─► records
+//!                                  └─ when records work again: notification log and posted alerts ─► records
 //! ```
 //!
 //! The tenant's owner may be gone, and knows nothing of these alerts anyway. So the ruler that has them stands in for it, for
@@ -16,6 +16,7 @@ use std::time::Duration;
 use alerting::posted_alert::Fingerprint;
 use chassis::problems::ProblemKind;
 use cluster::records::RecordWriteError;
+use model::records::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use model::{Failure, FailureKind, TenantId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -27,6 +28,7 @@ use super::store::RecordKind;
 use super::tenant_alerts::{GroupId, TenantAlerts};
 use super::{AlertmanagerFile, Dispatcher, DispatcherParts};
 use crate::node_files::RulerSettings;
+use crate::packed::pack;
 
 /// How long a ruler has no lease, or cannot record alerts, before it stands in. A failover takes much less.
 const STAND_IN_AFTER: Duration = Duration::from_secs(15);
@@ -154,12 +156,19 @@ impl Dispatcher {
         // The rest of the cluster may have gone on without this process.
         self.store.caught_up(RecordKind::Renewal, id).await?;
         self.store.caught_up(RecordKind::Notice, id).await?;
-        // These come first, or the owner would repeat the notifications.
-        self.notifier(id, None).write_notices().await;
         let tenant = self.store.tenant(id);
+        // With only the alerts, the owner would repeat notifications. With only the log, it would page for resolved alerts.
+        let sent = tenant.alerts.write().notices.take_unwritten();
+        let mut notices: Vec<_> =
+            sent.iter().map(|(key, it)| (key.to_string(), pack(it))).collect();
+        // An entry that is too large must not hold back the alerts.
+        notices.retain(|(key, it)| key.len() <= KEY_BYTES_MAX && it.len() <= VALUE_BYTES_MAX);
         let taken = tenant.alerts.read().unrecorded.clone();
         let changes = tenant.alerts.read().still_current(&taken);
-        self.write_posting(id, changes).await?;
+        if let Err(error) = self.write_posting(id, changes, notices).await {
+            sent.iter().for_each(|(key, _)| tenant.alerts.write().notices.keep(key));
+            return Err(error);
+        }
         let mut backlogs = self.stand_in.backlogs.lock();
         let mut alerts = tenant.alerts.write();
         alerts.unrecorded.retain(|alert, record| taken.get(alert) != Some(&*record));

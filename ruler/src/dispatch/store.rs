@@ -177,7 +177,9 @@ impl AlertStore {
         };
         // Configurations come first: alerts go by them. All others come in the order in which they were written.
         let is_configuration = |record: &Record| record.key.starts_with(RecordKind::Notify.name());
-        puts.sort_by_key(|record| (!is_configuration(record), record.revision));
+        // A flush may run between two records of one write, and must not find an alert that is older than its log entry.
+        let is_notice = |record: &Record| record.key.starts_with(RecordKind::Notice.name());
+        puts.sort_by_key(|record| (!is_configuration(record), record.revision, is_notice(record)));
         let mut changed = BTreeMap::new();
         for record in puts {
             if let Some((kind, tenant)) = self.place_of(&record.key) {

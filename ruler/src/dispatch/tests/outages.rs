@@ -113,6 +113,11 @@ async fn without_a_quorum_any_ruler_stands_in_and_the_owner_continues_afterwards
     assert_eq!(site.records.read("posted/").await.unwrap().records.len(), 2);
     site.records.set_fresh(true);
     site.at(55.0).await;
+    // Between two writes, an owner would find a firing alert that the log calls resolved, and page for it.
+    let log = site.records.read("notice/").await.unwrap().records;
+    let posted = site.records.read("posted/").await.unwrap().records;
+    let revisions = [log, posted].map(|records| records.iter().map(|it| it.revision).max());
+    assert_eq!(revisions[0], revisions[1]);
     site.stop();
     let next = owner.restart();
     next.at(60.0).await;
