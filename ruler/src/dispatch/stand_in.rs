@@ -161,10 +161,11 @@ impl Dispatcher {
         let sent = tenant.alerts.write().notices.take_unwritten();
         let mut notices: Vec<_> =
             sent.iter().map(|(key, it)| (key.to_string(), pack(it))).collect();
-        // An entry that is too large must not hold back the alerts.
-        notices.retain(|(key, it)| key.len() <= KEY_BYTES_MAX && it.len() <= VALUE_BYTES_MAX);
         let taken = tenant.alerts.read().unrecorded.clone();
-        let changes = tenant.alerts.read().still_current(&taken);
+        let mut changes = tenant.alerts.read().still_current(&taken);
+        // What is too large for a record must not hold back the rest.
+        notices.retain(|(key, it)| key.len() <= KEY_BYTES_MAX && it.len() <= VALUE_BYTES_MAX);
+        changes.retain(|_, (record, _)| pack(&*record).len() <= VALUE_BYTES_MAX);
         if let Err(error) = self.write_posting(id, changes, notices).await {
             sent.iter().for_each(|(key, _)| tenant.alerts.write().notices.keep(key));
             return Err(error);
