@@ -21,10 +21,17 @@ fn check(path: &str, content_type: &str, body: &[u8]) -> StatusCode {
         let response = fixture.send(Request::post(path).header("content-type", content_type), body);
         (response, fixture.partitions.stored(), fixture.partitions.stored_histograms())
     };
-    let first = send();
+    let mut first = send();
     let status = first.0.0;
     assert!(matches!(status.as_u16(), 200 | 204 | 400 | 413), "{first:?}: {}", body.escape_ascii());
-    assert_eq!(send(), first, "{}", body.escape_ascii());
+    let mut second = send();
+    // Warnings about merged OTLP points depend on earlier requests.
+    let has_warning = |text: &str| text.contains("the same name") || text.contains("same series");
+    if has_warning(&first.0.1) || has_warning(&second.0.1) {
+        first.0.1.clear();
+        second.0.1.clear();
+    }
+    assert_eq!(second, first, "{}", body.escape_ascii());
     status
 }
 

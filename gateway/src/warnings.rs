@@ -13,9 +13,9 @@ pub(crate) struct Warning {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WarningKind {
-    /// Different OTLP resources write to the same series.
+    /// Different OTLP resources or processes write to the same series.
     ResourcesMerged,
-    /// Several points of one series have the same millisecond.
+    /// Several points of one series have the same millisecond, or different OTLP points get the same labels.
     PointsMerged,
     /// The header `THANOS-TENANT` has no effect.
     TenantHeaderIgnored,

@@ -20,6 +20,9 @@ pub struct OtlpBatch<'a> {
     pub rejected: Vec<RejectedPoint<'a>>,
     /// The number of exemplars that were dropped.
     pub dropped_exemplars: u64,
+    /// The first attribute of a point that another label overwrote, and the name of its metric. It is found when labels are
+    /// built, and is kept for the following batches.
+    pub overwritten: Option<(String, String)>,
     pub(crate) metrics: Vec<Metric<'a>>,
     texts: Vec<u8>,
     /// Names and values in `texts`.

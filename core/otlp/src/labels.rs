@@ -100,6 +100,12 @@ impl<'a> Labeler<'a> {
         if is_target_info && !labels.iter().any(|(name, _)| matches!(*name, "job" | "instance")) {
             return Ok(None);
         }
+        if !is_target_info
+            && batch.overwritten.is_none()
+            && let Some((lost, _)) = own.iter().find(|label| labels.binary_search(label).is_err())
+        {
+            batch.overwritten = Some((shown(lost.as_bytes()), shown(metric.name)));
+        }
         Ok(Some(batch.add_labels(
             labels.into_iter().map(|(name, value)| (name.as_bytes(), value.as_bytes())),
         )))

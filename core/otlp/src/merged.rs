@@ -5,8 +5,11 @@
 //! times. A process that restarts with another PID does not overlap with its predecessor.
 //!
 //! Series are compared only while an identity has several resources, so other input costs a few lookups for each resource.
+//! Processes with equal resources are told apart by their start times.
 
+mod names;
 mod recent;
+mod starts;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -22,7 +25,9 @@ use crate::error::shown;
 use crate::labels::is_label;
 use crate::messages::reader;
 use crate::{Options, OtlpBatch, OtlpValue, attributes};
+pub use names::merged_names;
 use recent::RecentMap;
+use starts::StartTimes;
 
 /// The points of a request that are compared.
 const POINTS_MAX: usize = 16_384;
@@ -38,6 +43,8 @@ const INTERVAL_MS_MAX: u64 = 3_600_000;
 const RESOURCE_BYTES_MAX: usize = 8 << 20;
 /// The size of a generation of identities, and of series: about 40,000 each.
 const WRITER_BYTES_MAX: usize = 2 << 20;
+/// The size of a generation of start times: those of about 20,000 resources.
+const START_BYTES_MAX: usize = 4 << 20;
 /// The attributes that a message names.
 const NAMED_MAX: usize = 8;
 
@@ -62,6 +69,7 @@ struct SentPoint<'a> {
     metric: &'a [u8],
     start_ms: TimestampMs,
     timestamp_ms: TimestampMs,
+    is_cumulative: bool,
 }
 
 /// Remembers recent resources of all tenants, in bounded memory.
@@ -73,6 +81,8 @@ pub struct MergeDetector {
     identities: RecentMap<(Writer, Option<Writer>), WRITER_BYTES_MAX>,
     /// The latest writer of each series.
     series: RecentMap<Writer, WRITER_BYTES_MAX>,
+    /// By the identity and content of a resource.
+    starts: RecentMap<StartTimes, START_BYTES_MAX>,
 }
 
 #[derive(Debug)]
@@ -107,7 +117,7 @@ struct Sighting<'s, 'a> {
 /// Two resources that write to the same series. It displays as the message for the sender.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MergedResources {
-    /// The keys of the attributes that differ.
+    /// The keys of the attributes that differ; none if several processes send equal resources.
     attributes: Vec<String>,
     metric: Option<String>,
     promotes_all: bool,
@@ -145,6 +155,7 @@ impl<'a> SentResources<'a> {
             metric: metric.name,
             start_ms: sample.start_ms,
             timestamp_ms: sample.timestamp_ms,
+            is_cumulative: sample.nanoseconds.is_none(),
         });
     }
 }
@@ -171,9 +182,12 @@ impl MergeDetector {
             }
             sightings.extend(self.note_identity(resource.key, points, is_new));
         }
-        let (mut certain, mut likely) = (None, None);
+        let (mut certain, mut likely, mut equal) = (None, None, None);
         for sighting in &sightings {
             let writer = sighting.writer;
+            if let Some(metric) = self.note_starts(sighting) {
+                equal = Some((writer, writer, Some(metric)));
+            }
             let rival = self.identities.get(sighting.identity).and_then(|(latest, other)| {
                 [Some(*latest), *other].into_iter().flatten().find(|it| it.is_rival_of(&writer))
             });
@@ -196,7 +210,7 @@ impl MergeDetector {
                 }
             }
         }
-        let (one, other, metric) = certain.or(likely)?;
+        let (one, other, metric) = certain.or(likely).or(equal)?;
         let (one, other) = (self.resources.get(one.resource)?, self.resources.get(other.resource)?);
         let keys: BTreeSet<&str> = one.keys_not_in(other).chain(other.keys_not_in(one)).collect();
         Some(MergedResources {
@@ -234,6 +248,15 @@ impl MergeDetector {
         };
         let bytes = known.heap_bytes();
         self.resources.insert(resource.key, known, bytes);
+    }
+
+    /// Returns a metric that another process with an equal resource writes too.
+    fn note_starts<'a>(&mut self, sighting: &Sighting<'_, 'a>) -> Option<&'a [u8]> {
+        let key = sighting.identity ^ sighting.writer.content;
+        let mut starts = self.starts.get(key).copied().unwrap_or_default();
+        let shared = starts.record(sighting.points);
+        self.starts.insert(key, starts, 0);
+        shared
     }
 
     /// Makes a known resource the latest writer of its identity.
@@ -282,6 +305,13 @@ impl Writer {
 
 impl fmt::Display for MergedResources {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let (Some(metric), true) = (&self.metric, self.attributes.is_empty()) {
+            return write!(
+                f,
+                "several processes with equal OTLP resources write to the same series of metric {metric:?}, whose start time \
+                 alternates; give each its own service.instance.id, or use delta temporality"
+            );
+        }
         let attributes = self.attributes.join(", ");
         write!(f, "OTLP resources that differ in {attributes} write to the same series")?;
         if let Some(metric) = &self.metric {

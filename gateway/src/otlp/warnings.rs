@@ -2,7 +2,7 @@
 
 use cluster::RejectReason;
 use model::TenantId;
-use otlp::MergeDetector;
+use otlp::{MergeDetector, merged_names};
 use parking_lot::Mutex;
 
 use super::OtlpSource;
@@ -46,7 +46,20 @@ impl OtlpSource<'_> {
                  attribute that distinguishes the points, or record them in a histogram"
             ),
         });
-        merged.into_iter().chain(truncated).chain(points).collect()
+        let overwritten = self.translated.overwritten.as_ref().map(|(attribute, metric)| {
+            format!(
+                "the point attribute {attribute:?} of metric {metric:?} is overwritten by a label of the same name, so points \
+                 that differ only in it are merged; rename the attribute"
+            )
+        });
+        // A metric's metadata is stored once a minute, so most requests are not read again.
+        let names = match self.metadata.is_empty() {
+            true => None,
+            false => merged_names(self.body, self.options),
+        };
+        let translation = overwritten.into_iter().chain(names);
+        let translation = translation.map(|text| Warning { kind: WarningKind::PointsMerged, text });
+        merged.into_iter().chain(truncated).chain(points).chain(translation).collect()
     }
 
     /// Finds points that their partition would take for retries. `batch` has one location for each translated sample.

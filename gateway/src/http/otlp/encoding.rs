@@ -14,9 +14,11 @@ use crate::http::warnings;
 use crate::rejections::Reason;
 use crate::warnings::WarningKind;
 
-/// For duplicates whose other sender is unknown, for example because it uses another gateway.
-const DUPLICATE_REMEDY: &str = "if several resources send this series, add an attribute that differs to \
-                                otlp.promote_resource_attributes in prometheus.yml, or give each its own service.instance.id";
+/// For duplicates whose cause is unknown, for example because the other sender uses another gateway.
+const DUPLICATE_REMEDY: &str = "if several resources or processes send this series, add an attribute that differs to \
+                                otlp.promote_resource_attributes in prometheus.yml, or give each its own service.instance.id; \
+                                if different metrics or point attributes translate to these labels, rename them; if this is a \
+                                delta from before a restart or leader change, it may have been counted already";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Encoding {
@@ -94,8 +96,9 @@ impl Encoding {
 fn partial_message(outcome: &WriteOutcome) -> Option<String> {
     let first = outcome.rejections.first();
     let mut parts: Vec<String> = first.iter().map(|it| message(it.reason.id(), &it.text)).collect();
+    let causes = [WarningKind::ResourcesMerged, WarningKind::PointsMerged];
     if first.is_some_and(|it| it.reason == Reason::Ingester(RejectReason::DuplicateTimestamp))
-        && outcome.warnings.iter().all(|it| it.kind != WarningKind::ResourcesMerged)
+        && outcome.warnings.iter().all(|it| !causes.contains(&it.kind))
     {
         parts.push(DUPLICATE_REMEDY.to_owned());
     }

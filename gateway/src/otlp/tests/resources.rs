@@ -87,6 +87,50 @@ async fn restarts_and_separate_series_get_no_warning() {
 }
 
 #[tokio::test]
+async fn processes_with_equal_resources_get_a_warning_and_restarts_and_retries_do_not() {
+    let (gateway, _) = start();
+    for (point, has_warning) in [
+        ("start:100 t:1000", false),
+        // A restart, a late retry, and a series with another start.
+        ("start:1500 t:2000", false),
+        ("start:100 t:1000", false),
+        ("start:50 t:2500 n=other", false),
+        ("start:1500 t:3000", false),
+        // A second process.
+        ("start:3100 t:3500", false),
+        ("start:1500 t:4000", true),
+        ("start:3100 t:4500", false),
+        ("start:1500 t:5000", true),
+    ] {
+        let (status, response) = send(&gateway, "a", &counter("service.name=j", point)).await;
+        let is_warned = response.contains("own service.instance.id, or use delta temporality");
+        assert_eq!((status, is_warned), (200, has_warning), "{point}: {response}");
+    }
+    // Neither another tenant nor the start of a gauge shows a second process.
+    store(&gateway, "b", &counter("service.name=j", "start:100 t:6000")).await;
+    store(&gateway, "a", "gauge name:g\npoint start:500 t:1000\npoint start:100 t:2000").await;
+}
+
+#[tokio::test]
+async fn overwritten_attributes_and_equally_translated_names_get_a_warning() {
+    let (gateway, _) = start();
+    for (metrics, expected) in [
+        ("gauge name:m\npoint job=mail\npoint job=sms", r#"attribute "job" of metric "m""#),
+        ("gauge name:n\npoint job=j int:1\npoint job=k int:2", r#"attribute "job" of metric "n""#),
+        ("gauge name:a.b\npoint\nscope\ngauge name:a_b\npoint", r#"metrics "a.b" and "a_b""#),
+    ] {
+        let text = format!("resource service.name=j\n{metrics}");
+        let (status, response) = send(&gateway, "a", &text).await;
+        assert!(status == 200 && response.contains(expected), "{response}");
+        assert!(!response.contains("promote_resource_attributes"), "{response}");
+    }
+    // Nothing is lost or merged.
+    let one = "resource service.name=j\ngauge name:x.y\npoint job=j instance=i";
+    let other = "resource service.name=k\ngauge name:x_y\npoint";
+    store(&gateway, "a", &format!("{one}\n{other}")).await;
+}
+
+#[tokio::test]
 async fn target_info_survives_long_and_many_attributes() {
     let (gateway, partitions) = start();
     let many: String = (0..100).map(|i| format!(" k{i}=v")).collect();
