@@ -206,7 +206,8 @@ impl ImportFlags {
         let report = show::with_progress(&importer, || importer.run(plan));
         let report = report.context("the import has stopped, and resumes when you run it again")?;
         json["result"] = serde_json::to_value(&report)?;
-        print(&if self.output == Output::Json { json.to_string() } else { show::report(&report) })?;
+        let text = show::report(&report, options.overlap);
+        print(&if self.output == Output::Json { json.to_string() } else { text })?;
         let errors = Vec::from_iter(report.errors);
         ensure!(errors.is_empty(), "the import is incomplete:\n  {}", errors.join("\n  "));
         Ok(())

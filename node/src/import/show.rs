@@ -5,6 +5,7 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::thread;
 use std::time::Duration;
 
+use archive::imports::Overlap;
 use model::Tier;
 use model::time::format_duration;
 use serde_json::{Value, json};
@@ -74,12 +75,19 @@ pub(super) fn plan_json(plan: &ImportPlan) -> Value {
     })
 }
 
-pub(super) fn report(report: &ImportReport) -> String {
+pub(super) fn report(report: &ImportReport, overlap: Overlap) -> String {
     let ImportReport { imported_days, added_samples, existing_samples, .. } = report;
-    let mut lines = vec![format!(
-        "imported {}: {added_samples} samples added, {existing_samples} already in Varve",
-        days(*imported_days)
-    )];
+    let mut lines =
+        vec![format!("imported {}: {added_samples} samples added", days(*imported_days))];
+    if *existing_samples > 0 {
+        let remedy = match overlap {
+            Overlap::Fill => "; --overlap union adds those with other timestamps",
+            Overlap::Union => "",
+        };
+        lines.push(format!(
+            "left out {existing_samples} samples, because Varve has its own samples for that time{remedy}"
+        ));
+    }
     if report.earlier_days > 0 {
         lines.push(format!("an earlier run imported {}", days(report.earlier_days)));
     }
@@ -152,5 +160,18 @@ fn progress(progress: &ImportProgress, elapsed: Duration) -> String {
         ImportStage::Merging => format!("waiting for compactors: {done}"),
         ImportStage::Publishing => format!("waiting for all partitions: {done}"),
         ImportStage::Verifying => format!("verifying: {done}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn samples_that_yield_to_those_of_varve_are_reported_as_left_out() {
+        let result = ImportReport { existing_samples: 5, ..ImportReport::default() };
+        let [fill, union] = [Overlap::Fill, Overlap::Union].map(|it| report(&result, it));
+        assert!(fill.contains("left out 5 samples") && fill.contains("--overlap union"), "{fill}");
+        assert!(union.contains("left out 5 samples") && !union.contains("--overlap"), "{union}");
     }
 }

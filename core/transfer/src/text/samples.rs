@@ -63,18 +63,26 @@ impl Reader<'_> {
             let predicted = self.grouped.predicted();
             let predicted = predicted
                 .and_then(|(index, text)| Some((index, lines.sample_of(text, self.syntax)?)));
-            let (index, mut sample) =
-                match predicted.map_or_else(|| self.parse(&mut lines, page), |it| Ok(Some(it))) {
-                    Ok(Some(sample)) => sample,
-                    Ok(None) => continue,
-                    Err(_) if !input.is_last() && page.len() - start < ENTRY_BYTES_MAX => {
-                        return Ok(start);
-                    }
-                    Err(Fault { at, what }) => {
-                        let read = &page[..(page.len() - lines.rest().len()).saturating_sub(1)];
-                        return Err(input.error(at.unwrap_or_else(|| last_line_start(read)), what));
-                    }
-                };
+            let (index, mut sample) = match predicted
+                .map_or_else(|| self.parse(&mut lines, page), |it| Ok(Some(it)))
+            {
+                Ok(Some(sample)) => sample,
+                Ok(None) => continue,
+                Err(_) if !input.is_last() && page.len() - start < ENTRY_BYTES_MAX => {
+                    return Ok(start);
+                }
+                Err(Fault { at, what })
+                    if self.syntax == Syntax::OpenMetrics
+                        && page[start..].starts_with(b"{__name__=") =>
+                {
+                    let what = format!("{what}; for `promtool tsdb dump`, use `varve import text`");
+                    return Err(input.error(at.unwrap_or(start), what));
+                }
+                Err(Fault { at, what }) => {
+                    let read = &page[..(page.len() - lines.rest().len()).saturating_sub(1)];
+                    return Err(input.error(at.unwrap_or_else(|| last_line_start(read)), what));
+                }
+            };
             if !PLAUSIBLE_MS.contains(&sample.timestamp_ms) {
                 let unit = match self.syntax {
                     Syntax::Text => "milliseconds, and `varve import openmetrics` in seconds",

@@ -125,6 +125,8 @@ fn text_may_be_a_dump_of_promtool_which_no_scrape_accepts() {
     "#]]
     .assert_eq(&read_all_ways(Text, file));
     assert!(read(Text, br#"{job="a"} 5 1700000000000"#, 64).contains("metric name not set"));
+    let dumped = b"{__name__=\"m\", a=\"b\"} 5 1700000000000\n";
+    assert!(read(OpenMetrics, dumped, 64).contains("use `varve import text`"));
     let scraped = exposition::Lines::new(file.as_bytes()).text_entry(&mut vec![]);
     assert!(scraped.is_err_and(|fault| fault.what == "metric name not set"));
 }
