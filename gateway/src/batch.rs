@@ -19,6 +19,7 @@ use crate::exemplar::SentExemplar;
 use crate::labels::{LabelLimits, SentLabels};
 use crate::rejections::{InvalidHistogram, Rejections};
 use crate::series_cache::{CacheView, Fingerprint, SeriesLocation};
+use crate::warnings::Warning;
 
 /// Series in one batch: enough to overlap the cache misses of the probes that follow, few enough
 /// for the batch to stay in the L1 and L2 caches.
@@ -73,6 +74,11 @@ pub(crate) trait BatchSource: Send {
 
     /// A text of the batch's metadata.
     fn text(&self, at: ByteRange) -> &[u8];
+
+    /// The warning about points with the same series and millisecond. Called after the write, when `cache` has the new series.
+    fn merged_points(&mut self, _cache: &CacheView<'_>) -> Option<Warning> {
+        None
+    }
 
     /// The limits of its labels, unless they are the tenant's limits for remote write.
     fn label_limits(&self) -> Option<LabelLimits> {

@@ -189,6 +189,7 @@ impl Distributor {
             }
             ack.add_to(&mut outcome);
         }
+        outcome.warnings.extend(source.merged_points(&all.cache));
         Ok(outcome)
     }
 

@@ -3,7 +3,9 @@
 //! Both look a series up by its raw text, and build labels only if the cache does not know it. An invalid line is
 //! skipped and counts as one rejected sample. Only the limits of a request reject all of it.
 
+pub(crate) mod comments;
 pub(crate) mod influx;
+mod merged;
 pub(crate) mod text;
 
 use std::collections::BTreeMap;
@@ -78,6 +80,11 @@ impl ExtraLabels {
         Self { names: labels.into_keys().collect(), encoded }
     }
 
+    /// Identifies these labels of the hasher's tenant.
+    pub(crate) fn fingerprint(&self, hasher: &LabelHasher<'_>) -> Fingerprint {
+        hasher.fingerprint(&self.encoded)
+    }
+
     /// Appends a label of a series, unless one of these replaces it.
     fn put_own(
         &self,
@@ -118,7 +125,7 @@ fn gathered_labels<'b>(batch: &'b Batch, series: &BatchSeries) -> Result<SentLab
 impl<'a> PushHasher<'a> {
     fn new(hasher: &'a LabelHasher<'a>, protocol: &str, extra: &ExtraLabels) -> Self {
         let scope = hasher.fingerprint(protocol.as_bytes());
-        Self { hasher, scope: scope.with_value(hasher.fingerprint(&extra.encoded)).to_bytes() }
+        Self { hasher, scope: scope.with_value(extra.fingerprint(hasher)).to_bytes() }
     }
 
     /// The outer hash has a secret input, so no request in another protocol has the same fingerprint.

@@ -1,5 +1,6 @@
 //! The routes for Influx lines and pushed Prometheus text, with the responses that their clients rely on.
 
+mod databases;
 pub(crate) mod handshake;
 mod parameters;
 
@@ -22,11 +23,12 @@ use super::response::{RequestError, TEXT_BYTES_MAX};
 use super::{WriteApi, warnings};
 use crate::distribute::WriteOutcome;
 use crate::exposition::Format;
-use crate::lines::Push;
 use crate::lines::influx::InfluxSource;
 use crate::lines::text::TextSource;
+use crate::lines::{Push, comments};
 use crate::rejections::{MILLISECOND_REMEDY, Reason};
 use crate::remote_write::RequestLimits;
+use databases::Databases;
 use parameters::Parameters;
 
 /// The base URLs of InfluxDB, VictoriaMetrics and Mimir.
@@ -42,6 +44,7 @@ const TEXT_PATH: &str = "/api/v1/import/prometheus";
 struct LinesApi {
     writes: Arc<WriteApi>,
     clock: Arc<dyn Clock>,
+    databases: Arc<Databases>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,7 +76,9 @@ pub(crate) fn router(writes: Arc<WriteApi>, clock: Arc<dyn Clock>) -> Routes {
                 post(handler(Endpoint::InfluxV2)),
             );
     }
-    routes.with_state(LinesApi { writes, clock }).merge(handshake::routes())
+    routes
+        .with_state(LinesApi { writes, clock, databases: Arc::default() })
+        .merge(handshake::routes())
 }
 
 async fn push_group(
@@ -131,10 +136,15 @@ impl LinesApi {
                 buckets_max: writes.buckets_max(tenant),
             },
         };
+        let comment_warning = comments::check(push.body)?;
         if endpoint.is_influx() {
             let mut source = InfluxSource::new(push, parameters.precision);
             let mut outcome = writes.distribute(tenant, &mut source, partitions, lease).await?;
-            outcome.warnings.extend(source.warning());
+            outcome.warnings.extend(comment_warning);
+            if let Some(name) = parameters.database.as_deref().filter(|_| outcome.samples() > 0) {
+                let scope = push.extra.fingerprint(&writes.distributor.cache().hasher(tenant));
+                outcome.warnings.extend(self.databases.note(scope, name));
+            }
             // A query that follows the response must see all points.
             if let Some(assigned_ms) = source.assigned_ms().filter(|it| *it > push.default_ms) {
                 let ahead_ms = assigned_ms - self.clock.now_ms().max(push.default_ms);
@@ -144,7 +154,8 @@ impl LinesApi {
         }
         let format = format_of(content_type.as_ref(), push.body);
         let mut source = TextSource::new(push, format, writes.recent_metadata.view());
-        let outcome = writes.distribute(tenant, &mut source, partitions, lease).await?;
+        let mut outcome = writes.distribute(tenant, &mut source, partitions, lease).await?;
+        outcome.warnings.extend(comment_warning);
         source.finish();
         Ok(outcome)
     }

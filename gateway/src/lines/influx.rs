@@ -10,14 +10,15 @@ use exposition::influx::{
 use model::labels::METRIC_NAME;
 use model::{Failure, FailureKind, TimestampMs};
 
+use super::merged::RequestPoints;
 use super::{BATCH_LABELS_BYTES, InvalidLines, Push, PushHasher, Usage, gathered_labels};
 use crate::batch::{BATCH_FIELDS, Batch, BatchSeries, BatchSource, ByteRange, SentHistogram};
 use crate::exemplar::SentExemplar;
-use crate::labels::{SentLabels, shown};
-use crate::rejections::{InvalidHistogram, MILLISECOND_REMEDY, Rejections};
+use crate::labels::SentLabels;
+use crate::rejections::{InvalidHistogram, Rejections};
 use crate::series_cache::recent_points::{MillisecondClaim, PointIdentity};
 use crate::series_cache::{CacheView, SeriesLocation};
-use crate::warnings::{Warning, WarningKind};
+use crate::warnings::Warning;
 
 /// The labels of all fields of a line, which are in one batch.
 const LINE_LABELS_BYTES_MAX: usize = 8 << 20;
@@ -40,8 +41,7 @@ pub(crate) struct InfluxSource<'a> {
     request: Option<u32>,
     /// The latest timestamp that was assigned to a point without one.
     assigned_ms: Option<TimestampMs>,
-    /// The key of the first line that repeats a series and timestamp.
-    repeated: Option<ByteRange>,
+    points: RequestPoints,
 }
 
 impl<'a> InfluxSource<'a> {
@@ -56,23 +56,13 @@ impl<'a> InfluxSource<'a> {
             batch_lines: Vec::new(),
             request: None,
             assigned_ms: None,
-            repeated: None,
+            points: RequestPoints::default(),
         }
     }
 
     /// The latest timestamp that was assigned to a point. It can be slightly in the future.
     pub(crate) const fn assigned_ms(&self) -> Option<TimestampMs> {
         self.assigned_ms
-    }
-
-    /// InfluxDB also merges points with exactly the same timestamp, so they are not rejected.
-    pub(crate) fn warning(&self) -> Option<Warning> {
-        let text = format!(
-            "the request has several points with the same series and timestamp, and only the first is stored; \
-             {MILLISECOND_REMEDY}: {:?}",
-            shown(self.repeated?.of(self.push.body))
-        );
-        Some(Warning { kind: WarningKind::PointsMerged, text })
     }
 
     fn fill(
@@ -163,10 +153,9 @@ impl<'a> InfluxSource<'a> {
             } else {
                 points.claim(print, *timestamp_ms, point)
             };
-            match claim {
-                MillisecondClaim::Granted => {}
-                MillisecondClaim::Repeated => self.repeated = self.repeated.or(Some(line.key)),
-                MillisecondClaim::Taken => (batch.series[i].is_surplus, has_surplus) = (true, true),
+            // InfluxDB also merges points with exactly the same timestamp, so they only cause a warning.
+            if claim == MillisecondClaim::Taken {
+                (batch.series[i].is_surplus, has_surplus) = (true, true);
             }
         }
         has_surplus
@@ -230,8 +219,15 @@ impl BatchSource for InfluxSource<'_> {
         if self.claim_milliseconds(cache, batch) {
             self.gather(batch).expect("the cache knows only series with valid tags");
         }
+        let points = batch.samples.iter().zip(&self.batch_lines);
+        self.points.add(cache, batch, points.map(|(sample, line)| (sample.0, line.key)));
+        batch.source_bytes = self.points.bytes();
         invalid.report(self.push.body, batch, rejections);
         Ok(!self.lines.is_done())
+    }
+
+    fn merged_points(&mut self, cache: &CacheView<'_>) -> Option<Warning> {
+        self.points.warning(cache, self.push.body)
     }
 
     fn labels<'s>(

@@ -85,6 +85,13 @@ impl Fixture {
         self.send(Request::post(path), body.as_bytes()).0.as_u16()
     }
 
+    /// The status, and whether there is a warning.
+    fn warns(&self, path: &str, body: &str) -> (u16, bool) {
+        let request = Request::post(path).body(Body::from(body.to_owned())).unwrap();
+        let response = self.runtime.block_on(self.gateway.router().oneshot(request)).unwrap();
+        (response.status().as_u16(), response.headers().contains_key(chassis::status::WARNING))
+    }
+
     fn stored(&self) -> Vec<String> {
         let line = |(series, t, bits): (String, i64, u64)| {
             format!("{} {} @{t}", series.trim_start_matches("anonymous "), f64::from_bits(bits))
@@ -222,10 +229,69 @@ fn a_point_that_one_request_repeats_gets_a_warning_and_a_retry_does_not() {
     let fixture = Fixture::new();
     let line = "m value=1 1800000000\n";
     for (count, has_warning) in [(1, false), (1, false), (2, true), (1, false)] {
-        let request = Request::post("/write").body(Body::from(line.repeat(count))).unwrap();
-        let response = fixture.runtime.block_on(fixture.gateway.router().oneshot(request)).unwrap();
-        assert_eq!(response.status(), 204);
-        assert_eq!(response.headers().contains_key(chassis::status::WARNING), has_warning);
+        assert_eq!(fixture.warns("/write", &line.repeat(count)), (204, has_warning));
+    }
+}
+
+#[test]
+fn different_lines_of_one_series_get_a_warning_whether_or_not_they_are_cached() {
+    let group = format!("{TEXT}/metrics/job/x");
+    for (path, first, second, is_merged) in [
+        ("/write", "disk.io v=1", "disk-io v=1", true),
+        ("/write", r"m,p=\\srv\share v=1", r"m,p=\srv\share v=1", true),
+        ("/write", "m,a=1,b=2 v=1", "m,b=2,a=1 v=1", true),
+        ("/write", "m f=1", "m_f value=1", true),
+        ("/write?extra_label=host=z", "m,host=a v=1", "m,host=b v=1", true),
+        ("/write", "m,host=a v=1", "m,host=b v=1", false),
+        ("/write", "m,a=1,b=2 v=1 1", "m,b=2,a=1 v=1 2", false),
+        (group.as_str(), r#"g{job="a"} 1"#, r#"g{job="b"} 1"#, true),
+        (TEXT, r#"g{job="a"} 1"#, r#"g{job="b"} 1"#, false),
+        (TEXT, "g 1 1", "g 1 2", false),
+    ] {
+        let path = format!("{path}{}timestamp=5", if path.contains('?') { '&' } else { '?' });
+        let body = format!("{first}\n{second}\n");
+        for cached in [&[][..], &[first][..], &[first, second][..]] {
+            let fixture = Fixture::new();
+            assert!(cached.iter().all(|line| !fixture.warns(&path, line).1), "{body}");
+            let (status, has_warning) = fixture.warns(&path, &body);
+            assert_eq!((status < 300, has_warning), (true, is_merged), "{body} {cached:?}");
+        }
+    }
+}
+
+#[test]
+fn a_file_that_has_become_one_comment_is_reported() {
+    for (path, body, expected) in [
+        (TEXT, "# HELP q Q.# TYPE q gaugeq 1z 2", (400, false)),
+        (TEXT, "# HELP q Q.\rq 1\r", (400, false)),
+        ("/write", "# c\rq v=1\r", (400, false)),
+        (TEXT, "# HELP q Q.q 1", (204, true)),
+        (TEXT, "# HELP q Q.# TYPE q gauge# HELP z Z z.", (204, true)),
+        ("/write", "# cq v=1", (204, true)),
+        (TEXT, "# HELP q Q.\n# TYPE q gauge", (204, false)),
+        (TEXT, "# HELP q Up to 5\r\n", (204, false)),
+        ("/write", "# a\r# b\r", (204, false)),
+        (TEXT, "# EOF", (204, false)),
+        (TEXT, "", (204, false)),
+    ] {
+        assert_eq!(Fixture::new().warns(path, body), expected, "{body:?}");
+    }
+}
+
+#[test]
+fn several_databases_get_a_warning_unless_extra_labels_distinguish_them() {
+    let fixture = Fixture::new();
+    for (path, has_warning) in [
+        ("/write?db=prod", false),
+        ("/api/v2/write?bucket=prod/autogen", false),
+        ("/api/v2/write?bucket=-", false),
+        ("/write?db=a&extra_label=db=a", false),
+        ("/write?db=b&extra_label=db=b", false),
+        ("/write?db=prod", false),
+        ("/api/v2/write?bucket=staging", true),
+        ("/write?db=prod", true),
+    ] {
+        assert_eq!(fixture.warns(path, "m v=1 1800000000"), (204, has_warning), "{path}");
     }
 }
 

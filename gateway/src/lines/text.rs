@@ -6,6 +6,7 @@
 use exposition::{BYTE_ORDER_MARK, Fault, Lines};
 use model::{Failure, FailureKind, TimestampMs};
 
+use super::merged::RequestPoints;
 use super::{BATCH_LABELS_BYTES, InvalidLines, Push, PushHasher, Usage, gathered_labels, put_text};
 use crate::append::checked;
 use crate::batch::{
@@ -21,6 +22,7 @@ use crate::labels::{SentLabels, shown};
 use crate::rejections::{InvalidHistogram, Rejections};
 use crate::remote_write::recent_metadata::{MetadataPrint, RecentView};
 use crate::series_cache::{CacheView, LabelHasher};
+use crate::warnings::Warning;
 
 /// The longest line or series. Parsed labels can take ten times the memory of their text.
 const LINE_BYTES_MAX: usize = 1 << 20;
@@ -46,6 +48,7 @@ pub(crate) struct TextSource<'a> {
     recent: RecentView<'a>,
     /// The metadata of all batches so far.
     stored: Vec<MetadataPrint>,
+    points: RequestPoints,
 }
 
 #[derive(Debug)]
@@ -77,6 +80,8 @@ struct BatchLists {
     texts: Vec<u8>,
     /// Of each series.
     kinds: Vec<MetricKind>,
+    /// The timestamp and the line of each series.
+    points: Vec<(TimestampMs, ByteRange)>,
     histograms: Vec<Result<SentHistogram, InvalidHistogram>>,
     /// The position in the body, and the timestamp of the sample.
     exemplars: Vec<(ByteRange, TimestampMs)>,
@@ -134,10 +139,10 @@ impl Entries<'_> {
 
 impl<'a> TextSource<'a> {
     pub(crate) fn new(push: Push<'a>, format: Format, recent: RecentView<'a>) -> Self {
-        let (line, made, usage, family, lists, stored) = Default::default();
+        let (line, made, usage, family, lists, stored, points) = Default::default();
         let reader = PageReader::new(push.body, format, FORMS);
         let entries = Entries { body: push.body, format, reader, line, made, is_done: false };
-        Self { push, entries, usage, family, lists, recent, stored }
+        Self { push, entries, usage, family, lists, recent, stored, points }
     }
 
     /// Records that the metadata is stored.
@@ -147,7 +152,7 @@ impl<'a> TextSource<'a> {
 
     fn add(&mut self, entry: PageEntry, hasher: &PushHasher<'_>, batch: &mut Batch) {
         let mut series = BatchSeries::default();
-        let text = match entry {
+        let (text, timestamp_ms) = match entry {
             PageEntry::Metadata(entry) => return self.add_metadata(entry, hasher.hasher, batch),
             PageEntry::Sample(sample) => {
                 let timestamp_ms = self.timestamp_ms(sample.timestamp_ms);
@@ -156,7 +161,7 @@ impl<'a> TextSource<'a> {
                 (series.samples, series.starts) = (1, u32::from(sample.start_ms.is_some()));
                 series.exemplars =
                     self.add_exemplars(sample.exemplar.as_slice(), timestamp_ms, batch);
-                sample.series
+                (sample.series, timestamp_ms)
             }
             PageEntry::Histogram(entry) => {
                 let timestamp_ms = self.timestamp_ms(entry.timestamp_ms);
@@ -167,7 +172,7 @@ impl<'a> TextSource<'a> {
                     .push(checked(&entry.value, self.push.limits.buckets_max).map(sent));
                 series.histograms = 1;
                 series.exemplars = self.add_exemplars(&entry.exemplars, timestamp_ms, batch);
-                entry.series
+                (entry.series, timestamp_ms)
             }
         };
         let (text, texts) = (self.entries.text(text), &mut self.lists.texts);
@@ -179,6 +184,7 @@ impl<'a> TextSource<'a> {
         batch.fingerprints.push(hasher.fingerprint(&texts[start..]));
         batch.series.push(series);
         self.lists.kinds.push(self.family.kind);
+        self.lists.points.push((timestamp_ms, self.entries.line));
         self.usage.labels_bytes += text.len() + self.push.extra.encoded.len();
     }
 
@@ -299,9 +305,15 @@ impl BatchSource for TextSource<'_> {
         self.usage.check(self.push.limits)?;
         batch.source_bytes = self.lists.texts.capacity() + size_of_val(self.stored.as_slice());
         batch.look_up(cache);
+        self.points.add(cache, batch, self.lists.points.iter().copied());
+        batch.source_bytes += self.points.bytes();
         self.gather(batch).map_err(undecodable)?;
         invalid.report(self.push.body, batch, rejections);
         Ok(!self.entries.is_done)
+    }
+
+    fn merged_points(&mut self, cache: &CacheView<'_>) -> Option<Warning> {
+        self.points.warning(cache, self.push.body)
     }
 
     fn labels<'s>(

@@ -40,10 +40,8 @@ pub(crate) struct PointIdentity {
 /// Whether a point gets its millisecond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MillisecondClaim {
-    /// It is the first point, or a retry of it.
+    /// It is the first point, or has exactly its timestamp.
     Granted,
-    /// An earlier point of the same request has exactly the same timestamp.
-    Repeated,
     /// The millisecond belongs to a point with another timestamp, or with none.
     Taken,
 }
@@ -89,11 +87,9 @@ impl RecentPoints {
         };
         let has_same_timestamp = owner.nanoseconds == point.nanoseconds
             && point.nanoseconds != PointIdentity::NO_TIMESTAMP;
-        if *owner == point || (has_same_timestamp && owner.request != point.request) {
+        if *owner == point || has_same_timestamp {
             *owner = point;
             MillisecondClaim::Granted
-        } else if has_same_timestamp {
-            MillisecondClaim::Repeated
         } else {
             MillisecondClaim::Taken
         }
@@ -102,7 +98,7 @@ impl RecentPoints {
 
 #[cfg(test)]
 mod tests {
-    use super::MillisecondClaim::{Granted, Repeated, Taken};
+    use super::MillisecondClaim::{Granted, Taken};
     use super::*;
 
     #[test]
@@ -111,7 +107,7 @@ mod tests {
         for (series, timestamp_ms, nanoseconds, request, position, expected) in [
             (1, 5, 100, 1, 0, Granted),
             (1, 5, 100, 1, 0, Granted),
-            (1, 5, 100, 1, 1, Repeated),
+            (1, 5, 100, 1, 1, Granted),
             (1, 5, 200, 1, 2, Taken),
             (1, 5, 200, 2, 0, Taken),
             (1, 5, 100, 3, 7, Granted),

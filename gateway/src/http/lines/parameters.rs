@@ -1,6 +1,6 @@
 //! What the URL of a push specifies: labels, the precision of timestamps, and a default timestamp.
 //!
-//! Other parameters, such as `db`, `org` and `bucket`, are ignored.
+//! `db` and `bucket` do not affect what is stored. Other parameters, such as `org`, are ignored.
 
 use std::collections::BTreeMap;
 
@@ -18,13 +18,16 @@ pub(super) struct Parameters {
     pub(super) extra: ExtraLabels,
     pub(super) precision: InfluxPrecision,
     pub(super) timestamp_ms: Option<TimestampMs>,
+    /// The beginning of the name of the Influx database or bucket.
+    pub(super) database: Option<String>,
 }
 
 impl Parameters {
     /// `grouping_key` is the part of a Pushgateway path after `/metrics/`.
     pub(super) fn parse(query: &str, grouping_key: Option<&str>) -> Result<Self, Failure> {
         let mut labels = grouping_key.map(grouping_labels).transpose()?.unwrap_or_default();
-        let (mut precision, mut timestamp_ms) = (InfluxPrecision::Detected, None);
+        let (mut precision, mut timestamp_ms, mut database) =
+            (InfluxPrecision::Detected, None, None);
         for (name, value) in url::form_urlencoded::parse(query.as_bytes()) {
             let expected = |what| invalid(&name, &value, what);
             match &*name {
@@ -41,10 +44,15 @@ impl Parameters {
                     timestamp_ms =
                         Some(value.parse().map_err(|_| expected("milliseconds since 1970"))?);
                 }
+                // `-` is the usual placeholder. A bucket may be a database with its default retention policy.
+                "db" | "bucket" if !matches!(&*value, "" | "-") => {
+                    let name = value.trim_end_matches("/autogen").trim_end_matches('/');
+                    database = Some(shown(name.as_bytes()).into_owned());
+                }
                 _ => {}
             }
         }
-        Ok(Self { extra: ExtraLabels::new(labels), precision, timestamp_ms })
+        Ok(Self { extra: ExtraLabels::new(labels), precision, timestamp_ms, database })
     }
 }
 
