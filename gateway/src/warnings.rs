@@ -15,7 +15,7 @@ pub(crate) struct Warning {
 pub(crate) enum WarningKind {
     /// Different OTLP resources or processes write to the same series.
     ResourcesMerged,
-    /// Several points of one series have the same millisecond, or different OTLP points get the same labels.
+    /// Several points of one series have the same millisecond, different points get the same labels, or lines are joined.
     PointsMerged,
     /// The header `THANOS-TENANT` has no effect.
     TenantHeaderIgnored,
