@@ -62,7 +62,7 @@ pub(crate) struct WriteOutcome {
     /// What was not stored, and why. The rest is stored.
     pub(crate) rejections: Rejections,
     pub(crate) dropped: DroppedCounts,
-    /// Added by the handler of the request, at most one of each kind.
+    /// Most are added by the handler of the request. Several may have the same kind.
     pub(crate) warnings: Vec<Warning>,
 }
 
