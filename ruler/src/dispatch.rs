@@ -241,6 +241,7 @@ impl Dispatcher {
             }
             tokio::select! {
                 Ok(()) = units.changed() => {}
+                () = self.stand_in.added.notified() => {}
                 () = self.parts.context.tasks.ticker().next(stand_in::CHECK_INTERVAL) => {}
             }
         }

@@ -16,7 +16,7 @@ use super::store::RecordKind;
 use super::tenant_alerts::GroupId;
 
 /// An alert that is posted with an end less than this far ahead was resolved by its sender, and does not expire.
-const CLOCK_SKEW_MS: i64 = 2_000;
+pub(super) const CLOCK_SKEW_MS: i64 = 2_000;
 
 /// What all records together say of an alert.
 #[derive(Debug)]
@@ -87,12 +87,13 @@ impl HeldAlert {
         true
     }
 
-    /// Has the alert of another sender end later, unless its record says something newer. Returns whether it does.
+    /// Extends a posted alert and returns true, unless its record is newer or a resolution: renewals are written late.
     pub(super) fn renew(&mut self, ends_at_ms: TimestampMs, revision: u64) -> bool {
         let is_older = |source: &&mut Source| {
+            let renewable = source.alert.updated_at_ms + CLOCK_SKEW_MS..ends_at_ms;
             source.times_out.is_some()
                 && source.revision < revision
-                && source.alert.ends_at_ms.is_some_and(|known_ms| known_ms < ends_at_ms)
+                && source.alert.ends_at_ms.is_some_and(|known_ms| renewable.contains(&known_ms))
         };
         let mut sources = self.sources.iter_mut().map(|(_, source)| source);
         let Some(source) = sources.find(is_older) else { return false };
@@ -165,13 +166,13 @@ mod tests {
 
     use super::*;
 
-    fn source(starts_at_ms: TimestampMs, ends_at_ms: TimestampMs, revision: u64) -> Source {
+    fn source(starts_s: i64, ends_s: i64, revision: u64) -> Source {
         let alert = PostedAlert {
             labels: Labels::from_pairs([("alertname", "a")]),
             annotations: Annotations::default(),
-            starts_at_ms,
-            ends_at_ms: Some(ends_at_ms),
-            updated_at_ms: starts_at_ms,
+            starts_at_ms: starts_s * 1000,
+            ends_at_ms: Some(ends_s * 1000),
+            updated_at_ms: starts_s * 1000,
             generator_url: String::new(),
         };
         Source { alert: Arc::new(alert), own_labels: None, times_out: Some(true), revision }
@@ -187,7 +188,7 @@ mod tests {
             (20, 20, 120, false),
             (101, 110, 120, false),
         ] {
-            let source = source(updated_s * 1000, ends_s * 1000, 1);
+            let source = source(updated_s, ends_s, 1);
             let held = HeldAlert::new(&"posted/a".into(), source, Box::default());
             assert_eq!(held.has_expired_in(outage, at_s * 1000), waits, "{updated_s} {at_s}");
         }
@@ -199,16 +200,18 @@ mod tests {
         let mut held = HeldAlert::new(&b, source(10, 20, 1), Box::default());
         let times = |held: &HeldAlert| (held.alert.starts_at_ms, held.alert.ends_at_ms);
         held.put(&a, source(5, 15, 2));
-        assert_eq!(times(&held), (5, Some(20)));
+        assert_eq!(times(&held), (5_000, Some(20_000)));
         assert!(held.sources().map(|(key, _)| key).eq([&a, &b]));
-        assert!(!held.renew(30, 1), "both records are as new");
-        assert!(held.renew(30, 2));
-        assert_eq!(times(&held), (5, Some(30)));
+        assert!(!held.renew(30_000, 1), "both records are as new");
+        assert!(held.renew(30_000, 2));
+        assert_eq!(times(&held), (5_000, Some(30_000)));
         held.put(&b, source(40, 50, 3));
-        assert_eq!(times(&held), (40, Some(50)), "it fires again");
+        assert_eq!(times(&held), (40_000, Some(50_000)), "it fires again");
         assert!(held.remove(&b));
-        assert_eq!(times(&held), (5, Some(15)));
+        assert_eq!(times(&held), (5_000, Some(15_000)));
         assert!(held.source(&b).is_none());
+        held.put(&a, source(45, 45, 4));
+        assert!(!held.renew(60_000, 5), "its sender has resolved it");
         assert!(!held.remove(&a));
     }
 }

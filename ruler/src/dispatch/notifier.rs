@@ -170,7 +170,7 @@ impl Notifier {
         delivered
     }
 
-    async fn lease_lost(&self) {
+    pub(super) async fn lease_lost(&self) {
         while self.may_tell() {
             tokio::time::sleep(LEASE_CHECK_INTERVAL).await;
         }

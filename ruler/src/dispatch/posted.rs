@@ -9,6 +9,8 @@ use alerting::posted_alert::PostedAlert;
 use model::{Labels, TimestampMs};
 use serde::{Deserialize, Serialize};
 
+use super::held_alert::CLOCK_SKEW_MS;
+
 /// The value of a record `posted/TENANT/FINGERPRINT`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -89,6 +91,11 @@ impl PostedRecord {
         merged
     }
 
+    /// Whether its sender has resolved it, as opposed to letting it expire.
+    const fn is_resolution(&self) -> bool {
+        self.ends_at_ms < self.updated_at_ms + CLOCK_SKEW_MS
+    }
+
     /// What is new about `self`, compared with what is known.
     pub(crate) fn change_since(&self, known: Option<&Self>, now_ms: TimestampMs) -> Change {
         let has_ended = self.ends_at_ms <= now_ms;
@@ -97,11 +104,13 @@ impl PostedRecord {
             return if has_ended { Change::None } else { Change::Record };
         };
         let is_alike = self.starts_at_ms == known.starts_at_ms
+            && self.is_resolution() == known.is_resolution()
             && self.times_out == known.times_out
             && self.generator_url == known.generator_url
             && self.annotations == known.annotations;
         match is_alike {
             true if self.ends_at_ms == known.ends_at_ms => Change::None,
+            true if known.is_resolution() => Change::Record,
             true if self.ends_at_ms > known.ends_at_ms && known.ends_at_ms > now_ms => {
                 Change::Renewal
             }
@@ -181,6 +190,7 @@ mod tests {
             (with(|posted| posted.ends_at_ms = 61_000), 61_000, Change::Record),
             (with(|posted| posted.starts_at_ms = 500), 61_000, Change::Record),
             (with(|posted| posted.times_out = true), 61_000, Change::Record),
+            (with(|posted| posted.updated_at_ms = 250_000), 250_000, Change::Record),
             (with(url), 61_000, Change::Record),
             (with(texts), 61_000, Change::Record),
         ] {

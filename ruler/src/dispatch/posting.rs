@@ -11,23 +11,22 @@ use bytes::Bytes;
 use chassis::jitter;
 use cluster::records::{Condition, RecordWrite, RecordWriteError};
 use model::{Failure, FailureKind, Labels, TenantId, TimestampMs};
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::Dispatcher;
 use super::posted::{Change, PostedRecord};
 use super::store::RecordKind;
 use super::tenant_alerts::TenantAlerts;
 use crate::packed::pack;
-use crate::records::contended;
-
-/// How often a write is tried against others.
-pub(super) const ATTEMPTS_MAX: usize = 10;
 
 /// From one attempt to the next.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long a request waits for its alerts to be written: longer than an election, and half of Prometheus' timeout.
-const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a request waits for its alerts to be written: longer than an election. Prometheus sends nothing else meanwhile.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How much longer it waits if the lease shows that there is a quorum. The sum is half of Prometheus' timeout.
+const SLOW_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The most bytes that are written at once.
 const WRITE_BYTES_MAX: usize = 1 << 20;
@@ -67,17 +66,25 @@ impl Dispatcher {
         tenant: &TenantId,
         alerts: &[PostedRecord],
     ) -> Result<(), Failure> {
-        if !self.is_isolated() && !self.stand_in_tenants().contains(tenant) {
-            match timeout(RECORD_TIMEOUT, self.record_posted(tenant, alerts)).await {
-                Ok(Err(it))
-                    if matches!(it.kind, FailureKind::Unavailable | FailureKind::Timeout) => {}
-                Err(_) => {}
-                Ok(outcome) => return outcome,
+        // Before the wait: an alert that expires during it must not hide its resolution.
+        let now_ms = self.now_ms();
+        if !self.is_isolated() && !self.stand_in.is_active(tenant) {
+            let timeout = async {
+                sleep(RECORD_TIMEOUT).await;
+                if self.parts.lease.is_fresh() {
+                    sleep(SLOW_RECORD_TIMEOUT).await;
+                }
+            };
+            tokio::select! {
+                outcome = self.record_posted(tenant, alerts) => match outcome {
+                    Err(Failure { kind: FailureKind::Unavailable | FailureKind::Timeout, .. }) => {}
+                    _ => return outcome,
+                },
+                () = timeout => {}
             }
         }
         let known = self.routed(tenant).await?;
-        let Posting { records, renewals } =
-            Posting::new(&known.alerts.read(), alerts, self.now_ms());
+        let Posting { records, renewals } = Posting::new(&known.alerts.read(), alerts, now_ms);
         let renewed = renewals.into_iter().map(|(alert, (change, _))| (alert, change));
         let is_known = |alert: &Fingerprint| known.alerts.read().posted(*alert).is_some();
         let (changed, new): (Changes, Changes) =
@@ -87,12 +94,13 @@ impl Dispatcher {
         self.add_unrecorded(tenant, new)
     }
 
+    /// Retries conflicts until it is dropped.
     async fn record_posted(
         &self,
         tenant: &TenantId,
         alerts: &[PostedRecord],
     ) -> Result<(), Failure> {
-        for _ in 0..ATTEMPTS_MAX {
+        loop {
             let known = self.known(tenant).await?;
             let now_ms = self.now_ms();
             let posting = Posting::new(&known.alerts.read(), alerts, now_ms);
@@ -118,7 +126,6 @@ impl Dispatcher {
                 Err(_) => jitter::sleep(RETRY_INTERVAL).await,
             }
         }
-        Err(contended("an alert"))
     }
 
     /// Checks that a tenant may have so many alerts more; a limit of 0 is none.

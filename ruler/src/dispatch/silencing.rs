@@ -7,10 +7,13 @@ use model::{Failure, TenantId};
 use uuid::Uuid;
 
 use super::Dispatcher;
-use super::posting::{ATTEMPTS_MAX, RETRY_INTERVAL};
+use super::posting::RETRY_INTERVAL;
 use super::store::RecordKind;
 use crate::packed::{pack, unpack};
 use crate::records::{contended, read_record};
+
+/// How often a write is tried against others.
+const ATTEMPTS_MAX: usize = 10;
 
 /// Why a silence is not changed.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]

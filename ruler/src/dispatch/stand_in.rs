@@ -19,6 +19,7 @@ use cluster::records::RecordWriteError;
 use model::records::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use model::{Failure, FailureKind, TenantId};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -30,8 +31,8 @@ use super::{AlertmanagerFile, Dispatcher, DispatcherParts};
 use crate::node_files::RulerSettings;
 use crate::packed::pack;
 
-/// How long a ruler has no lease, or cannot record alerts, before it stands in. A failover takes much less.
-const STAND_IN_AFTER: Duration = Duration::from_secs(15);
+/// How long a ruler has no lease before it assumes that no other ruler notifies. A failover takes much less.
+const ISOLATED_AFTER: Duration = Duration::from_secs(15);
 
 /// Between two checks.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,12 +50,15 @@ pub(super) struct StandIn {
     lease_lost: Mutex<Option<Instant>>,
     /// Locked before the alerts of a tenant.
     backlogs: Mutex<BTreeMap<TenantId, Backlog>>,
+    /// Notified when posted alerts are added to a backlog.
+    pub(super) added: Notify,
 }
 
 /// A tenant with alerts or notifications that only this process knows.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Backlog {
-    since: Instant,
+    /// Writes work again, so new posts bypass it. Otherwise steady posts would never let it end.
+    is_draining: bool,
     bytes: usize,
 }
 
@@ -67,13 +71,12 @@ impl StandIn {
             *lost = None;
             return false;
         }
-        lost.get_or_insert_with(Instant::now).elapsed() >= STAND_IN_AFTER
+        lost.get_or_insert_with(Instant::now).elapsed() >= ISOLATED_AFTER
     }
-}
 
-impl Backlog {
-    fn new() -> Self {
-        Self { since: Instant::now(), bytes: 0 }
+    /// Whether this process stands in for the owner of a tenant now.
+    pub(super) fn is_active(&self, tenant: &TenantId) -> bool {
+        self.backlogs.lock().get(tenant).is_some_and(|it| !it.is_draining)
     }
 }
 
@@ -85,11 +88,8 @@ impl Dispatcher {
 
     /// The tenants for whose owners this process stands in now.
     pub(super) fn stand_in_tenants(&self) -> Vec<TenantId> {
-        let is_isolated = self.is_isolated();
         let backlogs = self.stand_in.backlogs.lock();
-        let due =
-            backlogs.iter().filter(|(_, it)| is_isolated || it.since.elapsed() >= STAND_IN_AFTER);
-        due.map(|(tenant, _)| tenant.clone()).collect()
+        backlogs.iter().filter(|(_, it)| !it.is_draining).map(|(id, _)| id.clone()).collect()
     }
 
     /// Stands in for the operator's tenant, which has the built-in alerts. A process that has never seen a configuration of the
@@ -103,7 +103,7 @@ impl Dispatcher {
                 self.store.configure_by_default(&tenant, record);
             }
         }
-        self.stand_in.backlogs.lock().entry(id).or_insert_with(Backlog::new);
+        self.stand_in.backlogs.lock().entry(id).or_default().is_draining = false;
     }
 
     /// Takes over posted alerts in memory, to be recorded later.
@@ -123,7 +123,8 @@ impl Dispatcher {
             );
             return Err(Failure::new(FailureKind::TooMany, "err-varve-too-many-alerts", text));
         }
-        backlogs.entry(id.clone()).or_insert_with(Backlog::new).bytes += added;
+        let backlog = backlogs.entry(id.clone()).or_default();
+        *backlog = Backlog { is_draining: false, bytes: backlog.bytes + added };
         let tenant = self.store.tenant_or_insert(id);
         let mut alerts = tenant.alerts.write();
         for (alert, (record, revision)) in changes {
@@ -133,6 +134,7 @@ impl Dispatcher {
             alerts.unrecorded.insert(alert, record);
         }
         tenant.changed.notify_one();
+        self.stand_in.added.notify_one();
         Ok(())
     }
 
@@ -147,6 +149,7 @@ impl Dispatcher {
             for tenant in tenants {
                 if let Err(error) = self.record_backlog(&tenant).await {
                     debug!(%tenant, %error, "failed to record posted alerts; will retry");
+                    self.stand_in.backlogs.lock().entry(tenant).or_default().is_draining = false;
                 }
             }
         }
@@ -177,7 +180,7 @@ impl Dispatcher {
             backlogs.remove(id);
         } else {
             let bytes = alerts.unrecorded.values().map(counted_bytes).sum();
-            backlogs.insert(id.clone(), Backlog { bytes, ..Backlog::new() });
+            backlogs.insert(id.clone(), Backlog { is_draining: true, bytes });
         }
         Ok(())
     }

@@ -230,15 +230,18 @@ impl TenantDispatcher {
     /// Whether this process owns the tenant, and knows all silences that somebody has an answer for.
     async fn standing(&mut self) -> Standing {
         let Notifier { parts, store, tenant, stand_in, fence } = &self.notifier;
-        let is_current = self.notifier.may_tell()
-            && store.caught_up(RecordKind::Silence, &tenant.id).await.is_ok();
+        let is_current = tokio::select! {
+            biased;
+            () = self.notifier.lease_lost() => false,
+            read = store.caught_up(RecordKind::Silence, &tenant.id) => read.is_ok(),
+        };
         if is_current && self.notifier.may_tell() {
             self.unsure_since = None;
             return Standing::Owner;
         }
         let since = *self.unsure_since.get_or_insert_with(Instant::now);
-        let is_alone =
-            fence.is_none() || stand_in.is_isolated(parts) || since.elapsed() >= ALONE_AFTER;
+        let stands_in = fence.is_none() || stand_in.is_active(&tenant.id);
+        let is_alone = stands_in || stand_in.is_isolated(parts) || since.elapsed() >= ALONE_AFTER;
         if is_alone { Standing::Alone } else { Standing::Unsure }
     }
 

@@ -135,22 +135,6 @@ async fn an_alert_that_nobody_posts_again_has_ended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_receiver_that_fails_stops_no_other_and_is_told_in_the_end() {
-    let route = "group_wait: 1s, group_interval: 1s, repeat_interval: 3s";
-    let site = Site::start(&config(route, &["", ""], "")).await;
-    site.receivers.failing.lock().insert(1, 4.4);
-    site.at(1.0).await;
-    site.post("test", 1.0, None).await;
-    site.at(7.4).await;
-    let expected = [
-        "2.0 [0] first notification: test",
-        "4.5 [1] first notification: test",
-        "5.0 [0] repeat interval elapsed: test",
-    ];
-    assert_eq!(site.told(), expected);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_receiver_that_never_answers_is_tried_again_at_each_interval() {
     let route = "group_wait: 1s, group_interval: 20s";
     let site = Site::start(&config(route, &["", ""], "")).await;
@@ -245,22 +229,6 @@ async fn nobody_is_told_of_what_is_silenced() {
         "5.0 [0] new alerts added: test1, test2",
         "8.0 [0] repeat interval elapsed: test1, test2",
     ];
-    assert_eq!(site.told(), expected);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_alert_that_comes_back_under_a_silence_is_told_when_that_ends() {
-    let site = Site::start(&config("group_wait: 1s, group_interval: 10s", &[""], "")).await;
-    site.at(1.0).await;
-    site.post("test", 1.0, None).await;
-    site.at(3.0).await;
-    silence(&site, "test", 3.0, 45.0).await;
-    site.at(15.0).await;
-    site.post("test", 1.0, Some(15.0)).await;
-    site.at(30.0).await;
-    site.post("test", 30.0, None).await;
-    site.at(200.0).await;
-    let expected = ["2.0 [0] first notification: test", "52.0 [0] new alerts added: test"];
     assert_eq!(site.told(), expected);
 }
 

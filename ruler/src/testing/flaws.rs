@@ -17,6 +17,8 @@ use model::records::limits::RecordLimit;
 use serde_json::Value;
 use tokio::sync::watch;
 
+use crate::records::contended;
+
 /// How late late news are.
 const LATE_BY: Duration = Duration::from_millis(500);
 
@@ -37,6 +39,8 @@ pub(crate) enum Flaw {
     NoFences,
     /// This ruler does not hear that a unit has another owner: it has stood still.
     DeafToLosses,
+    /// Without a fresh lease, writes fail after five seconds, as they do without a quorum.
+    NeedsLease,
     /// This ruler owns nothing.
     OwnsNothing,
     /// A receiver is told once the one before it has answered.
@@ -109,6 +113,10 @@ impl Records for FlawedRecords {
             match flaw {
                 Flaw::Forgets(kind) => write.puts.retain(|(key, _)| !key.starts_with(kind)),
                 Flaw::HasRoomFor(max, kind) => self.check_room(&write, *max, kind).await?,
+                Flaw::NeedsLease if !self.records.is_fresh() => {
+                    tokio::time::sleep(Duration::from_secs(5)).await;
+                    return Err(RecordWriteError::Failed(contended("a record")));
+                }
                 Flaw::NoFences => write.fence = None,
                 Flaw::NoStarts => {
                     let notices =

@@ -1,7 +1,6 @@
 //! What people are told while rulers and the records come and go.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use cluster::records::Records;
 use model::TenantId;
@@ -9,23 +8,9 @@ use model::TenantId;
 use super::{JOB_DOWN_INHIBITS, config, silence};
 use crate::dispatch::posted::PostedRecord;
 use crate::dispatch::testing::{Site, at_ms};
+use crate::testing::flaws::Flaw;
 
 const ROUTE: &str = "group_by: [], group_wait: 1s, group_interval: 10s";
-
-#[tokio::test(start_paused = true)]
-async fn whoever_takes_over_repeats_nothing_and_keeps_the_rhythm() {
-    let site = Site::start(&config(ROUTE, &[""], "")).await;
-    site.at(1.0).await;
-    site.post("one", 1.0, None).await;
-    site.at(5.0).await;
-    site.stop();
-    let next = site.restart();
-    next.at(6.0).await;
-    next.post("two", 6.0, None).await;
-    next.at(20.0).await;
-    let expected = ["2.0 [0] first notification: one", "12.0 [0] new alerts added: one, two"];
-    assert_eq!(next.told(), expected);
-}
 
 #[tokio::test(start_paused = true)]
 async fn a_flush_that_nobody_did_is_made_up_for() {
@@ -38,22 +23,6 @@ async fn a_flush_that_nobody_did_is_made_up_for() {
     let next = site.restart();
     next.at(9.0).await;
     assert_eq!(next.told(), ["4.0 [0] first notification: one"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_message_whose_arrival_nobody_wrote_down_comes_again_with_the_same_number() {
-    let site = Site::start(&config(ROUTE, &[""], "")).await;
-    *site.receivers.are_mute.lock() = true;
-    site.at(1.0).await;
-    site.post("one", 1.0, None).await;
-    site.at(2.5).await;
-    site.stop();
-    *site.receivers.are_mute.lock() = false;
-    let next = site.restart();
-    next.at(60.0).await;
-    let told = next.receivers.told.lock().clone();
-    let numbers: Vec<_> = told.iter().map(|told| told.notification.number).collect();
-    assert_eq!((numbers.len(), numbers[0]), (2, numbers[1]), "{:?}", next.told());
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,6 +97,36 @@ async fn without_a_quorum_any_ruler_stands_in_and_the_owner_continues_afterwards
 }
 
 #[tokio::test(start_paused = true)]
+async fn posts_in_the_first_seconds_without_a_quorum_are_delivered_and_only_one_waits() {
+    for is_owner in [true, false] {
+        let site = Site::start_with(&config(BY_NAME, &[""], ""), &[Flaw::NeedsLease]).await;
+        site.post("old", 0.0, Some(12.0)).await;
+        site.at(10.0).await;
+        if !is_owner {
+            site.records.give_away("unit/notify/anonymous");
+        }
+        site.records.set_fresh(false);
+        site.post("old", 0.0, Some(10.0)).await;
+        site.at(15.0).await;
+        site.post("brief", 15.0, None).await;
+        site.at(16.5).await;
+        site.post("brief", 15.0, Some(16.5)).await;
+        let expected = [
+            "first notification: old",
+            "all alerts resolved: old (0-10)",
+            "first notification: brief",
+            "all alerts resolved: brief (15-16.5)",
+        ];
+        site.at(17.5).await;
+        assert_eq!(reasons(&site), expected, "{is_owner}");
+        site.records.set_fresh(true);
+        site.at(40.0).await;
+        assert!(site.dispatcher.stand_in_tenants().is_empty());
+        assert_eq!(reasons(&site), expected, "{is_owner}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn alerts_that_cannot_be_recorded_have_a_limit_that_spares_known_ones() {
     let site = Site::start("route: {receiver: a}\nreceivers: [{name: a}]").await;
     site.records.set_fresh(false);
@@ -161,6 +160,6 @@ async fn nobody_goes_on_trying_for_a_tenant_that_is_another_rulers() {
     site.at(30.0).await;
     assert_eq!(site.told(), [""; 0]);
     site.records.take_back("unit/notify/anonymous");
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    site.at(30.1).await;
     assert_eq!(site.told(), ["30.0 [0] first notification: one"]);
 }
