@@ -5,7 +5,7 @@ use std::hash::Hash;
 use config::ConfigFile;
 use promql::parse::ParseOptions;
 use ruler::{AlertmanagerFile, RulerSettings, SettingsSource};
-use tracing::error;
+use tracing::{error, warn};
 
 use crate::config::Config;
 
@@ -41,6 +41,9 @@ impl RuleSource {
 
     /// Reads the files that `file` and the flags name. This blocks. Returns also what is wrong with them.
     pub(super) fn read(&self, file: &ConfigFile, requests: u64) -> (RulerSettings, Vec<String>) {
+        if self.is_ruler {
+            warn_of_unmatched_patterns(file);
+        }
         RulerSettings::read(&SettingsSource {
             file,
             config: &self.config,
@@ -62,6 +65,16 @@ impl RuleSource {
         let templates =
             AlertmanagerFile::read(path).map(|file| file.templates.texts).unwrap_or_default();
         Some((std::fs::read(path).ok()?, templates))
+    }
+}
+
+/// As in Prometheus, such a pattern is valid, although a typo in it removes rules.
+fn warn_of_unmatched_patterns(file: &ConfigFile) {
+    let patterns = serde_json::to_value(&file.sections().rule_files).unwrap_or_default();
+    for pattern in patterns.as_array().into_iter().flatten().filter_map(serde_json::Value::as_str) {
+        if config::matching(std::path::Path::new(pattern)).is_empty() {
+            warn!(pattern, "a pattern in rule_files matches no file");
+        }
     }
 }
 
