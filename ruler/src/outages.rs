@@ -11,6 +11,7 @@ use chassis::problems::ProblemKind;
 use model::TimestampMs;
 use parking_lot::Mutex;
 
+use crate::config::Config;
 use crate::role::RulerParts;
 
 /// Between two checks.
@@ -37,6 +38,12 @@ struct Seen {
     outage_ms: TimestampMs,
 }
 
+/// An outage that has lasted until `until_ms`.
+pub(crate) const fn outage_until(config: &Config, until_ms: TimestampMs) -> LastOutage {
+    let (lookback_ms, tolerance_ms) = (config.lookback_ms, config.outage_tolerance_ms);
+    LastOutage { until_ms, lookback_ms, tolerance_ms }
+}
+
 impl Outages {
     pub(crate) fn new(parts: &RulerParts) -> Arc<Self> {
         let now_ms = parts.context.clock.now_ms();
@@ -54,12 +61,7 @@ impl Outages {
 
     /// The latest outage.
     pub(crate) fn last(&self) -> LastOutage {
-        let config = &self.parts.config;
-        LastOutage {
-            until_ms: self.check().outage_ms,
-            lookback_ms: config.lookback_ms,
-            tolerance_ms: config.outage_tolerance_ms,
-        }
+        outage_until(&self.parts.config, self.check().outage_ms)
     }
 
     /// When Varve last worked: now, unless an outage is ongoing.

@@ -34,7 +34,7 @@ use super::notifier::{FlushEnd, LATE_MS, Notifier};
 use super::routing::Routing;
 use super::store::RecordKind;
 use super::tenant_alerts::GroupId;
-use crate::outages::Outages;
+use crate::outages::{Outages, outage_until};
 use crate::packed::pack;
 
 /// How long an owner that has a lease waits for the silences before it goes on alone.
@@ -201,17 +201,18 @@ impl TenantDispatcher {
             Standing::Owner => false,
             Standing::Alone => true,
         };
-        let outages = self.notifier.parts.outages.as_deref();
-        let (outage, is_ongoing) =
-            (outages.map(Outages::last), outages.is_some_and(Outages::is_ongoing));
-        let is_copy = self.notifier.parts.context.problems.has(ProblemKind::ClusterCopied);
+        let (parts, now_ms) = (&self.notifier.parts, self.notifier.now_ms());
+        let is_ongoing = parts.outages.as_deref().is_some_and(Outages::is_ongoing);
+        // A ruler that is alone misses renewals, even before the interruption counts as an outage.
+        let outage = is_alone.then(|| outage_until(&parts.config, now_ms));
+        let outage = outage.or_else(|| parts.outages.as_deref().map(Outages::last));
+        let is_copy = parts.context.problems.has(ProblemKind::ClusterCopied);
         let withheld = match is_alone || is_ongoing {
-            _ if self.notifier.parts.context.problems.has(ProblemKind::Drill) => Withheld::All,
+            _ if parts.context.problems.has(ProblemKind::Drill) => Withheld::All,
             _ if is_copy => Withheld::AllOfCopy,
             true => Withheld::Watchdog,
             false => Withheld::Nothing,
         };
-        let now_ms = self.notifier.now_ms();
         for DueGroup { id, due_ms, first_flush_ms } in self.timers.take_due(now_ms) {
             let at_ms = if now_ms - due_ms < LATE_MS { due_ms } else { now_ms };
             let terms =

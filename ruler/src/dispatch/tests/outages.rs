@@ -127,6 +127,17 @@ async fn posts_in_the_first_seconds_without_a_quorum_are_delivered_and_only_one_
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_ruler_that_is_alone_does_not_take_an_expiry_for_a_resolution() {
+    let site = Site::start_with(&config(BY_NAME, &[""], ""), &[Flaw::NeedsLease]).await;
+    site.post("steady", 0.0, Some(14.0)).await;
+    site.at(10.0).await;
+    site.records.set_fresh(false);
+    site.post("new", 10.0, None).await;
+    site.at(17.5).await;
+    assert_eq!(reasons(&site), ["first notification: steady", "first notification: new"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn alerts_that_cannot_be_recorded_have_a_limit_that_spares_known_ones() {
     let site = Site::start("route: {receiver: a}\nreceivers: [{name: a}]").await;
     site.records.set_fresh(false);
