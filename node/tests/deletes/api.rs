@@ -205,7 +205,7 @@ fn a_later_archive_and_its_new_location_get_the_list() {
 }
 
 #[test]
-fn without_tenancy_a_named_tenant_is_rejected_and_a_delete_resolves_no_alert() {
+fn without_tenancy_a_named_tenant_is_rejected_and_a_delete_keeps_no_alert() {
     let directory = tempfile::tempdir().expect("there is room");
     let [config, rules] = ["prometheus.yml", "rules.yml"].map(|name| directory.path().join(name));
     fs::write(&config, "rule_files: [rules.yml]").expect("there is room");
@@ -230,13 +230,7 @@ fn without_tenancy_a_named_tenant_is_rejected_and_a_delete_resolves_no_alert() {
         ],
     );
     await_response(&node, alerts, gone);
-    // Two evaluations of the group have seen the delete by then.
-    await_response(
-        &node,
-        r#"GET /api/v1/query?query=count_over_time(ALERTS{alertname="Gone"}[1m])%3E2"#,
-        gone,
-    );
-    assert_all(&node, &[("a", alerts, up)]);
+    await_response(&node, r#"GET /api/v1/query?query=ALERTS{alertname="Up"}"#, r#""result":[]"#);
 }
 
 #[test]
