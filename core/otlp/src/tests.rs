@@ -149,7 +149,7 @@ fn the_deprecated_field_of_scopes_is_read() {
 fn the_source_of_a_sum_depends_only_on_its_resource_and_nanoseconds() {
     let source = |resource: &str, nanoseconds: u64, secret: u128| {
         let mut body = request(&format!("resource {resource}\ncounter name:c delta\npoint int:1"));
-        let sent = 1_000_000_000_u64.to_le_bytes();
+        let sent = 1_000_999_999_u64.to_le_bytes();
         let at = body.windows(8).position(|bytes| bytes == sent).unwrap();
         body[at..at + 8].copy_from_slice(&(1_000_000_000 + nanoseconds).to_le_bytes());
         let (options, limits) = (Options::default(), OtlpLimits { samples_max: 9, buckets_max: 9 });

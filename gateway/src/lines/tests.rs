@@ -54,6 +54,8 @@ const INVALID: &[&str] = &[
 pub(crate) struct Fixture {
     pub(crate) partitions: Arc<Partitions>,
     gateway: Gateway,
+    /// It remembers earlier requests.
+    router: chassis::Routes,
     runtime: Runtime,
 }
 
@@ -70,7 +72,7 @@ impl Fixture {
             let context = Context { clock: Arc::new(ManualClock::new(9)), ..Context::system() };
             Gateway::new(config, &context, partitions.client()).unwrap()
         });
-        Self { partitions, gateway, runtime }
+        Self { partitions, router: gateway.router(), gateway, runtime }
     }
 
     pub(crate) fn send(&self, request: request::Builder, body: &[u8]) -> (StatusCode, String) {
@@ -88,7 +90,7 @@ impl Fixture {
     /// The status, and whether there is a warning.
     fn warns(&self, path: &str, body: &str) -> (u16, bool) {
         let request = Request::post(path).body(Body::from(body.to_owned())).unwrap();
-        let response = self.runtime.block_on(self.gateway.router().oneshot(request)).unwrap();
+        let response = self.runtime.block_on(self.router.clone().oneshot(request)).unwrap();
         (response.status().as_u16(), response.headers().contains_key(chassis::status::WARNING))
     }
 

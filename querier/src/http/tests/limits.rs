@@ -104,7 +104,8 @@ async fn lists_wait_for_admission() {
         "/api/v1/query_exemplars",
         "/api/v1/status/tsdb",
     ] {
-        let (status, body) = fixture.get(path, &[("match[]", "up"), ("query", "up")]).await;
+        let name = if path == "/api/v1/series" { "match[]" } else { "query" };
+        let (status, body) = fixture.get(path, &[(name, "up")]).await;
         assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{path}");
         assert!(body.contains("--query.max-queued"), "{body}");
     }

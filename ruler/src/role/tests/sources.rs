@@ -60,7 +60,8 @@ async fn the_group_that_earlier_versions_read_keeps_its_alerts() {
     earlier.at(1500).await;
     assert_eq!(health_and_state(&earlier).await, json!(["err", "firing"]));
     let upgraded = earlier.restart(&global_rules());
-    upgraded.at(1700).await;
+    // The restart keeps the alert for one lookback delta.
+    upgraded.at(1900).await;
     assert_eq!(health_and_state(&upgraded).await, json!(["ok", "inactive"]));
 }
 

@@ -92,7 +92,7 @@ async fn duplicates_in_raw_samples_fail_beside_downsampled_data() {
             format!(r#"{memory} or label_join(twin, "version", "", "instance")"#),
         ] {
             let [found, raw] = sides.ask(|| range(&query, start, 2, step)).await;
-            assert_eq!((found.0, raw.0), (422, 422), "{query}");
+            assert_eq!((found.0, raw.0), (422, 422), "{query}: {}", text(&found.1));
             assert_eq!(json(&found.1)["error"], json(&raw.1)["error"], "{query}");
         }
     }
