@@ -36,7 +36,7 @@ async fn rolled_back() -> Sides {
         of("twin", ("version", "2"), 2.0, &[now]),
     ];
     series.sort_by(|a, b| compare_series(&a.labels, &b.labels));
-    downsampled(&History { series, seed: 0 }, &[100]).await
+    downsampled(&History { series, seed: 0 }, &[100, 0]).await
 }
 
 #[tokio::test]
