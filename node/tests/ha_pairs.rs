@@ -151,8 +151,9 @@ fn each_sample_is_stored_once_whichever_server_dies() {
         assert!(!series.metric.contains_key("__replica__"), "{:?}", series.metric);
         let times: Vec<i64> = series.values.iter().map(|(at, _)| milliseconds(*at)).collect();
         let distances: Vec<i64> = times.windows(2).map(|pair| pair[1] - pair[0]).collect();
-        // Servers scrape at instants of their own, so two samples may be close where one takes over.
-        let close = distances.iter().filter(|distance_ms| **distance_ms < 900).count();
+        // Servers scrape at instants of their own, so two samples may be close where one takes over. Doubles would be
+        // at most half an interval apart; a late scrape is not.
+        let close = distances.iter().filter(|distance_ms| **distance_ms <= 500).count();
         assert!(close <= 2, "{:?} has doubles: {distances:?}", series.metric);
         longest_ms = longest_ms.max(distances.into_iter().max().unwrap_or(0));
         samples += times.len();
