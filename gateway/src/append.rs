@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The limits of remote write on labels, buckets, memory and time apply. Beyond the tenant's rate and series limits there is
-//! a reserve. External labels are not added: no stored series has them, and whoever reads from elsewhere gets them then.
+//! a reserve. External labels are not added: they are never stored, and are added when another system reads a series.
 //!
 //! In metrics, these samples count as received or discarded, but not as requests or bytes.
 

@@ -5,7 +5,7 @@
 //! times. A process that restarts with another PID does not overlap with its predecessor.
 //!
 //! Series are compared only while an identity has several resources, so other input costs a few lookups for each resource.
-//! Processes with equal resources are told apart by their start times.
+//! Processes with equal resources are distinguished by their start times.
 
 mod names;
 mod recent;

@@ -1,7 +1,7 @@
 //! Alerts that others post: writes what is new about them.
 //!
-//! An answer is given once that is on a majority of disks. Several rulers may get the same alert at the same time, so each write
-//! holds only if nobody was faster; then it is decided anew. Alerts that cannot be written are [kept in memory](super::stand_in).
+//! The response is sent once the write is committed. Several rulers may receive the same alert at the same time, so each write
+//! is conditional, and is retried after a conflict. Alerts that cannot be written are [kept in memory](super::stand_in).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
