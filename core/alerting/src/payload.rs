@@ -33,7 +33,7 @@ mod wechat;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 use serde::Serialize;
 use url::form_urlencoded::Serializer;
 

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use config::values::{Period, Text};
 use model::Labels;
 use promql::quote;
-use ring::digest::{SHA256, digest};
 
 use crate::alert_matcher::AlertMatchers;
 use crate::config::route::{ALL_LABELS, Route};

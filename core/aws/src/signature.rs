@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::{digest, hmac};
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderMap, HeaderName, Request};
 use model::TimestampMs;
 use model::calendar::civil;
-use ring::{digest, hmac};
 use url::form_urlencoded;
 
 use crate::AwsCredentials;

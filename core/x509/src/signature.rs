@@ -6,8 +6,8 @@
 pub(crate) mod ecdsa;
 mod rsa;
 
-use ring::digest::{self, Digest};
-use ring::signature::{self as algorithms, UnparsedPublicKey, VerificationAlgorithm};
+use aws_lc_rs::digest::{self, Digest};
+use aws_lc_rs::signature::{self as algorithms, UnparsedPublicKey, VerificationAlgorithm};
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
 use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, Error, PeerMisbehaved, SignatureScheme,

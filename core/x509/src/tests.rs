@@ -215,7 +215,7 @@ fn pem_is_read_as_editors_save_it() {
 #[expect(deprecated, reason = "the other provider needs CMake to build")]
 fn keys_load_in_every_unencrypted_format() {
     let directory = tempfile::tempdir().unwrap();
-    let provider = tokio_rustls::rustls::crypto::ring::default_provider();
+    let provider = tokio_rustls::rustls::crypto::aws_lc_rs::default_provider();
     openssl(&directory, "ecparam -genkey -name prime256v1 -out key");
     openssl(&directory, "ec -in key -no_public -out bare");
     let certificate = openssl(&directory, "x509 -new -key key -subj /CN=a");

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::thread;
 
 use anyhow::{Context, ensure};
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::start_node;
@@ -126,7 +126,7 @@ fn with_tls(varve: &Path, folder: &Path) -> anyhow::Result<MeasuredNode> {
     let mut roots = RootCertStore::empty();
     roots.add(made.cert.der().clone())?;
     #[expect(deprecated, reason = "the node has no other provider either")]
-    let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
     let tls = tls.with_safe_default_protocol_versions()?.with_root_certificates(roots);
     let tls = tls.with_no_client_auth();
     let node = ServerProcess::new(Product::Varve, varve.to_owned(), folder.join("tls"))?;

@@ -2,10 +2,10 @@
 //! its words.
 
 use alerting::group::{Rule, RuleGroupId};
+use aws_lc_rs::digest::{SHA256, digest};
 use chassis::form::{Form, bad_data, bad_parameter, number_error};
 use model::{Failure, Matcher};
 use promql::parse::parse_match;
-use ring::digest::{SHA256, digest};
 
 const TOKEN: &str = "group_next_token";
 

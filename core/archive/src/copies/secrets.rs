@@ -4,9 +4,9 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::hkdf::{HKDF_SHA256, Salt};
-use ring::rand::SystemRandom;
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
+use aws_lc_rs::rand::SystemRandom;
 
 /// The key derivation is fast, so a short password could be guessed.
 const KEY_BYTES_MIN: usize = 32;
@@ -59,7 +59,7 @@ impl SecretsKey {
 
     /// A random nonce, the ciphertext and its tag; `None` if the system has no random numbers.
     pub(super) fn encrypt(&self, mut text: Vec<u8>) -> Option<Vec<u8>> {
-        let nonce: [u8; NONCE_LEN] = ring::rand::generate(&SystemRandom::new()).ok()?.expose();
+        let nonce: [u8; NONCE_LEN] = aws_lc_rs::rand::generate(&SystemRandom::new()).ok()?.expose();
         let unique = Nonce::assume_unique_for_key(nonce);
         self.0.seal_in_place_append_tag(unique, Aad::empty(), &mut text).ok()?;
         Some([&nonce[..], &text].concat())

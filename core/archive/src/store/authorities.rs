@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::client::Resumption;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 use x509::{ServerVerifier, TrustedAuthorities};
 
 use super::Error;
@@ -41,7 +41,7 @@ pub(super) fn trust(
         deprecated,
         reason = "what would also stand up to quantum computers needs CMake and minutes to build"
     )]
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(aws_lc_rs::default_provider());
     let config =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.map_err(|error| Error::Url { reason: error.to_string() })?;

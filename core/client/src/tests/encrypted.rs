@@ -7,7 +7,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
 };
 use tempfile::TempDir;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
@@ -70,7 +70,7 @@ impl Authority {
 /// A server that shows `pair`, and wants a certificate of one of `clients` if there are any.
 #[expect(deprecated, reason = "what would also stand up to quantum computers needs CMake to build")]
 fn server(pair: &Pair, clients: &[&Authority]) -> ServerConfig {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(aws_lc_rs::default_provider());
     let mut roots = RootCertStore::empty();
     for client in clients {
         roots.add(client.issuer.der().clone()).unwrap();

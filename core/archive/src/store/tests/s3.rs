@@ -11,7 +11,7 @@ use object_store::path::Path as ObjectPath;
 use object_store::{ClientOptions, Error as ObjectError, ObjectStoreExt, PutMode};
 use rcgen::generate_simple_self_signed;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use uuid::Uuid;
@@ -186,7 +186,7 @@ async fn a_server_proves_who_it_is() {
     let certificate = CertificateDer::from_pem_slice(signed.cert.pem().as_bytes()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(signed.signing_key.serialize_pem().as_bytes()).unwrap();
     #[expect(deprecated, reason = "as in the client")]
-    let tls = ServerConfig::builder_with_provider(ring::default_provider().into())
+    let tls = ServerConfig::builder_with_provider(aws_lc_rs::default_provider().into())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()

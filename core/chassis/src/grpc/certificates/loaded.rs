@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
 use tokio_rustls::rustls::client::{Resumption, WebPkiServerVerifier};
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
@@ -69,7 +69,7 @@ impl Loaded {
         let chain = certificates(CERTIFICATE_FILE, &files.certificate)?;
         let key = PrivateKeyDer::from_pem_slice(&files.key)
             .map_err(|error| format!("{KEY_FILE}: {error}"))?;
-        let (roots, provider) = (Arc::new(roots), Arc::new(ring::default_provider()));
+        let (roots, provider) = (Arc::new(roots), Arc::new(aws_lc_rs::default_provider()));
         let clients =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
                 .build()?;

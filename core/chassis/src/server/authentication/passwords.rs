@@ -9,10 +9,10 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::SHA256_OUTPUT_LEN;
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::SystemRandom;
 use parking_lot::Mutex;
-use ring::digest::SHA256_OUTPUT_LEN;
-use ring::hmac;
-use ring::rand::SystemRandom;
 use tokio::sync::{OnceCell, Semaphore};
 
 use crate::blocking;

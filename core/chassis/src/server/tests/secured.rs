@@ -16,7 +16,7 @@ use rcgen::{
 use tempfile::TempDir;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
@@ -151,7 +151,7 @@ impl Signer {
 impl TlsClient {
     #[expect(deprecated, reason = "what would also stand up to quantum computers needs CMake")]
     fn new() -> Self {
-        Self { provider: ring::default_provider(), certificate: None }
+        Self { provider: aws_lc_rs::default_provider(), certificate: None }
     }
 
     fn with(certificate: &'static str) -> Self {

@@ -13,7 +13,7 @@ use config::values::{Secret, is_given};
 use serde::{Deserialize, Deserializer};
 use tokio_rustls::rustls::SupportedCipherSuite;
 use tokio_rustls::rustls::crypto::SupportedKxGroup;
-use tokio_rustls::rustls::crypto::ring::{ALL_CIPHER_SUITES, kx_group};
+use tokio_rustls::rustls::crypto::aws_lc_rs::{ALL_CIPHER_SUITES, kx_group};
 
 /// Go's names of the cipher suites of TLS 1.3. They are always on.
 const TLS_1_3: [&str; 3] =

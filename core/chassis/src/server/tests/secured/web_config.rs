@@ -3,7 +3,7 @@
 //! Its certificates are of RSA, which the test cannot make, so cipher suites for ECDSA stand in for those for RSA.
 //! Where rustls lacks what Go has, the file is refused by name.
 
-use tokio_rustls::rustls::crypto::ring::{cipher_suite, kx_group};
+use tokio_rustls::rustls::crypto::aws_lc_rs::{cipher_suite, kx_group};
 
 use super::*;
 
