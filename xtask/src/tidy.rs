@@ -4,6 +4,7 @@
 //! and returns what it found, as `file:line: what is wrong; what to do`; only this file reads the tree.
 
 mod arrows;
+mod cycles;
 mod docs;
 mod errors;
 mod lock;
@@ -53,6 +54,7 @@ fn check(root: &Path) -> Result<Vec<String>> {
     };
     let mut breaches = tree::check(&files);
     breaches.extend(sources::check(&files));
+    breaches.extend(cycles::check(&files));
     breaches.extend(docs::check(&files));
     breaches.extend(errors::check(&files));
     breaches.extend(names::check(&files));

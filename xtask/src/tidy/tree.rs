@@ -33,7 +33,7 @@ pub(crate) const TOP_LEVEL: &[&str] = &[
     "xtask",
 ];
 
-const ROLES: &[&str] = &["gateway", "ingester", "querier", "compactor", "ruler"];
+pub(super) const ROLES: &[&str] = &["gateway", "ingester", "querier", "compactor", "ruler"];
 
 /// Modules that roles have in common, each after the names that it must not have: whoever knows one
 /// role finds the way in all. A role without one has no file for it.
