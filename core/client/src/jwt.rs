@@ -3,7 +3,8 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 use aws_lc_rs::signature::{
-    RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RSA_PSS_SHA256, RsaEncoding, RsaKeyPair,
+    KeyPair as _, RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RSA_PSS_SHA256,
+    RsaEncoding, RsaKeyPair,
 };
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
@@ -40,7 +41,7 @@ pub fn sign(
     }
     let signed = [header, &all].map(|it| BASE64_URL_SAFE_NO_PAD.encode(it.to_string())).join(".");
     let key = read_key(pem).map_err(|why| format!("not an RSA key in PEM format: {why}"))?;
-    let mut signature = vec![0; key.public().modulus_len()];
+    let mut signature = vec![0; key.public_modulus_len()];
     key.sign(algorithm, &random, signed.as_bytes(), &mut signature)
         .map_err(|_| "cannot sign with this key")?;
     Ok(format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))
@@ -53,7 +54,7 @@ pub fn sign(
 pub fn certificate_header(pem: &str, includes_chain: bool) -> Result<Value, String> {
     let key =
         read_key(pem).map_err(|why| format!("no unencrypted RSA key in PEM format: {why}"))?;
-    let public = key.public().as_ref();
+    let public = key.public_key().as_ref();
     let mut chain = x509::certificates(pem.as_bytes());
     let leaf = chain.iter().position(|der| der.windows(public.len()).any(|part| part == public));
     chain[..=leaf.ok_or("no certificate matches the private key")?].rotate_right(1);

@@ -113,10 +113,6 @@ impl Parts {
         })
     }
 
-    #[expect(
-        deprecated,
-        reason = "what would also stand up to quantum computers needs CMake and minutes to build"
-    )]
     fn client(&self) -> Result<Arc<ClientConfig>, String> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let verifier = self.verifier()?;

@@ -212,7 +212,6 @@ fn pem_is_read_as_editors_save_it() {
 }
 
 #[test]
-#[expect(deprecated, reason = "the other provider needs CMake to build")]
 fn keys_load_in_every_unencrypted_format() {
     let directory = tempfile::tempdir().unwrap();
     let provider = tokio_rustls::rustls::crypto::aws_lc_rs::default_provider();

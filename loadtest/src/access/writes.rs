@@ -125,7 +125,6 @@ fn with_tls(varve: &Path, folder: &Path) -> anyhow::Result<MeasuredNode> {
     fs::write(&path, "tls_server_config: {cert_file: tls.crt, key_file: tls.key}")?;
     let mut roots = RootCertStore::empty();
     roots.add(made.cert.der().clone())?;
-    #[expect(deprecated, reason = "the node has no other provider either")]
     let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
     let tls = tls.with_safe_default_protocol_versions()?.with_root_certificates(roots);
     let tls = tls.with_no_client_auth();

@@ -37,10 +37,6 @@ pub(super) fn trust(
             None => return Ok(None),
         },
     };
-    #[expect(
-        deprecated,
-        reason = "what would also stand up to quantum computers needs CMake and minutes to build"
-    )]
     let provider = Arc::new(aws_lc_rs::default_provider());
     let config =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();

@@ -169,10 +169,6 @@ impl ClientCertificate {
 }
 
 /// The cipher suites and curves that the settings leave.
-#[expect(
-    deprecated,
-    reason = "what would also stand up to quantum computers needs CMake and minutes to build"
-)]
 fn provider(settings: &TlsServerConfig) -> CryptoProvider {
     let mut provider = aws_lc_rs::default_provider();
     let listed = settings.cipher_suites.iter().flatten();

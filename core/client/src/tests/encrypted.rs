@@ -68,7 +68,6 @@ impl Authority {
 }
 
 /// A server that shows `pair`, and wants a certificate of one of `clients` if there are any.
-#[expect(deprecated, reason = "what would also stand up to quantum computers needs CMake to build")]
 fn server(pair: &Pair, clients: &[&Authority]) -> ServerConfig {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let mut roots = RootCertStore::empty();

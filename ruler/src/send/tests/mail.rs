@@ -117,7 +117,6 @@ fn plain(features: &'static [&'static str]) -> Abilities {
 }
 
 /// A server's side of TLS, and the certificate that clients have to trust.
-#[expect(deprecated, reason = "as the client has it")]
 fn encrypted() -> (TlsAcceptor, String) {
     let params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
     let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();

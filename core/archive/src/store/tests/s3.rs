@@ -185,7 +185,6 @@ async fn a_server_proves_who_it_is() {
         rcgen::CertifiedKey { cert: params.self_signed(&signing_key).unwrap(), signing_key };
     let certificate = CertificateDer::from_pem_slice(signed.cert.pem().as_bytes()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(signed.signing_key.serialize_pem().as_bytes()).unwrap();
-    #[expect(deprecated, reason = "as in the client")]
     let tls = ServerConfig::builder_with_provider(aws_lc_rs::default_provider().into())
         .with_safe_default_protocol_versions()
         .unwrap()

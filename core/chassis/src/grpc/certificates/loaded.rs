@@ -60,7 +60,6 @@ impl Loaded {
         Self::parse(files).map_err(|error| error.to_string())
     }
 
-    #[expect(deprecated, reason = "a provider with post-quantum key exchange needs CMake")]
     fn parse(files: PemFiles) -> Result<Self, Box<dyn Error>> {
         let mut roots = RootCertStore::empty();
         for root in certificates(AUTHORITY_FILE, &files.authority)? {

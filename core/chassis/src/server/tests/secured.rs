@@ -149,7 +149,6 @@ impl Signer {
 }
 
 impl TlsClient {
-    #[expect(deprecated, reason = "what would also stand up to quantum computers needs CMake")]
     fn new() -> Self {
         Self { provider: aws_lc_rs::default_provider(), certificate: None }
     }
