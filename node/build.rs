@@ -7,7 +7,7 @@ use std::{env, fs, io};
 /// Relative to this crate.
 const DOCS: &str = "../docs";
 
-/// The extensions of the files that `src/pages/manual.rs` serves.
+/// The extensions of the files that `src/wiring/pages/manual.rs` serves.
 const EXTENSIONS: [&str; 4] = ["md", "png", "svg", "yaml"];
 
 fn main() -> io::Result<()> {

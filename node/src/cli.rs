@@ -10,16 +10,15 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
-use crate::config::Config;
-use crate::config::prometheus::without_negations;
-use crate::{
+use crate::commands::{
     archive, backup, check, cluster, delete, demo, dev, export, hash_password, import, promql,
     query, recover, routes, rules, run, test, usage, version,
 };
+use crate::config::Config;
+use crate::config::prometheus::without_negations;
 
 mod completions;
 mod manual;
-pub(crate) mod output;
 mod reference;
 pub(crate) mod variables;
 

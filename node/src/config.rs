@@ -13,7 +13,7 @@ pub(crate) mod prometheus;
 pub(crate) mod retention;
 
 use crate::cli::Storage;
-use crate::roles::Target;
+use crate::wiring::roles::Target;
 use flags::Flags;
 use prometheus::PrometheusFlags;
 

@@ -13,34 +13,12 @@
 //! the cluster. A test starts a [`Node`] the same way as the
 //! binary does.
 
-mod archive;
-mod backup;
-mod check;
 mod cli;
-mod cluster;
+mod commands;
 mod config;
-mod dashboard;
-mod delete;
-mod demo;
-mod dev;
-mod export;
-mod hash_password;
-mod import;
-mod pages;
-mod promql;
-mod query;
-mod recover;
-mod reload;
-mod roles;
-mod routes;
-mod rules;
-mod run;
-mod server;
-mod status;
-mod test;
-mod usage;
 mod version;
+mod wiring;
 
 pub use self::config::Config;
 pub use cli::Cli;
-pub use roles::{Node, StartError, StopError, Target};
+pub use wiring::roles::{Node, StartError, StopError, Target};

@@ -14,7 +14,7 @@ const DASHBOARDS: &str = "../deploy/grafana/dashboards";
 /// names that Debian's 1.5 shows on a usual host.
 const METRICS: &str = "../docs/reference/metrics.md";
 const RULES: &str = "../deploy/rules";
-const DEMO: &str = "src/demo/metrics.json";
+const DEMO: &str = "src/commands/demo/metrics.json";
 const NODE_EXPORTER: &str = include_str!("dashboards/node_exporter.txt");
 
 /// Whoever evaluates rules writes this one.

@@ -1,0 +1,154 @@
+//! The problems of a cluster's processes as text, a line each.
+
+use chassis::problems::ProblemKind;
+use ingester::control_plane::overview::{Overview, ProblemOverview, ReplicaState};
+
+/// The most processes that a line names.
+const NAMED_MAX: usize = 3;
+
+/// What makes it unsafe to restart another node, or keeps samples unavailable for a while, so that `--wait` waits for it.
+pub(super) fn of_availability(overview: &Overview) -> Vec<String> {
+    let mut lines = lines(overview.problems.iter().filter(|it| is_of_availability(it, overview)));
+    for node in &overview.nodes {
+        let id = node.node;
+        lines.extend(node.shortage.iter().map(|it| format!("node {id} rejects writes: {it}")));
+        let mut replicas = overview.partitions.iter().flat_map(|partition| &partition.replicas);
+        if node.answers && replicas.any(|it| it.node == id && it.state == ReplicaState::Silent) {
+            // No leader reaches the node, so its own table may lack the address that it has announced.
+            let address: &str = if id == overview.node {
+                "its advertised address, which may differ from the one listed"
+            } else {
+                &node.address
+            };
+            lines.push(format!(
+                "node {id} is running, but leaders cannot reach it at {address}; check the network and its \
+                 --cluster.advertise-address"
+            ));
+        }
+    }
+    let isolated = overview.partitions.iter().filter(|partition| partition.is_leader_isolated);
+    lines.extend(isolated.map(|it| format!("partition {} has no quorum", it.partition)));
+    if overview.lacks_meta_quorum {
+        lines.push("the meta group has no quorum".to_owned());
+    }
+    lines
+}
+
+/// Why archiving is stopped, which `--wait` also waits for.
+pub(super) fn of_archiving(overview: &Overview) -> Vec<String> {
+    let mut lines = lines(overview.problems.iter().filter(|it| stops_archiving(it)));
+    if overview.awaits_archive {
+        lines.push("the cluster is not archiving yet: it is checking --archive.url".to_owned());
+    }
+    let Some(archive) = &overview.archive else { return lines };
+    lines.extend(super::show::one_copy(overview).filter(|_| !archive.is_released));
+    let waiting = archive.waiting_nodes.iter();
+    lines.extend(waiting.map(|id| {
+        format!("node {id} is not archiving yet: it is opening the archive, or waits for its lease")
+    }));
+    let copied = archive.copied_nodes.iter();
+    lines.extend(copied.map(|id| {
+        format!(
+            "node {id} is not archiving: another data directory has its lease; if that one is permanently gone, run \
+             varve archive take-over"
+        )
+    }));
+    lines
+}
+
+fn stops_archiving(problem: &ProblemOverview) -> bool {
+    let kinds =
+        [ProblemKind::ArchiveFailing, ProblemKind::ArchivePaused, ProblemKind::ClusterCopied];
+    kinds.into_iter().any(|kind| problem.is(kind))
+}
+
+/// The other problems. A rolling restart need not wait for them, and may be their remedy.
+pub(super) fn others(overview: &Overview) -> Vec<String> {
+    lines(
+        overview
+            .problems
+            .iter()
+            .filter(|it| !is_of_availability(it, overview) && !stops_archiving(it)),
+    )
+}
+
+fn is_of_availability(problem: &ProblemOverview, overview: &Overview) -> bool {
+    is_cluster_wide(problem)
+        || problem.is(ProblemKind::RestoreInProgress)
+        || problem.is(ProblemKind::RecoveryInProgress)
+        || problem.is(ProblemKind::NodeForgotten) && problem.is_of_node(overview.node)
+}
+
+/// Whether all processes report the same thing, each with the figures of its own last check.
+fn is_cluster_wide(problem: &ProblemOverview) -> bool {
+    problem.is(ProblemKind::WritesRefused) || problem.is(ProblemKind::QuorumLost)
+}
+
+/// Processes with the same problem share a line.
+fn lines<'a>(problems: impl Iterator<Item = &'a ProblemOverview>) -> Vec<String> {
+    let mut groups: Vec<(&ProblemOverview, Vec<&str>)> = Vec::new();
+    for problem in problems {
+        let is_same = |first: &ProblemOverview| {
+            first.kind == problem.kind
+                && (is_cluster_wide(first) || first.message == problem.message)
+        };
+        match groups.iter_mut().find(|(first, _)| is_same(first)) {
+            Some((_, processes)) => processes.push(&problem.process),
+            None => groups.push((problem, vec![problem.process.as_str()])),
+        }
+    }
+    let line = |(first, processes): (&ProblemOverview, Vec<&str>)| {
+        let (named, rest) = processes.split_at(processes.len().min(NAMED_MAX));
+        let more =
+            if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+        format!("{}{more}: {}", named.join(", "), first.message)
+    };
+    groups.into_iter().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::cluster::show;
+    use crate::commands::cluster::tests::cluster;
+
+    fn with(problems: &[(u64, ProblemKind, &str)]) -> Overview {
+        let problem = |(node, kind, message): &(u64, ProblemKind, &str)| ProblemOverview {
+            process: format!("node {node}"),
+            kind: kind.name().to_owned(),
+            message: (*message).to_owned(),
+        };
+        Overview { problems: problems.iter().map(problem).collect(), ..cluster(Vec::new()) }
+    }
+
+    #[test]
+    fn nothing_is_well_while_any_process_has_any_problem() {
+        assert!(show::status(&with(&[])).contains("all is well"));
+        for kind in ProblemKind::ALL {
+            let text = show::status(&with(&[(2, *kind, "the cause")]));
+            assert!(text.contains("see below") && text.ends_with("\nnode 2: the cause"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_restart_waits_only_for_problems_of_availability() {
+        let mut problems =
+            [1, 2, 3, 4, 5].map(|node| (node, ProblemKind::QuorumLost, "lost")).to_vec();
+        problems[1].2 = "lost, by another check";
+        problems.extend([
+            (1, ProblemKind::NodeForgotten, "forgotten"),
+            (6, ProblemKind::NodeForgotten, "forgotten"),
+            (2, ProblemKind::RestoreInProgress, "restoring"),
+            (1, ProblemKind::RetentionStuck, "one cause"),
+            (2, ProblemKind::RetentionStuck, "another"),
+        ]);
+        let overview = with(&problems);
+        let awaited =
+            ["node 1, node 2, node 3 and 2 more: lost", "node 1: forgotten", "node 2: restoring"];
+        assert_eq!(show::amiss(&overview), awaited);
+        assert_eq!(
+            others(&overview),
+            ["node 6: forgotten", "node 1: one cause", "node 2: another"]
+        );
+    }
+}

@@ -1,0 +1,326 @@
+//! A cluster as text.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use ingester::control_plane::overview::{
+    ForwardingOverview, GatewayOverview, NodeOverview, Overview, PartitionOverview,
+    ReplicaOverview, ReplicaState, RulerOverview, Task, Unit,
+};
+
+use super::problems;
+use crate::commands::output::table;
+
+/// A remote storage may be this far behind without anything being amiss: requests wait to be filled, and are tried again.
+const BEHIND_MAX_MS: u64 = 60_000;
+
+/// One line about all, then the nodes, then what is amiss.
+pub(super) fn status(overview: &Overview) -> String {
+    let Overview { cluster, replication_factor, nodes, partitions, .. } = overview;
+    let (level, amiss) = (level(overview), amiss(overview));
+    let advice = || {
+        [released, blocked_move, unscraped, unevaluated].into_iter().filter_map(|it| it(overview))
+    };
+    let lags = |storage: &ForwardingOverview| storage.behind_ms > BEHIND_MAX_MS;
+    let is_well = amiss.is_empty()
+        && overview.problems.is_empty()
+        && advice().next().is_none()
+        && !overview.forwarding.iter().any(|it| lags(it) || it.trouble.is_some());
+    let verdict = if is_well { "all is well" } else { "see below" };
+    let mut text = format!(
+        "cluster {cluster}, feature level {level}: {} nodes, {} partitions, {replication_factor} replicas \
+         each; {verdict}\n\n{}",
+        nodes.len(),
+        partitions.len(),
+        self::nodes(nodes),
+    );
+    // It is no reason to wait with anything, so it is not amiss.
+    let others = problems::others(overview).into_iter().chain(advice());
+    let others = others.chain(few_partitions(overview));
+    for line in amiss.into_iter().chain(others).chain(forwarded(overview)) {
+        // Writing to a string cannot fail.
+        _ = write!(text, "\n{line}");
+    }
+    text
+}
+
+/// The feature level for the headline. That of the overview counts a silent node with the lowest level that it can have,
+/// which would read as a downgrade.
+fn level(overview: &Overview) -> String {
+    match overview.nodes.iter().filter(|node| node.answers).map(|node| node.level).min() {
+        Some(level) if level > overview.level => format!("{level} on responding nodes"),
+        Some(_) | None => overview.level.to_string(),
+    }
+}
+
+/// What keeps a cluster from being as it should, a line each.
+pub(super) fn amiss(overview: &Overview) -> Vec<String> {
+    let mut lines = problems::of_availability(overview);
+    for node in &overview.nodes {
+        if !node.answers {
+            lines.push(format!("node {} is not responding", node.node));
+        }
+        if node.drains {
+            lines.push(drain(overview, node));
+        }
+        if let Some(ahead_s) = node.clock_ahead_s {
+            let (id, seconds) = (node.node, ahead_s.unsigned_abs());
+            let side = if ahead_s < 0 { "behind" } else { "ahead of" };
+            lines.push(format!(
+                "the clock of node {id} is {seconds} s {side} most others; the node leads no partitions until \
+                 the clock is corrected"
+            ));
+        }
+    }
+    for partition in &overview.partitions {
+        let id = partition.partition;
+        if let Some(origin) = partition.made_from {
+            lines.push(format!("half of partition {origin} is moving to partition {id}"));
+            continue;
+        }
+        if partition.replicas.iter().all(|replica| replica.state != ReplicaState::Leads) {
+            lines.push(format!("partition {id} has no leader"));
+        }
+        if partition.is_moving() {
+            lines.push(format!("partition {id} is being copied"));
+        }
+        for ReplicaOverview { node, .. } in partition.replicas.iter().filter(|it| it.has_reverted) {
+            lines.push(format!(
+                "node {node} has lost entries of partition {id} that it had acknowledged; its \
+                 replica is replaced by a new copy"
+            ));
+        }
+        let lags = |replica: &&ReplicaOverview| replica.state == ReplicaState::Lags;
+        for ReplicaOverview { node, is_straggler, .. } in partition.replicas.iter().filter(lags) {
+            lines.push(if *is_straggler {
+                format!(
+                    "node {node} has been lagging on partition {id} for a long time; if this persists, add a \
+                     node that can host it"
+                )
+            } else {
+                format!("node {node} is catching up on partition {id}")
+            });
+        }
+    }
+    lines.extend(too_few(overview));
+    lines.extend(problems::of_archiving(overview));
+    lines
+}
+
+/// The state of a node's drain, and the next step once it is complete.
+fn drain(overview: &Overview, node: &NodeOverview) -> String {
+    let id = node.node;
+    // The node's own count omits the replicas that are still leaving it.
+    let mut replicas = overview.partitions.iter().flat_map(|partition| &partition.replicas);
+    if replicas.any(|replica| replica.node == id) {
+        return format!("node {id} is draining");
+    }
+    let stop = if node.answers { "stop it, then " } else { "" };
+    format!("node {id} is drained; to remove it, {stop}run varve cluster forget {id}")
+}
+
+/// What there is to say when the archive is in the folder of one of several nodes.
+pub(super) fn one_copy(overview: &Overview) -> Option<String> {
+    overview.lone_archive_node().map(|node| {
+        if overview.nodes.iter().all(|known| known.node != node) {
+            return "the node that had the archive has left, and archiving is paused; run varve archive move with the \
+                    location of a copy, or varve archive release to give up all archived days"
+                .to_owned();
+        }
+        format!(
+            "the archive has one copy, in the data directory of node {node}, and archiving is paused; move it to \
+             a store that all nodes can reach: varve archive move URL"
+        )
+    })
+}
+
+/// An operator has chosen to run with a paused archive, so nothing waits for it.
+fn released(overview: &Overview) -> Option<String> {
+    let text = one_copy(overview)
+        .filter(|_| overview.archive.as_ref().is_some_and(|it| it.is_released))?;
+    Some(format!("{text}; until then, newer samples are deleted without rollups when they expire"))
+}
+
+/// A rolling restart may be its remedy, so nothing waits for it.
+fn blocked_move(overview: &Overview) -> Option<String> {
+    let archive = overview.archive.as_ref()?;
+    let to = archive.moves_to.as_deref().unwrap_or("--archive.url");
+    Some(format!("the archive cannot move to {to}: {}", archive.failure.as_ref()?))
+}
+
+/// What there is to say when gateways have scrape jobs that are not executed, or not by all.
+pub(super) fn unscraped(overview: &Overview) -> Option<String> {
+    let scraping = overview.scraping.as_ref()?;
+    if !scraping.is_enabled {
+        let gateways = names(&scraping.gateways);
+        return Some(format!(
+            "the cluster does not execute the scrape jobs of {gateways}: an older version created it, and other \
+             servers may be scraping its targets. To enable: varve cluster enable scraping"
+        ));
+    }
+    (!scraping.agrees()).then(|| {
+        let mut jobs: BTreeMap<&str, Vec<GatewayOverview>> = BTreeMap::new();
+        for gateway in &scraping.gateways {
+            jobs.entry(&gateway.jobs).or_default().push(gateway.clone());
+        }
+        let sets: Vec<String> = jobs.values().map(|gateways| names(gateways)).collect();
+        format!(
+            "gateways have different scrape jobs, and some targets may not be scraped: {}. Give them the same \
+             configuration files",
+            sets.join("; ")
+        )
+    })
+}
+
+/// What there is to say when there are rules that nobody evaluates.
+pub(super) fn unevaluated(overview: &Overview) -> Option<String> {
+    let rules = overview.rules.as_ref().filter(|rules| !rules.is_enabled)?;
+    let rulers: Vec<&str> = rules.rulers.iter().map(|ruler| &*ruler.name).collect();
+    let rulers = if rulers.is_empty() { "its nodes".to_owned() } else { rulers.join(", ") };
+    Some(format!(
+        "the cluster does not evaluate the rules of {rulers}: an older version created it, and other servers \
+         may be evaluating them. To enable: varve cluster enable rules"
+    ))
+}
+
+/// A hint for a cluster that has outgrown its partitions. It is healthy all the same.
+fn few_partitions(overview: &Overview) -> Option<String> {
+    let nodes = overview.nodes.iter().filter(|node| node.answers && !node.drains).count();
+    let (partitions, wanted) =
+        (overview.partitions.len(), ingester::Config::default_partitions(nodes));
+    // Below 1.5 partitions per node, most nodes lead one or none.
+    let is_few = nodes > 1 && 2 * partitions < 3 * nodes;
+    (is_few && (1..wanted as usize).contains(&partitions)).then(|| {
+        format!(
+            "hint: {partitions} partitions are too few to balance the load of {nodes} nodes. To get two per node: \
+             varve cluster split --to={wanted}"
+        )
+    })
+}
+
+/// Who evaluates rules, now that the cluster does.
+pub(super) fn rules(overview: &Overview) -> String {
+    let ruler = |ruler: &RulerOverview| format!("{} ({})", ruler.name, ruler.units);
+    let rulers = overview.rules.iter().flat_map(|rules| &rules.rulers);
+    let rulers: Vec<String> = rulers.map(ruler).collect();
+    if rulers.is_empty() {
+        return "no ruler has rules in its configuration file yet".to_owned();
+    }
+    format!("rule groups are shared by {}", rulers.join(", "))
+}
+
+/// Who scrapes, now that the cluster does.
+pub(super) fn scraping(overview: &Overview) -> String {
+    match &overview.scraping {
+        None => "no gateway has scrape jobs in its configuration file yet".to_owned(),
+        Some(scraping) => {
+            format!("targets are shared by {}", names(&scraping.gateways))
+        }
+    }
+}
+
+/// A line for each remote storage: how far behind it is, and why.
+fn forwarded(overview: &Overview) -> impl Iterator<Item = String> {
+    overview.forwarding.iter().map(|ForwardingOverview { storage, behind_ms, trouble }| {
+        match (behind_ms / 1_000, trouble) {
+            (0, None) => format!("the remote storage {storage} is up to date"),
+            (seconds, None) => format!("the remote storage {storage} is {seconds} s behind"),
+            (seconds, Some(trouble)) => {
+                format!("the remote storage {storage} is {seconds} s behind: {trouble}")
+            }
+        }
+    })
+}
+
+/// Who gets a copy, now that the cluster forwards.
+pub(super) fn forwarding(overview: &Overview) -> String {
+    let storages = overview.forwarding.iter().map(|it| &*it.storage).collect::<Vec<_>>();
+    match storages.is_empty() {
+        true => "no ingester has remote_write in its configuration file yet".to_owned(),
+        false => format!("samples are forwarded to {}", storages.join(", ")),
+    }
+}
+
+fn names(gateways: &[GatewayOverview]) -> String {
+    gateways.iter().map(|gateway| &*gateway.name).collect::<Vec<_>>().join(", ")
+}
+
+/// What there is to say when partitions have fewer replicas than they should. Those on a node that was given up do
+/// not count.
+fn too_few(overview: &Overview) -> Option<String> {
+    let wanted = usize::from(overview.replication_factor);
+    let counts = |replica: &&ReplicaOverview| {
+        replica.state != ReplicaState::Leaves
+            && overview.nodes.iter().any(|node| node.node == replica.node)
+    };
+    let lacks = |partition: &&PartitionOverview| {
+        partition.made_from.is_none() && partition.replicas.iter().filter(counts).count() < wanted
+    };
+    let lacking = overview.partitions.iter().filter(lacks).count();
+    (lacking > 0).then(|| {
+        format!(
+            "{lacking} partitions have fewer than {wanted} replicas; if this persists, add a node, or keep fewer \
+             replicas: varve cluster set-replication"
+        )
+    })
+}
+
+/// A line for each node.
+pub(super) fn nodes(nodes: &[NodeOverview]) -> String {
+    let row = |node: &NodeOverview| {
+        let state = match node {
+            NodeOverview { answers: false, .. } => "silent",
+            NodeOverview { drains: true, .. } => "drains",
+            _ => "serves",
+        };
+        let or_dash = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
+        vec![
+            node.node.to_string(),
+            or_dash(&node.address),
+            or_dash(&node.zone),
+            if node.answers { node.level.to_string() } else { "-".to_owned() },
+            state.to_owned(),
+            node.replicas.to_string(),
+            node.leads.to_string(),
+        ]
+    };
+    let heads = ["NODE", "ADDRESS", "ZONE", "LEVEL", "STATE", "REPLICAS", "LEADS"];
+    table(&heads, nodes.iter().map(row))
+}
+
+/// A line for each partition.
+pub(super) fn partitions(partitions: &[PartitionOverview]) -> String {
+    let row = |partition: &PartitionOverview| {
+        let replicas = partition.replicas.iter().map(|replica| {
+            let word = match replica.state {
+                ReplicaState::Leads => return format!("{}*", replica.node),
+                ReplicaState::Follows => return replica.node.to_string(),
+                ReplicaState::Lags => "lags",
+                ReplicaState::Joins => "joins",
+                ReplicaState::Leaves => "leaves",
+                ReplicaState::Silent => "silent",
+            };
+            let percent = replica.copied_percent.map(|percent| format!(", {percent} % copied"));
+            format!("{} ({word}{})", replica.node, percent.unwrap_or_default())
+        });
+        let replicas = replicas.collect::<Vec<_>>().join(", ");
+        vec![partition.partition.to_string(), partition.series.to_string(), replicas]
+    };
+    table(&["PARTITION", "SERIES", "NODES"], partitions.iter().map(row))
+}
+
+/// A line for each thing that takes a while.
+pub(super) fn tasks(tasks: &[Task]) -> String {
+    let row = |Task { task, unit, done, total, .. }: &Task| {
+        let unit = match unit {
+            Unit::Entries => "entries",
+            Unit::Partitions => "partitions",
+            Unit::Bytes => "bytes",
+        };
+        vec![task.clone(), format!("{done} of {total} {unit}")]
+    };
+    table(&["TASK", "DONE"], tasks.iter().map(row))
+}
+
+#[cfg(test)]
+mod tests;

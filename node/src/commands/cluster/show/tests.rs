@@ -1,0 +1,212 @@
+//! The text for clusters in various states.
+
+use expect_test::expect;
+
+use ingester::control_plane::overview::{ArchiveOverview, RulesOverview, ScrapingOverview};
+
+use super::*;
+use crate::commands::cluster::tests::{cluster, partition};
+
+fn overview() -> Overview {
+    let node = |node, answers| NodeOverview {
+        node,
+        address: format!("n{node}:9095"),
+        zone: String::new(),
+        level: 2,
+        answers,
+        drains: false,
+        replicas: 1,
+        leads: usize::from(answers),
+        clock_ahead_s: None,
+        shortage: None,
+    };
+    let replicas = [(1, ReplicaState::Leads), (12, ReplicaState::Silent)];
+    Overview {
+        replication_factor: 2,
+        nodes: vec![node(1, true), node(12, false)],
+        ..cluster(vec![partition(0, &replicas)])
+    }
+}
+
+#[test]
+fn an_archive_with_one_copy_is_shown() {
+    let archive = Some(ArchiveOverview { node: Some(12), ..ArchiveOverview::default() });
+    let mut overview = Overview { archive, ..overview() };
+    let line =
+        "\nthe archive has one copy, in the data directory of node 12, and archiving is paused;";
+    assert!(status(&overview).contains(line), "{}", status(&overview));
+    overview.nodes.truncate(1);
+    assert!(!status(&overview).contains(line), "a node alone has no other place");
+}
+
+#[test]
+fn scrape_jobs_that_are_not_executed_are_shown_with_the_remedy() {
+    let gateway = |(name, jobs): (&str, &str)| GatewayOverview {
+        name: name.to_owned(),
+        jobs: jobs.to_owned(),
+    };
+    let shown = |is_enabled, jobs: [&str; 3]| {
+        let gateways = ["a:9009", "b:9009", "c:9009"].into_iter().zip(jobs).map(gateway);
+        let scraping = ScrapingOverview { is_enabled, gateways: gateways.collect() };
+        unscraped(&Overview { scraping: Some(scraping), ..overview() })
+    };
+    assert_eq!(shown(true, ["1", "1", "1"]), None);
+    let text = shown(false, ["1", "1", "1"]).unwrap();
+    assert!(text.contains("the scrape jobs of a:9009, b:9009, c:9009: an older"), "{text}");
+    assert!(text.ends_with("varve cluster enable scraping"), "{text}");
+    let text = shown(true, ["1", "2", "1"]).unwrap();
+    assert!(text.contains("scraped: a:9009, c:9009; b:9009. Give"), "{text}");
+    assert_eq!(unscraped(&overview()), None, "nobody has any");
+}
+
+#[test]
+fn rules_that_nobody_evaluates_are_shown_with_the_remedy() {
+    let with = |is_enabled, names: &[&str]| {
+        let ruler = |name: &&str| RulerOverview { name: (*name).to_owned(), units: 3 };
+        let rulers = names.iter().map(ruler).collect();
+        Overview { rules: Some(RulesOverview { is_enabled, rulers }), ..overview() }
+    };
+    let shown = with(true, &["a:9009", "b:9009"]);
+    assert_eq!(unevaluated(&shown), None);
+    assert_eq!(rules(&shown), "rule groups are shared by a:9009 (3), b:9009 (3)");
+    let text = status(&with(false, &["a:9009"]));
+    assert!(text.contains("does not evaluate the rules of a:9009: an older version"), "{text}");
+    assert!(text.ends_with("varve cluster enable rules"), "{text}");
+    assert_eq!(unevaluated(&overview()), None, "nobody has any");
+}
+
+#[test]
+fn remote_storages_are_shown_with_what_keeps_them() {
+    let storage = |storage: &str, behind_ms, trouble: Option<&str>| ForwardingOverview {
+        storage: storage.to_owned(),
+        behind_ms,
+        trouble: trouble.map(str::to_owned),
+    };
+    let mut overview = overview();
+    (overview.nodes, overview.partitions) = (Vec::new(), Vec::new());
+    overview.forwarding = vec![storage("a", 900, None), storage("b", 5_900, None)];
+    let text = status(&overview);
+    let lines = "\nthe remote storage a is up to date\nthe remote storage b is 5 s behind";
+    assert!(text.contains("all is well") && text.ends_with(lines), "{text}");
+    overview.forwarding = vec![storage("a", 0, Some("no route to host"))];
+    let text = status(&overview);
+    let line = "\nthe remote storage a is 0 s behind: no route to host";
+    assert!(text.contains("see below") && text.ends_with(line), "{text}");
+    assert_eq!(forwarding(&overview), "samples are forwarded to a");
+}
+
+#[test]
+fn a_cluster_is_shown_with_what_is_amiss() {
+    expect![[r#"
+        cluster 7e0c, feature level 2: 2 nodes, 1 partitions, 2 replicas each; see below
+
+        NODE  ADDRESS   ZONE  LEVEL  STATE   REPLICAS  LEADS
+        1     n1:9095   -     2      serves  1         1
+        12    n12:9095  -     -      silent  1         0
+        node 12 is not responding"#]]
+    .assert_eq(&status(&overview()));
+}
+
+#[test]
+fn a_cluster_with_more_nodes_than_partitions_is_well_and_gets_a_hint() {
+    let mut overview = Overview { replication_factor: 1, ..overview() };
+    overview.partitions[0].replicas.pop();
+    assert_eq!(few_partitions(&overview), None, "a silent node does not count");
+    overview.nodes[1].answers = true;
+    let text = status(&overview);
+    assert!(text.contains("all is well") && text.ends_with("cluster split --to=4"), "{text}");
+    assert!(amiss(&overview).is_empty(), "--wait does not wait for it");
+    overview.nodes[1].drains = true;
+    assert_eq!(few_partitions(&overview), None, "nor does a draining one");
+}
+
+#[test]
+fn the_hint_starts_below_three_partitions_for_two_nodes() {
+    let has_hint = |nodes: usize, partitions: u32| {
+        let partitions = (0..partitions).map(|id| partition(id, &[])).collect();
+        let nodes = vec![overview().nodes.remove(0); nodes];
+        few_partitions(&Overview { nodes, ..cluster(partitions) }).is_some()
+    };
+    assert_eq!([3, 4, 5, 6].map(|nodes| has_hint(nodes, 6)), [false, false, true, true]);
+    assert!(!has_hint(1, 1), "a single node has nothing to balance");
+}
+
+#[test]
+fn a_silent_node_does_not_lower_the_level_in_the_headline() {
+    let mut overview = overview();
+    overview.nodes[0].level = 10;
+    assert!(status(&overview).contains("feature level 10 on responding nodes: "));
+    overview.nodes[1].answers = true;
+    assert!(status(&overview).contains("feature level 2: "), "an older node does");
+}
+
+#[test]
+fn a_drained_node_is_shown_with_the_next_step() {
+    let mut overview = Overview { replication_factor: 1, ..overview() };
+    (overview.nodes[1].drains, overview.nodes[1].replicas) = (true, 0);
+    assert_eq!(amiss(&overview)[1], "node 12 is draining");
+    overview.partitions[0].replicas.pop();
+    let text = "node 12 is drained; to remove it, run varve cluster forget 12";
+    assert_eq!(amiss(&overview), ["node 12 is not responding", text]);
+    overview.nodes[1].answers = true;
+    assert_eq!(amiss(&overview), [text.replace("run", "stop it, then run")]);
+}
+
+#[test]
+fn the_node_that_is_asked_does_not_blame_an_address_that_may_be_outdated() {
+    let mut overview = overview();
+    overview.nodes[1].answers = true;
+    assert!(amiss(&overview)[0].contains("cannot reach it at n12:9095;"));
+    overview.node = 12;
+    assert!(amiss(&overview)[0].contains("cannot reach it at its advertised address"));
+}
+
+#[test]
+fn a_clock_that_is_wrong_is_named() {
+    let mut overview = overview();
+    overview.nodes.truncate(1);
+    overview.nodes[0].clock_ahead_s = Some(-540);
+    let text = "the clock of node 1 is 540 s behind most others; the node leads no partitions until \
+         the clock is corrected";
+    assert_eq!(amiss(&overview)[0], text);
+}
+
+#[test]
+fn a_partition_is_shown_with_its_nodes() {
+    expect![[r#"
+        PARTITION  SERIES  NODES
+        0          1000    1*, 12 (silent)"#]]
+    .assert_eq(&partitions(&overview().partitions));
+    let mut partition = overview().partitions.remove(0);
+    let copy = &mut partition.replicas[1];
+    (copy.state, copy.copied_percent) = (ReplicaState::Joins, Some(38));
+    assert!(partitions(&[partition]).ends_with("1*, 12 (joins, 38 % copied)"));
+}
+
+#[test]
+fn nothing_is_well_before_all_replicas_are_there_and_have_everything() {
+    let mut overview = overview();
+    overview.nodes[1].answers = true;
+    overview.partitions[0].replicas[1].state = ReplicaState::Lags;
+    assert_eq!(amiss(&overview), ["node 12 is catching up on partition 0"]);
+    overview.partitions[0].replicas[1].is_straggler = true;
+    let text = "node 12 has been lagging on partition 0 for a long time; if this persists, add a node that \
+         can host it";
+    assert_eq!(amiss(&overview), [text]);
+    overview.partitions[0].replicas[1].state = ReplicaState::Follows;
+    assert!(amiss(&overview).is_empty());
+    overview.partitions[0].replicas[1].has_reverted = true;
+    let text = "node 12 has lost entries of partition 0 that it had acknowledged; its replica \
+         is replaced by a new copy";
+    assert_eq!(amiss(&overview), [text]);
+    overview.partitions[0].replicas[1].has_reverted = false;
+    // As after `varve cluster forget 12`: first it is off the list, then the partition gives it up.
+    overview.nodes.pop();
+    let text = "1 partitions have fewer than 2 replicas; if this persists, add a node, or keep \
+         fewer replicas: varve cluster set-replication";
+    assert_eq!(amiss(&overview), [text]);
+    overview.partitions[0].replicas.pop();
+    assert_eq!(amiss(&overview), [text]);
+    overview.replication_factor = 1;
+    assert!(amiss(&overview).is_empty());
+}

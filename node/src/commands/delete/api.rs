@@ -1,0 +1,193 @@
+//! The client of the delete routes below `/api/v1/admin/tsdb`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use model::{Labels, TimestampMs};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use sources::varve::CALLER_HEADER;
+use tokio::runtime::Runtime;
+use transfer::endpoint::HttpEndpoint;
+use url::form_urlencoded;
+
+use crate::commands::server::{Response, Server, exchange, seconds};
+
+/// A preview may take as long as a query.
+const TIMEOUT: Duration = Duration::from_secs(150);
+
+const EXAMPLES_MAX: usize = 3;
+
+#[derive(Debug)]
+pub(super) struct DeleteApi {
+    endpoint: HttpEndpoint,
+    runtime: Runtime,
+}
+
+/// Both ends are inclusive, and `None` is unbounded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Bounds {
+    pub(super) start_ms: Option<TimestampMs>,
+    pub(super) end_ms: Option<TimestampMs>,
+}
+
+/// The ingesters' or a tier's part of a delete. Not every place has every count.
+#[derive(Debug, Deserialize)]
+pub(super) struct Counts {
+    pub(super) series: Option<u64>,
+    pub(super) samples: Option<u64>,
+    pub(super) days: Option<u64>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Locations {
+    pub(super) ingesters: Counts,
+    pub(super) tiers: BTreeMap<String, Counts>,
+    #[serde(default)]
+    pub(super) files: u64,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Preview {
+    pub(super) tenant: String,
+    pub(super) range: Bounds,
+    pub(super) requested_range: Bounds,
+    pub(super) series: u64,
+    #[serde(flatten)]
+    pub(super) locations: Locations,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Receipt {
+    pub(super) id: u64,
+    pub(super) state: String,
+    pub(super) tenant: String,
+    pub(super) user: String,
+    pub(super) selectors: Vec<String>,
+    pub(super) whole_tenant: bool,
+    pub(super) range: Bounds,
+    pub(super) requested_range: Bounds,
+    pub(super) requested_ms: TimestampMs,
+    pub(super) purge_at_ms: TimestampMs,
+    pub(super) ended_ms: Option<TimestampMs>,
+    pub(super) waiting_for: Option<String>,
+    pub(super) purged: Locations,
+    pub(super) not_deleted: Vec<String>,
+}
+
+impl Preview {
+    pub(super) fn is_widened(&self) -> bool {
+        self.range != self.requested_range
+    }
+}
+
+pub(super) fn parse<T: DeserializeOwned>(json: &Value) -> anyhow::Result<T> {
+    T::deserialize(json).context("the node sent a response that this version does not recognize")
+}
+
+impl DeleteApi {
+    pub(super) fn new(server: &Server, tenant: Option<&str>) -> anyhow::Result<Self> {
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let runtime = runtime.context("failed to start the async runtime")?;
+        Ok(Self { endpoint: server.endpoint(tenant, runtime.handle())?, runtime })
+    }
+
+    /// The node's URL, without a password.
+    pub(super) fn url(&self) -> String {
+        self.endpoint.shown("")
+    }
+
+    /// A few of the previewed series, without those of query sources.
+    pub(super) fn examples(
+        &self,
+        selectors: &[&str],
+        preview: &Preview,
+    ) -> anyhow::Result<Vec<Labels>> {
+        if preview.series == 0 {
+            return Ok(Vec::new());
+        }
+        let selectors = if selectors.is_empty() { &[r#"{__name__!=""}"#][..] } else { selectors };
+        let query = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(selectors.iter().map(|selector| ("match[]", *selector)))
+            .append_pair("start", &seconds(preview.range.start_ms.unwrap_or(0)))
+            .extend_pairs(preview.range.end_ms.map(|ms| ("end", seconds(ms))))
+            .append_pair("limit", &EXAMPLES_MAX.to_string())
+            .finish();
+        let path = format!("/api/v1/series?{query}");
+        let mut request = self.endpoint.request(Method::GET, &path, bytes::Bytes::new());
+        request.headers.insert(CALLER_HEADER, HeaderValue::from_static("varve-delete"));
+        let sent = exchange(&self.endpoint.client, request, self.url(), TIMEOUT, "check --url");
+        let series: Vec<BTreeMap<String, String>> = self.runtime.block_on(sent)?.data()?;
+        Ok(series.into_iter().map(Labels::from_pairs).collect())
+    }
+
+    pub(super) fn receipts(&self) -> anyhow::Result<Value> {
+        self.send(Method::GET, "deletes", &[])?.data()
+    }
+
+    pub(super) fn receipt(&self, id: u64) -> anyhow::Result<Value> {
+        self.send(Method::GET, &format!("deletes/{id}"), &[])?.data()
+    }
+
+    pub(super) fn preview(&self, route: &str, form: &[(&str, String)]) -> anyhow::Result<Value> {
+        self.propose(route, &[form, &[("dry_run", "true".to_owned())]].concat())?.data()
+    }
+
+    /// Returns the id of the new delete.
+    pub(super) fn create(&self, route: &str, form: &[(&str, String)]) -> anyhow::Result<u64> {
+        let location = self.propose(route, form)?.location;
+        let id = location.and_then(|path| path.rsplit('/').next()?.parse().ok());
+        id.context("the delete was accepted, but the response has no id; see `varve delete ls`")
+    }
+
+    fn propose(&self, route: &str, form: &[(&str, String)]) -> anyhow::Result<Response> {
+        // Fails unless the server is Varve. Prometheus and VictoriaMetrics would ignore `dry_run`, and delete without an undo.
+        parse::<Vec<Receipt>>(&self.receipts()?)?;
+        self.send(Method::POST, route, form)
+    }
+
+    /// Returns only a successful response.
+    pub(super) fn send(
+        &self,
+        method: Method,
+        route: &str,
+        form: &[(&str, String)],
+    ) -> anyhow::Result<Response> {
+        let path = format!("/api/v1/admin/tsdb/{route}");
+        let hint = if method == Method::GET {
+            "is a node running there (--url)?"
+        } else {
+            "`varve delete ls` shows whether the request took effect"
+        };
+        let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
+        let mut request = self.endpoint.request(method, &path, body.into());
+        let content_type = HeaderValue::from_static("application/x-www-form-urlencoded");
+        request.headers.insert(header::CONTENT_TYPE, content_type);
+        let sent =
+            exchange(&self.endpoint.client, request, self.endpoint.shown(&path), TIMEOUT, hint);
+        let response = self.runtime.block_on(sent)?;
+        if response.status.is_success() {
+            return Ok(response);
+        }
+        let envelope: Value = serde_json::from_str(&response.text).unwrap_or_default();
+        let reason = match (response.status, envelope["error"].as_str()) {
+            (_, Some("admin APIs disabled")) => "start the node with --web.enable-admin-api",
+            _ if response.text.contains("needs one X-Scope-OrgID") => {
+                "tenancy is enabled: name the tenant with --tenant"
+            }
+            (StatusCode::UNAUTHORIZED, None) => "check --http.config.file and --tenant",
+            (StatusCode::NOT_FOUND, _) if route == "deletes" => {
+                "--url must be a Varve node with the querier role and a version that supports deletes"
+            }
+            (_, error) => error.unwrap_or(response.text.trim()),
+        };
+        bail!("{} returned {}: {reason:.1000}", response.url, response.status)
+    }
+}

@@ -1,0 +1,202 @@
+//! A client for Prometheus' query API, of Varve or of another system.
+
+use std::time::Duration;
+
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use bytes::Bytes;
+use clap::Args;
+use client::ClientRequest;
+use config::parse_duration;
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
+use sources::varve::CALLER_HEADER;
+use tokio::runtime::Handle;
+use transfer::endpoint::HttpEndpoint;
+use url::form_urlencoded;
+
+use super::parse_pair;
+use super::result::ApiResult;
+use super::times::{RangeSteps, Times};
+use crate::commands::server::{Response, Server, exchange, seconds};
+
+/// How much of an unexpected response is shown.
+const EXCERPT_CHARS_MAX: usize = 200;
+
+/// How Varve is queried.
+#[derive(Debug, Args)]
+pub(super) struct RequestFlags {
+    /// Extra parameter for Varve, such as `dedup=false` or `partial_response=true`. Can be repeated.
+    #[arg(long = "param", value_name = "NAME=VALUE", value_parser = parse_pair)]
+    parameters: Vec<(String, String)>,
+    /// Read only the data that the cluster stores, without its sources and `query.labels`.
+    #[arg(long)]
+    pub(super) local: bool,
+    /// How long to wait for a response.
+    #[arg(long, default_value = "150s", value_name = "DURATION", value_parser = parse_duration)]
+    pub(super) timeout: Duration,
+    /// Tenant to query.
+    #[arg(long, value_name = "TENANT")]
+    tenant: Option<String>,
+    #[command(flatten)]
+    server: Server,
+}
+
+/// A server with the query API.
+#[derive(Debug)]
+pub(super) struct ApiClient<'a> {
+    pub(super) endpoint: HttpEndpoint,
+    pub(super) parameters: &'a [(String, String)],
+    pub(super) timeout: Duration,
+    /// For errors: what to check if there is no response, and the flag for credentials.
+    pub(super) url_hint: &'static str,
+    pub(super) credentials_flag: &'static str,
+}
+
+/// A successful response.
+#[derive(Debug)]
+pub(super) struct ApiResponse<T> {
+    pub(super) data: T,
+    /// Warnings and infos, each with its prefix.
+    pub(super) annotations: Vec<String>,
+    pub(super) body: String,
+}
+
+/// Why there is no result.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum QueryError {
+    /// The server cannot parse or evaluate the expression.
+    #[error("{0}")]
+    Rejected(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+#[derive(Debug, Deserialize)]
+struct Envelope<T> {
+    data: Option<T>,
+    error: Option<String>,
+    warnings: Option<Vec<String>>,
+    infos: Option<Vec<String>>,
+}
+
+impl<'a> ApiClient<'a> {
+    pub(super) fn varve(flags: &'a RequestFlags, runtime: &Handle) -> anyhow::Result<Self> {
+        let mut endpoint = flags.server.endpoint(flags.tenant.as_deref(), runtime)?;
+        if flags.local {
+            endpoint.headers.insert(CALLER_HEADER, HeaderValue::from_static("varve-query"));
+        }
+        Ok(Self {
+            endpoint,
+            parameters: &flags.parameters,
+            timeout: flags.timeout,
+            url_hint: "check --url and --timeout",
+            credentials_flag: "--http.config.file",
+        })
+    }
+
+    pub(super) async fn query(
+        &self,
+        expression: &str,
+        times: Times,
+    ) -> Result<ApiResponse<ApiResult>, QueryError> {
+        let (path, times) = match times {
+            Times::Instant(at) => ("/api/v1/query", Vec::from_iter(at.map(|ms| ("time", ms)))),
+            Times::Range(RangeSteps { start_ms, end_ms, step_ms }) => (
+                "/api/v1/query_range",
+                vec![("start", start_ms), ("end", end_ms), ("step", step_ms)],
+            ),
+        };
+        let form = self.form(Some(("query", expression)), &times);
+        self.send(path, self.post(path, form)).await
+    }
+
+    /// A request with a form as its body.
+    pub(super) fn post(&self, path: &str, form: String) -> ClientRequest {
+        let mut request = self.endpoint.request(Method::POST, path, form.into());
+        request.headers.insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("application/x-www-form-urlencoded"),
+        );
+        request
+    }
+
+    /// `name` must need no escaping.
+    pub(super) async fn label_values(
+        &self,
+        name: &str,
+        selector: Option<&str>,
+        steps: RangeSteps,
+    ) -> Result<Vec<String>, QueryError> {
+        let path = format!("/api/v1/label/{name}/values");
+        let form = self.form(
+            selector.map(|it| ("match[]", it)),
+            &[("start", steps.start_ms), ("end", steps.end_ms)],
+        );
+        let request = self.endpoint.request(Method::GET, &format!("{path}?{form}"), Bytes::new());
+        Ok(self.send(&path, request).await?.data)
+    }
+
+    /// Varve's sources and their endpoints.
+    pub(super) async fn sources(&self) -> Result<Value, QueryError> {
+        let path = "/api/v1/status/sources";
+        Ok(self.send(path, self.endpoint.request(Method::GET, path, Bytes::new())).await?.data)
+    }
+
+    pub(super) fn form(&self, text: Option<(&str, &str)>, times: &[(&str, i64)]) -> String {
+        let times = times.iter().map(|(name, ms)| (*name, seconds(*ms)));
+        form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(text)
+            .extend_pairs(times)
+            .extend_pairs(self.parameters)
+            .finish()
+    }
+
+    pub(super) async fn send<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        request: ClientRequest,
+    ) -> Result<ApiResponse<T>, QueryError> {
+        let sent = exchange(
+            &self.endpoint.client,
+            request,
+            self.endpoint.shown(path),
+            self.timeout,
+            self.url_hint,
+        );
+        let response = sent.await.map_err(|error| QueryError::Failed(format!("{error:#}")))?;
+        if !response.status.is_success() {
+            return Err(self.error(&response));
+        }
+        let Ok(Envelope { data: Some(data), error: None, warnings, infos }) =
+            serde_json::from_str::<Envelope<T>>(&response.text)
+        else {
+            return Err(self.error(&response));
+        };
+        let warnings = warnings.into_iter().flatten().map(|text| format!("warning: {text}"));
+        let infos = infos.into_iter().flatten().map(|text| format!("info: {text}"));
+        Ok(ApiResponse { data, annotations: warnings.chain(infos).collect(), body: response.text })
+    }
+
+    pub(super) fn error(&self, Response { url, status, text, .. }: &Response) -> QueryError {
+        let envelope = serde_json::from_str::<Envelope<IgnoredAny>>(text).ok();
+        let reason = match (*status, envelope.and_then(|it| it.error)) {
+            (StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY, Some(error)) => {
+                return QueryError::Rejected(error);
+            }
+            (StatusCode::UNAUTHORIZED, error) => {
+                let error = error.map(|it| it + "; ").unwrap_or_default();
+                format!(
+                    "{error}check the tenant, and provide credentials with {}",
+                    self.credentials_flag
+                )
+            }
+            (_, Some(error)) => error,
+            (_, None) => {
+                let excerpt: String = text.trim().chars().take(EXCERPT_CHARS_MAX).collect();
+                format!("not a response of Prometheus' query API: {excerpt:?}")
+            }
+        };
+        QueryError::Failed(format!("{url} returned {status}: {reason}"))
+    }
+}

@@ -1,0 +1,116 @@
+//! `--archive.read-only`: a querier over an archive or a backup, without a cluster. It never writes to the store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::backup::Backup;
+use archive::store::{self, ArchiveStore};
+use chassis::{Context, Readiness, jitter};
+use compactor::StoredRetention;
+use discovery::Discovery;
+use model::Failure;
+use querier::{ArchiveCache, Querier};
+use tracing::info;
+use uuid::Uuid;
+
+use super::node_archive::CACHE_FOLDER;
+use super::settings::Settings;
+use super::{
+    ClientRoles, Node, Role, StartError, bind_server, lifecycle_api, query_sources,
+    read_config_file, register_metrics,
+};
+use crate::config::Config;
+use crate::wiring::reload::{LimitsSource, Reloader};
+use crate::wiring::status::Status;
+
+/// Between two attempts to reach the store.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+pub(super) async fn start(
+    config: Config,
+    context: Context,
+    readiness: Readiness,
+) -> Result<Node, StartError> {
+    let store = open(&config)?;
+    let (file, limits) = (read_config_file(&config)?, LimitsSource::open(&config)?);
+    let settings = Settings::of(&config, &file, true, limits.limits())?;
+    let reloader = Reloader::start(&config, file, limits, &context)?;
+    let retention = StoredRetention::start(None, &context);
+    let status = Status::new(&config, &reloader, &retention, &context);
+    let (lifecycle, quit) = lifecycle_api(&config, &reloader);
+    register_metrics(&context);
+    let server = bind_server(&config, &context, &readiness).await?;
+    let store = loop {
+        match contents(&store, config.archive_generation).await {
+            Ok(Some(store)) => break store,
+            Ok(None) => {
+                return Err(StartError::ReadOnly(format!(
+                    "there is no archive at {store}; check --archive.url"
+                )));
+            }
+            Err(failure) if failure.id == "err-varve-archive-away" => {
+                readiness.starting(failure.to_string(), 0, 0);
+            }
+            Err(failure) => return Err(StartError::ReadOnly(failure.to_string())),
+        }
+        jitter::sleep(RETRY_PAUSE).await;
+    };
+    let cache = ArchiveCache::new(
+        Some(config.storage.storage_path.join(CACHE_FOLDER)),
+        config.querier.archive_cache_bytes_max,
+        context.memory.clone(),
+        &mut context.metrics.lock(),
+    );
+    let archive = querier::Archive::default();
+    archive.set(cache.reader(&store, Arc::clone(&context.clock)).await);
+    archive.clear_cache_after_purges(&context);
+    info!(archive = %store, "serving queries from the archive, read-only");
+    retention.read_from(store);
+    let querier = Querier::new(
+        settings.querier,
+        &context,
+        archive.without_ingesters(),
+        Some(archive.clone()),
+    )?;
+    // It belongs to no cluster, but has to recognize its own requests.
+    let (id, discovery) = (Uuid::new_v4().to_string(), Discovery::new(&context));
+    let sources = query_sources::connect(
+        &querier,
+        &reloader,
+        id,
+        discovery,
+        config.tenancy_enabled,
+        &context,
+    );
+    let retention = retention.in_effect();
+    let timeline = querier.timeline_router(archive, move |tenant, tier| {
+        retention.borrow().config.retention.usual(tenant, tier)
+    });
+    let routes = querier.router().merge(timeline).merge(sources);
+    server.install(routes.merge(status.router()).merge(lifecycle.router()));
+    readiness.ready();
+    let (ingester, registration, clients) = (None, None, ClientRoles::default());
+    Ok(Node { context, readiness, server, ingester, registration, clients, reloader, quit })
+}
+
+fn open(config: &Config) -> Result<ArchiveStore, StartError> {
+    let wrong = |text: &str| StartError::ReadOnly(text.to_owned());
+    if config.target.0.iter().any(|role| *role != Role::Querier) {
+        return Err(wrong("it needs --target=querier"));
+    }
+    if !config.cluster.peers.is_empty() {
+        return Err(wrong("such a querier belongs to no cluster; remove --cluster.peers"));
+    }
+    store::open_for_reading(&config.archive)?.ok_or_else(|| wrong("it needs --archive.url"))
+}
+
+/// The archive at `store`, or in the backup there.
+async fn contents(
+    store: &ArchiveStore,
+    generation: Option<u64>,
+) -> Result<Option<ArchiveStore>, Failure> {
+    if let Some(backup) = Backup::open_generation(store, generation).await? {
+        return Ok(Some(backup.archive()));
+    }
+    Ok(store.owner().await?.map(|_| store.clone()))
+}

@@ -1,0 +1,64 @@
+//! The gateway of this process among those that scrape.
+
+use std::sync::Arc;
+
+use chassis::{Context, process};
+use cluster::client::{Registration, ScrapersClient};
+use discovery::Discovery;
+use futures::FutureExt;
+use gateway::{Gateway, Scraper, Scraping};
+
+use super::ingesters::Ingesters;
+use crate::wiring::reload::Reloader;
+
+/// A gateway that has enlisted, and does not scrape yet.
+pub(super) struct EnlistedGateway {
+    registration: Arc<Registration>,
+    scraping: Scraping,
+}
+
+impl EnlistedGateway {
+    /// Enlists the gateway of this process, which answers on `port`.
+    pub(super) fn new(
+        ingesters: &Ingesters,
+        reloader: &Reloader,
+        port: u16,
+        discovery: &Discovery,
+        context: &Context,
+    ) -> Self {
+        // Several processes may run on a machine. After a restart, each gets its targets back by its name.
+        let name: Arc<str> = format!("{}:{port}", process::hostname()).into();
+        let (settings, client) = (reloader.scraping(), ingesters.scrapers());
+        let registration = Registration::start(&name, settings.clone(), &client, context);
+        let scraping = Scraping {
+            name,
+            cluster_id: ingesters.topology().current().cluster,
+            port,
+            discovery: discovery.clone(),
+            settings,
+            schedule: registration.schedule(),
+        };
+        Self { registration: Arc::new(registration), scraping }
+    }
+
+    /// What gives its targets to others when the process stops.
+    pub(super) fn registration(&self) -> Arc<Registration> {
+        Arc::clone(&self.registration)
+    }
+
+    /// What asks all other gateways.
+    pub(super) fn others(&self) -> ScrapersClient {
+        self.registration.others().clone()
+    }
+
+    /// Begins to scrape.
+    pub(super) fn start(self, gateway: &Gateway) -> Scraper {
+        let scraper = gateway.scrape(self.scraping);
+        let answering = scraper.clone();
+        self.registration.answer_with(move |question| {
+            let scraper = answering.clone();
+            async move { scraper.answer(question).await }.boxed()
+        });
+        scraper
+    }
+}
