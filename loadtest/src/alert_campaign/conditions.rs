@@ -2,8 +2,8 @@
 
 use self::Step::{
     AddDeadTarget, AddFailingDiscovery, DeleteSeries, FillDisks, Healthy, Incident, KillMajority,
-    LoseRules, MoveDirectories, PostAlert, Recover, RemoveJobs, Reported, Resolve, RestartInTurn,
-    Restore, Stop,
+    LimitMemory, LoseRules, MoveDirectories, PostAlert, Recover, RemoveJobs, Reported, Resolve,
+    RestartInTurn, Restore, Stop,
 };
 
 pub(super) const CONDITIONS: &[Condition] = &[
@@ -23,6 +23,22 @@ pub(super) const CONDITIONS: &[Condition] = &[
         "full-disk",
         &[FillDisks, Reported("VarveWritesRefused"), Recover(30), Incident, Resolve],
     ),
+    Condition::new(
+        "full-memory",
+        &[LimitMemory, Reported("VarveWritesRefused"), Recover(30), Incident, Resolve],
+    ),
+    Condition {
+        layout: Layout::StandaloneRuler,
+        ..Condition::new("standalone-ruler-stop", &[Stop, Recover(30), Incident, Resolve])
+    },
+    Condition {
+        layout: Layout::StandaloneRuler,
+        ..Condition::new(
+            "standalone-ruler-disk",
+            &[FillDisks, Reported("VarveWritesRefused"), Recover(30), Incident, Resolve],
+        )
+    },
+    Condition { layout: Layout::DeadSource, ..Condition::new("dead-source", &[Incident, Resolve]) },
     Condition::new(
         "moved-directory",
         &[Stop, MoveDirectories, Recover(0), Incident, Resolve, Stop, Recover(0), Incident],
@@ -62,9 +78,21 @@ pub(super) const CONDITIONS: &[Condition] = &[
 pub(super) struct Condition {
     pub(super) name: &'static str,
     pub(super) steps: &'static [Step],
+    pub(super) layout: Layout,
     pub(super) flags: &'static [&'static str],
     /// If set, a sender exceeds a limit during all steps, and must get this status.
     pub(super) flood_status: Option<u16>,
+}
+
+/// Where Varve evaluates the rules, and what they read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Layout {
+    /// Every node has all roles.
+    Plain,
+    /// The only ruler is a process of its own, which keeps running through all steps.
+    StandaloneRuler,
+    /// The rules are global, with `partial_response_strategy: warn`, and their only source is down.
+    DeadSource,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,6 +107,8 @@ pub(super) enum Step {
     RestartInTurn,
     KillMajority,
     FillDisks,
+    /// Restarts all nodes with a memory limit that they exceed. The repair is a restart without it.
+    LimitMemory,
     /// Waits for a built-in alert.
     Reported(&'static str),
     /// Stops Prometheus and Alertmanager for so many seconds, and until Varve has been repaired and accepts writes. The next
@@ -104,11 +134,13 @@ pub(super) enum Step {
 
 impl Condition {
     const fn new(name: &'static str, steps: &'static [Step]) -> Self {
-        Self { name, steps, flags: &[], flood_status: None }
+        Self { name, steps, layout: Layout::Plain, flags: &[], flood_status: None }
     }
 
     pub(super) fn applies_to(&self, nodes: usize) -> bool {
-        nodes > 1 || !(self.steps.contains(&KillMajority) || self.steps.contains(&RestartInTurn))
+        let needs_cluster = self.layout == Layout::StandaloneRuler
+            || self.steps.iter().any(|step| matches!(step, KillMajority | RestartInTurn));
+        nodes > 1 || !needs_cluster
     }
 
     pub(super) fn needs_archive(&self) -> bool {

@@ -60,6 +60,16 @@ receivers: [{{name: webhook, webhook_configs: [{{url: '{webhook}'}}]}}]
     Ok(fs::write(folder.join("alertmanager.yml"), routes)?)
 }
 
+/// Makes the rules in `folder` global, and returns the section of `prometheus.yml` with their source. Prometheus knows neither.
+pub(super) fn write_global_rules(folder: &Path, source: SocketAddr) -> anyhow::Result<String> {
+    let keys = "  sources: all\n  partial_response_strategy: warn\n";
+    fs::write(folder.join("rules/campaign.yml"), format!("{RULES}{keys}"))?;
+    let source = format!(
+        "{{name: us, type: varve, urls: ['http://{source}'], labels: {{region: us}}, optional: true}}"
+    );
+    Ok(format!("query: {{labels: {{region: eu}}, sources: [{source}]}}\n"))
+}
+
 pub(super) fn prometheus_yml(jobs: &[String]) -> String {
     let seconds = INTERVAL.as_secs();
     let global = format!("{{scrape_interval: {seconds}s, evaluation_interval: {seconds}s}}");

@@ -11,7 +11,7 @@ use anyhow::{Context, anyhow, ensure};
 use promql_oracle::{LabelSet, Point, SampleValue, Series};
 use serde_json::{Value, json};
 
-use super::conditions::{Condition, Step};
+use super::conditions::{Condition, Layout, Step};
 use super::files::{self, INCIDENT_ALERTS, INTERVAL, STANDING_ALERTS, WATCHDOG};
 use super::judge::{self, Differences, RESOLUTION_DELAY_MAX, Timeline};
 use super::reference::Reference;
@@ -20,7 +20,7 @@ use crate::clock::{await_some, now_ms, pause};
 use crate::http::Protocol;
 use crate::procedures::site::{ArchivePlace, MACHINES, Settings, Site};
 use crate::query::QueryClient;
-use crate::server::free_address;
+use crate::server::{ServerProcess, free_address};
 use crate::webhooks::WebhookSink;
 use crate::{shim, write_request};
 
@@ -32,11 +32,16 @@ const PATIENCE: Duration = RESOLUTION_DELAY_MAX.saturating_mul(2);
 const FLOOD_SERIES: u32 = 300;
 /// While this file exists, the shim reports that disks are full.
 const DISK_FAULT: &str = "low";
+/// Less than any process uses.
+const MEMORY_LIMIT: &str = "--ingester.memory-limit=1MiB";
 
 #[derive(Debug)]
 pub(super) struct Trial {
     site: Site,
     settings: Settings,
+    standalone_ruler: Option<ServerProcess>,
+    /// The part of `prometheus.yml` that only Varve gets.
+    own_sections: String,
     reference: Reference,
     targets: Targets,
     webhook: WebhookSink,
@@ -67,6 +72,17 @@ impl Trial {
         ];
         flags.extend(files::flags());
         flags.extend(condition.flags.iter().map(ToString::to_string));
+        let (mut standalone_ruler, mut own_sections) = (None, String::new());
+        match condition.layout {
+            Layout::Plain => {}
+            Layout::StandaloneRuler => {
+                standalone_ruler = Some(site.standalone_ruler(&flags)?);
+                flags.push("--target=gateway,ingester,querier,compactor".to_owned());
+            }
+            Layout::DeadSource => {
+                own_sections = files::write_global_rules(folder, free_address()?)?
+            }
+        }
         let archive = if condition.needs_archive() {
             ArchivePlace::Shared(site.new_location())
         } else {
@@ -76,6 +92,8 @@ impl Trial {
         Ok(Self {
             site,
             settings: Settings { nodes, archive, retentions: ["15d"; MACHINES], flags },
+            standalone_ruler,
+            own_sections,
             reference: Reference::new(folder)?,
             jobs: targets.jobs(),
             targets,
@@ -110,6 +128,7 @@ impl Trial {
         self.configure()?;
         self.start_nodes()?;
         self.await_health()?;
+        self.standalone_ruler.iter_mut().try_for_each(|ruler| ruler.start().map(drop))?;
         self.reference.start()?;
         self.await_firing(&[])
     }
@@ -134,6 +153,11 @@ impl Trial {
                 self.site.kill(&self.down)
             }
             Step::FillDisks => Ok(fs::write(self.path(DISK_FAULT), "")?),
+            Step::LimitMemory => {
+                self.stop_nodes()?;
+                self.settings.flags.push(MEMORY_LIMIT.to_owned());
+                self.start_nodes()
+            }
             Step::Reported(alert) => {
                 ensure!(wait(TIMEOUT, || self.has_sent(alert, 0)), "the alert was not sent");
                 Ok(())
@@ -184,6 +208,9 @@ impl Trial {
         self.targets.set_failing(true);
         if self.path(DISK_FAULT).exists() {
             fs::remove_file(self.path(DISK_FAULT))?;
+        }
+        if self.settings.flags.pop_if(|flag| *flag == MEMORY_LIMIT).is_some() {
+            self.stop_nodes()?;
         }
         self.start_nodes()?;
         let clients = self.clients();
@@ -275,7 +302,7 @@ impl Trial {
 
     fn configure(&mut self) -> anyhow::Result<()> {
         let configuration = files::prometheus_yml(&self.jobs);
-        fs::write(self.path("prometheus.yml"), &configuration)?;
+        fs::write(self.path("prometheus.yml"), format!("{configuration}{}", self.own_sections))?;
         self.reference.configure(&configuration)
     }
 

@@ -116,6 +116,16 @@ impl Site {
         self.in_parallel(machines, |process| process.start().map(drop))
     }
 
+    /// A process with only the ruler role, for a cluster with these `flags`. It does not run yet.
+    pub(crate) fn standalone_ruler(&self, flags: &[String]) -> anyhow::Result<ServerProcess> {
+        let peers = format!("--cluster.peers={}", self.peers.join(","));
+        let mut arguments = vec!["--target=ruler", "--insecure-internal", peers.as_str()];
+        arguments.extend(flags.iter().map(String::as_str));
+        let folder = self.folder.join("ruler");
+        let process = ServerProcess::new(Product::Varve, self.varve.clone(), folder)?;
+        Ok(process.with_arguments(&arguments))
+    }
+
     /// Sends SIGTERM to nodes, and waits until they have ended.
     pub(crate) fn stop(&mut self, machines: &[usize]) -> anyhow::Result<()> {
         self.in_parallel(machines, ServerProcess::stop)
