@@ -10,17 +10,19 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
+use crate::commands::output::{ExitWith, print};
 use crate::commands::{
     archive, backup, check, cluster, delete, demo, dev, export, hash_password, import, promql,
-    query, recover, routes, rules, run, test, usage, version,
+    query, recover, routes, rules, run, test, usage,
 };
 use crate::config::Config;
 use crate::config::prometheus::without_negations;
+use crate::version;
 
 mod completions;
 mod manual;
 mod reference;
-pub(crate) mod variables;
+mod variables;
 
 /// The flags that `varve run -h` shows. `--help` shows all.
 const COMMON_FLAGS: [&str; 15] = [
@@ -135,11 +137,6 @@ enum Command {
     },
 }
 
-/// Ends the process with this code. Whoever returns it has said why.
-#[derive(Debug, thiserror::Error)]
-#[error("exit code {0}")]
-pub(crate) struct ExitWith(pub(crate) u8);
-
 impl Cli {
     /// What this process was called with; prints help or a mistake, and ends the process, like
     /// [`Parser::parse`].
@@ -183,7 +180,7 @@ impl Cli {
     #[must_use]
     pub fn run(self) -> ExitCode {
         let done = match self.command {
-            Command::Run(config) => run::run(config.with_agent_path()),
+            Command::Run(config) => run::run(config.with_agent_path(), variables::report_unknown),
             Command::Demo(demo) => demo.run(),
             Command::Dev(dev) => dev.run(),
             Command::Check(check) => check.run(),
@@ -324,23 +321,6 @@ fn is_setting(arg: &clap::Arg) -> bool {
 
 fn variable(flag: &str) -> String {
     format!("VARVE_{}", flag.to_uppercase().replace(['.', '-'], "_"))
-}
-
-/// Writes one answer to standard output. A reader that has seen enough, such as `head`, is no failure.
-pub(crate) fn print(text: &str) -> anyhow::Result<()> {
-    match writeln!(io::stdout(), "{text}") {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        written => Ok(written?),
-    }
-}
-
-/// `./data` unless told otherwise; the same flag for each command that needs the folder.
-#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
-#[group(id = "storage")]
-pub(crate) struct Storage {
-    /// Data directory; created if it does not exist.
-    #[arg(long = "storage.path", default_value = "./data", value_name = "DIR")]
-    pub(crate) storage_path: PathBuf,
 }
 
 #[cfg(test)]

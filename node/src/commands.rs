@@ -1,11 +1,13 @@
 //! The commands of the command line, one module each, and what they share: `server` calls a running node, `output` prints
-//! results, and `dashboard` reads Grafana's files. Only `run` and `demo` start a node in their own process.
+//! results, `arguments` parses common values, and `dashboard` reads Grafana's files.
+//! Only `run` and `demo` start a node in their own process.
 
 pub(crate) mod archive;
+mod arguments;
 pub(crate) mod backup;
 pub(crate) mod check;
 pub(crate) mod cluster;
-pub(crate) mod dashboard;
+mod dashboard;
 pub(crate) mod delete;
 pub(crate) mod demo;
 pub(crate) mod dev;
@@ -19,6 +21,6 @@ pub(crate) mod recover;
 pub(crate) mod routes;
 pub(crate) mod rules;
 pub(crate) mod run;
-pub(crate) mod server;
+mod server;
 pub(crate) mod test;
 pub(crate) mod usage;

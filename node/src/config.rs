@@ -11,11 +11,11 @@ use config::parse_duration;
 mod flags;
 pub(crate) mod prometheus;
 pub(crate) mod retention;
+pub(crate) mod target;
 
-use crate::cli::Storage;
-use crate::wiring::roles::Target;
 use flags::Flags;
 use prometheus::PrometheusFlags;
+use target::Target;
 
 /// What `varve run` can be told. Every flag has a default and a `VARVE_…` variable.
 #[derive(Debug, Clone, clap::Args)]
@@ -108,6 +108,15 @@ pub struct Config {
 
     #[command(flatten)]
     pub(crate) prometheus: PrometheusFlags,
+}
+
+/// `./data` unless told otherwise; the same flag for each command that needs the folder.
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
+#[group(id = "storage")]
+pub(crate) struct Storage {
+    /// Data directory; created if it does not exist.
+    #[arg(long = "storage.path", default_value = "./data", value_name = "DIR")]
+    pub(crate) storage_path: PathBuf,
 }
 
 impl Config {

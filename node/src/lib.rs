@@ -12,13 +12,18 @@
 //! client, so that in one process nothing is serialised; where there is none, a client that finds those of
 //! the cluster. A test starts a [`Node`] the same way as the
 //! binary does.
+//!
+//! The modules form layers: `cli` parses the command line and calls one of the `commands`, of which `run` and `demo` start a
+//! node through `wiring`. What commands and wiring share is below both: `config`, `readers` and `version`.
 
 mod cli;
 mod commands;
 mod config;
+mod readers;
 mod version;
 mod wiring;
 
 pub use self::config::Config;
+pub use self::config::target::Target;
 pub use cli::Cli;
-pub use wiring::roles::{Node, StartError, StopError, Target};
+pub use wiring::roles::{Node, StartError, StopError};

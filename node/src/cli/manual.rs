@@ -7,7 +7,7 @@ use anyhow::Context;
 use clap::Command;
 use clap_mangen::Man;
 
-use super::print;
+use crate::commands::output::print;
 
 /// Prints the page that names all commands, for `man --local-file -`.
 pub(super) fn show(command: Command) -> anyhow::Result<()> {

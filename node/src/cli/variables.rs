@@ -29,7 +29,7 @@ const TEST_WORDS: [&str; 14] = [
 ];
 
 /// Logs only names: a value may be a secret.
-pub(crate) fn report_unknown() {
+pub(super) fn report_unknown() {
     let command = Cli::command_with_variables();
     for (name, value) in std::env::vars_os() {
         let variable = &*name.to_string_lossy();

@@ -19,12 +19,10 @@ use clap::{Args, Subcommand};
 use model::Day;
 
 use self::contents::{ArchivedFile, Contents};
-pub(crate) use self::show::short;
-pub(crate) use self::verify::ProgressLine;
-use crate::cli::print;
+use crate::commands::arguments::absolute_url;
 use crate::commands::cluster::command::{CommandArgs, WaitArgs};
 use crate::commands::cluster::{overview, progress};
-use crate::commands::output::{Output, report};
+use crate::commands::output::{Output, print, report};
 use crate::commands::server::Server;
 
 /// What to look at.
@@ -266,16 +264,6 @@ impl ArchiveArgs {
         let owner = owner.with_context(|| nothing_there(&store))?;
         Ok((Contents::new(store, owner), backup))
     }
-}
-
-/// Resolves a relative path. Only commands accept one: the nodes of a cluster must agree on a location.
-pub(crate) fn absolute_url(url: &str) -> anyhow::Result<String> {
-    // `memory:` is rejected as a URL, and must not become the name of a directory.
-    if url.contains(":/") || url == "memory:" {
-        return Ok(url.to_owned());
-    }
-    let path = std::path::absolute(url).with_context(|| format!("cannot use the path {url:?}"))?;
-    Ok(path.display().to_string())
 }
 
 fn nothing_there(store: &ArchiveStore) -> String {

@@ -15,6 +15,7 @@ use archive::store::{ArchiveStore, Config, open_for_reading, open_store};
 use chassis::{Context, jitter};
 use clap::Args;
 use model::calendar::rfc3339;
+use model::size::short;
 use tokio::runtime::Handle;
 use transfer::backup::count_samples;
 use transfer::endpoint::HttpEndpoint;
@@ -22,9 +23,8 @@ use transfer::endpoint::HttpEndpoint;
 use self::generations::GenerationCommand;
 pub(crate) use self::generations::announce;
 use self::node_api::NodeApi;
-use crate::cli::print;
-use crate::commands::archive::{ProgressLine, absolute_url, short};
-use crate::commands::output::Output;
+use crate::commands::arguments::absolute_url;
+use crate::commands::output::{Output, ProgressLine, print};
 use crate::commands::server::Server;
 
 /// Pauses before the recovery copies are requested again, such as after a leader change.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use config::parse_duration;
 
-use crate::cli::print;
+use crate::commands::output::print;
 use crate::commands::server::Server;
 
 mod alertmanager_config;

@@ -15,9 +15,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use self::api::{DeleteApi, Preview, Receipt, parse};
-use crate::cli::print;
-use crate::commands::import::parse_time;
-use crate::commands::output::{Output, report};
+use crate::commands::arguments::parse_time;
+use crate::commands::output::{Output, print, report};
 use crate::commands::server::{Server, seconds};
 
 /// September 2001. A smaller number is more likely a year or a date without hyphens.

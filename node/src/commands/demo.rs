@@ -42,8 +42,8 @@ use self::families::DemoInstance;
 use self::live::Visitor;
 use self::recent::RECENT_MS;
 use self::site::DemoFolder;
-use crate::cli::print;
 use crate::commands::dev::node_addresses;
+use crate::commands::output::print;
 use crate::commands::run::{Stop, prepare};
 use crate::wiring::roles::{Node, TASKS_DEADLINE};
 

@@ -16,7 +16,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
-use crate::cli::print;
+use crate::commands::output::print;
 use crate::commands::run::Stop;
 
 /// How long a node that has ended stays away.

@@ -13,7 +13,7 @@ use model::{Day, TimeRange, TimestampMs};
 use transfer::export::{ExportCounts, ExportPlan};
 use transfer::source::InputError;
 
-use crate::commands::import::parse_time;
+use crate::commands::arguments::parse_time;
 use crate::commands::output::report;
 use crate::commands::server::Server;
 

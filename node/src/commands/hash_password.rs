@@ -7,7 +7,7 @@ use std::io::{self, BufRead, IsTerminal, Read, Write};
 use anyhow::Context;
 use chassis::hashed::{PasswordHash, TokenHash, random_token};
 
-use crate::cli::print;
+use crate::commands::output::print;
 
 /// The most bytes that are read; a password is much shorter.
 const READ_BYTES_MAX: u64 = 4096;

@@ -17,7 +17,7 @@ use config::sections::global::ValidationScheme;
 use config::sections::relabel::{self, Rules};
 use config::values::HttpUrl;
 use model::relabel::LabelRule;
-use model::{Day, Labels, TenantId, TimeRange, TimestampMs};
+use model::{Labels, TenantId, TimeRange, TimestampMs};
 use tokio::runtime::Handle;
 use transfer::backup::GenerationSource;
 use transfer::blocks::BlockSource;
@@ -27,9 +27,8 @@ use transfer::source::{ImportSource, SourceFilter};
 use transfer::text::{FileFormat, FileSource};
 
 use self::bucket::BucketFlags;
-use crate::cli::print;
-use crate::commands::archive::absolute_url;
-use crate::commands::output::Output;
+use crate::commands::arguments::{absolute_url, parse_time};
+use crate::commands::output::{Output, print};
 use crate::commands::server::{Server, endpoint};
 
 /// The kinds of sources.
@@ -309,12 +308,4 @@ fn parse_label(text: &str) -> Result<(String, String), &'static str> {
     // Thanos' `--label` has quotes.
     let unquoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
     Ok((name.to_owned(), unquoted.unwrap_or(value).to_owned()))
-}
-
-pub(crate) fn parse_time(text: &str) -> Result<TimestampMs, &'static str> {
-    let midnight =
-        Day::parse(text).filter(|day| *day != Day::NONE).map(|day| day.previous().end_ms());
-    (midnight.or_else(|| alerting::unit_test::parse_time(text))).ok_or(
-        "expected a date, a time such as 2026-01-02T13:37:00Z, or a Unix timestamp in seconds",
-    )
 }

@@ -1,8 +1,9 @@
 //! How commands show things: to people as columns, to programs as JSON.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
+use model::size::short;
 
 /// For whom something is printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -30,4 +31,59 @@ pub(crate) fn table(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> 
 pub(crate) fn report(text: &str) {
     // A closed standard error is no reason to stop.
     let _ = writeln!(io::stderr(), "{text}");
+}
+
+/// Writes one answer to standard output. A reader that has seen enough, such as `head`, is no failure.
+pub(crate) fn print(text: &str) -> anyhow::Result<()> {
+    match writeln!(io::stdout(), "{text}") {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        written => Ok(written?),
+    }
+}
+
+/// Ends the process with this code. Whoever returns it has said why.
+#[derive(Debug, thiserror::Error)]
+#[error("exit code {0}")]
+pub(crate) struct ExitWith(pub(crate) u8);
+
+/// A line on a terminal that says how much is done, and is overwritten.
+pub(crate) struct ProgressLine {
+    /// What is done to the bytes.
+    verb: &'static str,
+    total: u64,
+    done: u64,
+    shown_percent: Option<u64>,
+}
+
+impl ProgressLine {
+    pub(crate) const fn new(verb: &'static str, total: u64) -> Self {
+        Self { verb, total, done: 0, shown_percent: None }
+    }
+
+    pub(crate) fn add(&mut self, bytes: u64) {
+        self.set(self.done + bytes, self.total);
+    }
+
+    pub(crate) fn set(&mut self, done: u64, total: u64) {
+        (self.done, self.total) = (done, total);
+        let percent = self.done.saturating_mul(100) / self.total.max(1);
+        if self.shown_percent != Some(percent) {
+            self.shown_percent = Some(percent);
+            let (done, total) = (short(self.done), short(self.total));
+            self.draw(&format!("{percent} % {}, {done}B of {total}B", self.verb));
+        }
+    }
+
+    pub(crate) fn clear(&self) {
+        self.draw("");
+    }
+
+    /// Only for people: standard error may be a file.
+    fn draw(&self, text: &str) {
+        let mut out = io::stderr().lock();
+        if out.is_terminal() {
+            // Whoever has closed it does not look.
+            let _ = write!(out, "\r\x1b[K{text}");
+        }
+    }
 }

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use promql::parse::{ParseOptions, parse};
 use promql::pretty::Pretty;
 
-use crate::cli::print;
+use crate::commands::output::print;
 
 /// The longest query that is read from standard input; a server takes less.
 const QUERY_BYTES_MAX: u64 = 16 << 20;

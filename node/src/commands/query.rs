@@ -15,9 +15,8 @@ use tokio::runtime::Runtime;
 use self::api::{ApiClient, RequestFlags};
 use self::show::ResultFormat;
 use self::times::{RangeFlags, Times};
-use crate::cli::print;
-use crate::commands::import::parse_time;
-use crate::commands::output::report;
+use crate::commands::arguments::parse_time;
+use crate::commands::output::{print, report};
 use crate::commands::promql::from_standard_input;
 
 /// A query, or a subcommand.

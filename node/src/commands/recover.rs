@@ -3,7 +3,8 @@
 
 use clap::Args;
 
-use crate::cli::{Storage, print};
+use crate::commands::output::print;
+use crate::config::Storage;
 
 /// Looks by default; changes nothing until told to.
 #[derive(Debug, Args)]

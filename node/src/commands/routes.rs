@@ -9,7 +9,7 @@ use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 use model::{Labels, MatchOp};
 
-use crate::cli::print;
+use crate::commands::output::print;
 
 /// What to show.
 #[derive(Debug, Subcommand)]

@@ -15,7 +15,6 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{debug, info, warn};
 
-use crate::cli::variables;
 use crate::config::Config;
 use crate::version::{Build, VERSION};
 use crate::wiring::reload::Reloader;
@@ -36,12 +35,12 @@ const QUIET: [&str; 5] = [
 
 const WORKER_THREADS_MAX: usize = 4_096;
 
-/// Runs a node until it is told to stop.
-pub(crate) fn run(config: Config) -> anyhow::Result<()> {
+/// Runs a node until it is told to stop. `report_variables` logs unknown environment variables, once logging has started.
+pub(crate) fn run(config: Config, report_variables: fn()) -> anyhow::Result<()> {
     let (runtime, log_level) = prepare(&config.log, config.querier.concurrency_max)?;
     let memory = ProcessMemory::new(config.ingester.memory_limit_bytes());
-    runtime
-        .block_on(live(config, Context { log_level: Some(log_level), memory, ..Context::system() }))
+    let context = Context { log_level: Some(log_level), memory, ..Context::system() };
+    runtime.block_on(live(config, context, report_variables))
 }
 
 /// Starts the log of this process, and the threads for its nodes, which run at most `queries_max` queries at a time.
@@ -121,10 +120,10 @@ fn report_prometheus_blocks(storage_path: &Path) {
     }
 }
 
-async fn live(config: Config, context: Context) -> anyhow::Result<()> {
+async fn live(config: Config, context: Context, report_variables: fn()) -> anyhow::Result<()> {
     let storage_path = absolute(&config.storage.storage_path);
     info!(version = VERSION, storage = %storage_path.display(), "starting");
-    variables::report_unknown();
+    report_variables();
     report_prometheus_blocks(&storage_path);
     let readiness = Readiness::new();
     let trim = chassis::allocator::trim(context.memory.clone(), context.tasks.stopping());

@@ -16,8 +16,8 @@ use clap::{Args, Subcommand};
 use config::glob;
 use model::{Clock, GoSearch};
 
-use crate::cli::ExitWith;
 use crate::commands::check::rules::{options, read};
+use crate::commands::output::ExitWith;
 use junit::{Case, Report, Suite};
 
 /// The exit code when a test fails.

@@ -2,7 +2,7 @@
 //! their selectors are sent to the node.
 
 mod dashboards;
-mod readers;
+mod rule_files;
 mod show;
 mod variables;
 
@@ -18,13 +18,11 @@ use config::parse_duration;
 use serde_json::{Value, json};
 use url::form_urlencoded;
 
-use self::readers::FileReaders;
-pub(crate) use self::readers::loaded_rules;
-use crate::cli::{ExitWith, print};
 use crate::commands::check::rules::read;
 use crate::commands::dashboard::{self, elements, text};
-use crate::commands::output::{Output, report};
+use crate::commands::output::{ExitWith, Output, print, report};
 use crate::commands::server::{Server, exchange};
+use crate::readers::FileReaders;
 
 /// The exit code if a rule drops series that are in use.
 const BREAKS_EXIT_CODE: u8 = 3;
@@ -139,7 +137,7 @@ impl UsageFlags {
             }
         }
         for path in &self.rules {
-            readers.add_rule_files(path)?;
+            rule_files::add(&mut readers, path)?;
         }
         Ok(readers)
     }

@@ -10,7 +10,7 @@ use model::{TenantId, Tier};
 use tokio::sync::watch;
 
 use super::Config;
-use crate::wiring::roles::Role;
+use super::target::Role;
 
 /// What a reload cannot change. Only a flag that was given counts.
 #[derive(Debug, Clone)]

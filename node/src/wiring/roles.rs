@@ -14,9 +14,7 @@ mod scraping;
 mod settings;
 mod tasks;
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,6 +41,8 @@ use self::rules::{RulerPlan, RunningRuler};
 use self::scraping::EnlistedGateway;
 use self::settings::Settings;
 use crate::config::Config;
+use crate::config::target::{Role, Target};
+use crate::readers::loaded_rules;
 use crate::wiring::pages::web_ui;
 use crate::wiring::reload::{LifecycleApi, LimitsSource, Reloader, log_warnings};
 use crate::wiring::status::Status;
@@ -53,20 +53,6 @@ const REQUESTS_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Longest wait for background tasks after the last checkpoint; nothing depends on them any more.
 pub(crate) const TASKS_DEADLINE: Duration = Duration::from_secs(10);
-
-/// One role.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Role {
-    Gateway,
-    Ingester,
-    Querier,
-    Compactor,
-    Ruler,
-}
-
-/// Which roles a process plays. Those that it does not play are played by other nodes of its cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Target(BTreeSet<Role>);
 
 /// A running node. Dropped without [`Node::stop`] it leaves what a crash would leave: everything that
 /// was acknowledged is in the log.
@@ -85,32 +71,10 @@ pub struct Node {
 }
 
 impl Target {
-    pub(crate) fn has(&self, role: Role) -> bool {
-        self.0.contains(&role)
-    }
-
-    /// The roles as a certificate names them.
-    pub(crate) fn names(&self) -> Vec<&'static str> {
-        if self.0.len() == Role::ALL.len() {
-            return vec![Role::EVERY];
-        }
-        self.0.iter().map(|role| role.name()).collect()
-    }
-
     /// What the cluster status calls a process with these roles that has no ingester.
     fn process_name(&self, server: &Server) -> String {
         let (host, port) = (process::hostname(), server.local_address().port());
         format!("{} at {host}:{port}", self.names().join(","))
-    }
-
-    /// Whether a process with these roles evaluates rules.
-    pub(crate) fn evaluates_rules(&self) -> bool {
-        self.has(Role::Ruler)
-    }
-
-    /// Whether a process with these roles is called under the name of the cluster.
-    pub(crate) fn serves_nodes(&self) -> bool {
-        self.has(Role::Ingester)
     }
 
     /// Refuses a certificate that is not for all of these roles: other nodes would refuse calls later.
@@ -126,48 +90,12 @@ impl Target {
         let dialer = cluster.dialer(&context.tasks)?;
         let certificates = dialer.certificates();
         let Some(identity) = certificates.and_then(Certificates::identity) else { return Ok(()) };
-        match self.0.iter().find(|role| !identity.may_be(role.name())) {
+        match self.roles().find(|role| !identity.may_be(role.name())) {
             None => Ok(()),
             Some(role) => Err(StartError::Certificate {
                 role: role.name(),
                 allowed: identity.roles.join(", "),
             }),
-        }
-    }
-}
-
-impl FromStr for Target {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let mut roles = BTreeSet::new();
-        for name in text.split(',').map(str::trim) {
-            match Role::ALL.iter().find(|role| role.name() == name) {
-                Some(role) => drop(roles.insert(*role)),
-                None if name == Role::EVERY => roles.extend(Role::ALL),
-                None => {
-                    let names = Role::ALL.map(Role::name).join(", ");
-                    return Err(format!("unknown role {name:?}; expected all, or any of {names}"));
-                }
-            }
-        }
-        Ok(Self(roles))
-    }
-}
-
-impl Role {
-    const ALL: [Self; 5] =
-        [Self::Gateway, Self::Ingester, Self::Querier, Self::Compactor, Self::Ruler];
-    /// Stands for all of them, also for those that later versions know.
-    const EVERY: &str = "all";
-
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Gateway => "gateway",
-            Self::Ingester => "ingester",
-            Self::Querier => "querier",
-            Self::Compactor => "compactor",
-            Self::Ruler => "ruler",
         }
     }
 }
@@ -263,7 +191,7 @@ impl Node {
         let routes = ingesters.router().merge(others).merge(own);
         let routes =
             routes.merge(archive.process.router(ingester.clone(), config.web.web_enable_admin_api));
-        if target.0.iter().all(|role| *role == Role::Gateway) {
+        if target.is_only(Role::Gateway) {
             // Its certificate is good for writing alone.
             archive.disable();
         } else {
@@ -466,9 +394,7 @@ async fn routes_over(
             context,
         ));
         let records = ingesters.records();
-        querier.count_rules(move |tenant| {
-            crate::commands::usage::loaded_rules(records.clone(), tenant)
-        });
+        querier.count_rules(move |tenant| loaded_rules(records.clone(), tenant));
         ingesters.share_queries(&querier, reads);
         querier.store_usage_in(Arc::new(ingesters.records()), context);
         clients.querier = Some(querier.clone());

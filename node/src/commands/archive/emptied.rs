@@ -12,8 +12,7 @@ use archive::store::{Config, is_nested_place, open_for_reading, open_store};
 use tokio::time::{Instant, sleep};
 
 use super::{ArchiveArgs, absolute_url};
-use crate::cli::print;
-use crate::commands::output::Output;
+use crate::commands::output::{Output, print};
 
 /// An idle cluster looks for the consent once a minute.
 const TIMEOUT: Duration = Duration::from_secs(120);

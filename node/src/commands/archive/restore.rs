@@ -27,7 +27,7 @@ use self::report::RestoreReport;
 use super::contents::Contents;
 use super::verify::damaged_files;
 use super::{ArchiveArgs, absolute_url, nothing_there};
-use crate::cli::Storage;
+use crate::config::Storage;
 
 /// Where a single node has its archive, in its data directory.
 const OWN_ARCHIVE: &str = "archive";

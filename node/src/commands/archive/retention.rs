@@ -9,8 +9,7 @@ use model::size::short;
 use serde_json::json;
 
 use super::ArchiveArgs;
-use crate::cli::print;
-use crate::commands::output::Output;
+use crate::commands::output::{Output, print};
 use crate::commands::server::Server;
 use crate::wiring::roles::retention::{NOTHING_PENDING, PendingStatus, RetentionStatus};
 

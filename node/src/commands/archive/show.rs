@@ -1,6 +1,6 @@
 //! An archive as text.
 
-pub(crate) use model::size::short;
+use model::size::short;
 
 use super::contents::{ArchiveOverview, ArchivedDay, ArchivedFile, ArchivedRollups};
 use crate::commands::output::table;

@@ -8,8 +8,7 @@ use futures::future::try_join_all;
 use serde_json::json;
 
 use super::ArchiveArgs;
-use crate::cli::print;
-use crate::commands::output::Output;
+use crate::commands::output::{Output, print};
 
 pub(super) async fn run(args: &ArchiveArgs) -> anyhow::Result<()> {
     let store = &args.open().await?.store;

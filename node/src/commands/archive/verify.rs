@@ -1,7 +1,6 @@
 //! `varve archive verify`: reads every byte of an archive's files, and compares it with the checksums that were taken
 //! when it was written. It also names the days that have lost samples.
 
-use std::io::{IsTerminal, Write};
 use std::sync::Arc;
 
 use anyhow::bail;
@@ -14,13 +13,12 @@ use archive::restore::RestoreLosses;
 use chassis::Context;
 use futures::{StreamExt, stream};
 use model::calendar::rfc3339;
+use model::size::short;
 use model::{Day, Failure};
 use serde::Serialize;
 
 use super::contents::{ArchivedFile, Contents};
-use super::show::short;
-use crate::cli::print;
-use crate::commands::output::Output;
+use crate::commands::output::{Output, ProgressLine, print};
 
 /// Files that are read at once, 8 MiB of each.
 const FILES_AT_ONCE: usize = 4;
@@ -46,15 +44,6 @@ struct DamagedFile {
     days: String,
     tenant: String,
     error: String,
-}
-
-/// A line on a terminal that says how much is done, and is overwritten.
-pub(crate) struct ProgressLine {
-    /// What is done to the bytes.
-    verb: &'static str,
-    total: u64,
-    done: u64,
-    shown_percent: Option<u64>,
 }
 
 /// Reads the files of `days`, or all, and tells what is wrong with them.
@@ -211,38 +200,5 @@ impl Verified {
             samples.trim_end()
         ));
         lines.join("\n")
-    }
-}
-
-impl ProgressLine {
-    pub(crate) const fn new(verb: &'static str, total: u64) -> Self {
-        Self { verb, total, done: 0, shown_percent: None }
-    }
-
-    fn add(&mut self, bytes: u64) {
-        self.set(self.done + bytes, self.total);
-    }
-
-    pub(crate) fn set(&mut self, done: u64, total: u64) {
-        (self.done, self.total) = (done, total);
-        let percent = self.done.saturating_mul(100) / self.total.max(1);
-        if self.shown_percent != Some(percent) {
-            self.shown_percent = Some(percent);
-            let (done, total) = (short(self.done), short(self.total));
-            self.draw(&format!("{percent} % {}, {done}B of {total}B", self.verb));
-        }
-    }
-
-    pub(crate) fn clear(&self) {
-        self.draw("");
-    }
-
-    /// Only for people: standard error may be a file.
-    fn draw(&self, text: &str) {
-        let mut out = std::io::stderr().lock();
-        if out.is_terminal() {
-            // Whoever has closed it does not look.
-            let _ = write!(out, "\r\x1b[K{text}");
-        }
     }
 }

@@ -4,11 +4,10 @@ use archive::backup::{Backup, BackupGenerations, GenerationSummary, destination_
 use chassis::Context;
 use clap::Subcommand;
 use model::calendar::rfc3339;
+use model::size::short;
 
 use super::DestinationFlags;
-use crate::cli::print;
-use crate::commands::archive::short;
-use crate::commands::output::{Output, report, table};
+use crate::commands::output::{Output, print, report, table};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum GenerationCommand {

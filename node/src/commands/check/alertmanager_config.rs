@@ -8,7 +8,7 @@ use anyhow::bail;
 use ruler::AlertmanagerFile;
 
 use super::clients::unreadable_files;
-use crate::cli::print;
+use crate::commands::output::print;
 
 /// Checks every file, so that one mistake does not hide the next file's.
 pub(super) fn check(files: &[PathBuf]) -> anyhow::Result<()> {

@@ -11,7 +11,7 @@ use chassis::limits::{LimitsTable, TenantLimits};
 use model::relabel::RelabelAction;
 use promql::parse::{ParseOptions, parse};
 
-use crate::cli::print;
+use crate::commands::output::print;
 
 /// Checks every file, so that one mistake does not hide the next file's.
 pub(super) fn check(files: &[PathBuf]) -> anyhow::Result<()> {

@@ -9,8 +9,7 @@ use chassis::server;
 use chassis::server::logins::{LoginFile, LoginSettings, Proof};
 use model::TenantId;
 
-use crate::cli::{ExitWith, print};
-use crate::commands::output::table;
+use crate::commands::output::{ExitWith, print, table};
 
 /// Says for each file whether it is valid, on standard error and in the words of `promtool`.
 pub(super) fn check_web_config(files: &[PathBuf]) -> anyhow::Result<()> {

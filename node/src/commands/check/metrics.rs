@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use clap::{Args, ValueEnum};
 
 use super::LINT_EXIT_CODE;
-use crate::cli::{ExitWith, print};
+use crate::commands::output::{ExitWith, print};
 
 /// The largest input that is checked.
 const INPUT_BYTES_MAX: u64 = 1 << 30;

@@ -20,7 +20,7 @@ use model::Tier;
 use super::findings::Findings;
 use super::rules::{self, RuleSyntax};
 use super::{LINT_EXIT_CODE, clients, listed_targets};
-use crate::cli::{ExitWith, print};
+use crate::commands::output::{ExitWith, print};
 
 /// Configuration files, and how strictly they are checked.
 #[derive(Debug, Args)]

@@ -11,7 +11,7 @@ use clap::{Args, ValueEnum};
 use promql::parse::ParseOptions;
 
 use super::LINT_EXIT_CODE;
-use crate::cli::ExitWith;
+use crate::commands::output::ExitWith;
 
 /// The exit code when a file is wrong.
 const MISTAKES: u8 = 1;

@@ -11,7 +11,7 @@ use discovery::Discovery;
 use gateway::{PreviewOutcome, TargetPreview, preview_targets};
 use model::relabel::LabelMap;
 
-use crate::cli::print;
+use crate::commands::output::print;
 
 /// Prints the targets of the job `name`, or of all jobs.
 pub(super) fn check(path: &Path, name: Option<&str>, timeout: Duration) -> anyhow::Result<()> {

@@ -10,8 +10,8 @@ use chassis::grpc::authority::{Authority, Signed};
 use chassis::grpc::certificates::{AUTHORITY_FILE, CERTIFICATE_FILE, KEY_FILE};
 use clap::Args;
 
-use crate::cli::print;
-use crate::wiring::roles::Target;
+use crate::commands::output::print;
+use crate::config::target::Target;
 
 /// The authority's private key: who has it can make nodes.
 const AUTHORITY_KEY_FILE: &str = "ca.key";

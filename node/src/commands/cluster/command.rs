@@ -12,8 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::progress::CommandState;
 use super::{overview, pause, redraw, show};
-use crate::cli::print;
-use crate::commands::output::Output;
+use crate::commands::output::{Output, print};
 use crate::commands::server::Server;
 
 /// After so many looks in a row that show nothing of a command, it was taken back. The node that is asked may take a

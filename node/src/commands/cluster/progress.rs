@@ -7,9 +7,9 @@ use archive::store::is_same_place;
 use ingester::control_plane::overview::{
     Overview, PartitionOverview, ReplicaOverview, ReplicaState,
 };
+use model::size::short;
 
 use super::show;
-use crate::commands::archive::short;
 
 /// What a look at the cluster tells of a command, in words for people.
 #[derive(Debug, PartialEq, Eq)]

@@ -8,8 +8,7 @@ use ingester::control_plane::overview::Overview;
 use tokio::time::Instant;
 
 use super::{overview, pause, redraw, show};
-use crate::cli::print;
-use crate::commands::output::Output;
+use crate::commands::output::{Output, print};
 use crate::commands::server::Server;
 
 /// How to show something.

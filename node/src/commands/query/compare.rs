@@ -25,9 +25,8 @@ use self::variables::Variables;
 use super::api::{ApiClient, QueryError, RequestFlags};
 use super::parse_pair;
 use super::times::{RangeFlags, RangeSteps, Times, parse_positive_ms};
-use crate::cli::{ExitWith, print};
 use crate::commands::dashboard::{self, Dashboard, PanelQuery, elements, text};
-use crate::commands::output::report;
+use crate::commands::output::{ExitWith, print, report};
 use crate::commands::server::endpoint;
 
 /// Newer samples may not have reached both systems.

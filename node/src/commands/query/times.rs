@@ -5,7 +5,7 @@ use clap::Args;
 use model::TimestampMs;
 use model::time::parse_duration_ms;
 
-use crate::commands::import::parse_time;
+use crate::commands::arguments::parse_time;
 
 const DEFAULT_RANGE_MS: i64 = 3_600_000;
 

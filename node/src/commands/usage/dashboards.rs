@@ -6,9 +6,9 @@ use std::path::Path;
 use promql::usage::LabelUse;
 use serde_json::Value;
 
-use super::readers::FileReaders;
-use super::variables::{UNKNOWN, variants};
+use super::variables::variants;
 use crate::commands::dashboard::{Dashboard, elements, is_promql_plugin, text};
+use crate::readers::{FileReaders, UNKNOWN};
 
 struct Search<'a> {
     readers: &'a mut FileReaders,

@@ -118,7 +118,7 @@ fn queries_in_alert_templates_count() {
     let file = json!({"groups": [{"name": "g", "rules": rules}]});
     std::fs::write(folder.path().join("a.yml"), file.to_string()).unwrap();
     let mut readers = FileReaders::new();
-    readers.add_rule_files(folder.path()).unwrap();
+    rule_files::add(&mut readers, folder.path()).unwrap();
     assert_eq!(uses(&readers), ["a job", "~load1 *", "~query *"]);
 }
 

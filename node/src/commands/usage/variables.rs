@@ -7,12 +7,7 @@ use regex::{Captures, Regex};
 use serde_json::Value;
 
 use crate::commands::dashboard::{elements, text};
-
-/// Stands for any value. It is a valid name of a metric or a label.
-pub(super) const UNKNOWN: &str = "__variable__";
-
-/// `$name`, `${name:format}`, `[[name:format]]`, or a character that affects what a variable means.
-pub(super) const TOKEN: &str = r#"\$([[:word:]]+)|\$\{([[:word:]]+)[^{}]*\}|\[\[([[:word:]]+)(?::[[:word:]]+)?\]\]|\\[^$]|["'`\[\]#\n]"#;
+use crate::readers::UNKNOWN;
 
 /// Beyond so many combinations, further variables are unknown.
 const VARIANTS_MAX: usize = 256;

@@ -17,9 +17,9 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use model::{Day, Failure, FailureKind, TenantId};
 use tokio::time::Instant;
 
-use super::Role;
 use super::ingesters::Ingesters;
 use crate::config::Config;
+use crate::config::target::Role;
 
 /// How long a request is held.
 const HOLD_TIME: Duration = Duration::from_secs(5);
@@ -54,7 +54,7 @@ impl ImportAccess {
         let refusal = if !config.web.web_enable_admin_api {
             let text = "admin APIs disabled; start Varve with --web.enable-admin-api to import";
             Some(Failure::new(FailureKind::Disabled, "err-varve-admin-disabled", text))
-        } else if config.target.0.iter().all(|role| *role == Role::Gateway) {
+        } else if config.target.is_only(Role::Gateway) {
             let text = "a process that is only a gateway has no access to the archive; set --url to a querier";
             Some(Failure::new(FailureKind::Invalid, "err-varve-import-no-archive", text))
         } else if config.archive.is_off() {

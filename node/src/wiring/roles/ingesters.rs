@@ -16,7 +16,8 @@ use querier::Querier;
 use tracing::warn;
 use uuid::Uuid;
 
-use super::{Role, StartError, Target};
+use super::StartError;
+use crate::config::target::{Role, Target};
 
 /// How long a process without an ingester waits before it asks the cluster's members again.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

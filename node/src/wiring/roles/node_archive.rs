@@ -16,9 +16,10 @@ use querier::ArchiveCache;
 
 use super::imports::{ImportAccess, ImportApi};
 use super::ingesters::Ingesters;
-use super::{Role, StartError, is_alone, retention};
+use super::{StartError, is_alone, retention};
 use crate::config::Config;
 use crate::config::retention::RetentionFlags;
+use crate::config::target::Role;
 use crate::wiring::reload::Reloader;
 
 /// Where a node that is alone has its archive, below the storage path.

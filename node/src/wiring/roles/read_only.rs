@@ -16,10 +16,11 @@ use uuid::Uuid;
 use super::node_archive::CACHE_FOLDER;
 use super::settings::Settings;
 use super::{
-    ClientRoles, Node, Role, StartError, bind_server, lifecycle_api, query_sources,
-    read_config_file, register_metrics,
+    ClientRoles, Node, StartError, bind_server, lifecycle_api, query_sources, read_config_file,
+    register_metrics,
 };
 use crate::config::Config;
+use crate::config::target::Role;
 use crate::wiring::reload::{LimitsSource, Reloader};
 use crate::wiring::status::Status;
 
@@ -95,7 +96,7 @@ pub(super) async fn start(
 
 fn open(config: &Config) -> Result<ArchiveStore, StartError> {
     let wrong = |text: &str| StartError::ReadOnly(text.to_owned());
-    if config.target.0.iter().any(|role| *role != Role::Querier) {
+    if !config.target.is_only(Role::Querier) {
         return Err(wrong("it needs --target=querier"));
     }
     if !config.cluster.peers.is_empty() {

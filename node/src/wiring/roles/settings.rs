@@ -7,9 +7,10 @@ use compactor::Retention;
 use config::ConfigFile;
 use tracing::warn;
 
-use super::{Role, StartError};
+use super::StartError;
 use crate::config::Config;
 use crate::config::retention::RetentionFlags;
+use crate::config::target::Role;
 
 /// The largest value of `--storage.exemplars.max-exemplars`.
 const EXEMPLARS_MAX: u64 = 100_000_000;

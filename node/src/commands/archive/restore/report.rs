@@ -11,8 +11,7 @@ use model::{Day, TimestampMs};
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::cli::print;
-use crate::commands::output::Output;
+use crate::commands::output::{Output, print};
 
 /// What is restored, and what is not.
 #[derive(Debug, Serialize)]

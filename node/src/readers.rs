@@ -2,12 +2,8 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::path::Path;
 
 use alerting::group::{Rule, RuleGroup};
-use alerting::rule_file::RuleFile;
-use anyhow::{Context, anyhow, ensure};
 use cluster::client::RecordsClient;
 use model::labels::METRIC_NAME;
 use model::{Failure, MatchOp, Matcher, TenantId};
@@ -17,18 +13,21 @@ use regex::Regex;
 use ruler::Ruler;
 use serde_json::{Value, json};
 
-use super::variables::{TOKEN, UNKNOWN};
-use crate::commands::check::rules::{options, read};
+/// Stands for any value of a dashboard variable. It is a valid name of a metric or a label.
+pub(crate) const UNKNOWN: &str = "__variable__";
+
+/// `$name`, `${name:format}`, `[[name:format]]`, or a character that affects what a variable means.
+const TOKEN: &str = r#"\$([[:word:]]+)|\$\{([[:word:]]+)[^{}]*\}|\[\[([[:word:]]+)(?::[[:word:]]+)?\]\]|\\[^$]|["'`\[\]#\n]"#;
 
 /// A matcher on the metric name, or a word.
 const NAME: &str = r#"__name__\s*=~\s*\\?["'`]([^"'`]*[^"'`\\])|([a-zA-Z_:][[:word:]:.]*)"#;
 
-pub(super) struct FileReaders {
+pub(crate) struct FileReaders {
     /// Each with the name of its reader.
-    pub(super) selectors: Vec<(String, SelectorUse<'static>)>,
+    pub(crate) selectors: Vec<(String, SelectorUse<'static>)>,
     /// What may be missing.
-    pub(super) warnings: BTreeSet<String>,
-    pub(super) token: Regex,
+    pub(crate) warnings: BTreeSet<String>,
+    pub(crate) token: Regex,
     name: Regex,
 }
 
@@ -44,51 +43,12 @@ pub(crate) async fn loaded_rules(
 }
 
 impl FileReaders {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let [token, name] = [TOKEN, NAME].map(|it| Regex::new(it).expect("a valid constant"));
         Self { selectors: vec![], warnings: BTreeSet::new(), token, name }
     }
 
-    /// Subdirectories are not read, because they often hold unit tests.
-    pub(super) fn add_rule_files(&mut self, path: &Path) -> anyhow::Result<()> {
-        let mut files = vec![path.to_owned()];
-        if path.is_dir() {
-            let entries =
-                fs::read_dir(path).with_context(|| format!("cannot read {}", path.display()))?;
-            files = entries.map(|entry| entry.map(|it| it.path())).collect::<Result<_, _>>()?;
-            // Kubernetes mounts files through hidden directories.
-            let is_hidden = |path: &Path| {
-                path.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"."))
-            };
-            for skipped in
-                files.iter().filter(|it| it.is_dir() && !is_hidden(it) && !it.ends_with("tests"))
-            {
-                self.warnings.insert(format!(
-                    "the subdirectory {} is read only with its own --rules",
-                    skipped.display()
-                ));
-            }
-            files.retain(|file| {
-                file.extension().is_some_and(|it| it == "yml" || it == "yaml" || it == "rules")
-            });
-            ensure!(!files.is_empty(), "found no rule files in {}", path.display());
-        }
-        for file in files {
-            let name = file.display().to_string();
-            let text =
-                File::open(&file).and_then(read).with_context(|| format!("cannot read {name}"))?;
-            let file = RuleFile::read(&name, &text, &options(true)).map_err(|errors| {
-                anyhow!(errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
-            })?;
-            if file.groups.is_empty() {
-                self.warnings.insert(format!("{name} has no rule groups at its top level"));
-            }
-            file.groups.iter().for_each(|group| self.add_group(group));
-        }
-        Ok(())
-    }
-
-    fn add_group(&mut self, group: &RuleGroup) {
+    pub(crate) fn add_group(&mut self, group: &RuleGroup) {
         for rule in &group.rules {
             let reader = format!("rule {} in group {}", rule.name(), group.name);
             let selectors = selector_uses(rule.expression().expr()).into_iter();
@@ -107,7 +67,7 @@ impl FileReaders {
     }
 
     /// `query` has [`UNKNOWN`] for variables. `label` is set if only the values of that label are listed.
-    pub(super) fn add_query(&mut self, reader: &str, query: &str, label: Option<&str>) {
+    pub(crate) fn add_query(&mut self, reader: &str, query: &str, label: Option<&str>) {
         let expr = match parse(query, &ParseOptions::all()) {
             Ok(expr) => expr,
             Err(errors) => {
@@ -149,13 +109,13 @@ impl FileReaders {
         }
     }
 
-    pub(super) fn add(&mut self, reader: &str, matchers: Vec<Matcher>, labels: LabelUse) {
+    pub(crate) fn add(&mut self, reader: &str, matchers: Vec<Matcher>, labels: LabelUse) {
         let selector = SelectorUse { matchers: Cow::Owned(matchers), labels, aggregation: None };
         self.selectors.push((reader.to_owned(), selector));
     }
 
     /// The `readers` of a request, each once.
-    pub(super) fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let mut seen = BTreeSet::new();
         let readers = self.selectors.iter().map(|(reader, selector)| {
             let matchers: Vec<_> = selector
