@@ -8,6 +8,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use chassis::TokenBucket;
 use chassis::limits::{LimitsWatch, TenantLimits};
 use model::{Failure, FailureKind, TenantId};
 use parking_lot::Mutex;
@@ -35,16 +36,7 @@ pub(super) struct Rates {
     limits: LimitsWatch,
     is_for_rules: bool,
     /// Tenants that are not here have full ones.
-    buckets: Mutex<HashMap<TenantId, Bucket>>,
-}
-
-/// The bucket of one tenant at the moment of its last write. It keeps samples and not times, so that another rate
-/// holds at once.
-#[derive(Debug, Clone, Copy)]
-struct Bucket {
-    /// Samples that it lacks to be full; more than it holds if the tenant owes some.
-    missing: f64,
-    at: Instant,
+    buckets: Mutex<HashMap<TenantId, TokenBucket>>,
 }
 
 /// A tenant has written more than it may.
@@ -124,18 +116,9 @@ impl Rates {
             });
         }
         if buckets.len() < TENANTS_MAX || buckets.contains_key(tenant) {
-            let bucket = buckets.entry(tenant.clone()).or_insert(Bucket { missing: 0.0, at: now });
-            let missing = bucket.missing(rate, now) + samples as f64;
-            *bucket = Bucket { missing, at: now };
+            let bucket = buckets.entry(tenant.clone()).or_insert(TokenBucket::full(now));
+            bucket.take(samples as f64, rate, now);
         }
-    }
-}
-
-impl Bucket {
-    /// Samples that it lacks by now, if it is filled at `rate`.
-    fn missing(self, rate: f64, now: Instant) -> f64 {
-        let filled = rate * now.saturating_duration_since(self.at).as_secs_f64();
-        (self.missing - filled).max(0.0)
     }
 }
 

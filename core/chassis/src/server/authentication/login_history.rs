@@ -3,13 +3,13 @@
 //! Without it, a restart would accept the cut-off file that a reload has rejected.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
+use crate::atomic_file;
 use crate::server::web_config::WebFileError;
 
 /// In the data folder.
@@ -88,14 +88,8 @@ impl HistoryFile {
     }
 
     fn write(&self, stored: &Stored) -> io::Result<()> {
-        let path = std::path::absolute(&self.path)?;
-        let (folder, unfinished) = (path.parent().unwrap_or(&path), path.with_extension("new"));
-        fs::create_dir_all(folder)?;
-        let mut file = File::create(&unfinished)?;
-        file.write_all(&serde_json::to_vec(stored)?)?;
-        file.sync_all()?;
-        fs::rename(unfinished, &path)?;
-        File::open(folder)?.sync_all()
+        self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        atomic_file::write(&self.path, &serde_json::to_vec(stored)?, atomic_file::DEFAULT_MODE)
     }
 }
 

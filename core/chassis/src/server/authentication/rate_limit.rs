@@ -1,24 +1,18 @@
-//! How many requests are taken: `rate_limit`, as Go's `golang.org/x/time/rate` counts.
-
-use std::time::Duration;
+//! The request limit `rate_limit`, which counts as Go's `golang.org/x/time/rate` does.
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::TokenBucket;
 use crate::server::web_config::{GoDuration, RateLimit};
 
-/// A bucket of permits. A request takes one, and each interval brings one.
+/// Each request takes a token, and each interval adds one.
 #[derive(Debug)]
 pub(super) struct RateLimiter {
-    interval: Duration,
+    /// Tokens per second.
+    rate: f64,
     burst: f64,
-    state: Mutex<Bucket>,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Bucket {
-    permits: f64,
-    as_of: Instant,
+    bucket: Mutex<TokenBucket>,
 }
 
 impl RateLimiter {
@@ -26,20 +20,20 @@ impl RateLimiter {
     pub(super) fn new(settings: RateLimit) -> Option<Self> {
         let GoDuration(interval) = settings.interval.unwrap_or_default();
         let burst = f64::from(settings.burst.unwrap_or_default());
-        let state = Mutex::new(Bucket { permits: burst, as_of: Instant::now() });
-        (!interval.is_zero()).then_some(Self { interval, burst, state })
+        let bucket = Mutex::new(TokenBucket::full(Instant::now()));
+        (!interval.is_zero()).then_some(Self {
+            rate: interval.as_secs_f64().recip(),
+            burst,
+            bucket,
+        })
     }
 
-    /// Whether there is a permit left for a request, which takes it.
+    /// Takes a token, if one is left.
     pub(super) fn allows(&self) -> bool {
-        let mut bucket = self.state.lock();
-        let now = Instant::now();
-        let new = (now - bucket.as_of).div_duration_f64(self.interval);
-        bucket.permits = (bucket.permits + new).min(self.burst);
-        bucket.as_of = now;
-        let is_allowed = bucket.permits >= 1.0;
+        let (mut bucket, now) = (self.bucket.lock(), Instant::now());
+        let is_allowed = bucket.missing(self.rate, now) + 1.0 <= self.burst;
         if is_allowed {
-            bucket.permits -= 1.0;
+            bucket.take(1.0, self.rate, now);
         }
         is_allowed
     }
@@ -47,6 +41,8 @@ impl RateLimiter {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn limiter(interval_ms: u64, burst: u32) -> Option<RateLimiter> {
