@@ -6,6 +6,8 @@
 //!
 //! Source of the format: <https://protobuf.dev/programming-guides/encoding/>.
 
+use model::varint::take_uvarint;
+
 use crate::{ByteRange, Fault};
 
 /// The longest varint: ten bytes of seven bits.
@@ -144,17 +146,10 @@ impl<'a> MessageReader<'a> {
 
     #[cold]
     fn varint_slow(&mut self) -> Result<u64, ProtobufError> {
-        let offset = self.offset();
-        let mut value = 0_u64;
-        for (i, byte) in self.rest().iter().take(VARINT_BYTES_MAX).enumerate() {
-            // Bits beyond the 64th are dropped, as every protobuf library does.
-            value |= u64::from(byte & 0x7f) << (7 * i);
-            if *byte < 0x80 {
-                self.at += i + 1;
-                return Ok(value);
-            }
-        }
-        Err(ProtobufError::Varint { offset })
+        let (offset, mut rest) = (self.offset(), self.rest());
+        let value = take_uvarint(&mut rest).ok_or(ProtobufError::Varint { offset })?;
+        self.at += self.rest().len() - rest.len();
+        Ok(value)
     }
 
     /// The contents of a length-delimited field, as a reader.

@@ -25,7 +25,7 @@ use model::{TenantId, TimeRange, TimestampMs};
 
 use crate::checkpoint::restore::{CONTRADICTION, HeadError, ReadResult};
 use crate::head::Head;
-use crate::record::{RecordReader, RecordWriter};
+use crate::record::{RecordWriter, open_record};
 use crate::sealed_chunks::WINDOW_MS;
 use crate::state::{State, StoreView};
 
@@ -178,8 +178,9 @@ impl Deletes {
     }
 
     fn read_list(&mut self, record: &[u8]) -> ReadResult {
-        let mut record = RecordReader::open(record)?;
-        self.list = Arc::new(DeleteList::decode(record.bytes()?).map_err(|_| CONTRADICTION)?);
+        let mut record = open_record(record)?;
+        self.list =
+            Arc::new(DeleteList::decode(record.prefixed_bytes()?).map_err(|_| CONTRADICTION)?);
         while !record.is_empty() {
             self.positions.insert(record.uvarint()?, record.u32()?);
         }
@@ -187,7 +188,7 @@ impl Deletes {
     }
 
     fn read_counts(&mut self, record: &[u8]) -> ReadResult {
-        let mut record = RecordReader::open(record)?;
+        let mut record = open_record(record)?;
         while !record.is_empty() {
             let (id, series, samples) = (record.uvarint()?, record.uvarint()?, record.uvarint()?);
             self.counts.insert(id, PurgeCounts { series, samples });

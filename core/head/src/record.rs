@@ -4,7 +4,8 @@
 //! read, and a record of a newer version is refused by its number. Integers are little endian or
 //! LEB128 varints (signed ones zigzag); texts stand behind their length.
 
-use model::varint::{put_uvarint, put_varint, unzigzag};
+use model::codec::{CodecError, FieldReader};
+use model::varint::{put_uvarint, put_varint};
 
 /// The version that this code writes.
 const VERSION: u8 = 1;
@@ -20,7 +21,10 @@ pub enum RecordError {
     /// Written by a newer version.
     #[error("record version {0} is not supported, this build reads version {VERSION}")]
     Version(u8),
-    /// The fields do not fit into the record.
+    /// A field is truncated or invalid.
+    #[error("record is malformed: {0}")]
+    Field(#[from] CodecError),
+    /// The fields make no sense together.
     #[error("record is malformed: {0}")]
     Malformed(&'static str),
 }
@@ -28,10 +32,6 @@ pub enum RecordError {
 /// Builds one record after the other in the same buffer.
 #[derive(Debug, Default)]
 pub(crate) struct RecordWriter(Vec<u8>);
-
-/// Reads the fields of one record.
-#[derive(Debug)]
-pub(crate) struct RecordReader<'a>(&'a [u8]);
 
 impl RecordWriter {
     /// Starts the next record.
@@ -94,110 +94,20 @@ impl RecordWriter {
     }
 }
 
-impl<'a> RecordReader<'a> {
-    /// Checks version and checksum.
-    pub(crate) fn open(record: &'a [u8]) -> Result<Self, RecordError> {
-        let (content, crc) = record
-            .split_last_chunk::<CRC_BYTES>()
-            .ok_or(RecordError::Malformed("shorter than its checksum"))?;
-        let (version, fields) =
-            content.split_first().ok_or(RecordError::Malformed("there is no version"))?;
-        if *version != VERSION {
-            return Err(RecordError::Version(*version));
-        }
-        if crc32c::crc32c(content) != u32::from_le_bytes(*crc) {
-            return Err(RecordError::Checksum);
-        }
-        Ok(Self(fields))
+/// Checks the version and the checksum of a record, and returns the reader of its fields.
+pub(crate) fn open_record(record: &[u8]) -> Result<FieldReader<'_>, RecordError> {
+    let (content, crc) = record
+        .split_last_chunk::<CRC_BYTES>()
+        .ok_or(RecordError::Malformed("shorter than its checksum"))?;
+    let (version, fields) =
+        content.split_first().ok_or(RecordError::Malformed("there is no version"))?;
+    if *version != VERSION {
+        return Err(RecordError::Version(*version));
     }
-
-    pub(crate) fn u8(&mut self) -> Result<u8, RecordError> {
-        self.array::<1>().map(|[byte]| byte)
+    if crc32c::crc32c(content) != u32::from_le_bytes(*crc) {
+        return Err(RecordError::Checksum);
     }
-
-    pub(crate) fn u16(&mut self) -> Result<u16, RecordError> {
-        self.array().map(u16::from_le_bytes)
-    }
-
-    pub(crate) fn u32(&mut self) -> Result<u32, RecordError> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    pub(crate) fn u64(&mut self) -> Result<u64, RecordError> {
-        self.array().map(u64::from_le_bytes)
-    }
-
-    pub(crate) fn i64(&mut self) -> Result<i64, RecordError> {
-        self.array().map(i64::from_le_bytes)
-    }
-
-    pub(crate) fn uvarint(&mut self) -> Result<u64, RecordError> {
-        let (value, rest) =
-            take_uvarint(self.0).ok_or(RecordError::Malformed("a varint is truncated"))?;
-        self.0 = rest;
-        Ok(value)
-    }
-
-    pub(crate) fn varint(&mut self) -> Result<i64, RecordError> {
-        self.uvarint().map(unzigzag)
-    }
-
-    /// A varint that is a `u32`.
-    pub(crate) fn id(&mut self) -> Result<u32, RecordError> {
-        u32::try_from(self.uvarint()?).map_err(|_| RecordError::Malformed("an id is too large"))
-    }
-
-    /// A varint that is the hour of a window.
-    pub(crate) fn hour(&mut self) -> Result<i32, RecordError> {
-        let hour = i32::try_from(self.varint()?);
-        hour.map_err(|_| RecordError::Malformed("an hour is out of range"))
-    }
-
-    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], RecordError> {
-        let len = usize::try_from(self.uvarint()?)
-            .map_err(|_| RecordError::Malformed("a length is too large"))?;
-        self.raw(len)
-    }
-
-    pub(crate) fn text(&mut self) -> Result<&'a str, RecordError> {
-        std::str::from_utf8(self.bytes()?).map_err(|_| RecordError::Malformed("not UTF-8"))
-    }
-
-    pub(crate) fn raw(&mut self, len: usize) -> Result<&'a [u8], RecordError> {
-        let (taken, rest) =
-            self.0.split_at_checked(len).ok_or(RecordError::Malformed("a field is truncated"))?;
-        self.0 = rest;
-        Ok(taken)
-    }
-
-    pub(crate) const fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], RecordError> {
-        let (taken, rest) =
-            self.0.split_first_chunk().ok_or(RecordError::Malformed("a field is truncated"))?;
-        self.0 = rest;
-        Ok(*taken)
-    }
-}
-
-/// Takes a zigzag LEB128 varint off the front.
-pub(crate) fn take_varint(bytes: &[u8]) -> Option<(i64, &[u8])> {
-    take_uvarint(bytes).map(|(value, rest)| (unzigzag(value), rest))
-}
-
-/// Takes a LEB128 varint off the front.
-#[inline]
-pub(crate) fn take_uvarint(bytes: &[u8]) -> Option<(u64, &[u8])> {
-    let mut value = 0_u64;
-    for (shift, (i, byte)) in (0..70).step_by(7).zip(bytes.iter().enumerate()) {
-        value |= u64::from(byte & 0x7f).checked_shl(shift).unwrap_or_default();
-        if *byte < 0x80 {
-            return Some((value, &bytes[i + 1..]));
-        }
-    }
-    None
+    Ok(FieldReader(fields))
 }
 
 #[cfg(test)]
@@ -217,15 +127,15 @@ mod tests {
             let mut writer = RecordWriter::default();
             writer.start().uvarint(unsigned).varint(signed).bytes(text.as_bytes()).u32(7);
             let mut record = writer.finish().to_vec();
-            let mut reader = RecordReader::open(&record).unwrap();
+            let mut reader = open_record(&record).unwrap();
             prop_assert_eq!(reader.uvarint().unwrap(), unsigned);
             prop_assert_eq!(reader.varint().unwrap(), signed);
-            prop_assert_eq!(reader.text().unwrap(), text);
+            prop_assert_eq!(reader.prefixed_text().unwrap(), text);
             prop_assert_eq!(reader.u32().unwrap(), 7);
             prop_assert!(reader.is_empty());
             let bit = flip.index(record.len() * 8);
             record[bit / 8] ^= 1 << (bit % 8);
-            prop_assert!(RecordReader::open(&record).is_err());
+            prop_assert!(open_record(&record).is_err());
         }
     }
 }

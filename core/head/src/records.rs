@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::PartitionId;
+use model::codec::FieldReader;
 use model::records::{Record, RecordMap, RecordRefusal, RecordWrite};
 use model::storage::{Column, StateBatch};
 
 use crate::checkpoint::family_key;
-use crate::record::{RecordError, RecordReader, RecordWriter};
+use crate::record::{RecordError, RecordWriter};
 
 /// Stands in the column `metadata` where families have the number of their tenant. No tenant has this one.
 pub(crate) const RECORDS_TENANT: u32 = u32::MAX;
@@ -80,9 +81,9 @@ impl ReplicatedRecords {
     pub(crate) fn read(
         &mut self,
         key: &str,
-        record: &mut RecordReader<'_>,
+        record: &mut FieldReader<'_>,
     ) -> Result<(), RecordError> {
-        let (revision, value) = (record.u64()?, Bytes::copy_from_slice(record.bytes()?));
+        let (revision, value) = (record.u64()?, Bytes::copy_from_slice(record.prefixed_bytes()?));
         self.map.restore(Record { key: key.into(), value, revision });
         Ok(())
     }

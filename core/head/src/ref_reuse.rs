@@ -30,7 +30,7 @@ use crate::checkpoint::restore::CONTRADICTION;
 use crate::dirty_pages::PAGE_LEN;
 use crate::head::Head;
 use crate::pages::REF_LIMIT;
-use crate::record::{RecordError, RecordReader, RecordWriter};
+use crate::record::{RecordError, RecordWriter, open_record};
 use crate::state::State;
 
 const RETIRE: u8 = 1;
@@ -202,14 +202,14 @@ impl RefReuse {
 
     /// Reads the record of a partition that has assigned the refs below `next_ref`.
     pub(crate) fn decode(record: &[u8], next_ref: u32) -> Result<Self, RecordError> {
-        let mut record = RecordReader::open(record)?;
+        let mut record = open_record(record)?;
         let fence = Generation { partition: PartitionId(record.u32()?), number: record.u64()? };
         let (fence, is_settled) = ((fence.number > 0).then_some(fence), record.u8()? != 0);
         let free = take_ranges(&mut record, next_ref)?.into();
         let mut retired = None;
         if !record.is_empty() {
             let (entry, fenced_at) = (record.u64()?, record.u64()?);
-            let moved_hour = Some(record.hour()?).filter(|hour| *hour != i32::MAX);
+            let moved_hour = Some(record.varint32()?).filter(|hour| *hour != i32::MAX);
             let refs = take_ranges(&mut record, next_ref)?;
             retired = Some(RetiredPages { entry, fenced_at, moved_hour, refs });
         }
@@ -345,12 +345,12 @@ fn put_ranges<'a>(
 }
 
 fn take_ranges(
-    record: &mut RecordReader<'_>,
+    record: &mut FieldReader<'_>,
     next_ref: u32,
 ) -> Result<Vec<Range<u32>>, RecordError> {
     let mut ranges = Vec::new();
     for _ in 0..record.uvarint()? {
-        let (start, len) = (record.id()?, record.id()?);
+        let (start, len) = (record.uvarint32()?, record.uvarint32()?);
         let end = start.checked_add(len).filter(|end| len > 0 && *end <= next_ref);
         ranges.push(start..end.ok_or(CONTRADICTION)?);
     }

@@ -7,11 +7,11 @@
 mod ref_map;
 
 use model::TimestampMs;
+use model::codec::FieldReader;
 use model::varint::{put_uvarint, put_varint};
 use smallvec::SmallVec;
 
 use crate::dirty_pages::DirtyPages;
-use crate::record::{take_uvarint, take_varint};
 use ref_map::RefMap;
 
 /// Samples that have been counted since the same moment: those from one timestamp to another.
@@ -184,13 +184,10 @@ pub(crate) fn put_runs(out: &mut Vec<u8>, runs: &[StartRun]) {
 /// Takes runs off the front.
 pub(crate) fn take_runs<'a>(bytes: &'a [u8], runs: &mut Vec<StartRun>) -> Option<&'a [u8]> {
     runs.clear();
-    let (count, mut rest) = take_uvarint(bytes)?;
+    let mut fields = FieldReader(bytes);
+    let count = fields.uvarint().ok()?;
     let mut before_ms: TimestampMs = 0;
-    let mut next = || {
-        let (value, tail) = take_varint(rest)?;
-        rest = tail;
-        Some(value)
-    };
+    let mut next = || fields.varint().ok();
     for _ in 0..count {
         let from_ms = before_ms.wrapping_add(next()?);
         let to_ms = from_ms.wrapping_add(next()?);
@@ -198,7 +195,7 @@ pub(crate) fn take_runs<'a>(bytes: &'a [u8], runs: &mut Vec<StartRun>) -> Option
         runs.push(StartRun { from_ms, to_ms, start_ms });
         before_ms = to_ms;
     }
-    Some(rest)
+    Some(fields.0)
 }
 
 #[cfg(test)]

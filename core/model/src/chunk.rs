@@ -1,6 +1,5 @@
 //! Chunks: up to 120 consecutive samples of one series, compressed.
 
-pub mod cursor;
 pub mod histogram;
 pub mod prometheus;
 pub mod xor;

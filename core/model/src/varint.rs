@@ -1,4 +1,4 @@
-//! Writes numbers as LEB128 varints, as Go's `encoding/binary` does: small numbers take few bytes.
+//! Writes and reads numbers as LEB128 varints, as Go's `encoding/binary` does: small numbers take few bytes.
 
 /// Appends a varint.
 #[inline]
@@ -14,6 +14,21 @@ pub fn put_uvarint(out: &mut Vec<u8>, mut rest: u64) {
 #[inline]
 pub fn put_varint(out: &mut Vec<u8>, value: i64) {
     put_uvarint(out, zigzag(value));
+}
+
+/// Takes a varint from the front of `bytes`; `None` if it is truncated or longer than ten bytes. Bits beyond the 64th
+/// are dropped, as protobuf libraries do.
+#[inline]
+pub fn take_uvarint(bytes: &mut &[u8]) -> Option<u64> {
+    let mut value = 0;
+    for shift in (0..64).step_by(7) {
+        let byte = *bytes.split_off_first()?;
+        value |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(value);
+        }
+    }
+    None
 }
 
 /// Makes small numbers of small numbers, whatever their sign: 0, −1, 1, −2 become 0, 1, 2, 3.
@@ -47,6 +62,8 @@ mod tests {
             let mut bytes = vec![];
             put_uvarint(&mut bytes, value);
             assert_eq!(bytes, expected, "{value}");
+            assert_eq!(take_uvarint(&mut &bytes[..]), Some(value));
+            assert_eq!(take_uvarint(&mut &bytes[..bytes.len() - 1]), None);
         }
         let signed: [(i64, &[u8]); 5] =
             [(0, &[0]), (-1, &[1]), (1, &[2]), (-64, &[0x7f]), (64, &[0x80, 1])];
@@ -55,6 +72,13 @@ mod tests {
             put_varint(&mut bytes, value);
             assert_eq!(bytes, expected, "{value}");
         }
+    }
+
+    #[test]
+    fn a_varint_has_at_most_ten_bytes_and_loses_bits_beyond_64() {
+        let take = |ones, last| take_uvarint(&mut &[vec![0xff_u8; ones], vec![last]].concat()[..]);
+        assert_eq!(take(9, 0x7f), Some(u64::MAX));
+        assert_eq!(take(10, 0), None);
     }
 
     #[test]

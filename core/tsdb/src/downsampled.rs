@@ -4,7 +4,7 @@
 //! they are. The first and last sample are known only for a chunk, and are estimated for its other windows. Whatever the
 //! estimates are, `corrections` makes the increase from one window's last sample to another's equal that of Thanos' counter.
 
-use model::chunk::cursor::Cursor;
+use model::codec::FieldReader;
 use model::rollup::RolledSeries;
 use model::{Rollup, TimestampMs};
 
@@ -61,11 +61,11 @@ impl DownsampledSeries {
         if encoding != ENCODING {
             return self.decode_raw(width_ms, encoding, chunk);
         }
-        let mut cursor = Cursor::new(chunk);
+        let mut reader = FieldReader(chunk);
         for aggregate in &mut self.aggregates {
-            let length = cursor.length(chunk.len()).ok_or(INVALID)?;
+            let length = reader.length(chunk.len()).map_err(|_| INVALID)?;
             if length > 0 {
-                let nested = cursor.bytes(1 + length).ok_or(INVALID)?;
+                let nested = reader.bytes(1 + length).map_err(|_| INVALID)?;
                 aggregate.decode(nested[0], &nested[1..])?;
             }
         }

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use model::chunk::cursor::Cursor;
+use model::codec::FieldReader;
 
 use crate::{FormatProblem, TsdbError};
 
@@ -122,9 +122,9 @@ impl<'a> BufferedFile<'a> {
     pub(crate) fn length(&mut self, offset: u64) -> Result<(usize, usize), TsdbError> {
         // No record is shorter, and no valid length is longer.
         const BYTES: usize = 1 + CHECKSUM_BYTES;
-        let mut cursor = Cursor::new(self.bytes(offset, BYTES)?);
-        match cursor.length(RECORD_BYTES_MAX) {
-            Some(length) => Ok((BYTES - cursor.left(), length)),
+        let mut reader = FieldReader(self.bytes(offset, BYTES)?);
+        match reader.length(RECORD_BYTES_MAX).ok() {
+            Some(length) => Ok((BYTES - reader.left(), length)),
             None => Err(FormatProblem::Invalid("length").at(&self.name, offset)),
         }
     }

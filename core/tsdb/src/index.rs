@@ -1,6 +1,6 @@
 //! Reads the symbols and the series of an index. The series are stored consecutively, so the postings are not needed.
 
-use model::chunk::cursor::Cursor;
+use model::codec::FieldReader;
 use model::labels::LABEL_BYTES_MAX;
 use model::{Labels, TimeRange};
 
@@ -111,7 +111,7 @@ impl<'a> IndexReader<'a> {
             return Ok(None);
         }
         let (header, length) = self.file.length(offset)?;
-        let mut entry = Cursor::new(self.file.checked(offset, header, length)?);
+        let mut entry = FieldReader(self.file.checked(offset, header, length)?);
         self.position = offset + (header + length + CHECKSUM_BYTES) as u64;
         let invalid = || FormatProblem::Invalid("series").at(FILE, offset);
         let pairs = self.symbols.pairs(&mut entry).ok_or_else(invalid)?;
@@ -138,11 +138,10 @@ impl Symbols {
     }
 
     fn starts(table: &[u8]) -> Option<Vec<u32>> {
-        let (mut cursor, mut starts) = (Cursor::new(table), Vec::new());
-        for _ in 0..u32::from_be_bytes(cursor.array()?) {
-            starts.push(u32::try_from(table.len() - cursor.left()).ok()?);
-            let length = cursor.length(usize::MAX)?;
-            cursor.bytes(length)?;
+        let (mut reader, mut starts) = (FieldReader(table), Vec::new());
+        for _ in 0..u32::from_be_bytes(reader.take().ok()?) {
+            starts.push(u32::try_from(table.len() - reader.left()).ok()?);
+            reader.prefixed_bytes().ok()?;
         }
         Some(starts)
     }
@@ -152,16 +151,14 @@ impl Symbols {
             Some(offset) => usize::try_from(reference.checked_sub(offset)?).ok()?,
             None => *self.starts.get(usize::try_from(reference).ok()?)? as usize,
         };
-        let mut cursor = Cursor::new(self.table.get(start..)?);
-        let length = cursor.length(usize::MAX)?;
-        cursor.bytes(length)
+        FieldReader(self.table.get(start..)?).prefixed_bytes().ok()
     }
 
-    fn pairs(&self, entry: &mut Cursor<'_>) -> Option<Vec<[&[u8]; 2]>> {
-        let count = entry.length(LABELS_MAX)?;
+    fn pairs(&self, entry: &mut FieldReader<'_>) -> Option<Vec<[&[u8]; 2]>> {
+        let count = entry.length(LABELS_MAX).ok()?;
         let mut pairs = Vec::with_capacity(count);
         for _ in 0..count {
-            pairs.push([self.get(entry.uvarint()?)?, self.get(entry.uvarint()?)?]);
+            pairs.push([self.get(entry.uvarint().ok()?)?, self.get(entry.uvarint().ok()?)?]);
         }
         Some(pairs)
     }
@@ -193,17 +190,20 @@ fn describe(pairs: &[[&[u8]; 2]]) -> String {
 }
 
 /// Appends the chunks of a series entry. Differences wrap around where chunks are unordered.
-pub(crate) fn read_chunks(entry: &mut Cursor<'_>, chunks: &mut Vec<IndexedChunk>) -> Option<()> {
+pub(crate) fn read_chunks(
+    entry: &mut FieldReader<'_>,
+    chunks: &mut Vec<IndexedChunk>,
+) -> Option<()> {
     let (mut end_ms, mut reference) = (0_i64, 0_u64);
-    for index in 0..entry.length(CHUNKS_MAX)? {
+    for index in 0..entry.length(CHUNKS_MAX).ok()? {
         let start_ms = match index {
-            0 => entry.varint()?,
-            _ => end_ms.wrapping_add_unsigned(entry.uvarint()?),
+            0 => entry.varint().ok()?,
+            _ => end_ms.wrapping_add_unsigned(entry.uvarint().ok()?),
         };
-        end_ms = start_ms.wrapping_add_unsigned(entry.uvarint()?);
+        end_ms = start_ms.wrapping_add_unsigned(entry.uvarint().ok()?);
         reference = match index {
-            0 => entry.uvarint()?,
-            _ => reference.wrapping_add_signed(entry.varint()?),
+            0 => entry.uvarint().ok()?,
+            _ => reference.wrapping_add_signed(entry.varint().ok()?),
         };
         chunks.push(IndexedChunk { range: TimeRange::new(start_ms, end_ms), reference });
     }

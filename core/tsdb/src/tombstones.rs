@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::TimeRange;
-use model::chunk::cursor::Cursor;
+use model::codec::FieldReader;
 
 use crate::files::{BufferedFile, CHECKSUM_BYTES};
 use crate::{BlockFiles, FormatProblem, TsdbError};
@@ -35,10 +35,10 @@ impl Tombstones {
     }
 
     fn parse(body: &[u8]) -> Option<Self> {
-        let (mut cursor, mut tombstones) = (Cursor::new(body), Self::default());
-        while cursor.left() > 0 {
-            let ranges = tombstones.0.entry(cursor.uvarint()?).or_default();
-            ranges.push(TimeRange::new(cursor.varint()?, cursor.varint()?));
+        let (mut reader, mut tombstones) = (FieldReader(body), Self::default());
+        while !reader.is_empty() {
+            let ranges = tombstones.0.entry(reader.uvarint().ok()?).or_default();
+            ranges.push(TimeRange::new(reader.varint().ok()?, reader.varint().ok()?));
         }
         Some(tombstones)
     }

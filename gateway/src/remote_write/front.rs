@@ -6,6 +6,8 @@
 //!
 //! Source of the format: <https://github.com/google/snappy/blob/main/format_description.txt>.
 
+use model::varint::put_uvarint;
+
 /// Longest varint of a length.
 const LENGTH_BYTES_MAX: usize = 5;
 
@@ -19,7 +21,8 @@ pub(crate) fn decompress_front(compressed: &[u8], wanted: usize) -> Option<Vec<u
         taken += bytes;
         produced += output;
     }
-    let mut block = length(u32::try_from(produced).ok()?);
+    let mut block = Vec::new();
+    put_uvarint(&mut block, u32::try_from(produced).ok()?.into());
     block.extend_from_slice(elements.get(..taken)?);
     snap::raw::Decoder::new().decompress_vec(&block).ok()
 }
@@ -41,17 +44,6 @@ fn element(bytes: &[u8]) -> Option<(usize, usize)> {
         2 => Some((3, upper + 1)),
         _ => Some((5, upper + 1)),
     }
-}
-
-/// The head of a block that decompresses to `bytes`.
-fn length(mut bytes: u32) -> Vec<u8> {
-    let mut varint = Vec::new();
-    while bytes >= 0x80 {
-        varint.push((bytes & 0x7f) as u8 | 0x80);
-        bytes >>= 7;
-    }
-    varint.push((bytes & 0x7f) as u8);
-    varint
 }
 
 #[cfg(test)]

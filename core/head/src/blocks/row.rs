@@ -12,10 +12,9 @@ use std::ops::Range;
 
 use crc32c::{crc32c, crc32c_append};
 use model::storage::{Column, StateBatch};
-use model::varint::put_uvarint;
+use model::varint::{put_uvarint, take_uvarint};
 
 use super::keys::{MetricHash, RowKey, WindowKeys, segment_offset};
-use crate::record::take_uvarint;
 use crate::sealed_chunks::{VALUE_HEADER_BYTES, WINDOW_MS};
 
 /// Bytes of the blocks of a row, unless it has only one. The store reads whole rows, even for one series.
@@ -139,11 +138,7 @@ impl<'a> Row<'a> {
         if crc32c(bytes) != u32::from_le_bytes(*entry.last_chunk()?) {
             return None;
         }
-        let mut next = || {
-            let number;
-            (number, bytes) = take_uvarint(bytes)?;
-            Some(number)
-        };
+        let mut next = || take_uvarint(&mut bytes);
         let (sealed_at, first_ms) = (next()?, u32::try_from(next()?).ok()?);
         let last_ms = u32::try_from(LAST_OFFSET_MS.checked_sub(next()?)?).ok()?;
         let (inline, runs) = (usize::try_from(next()?).ok()?, usize::try_from(next()?).ok()?);

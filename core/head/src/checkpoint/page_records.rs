@@ -1,22 +1,23 @@
 //! The two records of a page, read back: who its series are, and what they hold open.
 
 use model::chunk::{XorChunk, XorState};
+use model::codec::FieldReader;
 
 use crate::checkpoint::restore::CONTRADICTION;
 use crate::dirty_pages::{PAGE_LEN, refs_of};
 use crate::late_samples::LateSample;
 use crate::pages::Page;
-use crate::record::{RecordError, RecordReader};
+use crate::record::{RecordError, open_record};
 
 /// The page `number` with its series, which have no samples yet.
 pub(crate) fn read_series(number: u32, record: &[u8]) -> Result<Page, RecordError> {
-    let mut record = RecordReader::open(record)?;
+    let mut record = open_record(record)?;
     let (mut page, mut pairs, mut possible) = (Page::default(), Vec::new(), refs_of(number));
     while !record.is_empty() {
-        let (series, fingerprint) = (record.id()?, record.u64()?);
+        let (series, fingerprint) = (record.uvarint32()?, record.u64()?);
         pairs.clear();
         for _ in 0..record.uvarint()? {
-            pairs.push(record.id()?);
+            pairs.push(record.uvarint32()?);
         }
         if !possible.contains(&series) {
             return Err(CONTRADICTION);
@@ -33,7 +34,7 @@ pub(crate) fn read_open_chunks(
     record: &[u8],
     page: &mut Page,
 ) -> Result<Vec<(u32, Vec<LateSample>)>, RecordError> {
-    let mut record = RecordReader::open(record)?;
+    let mut record = open_record(record)?;
     let (mut last_ms, mut all_late) = (0_i64, Vec::new());
     for (series, at) in page.refs(number).collect::<Vec<_>>() {
         last_ms = last_ms.wrapping_add(record.varint()?);
@@ -46,8 +47,8 @@ pub(crate) fn read_open_chunks(
             leading: record.u8()?,
             trailing: record.u8()?,
         };
-        page.include_hour(at, record.hour()?);
-        let body = record.raw(usize::from(state.body_bits).div_ceil(8))?;
+        page.include_hour(at, record.varint32()?);
+        let body = record.bytes(usize::from(state.body_bits).div_ceil(8))?;
         *page.open_mut(at) = XorChunk::resume(state, body).ok_or(CONTRADICTION)?;
         let late = read_late(&mut record)?;
         if !late.is_empty() {
@@ -57,7 +58,7 @@ pub(crate) fn read_open_chunks(
     if record.is_empty() { Ok(all_late) } else { Err(CONTRADICTION) }
 }
 
-fn read_late(record: &mut RecordReader<'_>) -> Result<Vec<LateSample>, RecordError> {
+fn read_late(record: &mut FieldReader<'_>) -> Result<Vec<LateSample>, RecordError> {
     let late = record.uvarint()?;
     (0..late).map(|_| Ok(LateSample { t: record.i64()?, bits: record.u64()? })).collect()
 }

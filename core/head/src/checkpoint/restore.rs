@@ -21,7 +21,7 @@ use crate::forwarding::kept_commands::list_key;
 use crate::index::symbols::Symbol;
 use crate::index::{PairId, PairRecord, TenantNumber};
 use crate::metadata::Family;
-use crate::record::{RecordError, RecordReader};
+use crate::record::{RecordError, open_record};
 use crate::records::RECORDS_TENANT;
 use crate::ref_reuse::RefReuse;
 use crate::sealed_chunks::{WindowStats, window_hour};
@@ -174,7 +174,7 @@ impl State {
     }
 
     fn read_counters(&mut self, record: &[u8]) -> Result<SideRecordCounts, RecordError> {
-        let mut record = RecordReader::open(record)?;
+        let mut record = open_record(record)?;
         self.counters = Counters {
             applied: record.u64()?,
             next_ref: record.u32()?,
@@ -184,12 +184,12 @@ impl State {
             samples: record.u64()?,
         };
         for _ in 0..record.uvarint()? {
-            let tenant = TenantId::new(record.text()?)
+            let tenant = TenantId::new(record.prefixed_text()?)
                 .map_err(|_| RecordError::Malformed("not a tenant id"))?;
             self.index.tenant(&tenant);
         }
         for _ in 0..record.uvarint()? {
-            let hour = record.hour()?;
+            let hour = record.varint32()?;
             let (bytes, late_chunks) = (record.uvarint()?, record.uvarint()?);
             self.sealed.restore_window(hour, WindowStats { bytes, late_chunks });
         }
@@ -203,7 +203,7 @@ impl State {
         let exemplars = record.uvarint()?;
         self.ownership = Ownership::take(&mut record)?;
         if !record.is_empty() {
-            let days = ClosedDays::decode(&mut FieldReader(record.bytes()?));
+            let days = ClosedDays::decode(&mut FieldReader(record.prefixed_bytes()?));
             self.closed =
                 days.map_err(|_| RecordError::Malformed("its closed days are truncated"))?;
             self.sealed.closed = ClosedWindows::take(&mut record, &self.closed)?;
@@ -215,16 +215,16 @@ impl State {
 
     fn read_symbols(&mut self, key: &[u8], record: &[u8]) -> ReadResult {
         let kind = key.get(8).copied();
-        let mut record = RecordReader::open(record)?;
+        let mut record = open_record(record)?;
         while !record.is_empty() {
-            let id = record.id()?;
+            let id = record.uvarint32()?;
             let read = match kind {
-                Some(STRINGS) => self.index.symbols.restore(id, record.text()?),
+                Some(STRINGS) => self.index.symbols.restore(id, record.prefixed_text()?),
                 Some(PAIRS) => self.index.restore(PairRecord {
                     id: PairId(id),
-                    tenant: TenantNumber(record.id()?),
-                    name: Symbol(record.id()?),
-                    value: Symbol(record.id()?),
+                    tenant: TenantNumber(record.uvarint32()?),
+                    name: Symbol(record.uvarint32()?),
+                    value: Symbol(record.uvarint32()?),
                 }),
                 _ => None,
             };
@@ -262,12 +262,12 @@ impl State {
         let malformed = RecordError::Malformed("its key is truncated");
         let (tenant, name) = key.get(8..).and_then(<[u8]>::split_first_chunk).ok_or(malformed)?;
         let name = std::str::from_utf8(name).map_err(|_| malformed)?;
-        let mut record = RecordReader::open(record)?;
+        let mut record = open_record(record)?;
         if *tenant == RECORDS_TENANT.to_be_bytes() {
             return self.records.read(name, &mut record);
         }
         let (kind, seen_ms) = (record.u8()?, record.i64()?);
-        let (help, unit) = (record.text()?.into(), record.text()?.into());
+        let (help, unit) = (record.prefixed_text()?.into(), record.prefixed_text()?.into());
         let key = (TenantNumber(u32::from_be_bytes(*tenant)), name.into());
         self.metadata.restore(key, Family { kind, help, unit, seen_ms });
         Ok(())

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use model::Histogram;
 use model::chunk::HistogramChunk;
 use model::chunk::histogram::{Columns, decode};
+use model::codec::FieldReader;
 use model::storage::{Column, StateBatch};
 
 use crate::checkpoint::restore::{CONTRADICTION, ReadResult};
@@ -16,7 +17,7 @@ use crate::dirty_pages::{PAGE_LEN, refs_of};
 use crate::exemplars::StoredExemplar;
 use crate::histograms::{HistogramSample, SeriesHistograms};
 use crate::index::TenantNumber;
-use crate::record::{RecordError, RecordReader, RecordWriter};
+use crate::record::{RecordError, RecordWriter, open_record};
 use crate::start_timestamps::{SeriesStarts, StartRun, put_runs, take_runs};
 use crate::state::State;
 
@@ -117,7 +118,7 @@ impl State {
 
     /// Reads a page of one kind.
     pub(crate) fn read_side_page(&mut self, kind: u8, record: &[u8]) -> ReadResult {
-        let mut record = RecordReader::open(record)?;
+        let mut record = open_record(record)?;
         while !record.is_empty() {
             match kind {
                 HISTOGRAMS => self.read_side_record(&mut record)?,
@@ -128,10 +129,10 @@ impl State {
         Ok(())
     }
 
-    fn read_side_record(&mut self, record: &mut RecordReader<'_>) -> ReadResult {
-        let series = record.id()?;
-        let (first_ms, open) = (record.i64()?, record.bytes()?);
-        let late = read_late(record.bytes()?)?;
+    fn read_side_record(&mut self, record: &mut FieldReader<'_>) -> ReadResult {
+        let series = record.uvarint32()?;
+        let (first_ms, open) = (record.i64()?, record.prefixed_bytes()?);
+        let late = read_late(record.prefixed_bytes()?)?;
         let starts =
             SeriesStarts { open: read_runs(record)?.as_slice().into(), late: read_runs(record)? };
         if self.pages.find(series).is_none() {
@@ -147,11 +148,11 @@ impl State {
         Ok(())
     }
 
-    fn read_exemplar(&mut self, record: &mut RecordReader<'_>) -> ReadResult {
-        let (slot, number) = (record.id()?, record.uvarint()?);
-        let (tenant, series) = (TenantNumber(record.id()?), record.id()?);
+    fn read_exemplar(&mut self, record: &mut FieldReader<'_>) -> ReadResult {
+        let (slot, number) = (record.uvarint32()?, record.uvarint()?);
+        let (tenant, series) = (TenantNumber(record.uvarint32()?), record.uvarint32()?);
         let (timestamp_ms, bits) = (record.i64()?, record.u64()?);
-        let labels = record.bytes()?.into();
+        let labels = record.prefixed_bytes()?.into();
         let value = f64::from_bits(bits);
         let exemplar = StoredExemplar { slot, number, timestamp_ms, value, labels };
         self.exemplars.restore(tenant, series, exemplar);
@@ -171,9 +172,9 @@ fn read_late(chunk: &[u8]) -> Result<Vec<HistogramSample>, RecordError> {
     Ok((0..columns.len()).map(sample).collect())
 }
 
-fn read_runs(record: &mut RecordReader<'_>) -> Result<Vec<StartRun>, RecordError> {
+fn read_runs(record: &mut FieldReader<'_>) -> Result<Vec<StartRun>, RecordError> {
     let mut runs = Vec::new();
-    match take_runs(record.bytes()?, &mut runs) {
+    match take_runs(record.prefixed_bytes()?, &mut runs) {
         Some([]) => Ok(runs),
         _ => Err(CONTRADICTION),
     }

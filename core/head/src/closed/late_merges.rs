@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use model::Day;
 use model::closed_days::{ClosedDays, Receipt};
+use model::codec::FieldReader;
 
-use crate::record::{RecordError, RecordReader, RecordWriter};
+use crate::record::{RecordError, RecordWriter};
 
 /// Days that are remembered. Those that were merged longest ago are forgotten first.
 const DAYS_MAX: usize = 400;
@@ -44,7 +45,7 @@ impl LateMerges {
     }
 
     /// Reads them, up to the end of the record.
-    pub(crate) fn take(record: &mut RecordReader<'_>) -> Result<Self, RecordError> {
+    pub(crate) fn take(record: &mut FieldReader<'_>) -> Result<Self, RecordError> {
         let mut merges = BTreeMap::new();
         while !record.is_empty() {
             merges.insert(Day(record.varint()?), record.uvarint()?);

@@ -8,12 +8,11 @@
 //! Both checksums also cover the ref of the series.
 
 use model::block::BlockTimestamps;
-use model::varint::put_uvarint;
+use model::varint::{put_uvarint, take_uvarint};
 use model::{SeriesRef, TimeRange, TimestampMs};
 use promql::source::SampleBlock;
 
 use crate::blocks::Block;
-use crate::record::take_uvarint;
 use crate::sealed_chunks::{ChunkKey, ChunkKind, SealedChunk, WINDOW_MS, window_start_ms};
 use crate::select::decode::{Decoder, EncodedChunk};
 
@@ -118,9 +117,9 @@ fn take_block(series: u32, shipped: &[u8]) -> Option<Block<'_>> {
     Some(Block { sealed_at: 0, first_ms, last_ms, timestamps, values, start_runs })
 }
 
-fn take_field(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (length, rest) = take_uvarint(bytes)?;
-    rest.split_at_checked(usize::try_from(length).ok()?)
+fn take_field(mut bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let length = take_uvarint(&mut bytes)?;
+    bytes.split_at_checked(usize::try_from(length).ok()?)
 }
 
 fn checksum(series: u32, body: &[u8]) -> [u8; 4] {

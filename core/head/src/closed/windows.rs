@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use model::closed_days::ClosedDays;
+use model::codec::FieldReader;
 
-use crate::record::{RecordError, RecordReader, RecordWriter};
+use crate::record::{RecordError, RecordWriter};
 use crate::sealed_chunks::window_hour;
 
 /// What is known of windows that are closed.
@@ -164,19 +165,19 @@ impl ClosedWindows {
 
     /// Reads it back, for a partition that has closed `days`.
     pub(crate) fn take(
-        record: &mut RecordReader<'_>,
+        record: &mut FieldReader<'_>,
         days: &ClosedDays,
     ) -> Result<Self, RecordError> {
         let mut windows = Self::default();
         windows.follow(days);
         for _ in 0..record.uvarint()? {
-            let hour = record.hour()?;
+            let hour = record.varint32()?;
             let (sealed_at, bytes) = (record.uvarint()?, record.uvarint()?);
             let left_by = record.uvarint()?;
             windows.latecomers.insert(hour, LatecomerChunks { sealed_at, bytes, left_by });
         }
         for _ in 0..record.uvarint()? {
-            let hour = record.hour()?;
+            let hour = record.varint32()?;
             // No query is older than the restart.
             let departure = Departure { entry: 0, is_whole: record.u8()? != 0 };
             windows.departures.insert(hour, departure);

@@ -19,7 +19,7 @@ use model::storage::{Column, StateBatch, StateStore, StorageError};
 
 use super::{ForwardPositions, ForwardedCommand, Forwarding, KeptRead, unstored};
 use crate::command::has_frames;
-use crate::record::{RecordError, RecordReader, RecordWriter};
+use crate::record::{RecordError, RecordWriter, open_record};
 use crate::state::{State, StoreView};
 use unstored::UnstoredFrames;
 
@@ -218,7 +218,7 @@ impl Forwarding {
     }
 
     fn take(record: &[u8]) -> Result<Self, RecordError> {
-        let mut record = RecordReader::open(record)?;
+        let mut record = open_record(record)?;
         let mut forwarding = Self::default();
         for _ in 0..record.uvarint()? {
             forwarding.positions.0.insert(record.u64()?, record.u64()?);
@@ -279,7 +279,11 @@ pub(super) fn read(
 }
 
 fn take_command(entry: u64, value: &[u8]) -> Result<ForwardedCommand, RecordError> {
-    let mut record = RecordReader::open(value)?;
+    let mut record = open_record(value)?;
     let unstored = unstored::take(&mut record)?;
-    Ok(ForwardedCommand { entry, unstored, command: Bytes::copy_from_slice(record.bytes()?) })
+    Ok(ForwardedCommand {
+        entry,
+        unstored,
+        command: Bytes::copy_from_slice(record.prefixed_bytes()?),
+    })
 }

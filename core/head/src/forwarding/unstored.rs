@@ -7,8 +7,10 @@
 
 use std::collections::BTreeMap;
 
+use model::codec::FieldReader;
+
 use crate::applied_frame::AppliedFrame;
-use crate::record::{RecordError, RecordReader, RecordWriter};
+use crate::record::{RecordError, RecordWriter};
 
 /// The most samples that are remembered one by one. Of a frame without any new sample only that is noted.
 const SAMPLES_MAX: usize = 1 << 16;
@@ -94,13 +96,13 @@ pub(crate) fn put(frames: &UnstoredFrames, record: &mut RecordWriter) {
 }
 
 /// Reads them back.
-pub(crate) fn take(record: &mut RecordReader<'_>) -> Result<UnstoredFrames, RecordError> {
+pub(crate) fn take(record: &mut FieldReader<'_>) -> Result<UnstoredFrames, RecordError> {
     const MALFORMED: RecordError = RecordError::Malformed("a frame's position is too large");
     let mut frames = UnstoredFrames::new();
     for _ in 0..record.uvarint()? {
         let place = u16::try_from(record.uvarint()?).map_err(|_| MALFORMED)?;
         let count = record.uvarint()?;
-        let samples: Vec<u32> = (0..count).map(|_| record.id()).collect::<Result<_, _>>()?;
+        let samples: Vec<u32> = (0..count).map(|_| record.uvarint32()).collect::<Result<_, _>>()?;
         let part =
             if samples.is_empty() { UnstoredPart::All } else { UnstoredPart::Samples(samples) };
         frames.insert(place, part);
@@ -111,6 +113,7 @@ pub(crate) fn take(record: &mut RecordReader<'_>) -> Result<UnstoredFrames, Reco
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::open_record;
 
     fn frame(accepted: u32, unstored: &[u32]) -> AppliedFrame {
         AppliedFrame { accepted, unstored: Some(unstored.to_vec()), ..AppliedFrame::default() }
@@ -127,7 +130,7 @@ mod tests {
         assert_eq!(unstored.of(6), UnstoredFrames::new());
         let mut record = RecordWriter::default();
         put(&expected, record.start());
-        let mut reader = RecordReader::open(record.finish()).unwrap();
+        let mut reader = open_record(record.finish()).unwrap();
         assert_eq!(take(&mut reader), Ok(expected));
         unstored.forget_upto(5);
         assert_eq!((unstored.of(5), unstored.size), (UnstoredFrames::new(), 0));

@@ -4,9 +4,7 @@
 //! the distances, one byte for most entries. A list of one ref takes no allocation at all, which
 //! is what labels with a value per series need. The numbers of evicted pages are listed in the same way.
 
-use model::varint::put_uvarint;
-
-use crate::record::take_uvarint;
+use model::varint::{put_uvarint, take_uvarint};
 
 /// Distances that are passed over at once, if each is one byte.
 const SKIPPED_BYTES: usize = 32;
@@ -135,7 +133,7 @@ fn next_ref(at: u32, distances: &[u8]) -> Option<(u32, &[u8])> {
     let (distance, rest) = match distances {
         [low @ ..0x80, rest @ ..] => (u64::from(*low), rest),
         [low, high @ ..0x80, rest @ ..] => (u64::from(low & 0x7f) | u64::from(*high) << 7, rest),
-        _ => take_uvarint(distances)?,
+        mut rest => (take_uvarint(&mut rest)?, rest),
     };
     Some((at + u32::try_from(distance).ok()?, rest))
 }

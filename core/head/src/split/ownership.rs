@@ -11,7 +11,7 @@ use model::shard::slot_of;
 use model::storage::StorageError;
 use model::{PartitionId, Slot, SlotSet, TenantId};
 
-use crate::record::{RecordError, RecordReader, RecordWriter};
+use crate::record::{RecordError, RecordWriter};
 use crate::split::{Split, SplitEnd};
 use crate::state::{State, StoreView};
 
@@ -86,12 +86,13 @@ impl Ownership {
     }
 
     /// Reads it from the counters' record, which ends before it if there is nothing to say.
-    pub(crate) fn take(record: &mut RecordReader<'_>) -> Result<Self, RecordError> {
+    pub(crate) fn take(record: &mut FieldReader<'_>) -> Result<Self, RecordError> {
         const MALFORMED: RecordError = RecordError::Malformed("its slots cannot be read");
         if record.is_empty() {
             return Ok(Self::default());
         }
-        let (epoch, slots, split) = (record.u64()?, record.bytes()?, record.bytes()?);
+        let (epoch, slots, split) =
+            (record.u64()?, record.prefixed_bytes()?, record.prefixed_bytes()?);
         let (entry, foreign_from_page) = (record.u64()?, record.u32()?);
         let foreign_from_hour = record.u32()?.cast_signed();
         let slots = (!slots.is_empty()).then(|| SlotSet::decode(&mut FieldReader(slots)));

@@ -9,7 +9,7 @@ mod plan;
 use std::ops::Range;
 
 use super::scale::common_divisor;
-use crate::chunk::cursor::Cursor;
+use crate::codec::FieldReader;
 use group::{GROUP_SAMPLES, Group, Line};
 use plan::Planner;
 
@@ -153,15 +153,15 @@ impl Integers<'_> {
 /// Reads groups in ascending order.
 struct Groups<'a> {
     integers: &'a Integers<'a>,
-    cursor: Cursor<'a>,
-    /// The first position of the group at the cursor.
+    reader: FieldReader<'a>,
+    /// The first position of the next group.
     next: usize,
     expected: Line,
 }
 
 impl<'a> Groups<'a> {
     fn new(integers: &'a Integers<'a>) -> Self {
-        Self { integers, cursor: Cursor::new(integers.groups), next: 0, expected: Line::default() }
+        Self { integers, reader: FieldReader(integers.groups), next: 0, expected: Line::default() }
     }
 
     /// The group that starts at position `start`, which is behind those read so far and below the count.
@@ -172,7 +172,7 @@ impl<'a> Groups<'a> {
         }
         loop {
             let count = (self.integers.count - self.next).min(GROUP_SAMPLES);
-            let group = Group::parse(&mut self.cursor, count, self.expected)?;
+            let group = Group::parse(&mut self.reader, count, self.expected)?;
             self.expected = group.layout.line.continued();
             self.next += GROUP_SAMPLES;
             if self.next > start {

@@ -6,7 +6,7 @@
 use super::BlockTimestamps;
 use super::decimals::{corrected, correction, from_bits, to_bits};
 use super::integers::Basis;
-use crate::chunk::cursor::Cursor;
+use crate::codec::FieldReader;
 use crate::rollup::Rollup;
 use crate::varint::{put_uvarint, put_varint};
 
@@ -120,10 +120,10 @@ pub(super) fn read(
     unit: ValueUnit,
     timestamps: &BlockTimestamps<'_>,
 ) -> Option<Rollup> {
-    let (mut cursor, mut fields) = (Cursor::new(bytes), [0; FIELDS]);
-    let mut mask = if bytes.is_empty() { 0 } else { cursor.uvarint()? };
+    let (mut reader, mut fields) = (FieldReader(bytes), [0; FIELDS]);
+    let mut mask = if bytes.is_empty() { 0 } else { reader.uvarint().ok()? };
     while mask != 0 {
-        *fields.get_mut(mask.trailing_zeros() as usize)? = cursor.varint()?;
+        *fields.get_mut(mask.trailing_zeros() as usize)? = reader.varint().ok()?;
         mask &= mask - 1;
     }
     let count = timestamps.count();

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::integers::{Basis, Integers, put_groups};
 use super::{BlockEncoder, DamagedBlock, SAMPLES_MAX, append_or_restore, regular};
-use crate::chunk::cursor::Cursor;
+use crate::codec::FieldReader;
 use crate::time::{TimeRange, TimestampMs};
 use crate::varint::{put_uvarint, put_varint};
 
@@ -62,22 +62,22 @@ impl<'a> BlockTimestamps<'a> {
     /// If the header is invalid.
     #[inline]
     pub fn parse(base_ms: TimestampMs, bytes: &'a [u8]) -> Result<Self, DamagedBlock> {
-        Self::read_header(base_ms, Cursor::new(bytes)).ok_or(DamagedBlock)
+        Self::read_header(base_ms, FieldReader(bytes)).ok_or(DamagedBlock)
     }
 
     #[inline]
-    fn read_header(base_ms: TimestampMs, mut cursor: Cursor<'a>) -> Option<Self> {
-        let header = cursor.length(SAMPLES_MAX << 1 | 1).filter(|header| *header > 1)?;
-        let (count, first) = (header >> 1, base_ms.wrapping_add(cursor.varint()?));
-        let divisor = cursor.uvarint()?;
+    fn read_header(base_ms: TimestampMs, mut reader: FieldReader<'a>) -> Option<Self> {
+        let header = reader.length(SAMPLES_MAX << 1 | 1).ok().filter(|header| *header > 1)?;
+        let (count, first) = (header >> 1, base_ms.wrapping_add(reader.varint().ok()?));
+        let divisor = reader.uvarint().ok()?;
         let (step_ms, last_ms) = if header & 1 == 0 {
             let step_ms = i32::try_from(divisor).ok()?;
             (Some(step_ms), regular_last_ms(first, step_ms, count)?)
         } else {
-            (None, first.wrapping_add(cursor.varint()?))
+            (None, first.wrapping_add(reader.varint().ok()?))
         };
         let basis = Basis { first, divisor: divisor.cast_signed() };
-        Some(Self { integers: Integers { basis, count, groups: cursor.rest() }, step_ms, last_ms })
+        Some(Self { integers: Integers { basis, count, groups: reader.0 }, step_ms, last_ms })
     }
 
     /// The number of timestamps, at least 1.

@@ -10,7 +10,7 @@ use super::integers::{Basis, Integers, put_groups};
 use super::scale::POWERS;
 use super::summary::{self, ValueUnit};
 use super::{BlockEncoder, BlockTimestamps, DamagedBlock, SAMPLES_MAX, append_or_restore};
-use crate::chunk::cursor::Cursor;
+use crate::codec::FieldReader;
 use crate::rollup::Rollup;
 use crate::varint::{put_uvarint, put_varint};
 
@@ -115,26 +115,26 @@ impl<'a> BlockValues<'a> {
     /// If the header or the count is invalid.
     #[inline]
     pub fn parse(bytes: &'a [u8], count: usize) -> Result<Self, DamagedBlock> {
-        Self::read_header(Cursor::new(bytes), count).ok_or(DamagedBlock)
+        Self::read_header(FieldReader(bytes), count).ok_or(DamagedBlock)
     }
 
     #[inline]
-    fn read_header(mut cursor: Cursor<'a>, count: usize) -> Option<Self> {
-        let (flags, first) = (cursor.byte()?, cursor.varint()?);
+    fn read_header(mut reader: FieldReader<'a>, count: usize) -> Option<Self> {
+        let (flags, first) = (reader.u8().ok()?, reader.varint().ok()?);
         if flags & EXPONENT_MASK > RAW_BITS || !(1..=SAMPLES_MAX).contains(&count) {
             return None;
         }
-        if cursor.left() == 0 {
-            cursor = Cursor::new(&CONSTANT_SUFFIX);
+        if reader.is_empty() {
+            reader = FieldReader(&CONSTANT_SUFFIX);
         }
-        let basis = Basis { first, divisor: cursor.uvarint()?.cast_signed() };
-        let summary_bytes = usize::from(cursor.byte()?);
+        let basis = Basis { first, divisor: reader.uvarint().ok()?.cast_signed() };
+        let summary_bytes = usize::from(reader.u8().ok()?);
         Some(Self {
             flags,
             basis,
             count,
-            summary: cursor.bytes(summary_bytes)?,
-            body: cursor.rest(),
+            summary: reader.bytes(summary_bytes).ok()?,
+            body: reader.0,
         })
     }
 
@@ -194,27 +194,26 @@ impl<'a> BlockValues<'a> {
         out: &mut Vec<f64>,
     ) -> Option<()> {
         let (Self { basis, count, .. }, unit) = (*self, self.unit());
-        let (mut body, mut start) = (Cursor::new(self.body), out.len());
+        let (mut body, mut start) = (FieldReader(self.body), out.len());
         let correction_bytes =
-            if self.flags & CORRECTIONS == 0 { 0 } else { body.length(usize::MAX)? };
-        let mut corrections = Cursor::new(body.bytes(correction_bytes)?);
+            if self.flags & CORRECTIONS == 0 { 0 } else { body.length(usize::MAX).ok()? };
+        let mut corrections = FieldReader(body.bytes(correction_bytes).ok()?);
         if basis.divisor == 0 {
             out.resize(start + selected, unit.value(0));
         } else {
-            read(
-                &Integers { basis, count, groups: body.rest() },
-                &mut |offsets| match unit.power {
-                    Some(power) => decimals::join(basis, power, offsets, out),
-                    None => basis.extend(offsets, out, from_bits),
-                },
-            )?;
+            read(&Integers { basis, count, groups: body.0 }, &mut |offsets| match unit.power {
+                Some(power) => decimals::join(basis, power, offsets, out),
+                None => basis.extend(offsets, out, from_bits),
+            })?;
         }
         if correction_bytes == 0 {
             return Some(());
         }
-        let basis =
-            Basis { first: corrections.varint()?, divisor: corrections.uvarint()?.cast_signed() };
-        read(&Integers { basis, count, groups: corrections.rest() }, &mut |offsets| {
+        let basis = Basis {
+            first: corrections.varint().ok()?,
+            divisor: corrections.uvarint().ok()?.cast_signed(),
+        };
+        read(&Integers { basis, count, groups: corrections.0 }, &mut |offsets| {
             decimals::correct(basis, offsets, &mut out[start..]);
             start += offsets.len();
         })

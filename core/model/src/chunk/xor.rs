@@ -13,7 +13,7 @@
 mod decode;
 mod state;
 
-use super::cursor::Cursor;
+use crate::codec::FieldReader;
 use crate::time::TimestampMs;
 use crate::varint::zigzag;
 pub use decode::decode;
@@ -170,7 +170,7 @@ impl XorChunk {
         let (whole, rest) = self.body();
         // The first word is more than any varint.
         let start = if whole.is_empty() { &rest[..] } else { &whole[..WORD_BYTES] };
-        Cursor::new(start).varint().filter(|_| self.samples > 0)
+        FieldReader(start).varint().ok().filter(|_| self.samples > 0)
     }
 
     /// The encoded samples, without the header, in two parts.

@@ -21,7 +21,7 @@ impl Closing {
     }
 
     fn decode(fields: &mut FieldReader<'_>) -> Result<Self, CodecError> {
-        Ok(Self { entry: fields.u64()?, before_ms: signed(fields)? })
+        Ok(Self { entry: fields.u64()?, before_ms: fields.i64()? })
     }
 }
 
@@ -44,7 +44,7 @@ impl Receipt {
     /// When they end within one.
     pub fn decode(fields: &mut FieldReader<'_>) -> Result<Self, CodecError> {
         let (merge, generation) = (fields.u64()?, fields.u64()?);
-        let (day, leaves) = (Day(signed(fields)?), Day(signed(fields)?));
+        let (day, leaves) = (Day(fields.i64()?), Day(fields.i64()?));
         let mut spans = Vec::new();
         while !fields.0.is_empty() {
             spans.push(ClosedSpan { from: Closing::decode(fields)?, to: Closing::decode(fields)? });
@@ -83,21 +83,21 @@ impl ClosedDays {
     /// When they end within one.
     pub fn decode(fields: &mut FieldReader<'_>) -> Result<Self, CodecError> {
         let last = Closing::decode(fields)?;
-        let (merge, generation, left) = (fields.u64()?, fields.u64()?, Day(signed(fields)?));
+        let (merge, generation, left) = (fields.u64()?, fields.u64()?, Day(fields.i64()?));
         let mut closed = Self { last, merge, generation, left, ..Self::default() };
         for _ in 0..fields.u32()? {
-            let (start_ms, left) = (signed(fields)?, Closing::decode(fields)?);
+            let (start_ms, left) = (fields.i64()?, Closing::decode(fields)?);
             let series = (0..fields.u32()?).map(|_| fields.u32().map(SeriesRef));
             let series = series.collect::<Result<_, _>>()?;
             closed.kept.insert(start_ms, KeptWindow { left, series });
         }
         while fields.0.len() > size_of::<TimestampMs>() {
-            let (day, changed) = (Day(signed(fields)?), fields.u64()?);
+            let (day, changed) = (Day(fields.i64()?), fields.u64()?);
             let received = Closing::decode(fields)?;
             closed.days.insert(day, ClosedDay { changed, received });
         }
         if !fields.0.is_empty() {
-            closed.reach_ms = signed(fields)?;
+            closed.reach_ms = fields.i64()?;
         }
         Ok(closed)
     }
@@ -105,8 +105,4 @@ impl ClosedDays {
 
 fn put_count(out: &mut Vec<u8>, count: usize) {
     out.extend_from_slice(&u32::try_from(count).unwrap_or(u32::MAX).to_le_bytes());
-}
-
-fn signed(fields: &mut FieldReader<'_>) -> Result<i64, CodecError> {
-    fields.u64().map(u64::cast_signed)
 }

@@ -97,12 +97,12 @@ fn take_delete(fields: &mut FieldReader<'_>) -> Result<Delete, CodecError> {
         tenant: TenantId::new(take_text(fields)?).map_err(|_| CodecError::Cut)?,
         user: take_text(fields)?.to_owned(),
         selectors: take_all(fields, |fields| take_all(fields, take_matcher))?,
-        range: TimeRange::new(take_time(fields)?, take_time(fields)?),
-        requested_range: TimeRange::new(take_time(fields)?, take_time(fields)?),
-        requested_ms: take_time(fields)?,
-        purge_at_ms: take_time(fields)?,
-        changed_ms: take_time(fields)?,
-        ended_ms: Some(take_time(fields)?).filter(|ms| *ms != i64::MIN),
+        range: TimeRange::new(fields.i64()?, fields.i64()?),
+        requested_range: TimeRange::new(fields.i64()?, fields.i64()?),
+        requested_ms: fields.i64()?,
+        purge_at_ms: fields.i64()?,
+        changed_ms: fields.i64()?,
+        ended_ms: Some(fields.i64()?).filter(|ms| *ms != i64::MIN),
         heads_clean_version: Some(fields.u64()?).filter(|version| *version != 0),
         ended_version: Some(fields.u64()?).filter(|version| *version != 0),
         heads: take_purge_counts(fields)?,
@@ -116,10 +116,6 @@ fn take_delete(fields: &mut FieldReader<'_>) -> Result<Delete, CodecError> {
 fn take_matcher(fields: &mut FieldReader<'_>) -> Result<Matcher, CodecError> {
     let op = take_variant(fields, &MatchOp::ALL)?;
     Matcher::new(take_text(fields)?, op, take_text(fields)?).map_err(|_| CodecError::Cut)
-}
-
-fn take_time(fields: &mut FieldReader<'_>) -> Result<i64, CodecError> {
-    fields.take().map(i64::from_le_bytes)
 }
 
 fn put_purge_counts(out: &mut Vec<u8>, counts: PurgeCounts) {
@@ -159,7 +155,5 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
 
 fn take_text<'a>(fields: &mut FieldReader<'a>) -> Result<&'a str, CodecError> {
     let bytes = fields.u32()? as usize;
-    let (text, rest) = fields.0.split_at_checked(bytes).ok_or(CodecError::Cut)?;
-    fields.0 = rest;
-    std::str::from_utf8(text).map_err(|_| CodecError::Cut)
+    fields.text(bytes)
 }

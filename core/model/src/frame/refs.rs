@@ -1,6 +1,7 @@
 //! Section B of a frame: runs of refs that follow on one another.
 
 use crate::SeriesRef;
+use crate::varint::take_uvarint;
 
 /// The most bytes of one run: two varints of 32 bits.
 const RUN_BYTES_MAX: usize = 10;
@@ -151,21 +152,12 @@ fn put_varint(mut value: u32, out: &mut [u8; RUN_BYTES_MAX], len: &mut usize) {
     }
 }
 
+/// Takes a varint of at most five bytes and 32 bits.
+#[inline]
 fn take_varint(rest: &mut &[u8]) -> Option<u32> {
-    let mut value = 0;
-    for shift in [0, 7, 14, 21, 28] {
-        let (byte, tail) = rest.split_first()?;
-        *rest = tail;
-        let bits = u32::from(byte & 0x7f);
-        if bits.leading_zeros() < shift {
-            return None; // Beyond 32 bits.
-        }
-        value |= bits << shift;
-        if byte & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
+    let before = rest.len();
+    let value = u32::try_from(take_uvarint(rest)?).ok()?;
+    (before - rest.len() <= RUN_BYTES_MAX / 2).then_some(value)
 }
 
 #[cfg(test)]

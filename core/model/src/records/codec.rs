@@ -80,11 +80,10 @@ fn take_all<T>(
 
 fn take_bytes<'a>(fields: &mut FieldReader<'a>) -> Result<&'a [u8], CodecError> {
     let len = fields.u32()? as usize;
-    let (taken, rest) = fields.0.split_at_checked(len).ok_or(CodecError::Cut)?;
-    fields.0 = rest;
-    Ok(taken)
+    fields.bytes(len)
 }
 
 fn take_text(fields: &mut FieldReader<'_>) -> Result<String, CodecError> {
-    String::from_utf8(take_bytes(fields)?.to_vec()).map_err(|_| CodecError::Cut)
+    let len = fields.u32()? as usize;
+    fields.text(len).map(str::to_owned)
 }

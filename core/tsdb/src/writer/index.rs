@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::io;
 
 use model::Labels;
-use model::chunk::cursor::Cursor;
+use model::codec::FieldReader;
 use model::varint::{put_uvarint, put_varint};
 
 use super::OutputFile;
@@ -70,9 +70,9 @@ pub(super) fn write(file: &mut OutputFile, series: &BTreeMap<Labels, Vec<u8>>) -
 
 /// Joins lists of chunks; `None` if some overlap.
 fn sorted(lists: &[u8]) -> Option<Vec<IndexedChunk>> {
-    let (mut cursor, mut chunks) = (Cursor::new(lists), Vec::new());
-    while cursor.left() > 0 {
-        read_chunks(&mut cursor, &mut chunks)?;
+    let (mut reader, mut chunks) = (FieldReader(lists), Vec::new());
+    while !reader.is_empty() {
+        read_chunks(&mut reader, &mut chunks)?;
     }
     chunks.sort_by_key(|chunk| chunk.range.start_ms);
     chunks.is_sorted_by(|a, b| a.range.end_ms < b.range.start_ms).then_some(chunks)

@@ -5,9 +5,7 @@
 
 use std::ops::Range;
 
-use model::varint::unzigzag;
-
-use super::pages::take_varint;
+use model::varint::{take_uvarint, unzigzag};
 
 /// The fewest integers of a segment. The length of a miniblock is a multiple of it.
 const SEGMENT_MIN: usize = 32;
@@ -56,19 +54,19 @@ impl Deltas {
         // The last miniblock does not have to be complete.
         let packed = [page, &[0; SEGMENT_MAX * size_of::<i64>() + PADDING]].concat();
         let mut rest = page;
-        let mut size = || usize::try_from(take_varint(&mut rest)?).ok();
+        let mut size = || usize::try_from(take_uvarint(&mut rest)?).ok();
         let (block, miniblocks, count) = (size()?, size()?, size()?);
         let miniblock = block.checked_div(miniblocks)?;
         if miniblock == 0 || !miniblock.is_multiple_of(SEGMENT_MIN) || count < len {
             return None;
         }
         let size = if miniblock.is_multiple_of(SEGMENT_MAX) { SEGMENT_MAX } else { SEGMENT_MIN };
-        let (mut first, mut decoded) = (unzigzag(take_varint(&mut rest)?), [0; SEGMENT_MAX]);
+        let (mut first, mut decoded) = (unzigzag(take_uvarint(&mut rest)?), [0; SEGMENT_MAX]);
         let (wanted, decoded) = ((len - 1).div_ceil(size), &mut decoded[..size]);
         let mut segments = Vec::with_capacity(wanted + 1);
         let offset_of = |rest: &[u8]| u32::try_from(page.len() - rest.len()).ok();
         while segments.len() < wanted {
-            let min_delta = unzigzag(take_varint(&mut rest)?);
+            let min_delta = unzigzag(take_uvarint(&mut rest)?);
             let widths = rest.split_off(..miniblocks)?.iter();
             let widths = widths.flat_map(|width| std::iter::repeat_n(*width, miniblock / size));
             for width in widths.take(wanted - segments.len()) {

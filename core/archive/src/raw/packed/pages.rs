@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::vec::IntoIter;
 
 use bytes::Bytes;
+use model::varint::take_uvarint;
 use parquet::basic::{Encoding, Type};
 use parquet::column::page::{Page, PageReader as _};
 use parquet::errors::{ParquetError, Result};
@@ -188,7 +189,7 @@ fn take_levels(page: &mut &[u8], max: u8, mut count: usize) -> Option<Vec<LevelR
     let length = u32::from_le_bytes(page.split_off(..4)?.try_into().ok()?);
     let (mut bytes, mut runs) = (page.split_off(..length as usize)?, vec![]);
     while count > 0 {
-        let header = usize::try_from(take_varint(&mut bytes)?).ok()?;
+        let header = usize::try_from(take_uvarint(&mut bytes)?).ok()?;
         let mut push = |level, repeats: usize| {
             runs.push(LevelRun { level, count: repeats.min(count) });
             count -= repeats.min(count);
@@ -230,13 +231,6 @@ fn row_bounds(
         *bound = numbers + if is_defined { *bound - levels } else { 0 };
     }
     bounds
-}
-
-pub(super) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
-    let length = bytes.iter().take(10).position(|byte| *byte < 0x80)? + 1;
-    Some(
-        bytes.split_off(..length)?.iter().rfold(0, |high, byte| high << 7 | u64::from(byte & 0x7f)),
-    )
 }
 
 impl Length for FetchedPages {

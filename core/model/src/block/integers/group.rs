@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use super::packing::{self, bit_length, extremes, packed_bytes, valid_width};
-use crate::chunk::cursor::Cursor;
+use crate::codec::FieldReader;
 use crate::varint::put_varint;
 
 /// The size of every group but the last.
@@ -107,26 +107,30 @@ struct Exceptions<'a> {
 }
 
 impl<'a> Group<'a> {
-    /// Reads the header of a group of `count` offsets, and moves the cursor behind the group.
+    /// Reads the header of a group of `count` offsets, and moves `reader` behind the group.
     #[inline]
-    pub(super) fn parse(cursor: &mut Cursor<'a>, count: usize, expected: Line) -> Option<Self> {
-        let flags = cursor.byte()?;
+    pub(super) fn parse(
+        reader: &mut FieldReader<'a>,
+        count: usize,
+        expected: Line,
+    ) -> Option<Self> {
+        let flags = reader.u8().ok()?;
         let layout = Layout {
             line: Line {
-                intercept: expected.intercept.wrapping_add(cursor.varint()?),
-                slope: expected.slope.wrapping_add(cursor.varint()?),
+                intercept: expected.intercept.wrapping_add(reader.varint().ok()?),
+                slope: expected.slope.wrapping_add(reader.varint().ok()?),
             },
             is_delta: flags & DELTA != 0,
             width: valid_width(flags & WIDTH_MASK),
             has_exceptions: flags & EXCEPTIONS != 0,
         };
         let exceptions = if layout.has_exceptions {
-            Exceptions::parse(cursor, count)?
+            Exceptions::parse(reader, count)?
         } else {
             Exceptions::default()
         };
-        let packed = cursor.rest();
-        cursor.bytes(packed_bytes(count, layout.width))?;
+        let packed = reader.0;
+        reader.bytes(packed_bytes(count, layout.width)).ok()?;
         Some(Self { layout, exceptions, packed })
     }
 
@@ -167,12 +171,12 @@ impl<'a> Group<'a> {
 
 impl<'a> Exceptions<'a> {
     #[inline]
-    fn parse(cursor: &mut Cursor<'a>, group_count: usize) -> Option<Self> {
-        let [count, width] = cursor.array()?;
-        let (count, width, min) = (usize::from(count), valid_width(width), cursor.varint()?);
-        let indexes = cursor.bytes(count.min(group_count.div_ceil(8)))?;
-        let packed = cursor.rest();
-        cursor.bytes(packed_bytes(count, width))?;
+    fn parse(reader: &mut FieldReader<'a>, group_count: usize) -> Option<Self> {
+        let [count, width] = reader.take().ok()?;
+        let (count, width, min) = (usize::from(count), valid_width(width), reader.varint().ok()?);
+        let indexes = reader.bytes(count.min(group_count.div_ceil(8))).ok()?;
+        let packed = reader.0;
+        reader.bytes(packed_bytes(count, width)).ok()?;
         Some(Self { count, indexes, min, width, packed })
     }
 

@@ -3,23 +3,23 @@
 use std::sync::Arc;
 
 use super::BUCKETS_MAX;
-use crate::chunk::cursor::Cursor;
+use crate::codec::FieldReader;
 use crate::histogram::{BucketSpan, Histogram, Side};
 use crate::varint::{put_uvarint, put_varint, unzigzag, zigzag};
 
-impl Cursor<'_> {
+impl FieldReader<'_> {
     fn float(&mut self) -> Option<f64> {
-        self.array().map(f64::from_le_bytes)
+        self.take().ok().map(f64::from_le_bytes)
     }
 
     fn side(&mut self) -> Option<Side> {
         // A span takes two bytes at least.
-        let n_spans = self.length(self.left() / 2)?;
+        let n_spans = self.length(self.left() / 2).ok()?;
         let mut side = Side { spans: Vec::with_capacity(n_spans), counts: Vec::new() };
         let mut buckets = 0;
         for _ in 0..n_spans {
-            let offset = i32::try_from(self.varint()?).ok()?;
-            let length = self.length(BUCKETS_MAX / 2 - buckets)?;
+            let offset = self.varint32().ok()?;
+            let length = self.length(BUCKETS_MAX / 2 - buckets).ok()?;
             buckets += length;
             side.spans.push(BucketSpan { offset, length: u32::try_from(length).ok()? });
         }
@@ -29,10 +29,10 @@ impl Cursor<'_> {
 
     /// A layout: a histogram whose numbers mean nothing.
     pub(super) fn layout(&mut self) -> Option<Histogram> {
-        let schema = i32::try_from(self.varint()?).ok()?;
+        let schema = self.varint32().ok()?;
         let zero_threshold = self.float()?;
         let (positive, negative) = (self.side()?, self.side()?);
-        let n_bounds = self.length(self.left() / 8)?;
+        let n_bounds = self.length(self.left() / 8).ok()?;
         let bounds: Option<Arc<[f64]>> = (0..n_bounds).map(|_| self.float()).collect();
         let custom_bounds = bounds?;
         let empty = Histogram::default();
@@ -41,9 +41,9 @@ impl Cursor<'_> {
 
     /// The counterpart of [`put_xor`].
     pub(super) fn xor(&mut self, before: f64) -> Option<f64> {
-        match self.byte()? {
+        match self.u8().ok()? {
             trailing @ 0..64 => {
-                let changed = self.uvarint()?;
+                let changed = self.uvarint().ok()?;
                 Some(f64::from_bits(before.to_bits() ^ (changed << trailing)))
             }
             64 => Some(before),
@@ -55,7 +55,7 @@ impl Cursor<'_> {
     pub(super) fn numbers(&mut self, row: &mut [f64], is_whole: bool) -> Option<()> {
         let mut row = row.iter_mut();
         while row.len() > 0 {
-            let token = self.uvarint()?;
+            let token = self.uvarint().ok()?;
             if token & 1 == 1 {
                 let run = usize::try_from(token >> 1).ok().filter(|run| *run < row.len())?;
                 row.nth(run)?;
@@ -67,7 +67,7 @@ impl Cursor<'_> {
                 to_float(whole(*number).unwrap_or(0).wrapping_add(difference))
             } else {
                 let trailing = u32::try_from(token >> 1).ok()?;
-                let changed = self.uvarint()?.checked_shl(trailing)?;
+                let changed = self.uvarint().ok()?.checked_shl(trailing)?;
                 f64::from_bits(number.to_bits() ^ changed)
             };
         }

@@ -1,7 +1,7 @@
 //! Reading a histogram chunk into columns.
 
 use super::{HEADER_BYTES, SAMPLES_MAX, State, VERSION, flag};
-use crate::chunk::cursor::Cursor;
+use crate::codec::FieldReader;
 use crate::histogram::{Histogram, ResetHint};
 use crate::sample::stale_nan;
 use crate::time::TimestampMs;
@@ -116,25 +116,29 @@ pub(super) fn replay(chunk: &[u8], columns: &mut Columns) -> Result<State, Histo
     if samples > SAMPLES_MAX {
         return Err(HistogramChunkError::Samples(samples));
     }
-    let mut cursor = Cursor::new(body);
+    let mut reader = FieldReader(body);
     let mut state = State::default();
     for sample in 0..samples {
         let damaged = HistogramChunkError::Damaged { bytes: chunk.len(), sample };
-        read_sample(&mut cursor, &mut state, columns).ok_or(damaged)?;
+        read_sample(&mut reader, &mut state, columns).ok_or(damaged)?;
     }
-    match cursor.left() {
+    match reader.left() {
         0 => Ok(state),
         left => Err(HistogramChunkError::Trailing(left)),
     }
 }
 
-fn read_sample(cursor: &mut Cursor<'_>, state: &mut State, columns: &mut Columns) -> Option<()> {
-    let flags = cursor.byte().filter(|flags| flags & flag::UNUSED == 0)?;
-    let delta_ms = state.delta_ms.wrapping_add(cursor.varint()?);
+fn read_sample(
+    reader: &mut FieldReader<'_>,
+    state: &mut State,
+    columns: &mut Columns,
+) -> Option<()> {
+    let flags = reader.u8().ok().filter(|flags| flags & flag::UNUSED == 0)?;
+    let delta_ms = state.delta_ms.wrapping_add(reader.varint().ok()?);
     state.timestamp_ms = state.timestamp_ms.wrapping_add(delta_ms);
     state.delta_ms = if state.samples == 0 { 0 } else { delta_ms };
     if flags & flag::NEW_START != 0 {
-        state.start_ms = Some(state.timestamp_ms.wrapping_sub(cursor.varint()?));
+        state.start_ms = Some(state.timestamp_ms.wrapping_sub(reader.varint().ok()?));
     }
     let start_ms = state.start_ms.filter(|_| flags & flag::START != 0);
     let is_stale = flags & flag::STALE != 0;
@@ -142,13 +146,13 @@ fn read_sample(cursor: &mut Cursor<'_>, state: &mut State, columns: &mut Columns
     if !is_stale {
         state.hint = hint(flags);
         if flags & flag::LAYOUT != 0 {
-            let layout = cursor.layout()?;
+            let layout = reader.layout()?;
             state.set_layout(&layout);
             columns.layouts.push(layout);
         }
         state.layout.as_ref()?;
-        state.sum = cursor.xor(state.sum)?;
-        cursor.numbers(&mut state.numbers, flags & flag::WHOLE != 0)?;
+        state.sum = reader.xor(state.sum)?;
+        reader.numbers(&mut state.numbers, flags & flag::WHOLE != 0)?;
     }
     columns.timestamps_ms.push(state.timestamp_ms);
     columns.starts_ms.push(start_ms);

@@ -2,7 +2,7 @@
 
 use super::ChunkDecodeError;
 use super::bit_reader::{BitReader, XorValue};
-use crate::chunk::cursor::Cursor;
+use crate::codec::FieldReader;
 use crate::sample::STALE_NAN_BITS;
 use crate::time::TimestampMs;
 
@@ -18,22 +18,22 @@ pub fn decode_xor2(
 }
 
 fn decode(chunk: &[u8], mut take: impl FnMut(TimestampMs, f64, TimestampMs)) -> Option<()> {
-    let mut header = Cursor::new(chunk);
-    let (samples, flags) = (u16::from_be_bytes(header.array()?), header.byte()?);
+    let mut header = FieldReader(chunk);
+    let (samples, flags) = (u16::from_be_bytes(header.take().ok()?), header.u8().ok()?);
     if samples == 0 {
         return Some(());
     }
-    let (mut t, first) = (header.varint()?, u64::from_be_bytes(header.array()?));
-    let mut start_ms = if flags & 0x80 == 0 { 0 } else { t.wrapping_sub(header.varint()?) };
+    let (mut t, first) = (header.varint().ok()?, u64::from_be_bytes(header.take().ok()?));
+    let mut start_ms = if flags & 0x80 == 0 { 0 } else { t.wrapping_sub(header.varint().ok()?) };
     take(t, f64::from_bits(first), start_ms);
     if samples == 1 {
         return Some(());
     }
     let starts_from = if flags & 0x7f == 0 { samples } else { u16::from(flags & 0x7f) };
-    let (mut delta_ms, mut age_ms) = (header.uvarint()?.cast_signed(), 0_i64);
+    let (mut delta_ms, mut age_ms) = (header.uvarint().ok()?.cast_signed(), 0_i64);
     // A staleness marker is never the base of the next value.
     let mut value = XorValue::new(if first == STALE_NAN_BITS { 0 } else { first });
-    let input = &mut BitReader::new(header.rest());
+    let input = &mut BitReader::new(header.0);
     for index in 1..samples {
         let bits = match (index > 1).then(|| input.prefix(5)) {
             None => read_value(input, &mut value),

@@ -5,7 +5,7 @@
 //! writes them.
 
 use super::{ChunkError, DOD_BITS, HEADER_BYTES};
-use crate::chunk::cursor::Cursor;
+use crate::codec::FieldReader;
 use crate::time::TimestampMs;
 
 /// Bytes that hold 64 bits, wherever in the first byte these begin.
@@ -73,16 +73,16 @@ pub fn decode(
 fn decode_body(body: &[u8], timestamps_ms: &mut [TimestampMs], values: &mut [f64]) -> Option<()> {
     let [first_t, timestamps_ms @ ..] = timestamps_ms else { return Some(()) };
     let [first_value, values @ ..] = values else { return Some(()) };
-    let mut start = Cursor::new(body);
-    *first_t = start.varint()?;
-    let bits = u64::from_be_bytes(start.array()?);
+    let mut start = FieldReader(body);
+    *first_t = start.varint().ok()?;
+    let bits = u64::from_be_bytes(start.take().ok()?);
     *first_value = f64::from_bits(bits);
     let [second_t, timestamps_ms @ ..] = timestamps_ms else { return Some(()) };
     let [second_value, values @ ..] = values else { return Some(()) };
     // The second sample tells the first difference, and so no difference of differences.
-    let delta_ms = start.uvarint()?;
+    let delta_ms = start.uvarint().ok()?;
     let t = first_t.wrapping_add_unsigned(delta_ms);
-    let (changed, behind, window) = Window::new(0, 1).changed_bits(&padded(start.rest()), 0);
+    let (changed, behind, window) = Window::new(0, 1).changed_bits(&padded(start.0), 0);
     let bits = bits ^ changed;
     (*second_t, *second_value) = (t, f64::from_bits(bits));
     let at = (body.len() - start.left()) * 8 + behind;
