@@ -177,7 +177,7 @@ pub enum Duplicates {
     /// It cannot happen: every series still has all of its labels.
     None,
     /// One series, unless both have a value at the same step, which is an error. So Prometheus
-    /// treats results of operators.
+    /// treats results of operators and of functions of instant vectors.
     Merge,
     /// An error as soon as both have any value. So Prometheus treats results of range functions.
     Refuse,
@@ -210,10 +210,9 @@ impl Fragment {
             // The end of the query looks for them.
             return Duplicates::None;
         }
-        let negates = self.maps.iter().any(|map| matches!(map, MapStep::Negate));
-        if self.window.drops_name() || negates {
+        if matches!(self.window, Window::Range { .. }) && self.window.drops_name() {
             Duplicates::Refuse
-        } else if self.maps.iter().any(MapStep::drops_name) {
+        } else if self.makes_metric() {
             Duplicates::Merge
         } else {
             Duplicates::None

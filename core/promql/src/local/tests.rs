@@ -185,6 +185,30 @@ fn samples_and_texts_are_answers() {
 }
 
 #[test]
+fn a_renamed_metric_is_one_series_except_after_a_range_function() {
+    let minutes = |name, minutes: [i64; 2]| {
+        let samples = minutes.map(|i| (i * MINUTE_MS, i as f64)).to_vec();
+        MemorySource::of_numbers(vec![(labels(&[("__name__", name)]), samples)])
+    };
+    let grid = Grid::range(MINUTE_MS, 4 * MINUTE_MS, MINUTE_MS);
+    let ask = |new: [i64; 2], query: &str| {
+        let partitions = [minutes("a", [1, 2]), minutes("b", new)];
+        let query = query.replace('$', r#"{__name__=~"a|b"}"#);
+        ask_of(&partitions, &query, grid, NameRemoval::Immediate)
+    };
+    let same = "vector cannot contain metrics with the same labelset";
+    for (query, expected) in [
+        ("timestamp($)", "{} 60 120 180 240"),
+        ("-$", "{} -1 -2 -3 -4"),
+        ("-sum by (__name__) ($)", "{} -1 -2 -3 -4"),
+    ] {
+        assert_eq!(ask([3, 4], query).unwrap(), [expected], "{query}");
+        assert_eq!(ask([2, 3], query).unwrap_err(), same, "{query}");
+    }
+    assert_eq!(ask([3, 4], "count_over_time($[30s])").unwrap_err(), same);
+}
+
+#[test]
 fn names_go_at_once_or_at_the_end() {
     let at = Grid::instant(4 * MINUTE_MS);
     let same = "vector cannot contain metrics with the same labelset";

@@ -223,7 +223,7 @@ impl<'a> Binder<'a> {
         }
         let roster = drop_names(&inner.roster, self.context.removal, &mut self.meter)?;
         let result = self.node(&[inner], roster, NodeKind::Map(step.clone())).with_rows(rows);
-        self.unique_now(result, matches!(step, MapStep::Negate))
+        self.unique_now(result, false)
     }
 
     /// A subquery's windows. A name whose removal is delayed stays marked, even if the function keeps names.

@@ -208,8 +208,7 @@ fn equal_labels_after_dropping_names() {
     assert_eq!(concat(INSTANT, vec![add], &both).unwrap_err().to_string(), SAME_LABELS);
     let count = Window::range(RangeFunction::CountOverTime, 300_000);
     assert_eq!(concat(count, vec![], &apart).unwrap_err().to_string(), SAME_LABELS);
-    let negated = concat(INSTANT, vec![MapStep::Negate], &apart);
-    assert_eq!(negated.unwrap_err().to_string(), SAME_LABELS);
+    assert_eq!(concat(INSTANT, vec![MapStep::Negate], &apart).unwrap(), [r#"{a="1"} -1 -2"#]);
 }
 
 #[test]
