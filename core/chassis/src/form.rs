@@ -12,6 +12,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{Extensions, Method, Uri, header};
 use bytes::Bytes;
+use http_body_util::LengthLimitError;
 use model::{Failure, FailureKind};
 
 pub(crate) use series_filters::RejectsSeriesFilters;
@@ -178,9 +179,9 @@ pub fn number_error(function: &str, text: &str, error: &ParseIntError) -> String
 
 async fn read_body(body: Body) -> Result<Bytes, Failure> {
     axum::body::to_bytes(body, FORM_BYTES_MAX).await.map_err(|error| {
-        let mut source: Option<&dyn std::error::Error> = Some(&error);
+        let mut source: Option<&(dyn std::error::Error + 'static)> = Some(&error);
         while let Some(error) = source {
-            if error.to_string().contains("length limit exceeded") {
+            if error.is::<LengthLimitError>() {
                 return Failure::new(
                     FailureKind::TooLarge,
                     "err-varve-form-too-large",
