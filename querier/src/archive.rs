@@ -61,7 +61,6 @@ use self::completeness::Completeness;
 
 pub(crate) use client::{ArchiveBasis, ArchiveClient, DeleteCounts, ResumableAnswer};
 pub(crate) use completeness::SAMPLES_ARCHIVED;
-pub(crate) use cover::{approximate_until, thinned_until};
 pub(crate) use divided::{DividedFragment, without_names};
 pub(crate) use local_run::{LocalRuntime, pass_on};
 pub(crate) use partition_answers::PartitionAnswers;

@@ -3,9 +3,12 @@
 //! The texts are Prometheus' (`util/annotations/annotations.go`), one function each, by what they
 //! are about. Prefix and position are added where the answer is made.
 
+use model::Day;
+
 use crate::ast::Span;
 use crate::lex::quote::quote;
 
+mod downsampling;
 pub mod histogram;
 pub mod monotonicity;
 pub mod operator;
@@ -14,6 +17,7 @@ pub mod range;
 mod render;
 mod set;
 
+pub use downsampling::Downsampling;
 pub use render::{render, render_some};
 pub use set::AnnotationSet;
 
@@ -36,19 +40,39 @@ pub struct Annotation {
     pub text: String,
     /// The part of the query that it is about.
     pub span: Option<Span>,
+    /// Set if it reports that values are approximate because of downsampling.
+    pub downsampling: Option<Downsampling>,
 }
 
 impl Annotation {
+    /// An annotation without a position, which appears once for the whole query.
+    #[must_use]
+    pub fn new(level: Level, text: impl Into<String>) -> Self {
+        Self { level, text: text.into(), span: None, downsampling: None }
+    }
+
     /// A warning about `span`.
     #[must_use]
     pub fn warning(span: Span, text: impl Into<String>) -> Self {
-        Self { level: Level::Warning, text: text.into(), span: Some(span) }
+        Self { span: Some(span), ..Self::new(Level::Warning, text) }
     }
 
     /// An info about `span`.
     #[must_use]
     pub fn info(span: Span, text: impl Into<String>) -> Self {
-        Self { level: Level::Info, text: text.into(), span: Some(span) }
+        Self { span: Some(span), ..Self::new(Level::Info, text) }
+    }
+
+    /// An info about downsampled data at `span`. [`Downsampling::decode`] must understand its `text`.
+    #[must_use]
+    pub fn downsampled(span: Span, text: String, until: Day, is_thinned: bool) -> Self {
+        Self { downsampling: Some(Downsampling { until, is_thinned }), ..Self::info(span, text) }
+    }
+
+    /// If it reports that stored samples were taken from rollups: the last day of these.
+    #[must_use]
+    pub fn thinned_until(&self) -> Option<Day> {
+        self.downsampling.filter(|it| it.is_thinned).map(|it| it.until)
     }
 }
 

@@ -75,11 +75,7 @@ impl Completeness {
                 "samples of {first} to {last} (UTC) are missing: the nodes deleted them while archiving was paused"
             )
         };
-        (is_cut && deleted.overlaps(needs)).then(|| Annotation {
-            level: Level::Warning,
-            text: text(),
-            span: None,
-        })
+        (is_cut && deleted.overlaps(needs)).then(|| Annotation::new(Level::Warning, text()))
     }
 
     /// Whether any partition has answered yet.

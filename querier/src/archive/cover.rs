@@ -16,11 +16,8 @@ use std::collections::BTreeSet;
 use ::archive::select::{Stretch, TierDays};
 use model::rollup::CutGrid;
 use model::{Day, Tier, TimeRange, TimestampMs};
-use promql::annotation::{Annotation, Level};
+use promql::annotation::Annotation;
 use promql::ast::Span;
-
-/// Other clusters recognize this text ([`thinned_until`]).
-const THINNED: &str = "only the first and the last sample of each";
 
 /// So many days at the end of a range tell whether tiers are of use for it.
 const DAYS_LOOKED_AT: usize = 1_000;
@@ -89,34 +86,13 @@ enum Loss {
     Thinned,
 }
 
-/// If `annotation` says that stored samples were taken from rollups: the last day of these.
-pub(crate) fn thinned_until(annotation: &Annotation) -> Option<Day> {
-    let (day, rest) = annotation.text.split_once("up to ")?.1.split_once(", ")?;
-    Day::parse(day).filter(|_| rest.starts_with(THINNED))
-}
-
-/// If `annotation` says that values are approximate because of downsampling: the last day of these. Shards, the cache and
-/// other clusters all pass annotations on, also those of older versions.
-pub(crate) fn approximate_until(annotation: &Annotation) -> Option<Day> {
-    if annotation.level != Level::Info {
-        return None;
-    }
-    let day_after = |prefix: &str| {
-        let (day, _) = annotation.text.strip_prefix(prefix)?.split_once([' ', ','])?;
-        Day::parse(day)
-    };
-    let last = ["Data up to ", "Some data up to ", "up to "].into_iter().find_map(day_after);
-    last.or_else(|| day_after("Data before ").map(Day::previous))
-}
-
 impl Approximation {
-    /// Queriers of all versions read how these texts begin ([`approximate_until`]).
     fn annotation(self, span: Span) -> Annotation {
         let Self { tier, until, loss } = self;
         let tier = tier.name();
         let text = match loss {
             Loss::Thinned => {
-                format!("up to {until}, {THINNED} {tier} are left")
+                format!("up to {until}, only the first and the last sample of each {tier} are left")
             }
             Loss::Sketched => format!(
                 "up to {until}, quantiles come from sketches of each {tier}, and may be off by 1 %"
@@ -130,7 +106,7 @@ impl Approximation {
                  end within an interval are interpolated."
             ),
         };
-        Annotation::info(span, text)
+        Annotation::downsampled(span, text, until, loss == Loss::Thinned)
     }
 }
 
@@ -178,14 +154,14 @@ impl Cover {
         Some(self.widened_later?.annotation(span))
     }
 
-    /// The info about imported rollups for the selector at `span`, if some are read. [`approximate_until`] reads it.
+    /// The info about imported rollups for the selector at `span`, if some are read.
     pub(super) fn estimate_annotation(&self, span: Span) -> Option<Annotation> {
         let until = self.estimated?;
         let text = format!(
             "Some data up to {until} was imported from downsampled blocks, so its timestamps, individual values, \
              changes and resets are estimates."
         );
-        Some(Annotation::info(span, text))
+        Some(Annotation::downsampled(span, text, until, false))
     }
 
     /// The stretches in as few parts as possible.

@@ -67,7 +67,7 @@ impl IngesterClient for NoIngesters {
         let text = format!(
             "this querier reads only the archive, which {extent}; newer samples are missing unless they were imported or restored"
         );
-        let warning = Annotation { level: Level::Warning, text, span: None };
+        let warning = Annotation::new(Level::Warning, text);
         let annotations =
             Vec::from_iter((fragment.needs().end_ms >= missing_ms).then_some(warning));
         let (source, complete) = (PARTITION.into(), TimeRange::new(since_ms, TimestampMs::MAX));

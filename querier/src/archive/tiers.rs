@@ -284,12 +284,7 @@ pub(super) async fn annotations(
 }
 
 fn restore_warning(archive: &ArchiveSnapshot) -> Option<Annotation> {
-    // Without a position, it appears once for all selectors.
-    archive.is_restoring().then(|| Annotation {
-        level: Level::Warning,
-        text: RESTORING.into(),
-        span: None,
-    })
+    archive.is_restoring().then(|| Annotation::new(Level::Warning, RESTORING))
 }
 
 /// Tells whoever wants to know what is read for `fragment`.

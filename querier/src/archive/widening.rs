@@ -82,12 +82,13 @@ impl Widening {
         let newest: BTreeMap<Tier, TimestampMs> =
             self.days.iter().map(|days| (days.tier, days.range.end_ms)).collect();
         let info = |(tier, end_ms): (Tier, TimestampMs)| {
-            Annotation::info(span, self.text(&fragment.window, tier, Day::of(end_ms + 1)))
+            let before = Day::of(end_ms + 1);
+            let text = self.text(&fragment.window, tier, before);
+            Annotation::downsampled(span, text, before.previous(), false)
         };
         newest.into_iter().map(info).chain(others).collect()
     }
 
-    /// Queriers of all versions read how this text begins ([`super::approximate_until`]).
     fn text(&self, window: &Window, tier: Tier, before: Day) -> String {
         let (name, width_ms) = (tier.name(), window.width_ms());
         // In this mode, finer data may still exist.

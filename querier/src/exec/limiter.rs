@@ -18,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::query_pool::{QueryMemory, QueryPool};
 use super::recorder::QueryRecorder;
-use crate::archive::approximate_until;
 use crate::cache::CacheUse;
 use crate::engine::admission::AdmissionPermit;
 
@@ -227,9 +226,9 @@ impl OperatorRuntime for QueryLimiter {
     }
 
     fn annotate(&self, annotation: Annotation) {
-        if let Some(day) = approximate_until(&annotation) {
+        if let Some(downsampling) = annotation.downsampling {
             let mut until_ms = self.approximate_until_ms.lock();
-            *until_ms = (*until_ms).max(Some(day.end_ms()));
+            *until_ms = (*until_ms).max(Some(downsampling.until.end_ms()));
         }
         self.annotations.add(annotation);
     }

@@ -12,7 +12,6 @@ use promql::roster::NameRemoval;
 use super::computation::Computed;
 use super::input::{ClusterResponse, FetchedInput};
 use super::scan::{Batch, InputSeries};
-use crate::archive::thinned_until;
 
 /// The values of the windows that read downsampled days, from each input that has such days, and their annotations.
 pub(super) async fn fetch(
@@ -24,11 +23,11 @@ pub(super) async fn fetch(
         return Ok((values, annotations));
     }
     for input in fetched {
-        let last_day = input.annotations.iter().filter_map(thinned_until).max();
+        let last_day = input.annotations.iter().filter_map(Annotation::thinned_until).max();
         let (Some(last_day), Some((reader, matchers))) = (last_day, &input.cluster) else {
             continue;
         };
-        input.annotations.retain(|annotation| thinned_until(annotation).is_none());
+        input.annotations.retain(|annotation| annotation.thinned_until().is_none());
         let raw = TimeRange::new(last_day.end_ms().saturating_add(1), TimestampMs::MAX);
         let mut steps = fragment.steps_within(raw).start;
         annotations.extend((steps > 0).then(|| approximation(fragment, last_day)));
@@ -88,5 +87,5 @@ fn approximation(fragment: &Fragment, last_day: Day) -> Annotation {
         "Data up to {last_day} is downsampled, so deduplication is approximate: each value comes from one replica or \
          source, and gaps inside its range are not filled."
     );
-    Annotation::info(fragment.selector.span, text)
+    Annotation::downsampled(fragment.selector.span, text, last_day, false)
 }

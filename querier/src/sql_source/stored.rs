@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures::stream::{self, BoxStream, StreamExt};
 use model::{Failure, FailureKind, TimeRange};
+use promql::annotation::Annotation;
 use promql::fragment::{SeriesPage, StoredPart};
 use promql::tile::series_column;
 use sql::source::{LabeledTile, TileSource};
@@ -15,7 +16,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Reads;
 use super::raw_days::RawDays;
-use crate::archive::thinned_until;
 use crate::engine::read::StoredSelection;
 use crate::exec::limiter::canceled;
 use crate::exec::remote::unordered::UnorderedTiles;
@@ -97,7 +97,8 @@ impl StoredRead {
                 .await
                 .map_err(|_| canceled())?;
         }
-        let Some(day) = limiter.take_annotations().iter().find_map(thinned_until) else {
+        let Some(day) = limiter.take_annotations().iter().find_map(Annotation::thinned_until)
+        else {
             return Ok(());
         };
         let text = format!(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{FailureKind, Labels, PartitionId, SeriesRef, TimeRange, TimestampMs};
-use promql::annotation::{Annotation, Level};
+use promql::annotation::{Annotation, Downsampling, Level};
 use promql::fragment::Fragment;
 use promql::observe::{StepCounts, StepMapping};
 use promql::op::OpError;
@@ -351,12 +351,13 @@ fn decode_counts(
 }
 
 fn encode_annotation(annotation: Annotation) -> pb::Annotation {
-    let Annotation { level, text, span } = annotation;
+    let Annotation { level, text, span, downsampling: _ } = annotation;
     pb::Annotation { is_warning: level == Level::Warning, text, span: span.map(encode_span) }
 }
 
 fn decode_annotation(annotation: pb::Annotation) -> Annotation {
     let pb::Annotation { is_warning, text, span } = annotation;
     let level = if is_warning { Level::Warning } else { Level::Info };
-    Annotation { level, text, span: span.map(|span| decode_span(Some(span))) }
+    let downsampling = Downsampling::decode(&text).filter(|_| !is_warning);
+    Annotation { level, text, span: span.map(|span| decode_span(Some(span))), downsampling }
 }

@@ -35,5 +35,5 @@ pub fn mixed_group(span: Span) -> Annotation {
 pub fn overlapping_series() -> Annotation {
     let text = "several series match where only one is allowed; downsampled data does not show whether they \
                 existed at the same time, so the one that appeared last was used";
-    Annotation { level: Level::Warning, text: text.to_owned(), span: None }
+    Annotation::new(Level::Warning, text)
 }

@@ -12,7 +12,7 @@ const SHOWN_MAX: usize = 10;
 pub fn render(text: &str, annotations: &[Annotation]) -> Vec<(Level, String)> {
     let mut said: Vec<(Level, &str)> = vec![];
     let mut rendered = vec![];
-    for Annotation { level, text: words, span } in annotations {
+    for Annotation { level, text: words, span, .. } in annotations {
         if said.contains(&(*level, words.as_str())) {
             continue;
         }
@@ -60,7 +60,7 @@ mod tests {
             Annotation::warning(Span::new(4, 9), "odd"),
             Annotation::info(Span::new(4, 9), "odd"),
             Annotation::warning(Span::new(0, 1), "odd"),
-            Annotation { level: Level::Info, text: "even".to_owned(), span: None },
+            Annotation::new(Level::Info, "even"),
         ];
         let rendered = render("sum(x\n+ y)", &annotations);
         let rendered: Vec<&str> = rendered.iter().map(|(_, text)| text.as_str()).collect();

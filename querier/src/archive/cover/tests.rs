@@ -206,17 +206,30 @@ proptest! {
 }
 
 #[test]
-fn the_last_approximate_day_is_read_from_each_annotation() {
+fn other_nodes_decode_the_last_approximate_day_from_each_annotation() {
+    use cluster::client::reads::ResolutionMode;
+    use promql::annotation::Downsampling;
+    use promql::fragment::{Fragment, Selector, Window};
+
+    use super::super::widening::Widening;
+
     let (until, span) = (Day(DAYS.start), Span::default());
+    let (grid, window) = (promql::grid::Grid::instant(0), Window::Instant { lookback_ms: 1 });
+    let fragment = Fragment::new(model::TenantId::anonymous(), grid, Selector::new(vec![]), window);
     for loss in [Loss::Sketched, Loss::Shared, Loss::Widened, Loss::Thinned] {
-        let approximation = Some(Approximation { tier: Tier::OneHour, until, loss });
-        let cover = Cover { approximation, estimated: Some(until), ..Cover::default() };
-        for annotation in [cover.annotation(span), cover.estimate_annotation(span)] {
-            assert_eq!(approximate_until(&annotation.unwrap()), Some(until), "{loss:?}");
+        let mut cover = Cover { estimated: Some(until), ..Cover::default() };
+        cover.note(Approximation { tier: Tier::OneHour, until, loss });
+        let thinned_until = cover.annotation(span).unwrap().thinned_until();
+        assert_eq!(thinned_until, (loss == Loss::Thinned).then_some(until));
+        for mode in [ResolutionMode::Exact, ResolutionMode::Fast, ResolutionMode::Strict] {
+            for info in Widening::new(mode, &fragment, &cover).annotations(&fragment, &cover) {
+                assert_eq!(info.downsampling.map(|it| it.until), Some(until), "{info:?}");
+                assert_eq!(Downsampling::decode(&info.text), info.downsampling, "{info:?}");
+            }
         }
     }
     let other = promql::annotation::range::possibly_no_counter(span, &format!("up to {until}, "));
-    assert_eq!(approximate_until(&other), None);
+    assert_eq!(Downsampling::decode(&other.text), None);
 }
 
 #[test]
@@ -226,6 +239,6 @@ fn widened_distributions_are_reported_after_thinned_days() {
         cover.note(Approximation { tier: Tier::OneHour, until: Day(day), loss });
     }
     let found = [cover.annotation(span), cover.later_annotation(span)];
-    let days = found.map(|annotation| approximate_until(&annotation.unwrap()));
+    let days = found.map(|annotation| annotation.unwrap().downsampling.map(|it| it.until));
     assert_eq!(days, [Some(Day(DAYS.start)), Some(Day(DAYS.start + 2))]);
 }

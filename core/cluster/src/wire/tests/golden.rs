@@ -91,7 +91,7 @@ fn golden_answers_are_understood() {
         panic!("an end")
     };
     let warning = Annotation::warning(Span::new(1, 2), "odd");
-    let info = Annotation { level: Level::Info, text: "even".to_owned(), span: None };
+    let info = Annotation::new(Level::Info, "even");
     assert_eq!((samples_read, annotations), (42, vec![warning, info]));
 
     let known = [CachedSteps { source: PartitionId(4).into(), version: VERSION, steps: 2 }];
