@@ -14,11 +14,13 @@
 //! `config`; clock, tasks, network and allowed addresses come from a [`Context`].
 
 mod address;
+pub mod api;
 mod aws_signer;
 mod connect;
 mod credentials;
 mod error;
 mod from_files;
+pub mod google;
 mod grpc;
 mod http1;
 mod http2;
@@ -30,6 +32,7 @@ mod redirect;
 mod retry_after;
 mod tcp;
 mod tls;
+pub mod token;
 
 use std::fmt;
 use std::sync::Arc;

@@ -16,7 +16,6 @@ use tracing::warn;
 use crate::group::TargetGroup;
 use crate::metrics::ProviderFailures;
 
-pub(crate) mod answer;
 pub(crate) mod azure;
 mod cloud;
 pub(crate) mod consul;

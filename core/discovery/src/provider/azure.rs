@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use chassis::jitter;
+use client::api::{build_url, read_json};
 use config::sections::client::Http;
 use config::sections::discovery::cloud::Azure;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -17,7 +18,6 @@ use tokio::time::Instant;
 use tracing::warn;
 use url::Url;
 
-use super::answer::{build_url, read_json};
 use super::cloud::{CloudApi, check_listing};
 use super::{Environment, Listing, Refreshed, check_targets, non_empty, period};
 use crate::group::TargetGroup;

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::HttpClient;
+use client::api::{get, read_json};
 use config::sections::client::Http;
 use config::sections::discovery::docker::Docker;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use url::form_urlencoded;
 
-use super::answer::{get, read_json};
 use super::{Environment, Listing, Refreshed, period};
 use crate::group::TargetGroup;
 

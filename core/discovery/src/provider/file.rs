@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::blocking;
+use client::api::ANSWER_BYTES_MAX;
 use config::GlobMatches;
 use config::sections::discovery::lists::File;
 use notify::event::{AccessKind, AccessMode, EventKind, ModifyKind};
@@ -16,7 +17,6 @@ use notify::{RecommendedWatcher, RecursiveMode, Watcher};
 use tokio::sync::Notify;
 use tracing::warn;
 
-use super::answer::ANSWER_BYTES_MAX;
 use super::list::{ListFormat, read_list};
 use super::{GroupSender, Provider, period};
 use crate::group::TargetGroup;

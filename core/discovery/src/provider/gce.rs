@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use client::api::{build_url, read_json};
 use config::sections::discovery::cloud::Gce;
 
-use super::answer::{build_url, read_json};
 use super::cloud::{CloudApi, check_listing, proxy_from_environment};
 use super::{Environment, Listing, Refreshed, period};
 use crate::group::TargetGroup;

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use client::HttpClient;
+use client::api::{ask, get};
 use config::sections::client::Http;
 use config::sections::discovery::lists::HttpList;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue};
 
-use super::answer::{ask, get};
 use super::list::{ListFormat, read_list};
 use super::{Environment, Listing, Refreshed, period};
 use crate::group::TargetGroup;

@@ -3,6 +3,8 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use client::api::build_url;
+use client::token::{Token, post_form, read_secret};
 use client::{HttpClient, jwt};
 use config::sections::client::{Http, HttpClient as ClientSettings};
 use config::sections::discovery::cloud::{Azure, AzureLogin};
@@ -12,8 +14,7 @@ use url::Url;
 
 use super::Cloud;
 use super::managed_identity::ManagedIdentity;
-use crate::provider::answer::build_url;
-use crate::provider::cloud::{Credential, Token, post_form, proxy_from_environment, read_secret};
+use crate::provider::cloud::{Credential, proxy_from_environment};
 use crate::provider::{Environment, non_empty};
 
 const CLIENT_CREDENTIALS: (&str, &str) = ("grant_type", "client_credentials");

@@ -4,14 +4,14 @@
 use std::path::Path;
 use std::time::Duration;
 
+use client::api::{build_url, get, secret_header};
+use client::token::{Token, post_form, read_secret, send};
 use client::{ClientRequest, HttpClient};
 use config::sections::client::HttpClient as ClientSettings;
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use tokio::time::Instant;
 
 use crate::provider::Environment;
-use crate::provider::answer::{build_url, get, secret_header};
-use crate::provider::cloud::{Token, post_form, read_secret, send};
 
 const METADATA_SERVICE: &str = "http://169.254.169.254";
 const TOKEN_PATH: &str = "/metadata/identity/oauth2/token";

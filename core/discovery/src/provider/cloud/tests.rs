@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use http::{HeaderMap, Uri};
-use serde_json::json;
+use serde_json::{Value, json};
+use url::form_urlencoded;
 
 use super::*;
 use crate::group::TargetGroup;

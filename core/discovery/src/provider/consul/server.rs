@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::HttpClient;
+use client::api::{get, read_json, secret_header};
+use client::token::read_secret;
 use config::inline::Checked;
 use config::sections::client::{BasicAuth, Http};
 use config::sections::discovery::registry::Consul;
@@ -16,8 +18,6 @@ use tokio::time::Instant;
 use url::Url;
 
 use super::connections::{AgentConnections, IMMEDIATE_MAX};
-use crate::provider::answer::{get, read_json, secret_header};
-use crate::provider::cloud::read_secret;
 use crate::provider::{Environment, non_empty};
 
 /// How long Consul waits for a change.

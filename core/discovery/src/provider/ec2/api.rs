@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::api::read_body;
 use client::{AwsSigner, ClientRequest, HttpClient};
 use config::aws_error::AwsError;
 use config::sections::client::Http;
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 use url::form_urlencoded::Serializer;
 
 use crate::provider::Environment;
-use crate::provider::answer::read_body;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 

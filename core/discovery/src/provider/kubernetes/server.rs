@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::Context;
+use client::api::{get, read_body};
 use client::{ClientResponse, HttpClient};
 use http::{StatusCode, header};
 use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::login::Login;
-use crate::provider::answer::{get, read_body};
 
 /// How to reach an API server.
 #[derive(Debug, Clone)]

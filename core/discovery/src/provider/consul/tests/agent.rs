@@ -4,10 +4,10 @@ use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 
 use client::ClientRequest;
+use client::api::{ask, get};
 use tempfile::TempDir;
 
 use super::*;
-use crate::provider::answer::{ask, get};
 
 const TOKEN: &str = "CONSUL_HTTP_TOKEN=root";
 const SERVICES: usize = 320;

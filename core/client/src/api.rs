@@ -1,22 +1,23 @@
-//! Answers of servers that know targets.
+//! Requests to APIs, whose responses are read whole. Errors are text for the caller's own message.
 
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use client::{ClientRequest, ClientResponse, HttpClient};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use url::Url;
 
-/// How long an answer, or a file with targets, may be. A pod or a container is described in some kilobytes.
-pub(crate) const ANSWER_BYTES_MAX: usize = 256 << 20;
+use crate::{ClientRequest, ClientResponse, HttpClient};
+
+/// The limit for a response, or a file with targets. A pod or a container is described in some kilobytes.
+pub const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 /// How much of an error response is quoted.
 const EXPLANATION_BYTES_MAX: usize = 512;
 
-/// A GET without anything that is special.
-pub(crate) fn get(url: String) -> ClientRequest {
+/// A GET without headers.
+pub fn get(url: String) -> ClientRequest {
     ClientRequest {
         method: Method::GET,
         url,
@@ -26,8 +27,8 @@ pub(crate) fn get(url: String) -> ClientRequest {
     }
 }
 
-/// Sends a request, and returns the headers and the whole body of an answer with status 200.
-pub(crate) async fn ask(
+/// Sends a request, and returns the headers and the whole body of a response with status 200.
+pub async fn ask(
     client: &HttpClient,
     request: ClientRequest,
     timeout: Duration,
@@ -42,15 +43,13 @@ pub(crate) async fn ask(
 }
 
 /// Decodes a response with status 200 as Go does. For any other status, the error quotes the server's explanation.
-pub(crate) async fn read_json<T: DeserializeOwned>(
-    response: &mut ClientResponse,
-) -> Result<T, String> {
+pub async fn read_json<T: DeserializeOwned>(response: &mut ClientResponse) -> Result<T, String> {
     let body = read_success(response).await?;
     config::json::read_first(&body).map_err(|error| format!("cannot read the response: {error}"))
 }
 
 /// The body of a response with status 200. For any other status, the error quotes the server's explanation.
-pub(crate) async fn read_success(response: &mut ClientResponse) -> Result<Bytes, String> {
+pub async fn read_success(response: &mut ClientResponse) -> Result<Bytes, String> {
     let body = read_body(response).await;
     if response.status == StatusCode::OK {
         return body;
@@ -63,7 +62,7 @@ pub(crate) async fn read_success(response: &mut ClientResponse) -> Result<Bytes,
 }
 
 /// A header value that is never logged.
-pub(crate) fn secret_header(text: &str) -> Result<HeaderValue, String> {
+pub fn secret_header(text: &str) -> Result<HeaderValue, String> {
     let value = HeaderValue::from_str(text);
     let mut value =
         value.map_err(|_| "the token contains characters that are invalid in a header")?;
@@ -72,7 +71,7 @@ pub(crate) fn secret_header(text: &str) -> Result<HeaderValue, String> {
 }
 
 /// Appends path segments and query parameters to a URL, and escapes them. Empty parameters are left out.
-pub(crate) fn build_url(base: &str, path: &[&str], query: &[(&str, &str)]) -> Result<Url, String> {
+pub fn build_url(base: &str, path: &[&str], query: &[(&str, &str)]) -> Result<Url, String> {
     let mut url = Url::parse(base).map_err(|error| format!("invalid URL: {error}"))?;
     if !path.is_empty() {
         let segments = url.path_segments_mut();
@@ -84,8 +83,8 @@ pub(crate) fn build_url(base: &str, path: &[&str], query: &[(&str, &str)]) -> Re
     Ok(url)
 }
 
-/// The whole body. One that is too long is refused as it comes.
-pub(crate) async fn read_body(response: &mut ClientResponse) -> Result<Bytes, String> {
+/// The whole body. Reading stops at [`ANSWER_BYTES_MAX`].
+pub async fn read_body(response: &mut ClientResponse) -> Result<Bytes, String> {
     let mut body = BytesMut::new();
     while let Some(chunk) = response.chunk().await.map_err(|error| error.to_string())? {
         if body.len() + chunk.len() > ANSWER_BYTES_MAX {

@@ -1,0 +1,139 @@
+//! Bearer tokens of cloud APIs: requests for them with retries, and a cache.
+
+use std::time::Duration;
+
+use chassis::jitter;
+use futures::future::BoxFuture;
+use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::{HeaderValue, Method};
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use url::form_urlencoded;
+
+use crate::api::{get, read_success, secret_header};
+use crate::{ClientRequest, ClientResponse, HttpClient};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A refresh may need thousands of requests, so one that is throttled or lost must not fail it.
+const RETRY_PAUSES_MS: [u64; 3] = [500, 1_000, 2_000];
+
+/// A longer `Retry-After` is left to the next refresh.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
+
+/// Assumed for a token without `expires_in`. The services that cache tokens renew them five minutes before they expire.
+const TOKEN_LIFETIME_SECONDS: u64 = 300;
+
+/// An access token.
+#[derive(Debug)]
+pub struct Token {
+    /// The value of `Authorization`.
+    pub(crate) header: HeaderValue,
+    issued_at: Instant,
+    lifetime: Duration,
+}
+
+/// The token responses of OAuth 2.0, metadata servers and command-line tools.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct TokenResponse {
+    #[serde(alias = "accessToken", alias = "token")]
+    access_token: String,
+    /// Seconds, as a number or a string.
+    expires_in: Value,
+}
+
+/// Keeps a token for half of its lifetime.
+#[derive(Debug, Default)]
+pub struct TokenCache(Mutex<Option<Token>>);
+
+impl Token {
+    /// Sends a request for a token.
+    pub async fn request(client: &HttpClient, request: ClientRequest) -> Result<Self, String> {
+        Self::read(&read_success(&mut send(client, request).await?).await?)
+    }
+
+    /// Decodes a response with a token.
+    pub fn read(json: &[u8]) -> Result<Self, String> {
+        // The decoder's error could quote the token.
+        let TokenResponse { access_token, expires_in } =
+            config::json::read(json).unwrap_or_default();
+        if access_token.is_empty() {
+            return Err("the response is not JSON with an access token".to_owned());
+        }
+        let seconds = expires_in.as_u64().or_else(|| expires_in.as_str()?.parse().ok());
+        Ok(Self {
+            header: secret_header(&format!("Bearer {access_token}"))?,
+            issued_at: Instant::now(),
+            lifetime: Duration::from_secs(seconds.unwrap_or(TOKEN_LIFETIME_SECONDS)),
+        })
+    }
+}
+
+impl TokenCache {
+    /// The value of `Authorization`. `request` runs only if a new token is needed, and concurrent callers wait for it.
+    pub async fn header(
+        &self,
+        request: BoxFuture<'_, Result<Token, String>>,
+    ) -> Result<HeaderValue, String> {
+        let mut cached = self.0.lock().await;
+        let token = match cached.take().filter(|it| it.issued_at.elapsed() < it.lifetime / 2) {
+            Some(token) => token,
+            None => {
+                request.await.map_err(|reason| format!("cannot get an access token: {reason}"))?
+            }
+        };
+        Ok(cached.insert(token).header.clone())
+    }
+
+    /// Discards the token.
+    pub async fn clear(&self) {
+        *self.0.lock().await = None;
+    }
+}
+
+/// Sends a request, and retries it after transient failures.
+pub async fn send(client: &HttpClient, request: ClientRequest) -> Result<ClientResponse, String> {
+    let mut pauses = RETRY_PAUSES_MS.into_iter().map(Duration::from_millis).map(jitter::spread);
+    loop {
+        let sent =
+            Box::pin(client.send_by(request.clone(), Instant::now() + REQUEST_TIMEOUT)).await;
+        let pause = pauses.next().and_then(|default| match &sent {
+            Ok(response) => retry_pause(response, default),
+            Err(_) => Some(default),
+        });
+        let Some(pause) = pause else { return sent.map_err(|error| error.to_string()) };
+        drop(sent);
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// `None` if the response is final.
+fn retry_pause(response: &ClientResponse, default: Duration) -> Option<Duration> {
+    let seconds = response.headers.get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
+    let pause = seconds.map_or(default, Duration::from_secs);
+    let is_transient = matches!(response.status.as_u16(), 408 | 410 | 429 | 500 | 502..=504);
+    (is_transient && pause <= RETRY_AFTER_MAX).then_some(pause)
+}
+
+pub(crate) fn post(url: &str, content_type: &'static str, body: String) -> ClientRequest {
+    let mut request = ClientRequest { method: Method::POST, body: body.into(), ..get(url.into()) };
+    request.headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    request
+}
+
+/// A POST of a form.
+pub fn post_form(url: &str, fields: &[(&str, &str)]) -> ClientRequest {
+    let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
+    post(url, "application/x-www-form-urlencoded", body)
+}
+
+/// The text of a file with credentials, without surrounding white space.
+pub async fn read_secret(path: &str) -> Result<String, String> {
+    let path = path.to_owned();
+    let read = chassis::blocking::run(move || config::read_text(path.as_ref())).await;
+    let text = read.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+}
