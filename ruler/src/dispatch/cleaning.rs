@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use alerting::outage::LastOutage;
 use cluster::records::{Condition, RecordWrite};
 use model::TimestampMs;
 use tracing::debug;
@@ -39,12 +40,21 @@ pub(super) async fn tidy_records(notifier: Notifier, over: Vec<Condition>) {
 impl TenantAlerts {
     /// The records that are over, with their revisions where somebody else may change them. `batches` are the keys of the
     /// groups that go on.
-    pub(super) fn over(&self, batches: &HashSet<&Arc<str>>, now_ms: TimestampMs) -> Vec<Condition> {
+    pub(super) fn over(
+        &self,
+        batches: &HashSet<&Arc<str>>,
+        outage: Option<LastOutage>,
+        now_ms: TimestampMs,
+    ) -> Vec<Condition> {
         let condition = |key: &str| Condition { key: key.to_owned(), revision: 0 };
-        let posted = self.posted_ended_by(now_ms - ENDED_KEPT_MS);
+        // An outage postpones the resolution of expired alerts, which needs their records.
+        let recent = outage.filter(|it| now_ms - it.until_ms < it.lookback_ms + ENDED_KEPT_MS);
+        let ended_ms = now_ms - recent.map_or(0, |it| it.tolerance_ms);
+        let posted = self.posted_ended_by(ended_ms - ENDED_KEPT_MS);
         let posted = posted.map(|(key, revision)| Condition { revision, ..condition(key) });
         let renewals = self.renewals.iter();
-        let renewals = renewals.filter(|(_, ends_at_ms)| **ends_at_ms <= now_ms - RENEWAL_KEPT_MS);
+        let renewals =
+            renewals.filter(|(_, ends_at_ms)| **ends_at_ms <= ended_ms - RENEWAL_KEPT_MS);
         let silences = self.silences.iter().filter(|silence| silence.is_forgotten(now_ms));
         let notices = self.notices.written().filter(|(_, notice)| notice.is_forgotten(now_ms));
         let silence_key = |id: &str| condition(&RecordKind::Silence.key(&self.tenant, &[id]));

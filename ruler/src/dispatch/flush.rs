@@ -7,6 +7,7 @@
 //! Which alerts that have ended still matter follows from the notices: those that some integration believes to fire, and those
 //! that have ended since it was last told. So a ruler that takes a group over goes on where the former one stopped.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +38,13 @@ pub(super) struct FlushTerms {
     pub(super) firing_only: bool,
     pub(super) withheld: Withheld,
     pub(super) outage: Option<LastOutage>,
+}
+
+impl FlushTerms {
+    /// Whether an alert's sender may only have been unable to renew it. It keeps firing for receivers that know of it.
+    fn keeps(&self, held: &HeldAlert) -> bool {
+        self.outage.is_some_and(|outage| held.has_expired_in(outage, self.at_ms))
+    }
 }
 
 /// The alerts that a flush leaves out.
@@ -74,15 +82,10 @@ pub(super) struct FlushMessage {
 
 impl TenantAlerts {
     /// What a group's receiver has to be told. `None` if the group has ended: nothing fires, and everybody knows.
-    pub(super) fn flush(&self, id: &GroupId, mut terms: FlushTerms) -> Option<Flush> {
+    pub(super) fn flush(&self, id: &GroupId, terms: FlushTerms) -> Option<Flush> {
         let group = self.group(id)?;
         let (route, receiver) = self.routing.route(id.route)?;
-        let mut alerts = self.alerts_to_tell(group, receiver, terms);
-        let has_expired = |outage| alerts.iter().any(|it| it.has_expired_in(outage, terms.at_ms));
-        if terms.outage.is_some_and(has_expired) {
-            terms.firing_only = true;
-            alerts = self.alerts_to_tell(group, receiver, terms);
-        }
+        let alerts = self.alerts_to_tell(group, receiver, terms);
         if alerts.is_empty() {
             return None;
         }
@@ -100,8 +103,13 @@ impl TenantAlerts {
                 && self.inhibitions.inhibited_by(&held.alert.labels, now_ms).is_none()
                 && held.silenced_by(&self.silences, now_ms).is_empty()
         };
-        let alerts = alerts.into_iter().filter(is_told).map(|held| &*held.alert);
-        let alerts: Vec<&PostedAlert> = alerts.collect();
+        let alerts = alerts.into_iter().filter(is_told).map(|held| {
+            match held.delay.contains(&now_ms) || terms.keeps(held) {
+                true => Cow::Owned(PostedAlert { ends_at_ms: None, ..(*held.alert).clone() }),
+                false => Cow::Borrowed(&*held.alert),
+            }
+        });
+        let alerts: Vec<_> = alerts.collect();
         let messages = match alerts.is_empty() {
             true => Vec::new(),
             false => self.messages(group, (route, receiver), &alerts, terms),
@@ -120,7 +128,7 @@ impl TenantAlerts {
         &self,
         id: &GroupId,
         now_ms: TimestampMs,
-    ) -> Option<(&AlertGroup, &PostedAlert)> {
+    ) -> Option<(&AlertGroup, &HeldAlert)> {
         let group = self.group(id)?;
         let (_, receiver) = self.routing.route(id.route)?;
         let terms = FlushTerms {
@@ -132,8 +140,7 @@ impl TenantAlerts {
         };
         let alerts = self.alerts_to_tell(group, receiver, terms).into_iter();
         let first = alerts
-            .map(|held| &*held.alert)
-            .min_by_key(|alert| (alert.is_resolved_at(now_ms), alert.starts_at_ms))?;
+            .min_by_key(|held| (held.alert.is_resolved_at(now_ms), held.alert.starts_at_ms))?;
         Some((group, first))
     }
 
@@ -169,12 +176,13 @@ impl TenantAlerts {
         let believed: HashSet<_> = notices.iter().flat_map(|notice| notice.firing.keys()).collect();
         let first_told_ms = notices.iter().map(|notice| notice.at_ms).min();
         let alerts = self.alerts_of(group).filter(|(fingerprint, held)| {
-            let Some(ends_at_ms) = held.alert.ends_at_ms.filter(|end_ms| *end_ms <= terms.at_ms)
-            else {
+            let ended = held.alert.ends_at_ms.filter(|end_ms| *end_ms <= terms.at_ms);
+            let Some(ends_at_ms) = ended.filter(|_| !held.delay.contains(&terms.at_ms)) else {
                 return true;
             };
             let is_news = first_told_ms.is_some_and(|told_ms| ends_at_ms > told_ms);
-            !terms.firing_only && (is_news || believed.contains(fingerprint))
+            !terms.firing_only
+                && (believed.contains(fingerprint) || (is_news && !terms.keeps(held)))
         });
         alerts.map(|(_, held)| held).collect()
     }
@@ -183,7 +191,7 @@ impl TenantAlerts {
         &self,
         group: &AlertGroup,
         (route, receiver): (&RouteNode, &Receiver),
-        alerts: &[&PostedAlert],
+        alerts: &[Cow<'_, PostedAlert>],
         terms: FlushTerms,
     ) -> Vec<FlushMessage> {
         let integrations = receiver.integrations.iter().enumerate();

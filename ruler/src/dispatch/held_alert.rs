@@ -3,6 +3,7 @@
 //! A hundred thousand of these may be held. Nearly all are known from one record, for which a list takes a tenth of what a tree
 //! does. Which silences select an alert is remembered: it is judged anew only when silences have changed.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use alerting::outage::{LastOutage, is_watchdog};
@@ -23,6 +24,9 @@ pub(super) const CLOCK_SKEW_MS: i64 = 2_000;
 pub(crate) struct HeldAlert {
     pub(crate) alert: Arc<PostedAlert>,
     pub(crate) groups: Box<[GroupId]>,
+    /// From its arrival until shortly after its request gave up writing it. No flush could see it before, so it counts as
+    /// firing meanwhile, even if it has ended.
+    pub(super) delay: Range<TimestampMs>,
     /// In the order of the keys of their records. There is one at least.
     sources: Vec<(Arc<str>, Source)>,
     silences: Mutex<AlertSilences>,
@@ -44,6 +48,7 @@ impl HeldAlert {
         Self {
             alert: Arc::clone(&source.alert),
             groups,
+            delay: 0..0,
             sources: vec![(Arc::clone(key), source)],
             silences: Mutex::default(),
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use alerting::posted_alert::PostedAlert;
+use alerting::posted_alert::{Fingerprint, PostedAlert};
 use model::{Labels, TimestampMs};
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +52,10 @@ impl PostedRecord {
             updated_at_ms: alert.updated_at_ms,
             generator_url: alert.generator_url.clone(),
         }
+    }
+
+    pub(crate) fn fingerprint(&self) -> Fingerprint {
+        Fingerprint::of(&Labels::from_pairs(&self.labels))
     }
 
     /// The size of its labels, annotations and link.

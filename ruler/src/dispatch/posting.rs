@@ -10,7 +10,7 @@ use alerting::posted_alert::Fingerprint;
 use bytes::Bytes;
 use chassis::jitter;
 use cluster::records::{Condition, RecordWrite, RecordWriteError};
-use model::{Failure, FailureKind, Labels, TenantId, TimestampMs};
+use model::{Failure, FailureKind, TenantId, TimestampMs};
 use tokio::time::sleep;
 
 use super::Dispatcher;
@@ -27,6 +27,9 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How much longer it waits if the lease shows that there is a quorum. The sum is half of Prometheus' timeout.
 const SLOW_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long an alert whose request has waited in vain counts as firing afterwards: its group's flush is overdue.
+const DELAYED_FIRING_MS: i64 = 2_000;
 
 /// The most bytes that are written at once.
 const WRITE_BYTES_MAX: usize = 1 << 20;
@@ -45,7 +48,8 @@ pub(super) type Changes = BTreeMap<Fingerprint, (PostedRecord, u64)>;
 /// What has to be written of posted alerts.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Posting {
-    records: Changes,
+    new: Changes,
+    changed: Changes,
     /// What only ends later, with the end that is known.
     renewals: BTreeMap<Fingerprint, ((PostedRecord, u64), TimestampMs)>,
 }
@@ -60,38 +64,51 @@ impl Dispatcher {
     /// Takes over alerts that somebody has posted.
     ///
     /// # Errors
-    /// When there are too many, or nobody would be notified of them.
-    pub(crate) async fn post(
-        &self,
-        tenant: &TenantId,
-        alerts: &[PostedRecord],
-    ) -> Result<(), Failure> {
-        // Before the wait: an alert that expires during it must not hide its resolution.
-        let now_ms = self.now_ms();
-        if !self.is_isolated() && !self.stand_in.is_active(tenant) {
+    /// When there are too many, nobody would be notified of them, or they are not stored although there is a quorum.
+    pub(crate) async fn post(&self, id: &TenantId, alerts: &[PostedRecord]) -> Result<(), Failure> {
+        // Before any wait: an alert that expires during it must not be missed, nor hide its resolution.
+        let (tenant, now_ms) = (self.store.tenant(id), self.now_ms());
+        let is_unknown_end = |it: &PostedRecord| {
+            it.ends_at_ms <= now_ms && tenant.alerts.read().posted(it.fingerprint()).is_none()
+        };
+        if alerts.iter().any(is_unknown_end) {
+            // The request that starts the alert may still be waiting.
+            drop(tenant.posts.write().await);
+        }
+        let _in_progress = tenant.posts.read().await;
+        let has_quorum = || self.parts.lease.is_fresh();
+        let tries_writing = has_quorum() || !(self.is_isolated() || self.stand_in.is_active(id));
+        if tries_writing {
             let timeout = async {
                 sleep(RECORD_TIMEOUT).await;
-                if self.parts.lease.is_fresh() {
+                if has_quorum() {
                     sleep(SLOW_RECORD_TIMEOUT).await;
                 }
             };
             tokio::select! {
-                outcome = self.record_posted(tenant, alerts) => match outcome {
+                outcome = self.record_posted(id, alerts) => match outcome {
                     Err(Failure { kind: FailureKind::Unavailable | FailureKind::Timeout, .. }) => {}
                     _ => return outcome,
                 },
                 () = timeout => {}
             }
         }
-        let known = self.routed(tenant).await?;
-        let Posting { records, renewals } = Posting::new(&known.alerts.read(), alerts, now_ms);
-        let renewed = renewals.into_iter().map(|(alert, (change, _))| (alert, change));
-        let is_known = |alert: &Fingerprint| known.alerts.read().posted(*alert).is_some();
-        let (changed, new): (Changes, Changes) =
-            renewed.chain(records).partition(|(alert, _)| is_known(alert));
-        self.add_unrecorded(tenant, changed)?;
-        self.check_room(tenant, new.len())?;
-        self.add_unrecorded(tenant, new)
+        let known = self.routed(id).await?;
+        let Posting { new, mut changed, renewals } =
+            Posting::new(&known.alerts.read(), alerts, now_ms);
+        for (alert, (change, _)) in renewals {
+            changed.entry(alert).or_insert(change);
+        }
+        let waited = tries_writing.then(|| now_ms..self.now_ms() + DELAYED_FIRING_MS);
+        self.add_unrecorded(id, changed, waited.as_ref())?;
+        self.check_room(id, new.len())?;
+        self.add_unrecorded(id, new, waited.as_ref())?;
+        if tries_writing && has_quorum() {
+            let text =
+                "the alerts were not stored in time, and only this node has them; please retry";
+            return Err(Failure::new(FailureKind::Unavailable, "err-varve-alerts-behind", text));
+        }
+        Ok(())
     }
 
     /// Retries conflicts until it is dropped.
@@ -103,13 +120,12 @@ impl Dispatcher {
         loop {
             let known = self.known(tenant).await?;
             let now_ms = self.now_ms();
-            let posting = Posting::new(&known.alerts.read(), alerts, now_ms);
-            for (alert, ((record, _), known_ms)) in &posting.renewals {
+            let Posting { new, changed, renewals } =
+                Posting::new(&known.alerts.read(), alerts, now_ms);
+            for (alert, ((record, _), known_ms)) in &renewals {
                 self.renewals.add((tenant.clone(), *alert), record.ends_at_ms, *known_ms, now_ms);
             }
             // Known alerts come first: they would expire if they were refused together with the new ones.
-            let (new, changed): (Changes, Changes) =
-                posting.records.into_iter().partition(|(_, (_, revision))| *revision == 0);
             let mut written = self.write_posting(tenant, changed, Vec::new()).await;
             if written.is_ok() && !new.is_empty() {
                 self.check_room(tenant, new.len())?;
@@ -178,24 +194,24 @@ impl Dispatcher {
 }
 
 impl Posting {
-    fn new(known: &TenantAlerts, alerts: &[PostedRecord], now_ms: TimestampMs) -> Self {
+    fn new(held: &TenantAlerts, alerts: &[PostedRecord], now_ms: TimestampMs) -> Self {
         let mut posting = Self::default();
         for alert in alerts {
-            let fingerprint = Fingerprint::of(&Labels::from_pairs(&alert.labels));
+            let fingerprint = alert.fingerprint();
+            let known = held.posted(fingerprint);
+            let changes = if known.is_some() { &mut posting.changed } else { &mut posting.new };
             // The same alert may be there more than once.
-            let earlier = posting.records.get(&fingerprint).cloned();
-            let (known, revision) = match earlier.or_else(|| known.posted(fingerprint)) {
-                Some((known, revision)) => (Some(known), revision),
-                None => (None, 0),
-            };
+            let earlier = changes.get(&fingerprint).cloned();
+            let is_unwritten = earlier.is_some() || held.unrecorded.contains_key(&fingerprint);
+            let (known, revision) = earlier.or(known).map_or((None, 0), |(it, at)| (Some(it), at));
             let merged = known.as_ref().map(|known| known.merge(alert.clone(), now_ms));
             let merged = merged.unwrap_or_else(|| alert.clone());
             match (merged.change_since(known.as_ref(), now_ms), known) {
-                (Change::None, _) => {}
-                (Change::Renewal, Some(known)) if !posting.records.contains_key(&fingerprint) => {
+                (Change::None, _) if !is_unwritten => {}
+                (Change::Renewal, Some(known)) if !is_unwritten => {
                     posting.renewals.insert(fingerprint, ((merged, revision), known.ends_at_ms));
                 }
-                _ => drop(posting.records.insert(fingerprint, (merged, revision))),
+                _ => drop(changes.insert(fingerprint, (merged, revision))),
             }
         }
         posting

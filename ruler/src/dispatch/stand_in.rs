@@ -10,6 +10,7 @@
 //! suppresses and repeats as the owner would. Several rulers may stand in at once, and then send the same notification.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use alerting::posted_alert::Fingerprint;
 use chassis::problems::ProblemKind;
 use cluster::records::RecordWriteError;
 use model::records::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use model::{Failure, FailureKind, TenantId};
+use model::{Failure, FailureKind, TenantId, TimestampMs};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -48,18 +49,11 @@ const ALERT_OVERHEAD_BYTES: usize = 1 << 10;
 pub(super) struct StandIn {
     /// When it noticed that it has no lease. A pause of the process does not count: the lease may be back at once.
     lease_lost: Mutex<Option<Instant>>,
-    /// Locked before the alerts of a tenant.
-    backlogs: Mutex<BTreeMap<TenantId, Backlog>>,
+    /// The tenants with alerts or notifications that only this process knows, and the bytes of these alerts. Locked before the
+    /// alerts of a tenant.
+    backlogs: Mutex<BTreeMap<TenantId, usize>>,
     /// Notified when posted alerts are added to a backlog.
     pub(super) added: Notify,
-}
-
-/// A tenant with alerts or notifications that only this process knows.
-#[derive(Debug, Default)]
-struct Backlog {
-    /// Writes work again, so new posts bypass it. Otherwise steady posts would never let it end.
-    is_draining: bool,
-    bytes: usize,
 }
 
 impl StandIn {
@@ -76,7 +70,7 @@ impl StandIn {
 
     /// Whether this process stands in for the owner of a tenant now.
     pub(super) fn is_active(&self, tenant: &TenantId) -> bool {
-        self.backlogs.lock().get(tenant).is_some_and(|it| !it.is_draining)
+        self.backlogs.lock().contains_key(tenant)
     }
 }
 
@@ -88,8 +82,7 @@ impl Dispatcher {
 
     /// The tenants for whose owners this process stands in now.
     pub(super) fn stand_in_tenants(&self) -> Vec<TenantId> {
-        let backlogs = self.stand_in.backlogs.lock();
-        backlogs.iter().filter(|(_, it)| !it.is_draining).map(|(id, _)| id.clone()).collect()
+        self.stand_in.backlogs.lock().keys().cloned().collect()
     }
 
     /// Stands in for the operator's tenant, which has the built-in alerts. A process that has never seen a configuration of the
@@ -103,34 +96,42 @@ impl Dispatcher {
                 self.store.configure_by_default(&tenant, record);
             }
         }
-        self.stand_in.backlogs.lock().entry(id).or_default().is_draining = false;
+        self.stand_in.backlogs.lock().entry(id).or_default();
     }
 
-    /// Takes over posted alerts in memory, to be recorded later.
+    /// Takes over posted alerts in memory, to be recorded later. If their request has `waited`, those that fired at its
+    /// start count as firing until its end.
     ///
     /// # Errors
     /// When there is no room for them.
-    pub(super) fn add_unrecorded(&self, id: &TenantId, changes: Changes) -> Result<(), Failure> {
+    pub(super) fn add_unrecorded(
+        &self,
+        id: &TenantId,
+        changes: Changes,
+        waited: Option<&Range<TimestampMs>>,
+    ) -> Result<(), Failure> {
         if changes.is_empty() {
             return Ok(());
         }
         let mut backlogs = self.stand_in.backlogs.lock();
         let added = self.store.tenant(id).alerts.read().added_bytes(&changes);
-        if backlogs.values().map(|it| it.bytes).sum::<usize>() + added > UNRECORDED_BYTES_MAX {
+        if backlogs.values().sum::<usize>() + added > UNRECORDED_BYTES_MAX {
             let text = format!(
                 "alerts cannot be stored in the cluster, and this node keeps at most {UNRECORDED_BYTES_MAX} bytes of them in \
                  memory; see `varve cluster status`"
             );
             return Err(Failure::new(FailureKind::TooMany, "err-varve-too-many-alerts", text));
         }
-        let backlog = backlogs.entry(id.clone()).or_default();
-        *backlog = Backlog { is_draining: false, bytes: backlog.bytes + added };
+        *backlogs.entry(id.clone()).or_default() += added;
         let tenant = self.store.tenant_or_insert(id);
         let mut alerts = tenant.alerts.write();
         for (alert, (record, revision)) in changes {
             // It replaces what its record says, so that it can also end the alert.
             let key: Arc<str> = RecordKind::Posted.key(id, &[&alert.to_string()]).into();
             alerts.put_posted(&key, record.clone(), revision);
+            if let Some(waited) = waited.filter(|waited| waited.start < record.ends_at_ms) {
+                alerts.delay(alert, waited.clone());
+            }
             alerts.unrecorded.insert(alert, record);
         }
         tenant.changed.notify_one();
@@ -145,11 +146,9 @@ impl Dispatcher {
             if self.is_isolated() {
                 continue;
             }
-            let tenants: Vec<TenantId> = self.stand_in.backlogs.lock().keys().cloned().collect();
-            for tenant in tenants {
+            for tenant in self.stand_in_tenants() {
                 if let Err(error) = self.record_backlog(&tenant).await {
                     debug!(%tenant, %error, "failed to record posted alerts; will retry");
-                    self.stand_in.backlogs.lock().entry(tenant).or_default().is_draining = false;
                 }
             }
         }
@@ -165,10 +164,9 @@ impl Dispatcher {
         let mut notices: Vec<_> =
             sent.iter().map(|(key, it)| (key.to_string(), pack(it))).collect();
         let taken = tenant.alerts.read().unrecorded.clone();
-        let mut changes = tenant.alerts.read().still_current(&taken);
-        // What is too large for a record must not hold back the rest.
+        let changes = tenant.alerts.read().still_current(&taken);
+        // The entry of a huge group fits no record, with a quorum either, and must not hold back the rest.
         notices.retain(|(key, it)| key.len() <= KEY_BYTES_MAX && it.len() <= VALUE_BYTES_MAX);
-        changes.retain(|_, (record, _)| pack(&*record).len() <= VALUE_BYTES_MAX);
         if let Err(error) = self.write_posting(id, changes, notices).await {
             sent.iter().for_each(|(key, _)| tenant.alerts.write().notices.keep(key));
             return Err(error);
@@ -179,8 +177,7 @@ impl Dispatcher {
         if alerts.unrecorded.is_empty() {
             backlogs.remove(id);
         } else {
-            let bytes = alerts.unrecorded.values().map(counted_bytes).sum();
-            backlogs.insert(id.clone(), Backlog { is_draining: true, bytes });
+            backlogs.insert(id.clone(), alerts.unrecorded.values().map(counted_bytes).sum());
         }
         Ok(())
     }

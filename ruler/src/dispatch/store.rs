@@ -70,6 +70,8 @@ pub(crate) struct Tenant {
     /// Told after each change.
     pub(super) changed: Notify,
     pub(super) failed: FailedIntegrations,
+    /// Shared by the requests that post alerts, so that one can wait for all earlier ones.
+    pub(super) posts: tokio::sync::RwLock<()>,
 }
 
 /// The revisions of the records that have arrived, by key.
@@ -161,8 +163,8 @@ impl AlertStore {
 
     fn new_tenant(&self, id: &TenantId) -> Arc<Tenant> {
         let alerts = TenantAlerts::new(id.clone(), Arc::clone(&self.unconfigured));
-        let (changed, failed) = (Notify::new(), FailedIntegrations::default());
-        Arc::new(Tenant { id: id.clone(), alerts: RwLock::new(alerts), changed, failed })
+        let (changed, failed, posts) = Default::default();
+        Arc::new(Tenant { id: id.clone(), alerts: RwLock::new(alerts), changed, failed, posts })
     }
 
     fn apply(&self, event: RecordEvent, known: &mut Known) {

@@ -11,6 +11,7 @@
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 
 use alerting::batch::Batch;
@@ -155,6 +156,11 @@ impl TenantAlerts {
         }
     }
 
+    /// Sets [`HeldAlert::delay`].
+    pub(super) fn delay(&mut self, alert: Fingerprint, delay: Range<TimestampMs>) {
+        self.alerts.entry(alert).and_modify(|held| held.delay = delay);
+    }
+
     /// A record has gone. An alert that fired until then ends at `now_ms`, and stays for a while: people have to be told.
     pub(super) fn remove_source(&mut self, key: &str, now_ms: TimestampMs) {
         let Some((key, fingerprint)) = self.fingerprints.get_key_value(key) else { return };
@@ -176,7 +182,9 @@ impl TenantAlerts {
         let sources = self.alerts.iter().flat_map(|(fingerprint, alert)| {
             alert.sources().map(move |(key, source)| (*fingerprint, key, source))
         });
-        let over = sources.filter(|(_, key, source)| is_over(source) && !has_record(key));
+        let over = sources.filter(|(alert, key, source)| {
+            is_over(source) && !has_record(key) && !self.unrecorded.contains_key(alert)
+        });
         let over: Vec<_> = over.map(|(alert, key, _)| (alert, Arc::clone(key))).collect();
         for (alert, key) in over {
             self.fingerprints.remove(&key);

@@ -125,7 +125,8 @@ impl TenantDispatcher {
                 () = tokio::time::sleep(pause) => self.begin_flushes(&mut flushes).await,
                 Some(()) = cleaning.next() => {}
                 _ = clean.tick(), if is_owner && cleaning.is_empty() && self.unsure_since.is_none() => {
-                    let over = tenant.alerts.read().over(&self.timers.keys(), self.notifier.now_ms());
+                    let outage = self.notifier.parts.outages.as_deref().map(Outages::last);
+                    let over = tenant.alerts.read().over(&self.timers.keys(), outage, self.notifier.now_ms());
                     cleaning.push(tidy_records(self.notifier.clone(), over).boxed());
                 }
             }
@@ -178,7 +179,9 @@ impl TenantDispatcher {
                 (*batch, last_ms.unwrap_or(batch.first_flush_ms))
             }
             None => {
-                let batch = Batch::begin(first, &timings, now_ms);
+                let is_delayed = first.delay.contains(&now_ms);
+                let arrived_ms = if is_delayed { first.delay.start } else { now_ms };
+                let batch = Batch::begin(&first.alert, &timings, arrived_ms);
                 self.pending.insert(Arc::clone(&key), Some(pack(&batch)));
                 (batch, batch.first_flush_ms)
             }

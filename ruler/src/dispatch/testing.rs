@@ -161,10 +161,22 @@ impl Site {
         ends_at_s: Option<f64>,
         change: impl FnOnce(&mut PostedRecord),
     ) {
+        let mut record = self.alert(labels, starts_at_s, ends_at_s);
+        change(&mut record);
+        self.dispatcher.post(&TenantId::anonymous(), &[record]).await.unwrap();
+    }
+
+    /// The alert that [`Self::post`] would post now.
+    pub(crate) fn alert(
+        &self,
+        labels: &str,
+        starts_at_s: f64,
+        ends_at_s: Option<f64>,
+    ) -> PostedRecord {
         let now_ms = self.clock.now_ms();
         let labels =
             labels.split(' ').map(|label| label.split_once('=').unwrap_or(("alertname", label)));
-        let mut record = PostedRecord {
+        PostedRecord {
             labels: labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
             annotations: BTreeMap::new(),
             starts_at_ms: at_ms(starts_at_s),
@@ -172,9 +184,7 @@ impl Site {
             times_out: ends_at_s.is_none(),
             updated_at_ms: now_ms,
             generator_url: String::new(),
-        };
-        change(&mut record);
-        self.dispatcher.post(&TenantId::anonymous(), &[record]).await.unwrap();
+        }
     }
 
     /// What was told so far, a line each: when, to which integration, why, and the alerts. Those that have ended have their

@@ -41,6 +41,8 @@ pub(crate) enum Flaw {
     DeafToLosses,
     /// Without a fresh lease, writes fail after five seconds, as they do without a quorum.
     NeedsLease,
+    /// Writes of records whose keys begin so never complete, although the lease is fresh.
+    Hangs(&'static str),
     /// This ruler owns nothing.
     OwnsNothing,
     /// A receiver is told once the one before it has answered.
@@ -116,6 +118,9 @@ impl Records for FlawedRecords {
                 Flaw::NeedsLease if !self.records.is_fresh() => {
                     tokio::time::sleep(Duration::from_secs(5)).await;
                     return Err(RecordWriteError::Failed(contended("a record")));
+                }
+                Flaw::Hangs(kind) if write.puts.iter().any(|(key, _)| key.starts_with(kind)) => {
+                    std::future::pending::<()>().await;
                 }
                 Flaw::NoFences => write.fence = None,
                 Flaw::NoStarts => {

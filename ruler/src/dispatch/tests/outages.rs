@@ -1,13 +1,13 @@
 //! What people are told while rulers and the records come and go.
 
-use std::collections::BTreeMap;
+use std::collections::HashSet;
 
 use cluster::records::Records;
 use model::TenantId;
 
 use super::{JOB_DOWN_INHIBITS, config, silence};
-use crate::dispatch::posted::PostedRecord;
 use crate::dispatch::testing::{Site, at_ms};
+use crate::outages::outage_until;
 use crate::testing::flaws::Flaw;
 
 const ROUTE: &str = "group_by: [], group_wait: 1s, group_interval: 10s";
@@ -127,6 +127,61 @@ async fn posts_in_the_first_seconds_without_a_quorum_are_delivered_and_only_one_
 }
 
 #[tokio::test(start_paused = true)]
+async fn alerts_that_end_while_their_posts_wait_are_delivered() {
+    for is_owner in [true, false] {
+        let site = Site::start_with(&config(BY_NAME, &[""], ""), &[Flaw::NeedsLease]).await;
+        site.at(10.0).await;
+        if !is_owner {
+            site.records.give_away("unit/notify/anonymous");
+        }
+        site.records.set_fresh(false);
+        let resolution = async {
+            site.at(12.0).await;
+            site.post("ends", 10.0, Some(12.0)).await;
+        };
+        let posts = [site.post("ends", 10.0, None), site.post("expires", 10.0, Some(12.5))];
+        tokio::join!(futures::future::join_all(posts), resolution);
+        site.at(17.5).await;
+        let mut found = reasons(&site);
+        found.sort();
+        let firing = ["first notification: ends", "first notification: expires"];
+        assert_eq!(found, ["all alerts resolved: ends (10-12)", firing[0], firing[1]]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_a_quorum_only_stored_alerts_are_acknowledged_but_all_are_delivered() {
+    let site = Site::start_with(&config(BY_NAME, &[""], ""), &[Flaw::Hangs("posted/")]).await;
+    // The second post adds nothing to what this ruler has in memory.
+    for _ in 0..2 {
+        let alerts = [site.alert("slow", 0.0, Some(300.0))];
+        let failure = site.dispatcher.post(&TenantId::anonymous(), &alerts).await.unwrap_err();
+        assert_eq!(failure.id, "err-varve-alerts-behind");
+    }
+    assert_eq!(reasons(&site), ["first notification: slow"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expired_alert_keeps_firing_and_holds_back_no_resolution_of_its_group() {
+    let site = Site::start(&config(ROUTE, &[""], "")).await;
+    site.post("ends", 0.0, None).await;
+    site.post("expires", 0.0, Some(14.0)).await;
+    site.at(10.0).await;
+    site.records.set_fresh(false);
+    site.at(30.0).await;
+    site.post("ends", 0.0, Some(30.0)).await;
+    site.at(45.0).await;
+    let resolved = "some alerts resolved: ends (0-30), expires";
+    assert_eq!(reasons(&site), ["first notification: ends, expires", resolved]);
+    // Its record outlasts a long outage, or its own resolution would be lost.
+    let (tenant, now_ms) = (site.dispatcher.store.tenant(&TenantId::anonymous()), at_ms(1_800.0));
+    for outage in [None, Some(outage_until(&site.dispatcher.parts.config, now_ms))] {
+        let over = tenant.alerts.read().over(&HashSet::new(), outage, now_ms);
+        assert_eq!(over.iter().any(|it| it.key.starts_with("posted/")), outage.is_none());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_ruler_that_is_alone_does_not_take_an_expiry_for_a_resolution() {
     let site = Site::start_with(&config(BY_NAME, &[""], ""), &[Flaw::NeedsLease]).await;
     site.post("steady", 0.0, Some(14.0)).await;
@@ -143,15 +198,8 @@ async fn alerts_that_cannot_be_recorded_have_a_limit_that_spares_known_ones() {
     site.records.set_fresh(false);
     site.at(30.0).await;
     let post = async |number: usize, ends_at_s: f64| {
-        let record = PostedRecord {
-            labels: BTreeMap::from([("alertname".to_owned(), format!("{number:02}"))]),
-            annotations: BTreeMap::from([("text".to_owned(), "x".repeat(1 << 20))]),
-            starts_at_ms: at_ms(30.0),
-            ends_at_ms: at_ms(ends_at_s),
-            times_out: false,
-            updated_at_ms: at_ms(30.0),
-            generator_url: String::new(),
-        };
+        let mut record = site.alert(&format!("{number:02}"), 30.0, Some(ends_at_s));
+        record.annotations.insert("text".to_owned(), "x".repeat(1 << 20));
         site.dispatcher.post(&TenantId::anonymous(), &[record]).await.is_ok()
     };
     for number in 0..32 {

@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use alerting::posted_alert::Fingerprint;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
 use bytes::Bytes;
-use model::{Labels, TimestampMs};
+use model::TimestampMs;
+use model::records::limits::VALUE_BYTES_MAX;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use url::{ParseError, Url};
@@ -19,9 +19,13 @@ use super::answer::{Invalid, Refusal};
 use super::{BODY_BYTES_MAX, date, writer_of};
 use crate::dispatch::Dispatcher;
 use crate::dispatch::posted::PostedRecord;
+use crate::packed::pack;
 
 /// The most bytes of labels, annotations and link of one alert. Its record has 64 KiB.
 const ALERT_BYTES_MAX: usize = 48 << 10;
+
+/// The limit for its record, of which a merge may still change the times.
+const RECORD_BYTES_MAX: usize = VALUE_BYTES_MAX - 256;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -143,12 +147,16 @@ fn check_record(record: &PostedRecord) -> Result<(), String> {
             return Err(format!("invalid {what}: invalid name \"\""));
         }
     }
-    let bytes = record.text_bytes();
-    if bytes > ALERT_BYTES_MAX {
-        let fingerprint = Fingerprint::of(&Labels::from_pairs(labels));
-        return Err(format!(
-            "the alert {fingerprint} has {bytes} bytes, but the limit is {ALERT_BYTES_MAX}"
-        ));
+    let (bytes, bytes_max) = match record.text_bytes() {
+        // JSON's punctuation can fill the record of an alert with thousands of short labels.
+        bytes if bytes <= ALERT_BYTES_MAX && labels.len() + annotations.len() > 1_000 => {
+            (pack(record).len(), RECORD_BYTES_MAX)
+        }
+        bytes => (bytes, ALERT_BYTES_MAX),
+    };
+    if bytes > bytes_max {
+        let alert = record.fingerprint();
+        return Err(format!("the alert {alert} has {bytes} bytes, but the limit is {bytes_max}"));
     }
     Ok(())
 }

@@ -1,9 +1,11 @@
 //! Requests to the API and their answers, byte for byte as Alertmanager has them.
 
+use std::collections::BTreeMap;
+
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
 use expect_test::{Expect, expect};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use tower::ServiceExt;
 
 use crate::dispatch::testing::Site;
@@ -318,6 +320,30 @@ async fn valid_alerts_are_taken_over_although_others_are_not() {
     assert_eq!((status, text.as_str()), (StatusCode::BAD_REQUEST, expected));
     let (_, alerts) = ask(&site, "GET /api/v2/alerts", "").await;
     assert_eq!(alerts.matches("\"fingerprint\"").count(), 1, "{alerts}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_alert_is_refused_alone_with_or_without_a_quorum() {
+    let mut seed = 1_u64;
+    let mut letter = || {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        char::from(seed.to_be_bytes()[0] % 127 + 1)
+    };
+    let mut text = || String::from_iter([letter(), letter()]);
+    let mut pairs = || (0..7_650).map(|_| (text(), text())).collect::<BTreeMap<_, _>>();
+    let long = json!({"labels": {"a": "x".repeat(70_000)}});
+    let dense = json!({"labels": pairs(), "annotations": pairs()});
+    let body = json!([long, dense, {"labels": {"alertname": "good"}}]).to_string();
+    for has_quorum in [true, false] {
+        let site = Site::start(CONFIG).await;
+        site.records.set_fresh(has_quorum);
+        site.at(30.0).await;
+        let (status, text) = ask(&site, "POST /api/v2/alerts", &body).await;
+        assert_eq!(status, StatusCode::BAD_REQUEST);
+        assert!(text.contains("limit is 49152") && text.contains("limit is 65280"), "{text}");
+        let (_, alerts) = ask(&site, "GET /api/v2/alerts", "").await;
+        assert_eq!(alerts.matches("\"fingerprint\"").count(), 1, "{alerts}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
