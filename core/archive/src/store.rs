@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  --archive.url ─► location ─┬─ /folder        folder   files and names synced before anybody is told
-//!                             └─ s3: az: gs:    bucket   object_store, over our own HTTP client
+//!                             └─ s3: az: gs:    bucket   object_store, over the crate `client`
 //!  another node's folder ───────── remote                 read only, through that node
 //!                                  │
 //!  ArchiveStore ◄──────────────────┘   owner   whose it is: another cluster's is refused
@@ -43,7 +43,6 @@ use self::hedge::HedgedStore;
 use self::location::Location;
 
 mod activity;
-mod authorities;
 mod block_cache;
 mod bucket;
 mod credentials;
@@ -58,7 +57,6 @@ mod members;
 mod metrics;
 mod owner;
 mod probe;
-mod proxy;
 mod reader;
 pub mod remote;
 mod stores;
@@ -111,11 +109,6 @@ pub struct Config {
     /// Connect to the bucket through the proxy in `HTTPS_PROXY` or `HTTP_PROXY`, except for hosts in `NO_PROXY`.
     #[arg(long = "archive.proxy-from-environment")]
     pub proxy_from_environment: bool,
-
-    /// The first file descriptor that is reserved for local storage, so that no connection may have it.
-    #[arg(skip)]
-    #[serde(skip)]
-    pub first_reserved_descriptor: Option<u32>,
 }
 
 /// The URL of those who want no archive.

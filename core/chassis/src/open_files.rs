@@ -63,8 +63,11 @@ impl OpenFileLimit {
         (sockets - left).max(1) as usize
     }
 
-    /// Checks a socket that was just accepted.
-    pub(crate) fn check_accepted(self, socket: &impl AsRawFd) -> io::Result<()> {
+    /// Checks a socket that was just accepted, or that is for the archive.
+    ///
+    /// # Errors
+    /// When its descriptor is reserved; the caller must close it.
+    pub fn check_accepted(self, socket: &impl AsRawFd) -> io::Result<()> {
         self.check(socket, self.sockets())
     }
 
@@ -77,8 +80,7 @@ impl OpenFileLimit {
     }
 
     /// The first descriptor that is reserved for files.
-    #[must_use]
-    pub fn sockets(self) -> u32 {
+    fn sockets(self) -> u32 {
         self.0 - 2 * self.database_files() - (self.0 / 8).min(OTHER_FILES_MAX)
     }
 

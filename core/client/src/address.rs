@@ -18,7 +18,7 @@ pub(super) struct Address {
     host: String,
     port: u16,
     host_header: String,
-    path: PathAndQuery,
+    pub(super) path: PathAndQuery,
     login: Option<(String, String)>,
     /// Whether its scheme is `https`.
     pub(super) is_tls: bool,

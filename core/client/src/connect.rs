@@ -18,10 +18,11 @@ use http::header::{HOST, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri};
 use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 
 use super::address::Address;
-use super::error::{Ends, reason, system_text};
+use super::error::{Ends, SendFailure, reason, system_text};
 use super::proxy::{Proxies, Proxy, ProxyKind};
 use super::tls::Tls;
 use super::{AGENT, http1, http2};
@@ -37,6 +38,9 @@ const FAMILY_DELAY: Duration = Duration::from_millis(300);
 
 /// How long a TLS handshake may take, as in Prometheus.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a connection to an object store may take in all. A store has several addresses, and the request is repeated.
+const STORAGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Bytes to and from a server.
 pub(super) type Stream = Box<dyn chassis::network::Connection>;
@@ -62,6 +66,7 @@ pub(super) struct Connector {
     network: Option<Arc<dyn Network>>,
     egress: Egress,
     lookups: Semaphore,
+    is_for_storage: bool,
 }
 
 /// Where a connection leads.
@@ -93,27 +98,43 @@ impl Connector {
     pub(super) fn new(tls: Tls, proxies: Proxies, context: &Context) -> Self {
         let lookups = Semaphore::new(LOOKUPS_MAX);
         let (network, egress) = (context.network.clone(), context.egress);
-        Self { tls, proxies, network, egress, lookups }
+        Self { tls, proxies, network, egress, lookups, is_for_storage: false }
+    }
+
+    /// The same with [`STORAGE_TIMEOUT`], and with as many descriptors as accepted connections.
+    pub(super) fn for_storage(self) -> Self {
+        Self { is_for_storage: true, ..self }
     }
 
     pub(super) async fn connect(
         &self,
         route: &Route<'_>,
         offers_http2: bool,
-    ) -> Result<Connected, String> {
-        let address = route.address;
-        let (stream, ends) = match (route.unix_socket, route.proxy) {
-            (Some(path), _) if self.egress == Egress::Anywhere => (dial_unix(path).await?, None),
-            (Some(path), _) => return Err(format!("dial unix {path}: {REFUSAL}")),
-            (None, None) => self.dial(address.host(), address.port()).await?,
-            (None, Some(proxy)) => self.dial_through(proxy, route).await?,
+    ) -> Result<Connected, SendFailure> {
+        let limit = if self.is_for_storage { STORAGE_TIMEOUT } else { Duration::MAX };
+        let late = |_| {
+            SendFailure::Unprocessed(format!("dial tcp {}: i/o timeout", route.address.server()))
         };
+        timeout(limit, self.open(route, offers_http2)).await.map_err(late)?
+    }
+
+    async fn open(&self, route: &Route<'_>, offers_http2: bool) -> Result<Connected, SendFailure> {
+        let address = route.address;
+        let dialed = match (route.unix_socket, route.proxy) {
+            (Some(path), _) if self.egress == Egress::Anywhere => {
+                dial_unix(path).await.map(|stream| (stream, None))
+            }
+            (Some(path), _) => Err(format!("dial unix {path}: {REFUSAL}")),
+            (None, None) => self.dial(address.host(), address.port()).await,
+            (None, Some(proxy)) => self.dial_through(proxy, route).await,
+        };
+        let (stream, ends) = dialed.map_err(SendFailure::Unprocessed)?;
         let Some(client) = &route.tls else {
             return Ok(Connected { stream, ends, is_http2: false });
         };
         let handshake = self.tls.encrypt(Arc::clone(client), stream, address.host(), offers_http2);
-        let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await;
-        let stream = stream.map_err(|_| "net/http: TLS handshake timeout")??;
+        let late = |_| SendFailure::Unprocessed("net/http: TLS handshake timeout".to_owned());
+        let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(late)??;
         Ok(Connected { is_http2: stream.is_http2(), stream: Box::new(stream), ends })
     }
 
@@ -139,7 +160,7 @@ impl Connector {
             return Ok((stream, None));
         }
         let addresses = self.egress.select(self.look_up(host, port).await?)?;
-        let stream = race(&addresses).await?;
+        let stream = race(&addresses, self.is_for_storage).await?;
         let ends = stream.local_addr().and_then(|own| Ok(Ends(own, stream.peer_addr()?)));
         // A request is written in one piece, so waiting for more to send only adds delay.
         stream.set_nodelay(true).map_err(|error| format!("set tcp: {}", system_text(&error)))?;
@@ -172,7 +193,7 @@ impl Connector {
         let (mut stream, ends) = self.dial(host, port).await.map_err(failed)?;
         if proxy.address.is_tls {
             let encrypted = self.tls.encrypt(self.tls.client()?, stream, host, false).await;
-            stream = Box::new(encrypted.map_err(failed)?);
+            stream = Box::new(encrypted.map_err(String::from).map_err(failed)?);
         }
         let stream = match proxy.kind {
             ProxyKind::Socks => through_socks(stream, proxy, address).await?,
@@ -191,16 +212,16 @@ async fn dial_unix(path: &str) -> Result<Stream, String> {
 }
 
 /// Tries the addresses of a host. The family of the first one is tried first, the other one joins in if it is slow.
-async fn race(addresses: &[SocketAddr]) -> Result<TcpStream, String> {
+async fn race(addresses: &[SocketAddr], is_for_storage: bool) -> Result<TcpStream, String> {
     let is_first = |address: &SocketAddr| address.is_ipv4() == addresses[0].is_ipv4();
     let (first, other): (Vec<_>, Vec<_>) = addresses.iter().copied().partition(is_first);
-    let first = pin!(try_each(&first));
+    let first = pin!(try_each(&first, is_for_storage));
     if other.is_empty() {
         return first.await;
     }
     let later = pin!(async {
         tokio::time::sleep(FAMILY_DELAY).await;
-        try_each(&other).await
+        try_each(&other, is_for_storage).await
     });
     match select(first, later).await {
         Either::Left((Ok(stream), _)) | Either::Right((Ok(stream), _)) => Ok(stream),
@@ -209,15 +230,15 @@ async fn race(addresses: &[SocketAddr]) -> Result<TcpStream, String> {
     }
 }
 
-/// Tries one address after another. The first failure is what is told.
-async fn try_each(addresses: &[SocketAddr]) -> Result<TcpStream, String> {
+/// Tries one address after another. The first failure is reported.
+async fn try_each(addresses: &[SocketAddr], is_for_storage: bool) -> Result<TcpStream, String> {
     let mut failure = None;
     for (index, address) in addresses.iter().enumerate() {
-        let connecting = connect_within(OpenFileLimit::current(), *address);
+        let connecting = connect_within(OpenFileLimit::current(), *address, is_for_storage);
         let is_last = index + 1 == addresses.len();
         let connected = match is_last {
             true => connecting.await.map_err(|error| format!("connect: {}", system_text(&error))),
-            false => match tokio::time::timeout(ADDRESS_TIMEOUT, connecting).await {
+            false => match timeout(ADDRESS_TIMEOUT, connecting).await {
                 Ok(connected) => {
                     connected.map_err(|error| format!("connect: {}", system_text(&error)))
                 }
@@ -233,9 +254,13 @@ async fn try_each(addresses: &[SocketAddr]) -> Result<TcpStream, String> {
 }
 
 /// Connects unless the socket has a reserved descriptor, which a server that does not answer would block until the timeout.
-async fn connect_within(limit: OpenFileLimit, address: SocketAddr) -> io::Result<TcpStream> {
+async fn connect_within(
+    limit: OpenFileLimit,
+    address: SocketAddr,
+    is_for_storage: bool,
+) -> io::Result<TcpStream> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    limit.check_outgoing(&socket)?;
+    if is_for_storage { limit.check_accepted(&socket) } else { limit.check_outgoing(&socket) }?;
     socket.connect(address).await
 }
 
@@ -282,9 +307,12 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
-        let error = connect_within(OpenFileLimit::new(1), address).await.unwrap_err();
-        assert!(system_text(&error).contains("too many open files"), "{error}");
+        for is_for_storage in [false, true] {
+            let refused = connect_within(OpenFileLimit::new(1), address, is_for_storage).await;
+            let error = refused.unwrap_err();
+            assert!(system_text(&error).contains("too many open files"), "{error}");
+        }
         assert_eq!(listener.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
-        connect_within(OpenFileLimit::current(), address).await.unwrap();
+        connect_within(OpenFileLimit::current(), address, false).await.unwrap();
     }
 }

@@ -21,22 +21,26 @@ pub struct ClientError {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ends(pub(super) SocketAddr, pub(super) SocketAddr);
 
-/// Why a request got no response on a connection, which decides whether it is retried.
-pub(super) enum SendFailure {
+/// Why a request got no response, which decides whether it is retried.
+#[derive(Debug, thiserror::Error)]
+pub enum SendFailure {
+    /// It was not sent, and cannot be with these settings, for example because the server's certificate is not trusted.
+    #[error("{0}")]
+    Invalid(String),
     /// The server has certainly not processed it.
+    #[error("{0}")]
     Unprocessed(String),
     /// The connection ended; the server may have processed it.
+    #[error("{0}")]
     Disconnected(String),
+    /// The server may have processed it, but its response is unusable.
+    #[error("{0}")]
     Final(String),
 }
 
 impl From<SendFailure> for String {
     fn from(failure: SendFailure) -> Self {
-        match failure {
-            SendFailure::Unprocessed(why)
-            | SendFailure::Disconnected(why)
-            | SendFailure::Final(why) => why,
-        }
+        failure.to_string()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The HTTP client of a configuration: for targets, discovery, remote write and notifications.
+//! The HTTP client of a configuration: for targets, discovery, remote write, notifications and buckets.
 //!
 //! ```text
 //!  HttpClient ─ credentials ─► request ─► pool ─ an idle connection ──────┐
@@ -16,6 +16,7 @@
 mod address;
 pub mod api;
 mod aws_signer;
+mod bucket;
 mod connect;
 mod credentials;
 mod error;
@@ -53,11 +54,11 @@ use self::address::{Address, basic};
 pub use self::aws_signer::AwsSigner;
 use self::connect::{Channel, Connector, Route};
 use self::credentials::Credentials;
-pub use self::error::ClientError;
-use self::error::{DEADLINE_EXCEEDED, SendFailure, reason};
+pub use self::error::{ClientError, SendFailure};
+use self::error::{DEADLINE_EXCEEDED, reason};
 pub use self::grpc::GrpcBody;
 use self::http2::origins::Origins;
-use self::pool::Pool;
+use self::pool::{IdleLimits, Pool};
 use self::proxy::{Proxies, ProxyKind};
 use self::redirect::Redirects;
 pub use self::retry_after::retry_after;
@@ -151,7 +152,7 @@ impl HttpClient {
             let credentials = Credentials::new(settings, context)?;
             let tls = Tls::new(settings.tls_config.as_ref().map(|tls| &tls.0))?;
             let connector = Connector::new(tls, Proxies::new(&settings.into())?, context);
-            Ok(Self::from_parts(credentials, connector, context, settings))
+            Ok(Self::from_parts(credentials, connector, context, settings, IdleLimits::DEFAULT))
         };
         client().map_err(|why: String| ClientError::new(why))
     }
@@ -161,8 +162,9 @@ impl HttpClient {
         connector: Connector,
         context: &Context,
         settings: &Settings,
+        idle_limits: IdleLimits,
     ) -> Self {
-        let pool = Pool::new(context.tasks.clone());
+        let pool = Pool::new(context.tasks.clone(), idle_limits);
         let follows_redirects = settings.follow_redirects.unwrap_or(true);
         let origins = Origins::new(context.tasks.clone());
         let offers_http2 = settings.enable_http2.unwrap_or(true);
@@ -200,8 +202,10 @@ impl HttpClient {
     pub async fn send(&self, mut request: ClientRequest) -> Result<ClientResponse, ClientError> {
         let mut redirects = Redirects::of(&request);
         loop {
-            let sent = self.send_once(&request, redirects.is_elsewhere()).await;
-            let response = sent.map_err(|why| redirects.failure(&request.url, why))?;
+            let failure = |why| redirects.failure(&request.url, why);
+            let address = Address::read(&request.url).map_err(failure)?;
+            let sent = self.send_once(&request, &address, redirects.is_elsewhere()).await;
+            let response = sent.map_err(String::from).map_err(failure)?;
             if !self.inner.follows_redirects || !redirects.follow(&mut request, &response)? {
                 return Ok(response);
             }
@@ -225,15 +229,16 @@ impl HttpClient {
         Ok(response)
     }
 
-    /// One request and its answer, whatever that is.
+    /// Sends one request, and returns its response whatever the status.
     async fn send_once(
         &self,
         request: &ClientRequest,
+        address: &Address,
         is_elsewhere: bool,
-    ) -> Result<ClientResponse, String> {
-        let address = Address::read(&request.url)?;
-        let route = self.inner.route(request, &address)?;
-        let sent = self.inner.request(request, &route, is_elsewhere).await?;
+    ) -> Result<ClientResponse, SendFailure> {
+        let route = self.inner.route(request, address).map_err(SendFailure::Invalid)?;
+        let sent = self.inner.request(request, &route, is_elsewhere).await;
+        let sent = sent.map_err(SendFailure::Invalid)?;
         let server = match route.unix_socket {
             Some(path) => format!("{path} {}", address.server()),
             None => address.server(),
@@ -262,7 +267,7 @@ impl HttpClient {
                     tokio::time::sleep(RETRY_DELAY * retries).await;
                     retries += 1;
                 }
-                failure => return Err(failure.into()),
+                failure => return Err(failure),
             }
         }
     }
@@ -277,7 +282,11 @@ impl fmt::Debug for HttpClient {
 
 impl Inner {
     /// A connection for one request, and whether it was open already.
-    async fn channel(&self, server: &str, route: &Route<'_>) -> Result<(Channel, bool), String> {
+    async fn channel(
+        &self,
+        server: &str,
+        route: &Route<'_>,
+    ) -> Result<(Channel, bool), SendFailure> {
         let idle = poll_fn(|cx| Poll::Ready(self.pool.take(server, route.tls.as_ref(), cx)));
         if let Some(connection) = idle.await {
             return Ok((Channel::Http1(connection), true));
@@ -290,7 +299,8 @@ impl Inner {
         match self.origins.reserve(server, route) {
             Some(reservation) => Ok((Channel::Http2(reservation), true)),
             None => {
-                Ok((self.origins.connect(server, &self.connector, route).boxed().await?, false))
+                let connected = self.origins.connect(server, &self.connector, route).boxed().await;
+                Ok((connected.map_err(SendFailure::Unprocessed)?, false))
             }
         }
     }

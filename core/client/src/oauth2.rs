@@ -22,6 +22,7 @@ use super::address::basic;
 use super::connect::Connector;
 use super::credentials::{Credentials, secret_value};
 use super::from_files::{FromFiles, Source};
+use super::pool::IdleLimits;
 use super::proxy::{Proxies, ProxySettings};
 use super::tls::Tls;
 use super::{ClientRequest, HttpClient};
@@ -89,7 +90,8 @@ impl OAuth2 {
         let connector = Connector::new(tls, Proxies::new(&proxy)?, context);
         // Prometheus requests tokens over HTTP/1.1.
         let protocol = ClientSettings { enable_http2: Some(false), ..ClientSettings::default() };
-        let http = HttpClient::from_parts(credentials, connector, context, &protocol);
+        let http =
+            HttpClient::from_parts(credentials, connector, context, &protocol, IdleLimits::DEFAULT);
         let url = settings.token_url.as_ref().map_or("", AsRef::as_ref).to_owned();
         let scope = settings.scopes.as_deref().unwrap_or_default().join(" ");
         let grant = if settings.grant_type.as_deref() == Some(JWT_BEARER) {

@@ -13,9 +13,8 @@ use tokio_rustls::rustls::ClientConfig;
 
 use super::http1::Connection;
 
-/// The most idle connections of a client, and of these to one server.
+/// The most idle connections of a client.
 const IDLE_MAX: usize = 20_000;
-const IDLE_PER_SERVER_MAX: usize = 1_000;
 
 /// After this time without a request, a connection is closed.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
@@ -23,9 +22,17 @@ pub(super) const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 /// Between two looks for connections to close.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
+/// How many idle connections to one server are kept, and for how long.
+#[derive(Clone, Copy)]
+pub(super) struct IdleLimits {
+    pub(super) per_server_max: usize,
+    pub(super) timeout: Duration,
+}
+
 /// The idle connections of a client.
 pub(super) struct Pool {
     tasks: Tasks,
+    limits: IdleLimits,
     idle: Mutex<Idle>,
 }
 
@@ -43,9 +50,14 @@ struct IdleConnection {
     since: Instant,
 }
 
+impl IdleLimits {
+    /// As in Prometheus.
+    pub(super) const DEFAULT: Self = Self { per_server_max: 1_000, timeout: IDLE_TIMEOUT };
+}
+
 impl Pool {
-    pub(super) fn new(tasks: Tasks) -> Arc<Self> {
-        Arc::new(Self { tasks, idle: Mutex::default() })
+    pub(super) fn new(tasks: Tasks, limits: IdleLimits) -> Arc<Self> {
+        Arc::new(Self { tasks, limits, idle: Mutex::default() })
     }
 
     /// A connection to `server` that was encrypted with `tls` and is still open.
@@ -56,9 +68,9 @@ impl Pool {
         cx: &mut Context<'_>,
     ) -> Option<Box<Connection>> {
         loop {
-            let mut connection = self.idle.lock().take(server)?;
+            let IdleConnection { mut connection, since } = self.idle.lock().take(server)?;
             let is_same = connection.tls.as_ref().map(Arc::as_ptr) == tls.map(Arc::as_ptr);
-            if is_same && connection.is_ready(cx) {
+            if is_same && since.elapsed() < self.limits.timeout && connection.is_ready(cx) {
                 return Some(connection);
             }
         }
@@ -71,7 +83,7 @@ impl Pool {
             return;
         }
         let connections = idle.servers.entry(server).or_default();
-        if connections.len() >= IDLE_PER_SERVER_MAX {
+        if connections.len() >= self.limits.per_server_max {
             return;
         }
         connections.push(IdleConnection { connection, since: Instant::now() });
@@ -86,7 +98,7 @@ impl Pool {
         self.tasks.spawn("http-client-idle", async move {
             let mut stopping = pin!(stopping);
             while tokio::time::timeout(SWEEP_INTERVAL, &mut stopping).await.is_err() {
-                if pool.upgrade().is_none_or(|pool| pool.idle.lock().sweep()) {
+                if pool.upgrade().is_none_or(|pool| pool.idle.lock().sweep(pool.limits.timeout)) {
                     return;
                 }
             }
@@ -100,17 +112,17 @@ impl Pool {
 }
 
 impl Idle {
-    fn take(&mut self, server: &str) -> Option<Box<Connection>> {
+    fn take(&mut self, server: &str) -> Option<IdleConnection> {
         let taken = self.servers.get_mut(server)?.pop()?;
         self.count -= 1;
-        Some(taken.connection)
+        Some(taken)
     }
 
     /// Closes what is too old, and what servers have closed. Returns whether nothing is left.
-    fn sweep(&mut self) -> bool {
+    fn sweep(&mut self, timeout: Duration) -> bool {
         let mut cx = Context::from_waker(Waker::noop());
         let mut is_wanted = |idle: &mut IdleConnection| {
-            idle.since.elapsed() < IDLE_TIMEOUT && idle.connection.is_ready(&mut cx)
+            idle.since.elapsed() < timeout && idle.connection.is_ready(&mut cx)
         };
         self.servers.retain(|_, connections| {
             connections.retain_mut(&mut is_wanted);

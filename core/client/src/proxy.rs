@@ -19,6 +19,8 @@ pub(super) struct Proxies {
     https: Option<Arc<Proxy>>,
     /// `None` if really everything goes through the proxy, this machine included.
     exceptions: Option<NoProxy>,
+    /// Whether this machine is an exception only if the list names it.
+    includes_loopback: bool,
 }
 
 /// A server that passes requests on.
@@ -51,11 +53,11 @@ impl Proxies {
         let url = settings.url.map_or("", AsRef::as_ref);
         let proxy = Proxy::read(url, settings)?.map(Arc::new);
         let exceptions = settings.exceptions.filter(|text| !text.is_empty()).map(NoProxy::read);
-        Ok(Self { http: proxy.clone(), https: proxy, exceptions })
+        Ok(Self { http: proxy.clone(), https: proxy, exceptions, includes_loopback: false })
     }
 
     /// As `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` say, or their lower-case twins.
-    fn from_variables(
+    pub(super) fn from_variables(
         settings: &ProxySettings<'_>,
         value_of: impl Fn(&str) -> Option<String>,
     ) -> Result<Self, String> {
@@ -68,14 +70,24 @@ impl Proxies {
             proxy.map(|proxy| proxy.map(Arc::new)).map_err(|why| format!("{name}: {why}"))
         };
         let exceptions = Some(NoProxy::read(&either("NO_PROXY")));
-        Ok(Self { http: proxy("HTTP_PROXY")?, https: proxy("HTTPS_PROXY")?, exceptions })
+        Ok(Self {
+            http: proxy("HTTP_PROXY")?,
+            https: proxy("HTTPS_PROXY")?,
+            exceptions,
+            includes_loopback: false,
+        })
+    }
+
+    /// The same, but requests to this machine use the proxy too, unless `NO_PROXY` names it.
+    pub(super) fn including_loopback(self) -> Self {
+        Self { includes_loopback: true, ..self }
     }
 
     /// The proxy on the way to `address`, if there is one.
     pub(super) fn on_way_to(&self, address: &Address) -> Option<&Proxy> {
         let proxy = if address.is_tls { &self.https } else { &self.http };
-        let is_direct =
-            |exceptions: &NoProxy| exceptions.has_or_is_local(address.host(), address.port());
+        let has = if self.includes_loopback { NoProxy::has } else { NoProxy::has_or_is_local };
+        let is_direct = |exceptions: &NoProxy| has(exceptions, address.host(), address.port());
         proxy.as_deref().filter(|_| !self.exceptions.as_ref().is_some_and(is_direct))
     }
 }

@@ -6,6 +6,7 @@ mod stream;
 
 use std::io;
 use std::net::Ipv4Addr;
+use std::path::Path;
 use std::sync::Arc;
 
 use config::sections::client::{TlsConfig as Settings, TlsVersion};
@@ -18,8 +19,10 @@ use x509::{ServerVerifier, TlsPeer, TrustedAuthorities};
 
 use self::stream::Encrypted;
 use super::connect::Stream;
-use super::error::system_text;
+use super::error::{SendFailure, system_text};
 use super::from_files::{FromFiles, Source};
+
+const CA_SETTING: &str = "ca_file";
 
 /// How connections are encrypted.
 pub(super) struct Tls {
@@ -28,6 +31,7 @@ pub(super) struct Tls {
     server_name: Option<String>,
     /// Whether the certificate is checked against the host.
     verifies_host: bool,
+    ca_setting: &'static str,
 }
 
 /// The parts of a section that a [`ClientConfig`] is made of.
@@ -40,17 +44,29 @@ struct Parts {
     server_name: Option<String>,
     /// `insecure_skip_verify`.
     trusts_anybody: bool,
+    /// The setting that error messages name for the CA certificates.
+    ca_setting: &'static str,
 }
 
 impl Tls {
     pub(super) fn new(settings: Option<&Settings>) -> Result<Self, String> {
-        let parts = settings.map_or_else(|| Ok(Parts::default()), Parts::new)?;
+        settings.map_or_else(|| Ok(Parts::default()), Parts::new).map(Self::from_parts)
+    }
+
+    /// Trusts the CAs in `ca_file`, or else the system's.
+    pub(super) fn trusting(ca_file: Option<&Path>, ca_setting: &'static str) -> Self {
+        let authorities = ca_file.map(|path| Source::File(path.to_owned()));
+        Self::from_parts(Parts { authorities, ca_setting, ..Parts::default() })
+    }
+
+    fn from_parts(parts: Parts) -> Self {
         let sources = [&parts.authorities, &parts.certificate, &parts.key].map(Clone::clone);
-        Ok(Self {
+        Self {
+            ca_setting: parts.ca_setting,
             server_name: parts.server_name.clone(),
             verifies_host: parts.server_name.is_none() && !parts.trusts_anybody,
             client: FromFiles::new(sources.iter().flatten(), move || parts.client()),
-        })
+        }
     }
 
     /// What new connections are made with. Another one than before means that a file has changed.
@@ -65,19 +81,24 @@ impl Tls {
         stream: Stream,
         host: &str,
         offers_http2: bool,
-    ) -> Result<Encrypted, String> {
+    ) -> Result<Encrypted, SendFailure> {
         let without_zone = host.split_once('%').map_or(host, |(address, _)| address);
         let name = match ServerName::try_from(self.server_name.as_deref().unwrap_or(without_zone)) {
             Ok(name) => name.to_owned(),
             Err(_) if self.verifies_host => {
-                return Err(format!("tls: {host:?} is not a valid server name; set server_name"));
+                let why = format!("tls: {host:?} is not a valid server name; set server_name");
+                return Err(SendFailure::Invalid(why));
             }
             // For an address, rustls sends no name. The verifier does not use it.
             Err(_) => Ipv4Addr::UNSPECIFIED.into(),
         };
-        Encrypted::connect(client, name, stream, offers_http2)
-            .await
-            .map_err(|error| tls_text(&error))
+        Encrypted::connect(client, name, stream, offers_http2).await.map_err(|error| {
+            let why = tls_text(&error, self.ca_setting);
+            match error.kind() {
+                io::ErrorKind::InvalidData => SendFailure::Invalid(why),
+                _ => SendFailure::Unprocessed(why),
+            }
+        })
     }
 }
 
@@ -90,6 +111,7 @@ impl Default for Parts {
             versions: vec![&TLS13, &TLS12],
             server_name: None,
             trusts_anybody: false,
+            ca_setting: CA_SETTING,
         }
     }
 }
@@ -110,6 +132,7 @@ impl Parts {
             versions: versions(settings.min_version, settings.max_version)?,
             server_name: settings.server_name.clone().filter(|name| !name.is_empty()),
             trusts_anybody: settings.insecure_skip_verify == Some(true),
+            ca_setting: CA_SETTING,
         })
     }
 
@@ -143,7 +166,10 @@ impl Parts {
         if self.trusts_anybody {
             return Ok(ServerVerifier::Insecure);
         }
-        let authorities = self.authorities.as_ref().map_or_else(system_authorities, authorities)?;
+        let authorities = self
+            .authorities
+            .as_ref()
+            .map_or_else(|| system_authorities(self.ca_setting), authorities)?;
         Ok(ServerVerifier::Trusted { authorities, name: self.server_name.clone() })
     }
 }
@@ -158,23 +184,23 @@ fn authorities(source: &Source) -> Result<TrustedAuthorities, String> {
     })
 }
 
-fn system_authorities() -> Result<TrustedAuthorities, String> {
+fn system_authorities(ca_setting: &str) -> Result<TrustedAuthorities, String> {
     let found = rustls_native_certs::load_native_certs();
     if found.certs.is_empty() {
         let why = found.errors.first().map(|error| format!(": {error}")).unwrap_or_default();
         return Err(format!(
-            "tls: the system has no CA certificates; install ca-certificates or set ca_file{why}"
+            "tls: the system has no CA certificates; install ca-certificates or set {ca_setting}{why}"
         ));
     }
     Ok(TrustedAuthorities::of_system(found.certs))
 }
 
 /// Why a handshake or an encrypted connection failed.
-fn tls_text(error: &io::Error) -> String {
+fn tls_text(error: &io::Error, ca_setting: &str) -> String {
     // Some servers reject a handshake without an alert.
     const CLOSED: &str = "the server closed the connection during the TLS handshake; \
         check that it supports TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20";
-    x509::error_text(error, TlsPeer::Server, "ca_file").unwrap_or_else(|| match error.kind() {
+    x509::error_text(error, TlsPeer::Server, ca_setting).unwrap_or_else(|| match error.kind() {
         io::ErrorKind::UnexpectedEof => format!("EOF: {CLOSED}"),
         io::ErrorKind::ConnectionReset => format!("{}: {CLOSED}", system_text(error)),
         _ => system_text(error),

@@ -11,6 +11,7 @@ mod azure;
 mod gcs;
 mod s3;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,15 +23,16 @@ use url::Url;
 
 use super::http::Connections;
 use super::location::parse_endpoint;
-use super::proxy::Proxies;
 use super::variables::{self, ValueOf};
-use super::{Config, Error, authorities};
+use super::{Config, Error};
 
 /// How a request is repeated that a store did not answer, or with 5xx, 429 or 408. This bridges what passes by itself;
 /// whoever works in the background tries again later, and a query does not wait for longer.
 const RETRIES_MAX: usize = 6;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+
+const PROXY_VARIABLES: [&str; 4] = ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"];
 
 /// What opening a bucket needs beside its place.
 pub(super) struct Access<'a> {
@@ -39,6 +41,8 @@ pub(super) struct Access<'a> {
     config: &'a Config,
     value_of: ValueOf<'a>,
     connections: Connections,
+    /// Without a proxy, for services of this machine: a proxy would get its own credentials from them.
+    direct: Connections,
 }
 
 impl<'a> Access<'a> {
@@ -48,19 +52,19 @@ impl<'a> Access<'a> {
         config: &'a Config,
         value_of: ValueOf<'a>,
     ) -> Result<Self, Error> {
-        let mut connections =
-            Connections::new(authorities::trust(config.ca_file.as_deref(), value_of)?)
-                .below(config.first_reserved_descriptor);
+        let of_variable = || variables::trimmed(value_of, "SSL_CERT_FILE").map(PathBuf::from);
+        let ca_file = config.ca_file.clone().or_else(of_variable);
+        let direct = Connections::new(ca_file.as_deref(), &|_| None)?;
+        let mut connections = direct.clone();
         if config.proxy_from_environment {
-            connections =
-                connections.through(Proxies::from_environment(value_of).map_err(invalid)?);
-        } else if Proxies::is_any_set(value_of) {
+            connections = Connections::new(ca_file.as_deref(), value_of)?;
+        } else if PROXY_VARIABLES.iter().any(|name| variables::trimmed(value_of, name).is_some()) {
             info!(
                 archive,
                 "the archive ignores HTTPS_PROXY and HTTP_PROXY without --archive.proxy-from-environment"
             );
         }
-        Ok(Self { archive, config, value_of, connections })
+        Ok(Self { archive, config, value_of, connections, direct })
     }
 
     /// The value of the first of these variables that is set.

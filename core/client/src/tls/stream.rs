@@ -15,7 +15,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, Error};
 use tokio_util::io::InspectReader;
 
-use super::tls_text;
+use super::{CA_SETTING, tls_text};
 use crate::connect::Stream;
 
 const HTTP2: &[u8] = b"h2";
@@ -103,7 +103,7 @@ impl AsyncRead for Encrypted {
             kind @ io::ErrorKind::UnexpectedEof => Err(io::Error::new(kind, "unexpected EOF")),
             // In TLS 1.3, the rejection of a client certificate arrives here. The layers above keep only the text.
             kind if error.get_ref().is_some_and(|inner| inner.is::<Error>()) => {
-                Err(io::Error::new(kind, tls_text(&error)))
+                Err(io::Error::new(kind, tls_text(&error, CA_SETTING)))
             }
             _ => Err(error),
         })

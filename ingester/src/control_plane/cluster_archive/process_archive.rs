@@ -23,7 +23,6 @@ use std::sync::atomic::AtomicBool;
 
 use archive::incomplete::IncompleteReason;
 use archive::store::{self, ArchiveStore, Stores};
-use chassis::open_files::OpenFileLimit;
 use chassis::problems::Problems;
 use chassis::{Context, Routes};
 use futures::future::{BoxFuture, select};
@@ -84,9 +83,7 @@ impl ProcessArchive {
         is_alone: bool,
         context: &Context,
     ) -> Result<Self, store::Error> {
-        let first_reserved_descriptor = Some(OpenFileLimit::current().sockets());
-        let stores =
-            Stores::open(&store::Config { first_reserved_descriptor, ..config.clone() }, folder)?;
+        let stores = Stores::open(config, folder)?;
         let status = ArchiveStatus::register(&mut context.metrics.lock());
         let has_own_folder = is_alone && config.place().is_none() && !config.is_off();
         if let Some(known) = stores.configured() {

@@ -81,7 +81,7 @@ impl Access<'_> {
                 // The library reads this variable itself, untrimmed.
                 let header = (self.value_of)("IDENTITY_HEADER").unwrap_or_default();
                 check_characters("IDENTITY_HEADER", &header).map_err(invalid)?;
-                builder.with_http_connector(self.connections.direct())
+                builder.with_http_connector(self.direct.clone())
             }
             _ => return Err(self.lacking("AZURE_STORAGE_ACCOUNT_KEY is not set")),
         };

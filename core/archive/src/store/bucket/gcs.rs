@@ -1,13 +1,16 @@
 //! Opens a bucket of Google Cloud Storage, which is used through its XML API.
 //!
-//! A service account's key signs its own tokens, so no request is needed for them. Only `--archive.instance-credentials`
-//! lets `object_store` look for credentials itself.
+//! A service account's key signs its own tokens, so no request is needed for them. Other credentials files get theirs as
+//! in service discovery. Only `--archive.instance-credentials` lets `object_store` look for credentials itself.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use chassis::clock::SystemClock;
+use client::google::{CredentialsFile, PLATFORM_SCOPE};
+use client::token::TokenCache;
 use object_store::gcp::{GcpCredential, GcpSigningCredential, GoogleCloudStorageBuilder};
 use object_store::{CredentialProvider, ObjectStore};
 use serde::{Deserialize, Serialize};
@@ -47,9 +50,21 @@ struct KeyFile {
     private_key: String,
 }
 
-/// The tokens of whichever key is current.
+/// The content of a credentials file.
 #[derive(Debug)]
-struct Tokens(Provider<Provider<GcpCredential>>);
+enum Identity {
+    /// A service account's key.
+    Key(Provider<GcpCredential>),
+    /// For example, Workload Identity Federation.
+    Keyless(Box<CredentialsFile>, TokenCache),
+}
+
+/// The tokens of whichever identity is current.
+#[derive(Debug)]
+struct Tokens {
+    identity: Provider<Identity>,
+    connections: Connections,
+}
 
 impl Access<'_> {
     /// A bucket of Google Cloud Storage.
@@ -69,20 +84,20 @@ impl Access<'_> {
 
     fn gcs_credentials(&self, bucket: &Bucket) -> Result<Provider<GcpCredential>, Error> {
         let unset = || format!("neither {GOOGLE_KEY} nor {KEY_FILE} is set");
-        let provider = match self.key_source() {
+        let identity = match self.key_source() {
             None => Err(unset()),
-            Some(KeySource::Variable) => {
-                service_account(self.value_of).and_then(|key| key.ok_or_else(unset))
-            }
-            Some(KeySource::File(path)) => credentials::from_file(&path, service_account)
-                .map(|keys| -> Provider<GcpCredential> { Arc::new(Tokens(keys)) }),
+            Some(KeySource::Variable) => read_identity(self.value_of)
+                .and_then(|identity| identity.map(credentials::fixed).ok_or_else(unset)),
+            Some(KeySource::File(path)) => credentials::from_file(&path, read_identity),
             Some(KeySource::Instance) => {
-                let builder = builder(&bucket.name, self.connections.direct());
-                let store = builder.with_retry(retries()).build();
-                store.map(|store| Arc::clone(store.credentials())).map_err(|it| it.to_string())
+                let store =
+                    builder(&bucket.name, self.direct.clone()).with_retry(retries()).build();
+                let store = store.map_err(|error| self.lacking(error.to_string()))?;
+                return Ok(Arc::clone(store.credentials()));
             }
         };
-        provider.map_err(|reason| self.lacking(reason))
+        let identity = identity.map_err(|reason| self.lacking(reason))?;
+        Ok(Arc::new(Tokens { identity, connections: self.connections.clone() }))
     }
 
     /// The first source that is configured. It reads no file and sends no request.
@@ -100,8 +115,17 @@ impl CredentialProvider for Tokens {
     type Credential = GcpCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<GcpCredential>> {
-        let key = self.0.get_credential().await?;
-        key.get_credential().await
+        let identity = self.identity.get_credential().await?;
+        let (file, cache) = match &*identity {
+            Identity::Key(key) => return key.get_credential().await,
+            Identity::Keyless(file, cache) => (file, cache),
+        };
+        let request = Box::pin(file.token(&self.connections.0, &SystemClock, PLATFORM_SCOPE));
+        let header = cache.header(request).await.map_err(|reason| {
+            object_store::Error::Generic { store: "credentials", source: reason.into() }
+        })?;
+        let bearer = String::from_utf8_lossy(header.as_bytes()).replacen("Bearer ", "", 1);
+        Ok(Arc::new(GcpCredential { bearer }))
     }
 }
 
@@ -114,18 +138,22 @@ fn builder(bucket: &str, connections: Connections) -> GoogleCloudStorageBuilder 
         .with_http_connector(connections)
 }
 
-/// Signs tokens with the key in [`GOOGLE_KEY`]. Errors of the parsers are dropped, since they may quote the key.
-fn service_account(value_of: ValueOf<'_>) -> Result<Option<Provider<GcpCredential>>, String> {
+/// Reads the credentials in [`GOOGLE_KEY`]. Errors of the parsers are dropped, since they may quote the key.
+fn read_identity(value_of: ValueOf<'_>) -> Result<Option<Identity>, String> {
     let Some(text) = trimmed(value_of, GOOGLE_KEY) else { return Ok(None) };
+    if let Some(file) = serde_json::from_str(&text).ok().filter(CredentialsFile::is_keyless) {
+        return Ok(Some(Identity::Keyless(Box::new(file), TokenCache::default())));
+    }
     let key = serde_json::from_str::<KeyFile>(&text).and_then(|key| serde_json::to_string(&key));
     let key = key.map_err(|_| {
         "the key is not the JSON key of a service account, with client_email, private_key_id and private_key"
             .to_owned()
     })?;
-    let store = builder("unused", Connections::new(None)).with_service_account_key(key).build();
+    let unused = Connections::new(None, &|_| None).map_err(|error| error.to_string())?;
+    let store = builder("unused", unused).with_service_account_key(key).build();
     let store = store
         .map_err(|_| "the service account's private_key is not an RSA key in PEM".to_owned())?;
-    Ok(Some(Arc::clone(store.credentials())))
+    Ok(Some(Identity::Key(Arc::clone(store.credentials()))))
 }
 
 /// Only values are compared here; no store is built.

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use object_store::path::Path as ObjectPath;
 use object_store::{ObjectStoreExt, PutMode};
 use uuid::Uuid;
@@ -102,13 +104,33 @@ async fn a_key_file_is_read_again_when_it_changes() {
     assert_eq!(store.owner().await.unwrap(), None, "a half-written file is not applied");
 }
 
+#[tokio::test]
+async fn an_external_account_exchanges_its_token_and_keeps_the_result() {
+    let (server, subject) = (GcsServer::start(), tempfile::NamedTempFile::new().unwrap());
+    fs::write(&subject, URL_SAFE_NO_PAD.encode(r#"{"kid":"federated"}"#)).unwrap();
+    let account = serde_json::json!({
+        "type": "external_account",
+        "token_url": format!("http://{}/token", server.address),
+        "credential_source": {"file": subject.path()},
+    });
+    let open = || open_with(&server.url(""), GOOGLE_KEY, &account.to_string()).unwrap();
+    let store = open();
+    store.claim(Uuid::from_u128(1)).await.unwrap();
+    subject.close().unwrap();
+    server.deny(&["federated"]);
+    let said = store.owner().await.unwrap_err().to_string();
+    assert!(said.contains("federated does not have storage.objects.get"), "{said}");
+    let said = open().owner().await.unwrap_err().to_string();
+    assert!(said.contains("cannot get an access token: "), "{said}");
+}
+
 /// No request is sent: opening fails first.
 #[test]
 fn a_missing_or_invalid_key_is_named_and_not_shown() {
     for (key, expected) in [
         ("", "neither GOOGLE_SERVICE_ACCOUNT_KEY nor GOOGLE_APPLICATION_CREDENTIALS is set"),
         ("\"s3cret\"", "not the JSON key of a service account"),
-        (r#"{"type":"authorized_user","refresh_token":"s3cret"}"#, "not the JSON key of a"),
+        (r#"{"type":"unknown","refresh_token":"s3cret"}"#, "not the JSON key of a"),
         (r#"{"client_email":"","private_key_id":"","private_key":"s3cret"}"#, "not an RSA key"),
     ] {
         let opened = open_with("gs://m?endpoint=http://127.0.0.1:1", GOOGLE_KEY, key);

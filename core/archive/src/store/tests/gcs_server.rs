@@ -152,6 +152,12 @@ impl Request {
 
 impl Bucket {
     fn answer(&mut self, request: Request) -> Response {
+        // The Security Token Service issues the subject's own token.
+        if request.path == "/token" {
+            let mut form = form_urlencoded::parse(&request.body);
+            let subject = form.find(|(name, _)| name == "subject_token").unwrap_or_default().1;
+            return xml(200, serde_json::json!({"access_token": subject}).to_string());
+        }
         let Some(key) = request.key_id() else { return error(401, "AuthenticationRequired", "") };
         if self.denied.contains(&key) {
             return error(403, "AccessDenied", &format!("{key} does not have storage.objects.get"));

@@ -126,17 +126,15 @@ impl Proxy {
 }
 
 /// A proxy that connects the user `me` with the password `pw` to `upstream`, if the user asks for `127.0.0.1:1`.
+/// It accepts `CONNECT` and SOCKS5.
 pub(crate) fn start_tunnel(upstream: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let connect = move |mut client: TcpStream| -> io::Result<u64> {
-        let Message { head, .. } = Message::read(&mut BufReader::new(&client))?;
-        assert!(
-            head.starts_with("CONNECT 127.0.0.1:1 ") && head.contains("Basic bWU6cHc="),
-            "{head}"
-        );
+        let mut first = [0];
+        client.peek(&mut first)?;
+        if first == [5] { accept_socks(&mut client) } else { accept_connect(&mut client) }?;
         let mut server = TcpStream::connect(upstream)?;
-        client.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
         let (mut from, mut to) = (client.try_clone()?, server.try_clone()?);
         std::thread::spawn(move || io::copy(&mut from, &mut to));
         io::copy(&mut server, &mut client)
@@ -147,6 +145,27 @@ pub(crate) fn start_tunnel(upstream: SocketAddr) -> SocketAddr {
         }
     });
     address
+}
+
+fn accept_connect(client: &mut TcpStream) -> io::Result<()> {
+    let Message { head, .. } = Message::read(&mut BufReader::new(&*client))?;
+    assert!(head.starts_with("CONNECT 127.0.0.1:1 ") && head.contains("Basic bWU6cHc="), "{head}");
+    client.write_all(b"HTTP/1.1 200 OK\r\n\r\n")
+}
+
+fn accept_socks(client: &mut TcpStream) -> io::Result<()> {
+    let exchanges: [(&[u8], &[u8]); 3] = [
+        (&[5, 2, 0, 2], &[5, 2]),
+        (b"\x01\x02me\x02pw", &[1, 0]),
+        (&[5, 1, 0, 1, 127, 0, 0, 1, 0, 1], &[5, 0, 0, 1, 0, 0, 0, 0, 0, 0]),
+    ];
+    for (expected, reply) in exchanges {
+        let mut received = vec![0; expected.len()];
+        client.read_exact(&mut received)?;
+        assert_eq!(received, expected);
+        client.write_all(reply)?;
+    }
+    Ok(())
 }
 
 /// Passes one request on, and its answer back. Both sides hang up then.

@@ -206,20 +206,23 @@ async fn a_server_proves_who_it_is() {
         start_tunnel(proxy.address),
         Config { ca_file: Some(file.clone()), proxy_from_environment: true, ..Config::default() },
     );
-    let value_of = |name: &str| match name {
-        "HTTPS_PROXY" => Some(format!("me:pw@{tunnel}")),
-        name => variable(name),
-    };
-    let tunneled =
-        ArchiveStore::open("s3://encrypted?endpoint=https://127.0.0.1:1", &config, value_of);
-    tunneled.unwrap().claim(Uuid::from_u128(1)).await.unwrap();
+    for scheme in ["", "socks5://"] {
+        let value_of = |name: &str| match name {
+            "HTTPS_PROXY" => Some(format!("{scheme}me:pw@{tunnel}")),
+            name => variable(name),
+        };
+        let tunneled =
+            ArchiveStore::open("s3://encrypted?endpoint=https://127.0.0.1:1", &config, value_of);
+        tunneled.unwrap().claim(Uuid::from_u128(1)).await.unwrap();
+    }
 
     let other = generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
     let error = open(&other.cert.pem()).unwrap().owner().await.unwrap_err();
     assert!(error.to_string().contains("add its CA to --archive.ca-file"), "{error}");
     let error = open("").unwrap_err();
     let expected = format!(
-        "cannot read the certificates in {}: it has no certificate; correct --archive.ca-file",
+        "cannot read the certificates in {0}: unable to use specified CA cert file {0}: it must contain a \
+         certificate in PEM format; correct --archive.ca-file",
         file.display()
     );
     assert_eq!(error.to_string(), expected);

@@ -78,11 +78,7 @@ impl Access<'_> {
         let options = ClientOptions::new().with_allow_http(true);
         let transport = Transport {
             remote: self.connections.connect(&options).map_err(|error| self.unusable(&error))?,
-            local: self
-                .connections
-                .direct()
-                .connect(&options)
-                .map_err(|error| self.unusable(&error))?,
+            local: self.direct.connect(&options).map_err(|error| self.unusable(&error))?,
         };
         Ok(CredentialChain::new(settings, environment, Arc::new(transport), Arc::new(SigningClock)))
     }
