@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use config::sections::client::{TlsConfig as Settings, TlsVersion};
 use tokio_rustls::rustls::client::Resumption;
-use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ClientConfig, SupportedProtocolVersion};
@@ -137,7 +136,7 @@ impl Parts {
     }
 
     fn client(&self) -> Result<Arc<ClientConfig>, String> {
-        let provider = Arc::new(aws_lc_rs::default_provider());
+        let provider = Arc::new(x509::provider());
         let verifier = self.verifier()?;
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&self.versions)

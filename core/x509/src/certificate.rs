@@ -5,14 +5,14 @@
 use std::ops::RangeInclusive;
 
 use chrono::DateTime;
+use x509_parser::asn1_rs::FromDer as _;
+use x509_parser::x509::X509Name;
 
-use crate::der::{BIT_STRING, CONSTRUCTED, Der, INTEGER, OID, PRIMITIVE, SEQUENCE, SET};
+use crate::der::{BIT_STRING, CONSTRUCTED, Der, INTEGER, PRIMITIVE, SEQUENCE};
+use crate::names::attribute_text;
 
-const COMMON_NAME: &[u8] = &[85, 4, 3];
 const UTC_TIME: u8 = 23;
 const GENERALIZED_TIME: u8 = 24;
-const TELETEX_STRING: u8 = 20;
-const BMP_STRING: u8 = 30;
 
 /// Slices of an encoded certificate.
 pub(crate) struct Certificate<'a> {
@@ -73,24 +73,9 @@ impl<'a> Certificate<'a> {
 
     /// The last common name of the subject, as in Go.
     pub(crate) fn common_name(&self) -> Option<String> {
-        let attribute = |set: &mut Der<'a>| {
-            let mut attribute = set.take(SEQUENCE)?;
-            Some((attribute.take(OID)?.0, attribute.any()?))
-        };
-        let sets =
-            Der(self.subject).only(SEQUENCE)?.list(|sets| sets.take(SET)?.list(attribute))?;
-        match sets.into_iter().flatten().rfind(|(id, _)| *id == COMMON_NAME)?.1 {
-            (BMP_STRING, text) => {
-                let (units, []) = text.as_chunks() else { return None };
-                char::decode_utf16(units.iter().copied().map(u16::from_be_bytes))
-                    .map(Result::ok)
-                    .collect()
-            }
-            (TELETEX_STRING, text) if str::from_utf8(text).is_err() => {
-                Some(text.iter().copied().map(char::from).collect())
-            }
-            (_, text) => String::from_utf8(text.to_vec()).ok(),
-        }
+        let (_, subject) = X509Name::from_der(self.subject).ok()?;
+        let value = subject.iter_common_name().last()?.attr_value();
+        attribute_text(value.tag().0.try_into().ok()?, value.data)
     }
 }
 
@@ -100,7 +85,7 @@ pub fn validity(der: &[u8]) -> Option<RangeInclusive<i64>> {
     Certificate::parse(der)?.validity()
 }
 
-/// Go also accepts a time zone offset, and a time without seconds.
+/// Go also accepts a time zone offset other than zero, and a `UTCTime` without seconds.
 fn time(times: &mut Der<'_>) -> Option<i64> {
     let (tag, text) = times.any()?;
     let century = match (tag, text) {
@@ -109,12 +94,14 @@ fn time(times: &mut Der<'_>) -> Option<i64> {
         (GENERALIZED_TIME, _) => "",
         _ => return None,
     };
-    let text = format!("{century}{}", str::from_utf8(text).ok()?.replace('Z', "+0000"));
+    let text = str::from_utf8(text).ok().filter(|text| !text.ends_with("+0000"))?;
+    let text = format!("{century}{}", text.replace('Z', "+0000"));
     let parsed = |format| {
         let time = DateTime::parse_from_str(&text, format).ok()?;
         // chrono also accepts spaces, missing digits and leap seconds.
         (time.format(format).to_string() == text && time.timestamp_subsec_nanos() == 0)
             .then_some(time)
     };
-    Some(parsed("%Y%m%d%H%M%S%z").or_else(|| parsed("%Y%m%d%H%M%z"))?.timestamp())
+    let without_seconds = || parsed("%Y%m%d%H%M%z").filter(|_| tag == UTC_TIME);
+    Some(parsed("%Y%m%d%H%M%S%z").or_else(without_seconds)?.timestamp())
 }

@@ -12,20 +12,13 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::{CertificateError, DistinguishedName, Error};
 
 use crate::certificate::Certificate;
-use crate::der::Der;
 use crate::error::{date, malformed, rejected};
 use crate::extensions::Extensions;
 use crate::pem::{self, Block};
-use crate::signature::{is_slow, verify_certificate};
+use crate::signature::verify_certificate;
 
 /// The most issuers and signatures that one verification tries.
 const STEPS_MAX: usize = 100;
-/// What a signature counts for if it takes milliseconds, during which the thread runs no other task.
-const SLOW_SIGNATURE_STEPS: usize = 12;
-
-const ANY_PURPOSE: Der<'_> = Der(&[85, 29, 37, 0]);
-const SERVER_AUTH: Der<'_> = Der(&[43, 6, 1, 5, 5, 7, 3, 1]);
-const CLIENT_AUTH: Der<'_> = Der(&[43, 6, 1, 5, 5, 7, 3, 2]);
 
 /// The role of the other end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,8 +100,8 @@ impl TrustedAuthorities {
     ) -> Result<(), Error> {
         let leaf = Link::parse(certificate).ok_or_else(malformed)?;
         leaf.check_validity(now)?;
-        let intermediates: Vec<_> =
-            intermediates.iter().filter_map(|der| Link::parse(der)).collect();
+        let intermediates = intermediates.iter().map(|der| Link::parse(der).ok_or_else(malformed));
+        let intermediates = intermediates.collect::<Result<Vec<_>, _>>()?;
         let mut search = Search {
             trusted: self,
             intermediates: &intermediates,
@@ -144,7 +137,7 @@ impl Search<'_> {
         }
         for link in self.intermediates {
             if link.certificate.subject == issuer && !link.is_in(chain) {
-                self.spend(1)?;
+                self.spend()?;
                 if self.complete(&[chain, &[link]].concat())? {
                     return Ok(true);
                 }
@@ -153,34 +146,30 @@ impl Search<'_> {
         Ok(false)
     }
 
-    fn spend(&mut self, steps: usize) -> Result<(), Error> {
+    fn spend(&mut self) -> Result<(), Error> {
         let exhausted =
             || rejected("too many candidate chains; remove unneeded intermediate certificates");
-        self.steps_left = self.steps_left.checked_sub(steps).ok_or_else(exhausted)?;
+        self.steps_left = self.steps_left.checked_sub(1).ok_or_else(exhausted)?;
         Ok(())
     }
 
     /// Checks a chain whose last certificate is trusted.
     fn check(&mut self, chain: &[&Link<'_>]) -> Result<(), Error> {
         for (below, pair) in chain.windows(2).enumerate().rev() {
-            let (certificate, issuer) = (&pair[0].certificate, &pair[1].certificate);
-            self.spend(if is_slow(certificate, issuer) { SLOW_SIGNATURE_STEPS } else { 1 })?;
-            verify_certificate(certificate, issuer)?;
+            self.spend()?;
+            verify_certificate(&pair[0].certificate, &pair[1].certificate)?;
             self.check_issuer(pair[1], below, below + 2 == chain.len())?;
         }
-        let purpose = match self.peer {
-            TlsPeer::Server => SERVER_AUTH,
-            TlsPeer::Client => CLIENT_AUTH,
-        };
         let chain: Vec<_> = chain.iter().map(|link| &link.extensions).collect();
         for Extensions { has_unhandled_critical, purposes, .. } in &chain {
             if *has_unhandled_critical {
                 return Err(CertificateError::UnhandledCriticalExtension.into());
             }
-            if !(purposes.is_empty()
-                || purposes.contains(&purpose)
-                || purposes.contains(&ANY_PURPOSE))
-            {
+            let is_allowed = purposes.as_ref().is_none_or(|purposes| match self.peer {
+                TlsPeer::Server => purposes.server_auth,
+                TlsPeer::Client => purposes.client_auth,
+            });
+            if !is_allowed {
                 return Err(CertificateError::InvalidPurpose.into());
             }
         }
@@ -193,13 +182,13 @@ impl Search<'_> {
         let Link { certificate, extensions, validity } = issuer;
         // Before version 3, a certificate cannot say that it is a CA's. Only being in the CA file makes it one.
         let is_authority = extensions.is_authority.unwrap_or(is_root && !certificate.is_version_3);
-        let problem = if !is_authority || !extensions.allows_signing() {
+        let problem = if !is_authority || extensions.forbids_signing {
             "is not authorized to sign other certificates; reissue it with basicConstraints=CA:TRUE and keyUsage=keyCertSign".to_owned()
         } else if seconds(self.now) > *validity.end() {
             format!("expired at {}; renew it", date(*validity.end()))
         } else if seconds(self.now) < *validity.start() {
             format!("is not valid before {}; check the clock", date(*validity.start()))
-        } else if extensions.intermediates_max.is_some_and(|max| below > max) {
+        } else if extensions.intermediates_max.is_some_and(|max| below > max as usize) {
             "has too many intermediates for its path length constraint; use a shorter chain"
                 .to_owned()
         } else {

@@ -10,6 +10,8 @@ pub(crate) const SET: u8 = 0x31;
 /// Context-specific tags are one of these plus their number.
 pub(crate) const PRIMITIVE: u8 = 0x80;
 pub(crate) const CONSTRUCTED: u8 = 0xa0;
+/// A whole element.
+pub(crate) const NULL: &[u8] = &[5, 0];
 
 /// The elements that have not been read yet.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

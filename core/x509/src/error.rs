@@ -12,7 +12,7 @@ use tokio_rustls::rustls::{
 use crate::chain::{TlsPeer, seconds};
 
 const VERSIONS: &str = "TLS 1.2 or 1.3, and check min_version and max_version";
-const CIPHERS: &str = "TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20, and one of the curves X25519, P-256 and P-384";
+const CIPHERS: &str = "TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20, and one of the groups X25519MLKEM768, X25519, P-256, P-384 and P-521";
 
 /// Describes a TLS failure; `None` for other errors. `ca_setting` is where users configure the CAs for this `peer`.
 #[must_use]
@@ -107,7 +107,7 @@ fn alert_text(alert: AlertDescription, peer: TlsPeer) -> String {
         Alert::HandshakeFailure | Alert::InsufficientSecurity if peer == TlsPeer::Server => {
             format!(
                 "if the server requires a client certificate, set cert_file and key_file; otherwise configure it for {CIPHERS} \
-             (Varve does not support CBC cipher suites, RSA key exchange, or P-521 certificates with TLS 1.2)"
+             (Varve does not support CBC cipher suites or RSA key exchange)"
             )
         }
         Alert::UnrecognisedName => "set server_name to a name that the server accepts".to_owned(),

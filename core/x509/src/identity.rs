@@ -7,10 +7,8 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use crate::certificate::Certificate;
-use crate::der::{BIT_STRING, CONSTRUCTED, Der, INTEGER, OCTET_STRING, SEQUENCE};
 use crate::pem::{self, Block};
 use crate::signature::PublicKey;
-use crate::signature::ecdsa::Curve;
 
 /// Loads a certificate chain and its key from PEM. Both may be the same file.
 ///
@@ -28,18 +26,13 @@ pub fn identity(
     let leaf = Certificate::parse(leaf).ok_or("the certificate is malformed; reissue it")?;
     let unsupported = |what: &str| {
         format!(
-            "Varve cannot sign with {what}; use RSA (2048, 3072 or 4096 bits), P-256, P-384 or Ed25519"
+            "Varve cannot sign with {what}; use RSA (2048 to 8192 bits), P-256, P-384, P-521 or Ed25519"
         )
     };
     let public = PublicKey::parse(leaf.key).ok_or_else(|| unsupported("this type of key"))?;
-    let mut key = private_key(key)?;
-    if let PublicKey::Ecdsa(_, point) = public {
-        key = with_point(&key, point).unwrap_or(key);
-    }
-    let key = match (provider.key_provider.load_private_key(key), &public) {
+    let key = match (provider.key_provider.load_private_key(private_key(key)?), &public) {
         (Ok(key), _) if key.public_key().is_some_and(|own| PublicKey::parse(&own).as_ref() == Some(&public)) => key,
         (Err(_), PublicKey::Rsa(key, _)) => return Err(unsupported(&format!("this {}-bit RSA key", key.bits))),
-        (Err(_), PublicKey::Ecdsa(Curve::P521, _)) => return Err(unsupported("a P-521 key")),
         _ => return Err("private key does not match public key; use the key of the first certificate in the file".to_owned()),
     };
     Ok(Arc::new(CertifiedKey::new(chain, key).into()))
@@ -66,28 +59,4 @@ pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, &'static str> {
     PrivateKeyDer::try_from(block.bytes).map_err(
         |_| "the key is not in PKCS #1, PKCS #8 or SEC 1 format; convert it with `openssl pkey`",
     )
-}
-
-/// Rewrites an EC key in the form that ring requires: at full length, and with the public point, which Java omits.
-/// ring then checks that both belong together.
-fn with_point(key: &PrivateKeyDer<'_>, point: &[u8]) -> Option<PrivateKeyDer<'static>> {
-    let mut fields = Der(key.secret_der()).take(SEQUENCE)?;
-    if matches!(key, PrivateKeyDer::Pkcs8(_)) {
-        let _version_and_algorithm = (fields.take(INTEGER)?, fields.take(SEQUENCE)?);
-        fields = fields.take(OCTET_STRING)?.take(SEQUENCE)?;
-    }
-    let _version = fields.take(INTEGER)?;
-    let padded = [&vec![0; point.len() / 2], fields.take(OCTET_STRING)?.0].concat();
-    let secret = element(OCTET_STRING, &padded[padded.len() - point.len() / 2..])?;
-    let point = element(CONSTRUCTED + 1, &element(BIT_STRING, &[&[0], point].concat())?)?;
-    let key = element(SEQUENCE, &[vec![INTEGER, 1, 1], secret, point].concat())?;
-    Some(PrivateKeyDer::Sec1(key.into()))
-}
-
-/// Encodes up to 255 bytes.
-fn element(tag: u8, content: &[u8]) -> Option<Vec<u8>> {
-    Some(match u8::try_from(content.len()).ok()? {
-        length @ ..0x80 => [&[tag, length], content].concat(),
-        length => [&[tag, 0x81, length], content].concat(),
-    })
 }

@@ -1,12 +1,13 @@
 //! Subject alternative names, and whether they match a host. As in Go, the common name never does.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use tokio_rustls::rustls::Error;
+use x509_parser::asn1_rs::Tag;
+use x509_parser::extensions::GeneralName;
 
 use crate::certificate::Certificate;
-use crate::der::{Der, PRIMITIVE};
 use crate::error::{malformed, rejected};
 use crate::extensions::Extensions;
 
@@ -53,14 +54,21 @@ impl CertificateNames {
 }
 
 impl<'a> Name<'a> {
-    pub(crate) fn read(der: &mut Der<'a>) -> Option<Self> {
-        Self::read_any(der)
-            .filter(|name| !matches!(name, Self::Ip(bytes) if address(bytes).is_none()))
+    /// `None` if it is malformed.
+    pub(crate) fn of(name: &GeneralName<'a>) -> Option<Self> {
+        Some(Self::unchecked(name)).filter(|name| match name {
+            Self::Ip(bytes) => address(bytes).is_some(),
+            Self::Uri(uri) => uri_host(uri).is_some(),
+            _ => true,
+        })
     }
 
-    pub(crate) fn read_constraint(der: &mut Der<'a>) -> Option<Self> {
-        Self::read_any(der).filter(|name| match name {
+    /// `None` if it is malformed.
+    pub(crate) fn of_constraint(name: &GeneralName<'a>) -> Option<Self> {
+        Some(Self::unchecked(name)).filter(|name| match name {
             Self::Ip(bytes) => matches!(bytes.len(), 8 | 32) && is_mask(&bytes[bytes.len() / 2..]),
+            Self::Email(mailbox) if mailbox.contains('@') => mailbox_domain(mailbox).is_some(),
+            Self::Uri(host) if host.parse::<IpAddr>().is_ok() => false,
             Self::Email(text) | Self::Dns(text) | Self::Uri(text) => {
                 text.is_empty() || is_domain(text.strip_prefix('.').unwrap_or(text))
             }
@@ -68,16 +76,14 @@ impl<'a> Name<'a> {
         })
     }
 
-    fn read_any(der: &mut Der<'a>) -> Option<Self> {
-        let (tag, bytes) = der.any()?;
-        let text = str::from_utf8(bytes).ok().filter(|text| text.is_ascii());
-        Some(match tag ^ PRIMITIVE {
-            1 => Self::Email(text?),
-            2 => Self::Dns(text?),
-            6 => Self::Uri(text?),
-            7 => Self::Ip(bytes),
+    const fn unchecked(name: &GeneralName<'a>) -> Self {
+        match *name {
+            GeneralName::RFC822Name(text) => Self::Email(text),
+            GeneralName::DNSName(text) => Self::Dns(text),
+            GeneralName::URI(text) => Self::Uri(text),
+            GeneralName::IPAddress(bytes) => Self::Ip(bytes),
             _ => Self::Other,
-        })
+        }
     }
 }
 
@@ -105,6 +111,73 @@ fn is_mask(bytes: &[u8]) -> bool {
 pub(crate) fn is_domain(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"\"\\%".contains(&byte);
     text.split('.').all(|label| !label.is_empty() && label.bytes().all(is_plain))
+}
+
+/// Whether `text` has only letters, digits and these `others`.
+fn has_only(text: &str, others: &str) -> bool {
+    text.chars().all(|c| c.is_ascii_alphanumeric() || others.contains(c))
+}
+
+/// The domain of an email address; `None` if the address is malformed.
+pub(crate) fn mailbox_domain(mailbox: &str) -> Option<&str> {
+    let (user, domain) = mailbox.split_once('@')?;
+    (is_domain(user) && has_only(user, ".!#$&'*+-/=?^_`{|}~") && is_domain(domain))
+        .then_some(domain)
+}
+
+/// The host name in a URI, which is empty if it has none or an IP address. `None` if Go rejects the URI.
+pub(crate) fn uri_host(uri: &str) -> Option<&str> {
+    let (rest, fragment) = uri.split_once('#').unwrap_or((uri, ""));
+    let rest = rest.split('?').next()?;
+    let path = match rest.split_once(':').filter(|(scheme, _)| !scheme.contains('/')) {
+        Some((scheme, _))
+            if !scheme.starts_with(char::is_alphabetic) || !has_only(scheme, "+-.") =>
+        {
+            return None;
+        }
+        Some((_, path)) if path.starts_with('/') => path,
+        Some(_) => "",
+        None => rest,
+    };
+    let authority = path.strip_prefix("//").unwrap_or_default().split('/').next()?;
+    let (user, address) = authority.rsplit_once('@').unwrap_or(("", authority));
+    let (host, port) =
+        address.rsplit_once(':').filter(|_| !address.ends_with(']')).unwrap_or((address, ""));
+    let is_v6 = host
+        .strip_prefix('[')
+        .and_then(|host| host.strip_suffix(']')?.parse::<Ipv6Addr>().ok())
+        .is_some();
+    let mut escapes = [path, fragment].into_iter().flat_map(|text| text.split('%').skip(1));
+    let is_valid = !uri.contains(char::is_control)
+        && escapes.all(|text| text.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2)
+        && has_only(user, "-._~!$&'()*+,;=:%@")
+        && (address.is_empty() || is_domain(address))
+        && (is_v6 || has_only(host, "-._~!$&'()*+,;=<>"))
+        && port.bytes().all(|byte| byte.is_ascii_digit());
+    is_valid.then_some(if is_v6 || host.parse::<IpAddr>().is_ok() { "" } else { host })
+}
+
+/// The value of an attribute of a subject or issuer; `None` if it is not a valid string of a type that Go reads.
+pub(crate) fn attribute_text(tag: u8, bytes: &[u8]) -> Option<String> {
+    let text = str::from_utf8(bytes).ok().map(str::to_owned);
+    match Tag(tag.into()) {
+        Tag::Utf8String => text,
+        Tag::Ia5String => text.filter(|text| text.is_ascii()),
+        Tag::PrintableString => text.filter(|text| has_only(text, " '()+,-./:=?*&")),
+        Tag::NumericString => {
+            text.filter(|text| text.chars().all(|c| c.is_ascii_digit() || c == ' '))
+        }
+        Tag::T61String => text.or_else(|| Some(bytes.iter().copied().map(char::from).collect())),
+        Tag::BmpString => {
+            let (units, []) = bytes.as_chunks() else { return None };
+            let character = |unit: &[u8; 2]| match u16::from_be_bytes(*unit) {
+                0xfdd0..=0xfdef | 0xfffe.. => None,
+                code => char::from_u32(code.into()),
+            };
+            units.iter().map(character).collect()
+        }
+        _ => None,
+    }
 }
 
 /// Checks that a certificate is valid for a host name or IP address.
@@ -140,10 +213,8 @@ pub(crate) fn verify_host(certificate: &[u8], host: &str) -> Result<(), Error> {
 
 /// A leading `*` stands for exactly one label. Anything that is not a host name matches only itself.
 pub(crate) fn matches_host(pattern: &str, host: &str) -> bool {
-    let is_label = |label: &str| {
-        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-        !label.is_empty() && !label.starts_with('-') && label.bytes().all(is_valid)
-    };
+    let is_label =
+        |label: &str| !label.is_empty() && !label.starts_with('-') && has_only(label, "-_");
     let relative = host.strip_suffix('.').unwrap_or(host);
     if pattern.eq_ignore_ascii_case(host) {
         return !relative.is_empty();

@@ -1,9 +1,8 @@
 //! Verifies the signatures on certificates and in handshakes.
 //!
-//! ring does so wherever it can. [`ecdsa`] and [`rsa`] cover the other keys and hashes that Go accepts. They only
-//! compute with public values, so they need not run in constant time. SHA-1 and MD5 are rejected, as in Go.
+//! aws-lc does so wherever it can. [`rsa`] covers the other short RSA keys that Go accepts. It only computes with public
+//! values, so it need not run in constant time. SHA-1 and MD5 are rejected, as in Go.
 
-pub(crate) mod ecdsa;
 mod rsa;
 
 use aws_lc_rs::digest::{self, Digest};
@@ -12,19 +11,29 @@ use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
 use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, Error, PeerMisbehaved, SignatureScheme,
 };
+use x509_parser::asn1_rs::oid;
 
-use self::ecdsa::Curve;
 use self::rsa::RsaKey;
 use crate::certificate::Certificate;
-use crate::der::{CONSTRUCTED, Der, OID, SEQUENCE};
+use crate::der::{CONSTRUCTED, Der, NULL, OID, SEQUENCE};
 use crate::error::{malformed, rejected};
 
-/// The beginnings of OIDs: 1.2.840.113549.1.1, 1.2.840.10045.4.3 and 2.16.840.1.101.3.4.2.
-const PKCS1: &[u8] = &[42, 134, 72, 134, 247, 13, 1, 1];
-const ECDSA_WITH_SHA2: &[u8] = &[42, 134, 72, 206, 61, 4, 3];
-const SHA2: &[u8] = &[96, 134, 72, 1, 101, 3, 4, 2];
-const EC_PUBLIC_KEY: &[u8] = &[42, 134, 72, 206, 61, 2, 1];
-const ED25519: &[u8] = &[43, 101, 112];
+/// The beginnings of OIDs.
+const PKCS1: &[u8] = &oid!(raw 1.2.840.113549.1.1);
+const ECDSA_WITH_SHA2: &[u8] = &oid!(raw 1.2.840.10045.4.3);
+const SHA2: &[u8] = &oid!(raw 2.16.840.1.101.3.4.2);
+
+pub(crate) const RSA: &[u8] = &oid!(raw 1.2.840.113549.1.1.1);
+const MGF1: &[u8] = &oid!(raw 1.2.840.113549.1.1.8);
+const PSS: &[u8] = &oid!(raw 1.2.840.113549.1.1.10);
+const EC_PUBLIC_KEY: &[u8] = &oid!(raw 1.2.840.10045.2.1);
+const P256: &[u8] = &oid!(raw 1.2.840.10045.3.1.7);
+const P384: &[u8] = &oid!(raw 1.3.132.0.34);
+const P521: &[u8] = &oid!(raw 1.3.132.0.35);
+pub(crate) const ED25519: &[u8] = &oid!(raw 1.3.101.112);
+
+/// The start of the only encoding of a point that Go and TLS allow. aws-lc reads others too.
+pub(crate) const UNCOMPRESSED_POINT: &[u8] = &[4];
 
 /// What peers may sign a handshake with, in the order of preference.
 const SCHEMES: [(SignatureScheme, Algorithm); 10] = [
@@ -40,12 +49,11 @@ const SCHEMES: [(SignatureScheme, Algorithm); 10] = [
     (SignatureScheme::ECDSA_NISTP521_SHA512, Algorithm::Ecdsa(Hash::Sha512)),
 ];
 
-/// The values are the last numbers of their OIDs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hash {
-    Sha256 = 1,
-    Sha384 = 2,
-    Sha512 = 3,
+    Sha256,
+    Sha384,
+    Sha512,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -61,7 +69,8 @@ pub(crate) enum Algorithm {
 #[derive(PartialEq, Eq)]
 pub(crate) enum PublicKey<'a> {
     Rsa(RsaKey, &'a [u8]),
-    Ecdsa(Curve, &'a [u8]),
+    /// With the OID of its curve.
+    Ecdsa(&'a [u8], &'a [u8]),
     Ed25519(&'a [u8]),
 }
 
@@ -93,7 +102,12 @@ pub fn verify_tls13_signature(
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
     verify_handshake(message, certificate, signed, |key, algorithm| match (key, algorithm) {
-        (PublicKey::Ecdsa(curve, _), Algorithm::Ecdsa(hash)) => curve.hash() == hash,
+        (PublicKey::Ecdsa(curve, _), Algorithm::Ecdsa(hash)) => {
+            matches!(
+                (*curve, hash),
+                (P256, Hash::Sha256) | (P384, Hash::Sha384) | (P521, Hash::Sha512)
+            )
+        }
         _ => !matches!(algorithm, Algorithm::Pkcs1(_)),
     })
 }
@@ -133,12 +147,6 @@ pub(crate) fn verify_certificate(
     }
 }
 
-/// Whether [`verify_certificate`] needs [`ecdsa`], which is much slower than ring.
-pub(crate) fn is_slow(certificate: &Certificate<'_>, issuer: &Certificate<'_>) -> bool {
-    matches!(PublicKey::parse(issuer.key), Some(PublicKey::Ecdsa(Curve::P521, _)))
-        || matches!(Algorithm::parse(certificate.algorithm), Some(Algorithm::Ecdsa(Hash::Sha512)))
-}
-
 impl Hash {
     fn digest(self, message: &[u8]) -> Digest {
         let algorithm = match self {
@@ -164,7 +172,7 @@ impl Algorithm {
         if id == ED25519 {
             return fields.0.is_empty().then_some(Self::Ed25519);
         }
-        if id.strip_prefix(PKCS1) == Some(&[10]) {
+        if id == PSS {
             return Self::parse_pss(fields.take(SEQUENCE)?);
         }
         let rsa = Hash::in_family(id, PKCS1, 11).map(Self::Pkcs1);
@@ -172,13 +180,20 @@ impl Algorithm {
     }
 
     fn parse_pss(mut parameters: Der<'_>) -> Option<Self> {
-        let hash_in = |der: Der<'_>| Hash::in_family(der.only(SEQUENCE)?.take(OID)?.0, SHA2, 1);
+        let hash_in = |der: Der<'_>| {
+            let mut fields = der.only(SEQUENCE)?;
+            Hash::in_family(fields.take(OID)?.0, SHA2, 1).filter(|_| matches!(fields.0, [] | NULL))
+        };
         let hash = hash_in(parameters.take(CONSTRUCTED)?)?;
         let mut mask = parameters.take(CONSTRUCTED + 1)?.only(SEQUENCE)?;
-        let is_mgf1 = mask.take(OID)?.0.strip_prefix(PKCS1)? == [8] && hash_in(mask)? == hash;
+        let is_mgf1 = mask.take(OID)?.0 == MGF1 && hash_in(mask)? == hash;
         let [salt_bytes] = parameters.take(CONSTRUCTED + 2)?.unsigned()? else { return None };
-        (is_mgf1 && usize::from(*salt_bytes) == hash.digest(&[]).as_ref().len())
-            .then_some(Self::Pss(hash))
+        let has_usual_trailer =
+            parameters.0.is_empty() || parameters.take(CONSTRUCTED + 3)?.unsigned()? == [1];
+        (is_mgf1
+            && has_usual_trailer
+            && usize::from(*salt_bytes) == hash.digest(&[]).as_ref().len())
+        .then_some(Self::Pss(hash))
     }
 }
 
@@ -194,9 +209,12 @@ impl<'a> PublicKey<'a> {
         let mut fields = Der(der).only(SEQUENCE)?;
         let (mut algorithm, key) = (fields.take(SEQUENCE)?, fields.bits()?);
         match algorithm.take(OID)?.0 {
-            ED25519 => Some(Self::Ed25519(key)),
-            EC_PUBLIC_KEY => Some(Self::Ecdsa(Curve::named(algorithm.take(OID)?.0)?, key)),
-            id if id.strip_prefix(PKCS1)? == [1] => Some(Self::Rsa(RsaKey::parse(key)?, key)),
+            ED25519 if key.len() == algorithms::ED25519_PUBLIC_KEY_LEN => Some(Self::Ed25519(key)),
+            EC_PUBLIC_KEY if key.starts_with(UNCOMPRESSED_POINT) => {
+                let curve = algorithm.take(OID)?.0;
+                matches!(curve, P256 | P384 | P521).then_some(Self::Ecdsa(curve, key))
+            }
+            RSA => Some(Self::Rsa(RsaKey::parse(key)?, key)),
             _ => None,
         }
     }
@@ -204,30 +222,36 @@ impl<'a> PublicKey<'a> {
     pub(crate) fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
         use Algorithm::{Ecdsa, Ed25519, Pkcs1, Pss};
         use Hash::{Sha256, Sha384, Sha512};
-        let in_ring: &'static dyn VerificationAlgorithm = match (self, algorithm) {
-            (Self::Rsa(key, _), Pkcs1(hash)) if key.is_short() => {
-                return key.verifies_pkcs1(hash, message, signature);
+        let verification: &'static dyn VerificationAlgorithm = match (self, algorithm) {
+            (Self::Rsa(key, _), Pkcs1(Sha384)) if key.is_short() => {
+                return key.verifies_pkcs1_sha384(message, signature);
             }
             (Self::Rsa(key, _), Pss(hash)) if key.is_short() => {
                 return key.verifies_pss(hash, message, signature);
             }
-            (Self::Rsa(..), Pkcs1(Sha256)) => &algorithms::RSA_PKCS1_2048_8192_SHA256,
+            (Self::Rsa(..), Pkcs1(Sha256)) => {
+                &algorithms::RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY
+            }
             (Self::Rsa(..), Pkcs1(Sha384)) => &algorithms::RSA_PKCS1_2048_8192_SHA384,
-            (Self::Rsa(..), Pkcs1(Sha512)) => &algorithms::RSA_PKCS1_2048_8192_SHA512,
+            (Self::Rsa(..), Pkcs1(Sha512)) => {
+                &algorithms::RSA_PKCS1_1024_8192_SHA512_FOR_LEGACY_USE_ONLY
+            }
             (Self::Rsa(..), Pss(Sha256)) => &algorithms::RSA_PSS_2048_8192_SHA256,
             (Self::Rsa(..), Pss(Sha384)) => &algorithms::RSA_PSS_2048_8192_SHA384,
             (Self::Rsa(..), Pss(Sha512)) => &algorithms::RSA_PSS_2048_8192_SHA512,
-            (Self::Ecdsa(Curve::P256, _), Ecdsa(Sha256)) => &algorithms::ECDSA_P256_SHA256_ASN1,
-            (Self::Ecdsa(Curve::P256, _), Ecdsa(Sha384)) => &algorithms::ECDSA_P256_SHA384_ASN1,
-            (Self::Ecdsa(Curve::P384, _), Ecdsa(Sha256)) => &algorithms::ECDSA_P384_SHA256_ASN1,
-            (Self::Ecdsa(Curve::P384, _), Ecdsa(Sha384)) => &algorithms::ECDSA_P384_SHA384_ASN1,
-            (Self::Ecdsa(curve, point), Ecdsa(hash)) => {
-                return curve.verifies(point, hash.digest(message).as_ref(), signature);
-            }
+            (Self::Ecdsa(P256, _), Ecdsa(Sha256)) => &algorithms::ECDSA_P256_SHA256_ASN1,
+            (Self::Ecdsa(P256, _), Ecdsa(Sha384)) => &algorithms::ECDSA_P256_SHA384_ASN1,
+            (Self::Ecdsa(P256, _), Ecdsa(Sha512)) => &algorithms::ECDSA_P256_SHA512_ASN1,
+            (Self::Ecdsa(P384, _), Ecdsa(Sha256)) => &algorithms::ECDSA_P384_SHA256_ASN1,
+            (Self::Ecdsa(P384, _), Ecdsa(Sha384)) => &algorithms::ECDSA_P384_SHA384_ASN1,
+            (Self::Ecdsa(P384, _), Ecdsa(Sha512)) => &algorithms::ECDSA_P384_SHA512_ASN1,
+            (Self::Ecdsa(P521, _), Ecdsa(Sha256)) => &algorithms::ECDSA_P521_SHA256_ASN1,
+            (Self::Ecdsa(P521, _), Ecdsa(Sha384)) => &algorithms::ECDSA_P521_SHA384_ASN1,
+            (Self::Ecdsa(P521, _), Ecdsa(Sha512)) => &algorithms::ECDSA_P521_SHA512_ASN1,
             (Self::Ed25519(_), Ed25519) => &algorithms::ED25519,
             _ => return false,
         };
         let (Self::Rsa(_, key) | Self::Ecdsa(_, key) | Self::Ed25519(key)) = self;
-        UnparsedPublicKey::new(in_ring, key).verify(message, signature).is_ok()
+        UnparsedPublicKey::new(verification, key).verify(message, signature).is_ok()
     }
 }

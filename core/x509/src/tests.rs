@@ -6,11 +6,12 @@ use num_bigint::BigUint;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType,
-    date_time_ymd,
+    BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType, IsCa, KeyPair,
+    SanType, date_time_ymd,
 };
 use tempfile::TempDir;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
+use x509_parser::extensions::GeneralName;
 
 use super::signature::{Algorithm, Hash, PublicKey};
 use super::*;
@@ -64,6 +65,7 @@ fn signatures_of_openssl_are_valid_and_altered_ones_are_not() {
         ("P-384", Algorithm::Ecdsa(Hash::Sha512), "-sha512"),
         ("P-256", Algorithm::Ecdsa(Hash::Sha512), "-sha512"),
         ("1024", Algorithm::Pkcs1(Hash::Sha256), "-sha256"),
+        ("1025", Algorithm::Pkcs1(Hash::Sha384), "-sha384"),
         ("1025", Algorithm::Pkcs1(Hash::Sha512), "-sha512"),
         ("1024", Algorithm::Pss(Hash::Sha256), &format!("-sha256 {pss}")),
         ("1025", Algorithm::Pss(Hash::Sha384), &format!("-sha384 {pss}")),
@@ -145,26 +147,78 @@ fn a_damaged_ca_causes_no_panic_and_makes_no_expired_certificate_valid() {
 #[test]
 fn the_mask_of_an_address_constraint_has_no_gaps() {
     for (byte, is_valid) in [(0, true), (0xc0, true), (0xff, true), (0x40, false), (0xfd, false)] {
-        let constraint = [0x87, 8, 10, 0, 0, 0, 0xff, byte, 0, 0];
-        assert_eq!(
-            names::Name::read_constraint(&mut der::Der(&constraint)).is_some(),
-            is_valid,
-            "{byte}"
-        );
+        let constraint = GeneralName::IPAddress(&[10, 0, 0, 0, 0xff, byte, 0, 0]);
+        assert_eq!(names::Name::of_constraint(&constraint).is_some(), is_valid, "{byte}");
     }
 }
 
 #[test]
-fn few_slow_signatures_are_checked() {
+fn forged_issuers_of_a_p521_ca_are_all_tried_and_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let [root, forged] = ["secp521r1", "prime256v1"].map(|curve| {
         openssl(&directory, &format!("ecparam -genkey -name {curve} -out key"));
         String::from_utf8(openssl(&directory, "x509 -new -key key -subj /CN=root")).unwrap()
     });
-    let mut chain = certificates(forged.repeat(10).as_bytes());
-    chain.insert(0, issue(&named("leaf"), &authority("root")));
-    let error = verify(&root, &chain).unwrap_err();
-    assert!(error.contains("too many candidate chains"), "{error}");
+    for (count, problem) in [(10, "unknown authority"), (100, "too many candidate chains")] {
+        let mut chain = certificates(forged.repeat(count).as_bytes());
+        chain.insert(0, issue(&named("leaf"), &authority("root")));
+        let error = verify(&root, &chain).unwrap_err();
+        assert!(error.contains(problem), "{error}");
+    }
+}
+
+/// `x509-parser` alone reads the first two as if nothing were excluded, and the last as a CA's.
+#[test]
+fn a_malformed_constraint_is_not_left_out() {
+    let root = authority("root");
+    for (number, value, is_valid) in [
+        (30, &b"\x30\x09\xa0\x00\xa1\x05\x30\x03\x82\x01a"[..], false),
+        (30, b"\x30\x0e\xa0\x05\x30\x03\x82\x01a\xa1\x05\x30\x03\x02\x01a", false),
+        (30, b"\x30\x0e\xa0\x05\x30\x03\x82\x01a\xa1\x05\x30\x03\x82\x01b", true),
+        (19, b"\x30\x03\x01\x01\xff", true),
+        (19, b"\x30\x03\x41\x01\xff", false),
+    ] {
+        let mut params = named("leaf");
+        params.is_ca = IsCa::NoCa;
+        let extension = CustomExtension::from_oid_content(&[2, 5, 29, number], value.to_vec());
+        params.custom_extensions.push(extension);
+        assert_eq!(verify(&root.pem(), &[issue(&params, &root)]).is_ok(), is_valid, "{value:x?}");
+    }
+}
+
+#[test]
+fn the_host_of_a_uri_is_read_as_in_go() {
+    for (uri, host) in [
+        ("spiffe://u:p@a.org:80/b%20c?%#d", Some("a.org")),
+        ("//a.org", Some("a.org")),
+        ("urn:a:%", Some("")),
+        ("https://[::1]:80", Some("")),
+        ("https://10.0.0.1/", Some("")),
+        ("a/b:c", Some("")),
+        ("://a.org", None),
+        ("https://a.org./", None),
+        ("https://a b/", None),
+        ("https://a.org:x/", None),
+        ("https://a.org/%2", None),
+        ("https://a.org\\@b.org/", None),
+    ] {
+        assert_eq!(names::uri_host(uri), host, "{uri}");
+    }
+}
+
+#[test]
+fn p521_key_exchange_takes_only_valid_uncompressed_points() {
+    let [a, b] = [(); 2].map(|()| SECP521R1.start().unwrap());
+    let (of_a, of_b) = (a.pub_key().to_vec(), b.pub_key().to_vec());
+    assert_eq!(
+        a.complete(&of_b).unwrap().secret_bytes(),
+        b.complete(&of_a).unwrap().secret_bytes()
+    );
+    let (compressed, off_curve) =
+        ([&[2], &of_a[1..67]].concat(), [&of_a[..67], &of_b[67..]].concat());
+    for invalid in [Vec::new(), vec![0], compressed, off_curve] {
+        assert!(SECP521R1.start().unwrap().complete(&invalid).is_err(), "{invalid:?}");
+    }
 }
 
 #[test]
@@ -214,7 +268,6 @@ fn pem_is_read_as_editors_save_it() {
 #[test]
 fn keys_load_in_every_unencrypted_format() {
     let directory = tempfile::tempdir().unwrap();
-    let provider = tokio_rustls::rustls::crypto::aws_lc_rs::default_provider();
     openssl(&directory, "ecparam -genkey -name prime256v1 -out key");
     openssl(&directory, "ec -in key -no_public -out bare");
     let certificate = openssl(&directory, "x509 -new -key key -subj /CN=a");
@@ -228,7 +281,7 @@ fn keys_load_in_every_unencrypted_format() {
         ("ecparam -genkey -name prime256v1", Some("private key does not match public key")),
         ("genpkey -algorithm ed25519", Some("private key does not match public key")),
     ] {
-        let error = identity(&certificate, &openssl(&directory, command), &provider).err();
+        let error = identity(&certificate, &openssl(&directory, command), &provider()).err();
         assert_eq!(
             error.as_ref().and_then(|error| error.split([':', ';']).next()),
             problem,

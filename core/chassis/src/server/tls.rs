@@ -13,7 +13,7 @@ use config::values::is_given;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ServerConfig, SupportedProtocolVersion};
@@ -170,7 +170,7 @@ impl ClientCertificate {
 
 /// The cipher suites and curves that the settings leave.
 fn provider(settings: &TlsServerConfig) -> CryptoProvider {
-    let mut provider = aws_lc_rs::default_provider();
+    let mut provider = x509::provider();
     let listed = settings.cipher_suites.iter().flatten();
     let listed: Vec<_> = listed.filter_map(|suite| suite.0).collect();
     if settings.cipher_suites.as_ref().is_some_and(|suites| !suites.is_empty()) {

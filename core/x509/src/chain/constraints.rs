@@ -4,16 +4,15 @@ use std::mem::discriminant;
 use std::net::IpAddr;
 
 use tokio_rustls::rustls::Error;
-use url::Url;
+use x509_parser::asn1_rs::{Oid, oid};
 
-use crate::der::Der;
 use crate::error::rejected;
 use crate::extensions::Extensions;
-use crate::names::{Name, address, is_domain};
+use crate::names::{Name, address, is_domain, mailbox_domain, uri_host};
 
 /// The most pairs of a name and a constraint for one CA.
 const COMPARISONS_MAX: usize = 250_000;
-const ANY_POLICY: Der<'_> = Der(&[85, 29, 32, 0]);
+const ANY_POLICY: Oid<'_> = oid!(2.5.29.32.0);
 
 /// `chain` starts with the peer's certificate.
 pub(super) fn check_names(chain: &[&Extensions<'_>]) -> Result<(), Error> {
@@ -48,7 +47,7 @@ fn is_allowed(name: Name<'_>, issuer: &Extensions<'_>) -> bool {
                 && mailbox.split('@').next() == email.split('@').next()
         }
         (Name::Dns(parent) | Name::Email(parent) | Name::Uri(parent), _) => {
-            is_in_domain(&domain, parent)
+            is_in_domain(domain, parent)
         }
         _ => false,
     };
@@ -70,20 +69,14 @@ fn is_allowed(name: Name<'_>, issuer: &Extensions<'_>) -> bool {
 }
 
 /// The domain that constraints apply to, which is empty for an IP address. `None` if the name has no valid one.
-fn domain(name: Name<'_>) -> Option<String> {
+fn domain(name: Name<'_>) -> Option<&str> {
     let domain = match name {
-        Name::Ip(_) | Name::Other => return Some(String::new()),
-        Name::Dns(domain) => domain.to_owned(),
-        Name::Email(email) => {
-            email.split_once('@').filter(|(user, _)| is_domain(user))?.1.to_owned()
-        }
-        Name::Uri(uri) => {
-            let url =
-                Url::parse(uri).ok().filter(|_| uri.contains("://") && !uri.contains('\\'))?;
-            url.domain().filter(|host| host.parse::<IpAddr>().is_err())?.to_owned()
-        }
+        Name::Ip(_) | Name::Other => return Some(""),
+        Name::Dns(domain) => domain,
+        Name::Email(email) => mailbox_domain(email)?,
+        Name::Uri(uri) => uri_host(uri)?,
     };
-    is_domain(&domain).then_some(domain)
+    is_domain(domain).then_some(domain)
 }
 
 /// `example.org` covers itself and its subdomains, `.example.org` only the subdomains, and an empty constraint everything.
@@ -107,13 +100,14 @@ fn is_in_network(ip: &[u8], network: &[u8]) -> bool {
 /// This is stricter than RFC 5280, where `anyPolicy` and policy mappings can also satisfy the requirement.
 pub(super) fn check_policies(chain: &[&Extensions<'_>]) -> Result<(), Error> {
     let mappings = || chain.iter().flat_map(|link| &link.policy_mappings);
-    let is_shared = |policy: &Der<'_>| {
+    let is_shared = |policy: &Oid<'_>| {
         *policy != ANY_POLICY
             && chain.iter().all(|link| link.policies.contains(policy))
-            && mappings().all(|[from, _]| from != policy)
+            && mappings().all(|mapping| mapping.issuer_domain_policy != *policy)
     };
-    let is_required = chain.iter().any(|link| link.requires_policy);
-    if mappings().any(|pair| pair.contains(&ANY_POLICY))
+    let is_required = chain.iter().any(|link| link.policy_requirement.is_some());
+    if mappings()
+        .any(|it| it.issuer_domain_policy == ANY_POLICY || it.subject_domain_policy == ANY_POLICY)
         || (is_required && !chain[0].policies.iter().any(is_shared))
     {
         return Err(rejected(

@@ -1,11 +1,12 @@
-//! RSA verification (RFC 8017) for keys of 1024 to 2047 bits, which Go accepts and ring does not.
+//! RSA verification (RFC 8017) for keys of 1024 to 2047 bits, where aws-lc has no PSS and no SHA-384.
 //!
 //! Padding is never parsed: the expected encoding is built and compared as a whole.
 
 use num_bigint::BigUint;
+use x509_parser::asn1_rs::oid;
 
-use super::{Hash, SHA2};
-use crate::der::{Der, OCTET_STRING, OID, SEQUENCE};
+use super::Hash;
+use crate::der::{Der, NULL, OCTET_STRING, OID, SEQUENCE};
 
 /// A public key within Go's limits.
 #[derive(PartialEq, Eq)]
@@ -46,12 +47,10 @@ impl RsaKey {
         (message.bits() <= bits as u64).then_some(bytes)
     }
 
-    pub(crate) fn verifies_pkcs1(&self, hash: Hash, message: &[u8], signature: &[u8]) -> bool {
-        let digest = hash.digest(message);
-        let Ok(length) = u8::try_from(digest.as_ref().len()) else { return false };
-        let start = [SEQUENCE, 17 + length, SEQUENCE, 13, OID, 9];
-        let digest_info =
-            [&start, SHA2, &[hash as u8, 5, 0, OCTET_STRING, length], digest.as_ref()].concat();
+    pub(crate) fn verifies_pkcs1_sha384(&self, message: &[u8], signature: &[u8]) -> bool {
+        let (start, id) = ([SEQUENCE, 65, SEQUENCE, 13, OID, 9], oid!(raw 2.16.840.1.101.3.4.2.2));
+        let digest = Hash::Sha384.digest(message);
+        let digest_info = [&start[..], &id, NULL, &[OCTET_STRING, 48], digest.as_ref()].concat();
         let padding = vec![0xff; self.bits.div_ceil(8) - digest_info.len() - 3];
         self.open(signature, self.bits)
             == Some([vec![0, 1], padding, vec![0], digest_info].concat())

@@ -1,8 +1,7 @@
 //! `tls_server_config`: the server's certificate, whose certificates it takes, and what it speaks.
 //!
-//! Go has some cipher suites and curves that are too old, or too rare, for the library that encrypts here. A file that
-//! lists one of them is refused with its name: left out silently, some clients could not connect, and nobody would
-//! know why.
+//! Go has some cipher suites that are too old for rustls. A file that lists one is rejected with its name: if it were
+//! ignored, some clients could not connect, and no error would say why.
 
 use std::str::FromStr;
 
@@ -217,12 +216,11 @@ impl FromStr for KeyExchange {
 
     fn from_str(name: &str) -> Result<Self, String> {
         match name {
+            "X25519MLKEM768" => Ok(Self(kx_group::X25519MLKEM768)),
             "X25519" => Ok(Self(kx_group::X25519)),
             "CurveP256" => Ok(Self(kx_group::SECP256R1)),
             "CurveP384" => Ok(Self(kx_group::SECP384R1)),
-            "CurveP521" => {
-                Err("Varve does not support the curve CurveP521; use CurveP384".to_owned())
-            }
+            "CurveP521" => Ok(Self(x509::SECP521R1)),
             _ => Err(format!("unknown curve: {name}")),
         }
     }

@@ -81,8 +81,9 @@ const HANDSHAKES: &[(&str, &str, Verdict)] = &[
     ("", "-tls1_3 -Verify 1 -alpn h2", Down("certificate required; set cert_file and key_file")),
     ("", "-tls1_2 -cipher ECDHE-ECDSA-AES128-SHA", Unsupported("does not support CBC")),
     ("rsa1024", "-tls1_2 -cipher kRSA:@SECLEVEL=0", Unsupported("RSA key exchange")),
-    ("secp521r1", "-tls1_2", Unsupported("P-521 certificates with TLS 1.2")),
-    ("", "-groups P-521", Unsupported("X25519, P-256 and P-384")),
+    ("secp521r1", "-tls1_2", Up),
+    ("", "-groups P-521", Up),
+    ("", "-groups X448", Down("X25519MLKEM768, X25519, P-256, P-384 and P-521")),
 ];
 
 fn expand(recipe: &str) -> String {
@@ -154,7 +155,7 @@ async fn client_certificates(openssl: &mut OpenSsl, targets: &mut Vec<Target>) {
         ("secp384r1", Up),
         ("ed25519 $CA 1.2.3=critical,ASN1:NULL", Up),
         ("rsa1024", Unsupported("cannot sign with this 1024-bit RSA key; use RSA (2048")),
-        ("secp521r1", Unsupported("cannot sign with a P-521 key")),
+        ("secp521r1", Up),
     ]
     .into_iter()
     .enumerate()

@@ -150,6 +150,10 @@ async fn client_and_server_agree_on_a_cipher_suite_and_a_curve() {
         ("curve_preferences: [X25519, CurveP256, CurveP384]", kx_group::SECP384R1, true),
         ("curve_preferences: [CurveP256]", kx_group::SECP256R1, true),
         ("curve_preferences: [CurveP256]", kx_group::SECP384R1, false),
+        ("curve_preferences: [CurveP521]", x509::SECP521R1, true),
+        ("curve_preferences: [X25519MLKEM768]", kx_group::X25519MLKEM768, true),
+        ("curve_preferences: [X25519]", kx_group::X25519MLKEM768, false),
+        ("curve_preferences: []", kx_group::X25519MLKEM768, true),
     ] {
         let mut client = TlsClient::new();
         client.provider.kx_groups = vec![curve];
@@ -178,7 +182,6 @@ async fn http2_is_accepted_and_what_only_go_has_is_refused_by_name() {
             "cipher_suites: [TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA]",
             "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA is too weak",
         ),
-        ("curve_preferences: [CurveP521]", "Varve does not support the curve CurveP521"),
         ("max_version: TLS11", "max_version is too old"),
         ("min_version: TLS13, max_version: TLS12", "max_version must be greater than or equal to"),
         ("cipher_suites: [TLS_AES_128_GCM_SHA256], max_version: TLS12", "no usable cipher"),
