@@ -37,7 +37,6 @@ mod cover;
 mod divided;
 mod local_run;
 pub(crate) mod merge;
-mod no_ingesters;
 mod partition_answers;
 mod read_ahead;
 mod read_cache;
@@ -122,8 +121,8 @@ impl Archive {
         });
     }
 
-    /// The warning for a read from `start_ms` on, if it may lack samples.
-    pub(crate) fn incomplete_warning(&self, start_ms: TimestampMs) -> Option<&'static str> {
+    /// Why a read from `start_ms` on may lack samples, if it may.
+    pub(crate) fn incomplete_reason(&self, start_ms: TimestampMs) -> Option<IncompleteReason> {
         let (reason, before_ms) = *self.incomplete.borrow();
         // A cluster gets an archive only after it has reached the store.
         let reason =
@@ -131,7 +130,7 @@ impl Archive {
         let is_recovering =
             self.problems.as_ref().is_some_and(|it| it.has(ProblemKind::RecoveryInProgress));
         let reason = reason.or_else(|| is_recovering.then_some(IncompleteReason::Restoring));
-        reason.filter(|_| start_ms < before_ms).map(IncompleteReason::warning)
+        reason.filter(|_| start_ms < before_ms)
     }
 
     /// Queries that need the archive fail with this, until it can be read.

@@ -46,9 +46,9 @@ mod source_answer;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use cluster::FragmentMessage;
 use cluster::client::reads::Omissions;
-use cluster::client::{CachedSteps, FragmentStream, PartitionVersion, ResumePoint};
-use cluster::{FragmentMessage, IngesterClient, RoutingTableWatch};
+use cluster::client::{CachedSteps, FragmentStream, IngesterReader, PartitionVersion, ResumePoint};
 use futures::stream::StreamExt;
 use model::{Failure, TimestampMs};
 use promql::annotation::Annotation;
@@ -104,7 +104,7 @@ impl Cache {
     }
 
     /// For questions whose answers are never cached.
-    pub(crate) const fn client(&self) -> &dyn IngesterClient {
+    pub(crate) const fn client(&self) -> &dyn IngesterReader {
         &self.client
     }
 
@@ -115,7 +115,7 @@ impl Cache {
 
     /// The same for another `client`, without caching: its answers may be stale, or lack a partition. It knows by itself
     /// where samples are.
-    pub(crate) fn bypass(&self, client: Arc<dyn IngesterClient>) -> Self {
+    pub(crate) fn bypass(&self, client: Arc<dyn IngesterReader>) -> Self {
         let bypassing =
             Self::new(ArchiveClient::of_partitions(client), 0, Arc::clone(&self.metrics));
         Self { origin: self.origin.clone(), ..bypassing }
@@ -159,15 +159,10 @@ impl Cache {
         Ok(())
     }
 
-    /// The client's routes.
-    pub(crate) fn routes(&self) -> RoutingTableWatch {
-        self.client.routes()
-    }
-
-    /// As [`IngesterClient::run`], with as much of the answer from the cache as possible, if the query uses it.
+    /// As [`IngesterReader::run`], with as much of the answer from the cache as possible, if the query uses it.
     ///
     /// # Errors
-    /// As [`IngesterClient::run`], and when the query may not go on.
+    /// As [`IngesterReader::run`], and when the query may not go on.
     pub(crate) async fn run(
         &self,
         fragment: Fragment,
@@ -290,8 +285,7 @@ impl Cache {
     }
 
     fn collector(&self) -> AnswerCollector {
-        let partitions = self.client.routes().current().partitions.len();
-        AnswerCollector::new(partitions, self.lru.extent_bytes_max())
+        AnswerCollector::new(self.client.partitions().len(), self.lru.extent_bytes_max())
     }
 
     fn note(&self, cache_use: &CacheUse, known: usize, steps: usize) {

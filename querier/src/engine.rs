@@ -26,6 +26,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ::archive::incomplete::IncompleteReason;
 use chassis::memory::ProcessMemory;
 use cluster::shards::QuerierPeers;
 use datafusion::error::Result as DataFusionResult;
@@ -327,12 +328,13 @@ impl QueryEngine {
         let limiter = Arc::clone(&execution.limiter);
         let (offload, stop) = (execution.offload.clone(), limiter.stop().clone());
         // Before the reads, since a recovery may end during them.
-        let incomplete = self.shared.cache.origin().incomplete_warning(i64::MIN);
+        let incomplete = self.shared.cache.origin().incomplete_reason(i64::MIN);
         let work = run_offloadable(execution.run(program), offload, stop);
         let Executed { value, timings, traces } = finish_by(deadline, work).await?;
         // The client may take long to read the answer.
         limiter.release_permit();
         let (mut warnings, infos) = render_some(&query.text, &limiter.take_annotations());
+        let incomplete = incomplete.map(IncompleteReason::warning);
         let incomplete = incomplete.filter(|text| !warnings.iter().any(|it| it.contains(*text)));
         warnings.extend(incomplete.map(str::to_owned));
         let timings = Timings { total: started.elapsed(), ..timings };

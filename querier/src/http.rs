@@ -39,7 +39,7 @@ use chassis::form::{self, bad_data, bad_parameter};
 use chassis::memory::ProcessMemory;
 use chassis::routes::{AdminScope, RouteAccess};
 use chassis::{Routes, accept, tenant};
-use cluster::IngesterClient;
+use cluster::client::IngesterReader;
 use model::{Clock, Failure, Tenants};
 
 use crate::activity::QueryActivity;
@@ -51,7 +51,7 @@ use crate::engine::QueryEngine;
 pub(crate) struct QueryApi {
     pub(crate) config: Config,
     pub(crate) engine: Arc<QueryEngine>,
-    pub(crate) client: Arc<dyn IngesterClient>,
+    pub(crate) client: Arc<dyn IngesterReader>,
     pub(crate) activity: QueryActivity,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) memory: ProcessMemory,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chassis::{Context, Tasks};
-use cluster::IngesterClient;
+use cluster::client::IngesterReader;
 use cluster::client::SeriesRequest;
 use model::labels::METRIC_NAME;
 use model::{TenantId, TimeRange, TimestampMs};

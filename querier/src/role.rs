@@ -4,10 +4,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chassis::{Context, Routes};
+use cluster::Evaluate;
+use cluster::client::IngesterReader;
 use cluster::deletes::DeleteRegistry;
 use cluster::records::Records;
 use cluster::shards::{QuerierPeers, ShardRunner};
-use cluster::{Evaluate, IngesterClient};
 use config::RangeError;
 use model::{Failure, TenantId, Tier};
 use promql::usage::SelectorUse;
@@ -49,21 +50,38 @@ impl Querier {
     pub fn new(
         config: Config,
         context: &Context,
-        client: Arc<dyn IngesterClient>,
+        client: Arc<dyn IngesterReader>,
         archive: Option<Archive>,
     ) -> Result<Self, Error> {
-        config.validate()?;
         let ingesters = Arc::clone(&client);
         let client = match archive {
-            Some(archive) => ArchiveClient::new(client, archive),
+            Some(archive) => ArchiveClient::new(Some(client), archive),
             None => ArchiveClient::of_partitions(client),
         };
+        let querier = Self::over(config, context, client)?;
+        ingesters.set_fan_in(Arc::new(NodeFanIn(Arc::clone(querier.api.engine.memory_pool()))));
+        Ok(querier)
+    }
+
+    /// A querier that reads only `archive`, and belongs to no cluster.
+    ///
+    /// # Errors
+    /// As [`Querier::new`].
+    pub fn without_ingesters(
+        config: Config,
+        context: &Context,
+        archive: Archive,
+    ) -> Result<Self, Error> {
+        Self::over(config, context, ArchiveClient::new(None, archive))
+    }
+
+    fn over(config: Config, context: &Context, client: ArchiveClient) -> Result<Self, Error> {
+        config.validate()?;
         let metrics = Arc::new(QuerierMetrics::default());
         let memory = context.memory.clone();
         let engine =
             QueryEngine::new(&config, client.clone(), memory.clone(), Arc::clone(&metrics))?;
         metrics.register(&mut context.metrics.lock(), engine.memory_pool());
-        ingesters.set_fan_in(Arc::new(NodeFanIn(Arc::clone(engine.memory_pool()))));
         let clock = Arc::clone(&context.clock);
         if config.usage_enabled {
             engine.usage().enable(Arc::clone(&clock));

@@ -87,13 +87,13 @@ impl Reads {
         list: impl Future<Output = Result<T, Failure>> + Send,
     ) -> Result<T, Failure> {
         self.engine.enter_archive_from(start_ms, &self.limiter).await?;
-        let restore_warning = self.engine.watch_restore(start_ms);
+        let incomplete = self.engine.watch_restore(start_ms);
         let list = self.engine.process_memory().watch(list).await.map_err(|error| {
             let text =
                 format!("the table is too large for this querier: {error}; select fewer series");
             Failure::new(FailureKind::Execution, "err-varve-query-memory", text)
         })?;
-        self.notes.warnings.lock().extend(restore_warning().map(str::to_owned));
+        self.notes.warnings.lock().extend(incomplete().map(|it| it.warning().to_owned()));
         list
     }
 

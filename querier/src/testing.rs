@@ -10,15 +10,13 @@ use std::time::Duration;
 
 use arrow_array::RecordBatch;
 use async_trait::async_trait;
-use bytes::Bytes;
 use cluster::client::{
-    CachedSteps, Cardinality, FamilyMetadata, FragmentStream, LabelCardinalityRequest,
-    PartitionVersion, ResumePoint, SelectedCardinality, SeriesExemplars, SeriesRequest,
+    CachedSteps, Cardinality, FamilyMetadata, FragmentStream, IngesterReader,
+    LabelCardinalityRequest, PartitionVersion, ResumePoint, SelectedCardinality, SeriesExemplars,
+    SeriesRequest,
 };
 use cluster::routing_table::PartitionRoute;
-use cluster::{
-    AppendAck, Destination, FragmentMessage, IngesterClient, RoutingTable, RoutingTableWatch,
-};
+use cluster::{FragmentMessage, RoutingTable, RoutingTableWatch};
 use futures::stream::StreamExt;
 use model::shard::slot_of;
 use model::{
@@ -336,13 +334,9 @@ fn limited<T>(entries: BTreeSet<T>, limit: usize) -> Vec<T> {
 }
 
 #[async_trait]
-impl IngesterClient for MemoryIngesters {
-    fn routes(&self) -> RoutingTableWatch {
-        self.routes.clone()
-    }
-
-    async fn append(&self, _to: Destination, _frame: Bytes) -> Result<AppendAck, Failure> {
-        Err(Failure::new(FailureKind::Unavailable, "err-varve-test", "read only"))
+impl IngesterReader for MemoryIngesters {
+    fn partitions(&self) -> Vec<PartitionId> {
+        self.routes.current().partitions.iter().map(|route| route.id).collect()
     }
 
     async fn run(&self, fragment: Fragment) -> Result<FragmentStream, Failure> {

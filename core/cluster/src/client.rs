@@ -8,10 +8,11 @@ use arrow_array::RecordBatch;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
-use futures::stream::BoxStream;
+use futures::stream::{BoxStream, StreamExt};
+use model::labels::METRIC_NAME;
 use model::{Failure, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange, TimestampMs};
 use promql::annotation::Annotation;
-use promql::fragment::Fragment;
+use promql::fragment::{Fragment, Selector, Window};
 use promql::observe::StepCounts;
 use promql::roster::SharedRoster;
 
@@ -68,20 +69,11 @@ pub trait FanIn: Debug + Send + Sync {
     fn merge(&self, nodes: Vec<FragmentStream>) -> FragmentStream;
 }
 
-/// Speaks to whichever nodes hold the partitions.
+/// Reads and writes the partitions, on whichever nodes hold them.
 #[async_trait]
-pub trait IngesterClient: Debug + Send + Sync + 'static {
+pub trait IngesterClient: IngesterReader {
     /// Who owns what, always current.
     fn routes(&self) -> RoutingTableWatch;
-
-    /// The same client, with `options` for all of its reads. `None` when they change nothing: a node
-    /// of its own is always fresh and whole.
-    fn reading(&self, _options: ReadOptions) -> Option<Arc<dyn IngesterClient>> {
-        None
-    }
-
-    /// Uses `fan_in` from now on, in all clones. Without one, all nodes are read in the caller's task.
-    fn set_fan_in(&self, _fan_in: Arc<dyn FanIn>) {}
 
     /// Appends one frame to its partition. `Ok` means: committed, fsynced by a majority, and
     /// visible to every read that starts afterwards; the ack tells what became of each sample.
@@ -97,6 +89,22 @@ pub trait IngesterClient: Debug + Send + Sync + 'static {
     ) -> Vec<Result<AppendAck, Failure>> {
         join_all(frames.into_iter().map(|(to, frame)| self.append(to, frame))).await
     }
+}
+
+/// Reads the partitions, on whichever nodes hold them.
+#[async_trait]
+pub trait IngesterReader: Debug + Send + Sync + 'static {
+    /// The partitions that answer a fragment now.
+    fn partitions(&self) -> Vec<PartitionId>;
+
+    /// The same reader, with `options` for all of its reads. `None` when they change nothing: a single
+    /// node is always fresh and whole.
+    fn reading(&self, _options: ReadOptions) -> Option<Arc<dyn IngesterReader>> {
+        None
+    }
+
+    /// Uses `fan_in` from now on, in all clones. Without one, all nodes are read in the caller's task.
+    fn set_fan_in(&self, _fan_in: Arc<dyn FanIn>) {}
 
     /// Runs one fragment on every partition of the tenant. Each partition sends its roster first,
     /// then tiles, then its end.
@@ -105,14 +113,14 @@ pub trait IngesterClient: Debug + Send + Sync + 'static {
     /// When a partition cannot be read at the default (strong) consistency.
     async fn run(&self, fragment: Fragment) -> Result<FragmentStream, Failure>;
 
-    /// As [`IngesterClient::run`], for a caller that keeps answers to continue them: of a partition in
+    /// As [`IngesterReader::run`], for a caller that keeps answers to continue them: of a partition in
     /// `known` the tiles begin after those first steps that the caller has and that would be the same
     /// today. Rosters tell how many that are, and what the answer rests on.
     ///
     /// Unless a client can do that, it sends everything and says nothing of the kind.
     ///
     /// # Errors
-    /// As [`IngesterClient::run`].
+    /// As [`IngesterReader::run`].
     async fn run_since(
         &self,
         fragment: Fragment,
@@ -121,23 +129,46 @@ pub trait IngesterClient: Debug + Send + Sync + 'static {
         self.run(fragment).await
     }
 
+    /// The state of each partition for the times of `fragment`, without reading any series. `known` is as in
+    /// [`IngesterReader::run_since`].
+    ///
+    /// # Errors
+    /// As [`IngesterReader::run`].
+    async fn partition_states(
+        &self,
+        fragment: &Fragment,
+        known: Option<Vec<CachedSteps>>,
+    ) -> Result<Vec<PartitionState>, Failure> {
+        let mut messages = match known {
+            Some(known) => self.run_since(without_series(fragment), known).await?,
+            None => self.run(without_series(fragment)).await?,
+        };
+        let mut states = vec![];
+        while let Some(message) = messages.next().await {
+            if let FragmentMessage::Roster { source, complete, resume_point, .. } = message? {
+                states.push(PartitionState { source, complete, resume_point });
+            }
+        }
+        Ok(states)
+    }
+
     /// Labels of the series that satisfy any of the matcher sets and have samples in `range`.
     /// Sorted, each once, at most `limit` (0 for no limit).
     ///
     /// # Errors
-    /// As [`IngesterClient::run`].
+    /// As [`IngesterReader::run`].
     async fn series(&self, request: SeriesRequest) -> Result<Vec<Labels>, Failure>;
 
     /// Label names of such series; an empty list of matcher sets stands for all series.
     ///
     /// # Errors
-    /// As [`IngesterClient::run`].
+    /// As [`IngesterReader::run`].
     async fn label_names(&self, request: SeriesRequest) -> Result<Vec<String>, Failure>;
 
     /// Values of one label of such series.
     ///
     /// # Errors
-    /// As [`IngesterClient::run`].
+    /// As [`IngesterReader::run`].
     async fn label_values(
         &self,
         name: &str,
@@ -147,7 +178,7 @@ pub trait IngesterClient: Debug + Send + Sync + 'static {
     /// Metadata of metric families, by family name; all of them when `family` is `None`.
     ///
     /// # Errors
-    /// As [`IngesterClient::run`].
+    /// As [`IngesterReader::run`].
     async fn metadata(
         &self,
         tenant: &TenantId,
@@ -158,7 +189,7 @@ pub trait IngesterClient: Debug + Send + Sync + 'static {
     /// series' labels, each series once, its exemplars in ascending order of time.
     ///
     /// # Errors
-    /// As [`IngesterClient::run`].
+    /// As [`IngesterReader::run`].
     async fn exemplars(
         &self,
         tenant: &TenantId,
@@ -170,18 +201,39 @@ pub trait IngesterClient: Debug + Send + Sync + 'static {
     /// each partition one replica is counted. Of several tenants, the label that says whose a series is counts, too.
     ///
     /// # Errors
-    /// As [`IngesterClient::run`].
+    /// As [`IngesterReader::run`].
     async fn cardinality(&self, tenants: &Tenants, top: usize) -> Result<Cardinality, Failure>;
 
     /// How many values the labels of chosen series have, and which ones most series have. Exact; of each partition one
     /// replica is counted.
     ///
     /// # Errors
-    /// As [`IngesterClient::run`], and when names and values take more memory than the request allows.
+    /// As [`IngesterReader::run`], and when names and values take more memory than the request allows.
     async fn label_cardinality(
         &self,
         request: LabelCardinalityRequest,
     ) -> Result<SelectedCardinality, Failure>;
+}
+
+/// What a partition reports about itself.
+#[derive(Debug, Clone)]
+pub struct PartitionState {
+    /// The partition.
+    pub source: SourceId,
+    /// It has every sample of its series at these times.
+    pub complete: TimeRange,
+    /// Its version, and how many cached steps are still valid, if the caller keeps answers.
+    pub resume_point: Option<ResumePoint>,
+}
+
+/// The times of `fragment` with matchers that contradict each other. Nodes report their state in rosters, so it needs no
+/// call of its own.
+fn without_series(fragment: &Fragment) -> Fragment {
+    let matchers = ["__a__", "__b__"].map(|name| Matcher::equal(METRIC_NAME, name)).to_vec();
+    let selector = Selector { matchers, ..fragment.selector.clone() };
+    let window = Window::Instant { lookback_ms: fragment.window.width_ms() };
+    let empty = Fragment::new(fragment.tenant.clone(), fragment.grid, selector, window);
+    Fragment { reads_samples: false, ..empty }
 }
 
 /// Which labels are counted, and of which series.
@@ -232,7 +284,7 @@ pub enum FragmentMessage {
         /// The source has every sample of its series at these times. At others some may be missing, because they were
         /// deleted, or are in another source.
         complete: TimeRange,
-        /// What its answer rests on; only after [`IngesterClient::run_since`].
+        /// What its answer rests on; only after [`IngesterReader::run_since`].
         resume_point: Option<ResumePoint>,
     },
     /// One tile; columns as in [`promql::fragment`].

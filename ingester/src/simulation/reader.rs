@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use archive::select::{ArchiveReader, ArchiveSnapshot, ReadCost};
 use archive::store::ArchiveStore;
+use cluster::FragmentMessage;
 use cluster::client::reads::{Consistency, ReadOptions};
-use cluster::client::{SeriesRequest, SourceId};
-use cluster::{FragmentMessage, IngesterClient};
+use cluster::client::{IngesterReader, SeriesRequest, SourceId};
 use consensus::simulation::SimulatedRng;
 use futures::StreamExt;
 use head::testing::SamplesBySeries;
@@ -41,7 +41,7 @@ const RANGE_MS_MAX: i64 = 60 * 3_600_000;
 
 struct Reader {
     /// How partitions are asked.
-    partitions: [Arc<dyn IngesterClient>; READS],
+    partitions: [Arc<dyn IngesterReader>; READS],
     archive: Option<ArchiveReader>,
     history: Rc<RefCell<History>>,
     /// The newest day that the archive had at the last look.
@@ -138,9 +138,8 @@ impl Reader {
         range: TimeRange,
     ) -> Result<(SamplesBySeries, bool), Failure> {
         let partitions = &self.partitions[way];
-        let routes = partitions.routes().current();
         let mut silent: BTreeSet<SourceId> =
-            routes.partitions.iter().map(|route| route.id.into()).collect();
+            partitions.partitions().into_iter().map(SourceId::from).collect();
         let (mut rosters, mut found) = (BTreeMap::new(), SamplesBySeries::new());
         let mut is_complete = true;
         let mut messages = partitions.run(all_samples(range)).await?;

@@ -107,7 +107,7 @@ impl Whole {
             true => Some(runtime.block_on(open_archive(&ingester, &context))?),
             false => None,
         };
-        let querier = Querier::new(config, &context, Arc::clone(&client), archive)?;
+        let querier = Querier::new(config, &context, ingester.client(), archive)?;
         let api = querier.router().merge(ingester.router());
         let tenant = TenantId::new("scripts-0")?;
         let continued = 0;

@@ -1,5 +1,6 @@
-//! The ingesters' client of a process that has an archive.
+//! Reads the partitions and the archive as one.
 
+mod archive_only;
 mod deletes;
 mod oldest;
 mod resume;
@@ -7,18 +8,16 @@ mod resume;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use ::archive::incomplete::IncompleteReason;
 use ::archive::select::{ArchiveSnapshot, TierDays};
 use async_trait::async_trait;
-use bytes::Bytes;
 use cluster::client::reads::{ReadOptions, SourceResolution};
 use cluster::client::{
-    CachedSteps, Cardinality, FamilyMetadata, FragmentStream, LabelCardinalityRequest,
-    SelectedCardinality, SeriesExemplars, SeriesRequest, SourceId,
+    CachedSteps, Cardinality, FamilyMetadata, FragmentStream, IngesterReader,
+    LabelCardinalityRequest, SelectedCardinality, SeriesExemplars, SeriesRequest, SourceId,
 };
-use cluster::{AppendAck, Destination, FragmentMessage, IngesterClient, RoutingTableWatch};
-use futures::future::try_join;
+use futures::future::{BoxFuture, try_join};
 use futures::stream::{self, StreamExt};
-use model::labels::METRIC_NAME;
 use model::{Failure, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange, TimestampMs};
 use promql::fragment::{Fragment, Selector, StoredPart, Window};
 use promql::grid::Grid;
@@ -38,13 +37,11 @@ pub(crate) use resume::{ArchiveBasis, ResumableAnswer};
 /// How much of one side's answer is buffered while the other side is still computing.
 const PREFETCH_BYTES: usize = 1 << 20;
 
-/// The warning of a response that has read the archive during a restore.
-pub(super) const RESTORING: &str = ::archive::incomplete::IncompleteReason::Restoring.warning();
-
 /// Asks the partitions, and the archive for what has left them. Only the partitions have exemplars and metadata.
 #[derive(Debug, Clone)]
 pub(crate) struct ArchiveClient {
-    pub(super) partitions: Arc<dyn IngesterClient>,
+    /// `None` in a querier that belongs to no cluster.
+    ingesters: Option<Arc<dyn IngesterReader>>,
     pub(super) archive: Archive,
     pub(super) completeness: Completeness,
     pub(super) resolution: SourceResolution,
@@ -58,9 +55,9 @@ pub(crate) struct ArchiveClient {
 }
 
 impl ArchiveClient {
-    pub(crate) fn new(partitions: Arc<dyn IngesterClient>, archive: Archive) -> Self {
+    pub(crate) fn new(ingesters: Option<Arc<dyn IngesterReader>>, archive: Archive) -> Self {
         Self {
-            partitions,
+            ingesters,
             completeness: archive.completeness.clone(),
             archive,
             resolution: SourceResolution::default(),
@@ -72,10 +69,10 @@ impl ArchiveClient {
     }
 
     /// Without an archive: the partitions have all samples that there are.
-    pub(crate) fn of_partitions(partitions: Arc<dyn IngesterClient>) -> Self {
+    pub(crate) fn of_partitions(partitions: Arc<dyn IngesterReader>) -> Self {
         let archive = Archive::default();
         archive.set_absent();
-        Self::new(partitions, archive)
+        Self::new(Some(partitions), archive)
     }
 
     /// A client for bulk reads, which add nothing to the archive's row cache and read less ahead.
@@ -99,6 +96,17 @@ impl ArchiveClient {
         TimeRange::new(self.completeness.since_ms(), TimestampMs::MAX)
     }
 
+    /// What the partitions answer to `fragment`, whether or not they are complete.
+    pub(super) async fn run_unchecked(
+        &self,
+        fragment: Fragment,
+    ) -> Result<FragmentStream, Failure> {
+        match &self.ingesters {
+            Some(ingesters) => ingesters.run(fragment).await,
+            None => Ok(stream::empty().boxed()),
+        }
+    }
+
     /// Has the partitions run `fragment`, if they have all that it looks at.
     async fn run_on_partitions(
         &self,
@@ -106,9 +114,9 @@ impl ArchiveClient {
         known: Option<Vec<CachedSteps>>,
     ) -> Result<FragmentStream, Failure> {
         let needed_ms = fragment.needs().start_ms;
-        let stream = match known {
-            Some(known) => self.partitions.run_since(fragment, known).await?,
-            None => self.partitions.run(fragment).await?,
+        let stream = match (&self.ingesters, known) {
+            (Some(ingesters), Some(known)) => ingesters.run_since(fragment, known).await?,
+            _ => self.run_unchecked(fragment).await?,
         };
         // Also without an archive: if they say that days have left, this process has not heard of it yet.
         Ok(self.completeness.check(stream, needed_ms))
@@ -143,7 +151,7 @@ impl ArchiveClient {
             let (older, newer) = (divided.pad_older(older, &rt), divided.pad_newer(newer, &rt));
             return begin_with_archive(older, newer).await;
         }
-        let newer = PartitionAnswers::receive(newer, &self.partition_ids(), &*rt).await?;
+        let newer = PartitionAnswers::receive(newer, &self.partitions(), &*rt).await?;
         let joined = divided.join(older, &newer, Arc::clone(&rt)).await?;
         // They have been copied.
         rt.release(newer.tile_bytes());
@@ -181,32 +189,27 @@ impl ArchiveClient {
     }
 
     /// For reads from `start_ms` on whose results have no annotations. Call it before them, and the returned function
-    /// afterwards: it gives a warning if they have overlapped a restore, even one that has ended since, or if samples may be
+    /// afterwards: it gives the reason if they have overlapped a restore, even one that has ended since, or if samples may be
     /// missing for another reason.
     pub(crate) fn watch_restore(
         &self,
         start_ms: TimestampMs,
-    ) -> impl FnOnce() -> Option<&'static str> + Send {
+    ) -> impl FnOnce() -> Option<IncompleteReason> + Send {
         let before = self.restoring_reads.load(Ordering::Relaxed);
-        let earlier = self.incomplete_warning(start_ms);
+        let earlier = self.incomplete_reason(start_ms);
         move || {
             let was_restoring = self.restoring_reads.load(Ordering::Relaxed) != before;
             let is_affected = was_restoring && start_ms < self.completeness.since_ms();
             is_affected
-                .then_some(RESTORING)
-                .or_else(|| self.incomplete_warning(start_ms))
+                .then_some(IncompleteReason::Restoring)
+                .or_else(|| self.incomplete_reason(start_ms))
                 .or(earlier)
         }
     }
 
-    /// As [`Archive::incomplete_warning`].
-    pub(crate) fn incomplete_warning(&self, start_ms: TimestampMs) -> Option<&'static str> {
-        self.archive.incomplete_warning(start_ms)
-    }
-
-    pub(super) fn partition_ids(&self) -> Vec<PartitionId> {
-        let routes = self.partitions.routes().current();
-        routes.partitions.iter().map(|route| route.id).collect()
+    /// As [`Archive::incomplete_reason`].
+    pub(crate) fn incomplete_reason(&self, start_ms: TimestampMs) -> Option<IncompleteReason> {
+        self.archive.incomplete_reason(start_ms)
     }
 
     /// Whether the partitions have all series and samples from `since_ms` on. Call it after they have answered: days
@@ -222,39 +225,41 @@ impl ArchiveClient {
         if self.archive.is_absent() && !self.completeness.has_forgotten() {
             return Ok(true);
         }
+        let Some(ingesters) = &self.ingesters else {
+            self.observe_archive_end().await?;
+            return Ok(since_ms >= self.completeness.since_ms());
+        };
         let (selector, window) = (Selector::new(vec![]), Window::Instant { lookback_ms: 1 });
         let fragment = Fragment::new(tenant.clone(), Grid::instant(since_ms), selector, window);
-        let mut messages = self.partitions.run(probe(&fragment)).await?;
-        let mut is_complete = true;
-        while let Some(message) = messages.next().await {
-            if let FragmentMessage::Roster { complete, .. } = message? {
-                is_complete &= self.completeness.observe(complete.start_ms, since_ms);
-            }
-        }
-        Ok(is_complete)
+        let states = ingesters.partition_states(&fragment, None).await?;
+        let latest_ms = states.iter().map(|state| state.complete.start_ms).max();
+        Ok(latest_ms.is_none_or(|start_ms| self.completeness.observe(start_ms, since_ms)))
+    }
+
+    /// The same client with other `options` for the partitions, unless these change nothing.
+    fn with_options(&self, options: ReadOptions) -> Option<Self> {
+        let ingesters = self.ingesters.as_ref()?.reading(options)?;
+        Some(Self { ingesters: Some(ingesters), ..self.clone() })
     }
 }
 
 #[async_trait]
-impl IngesterClient for ArchiveClient {
-    fn routes(&self) -> RoutingTableWatch {
-        self.partitions.routes()
+impl IngesterReader for ArchiveClient {
+    fn partitions(&self) -> Vec<PartitionId> {
+        self.ingesters.as_ref().map_or_else(Vec::new, |ingesters| ingesters.partitions())
     }
 
-    fn reading(&self, options: ReadOptions) -> Option<Arc<dyn IngesterClient>> {
+    fn reading(&self, options: ReadOptions) -> Option<Arc<dyn IngesterReader>> {
         let resolution = options.resolution;
-        let partitions = match self.partitions.reading(options) {
-            None if resolution == self.resolution => return None,
-            partitions => partitions.unwrap_or_else(|| Arc::clone(&self.partitions)),
-        };
-        Some(Arc::new(Self { partitions, resolution, ..self.clone() }))
-    }
-
-    async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, Failure> {
-        self.partitions.append(to, frame).await
+        let client = self.with_options(options);
+        let client = client.or_else(|| (resolution != self.resolution).then(|| self.clone()))?;
+        Some(Arc::new(Self { resolution, ..client }))
     }
 
     async fn run(&self, fragment: Fragment) -> Result<FragmentStream, Failure> {
+        if self.ingesters.is_none() {
+            return Box::pin(self.run_on_archive_only(fragment)).await;
+        }
         if !self.needs_archive(&fragment) {
             return self.run_on_partitions(fragment, None).await;
         }
@@ -264,7 +269,7 @@ impl IngesterClient for ArchiveClient {
     }
 
     async fn series(&self, request: SeriesRequest) -> Result<Vec<Labels>, Failure> {
-        let held = self.partitions.series(request.clone()).await?;
+        let held = or_empty(self.ingesters.as_ref().map(|it| it.series(request.clone()))).await?;
         if self.is_complete(&request.tenant, request.range.start_ms).await? {
             return Ok(held);
         }
@@ -274,7 +279,8 @@ impl IngesterClient for ArchiveClient {
     }
 
     async fn label_names(&self, request: SeriesRequest) -> Result<Vec<String>, Failure> {
-        let held = self.partitions.label_names(request.clone()).await?;
+        let held =
+            or_empty(self.ingesters.as_ref().map(|it| it.label_names(request.clone()))).await?;
         if self.is_complete(&request.tenant, request.range.start_ms).await? {
             return Ok(held);
         }
@@ -288,7 +294,9 @@ impl IngesterClient for ArchiveClient {
         name: &str,
         request: SeriesRequest,
     ) -> Result<Vec<String>, Failure> {
-        let held = self.partitions.label_values(name, request.clone()).await?;
+        let held =
+            or_empty(self.ingesters.as_ref().map(|it| it.label_values(name, request.clone())))
+                .await?;
         if self.is_complete(&request.tenant, request.range.start_ms).await? {
             return Ok(held);
         }
@@ -302,7 +310,7 @@ impl IngesterClient for ArchiveClient {
         tenant: &TenantId,
         family: Option<&str>,
     ) -> Result<Vec<FamilyMetadata>, Failure> {
-        self.partitions.metadata(tenant, family).await
+        or_empty(self.ingesters.as_ref().map(|it| it.metadata(tenant, family))).await
     }
 
     async fn exemplars(
@@ -311,18 +319,18 @@ impl IngesterClient for ArchiveClient {
         matcher_sets: Vec<Vec<Matcher>>,
         range: TimeRange,
     ) -> Result<Vec<SeriesExemplars>, Failure> {
-        self.partitions.exemplars(tenant, matcher_sets, range).await
+        or_empty(self.ingesters.as_ref().map(|it| it.exemplars(tenant, matcher_sets, range))).await
     }
 
     async fn cardinality(&self, tenants: &Tenants, top: usize) -> Result<Cardinality, Failure> {
-        self.partitions.cardinality(tenants, top).await
+        or_empty(self.ingesters.as_ref().map(|it| it.cardinality(tenants, top))).await
     }
 
     async fn label_cardinality(
         &self,
         request: LabelCardinalityRequest,
     ) -> Result<SelectedCardinality, Failure> {
-        self.partitions.label_cardinality(request).await
+        or_empty(self.ingesters.as_ref().map(|it| it.label_cardinality(request))).await
     }
 }
 
@@ -346,13 +354,12 @@ pub(super) fn stored(fragment: &Fragment, range: TimeRange) -> Fragment {
     }
 }
 
-/// Looks at the times of `fragment` and selects nothing: rosters say what the partitions have, whichever series they list.
-fn probe(fragment: &Fragment) -> Fragment {
-    let matchers = vec![Matcher::equal(METRIC_NAME, "\0")];
-    let selector = Selector { matchers, ..fragment.selector.clone() };
-    let window = Window::Instant { lookback_ms: fragment.window.width_ms() };
-    let probe = Fragment::new(fragment.tenant.clone(), fragment.grid, selector, window);
-    Fragment { reads_samples: false, ..probe }
+/// The answer of the ingesters, or an empty one if there are none.
+async fn or_empty<T: Default>(
+    answer: Option<BoxFuture<'_, Result<T, Failure>>>,
+) -> Result<T, Failure> {
+    let Some(answer) = answer else { return Ok(T::default()) };
+    answer.await
 }
 
 /// Puts the archive's roster before everything else: whoever reads the answer knows of the partitions alone, and waits

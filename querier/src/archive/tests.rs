@@ -15,7 +15,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use bytes::Bytes;
 use chassis::Context;
-use cluster::IngesterClient;
+use cluster::client::IngesterReader;
 use model::clock::ManualClock;
 use model::histogram::{BucketSpan, Side};
 use model::{Clock, Day, Histogram, Labels, TimestampMs};
@@ -182,7 +182,7 @@ impl Sides {
         let config = Config { features: vec![features.to_owned()], ..Config::default() };
         let querier = |ingesters: &Arc<MemoryIngesters>, archive| {
             let context = Context::new(Arc::<ManualClock>::clone(&clock));
-            let client: Arc<dyn IngesterClient> = Arc::<MemoryIngesters>::clone(ingesters);
+            let client: Arc<dyn IngesterReader> = Arc::<MemoryIngesters>::clone(ingesters);
             Querier::new(config.clone(), &context, client, archive).unwrap()
         };
         let of = |history: &History| {
@@ -416,8 +416,8 @@ async fn answers_over_both_sides_pass_through_a_client_that_knows_of_one() {
     let history = History::new(9);
     let mut sides = Sides::new(&history, &history, 2, features(false));
     sides.hand_over(&history, false).await;
-    let partitions: Arc<dyn IngesterClient> = Arc::<MemoryIngesters>::clone(&sides.ingesters);
-    let client = Arc::new(ArchiveClient::new(partitions, sides.opened.clone()));
+    let partitions: Arc<dyn IngesterReader> = Arc::<MemoryIngesters>::clone(&sides.ingesters);
+    let client = Arc::new(ArchiveClient::new(Some(partitions), sides.opened.clone()));
     let context = Context::new(Arc::new(ManualClock::new(MIDNIGHT * 1000)));
     sides.divided = Querier::new(Config::default(), &context, client, None).unwrap();
     for start in [300, -300, 300] {
@@ -426,6 +426,31 @@ async fn answers_over_both_sides_pass_through_a_client_that_knows_of_one() {
             assert_eq!(divided, whole, "{query} from {start}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_querier_without_ingesters_answers_from_the_archive_and_says_where_it_ends() {
+    let history = History::new(9);
+    let mut sides = Sides::new(&history, &history, 2, features(false));
+    sides.hand_over(&history, false).await;
+    let context = Context::new(Arc::new(ManualClock::new((MIDNIGHT + 120) * 1000)));
+    let querier =
+        Querier::without_ingesters(Config::default(), &context, sides.opened.clone()).unwrap();
+    for query in ["up", "count(up)", "sum by (instance) (rate(http_total[1m]))"] {
+        // Before the archive's end, across it, and long after it. The second time could come from a cache.
+        for (start, has_series, warns) in
+            [(-300, true, false), (-60, true, true), (3600, false, true)]
+        {
+            let first = answer(&querier, range(query, start, 10, STEP)).await;
+            let (status, body) = (first.0, text(&first.1));
+            let found =
+                (status, body.contains("\"metric\""), body.contains("reads only the archive"));
+            assert_eq!(found, (200, has_series, warns), "{query} from {start}: {body}");
+            assert_eq!(answer(&querier, range(query, start, 10, STEP)).await, first);
+        }
+    }
+    let (status, names) = answer(&querier, get("/api/v1/label/__name__/values", &[])).await;
+    assert_eq!((status, text(&names).contains("http_total")), (200, true));
 }
 
 /// The messages of a trace with their samples.

@@ -20,11 +20,12 @@ pub(super) mod shards;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ::archive::incomplete::IncompleteReason;
 use ::archive::select::{
     ArchiveSnapshot, ArchivedSeries, RolledSelection, SeriesRange, Stretch, TierDays,
 };
-use cluster::client::FragmentStream;
 use cluster::client::reads::{ResolutionMode, SourceResolution};
+use cluster::client::{FragmentStream, IngesterReader};
 use futures::future::{BoxFuture, FutureExt, join, try_join};
 use model::rollup::CutGrid;
 use model::{Day, Failure, FailureKind, Tier, TimeRange, TimestampMs};
@@ -37,7 +38,7 @@ use promql::op::{OpError, OperatorRuntime};
 use promql::tile::SamplesView;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::client::{ArchiveClient, RESTORING, stored};
+use super::client::{ArchiveClient, stored};
 use super::cover::{Cover, Demand, Spread};
 use super::local_run::{
     self, ArchivedSource, LocalRuntime, OpenSource, prefetch, read_ahead, wanted_series,
@@ -135,10 +136,10 @@ pub(super) async fn compute(
             computed => return computed,
         }
     }
-    let stream = client.partitions.run(stored(&fragment, fragment.needs())).await?;
+    let stream = client.run_unchecked(stored(&fragment, fragment.needs())).await?;
     // Nothing fails this check. It notes which days have left by now, and so have to be in the archive.
     let stream = client.completeness.check(stream, TimestampMs::MAX);
-    let samples = PartitionAnswers::receive(stream, &client.partition_ids(), &*rt).await?;
+    let samples = PartitionAnswers::receive(stream, &client.partitions(), &*rt).await?;
     let sent = Sent::new(samples, None, client.completeness.whole_days_since_ms())?;
     join_with_archive(client, fragment, sent, rt, place).await
 }
@@ -151,10 +152,10 @@ async fn ask_for_rollups(
     since_ms: TimestampMs,
     rt: &Arc<LocalRuntime>,
 ) -> Result<Sent, Failure> {
-    let (partitions, needs) = (client.partition_ids(), fragment.needs());
+    let (partitions, needs) = (client.partitions(), fragment.needs());
     let latecomers = async {
         let range = TimeRange::new(needs.start_ms, needs.end_ms.min(since_ms - 1));
-        let stream = client.partitions.run(stored(fragment, range)).await?;
+        let stream = client.run_unchecked(stored(fragment, range)).await?;
         let answers = PartitionAnswers::receive(stream, &partitions, &**rt).await?;
         // Hardly any series has latecomers, and all of them are in the other answer.
         Ok(answers.without_idle_series())
@@ -163,7 +164,7 @@ async fn ask_for_rollups(
         if needs.end_ms < since_ms {
             return Ok(PartitionAnswers::default());
         }
-        let stream = client.partitions.run(rolled_up(fragment, cuts, since_ms)).await?;
+        let stream = client.run_unchecked(rolled_up(fragment, cuts, since_ms)).await?;
         let stream = client.completeness.check(stream, since_ms);
         PartitionAnswers::receive(stream, &partitions, &**rt).await
     };
@@ -284,7 +285,9 @@ pub(super) async fn annotations(
 }
 
 fn restore_warning(archive: &ArchiveSnapshot) -> Option<Annotation> {
-    archive.is_restoring().then(|| Annotation::new(Level::Warning, RESTORING))
+    archive
+        .is_restoring()
+        .then(|| Annotation::new(Level::Warning, IncompleteReason::Restoring.warning()))
 }
 
 /// Tells whoever wants to know what is read for `fragment`.

@@ -55,7 +55,7 @@ impl Fixture {
     fn new(config: Config) -> Self {
         let ingesters = Arc::new(MemoryIngesters::new(2, Vec::<Series>::new()));
         let context = Context::new(Arc::new(ManualClock::new(T0 * 1000)));
-        let client: Arc<dyn IngesterClient> = Arc::<MemoryIngesters>::clone(&ingesters);
+        let client: Arc<dyn IngesterReader> = Arc::<MemoryIngesters>::clone(&ingesters);
         let features = "promql-experimental-functions,promql-extended-range-selectors";
         let config = Config { features: vec![features.to_owned()], ..config };
         let querier = Querier::new(config, &context, client, None).unwrap();

@@ -146,7 +146,7 @@ impl QueryEngine {
     pub(crate) fn watch_restore(
         &self,
         start_ms: TimestampMs,
-    ) -> impl FnOnce() -> Option<&'static str> + Send {
+    ) -> impl FnOnce() -> Option<IncompleteReason> + Send {
         self.shared.cache.origin().watch_restore(start_ms)
     }
 
@@ -157,9 +157,9 @@ impl QueryEngine {
         limiter: Arc<QueryLimiter>,
     ) -> Result<ResultRows, Failure> {
         let fragment = selection.fragment(StoredPart::Newest);
-        let restore_warning = self.watch_restore(selection.range.start_ms);
+        let incomplete = self.watch_restore(selection.range.start_ms);
         let rows = self.run_stored(fragment, &selection.tenants, limiter).await?;
-        check_restored(restore_warning())?;
+        check_restored(incomplete())?;
         Ok(rows)
     }
 
@@ -206,9 +206,9 @@ impl QueryEngine {
             self.enter_archive_from(selection.range.start_ms, limiter).await?;
             let client = self.shared.cache.client();
             let asked = parts.iter().map(|part| client.series(part.request()));
-            let restore_warning = self.watch_restore(selection.range.start_ms);
+            let incomplete = self.watch_restore(selection.range.start_ms);
             let answers = try_join_all(asked).await?;
-            check_restored(restore_warning())?;
+            check_restored(incomplete())?;
             for (part, series) in parts.iter_mut().zip(answers) {
                 part.series = stored.len()..stored.len() + series.len();
                 stored.extend(series);
@@ -235,18 +235,18 @@ impl QueryEngine {
 }
 
 /// Remote read and federation have no warnings, so they fail instead. A copy is exempt, since exports read from it.
-fn check_restored(warning: Option<&str>) -> Result<(), Failure> {
-    let warning = warning.filter(|it| *it != IncompleteReason::OutdatedCopy.warning());
-    let Some(warning) = warning else { return Ok(()) };
-    if warning == IncompleteReason::ArchiveUnreached.warning() {
-        return Err(Failure::new(
-            FailureKind::Unavailable,
-            "err-varve-archive-away",
-            warning.to_owned(),
-        ));
-    }
-    let text = format!("{warning}; retry when it is complete");
-    Err(Failure::new(FailureKind::Unavailable, "err-varve-restore-in-progress", text))
+fn check_restored(reason: Option<IncompleteReason>) -> Result<(), Failure> {
+    let (id, text) = match reason {
+        None | Some(IncompleteReason::OutdatedCopy) => return Ok(()),
+        Some(reason @ IncompleteReason::ArchiveUnreached) => {
+            ("err-varve-archive-away", reason.warning().to_owned())
+        }
+        Some(reason @ IncompleteReason::Restoring) => (
+            "err-varve-restore-in-progress",
+            format!("{}; retry when it is complete", reason.warning()),
+        ),
+    };
+    Err(Failure::new(FailureKind::Unavailable, id, text))
 }
 
 /// The series that the reader sees, in the order in which it sees them.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::IngesterClient;
+use cluster::client::IngesterReader;
 use cluster::client::reads::Omissions;
 use model::{Tenants, TimestampMs};
 use promql::grid::Grid;
@@ -52,7 +52,7 @@ pub(crate) struct QueryRequest {
     /// Whether the result cache may be used.
     pub(crate) uses_cache: bool,
     /// Replaces the engine's own client, and bypasses the cache.
-    pub(crate) client: Option<Arc<dyn IngesterClient>>,
+    pub(crate) client: Option<Arc<dyn IngesterReader>>,
     /// Lets partitions be missing, and records them. Unlike `client`, it does not bypass the cache.
     pub(crate) omissions: Option<Arc<Omissions>>,
     /// Which sources are read, and how.

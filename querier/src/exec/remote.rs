@@ -137,14 +137,14 @@ impl OpenFragment {
         limiter: Arc<QueryLimiter>,
         metrics: Arc<QuerierMetrics>,
     ) -> std::result::Result<Self, Failure> {
-        let routes = cache.routes().current();
-        let sources = routes.partitions.iter().map(|partition| Source::new(partition.id.into()));
-        let sources = sources.collect();
+        let partitions = cache.client().partitions().into_iter();
+        let sources = partitions.map(|id| Source::new(id.into())).collect();
         let stream = cache.run(fragment, &limiter).await?;
         let report = limiter.recorder().map(|_| ExecutionPlanMetricsSet::new());
         let mut open =
             Self { stream, sources, tenant, origin: None, current: 0, limiter, metrics, report };
-        while open.sources.iter().any(|source| source.roster.is_none()) {
+        // Without partitions, the archive is the only source.
+        while open.sources.is_empty() || open.sources.iter().any(|source| source.roster.is_none()) {
             open.receive().await?;
         }
         Ok(open)

@@ -5,7 +5,7 @@
 
 mod store;
 
-use cluster::IngesterClient;
+use cluster::client::IngesterReader;
 use cluster::client::node::{IndexAnswer, IndexQuery, IndexQueryKind};
 use cluster::client::{Exemplar, FamilyMetadata, SeriesExemplars};
 use futures::future::try_join_all;
@@ -22,7 +22,7 @@ use store::{ChargedList, LabeledStore, Store, list_local};
 /// The lists of this cluster, and of the sources in `view`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GlobalIndex<'a> {
-    pub(crate) client: &'a dyn IngesterClient,
+    pub(crate) client: &'a dyn IngesterReader,
     pub(crate) view: Option<&'a SourceView>,
     /// Charged until the lists are merged. The caller charges the result.
     pub(crate) account: &'a Account,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, HeaderValue};
-use cluster::IngesterClient;
+use cluster::client::IngesterReader;
 use cluster::client::reads::{
     Consistency, ConsistencyError, Omissions, ReadOptions, SourceResolution,
 };
@@ -45,7 +45,7 @@ pub(super) struct ConsistencyHeader {
 #[derive(Debug)]
 pub(super) struct ReadSettings {
     /// A client with the request's options; `None` when it has none.
-    pub(super) client: Option<Arc<dyn IngesterClient>>,
+    pub(super) client: Option<Arc<dyn IngesterReader>>,
     /// Whether the newest samples may be missing.
     is_stale: bool,
     /// Whether a complete answer is the same as without options.
@@ -134,7 +134,7 @@ impl ReadSettings {
     }
 
     /// Whom to ask.
-    pub(super) fn client<'a>(&'a self, api: &'a QueryApi) -> &'a dyn IngesterClient {
+    pub(super) fn client<'a>(&'a self, api: &'a QueryApi) -> &'a dyn IngesterReader {
         self.client.as_deref().unwrap_or(&*api.client)
     }
 

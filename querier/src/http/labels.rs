@@ -5,6 +5,7 @@
 use std::convert::identity;
 use std::sync::Arc;
 
+use ::archive::incomplete::IncompleteReason;
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
@@ -87,10 +88,11 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> 
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
-        let restore_warning = api.engine.watch_restore(query.series.range.start_ms);
+        let incomplete = api.engine.watch_restore(query.series.range.start_ms);
         let mut series = api.gather_list(reads.index(tenants).series(&query.series)).await?;
         limiter.reserve(series.iter().map(labels_bytes).sum())?;
-        let warnings = [truncate(&mut series, query.limit), restore_warning().as_slice()].concat();
+        let incomplete = incomplete().map(IncompleteReason::warning);
+        let warnings = [truncate(&mut series, query.limit), incomplete.as_slice()].concat();
         let encode =
             |out: &mut Vec<u8>| reads.put_body(out, &warnings, |out| put_series(out, &series));
         api.encode_list(&limiter, series_json_bytes(&series), encode)
@@ -114,9 +116,9 @@ async fn list_names(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
-        let restore_warning = api.engine.watch_restore(query.series.range.start_ms);
+        let incomplete = api.engine.watch_restore(query.series.range.start_ms);
         let names = api.gather_list(reads.index(tenants).label_names(&query.series)).await?;
-        list(api, names, query.limit, &reads, restore_warning(), &limiter)
+        list(api, names, query.limit, &reads, incomplete(), &limiter)
     });
     answer.await
 }
@@ -140,10 +142,10 @@ async fn list_values(api: &QueryApi, name: &str, request: Request) -> Result<Bod
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
-        let restore_warning = api.engine.watch_restore(query.series.range.start_ms);
+        let incomplete = api.engine.watch_restore(query.series.range.start_ms);
         let values =
             api.gather_list(reads.index(tenants).label_values(&name, &query.series)).await?;
-        list(api, values, query.limit, &reads, restore_warning(), &limiter)
+        list(api, values, query.limit, &reads, incomplete(), &limiter)
     });
     answer.await
 }
@@ -153,11 +155,12 @@ fn list(
     mut texts: Vec<String>,
     limit: usize,
     reads: &ListReads<'_>,
-    restore_warning: Option<&str>,
+    incomplete: Option<IncompleteReason>,
     limiter: &QueryLimiter,
 ) -> Result<Body, Failure> {
     limiter.reserve(texts.iter().map(String::as_str).map(text_bytes).sum())?;
-    let warnings = [truncate(&mut texts, limit), restore_warning.as_slice()].concat();
+    let incomplete = incomplete.map(IncompleteReason::warning);
+    let warnings = [truncate(&mut texts, limit), incomplete.as_slice()].concat();
     let bytes = texts.iter().map(|text| text.len() + r#""","#.len()).sum();
     api.encode_list(limiter, bytes, |out| {
         reads.put_body(out, &warnings, |out| put_texts(out, &texts));

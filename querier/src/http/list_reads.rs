@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster::IngesterClient;
+use cluster::client::IngesterReader;
 use model::Tenants;
 use promql::account::Account;
 
@@ -17,7 +17,7 @@ use crate::tenant_federation::FederatedIndex;
 /// The reads of one admitted request.
 pub(super) struct ListReads<'a> {
     settings: &'a ReadSettings,
-    client: &'a dyn IngesterClient,
+    client: &'a dyn IngesterReader,
     view: Option<Arc<SourceView>>,
     account: Account,
 }

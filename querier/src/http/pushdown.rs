@@ -81,13 +81,13 @@ async fn list(api: &QueryApi, request: Request) -> Result<Vec<Bytes>, Failure> {
         if is_archived {
             api.engine.enter_archive_from(start_ms, &limiter).await?;
         }
-        let restore_warning = api.engine.watch_restore(start_ms);
+        let incomplete = api.engine.watch_restore(start_ms);
         let (view, account) = (api.engine.served_view(options), limiter.account());
         let index = GlobalIndex { client: &*api.client, view: view.as_deref(), account: &account };
         let list = api.gather_list(Box::pin(index.list(query))).await?;
         let texts = list.texts.iter().map(|text| size_of::<String>() + text.len());
         limiter.reserve(list.series.iter().map(labels_bytes).chain(texts).sum())?;
-        let warning = restore_warning().filter(|_| is_archived).map(str::to_owned);
+        let warning = incomplete().filter(|_| is_archived).map(|it| it.warning().to_owned());
         let mut frames = vec![];
         encode_index_response(&by, list, warning.into_iter().collect(), |frame| {
             frames.push(limiter.charge_answer(frame)?);

@@ -26,8 +26,8 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, header};
 use chassis::Context;
-use cluster::IngesterClient;
 use cluster::client::FamilyMetadata;
+use cluster::client::IngesterReader;
 use expect_test::{Expect, expect};
 use model::clock::ManualClock;
 use tower::util::ServiceExt;
@@ -53,7 +53,7 @@ impl Fixture {
     fn with_config(ingesters: MemoryIngesters, config: Config) -> Self {
         let ingesters = Arc::new(ingesters);
         let context = Context::new(Arc::new(ManualClock::new((T0 + 60) * 1000)));
-        let client: Arc<dyn IngesterClient> = Arc::<MemoryIngesters>::clone(&ingesters);
+        let client: Arc<dyn IngesterReader> = Arc::<MemoryIngesters>::clone(&ingesters);
         let querier = Querier::new(config, &context, client, None).unwrap();
         Self { querier, ingesters, context }
     }

@@ -162,8 +162,7 @@ impl ClusterResponse {
 #[async_trait]
 impl FragmentReader for LocalReader<'_> {
     async fn run(&self, fragment: Fragment) -> Result<FragmentStream, Failure> {
-        let routes = self.cache.routes().current();
-        let pending = routes.partitions.iter().map(|route| route.id.into()).collect();
+        let pending = self.cache.client().partitions().into_iter().map(SourceId::from).collect();
         Ok(checked(self.cache.run(fragment, self.limiter).await?, pending))
     }
 }

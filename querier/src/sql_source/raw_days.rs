@@ -1,7 +1,7 @@
 //! Which archived days of a selection still have raw samples. On other days, a read would return the first and the last sample
 //! of each rollup, so counts and averages would be wrong.
 
-use cluster::IngesterClient;
+use cluster::client::IngesterReader;
 use cluster::client::SeriesRequest;
 use model::{Day, Failure, Matcher, Tier, TimeRange, TimestampMs};
 use sql::source::ALL_TIME;

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use axum::body::Body;
 use axum::extract::Request;
 use chassis::Context;
-use cluster::IngesterClient;
+use cluster::client::IngesterReader;
 use cluster::client::{Exemplar, FamilyMetadata, SeriesExemplars};
 use model::clock::ManualClock;
 use model::tenant::{ORIGINAL_TENANT_LABEL, TENANT_LABEL};
@@ -92,7 +92,7 @@ impl Sides {
         exemplars.sort_by(|a, b| a.labels.cmp(&b.labels));
         let all = MemoryIngesters::new(1, series.into_iter().flatten());
         let all = all.with_exemplars(exemplars).with_metadata(TENANTS.map(metadata).concat());
-        let client: Arc<dyn IngesterClient> = Arc::<TenantIngesters>::clone(&ingesters);
+        let client: Arc<dyn IngesterReader> = Arc::<TenantIngesters>::clone(&ingesters);
         Self { federated: querier(client, true), labeled: querier(Arc::new(all), false), ingesters }
     }
 
@@ -110,7 +110,7 @@ impl Sides {
     }
 }
 
-pub(crate) fn querier(client: Arc<dyn IngesterClient>, tenancy_enabled: bool) -> Querier {
+pub(crate) fn querier(client: Arc<dyn IngesterReader>, tenancy_enabled: bool) -> Querier {
     let context = Context::new(Arc::new(ManualClock::new((T0 + 300) * 1000)));
     let features = "promql-experimental-functions,promql-extended-range-selectors";
     let config =

@@ -3,13 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use cluster::client::{
-    CachedSteps, Cardinality, FamilyMetadata, FragmentStream, LabelCardinalityRequest,
-    SelectedCardinality, SeriesExemplars, SeriesRequest,
+    CachedSteps, Cardinality, FamilyMetadata, FragmentStream, IngesterReader,
+    LabelCardinalityRequest, SelectedCardinality, SeriesExemplars, SeriesRequest,
 };
-use cluster::{AppendAck, Destination, IngesterClient, RoutingTableWatch};
-use model::{Failure, Labels, Matcher, TenantId, Tenants, TimeRange};
+use model::{Failure, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange};
 use parking_lot::Mutex;
 use promql::fragment::Fragment;
 
@@ -43,13 +41,9 @@ impl TenantIngesters {
 }
 
 #[async_trait]
-impl IngesterClient for TenantIngesters {
-    fn routes(&self) -> RoutingTableWatch {
-        self.ingesters.values().next().expect("there is a tenant").routes()
-    }
-
-    async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, Failure> {
-        self.ingesters.values().next().expect("there is a tenant").append(to, frame).await
+impl IngesterReader for TenantIngesters {
+    fn partitions(&self) -> Vec<PartitionId> {
+        self.ingesters.values().next().expect("there is a tenant").partitions()
     }
 
     async fn run(&self, fragment: Fragment) -> Result<FragmentStream, Failure> {

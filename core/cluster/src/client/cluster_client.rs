@@ -30,7 +30,7 @@ use super::records::RecordsClient;
 use super::router::PartitionRouter;
 use super::{
     AppendAck, CachedSteps, Cardinality, CardinalityMerger, Count, Destination, FamilyMetadata,
-    FanIn, FragmentMessage, FragmentStream, IngesterClient, LabelCardinality,
+    FanIn, FragmentMessage, FragmentStream, IngesterClient, IngesterReader, LabelCardinality,
     LabelCardinalityMerger, LabelCardinalityQuery, LabelCardinalityRequest, PartialCardinality,
     SelectedCardinality, SeriesExemplars, SeriesRequest,
 };
@@ -255,17 +255,6 @@ impl IngesterClient for ClusterClient {
         self.routes.clone()
     }
 
-    fn reading(&self, options: ReadOptions) -> Option<Arc<dyn IngesterClient>> {
-        match &self.cluster {
-            Cluster::One(_) => None,
-            Cluster::Many(_) => Some(Arc::new(Self { options, ..self.clone() })),
-        }
-    }
-
-    fn set_fan_in(&self, fan_in: Arc<dyn FanIn>) {
-        self.fan_in.get_or_init(|| fan_in);
-    }
-
     async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, Failure> {
         let outcome = self.append_all(vec![(to, frame)]).await.pop();
         outcome.expect("there is one outcome per frame")
@@ -281,6 +270,24 @@ impl IngesterClient for ClusterClient {
             Cluster::Many(router) => Box::pin(self.append_to_leaders(router, frames)).await,
         };
         outcomes.into_iter().map(|outcome| outcome.map_err(NodeError::into_failure)).collect()
+    }
+}
+
+#[async_trait]
+impl IngesterReader for ClusterClient {
+    fn partitions(&self) -> Vec<PartitionId> {
+        self.scope(&self.routes.current()).partitions
+    }
+
+    fn reading(&self, options: ReadOptions) -> Option<Arc<dyn IngesterReader>> {
+        match &self.cluster {
+            Cluster::One(_) => None,
+            Cluster::Many(_) => Some(Arc::new(Self { options, ..self.clone() })),
+        }
+    }
+
+    fn set_fan_in(&self, fan_in: Arc<dyn FanIn>) {
+        self.fan_in.get_or_init(|| fan_in);
     }
 
     async fn run(&self, fragment: Fragment) -> Result<FragmentStream, Failure> {

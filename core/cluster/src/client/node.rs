@@ -40,7 +40,7 @@ pub trait IngesterNode: fmt::Debug + Send + Sync + 'static {
         join_all(frames.into_iter().map(|(to, frame)| self.append(to, frame))).await
     }
 
-    /// As [`super::IngesterClient::run_since`], for some partitions. All of them answer, or none. `known` is
+    /// As [`super::IngesterReader::run_since`], for some partitions. All of them answer, or none. `known` is
     /// `None` for a caller that keeps nothing.
     ///
     /// # Errors

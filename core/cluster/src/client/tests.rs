@@ -112,7 +112,7 @@ impl Cluster {
     }
 
     /// What the client hears of a fragment, partition by partition.
-    async fn hear(&self, client: &dyn IngesterClient) -> Result<String, Failure> {
+    async fn hear(&self, client: &dyn IngesterReader) -> Result<String, Failure> {
         Self::gather(client.run(fragment()).await?).await
     }
 
@@ -260,6 +260,10 @@ async fn who_keeps_answers_hears_of_each_node_what_is_new() {
     };
     let expected = (0..PARTITIONS).map(of).collect::<BTreeMap<_, _>>();
     assert_eq!(Cluster::gather(stream).await.unwrap(), format!("{expected:?}"));
+    let states = cluster.client.partition_states(&fragment, None).await.unwrap();
+    let mut sources: Vec<_> = states.iter().filter_map(|state| state.source.partition()).collect();
+    sources.sort_unstable();
+    assert_eq!(sources, cluster.client.partitions());
     cluster.stop().await;
 }
 

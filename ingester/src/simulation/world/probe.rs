@@ -176,7 +176,7 @@ async fn append(client: Arc<dyn IngesterClient>, mut frames: Vec<(PartitionId, B
     }
 }
 
-async fn read(client: Arc<dyn IngesterClient>) -> Vec<String> {
+async fn read(client: Arc<dyn cluster::client::IngesterReader>) -> Vec<String> {
     let (tenant, matcher_sets) = (TenantId::anonymous(), Vec::new());
     let request = SeriesRequest { tenant, matcher_sets, range: TimeRange::ALL, limit: 0 };
     loop {

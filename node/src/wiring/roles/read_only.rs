@@ -67,12 +67,7 @@ pub(super) async fn start(
     archive.clear_cache_after_purges(&context);
     info!(archive = %store, "serving queries from the archive, read-only");
     retention.read_from(store);
-    let querier = Querier::new(
-        settings.querier,
-        &context,
-        archive.without_ingesters(),
-        Some(archive.clone()),
-    )?;
+    let querier = Querier::without_ingesters(settings.querier, &context, archive.clone())?;
     // It belongs to no cluster, but has to recognize its own requests.
     let (id, discovery) = (Uuid::new_v4().to_string(), Discovery::new(&context));
     let sources = query_sources::connect(

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use ::archive::select::TierPreview;
+use cluster::client::IngesterReader;
 use model::{Failure, Matcher, SeriesKey, TenantId, Tier, TimeRange};
 use promql::account::Account;
 use promql::ast::Span;
@@ -59,8 +60,8 @@ impl ArchiveClient {
             let fragment =
                 Fragment { account: account.clone(), ..counting(tenant, selector, range) };
             let (messages, rt) =
-                (self.partitions.run(fragment).await?, LocalRuntime::new(account.clone()));
-            let answers = PartitionAnswers::receive(messages, &self.partition_ids(), &rt).await?;
+                (self.run_unchecked(fragment).await?, LocalRuntime::new(account.clone()));
+            let answers = PartitionAnswers::receive(messages, &self.partitions(), &rt).await?;
             counts.ingester_samples += add_series(&answers, &mut series)?;
             keys.reserve((series.len() - counts.ingester_series) * 2 * size_of::<SeriesKey>())?;
             counts.ingester_series = series.len();

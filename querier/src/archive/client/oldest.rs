@@ -10,7 +10,7 @@ use promql::account::Account;
 use promql::fragment::{SeriesPage, StoredPart};
 use promql::tile::SamplesView;
 
-use super::{ArchiveClient, LocalRuntime, PartitionAnswers, StoredSelection};
+use super::{ArchiveClient, LocalRuntime, PartitionAnswers, StoredSelection, or_empty};
 
 /// The precision of a partition's index.
 const WINDOW_MS: i64 = 2 * 3_600_000;
@@ -60,7 +60,8 @@ impl ArchiveClient {
         let range = TimeRange::new(TimestampMs::MIN, window_range(window).end_ms);
         let request =
             SeriesRequest { tenant: tenant.clone(), matcher_sets: vec![], range, limit: 1 };
-        Ok(self.partitions.label_values(METRIC_NAME, request).await?.pop())
+        let names = self.ingesters.as_ref().map(|it| it.label_values(METRIC_NAME, request));
+        Ok(or_empty(names).await?.pop())
     }
 
     /// The first sample that one series of `metric` has in `window`.
@@ -73,12 +74,13 @@ impl ArchiveClient {
         let range = window_range(window);
         let matcher_sets = vec![vec![Matcher::equal(METRIC_NAME, metric)]];
         let request = SeriesRequest { tenant: tenant.clone(), matcher_sets, range, limit: 1 };
-        let Some(series) = self.partitions.series(request).await?.pop() else { return Ok(None) };
+        let series = self.ingesters.as_ref().map(|it| it.series(request));
+        let Some(series) = or_empty(series).await?.pop() else { return Ok(None) };
         let matchers = series.iter().map(|(name, value)| Matcher::equal(name, value)).collect();
         let selection = StoredSelection { tenants: tenant.clone().into(), matchers, range };
         // The matchers also select series with further labels, but this one is the first.
         let page = StoredPart::Page(SeriesPage { after: None, until: Some(series) });
-        let messages = self.partitions.run(selection.fragment(page)).await?;
+        let messages = self.run_unchecked(selection.fragment(page)).await?;
         let rt = LocalRuntime::new(Account::nobody());
         let answers = PartitionAnswers::receive(messages, &[], &rt).await?;
         let Some((_, tile)) = answers.tiles.first() else { return Ok(None) };

@@ -22,7 +22,10 @@ use std::sync::Arc;
 use ::archive::select::ArchiveVersion;
 use cluster::FragmentMessage;
 use cluster::client::reads::{Omissions, ReadOptions};
-use cluster::client::{CachedSteps, FragmentStream, PartitionVersion, ResumePoint, SourceId};
+use cluster::client::{
+    CachedSteps, FragmentStream, IngesterReader, PartitionState, PartitionVersion, ResumePoint,
+    SourceId,
+};
 use futures::future::try_join;
 use futures::stream::StreamExt;
 use model::{Failure, TimeRange, TimestampMs};
@@ -31,14 +34,14 @@ use promql::fragment::Fragment;
 
 use super::super::partition_answers::PartitionAnswers;
 use super::super::tiers;
-use super::{ArchiveClient, probe};
+use super::{ArchiveClient, or_empty};
 
 /// Takes the place of the archive's version where sources have one number each: its own is in [`ArchiveBasis`].
 const ARCHIVE_VERSION: PartitionVersion = PartitionVersion { incarnation: 0, applied: 0 };
 
 /// An answer that can be continued later.
 pub(crate) struct ResumableAnswer {
-    /// As [`cluster::IngesterClient::run_since`] sends them.
+    /// As [`IngesterReader::run_since`] sends them.
     pub(crate) messages: FragmentStream,
     /// What it rests on beside the versions of partitions; `None` if these have computed it alone. With it, series still
     /// have their names, see [`crate::archive::without_names`].
@@ -67,24 +70,24 @@ impl ArchiveClient {
     pub(crate) fn omitting(&self, omissions: &Arc<Omissions>) -> Self {
         let options =
             ReadOptions { omissions: Some(Arc::clone(omissions)), ..ReadOptions::default() };
-        let partitions = self.partitions.reading(options);
-        Self {
-            partitions: partitions.unwrap_or_else(|| Arc::clone(&self.partitions)),
-            ..self.clone()
-        }
+        self.with_options(options).unwrap_or_else(|| self.clone())
     }
 
-    /// As [`cluster::IngesterClient::run_since`], also of what the archive has a part in. `earlier` came with the answer
+    /// As [`IngesterReader::run_since`], also of what the archive has a part in. `earlier` came with the answer
     /// that the caller has.
     ///
     /// # Errors
-    /// As [`cluster::IngesterClient::run`].
+    /// As [`IngesterReader::run`].
     pub(crate) async fn resume(
         &self,
         fragment: Fragment,
         known: Vec<CachedSteps>,
         earlier: Option<&ArchiveBasis>,
     ) -> Result<ResumableAnswer, Failure> {
+        if self.ingesters.is_none() {
+            // Not cached, because no partition reports that days have joined the archive.
+            return Ok(ResumableAnswer { messages: self.run(fragment).await?, basis: None });
+        }
         if self.needs_archive(&fragment) {
             // Boxed, so that other fragments do not take the memory of all that this may need.
             return Box::pin(self.resume_over_both(fragment, known, earlier)).await;
@@ -101,7 +104,7 @@ impl ArchiveClient {
         known: Vec<CachedSteps>,
         earlier: Option<&ArchiveBasis>,
     ) -> Result<ResumableAnswer, Failure> {
-        let states = self.partition_states(&fragment, known);
+        let states = self.standing(&fragment, known);
         let (partitions, archive) =
             try_join(states, self.snapshot(&fragment.tenant, fragment.needs())).await?;
         let complete = self.complete();
@@ -123,26 +126,24 @@ impl ArchiveClient {
         Ok(ResumableAnswer { messages, basis: Some(basis) })
     }
 
-    async fn partition_states(
+    async fn standing(
         &self,
         fragment: &Fragment,
         known: Vec<CachedSteps>,
     ) -> Result<PartitionStates, Failure> {
-        let mut messages = self.partitions.run_since(probe(fragment), known).await?;
+        let states = self.ingesters.as_ref().map(|it| it.partition_states(fragment, Some(known)));
         let (mut versions, mut standing) = (vec![(SourceId::Archive, ARCHIVE_VERSION)], usize::MAX);
-        while let Some(message) = messages.next().await {
-            if let FragmentMessage::Roster { source, complete, resume_point, .. } = message? {
-                self.completeness.observe(complete.start_ms, TimestampMs::MAX);
-                standing = standing.min(resume_point.as_ref().map_or(0, |it| it.skipped));
-                versions.extend(resume_point.map(|it| (source, it.version)));
-            }
+        for PartitionState { source, complete, resume_point } in or_empty(states).await? {
+            self.completeness.observe(complete.start_ms, TimestampMs::MAX);
+            standing = standing.min(resume_point.as_ref().map_or(0, |it| it.skipped));
+            versions.extend(resume_point.map(|it| (source, it.version)));
         }
         Ok(PartitionStates { versions, standing })
     }
 }
 
 /// Has the archive's part of `messages` say what is said of all steps, also of those that the caller has.
-fn annotated(messages: FragmentStream, of_all: Vec<Annotation>) -> FragmentStream {
+pub(super) fn annotated(messages: FragmentStream, of_all: Vec<Annotation>) -> FragmentStream {
     if of_all.is_empty() {
         return messages;
     }

@@ -87,7 +87,7 @@ impl World {
         let archive = FilledArchive::new(Arc::<ManualClock>::clone(&clock));
         let ingesters = Arc::new(MemoryIngesters::new(partitions, Vec::<Series>::new()));
         let context = Context::new(Arc::<ManualClock>::clone(&clock));
-        let client: Arc<dyn IngesterClient> = Arc::<MemoryIngesters>::clone(&ingesters);
+        let client: Arc<dyn IngesterReader> = Arc::<MemoryIngesters>::clone(&ingesters);
         let features = vec![features(false).to_owned()];
         let config = Config { features, lookback_ms: 2 * HOUR * 1000, ..Config::default() };
         let opened = Archive::default();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use cluster::IngesterClient;
+use cluster::client::IngesterReader;
 use cluster::client::{CountedLabel, LabelCardinalityRequest, SeriesRequest};
 use datafusion::common::runtime::SpawnedTask;
 use futures::stream::{self, BoxStream};
@@ -37,7 +37,7 @@ const SERIES_PER_CHECK: usize = 256;
 
 /// The series that a report covers.
 pub(super) struct SeriesScope {
-    pub(super) client: Arc<dyn IngesterClient>,
+    pub(super) client: Arc<dyn IngesterReader>,
     pub(super) tenant: TenantId,
     pub(super) range: TimeRange,
     pub(super) matchers: Vec<Matcher>,

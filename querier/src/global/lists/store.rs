@@ -1,6 +1,6 @@
 //! The list of one store, with external labels added and replica labels removed.
 
-use cluster::IngesterClient;
+use cluster::client::IngesterReader;
 use cluster::client::SeriesRequest;
 use cluster::client::node::{IndexAnswer, IndexQuery, IndexQueryKind};
 use model::{Failure, Labels};
@@ -17,7 +17,7 @@ const LIMIT_GROWTH: usize = 4;
 
 /// Where a list is read.
 pub(super) enum Store<'a> {
-    Local(&'a dyn IngesterClient),
+    Local(&'a dyn IngesterReader),
     Varve(VarveClient<'a>, ServeOptions),
     Endpoint(&'a Endpoint),
 }
@@ -153,7 +153,7 @@ impl Drop for ChargedList {
 
 /// A list of this cluster, as it is stored.
 pub(super) async fn list_local(
-    client: &dyn IngesterClient,
+    client: &dyn IngesterReader,
     query: IndexQuery,
 ) -> Result<IndexAnswer, Failure> {
     let (IndexQuery { subject, request }, mut answer) = (query, IndexAnswer::default());

@@ -83,7 +83,7 @@ impl Sharded {
         let config =
             Config { features: vec![features(false).to_owned()], shard_rollups: 1, ..config };
         let config = Config { timeout_ms: QUERY_TIMEOUT_MS, ..config };
-        let client: Arc<dyn IngesterClient> = Arc::<MemoryIngesters>::clone(&sides.ingesters);
+        let client: Arc<dyn IngesterReader> = Arc::<MemoryIngesters>::clone(&sides.ingesters);
         let querier = Querier::new(config, &context, client, Some(sides.opened.clone())).unwrap();
         Self { querier, context, servers: vec![] }
     }
