@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chassis::Backoff;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -32,6 +33,7 @@ pub(super) struct CircuitBreaker(Mutex<Option<Tripped>>);
 /// A node that was lost.
 #[derive(Debug)]
 struct Tripped {
+    backoff: Backoff,
     open_for: Duration,
     open_until: Instant,
     /// What was known of the cluster then.
@@ -80,11 +82,14 @@ impl CircuitBreaker {
     /// be asked who leads the last of them before those have been who answer.
     pub(super) fn trip(&self, now: Instant, topology: Arc<Topology>) {
         let mut breaker = self.0.lock();
-        let open_for = match breaker.as_ref() {
-            Some(tripped) if now < tripped.open_until => tripped.open_for,
-            tripped => tripped.map_or(OPEN_MIN, |tripped| (tripped.open_for * 2).min(OPEN_MAX)),
+        let (mut backoff, still_open_for) = match breaker.take() {
+            Some(tripped) => {
+                (tripped.backoff, (now < tripped.open_until).then_some(tripped.open_for))
+            }
+            None => (Backoff::new(OPEN_MIN, OPEN_MAX), None),
         };
-        *breaker = Some(Tripped { open_for, open_until: now + open_for, topology });
+        let open_for = still_open_for.unwrap_or_else(|| backoff.next_delay());
+        *breaker = Some(Tripped { backoff, open_for, open_until: now + open_for, topology });
     }
 
     /// Notes that the node has answered.

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::jitter;
+use chassis::{Backoff, jitter};
 use futures::future::join_all;
 use model::{Failure, FailureKind, PartitionId};
 use tokio::time::Instant;
@@ -26,11 +26,8 @@ use super::reads::Consistency;
 use super::retry::RetryBudget;
 use crate::topology::{Topology, TopologyWatch};
 
-/// The pause before the third call; the second one comes at once, and each further pause is twice as
-/// long.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The longest pause.
-const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// The pauses before the third and later calls; the second one follows at once.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(200));
 
 /// Routes calls to partitions.
 #[derive(Debug)]
@@ -96,7 +93,8 @@ impl PartitionRouter {
         T: Send,
         F: Future<Output = Result<T, NodeError>> + Send,
     {
-        let (give_up, mut pause) = (Instant::now() + self.timeout, Duration::ZERO);
+        let give_up = Instant::now() + self.timeout;
+        let (mut pause, mut backoff) = (Duration::ZERO, BACKOFF);
         let mut routed = Routed { answers: Vec::new(), lacking: partitions, refusal: None };
         for round in 0.. {
             let topology = self.topology.current();
@@ -131,7 +129,7 @@ impl PartitionRouter {
                 () = jitter::sleep(pause) => {}
                 () = self.elected(&routed.lacking, topology) => {}
             }
-            pause = (pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+            pause = backoff.next_delay();
         }
         Ok(routed)
     }

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chassis::Backoff;
 use chassis::grpc::Dialer;
-use chassis::jitter;
 use futures::future::{join_all, ready};
 use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
@@ -26,8 +26,8 @@ const REGISTRIES: usize = 3;
 /// A list is the union of so many, so that one of them may be down or have just restarted.
 const REPLIES_WANTED: usize = 2;
 
-/// The time between registrations starts at the first value, while the cluster may still form, and doubles up to the second.
-const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(20));
+/// The time between registrations is short at first, while the cluster may still form.
+const INTERVALS: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(20));
 
 /// How long a registration is valid.
 const TTL: Duration = Duration::from_secs(60);
@@ -117,11 +117,10 @@ impl RegistryClient {
     }
 
     async fn renew(&self, querier: &QuerierId) {
-        let mut interval = INTERVAL.0;
+        let mut intervals = INTERVALS;
         loop {
             self.register(querier).await;
-            jitter::sleep(interval).await;
-            interval = (interval * 2).min(INTERVAL.1);
+            intervals.sleep().await;
         }
     }
 
