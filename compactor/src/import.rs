@@ -12,7 +12,7 @@ use archive::claims::{Claim, Claimed};
 use archive::hand_over::{FinishedMerge, ImportOutcome, MERGE_TRIES_MAX};
 use archive::imports::{FinishedPiece, ImportCounts, PieceName, incomplete, invalid};
 use archive::merges::{ImportInput, MergePlan};
-use chassis::jitter;
+use chassis::Backoff;
 use model::{Failure, FailureKind, TimestampMs};
 use tracing::{info, warn};
 
@@ -75,7 +75,7 @@ impl ImportQueue<'_> {
     ) -> Result<FinishedMerge, Failure> {
         let archive = &self.merger.archive;
         let work = Path::from_iter(["merges", &plan.number.to_string(), input.tenant.as_str()]);
-        let mut pause = IMPORT_PAUSE;
+        let mut backoff = Backoff::new(IMPORT_PAUSE, PAUSE_MAX);
         loop {
             let claimed = archive.claims.take(&work).await?;
             let ended = archive.merges.finished(plan.number).await;
@@ -90,8 +90,7 @@ impl ImportQueue<'_> {
             if let Some(finished) = finished {
                 return Ok(finished);
             }
-            jitter::sleep(pause).await;
-            pause = (2 * pause).min(PAUSE_MAX);
+            backoff.sleep().await;
         }
     }
 

@@ -8,7 +8,7 @@ use archive::merges::MergePlan;
 use archive::shared_ranges::RANGE_WORK;
 use archive::store::{ArchiveStore, IDLE_PAUSE_MAX};
 use chassis::problems::{ProblemKind, Problems};
-use chassis::{Context, jitter};
+use chassis::{Backoff, Context, jitter};
 use model::{Clock, Day, Failure, FailureKind};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -30,6 +30,9 @@ use crate::workers::Workers;
 
 /// The pause between two looks at the archive when there is nothing to do, or its store is away.
 const PAUSE: Duration = Duration::from_secs(10);
+
+/// The idle pauses after an import or a purge, whose next step may come from another process.
+const SHORT_PAUSES: Backoff = Backoff::new(IMPORT_PAUSE, PAUSE).with_factor(1.25);
 
 /// What a node tells its compactor.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,8 +65,7 @@ pub(crate) struct Looker {
     backlog: Backlog,
     /// The newest merge of an older version that was checked for gaps.
     checked: u64,
-    /// The next idle pause. It is short after an import or a purge, whose next step may come from another process.
-    pause: Duration,
+    idle_pauses: Backoff,
     /// Whether the last look found a merge that had not ended.
     has_open_merge: bool,
     /// As [`Purges::postponed`].
@@ -259,7 +261,7 @@ impl Looker {
             history: History::default(),
             backlog: Backlog::default(),
             checked: 0,
-            pause: PAUSE,
+            idle_pauses: Backoff::new(PAUSE, PAUSE),
             has_open_merge: false,
             postponed: BTreeMap::new(),
         }
@@ -281,7 +283,8 @@ impl Looker {
             }
             self.merger.metrics.waiting.set(i64::from(is_waiting));
             if !matches!(looked, Ok(true)) {
-                let pause = jitter::sleep(if is_waiting { PAUSE } else { self.pause });
+                let idle_pause = self.idle_pauses.next_delay();
+                let pause = jitter::sleep(if is_waiting { PAUSE } else { idle_pause });
                 // A claim that expires and a purge that becomes due change nothing in the store.
                 let is_done = looked.is_ok() && !self.has_open_merge && self.postponed.is_empty();
                 // A long look may have missed a change, although the store is idle again.
@@ -292,7 +295,6 @@ impl Looker {
                     () = queued.notified() => {}
                     () = self.merger.archive.store.pause(pause, longest) => {}
                 }
-                self.pause = (self.pause * 5 / 4).min(PAUSE);
             }
         }
     }
@@ -394,11 +396,11 @@ impl Looker {
                 let Some(finished) = Box::pin(self.purges().take(step)).await? else {
                     return Ok(false);
                 };
-                self.pause = IMPORT_PAUSE;
+                self.idle_pauses = SHORT_PAUSES;
                 finished
             }
             (None, Some(input)) => {
-                self.pause = IMPORT_PAUSE;
+                self.idle_pauses = SHORT_PAUSES;
                 let imports = ImportQueue { merger: &self.merger, history: &self.history };
                 Box::pin(imports.merge(&plan, input)).await?
             }

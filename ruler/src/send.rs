@@ -25,7 +25,7 @@ use alerting::notification::Notification;
 use alerting::payload::{FailureReason, PayloadContext, PayloadError, Rejection, Requests};
 use alerting::template::TemplateSet;
 use chassis::egress::Egress;
-use chassis::{Context, jitter};
+use chassis::{Backoff, Context, jitter};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tracing::warn;
@@ -34,10 +34,9 @@ use self::http::HttpService;
 pub(crate) use self::metrics::SenderMetrics;
 use self::smtp::MailServer;
 
-/// The pause before the second attempt. Each later one is half as long again, as Alertmanager's are.
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
-const PAUSE_GROWTH: f64 = 1.5;
-const PAUSE_MAX: Duration = Duration::from_mins(1);
+/// The pauses between attempts, which grow as Alertmanager's do.
+const BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(500), Duration::from_mins(1)).with_factor(1.5);
 
 /// How long an attempt may take, unless the integration has a `timeout`. It doubles whenever it expires: otherwise a service
 /// that needs longer would receive copies indefinitely.
@@ -212,7 +211,7 @@ impl Sender {
         let own = target.integration.timeout();
         let mut timeout =
             own.map_or(ATTEMPT_TIMEOUT, |own| Duration::from_millis(own.ms.unsigned_abs()));
-        let (mut kept, mut pause, mut attempts) = (kept.clone(), FIRST_PAUSE, 0);
+        let (mut kept, mut backoff, mut attempts) = (kept.clone(), BACKOFF, 0);
         loop {
             attempts += 1;
             let end = deadline.min(Instant::now() + timeout);
@@ -225,7 +224,8 @@ impl Sender {
                 kept.clear();
                 continue;
             }
-            let next = jitter::spread(pause).max(failure.retry_after.unwrap_or_default());
+            let pause = jitter::spread(backoff.next_delay());
+            let next = pause.max(failure.retry_after.unwrap_or_default());
             if !failure.is_retryable || Instant::now() + next + ATTEMPT_TIME_MIN >= deadline {
                 target.postpone(&notification.group_key, &failure);
                 return Err((attempts, failure));
@@ -239,7 +239,6 @@ impl Sender {
                 warn!(%receiver, %integration, error = %text, "notification attempt failed; retrying");
             }
             sleep(next).await;
-            pause = pause.mul_f64(PAUSE_GROWTH).min(PAUSE_MAX);
         }
     }
 

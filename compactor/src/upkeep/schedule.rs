@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use archive::{MOVED, Path};
-use chassis::jitter;
 use chassis::problems::{ProblemKind, Problems};
+use chassis::{Backoff, jitter};
 use model::{Day, Failure};
 use tracing::{debug, info, warn};
 
@@ -19,9 +19,8 @@ use crate::role::Config;
 /// Between two checks whether an hour has passed.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// After the first failure. It doubles with each further one, up to [`RETRY_PAUSE_MAX`].
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
+/// The pauses after failures.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(600));
 
 /// Runs the clean-ups of one compactor.
 #[derive(Debug)]
@@ -68,7 +67,7 @@ impl Schedule {
     }
 
     async fn repeat(&mut self) {
-        let mut retry_pause = RETRY_PAUSE;
+        let mut backoff = BACKOFF;
         loop {
             let hour = self.archive.clock.now_ms().div_euclid(HOUR_MS);
             if self.done_hour == Some(hour) {
@@ -77,15 +76,15 @@ impl Schedule {
             }
             if let Err(failure) = self.clean_up_in(hour).await {
                 self.note_failure(&failure).await;
-                jitter::sleep(retry_pause).await;
-                retry_pause = (2 * retry_pause).min(RETRY_PAUSE_MAX);
+                backoff.sleep().await;
                 continue;
             }
             if std::mem::take(&mut self.failures) > 1 {
                 info!("deletion of expired data from the archive resumed");
             }
             self.problems.set(ProblemKind::RetentionStuck, None);
-            (self.done_hour, retry_pause) = (Some(hour), RETRY_PAUSE);
+            self.done_hour = Some(hour);
+            backoff.reset();
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chassis::jitter;
+use chassis::{Backoff, jitter};
 use model::Clock;
 use model::forwarded::ForwardedValue;
 use tokio::time::Instant;
@@ -17,7 +17,7 @@ use crate::families::{FamilyMap, KnownFamilies};
 use crate::message::{SentSample, encode, encode_families};
 use crate::metrics::{Counts, DropReason, Kind, StorageMetrics};
 use crate::request::{Outcome, Requests};
-use crate::settings::{MessageVersion, QueueSettings, RemoteStorageSettings};
+use crate::settings::{MessageVersion, RemoteStorageSettings};
 use crate::sizing::Throughput;
 use crate::trouble::Trouble;
 
@@ -47,19 +47,12 @@ pub(crate) struct Sender {
     pub(crate) knows_v1_only: AtomicBool,
 }
 
-/// Pauses between tries, each longer than the one before.
-#[derive(Debug)]
-struct Backoff {
-    next: Duration,
-    min: Duration,
-    max: Duration,
-}
-
 impl Sender {
     /// Sends samples of one tenant, and again until the server has taken or refused them. `Break` if the storage is stopped
     /// before.
     pub(crate) async fn deliver(&self, mut batch: Vec<QueuedSample>) -> ControlFlow<()> {
-        let (mut backoff, mut attempt) = (Backoff::new(&self.settings.queue), 0);
+        let queue = &self.settings.queue;
+        let (mut next_pause, mut attempt) = (pauses(queue.backoff_min, queue.backoff_max), 0);
         while !self.stop.is_cancelled() {
             let version = self.version();
             self.leave_out(&mut batch, version);
@@ -88,7 +81,7 @@ impl Sender {
                     self.trouble.waits(reason);
                     attempt += 1;
                     tokio::select! {
-                        () = tokio::time::sleep(backoff.pause(after)) => {}
+                        () = tokio::time::sleep(next_pause(after)) => {}
                         () = self.stop.cancelled() => {}
                     }
                 }
@@ -218,16 +211,12 @@ fn compress(message: &[u8]) -> Result<Vec<u8>, Outcome> {
     })
 }
 
-impl Backoff {
-    fn new(queue: &QueueSettings) -> Self {
-        Self { next: queue.backoff_min, min: queue.backoff_min, max: queue.backoff_max }
-    }
-
-    /// The pause before the next try: as the server wants it, or longer than the last one, up to the longest.
-    fn pause(&mut self, wanted: Option<Duration>) -> Duration {
-        let pause = jitter::spread(self.next).clamp(self.min, self.max);
-        // Beyond the longest pause, so that no draw makes one shorter again.
-        self.next = (2 * self.next).min(2 * self.max);
+/// The pauses between attempts: growing ones, unless the server asks for a certain one.
+fn pauses(min: Duration, max: Duration) -> impl FnMut(Option<Duration>) -> Duration + Send {
+    // Delays grow beyond the limit, so that jitter cannot shorten the longest pause.
+    let mut backoff = Backoff::new(min, 2 * max);
+    move |wanted| {
+        let pause = jitter::spread(backoff.next_delay()).clamp(min, max);
         wanted.unwrap_or(pause)
     }
 }
@@ -239,12 +228,12 @@ mod tests {
     #[test]
     fn pauses_grow_up_to_the_longest() {
         let (min, max) = (Duration::from_millis(30), Duration::from_secs(5));
-        let mut backoff = Backoff { next: min, min, max };
-        let pauses: Vec<_> = (0..12).map(|_| backoff.pause(None)).collect();
+        let mut next_pause = pauses(min, max);
+        let pauses: Vec<_> = (0..12).map(|_| next_pause(None)).collect();
         assert!(pauses.is_sorted(), "{pauses:?}");
         assert!(pauses[0] >= min && pauses[1] > pauses[0]);
         assert_eq!(pauses[9..], [max; 3]);
         let wanted = Duration::from_secs(60);
-        assert_eq!(backoff.pause(Some(wanted)), wanted);
+        assert_eq!(next_pause(Some(wanted)), wanted);
     }
 }

@@ -13,6 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chassis::Backoff;
 use object_store::{Error as StoreError, ObjectStoreExt, PutMode};
 use parquet::errors::ParquetError;
 use uuid::Uuid;
@@ -30,9 +31,8 @@ use crate::random_id::random_id;
 const TRIES_MAX: u32 = 32;
 /// How many failures of the store in a row are borne. Each may take half a minute, since its client repeats requests.
 const FAILURES_MAX: u32 = 4;
-/// The first pause between two tries; each is twice as long as the one before, up to the last.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_DOUBLED_MAX: u32 = 6;
+/// The pauses between attempts.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(1_280));
 /// What was planned longer ago is planned anew. A process may stand still for hours, and the world does not.
 const PLAN_AGE_MAX_MS: i64 = 60_000;
 /// A checkpoint is written with every tenth commit.
@@ -56,7 +56,7 @@ impl DeltaTable {
         let id = random_id();
         let mut progress = Progress::default();
         let mut error = DeltaError::Busy { table: self.path.clone(), tries: TRIES_MAX };
-        let mut failures = 0;
+        let (mut failures, mut backoff) = (0, BACKOFF);
         for tries in 0..TRIES_MAX {
             match self.try_commit(change, id, &mut progress).await {
                 Ok(Some(table)) => {
@@ -70,7 +70,7 @@ impl DeltaTable {
                 }
                 Err(error) => return Err(error),
             }
-            tokio::time::sleep(pause(tries, id)).await;
+            tokio::time::sleep(spread(backoff.next_delay(), tries, id)).await;
         }
         Err(error)
     }
@@ -167,10 +167,8 @@ fn encode(commit: &Commit) -> Result<Vec<u8>, ChangeError> {
     Err(ChangeError::TooLarge { bytes, bytes_max: COMMIT_BYTES_MAX })
 }
 
-/// How long to wait before the next try: between half and one and a half of what doubling gives, so that writers do not
-/// meet again. The bytes of an id are random.
-fn pause(tries: u32, id: Uuid) -> Duration {
+/// Between half and one and a half times `pause`, so that writers do not collide again. The bytes of an id are random.
+fn spread(pause: Duration, tries: u32, id: Uuid) -> Duration {
     let random = id.as_bytes()[tries as usize % 16];
-    let pause = PAUSE_MIN * 2_u32.pow(tries.min(PAUSE_DOUBLED_MAX));
     pause.mul_f64(0.5 + f64::from(random) / 256.0)
 }

@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chassis::{Tasks, jitter};
+use chassis::{Backoff, Tasks, jitter};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::oneshot;
@@ -161,18 +161,22 @@ impl Watches {
 
 impl<T: Object> Watcher<T> {
     async fn run(mut self, pause_min: Duration) {
-        let mut pause = pause_min;
+        let mut backoff = Backoff::new(pause_min, PAUSE_MAX);
+        let mut pause = backoff.next_delay();
         loop {
             let result = match self.version.clone() {
                 None => self.list().await,
                 Some(version) => self.watch(&version).await,
             };
             match result {
-                Ok(()) => pause = pause_min,
+                Ok(()) => {
+                    backoff.reset();
+                    pause = backoff.next_delay();
+                }
                 Err(ApiError::Expired) => self.version = None,
                 Err(ApiError::Other(reason)) => {
                     self.store.fail(&format!("cannot watch {}: {reason}", T::PLURAL));
-                    pause = (pause * 2).min(PAUSE_MAX);
+                    pause = backoff.next_delay();
                 }
             }
             jitter::sleep(pause).await;
