@@ -14,6 +14,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chassis::Backoff;
 use consensus::{GroupId, Members};
 use model::PartitionId;
 use parking_lot::Mutex;
@@ -21,13 +22,10 @@ use tokio::time::Instant;
 
 use crate::control_plane::meta::table::{Partition, Table};
 
-/// The first rest of something that fails.
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-/// The longest.
-const BACKOFF_MAX: Duration = Duration::from_secs(5 * 60);
-/// So many times as long is each rest as the one before.
-const BACKOFF_GROWTH: u32 = 4;
-/// What went well for so long after a rest begins anew.
+/// The delays between attempts at something that keeps failing.
+const BACKOFF: Backoff =
+    Backoff::new(Duration::from_secs(1), Duration::from_mins(5)).with_factor(4.0);
+/// After this long without a failure, the delays start again.
 const WELL: Duration = Duration::from_secs(60 * 60);
 
 /// The replicas of a node that are not to be opened, by their own ids: one that copies a partition goes by the
@@ -36,9 +34,9 @@ const WELL: Duration = Duration::from_secs(60 * 60);
 pub(crate) struct Quarantine {
     closed: Mutex<BTreeMap<u64, RepairPlan>>,
     /// Those that have stopped by themselves, and when each may be opened again.
-    stopped: Mutex<BTreeMap<u64, Backoff>>,
+    stopped: Mutex<BTreeMap<u64, Cooldown>>,
     /// Partitions of which a replica was made anew here, and when the next one may be.
-    replaced: Mutex<BTreeMap<PartitionId, Backoff>>,
+    replaced: Mutex<BTreeMap<PartitionId, Cooldown>>,
 }
 
 /// What is to become of a closed replica.
@@ -51,13 +49,13 @@ pub(crate) enum RepairPlan {
 }
 
 /// Between two attempts at something that fails again and again.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Backoff {
-    /// When the last one ends, and how long it is.
-    last: Option<(Instant, Duration)>,
+#[derive(Debug, Default)]
+pub(crate) struct Cooldown {
+    /// When the last one ends, and the lengths of the next ones.
+    last: Option<(Instant, Backoff)>,
 }
 
-impl Backoff {
+impl Cooldown {
     /// Whether it is time for an attempt. If so, a rest begins with it.
     pub(crate) fn may_try(&mut self, now: Instant) -> bool {
         let is_over = self.is_over(now);
@@ -68,21 +66,21 @@ impl Backoff {
     }
 
     fn is_over(&self, now: Instant) -> bool {
-        self.last.is_none_or(|(end, _)| now >= end)
+        self.last.as_ref().is_none_or(|(end, _)| now >= *end)
     }
 
     /// Begins the next one.
     fn begin(&mut self, now: Instant) {
-        let rest = match self.last {
-            Some((end, rest)) if now - end < WELL => (rest * BACKOFF_GROWTH).min(BACKOFF_MAX),
-            _ => BACKOFF_MIN,
-        };
-        self.last = Some((now + rest, rest));
+        if !self.has_tried(now) {
+            self.last = None;
+        }
+        let (end, backoff) = self.last.get_or_insert((now, BACKOFF));
+        *end = now + backoff.next_delay();
     }
 
     /// Whether there was an attempt, and not long ago.
     fn has_tried(&self, now: Instant) -> bool {
-        self.last.is_some_and(|(end, _)| now - end < WELL)
+        self.last.as_ref().is_some_and(|(end, _)| now - *end < WELL)
     }
 }
 

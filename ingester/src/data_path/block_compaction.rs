@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chassis::{Tasks, Ticker, blocking};
+use chassis::{Backoff, Tasks, Ticker, blocking};
 use head::Head;
 use model::PartitionId;
 use model::storage::StorageError;
@@ -30,8 +30,8 @@ use progress::ProgressLog;
 
 /// Between two checks while there is nothing to compact.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The delay after a failure doubles up to this. An attempt to raise the level calls all nodes.
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+/// The delays after failures. An attempt to raise the level calls all nodes.
+const BACKOFF: Backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(60));
 /// The minimum time between two extra checkpoints of a replica.
 const CHECKPOINT_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// A pause is as long as its step, or this many times shorter if the replica has further windows to compact.
@@ -46,7 +46,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 pub(crate) struct BlockCompaction {
     metrics: CompactionMetrics,
     replicas: BTreeMap<PartitionId, ReplicaSchedule>,
-    level_retry: Backoff,
+    level_retry: Retry,
     progress: ProgressLog,
     /// Locked during a step, which cannot be canceled.
     step: Arc<Mutex<()>>,
@@ -54,16 +54,16 @@ pub(crate) struct BlockCompaction {
 
 #[derive(Debug, Default)]
 struct ReplicaSchedule {
-    retry: Backoff,
+    retry: Retry,
     /// The last applied entry, and when it was first seen.
     applied: Option<(u64, Instant)>,
     /// When the last extra checkpoint began.
     checkpointed: Option<Instant>,
 }
 
-/// The time of the last failure and the delay after it, unless the last attempt succeeded.
+/// The time of the next attempt and the delays after it, unless the last attempt succeeded.
 #[derive(Debug, Default)]
-struct Backoff(Option<(Instant, Duration)>);
+struct Retry(Option<(Instant, Backoff)>);
 
 /// Starts block compaction, unless it is disabled.
 pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
@@ -168,7 +168,7 @@ impl BlockCompaction {
         let (duration, retry) = (began.elapsed(), &mut self.replicas.entry(id).or_default().retry);
         match step {
             Ok(Some(step)) => {
-                *retry = Backoff::default();
+                *retry = Retry::default();
                 self.metrics.completed(&step, duration);
                 self.progress.add(&step);
                 tokio::time::sleep((duration / speedup).clamp(PAUSE_MIN, PAUSE_MAX)).await;
@@ -201,15 +201,17 @@ impl ReplicaSchedule {
     }
 }
 
-impl Backoff {
+impl Retry {
     fn is_over(&self, now: Instant) -> bool {
-        self.0.is_none_or(|(failed, delay)| now >= failed + delay)
+        self.0.as_ref().is_none_or(|(due, _)| now >= *due)
     }
 
     /// Records a failure. Returns whether it is the first in a row.
     fn fail(&mut self, now: Instant) -> bool {
-        let delay = self.0.map_or(POLL_INTERVAL, |(_, delay)| (2 * delay).min(RETRY_DELAY_MAX));
-        self.0.replace((now, delay)).is_none()
+        let is_first = self.0.is_none();
+        let (due, backoff) = self.0.get_or_insert((now, BACKOFF));
+        *due = now + backoff.next_delay();
+        is_first
     }
 }
 
@@ -228,7 +230,7 @@ mod tests {
 
     #[test]
     fn retries_slow_down_to_one_a_minute() {
-        let (start, mut retry, mut attempts) = (Instant::now(), Backoff::default(), Vec::new());
+        let (start, mut retry, mut attempts) = (Instant::now(), Retry::default(), Vec::new());
         for second in 0..200 {
             let now = start + Duration::from_secs(second);
             if retry.is_over(now) {

@@ -24,7 +24,7 @@ use archive::copies::{RecoveryCopies, SecretsKey};
 use archive::hand_over::Shipment;
 use archive::inbox::Inbox;
 use archive::store::ArchiveStore;
-use chassis::Context;
+use chassis::{Backoff, Context};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -44,8 +44,8 @@ use crate::role::Ingester;
 
 /// Between two checks whether a copy is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause after a failure doubles up to this.
-const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(30);
+/// The pauses after failures.
+const BACKOFF: Backoff = Backoff::new(CHECK_INTERVAL, Duration::from_secs(30));
 
 /// The recovery copies of a node.
 #[derive(Debug)]
@@ -90,7 +90,7 @@ type RunningCopy<'a> = BoxFuture<'a, (PartitionId, Instant, Result<bool, Failure
 #[derive(Debug)]
 struct Schedule {
     due: Instant,
-    retry: Duration,
+    backoff: Backoff,
 }
 
 impl NodeCopies {
@@ -284,7 +284,7 @@ impl Copier {
 
 impl Schedule {
     const fn at(due: Instant) -> Self {
-        Self { due, retry: CHECK_INTERVAL }
+        Self { due, backoff: BACKOFF }
     }
 
     /// Rounds to the nearest check.
@@ -293,8 +293,7 @@ impl Schedule {
     }
 
     fn postpone(&mut self, interval: Duration) {
-        self.due = Instant::now() + self.retry.min(interval);
-        self.retry = (2 * self.retry).min(RETRY_INTERVAL_MAX);
+        self.due = Instant::now() + self.backoff.next_delay().min(interval);
     }
 }
 

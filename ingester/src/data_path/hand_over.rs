@@ -38,7 +38,7 @@ use archive::hand_over::{PartitionLog, Shipment, closed_before, shipments_due};
 use archive::inbox::Inbox;
 use archive::merges::Merges;
 use archive::store::ArchiveStore;
-use chassis::jitter;
+use chassis::{Backoff, jitter};
 use head::command::{encode_close, encode_receipt};
 use model::closed_days::{ClosedDays, Closing};
 use model::shard::SLOT_COUNT;
@@ -72,8 +72,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const STORE_INTERVAL: Duration = Duration::from_secs(5);
 /// Between two looks at the store otherwise. A window that can be closed does not wait for it.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
-/// After the first failure. It doubles with each further one, up to [`IDLE_INTERVAL`].
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The pauses after failures.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), IDLE_INTERVAL);
 /// How long a partition may take to hear something. One without a majority does not hear it.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Shipments that are written before the store is looked at again.
@@ -166,7 +166,7 @@ impl HandOver {
     }
 
     async fn run(mut self, announced: AnnouncedMerge) {
-        let (mut due, mut retry) = (Instant::now(), RETRY_INTERVAL);
+        let (mut due, mut backoff) = (Instant::now(), BACKOFF);
         // When a look last found nothing to do, and under which conditions.
         let mut finished = None;
         loop {
@@ -195,12 +195,11 @@ impl HandOver {
                 Next::Now => Duration::ZERO,
                 Next::Soon => STORE_INTERVAL,
                 Next::Later => IDLE_INTERVAL,
-                Next::Retry => retry,
+                Next::Retry => backoff.next_delay(),
             };
-            retry = match next {
-                Next::Retry => (2 * retry).min(IDLE_INTERVAL),
-                _ => RETRY_INTERVAL,
-            };
+            if !matches!(next, Next::Retry) {
+                backoff.reset();
+            }
             due = Instant::now() + jitter::spread(pause);
         }
     }

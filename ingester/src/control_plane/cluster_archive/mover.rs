@@ -27,7 +27,7 @@ use archive::copy::ArchiveCopy;
 use archive::merges::{HeldMerge, Merges};
 use archive::relocation::MoveMethod;
 use archive::store::{self, ArchiveStore, Member, Stores, is_nested_place, is_same_place};
-use chassis::jitter;
+use chassis::{Backoff, jitter};
 use cluster::{ArchiveLocation, ClusterArchive};
 use model::{Failure, FailureKind};
 use tracing::{info, warn};
@@ -104,11 +104,13 @@ impl Mover {
 
     /// Does what is to be done, again and again. Dropped as soon as the cluster wants something else.
     async fn attend(&self, archive: &ClusterArchive, done: &mut Done) {
-        let (mut last, mut pause) = (None, PAUSE);
+        let (mut last, mut backoff) = (None, Backoff::new(PAUSE, PAUSE_MAX));
         loop {
             let failure = Box::pin(self.step(archive, done)).await.err();
             let backs_off = failure.is_some() && last.is_some() && archive.moves_to.is_none();
-            pause = if backs_off { PAUSE_MAX.min(pause * 2) } else { PAUSE };
+            if !backs_off {
+                backoff.reset();
+            }
             if let Some(failure) = &failure
                 && last.replace(failure.id) != Some(failure.id)
             {
@@ -118,7 +120,7 @@ impl Mover {
                 let failure = Some(failure.message.into_owned());
                 MoveProgress { failure, ..MoveProgress::default() }
             }));
-            jitter::sleep(pause).await;
+            backoff.sleep().await;
         }
     }
 

@@ -15,7 +15,7 @@ use tracing::{error, info};
 
 use super::Host;
 use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::quarantine::Backoff;
+use crate::control_plane::quarantine::Cooldown;
 use crate::role::Error;
 
 /// What a person is told who asks whether the node is ready.
@@ -26,7 +26,7 @@ const WORRY: &str = "it receives no cluster updates because its replica of the m
 #[derive(Debug)]
 pub(super) struct Revival {
     /// Locked while an attempt is under way.
-    rest: Arc<Mutex<Backoff>>,
+    rest: Arc<Mutex<Cooldown>>,
     /// Tells people what to see to.
     progress: Readiness,
 }

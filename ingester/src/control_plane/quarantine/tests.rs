@@ -54,7 +54,7 @@ fn the_last_copy_is_kept() {
 
 #[test]
 fn what_fails_again_and_again_rests_longer_each_time_until_it_was_well_for_an_hour() {
-    let (mut rest, start) = (Backoff::default(), Instant::now());
+    let (mut rest, start) = (Cooldown::default(), Instant::now());
     let mut tries = |seconds: std::ops::Range<u64>| {
         let may_try = |second: &u64| rest.may_try(start + Duration::from_secs(*second));
         seconds.filter(may_try).collect::<Vec<_>>()
