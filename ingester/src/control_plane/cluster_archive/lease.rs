@@ -11,14 +11,14 @@
 //! A folder with another creation time is a copy, unless it has replaced its original: on the same machine, it has the
 //! original's path, or that path no longer has a lease. A host name is no evidence of that: pods of two namespaces share it.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use archive::leases::{Lease, LeaseRole, NodeLease, POLL_INTERVAL, RESPONSE_POLLS};
-use chassis::{blocking, process};
+use chassis::{atomic_file, blocking, process};
 use model::{Failure, FailureKind};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -358,12 +358,7 @@ pub(super) fn created_ns(folder: &Path) -> Option<u64> {
 }
 
 fn save(folder: &Path, saved: &SavedLease) -> io::Result<()> {
-    let (path, unfinished) = (folder.join(FILE), folder.join(format!("{FILE}.new")));
-    let mut file = File::create(&unfinished)?;
-    file.write_all(&serde_json::to_vec(saved)?)?;
-    file.sync_all()?;
-    fs::rename(unfinished, path)?;
-    File::open(folder)?.sync_all()
+    atomic_file::write(&folder.join(FILE), &serde_json::to_vec(saved)?, atomic_file::DEFAULT_MODE)
 }
 
 #[cfg(test)]

@@ -3,12 +3,12 @@
 
 use std::fmt;
 use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chassis::atomic_file;
 use consensus::storage::{seal, unseal_version};
 use model::codec::CodecError;
 use model::deletes::DeleteList;
@@ -24,6 +24,7 @@ const VERSION: u8 = 1;
 /// With a list of deletes after the features.
 const VERSION_DELETES: u8 = 2;
 const FILE: &str = "restore.state";
+/// What [`atomic_file::write`] leaves if it is interrupted.
 const UNFINISHED: &str = "restore.state.new";
 
 /// What the first node of a restored cluster starts from.
@@ -71,17 +72,7 @@ impl PreparedRestore {
     /// # Errors
     /// When the directory is not writable.
     pub fn save(&self) -> io::Result<()> {
-        let unfinished = self.directory.join(UNFINISHED);
-        let mut file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&unfinished)?;
-        file.write_all(&self.encode())?;
-        file.sync_all()?;
-        fs::rename(unfinished, self.directory.join(FILE))?;
-        File::open(&self.directory)?.sync_all()
+        atomic_file::write(&self.directory.join(FILE), &self.encode(), atomic_file::PRIVATE_MODE)
     }
 
     /// Reads the file of a data directory, if it has one.

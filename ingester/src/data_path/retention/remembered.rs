@@ -1,9 +1,10 @@
 //! The nodes' retention in the data directory, and what applied to data that has no record of it.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::path::Path;
 
+use chassis::atomic_file;
 use config::RequestedRetention;
 use model::Tier;
 use serde::{Deserialize, Serialize};
@@ -40,12 +41,11 @@ impl Remembered {
     }
 
     pub(super) fn store(&self, folder: &Path) -> io::Result<()> {
-        let unfinished = folder.join(FILE).with_extension("new");
-        let mut file = File::create(&unfinished)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
-        file.sync_all()?;
-        fs::rename(unfinished, folder.join(FILE))?;
-        File::open(folder)?.sync_all()
+        atomic_file::write(
+            &folder.join(FILE),
+            &serde_json::to_vec(self)?,
+            atomic_file::DEFAULT_MODE,
+        )
     }
 }
 
