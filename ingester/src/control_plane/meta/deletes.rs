@@ -69,7 +69,5 @@ pub(crate) fn put_deletes(out: &mut Vec<u8>, list: &DeleteList) {
 
 pub(crate) fn take_deletes(fields: &mut FieldReader<'_>) -> Result<Arc<DeleteList>, CodecError> {
     let bytes = fields.u32()? as usize;
-    let (encoded, rest) = fields.0.split_at_checked(bytes).ok_or(CodecError::Cut)?;
-    fields.0 = rest;
-    DeleteList::decode(encoded).map(Arc::new)
+    DeleteList::decode(fields.bytes(bytes)?).map(Arc::new)
 }

@@ -366,9 +366,7 @@ pub(crate) fn put_text(out: &mut Vec<u8>, text: &str) {
 
 pub(crate) fn take_text(fields: &mut FieldReader<'_>) -> Result<String, CodecError> {
     let len = usize::from(fields.u16()?);
-    let (text, rest) = fields.0.split_at_checked(len).ok_or(CodecError::Cut)?;
-    fields.0 = rest;
-    String::from_utf8(text.to_vec()).map_err(|_| CodecError::Cut)
+    fields.text(len).map(str::to_owned)
 }
 
 fn take_slots(fields: &mut FieldReader<'_>) -> Result<Vec<PartitionId>, CodecError> {
