@@ -13,6 +13,7 @@ use archive::hand_over::{FinishedMerge, ImportOutcome, MERGE_TRIES_MAX};
 use archive::imports::{FinishedPiece, ImportCounts, PieceName, incomplete, invalid};
 use archive::merges::{ImportInput, MergePlan};
 use chassis::Backoff;
+use model::failure::FailureCause;
 use model::{Failure, FailureKind, TimestampMs};
 use tracing::{info, warn};
 
@@ -203,7 +204,7 @@ pub(crate) fn rejected(reason: &str) -> Failure {
 
 /// What a failure to read an uploaded object means. It must not block other merges, unless the store is at fault.
 pub(crate) fn of_upload(failure: Failure) -> Failure {
-    if failure.is_retryable() && failure.id != "err-varve-archive-newer" {
+    if failure.is_retryable() && !failure.is(FailureCause::ArchiveNewer) {
         return failure;
     }
     // The remedy that follows is for files of the tables.

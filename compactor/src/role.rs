@@ -9,6 +9,7 @@ use archive::shared_ranges::RANGE_WORK;
 use archive::store::{ArchiveStore, IDLE_PAUSE_MAX};
 use chassis::problems::{ProblemKind, Problems};
 use chassis::{Backoff, Context, jitter};
+use model::failure::FailureCause;
 use model::{Clock, Day, Failure, FailureKind};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -273,7 +274,7 @@ impl Looker {
             let began = Instant::now();
             let looked = store_failure.watch(Box::pin(self.look())).await;
             if let Err(failure) = &looked
-                && failure.id != "err-varve-archive-conflict"
+                && !failure.is(FailureCause::ArchiveConflict)
                 && !std::mem::replace(&mut is_waiting, true)
             {
                 warn!(error = %failure, "compaction is paused until this error is resolved");
@@ -309,7 +310,7 @@ impl Looker {
         };
         match Box::pin(gaps.record_older(newest)).await {
             // The gaps are recorded, and the merge that is under way makes them known.
-            Err(failure) if failure.id == "err-varve-archive-conflict" => {}
+            Err(failure) if failure.is(FailureCause::ArchiveConflict) => {}
             Err(failure) if failure.is_retryable() => return Err(failure),
             Err(error) => {
                 warn!(%error, "the merges of an older version cannot be checked for gaps");

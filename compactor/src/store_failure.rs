@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use chassis::problems::{ProblemKind, Problems};
 use model::Failure;
+use model::failure::FailureCause;
 
 /// The errors that say something about the store, and not about one of its objects.
-const IDS: [&str; 3] = ["err-varve-archive-refused", "err-varve-archive-away", GONE];
-const GONE: &str = "err-varve-archive-gone";
+const CAUSES: [FailureCause; 3] =
+    [FailureCause::ArchiveRefused, FailureCause::ArchiveAway, FailureCause::ArchiveGone];
 
 /// An attempt that has not failed after this time shows that the store works. A merge may take hours.
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
@@ -39,7 +40,7 @@ impl StoreFailure {
             }
         };
         match &outcome {
-            Err(failure) if IDS.contains(&failure.id) => self.note(failure),
+            Err(failure) if CAUSES.iter().any(|cause| failure.is(*cause)) => self.note(failure),
             _ => self.clear(),
         }
         outcome
@@ -47,14 +48,15 @@ impl StoreFailure {
 
     /// Notes how an attempt has ended, of which only the loss of the whole archive counts.
     pub(crate) fn note_if_gone(&mut self, failure: Option<&Failure>) {
-        match failure.filter(|failure| failure.id == GONE) {
+        match failure.filter(|failure| failure.is(FailureCause::ArchiveGone)) {
             Some(failure) => self.note(failure),
             None => self.clear(),
         }
     }
 
     fn note(&mut self, failure: &Failure) {
-        self.failures = self.failures.saturating_add(if failure.id == GONE { 2 } else { 1 });
+        self.failures =
+            self.failures.saturating_add(if failure.is(FailureCause::ArchiveGone) { 2 } else { 1 });
         if self.failures > 1 {
             let text = format!("the archive cannot be used, so compaction is paused: {failure}");
             self.problems.set(ProblemKind::ArchiveFailing, Some(text));
@@ -95,8 +97,8 @@ mod tests {
         let mut watcher = StoreFailure::new(problems.clone());
         for ending in ["success", "a long merge", "another store"] {
             assert!(!fail(&mut watcher, "err-varve-archive-conflict").await);
-            assert!(!fail(&mut watcher, IDS[0]).await);
-            assert!(fail(&mut watcher, IDS[0]).await);
+            assert!(!fail(&mut watcher, CAUSES[0].id()).await);
+            assert!(fail(&mut watcher, CAUSES[0].id()).await);
             match ending {
                 "success" => assert!(watcher.watch(ready(Ok(true))).await.unwrap()),
                 "a long merge" => {
@@ -107,7 +109,7 @@ mod tests {
             }
             assert!(!problems.has(ProblemKind::ArchiveFailing), "{ending}");
         }
-        assert!(fail(&mut watcher, GONE).await);
+        assert!(fail(&mut watcher, FailureCause::ArchiveGone.id()).await);
         watcher.note_if_gone(None);
         assert!(!problems.has(ProblemKind::ArchiveFailing));
     }

@@ -49,6 +49,53 @@ pub struct Failure {
     pub message: Cow<'static, str>,
 }
 
+/// The failures that callers handle individually. Between nodes only the id travels, so [`Failure::is`] compares that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FailureCause {
+    /// The archive's store does not respond.
+    ArchiveAway,
+    /// Another process has changed the archive first.
+    ArchiveConflict,
+    /// The archive is empty, but had samples.
+    ArchiveGone,
+    /// A newer version has written the archive.
+    ArchiveNewer,
+    /// The archive's store denies access.
+    ArchiveRefused,
+    /// An ingester cannot decode a frame.
+    BadFrame,
+    /// The node belongs to another cluster.
+    ForeignCluster,
+    /// A sum of rollups cancels or overflows.
+    InaccurateSum,
+    /// The node is too old for the request.
+    NewerCall,
+    /// Rollups of native histograms were requested.
+    NoHistogramRollups,
+    /// The caller's routes are older than the node's.
+    StaleRoutes,
+}
+
+impl FailureCause {
+    /// The id of such failures.
+    #[must_use]
+    pub const fn id(self) -> &'static str {
+        match self {
+            Self::ArchiveAway => "err-varve-archive-away",
+            Self::ArchiveConflict => "err-varve-archive-conflict",
+            Self::ArchiveGone => "err-varve-archive-gone",
+            Self::ArchiveNewer => "err-varve-archive-newer",
+            Self::ArchiveRefused => "err-varve-archive-refused",
+            Self::BadFrame => "err-varve-bad-frame",
+            Self::ForeignCluster => "err-varve-foreign-cluster",
+            Self::InaccurateSum => "err-varve-inaccurate-sum",
+            Self::NewerCall => "err-varve-newer-call",
+            Self::NoHistogramRollups => "err-varve-no-histogram-rollups",
+            Self::StaleRoutes => "err-varve-stale-routes",
+        }
+    }
+}
+
 impl FailureKind {
     /// All of them.
     pub const ALL: [Self; 13] = [
@@ -73,6 +120,12 @@ impl Failure {
     #[must_use]
     pub fn new(kind: FailureKind, id: &'static str, message: impl Into<Cow<'static, str>>) -> Self {
         Self { kind, id, message: message.into() }
+    }
+
+    /// Whether it has this `cause`.
+    #[must_use]
+    pub fn is(&self, cause: FailureCause) -> bool {
+        self.id == cause.id()
     }
 
     /// Whether the same request may succeed later.

@@ -159,7 +159,7 @@ impl HealthMonitor {
         }
         let hands_over = ingester.leaving.lock().is_some();
         let of_hand_over = host.hand_over.store_failure().filter(|_| hands_over);
-        self.verdict.note_archive(self.archive.failure().or(of_hand_over).map(archive_message));
+        self.verdict.note_archive(self.archive.failure().or(of_hand_over), None);
         if self.forgotten().is_some() {
             self.verdict.note_forgotten();
             return None;
@@ -189,8 +189,7 @@ impl HealthMonitor {
                 overview.problems.iter().filter(|it| it.is(ProblemKind::ArchiveFailing));
             failing.find(|it| overview.nodes.iter().any(|node| it.is_of_node(node.node)))
         });
-        let own = self.archive.failure().map(archive_message);
-        self.verdict.note_archive(own.or_else(|| of_nodes.map(|it| it.message.clone())));
+        self.verdict.note_archive(self.archive.failure(), of_nodes.map(|it| it.message.clone()));
         match &overview {
             Ok(overview) => {
                 self.displaced = None;
@@ -275,9 +274,4 @@ fn unknown_address(ingester: &Ingester, overview: &Overview) -> Option<String> {
              --cluster.advertise-address and --cluster.peers"
         )
     })
-}
-
-fn archive_message(failure: String) -> String {
-    "the archive cannot be used, so samples stay in the ingesters and queries of archived days may fail: ".to_owned()
-        + &failure
 }

@@ -242,8 +242,7 @@ impl HandOver {
         }
         let reason = self.obstacle.reason();
         self.status.set_failure(reason);
-        let is_of_store = failure.as_ref().is_some_and(HandOverError::is_of_store);
-        self.status.set_store_failure(reason.filter(|_| is_of_store));
+        self.status.set_store_failure(failure.and_then(HandOverError::into_store_failure));
         ingester.host().gate().set_relief(match reason {
             Some(reason) => {
                 format!("samples are kept until they are in the archive {archive}: {reason}")

@@ -27,8 +27,9 @@ use ::archive::select::{
 use cluster::client::reads::{ResolutionMode, SourceResolution};
 use cluster::client::{FragmentStream, IngesterReader};
 use futures::future::{BoxFuture, FutureExt, join, try_join};
+use model::failure::FailureCause;
 use model::rollup::CutGrid;
-use model::{Day, Failure, FailureKind, Tier, TimeRange, TimestampMs};
+use model::{Day, Failure, Tier, TimeRange, TimestampMs};
 use promql::annotation::{Annotation, Level};
 use promql::fragment::{Fragment, RangeFunction, RollupNeeds, Selector, Window};
 use promql::grid::Grid;
@@ -50,6 +51,10 @@ use super::widening::Widening;
 use cost::{ReadCosts, may_check_sums, numbers_for, rollup_bytes, wants_rollups};
 use expired::ExpiredSource;
 use scan::{RollupForm, TierParts, TierSource};
+
+/// Why an attempt with rollups is repeated with samples.
+const SAMPLE_FALLBACKS: [FailureCause; 3] =
+    [FailureCause::NoHistogramRollups, FailureCause::InaccurateSum, FailureCause::NewerCall];
 
 /// The values of a fragment, and what it took the partitions to send what these are computed from.
 type Computed = (FragmentStream, FragmentStream);
@@ -131,8 +136,7 @@ pub(super) async fn compute(
             Ok::<_, Failure>((prefetch(values, bytes_max, &rt).await?, sent))
         };
         match computed.await {
-            // There are native histograms, inaccurate sums, or a partition on a node of an older version.
-            Err(failure) if failure.kind == FailureKind::Unsupported => {}
+            Err(failure) if SAMPLE_FALLBACKS.iter().any(|cause| failure.is(*cause)) => {}
             computed => return computed,
         }
     }

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use chassis::{Tasks, grpc};
 use futures::stream::StreamExt;
+use model::failure::FailureCause;
 use model::{Failure, FailureKind, PartitionId};
 use promql::fragment::Fragment;
 use prost::Message;
@@ -190,7 +191,7 @@ pub(super) fn refusal(node: u64, status: &Status) -> NodeError {
     };
     // The address now belongs to another cluster's node. The one that was meant is gone, and other replicas may have
     // taken over from it.
-    if failure.id == "err-varve-foreign-cluster" {
+    if failure.is(FailureCause::ForeignCluster) {
         return NodeError::Lost(Failure { kind: FailureKind::Unavailable, ..failure });
     }
     let number = |name: &str| status.metadata().get(name)?.to_str().ok()?.parse().ok();

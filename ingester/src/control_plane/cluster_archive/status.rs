@@ -8,7 +8,8 @@ use axum::response::Response;
 use axum::routing::get;
 use chassis::access::Right;
 use chassis::{Routes, jitter, status};
-use model::Failure;
+use model::failure::FailureCause;
+use model::{Failure, FailureKind};
 use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
@@ -36,7 +37,7 @@ pub(crate) struct ArchiveStatus {
     shown: Arc<Mutex<Shown>>,
     up: Family<Reason, Gauge>,
     /// Why the store fails since it was opened, in a process without an ingester.
-    store_failure: Arc<Mutex<Option<String>>>,
+    store_failure: Arc<Mutex<Option<Failure>>>,
 }
 
 /// The same, with what the archive does not get from this process.
@@ -107,10 +108,12 @@ impl ArchiveStatus {
     }
 
     /// Why this process cannot use the archive, if so.
-    pub(crate) fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<Failure> {
         let shown = self.shown.lock();
         let is_unused = matches!(shown.state, ArchiveState::Joining | ArchiveState::Refused);
-        shown.error.clone().filter(|_| is_unused).or_else(|| self.store_failure.lock().clone())
+        let own = shown.error_id.zip(shown.error.clone()).filter(|_| is_unused);
+        own.map(|(id, text)| Failure::new(FailureKind::Unavailable, id, text))
+            .or_else(|| self.store_failure.lock().clone())
     }
 
     /// Keeps [`Self::failure`] up to date for a store that is in use. It never ends.
@@ -120,8 +123,12 @@ impl ArchiveStatus {
     pub(super) async fn watch(&self, store: &ArchiveStore) {
         loop {
             let failure = match timeout(CHECK_TIMEOUT, store.check_is_there()).await {
-                Ok(checked) => checked.err().map(|error| error.to_string()),
-                Err(_) => Some(format!("the archive {store} does not respond")),
+                Ok(checked) => checked.err().map(Failure::from),
+                Err(_) => Some(Failure::new(
+                    FailureKind::Unavailable,
+                    FailureCause::ArchiveAway.id(),
+                    format!("the archive {store} does not respond"),
+                )),
             };
             let (pause, longest) = match failure {
                 Some(_) => (RECHECK_INTERVAL, Duration::ZERO),

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chassis::problems::{ProblemKind, Problems};
+use model::Failure;
+use model::failure::FailureCause;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -14,8 +16,6 @@ use crate::control_plane::overview::{Overview, PartitionOverview, ProblemOvervie
 const QUORUM_GRACE: Duration = Duration::from_secs(5);
 /// How long the archive may fail before that is a problem. It has been retried by then.
 const ARCHIVE_GRACE: Duration = Duration::from_secs(10);
-/// Part of the message for an archive that is gone, which no retry brings back. Failures arrive here as text.
-const ARCHIVE_GONE: &str = "is empty, but previously held samples";
 /// How long no ruler may run before that is a problem. It takes a few seconds to start, or to find a new leader.
 const RULER_GRACE: Duration = Duration::from_secs(8);
 /// The most partitions that a message names.
@@ -116,11 +116,15 @@ impl Verdict {
         self.quorum.note(None, &self.problems);
     }
 
-    /// Takes what is wrong with the archive now, if anything.
-    pub(super) fn note_archive(&mut self, failure: Option<String>) {
-        let is_gone = failure.as_ref().is_some_and(|text| text.contains(ARCHIVE_GONE));
-        self.archive.grace = if is_gone { Duration::ZERO } else { ARCHIVE_GRACE };
-        self.archive.note(failure, &self.problems);
+    /// Takes why this process cannot use the archive, if so. The problem `of_node` has outlasted that node's grace period.
+    pub(super) fn note_archive(&mut self, own: Option<Failure>, of_node: Option<String>) {
+        // No retry brings back an archive that is gone.
+        let may_pass = own.as_ref().is_some_and(|failure| !failure.is(FailureCause::ArchiveGone));
+        let is_urgent = !may_pass || of_node.is_some();
+        self.archive.grace = if is_urgent { Duration::ZERO } else { ARCHIVE_GRACE };
+        let effect = "the archive cannot be used, so samples stay in the ingesters and queries of archived days may fail";
+        let own = own.map(|failure| format!("{effect}: {failure}"));
+        self.archive.note(own.or(of_node), &self.problems);
     }
 
     /// Takes whether the cluster has rule groups and no ruler.
@@ -319,10 +323,11 @@ mod tests {
     async fn an_archive_that_is_gone_is_a_problem_at_once() {
         let problems = Problems::default();
         let mut verdict = Verdict::new(problems.clone());
-        verdict.note_archive(Some("it does not respond".to_owned()));
+        let (kind, id) = (model::FailureKind::Unavailable, FailureCause::ArchiveAway.id());
+        verdict.note_archive(Some(Failure::new(kind, id, "it does not respond")), None);
         assert!(!problems.has(ProblemKind::ArchiveFailing));
         let gone = archive::store::Error::Gone { archive: "memory:".to_owned() };
-        verdict.note_archive(Some(gone.to_string()));
+        verdict.note_archive(Some(gone.into()), None);
         assert!(problems.has(ProblemKind::ArchiveFailing));
     }
 

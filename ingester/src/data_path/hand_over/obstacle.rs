@@ -5,6 +5,7 @@ use std::mem::{Discriminant, discriminant};
 use archive::ArchiveError;
 use chassis::blocking::GivenUp;
 use consensus::GroupError;
+use model::failure::FailureCause;
 use model::{Failure, PartitionId};
 
 use crate::control_plane::level::NotRaised;
@@ -40,11 +41,12 @@ pub(super) enum HandOverError {
 pub(super) struct Obstacle(Option<(Discriminant<HandOverError>, String)>);
 
 impl HandOverError {
-    /// Whether the store is the cause.
-    pub(super) fn is_of_store(&self) -> bool {
+    /// The failure, if the store is the cause.
+    pub(super) fn into_store_failure(self) -> Option<Failure> {
         match self {
-            Self::Failure(failure) => failure.id == "err-varve-archive-gone",
-            other => matches!(other, Self::Archive(_)),
+            Self::Archive(error) => Some(error.into()),
+            Self::Failure(failure) if failure.is(FailureCause::ArchiveGone) => Some(failure),
+            _ => None,
         }
     }
 

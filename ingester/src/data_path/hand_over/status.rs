@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use model::{Day, PartitionId};
+use model::{Day, Failure, PartitionId};
 use parking_lot::{Mutex, RwLock};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -24,7 +24,7 @@ pub(crate) struct HandOverStatus {
     failures: Counter,
     archived: Arc<AtomicI64>,
     failure: Arc<RwLock<Option<String>>>,
-    store_failure: Arc<RwLock<Option<String>>>,
+    store_failure: Arc<RwLock<Option<Failure>>>,
     shipment: Arc<Mutex<Option<ShipmentProgress>>>,
 }
 
@@ -141,12 +141,12 @@ impl HandOverStatus {
     }
 
     /// Notes why nothing leaves, if the store is the cause.
-    pub(super) fn set_store_failure(&self, reason: Option<&str>) {
-        *self.store_failure.write() = reason.map(str::to_owned);
+    pub(super) fn set_store_failure(&self, failure: Option<Failure>) {
+        *self.store_failure.write() = failure;
     }
 
     /// Why nothing leaves, if the store is the cause.
-    pub(crate) fn store_failure(&self) -> Option<String> {
+    pub(crate) fn store_failure(&self) -> Option<Failure> {
         self.store_failure.read().clone()
     }
 

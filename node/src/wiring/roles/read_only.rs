@@ -9,6 +9,7 @@ use chassis::{Context, Readiness, jitter};
 use compactor::StoredRetention;
 use discovery::Discovery;
 use model::Failure;
+use model::failure::FailureCause;
 use querier::{ArchiveCache, Querier};
 use tracing::info;
 use uuid::Uuid;
@@ -49,7 +50,7 @@ pub(super) async fn start(
                     "there is no archive at {store}; check --archive.url"
                 )));
             }
-            Err(failure) if failure.id == "err-varve-archive-away" => {
+            Err(failure) if failure.is(FailureCause::ArchiveAway) => {
                 readiness.starting(failure.to_string(), 0, 0);
             }
             Err(failure) => return Err(StartError::ReadOnly(failure.to_string())),

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use ::archive::select::{ReadCost, RolledPage, Stretch};
 use arrow_array::RecordBatch;
+use model::failure::FailureCause;
 use model::rollup::{CutGrid, HistogramRollup, RolledValues, Rollup};
 use model::{FailureKind, Labels, TimeRange, TimestampMs};
 use promql::meter::Meter;
@@ -242,7 +243,7 @@ fn check_sum(rollups: &[Rollup]) -> Result<(), OpError> {
         return Ok(());
     }
     let text = "a sum cancels or overflows, and has to be computed from samples";
-    Err(OpError::new(FailureKind::Unsupported, "err-varve-internal", text))
+    Err(OpError::new(FailureKind::Unsupported, FailureCause::InaccurateSum.id(), text))
 }
 
 /// The rollups that partitions have sent of a series.
