@@ -195,7 +195,7 @@ impl FromStr for Pattern {
     fn from_str(text: &str) -> Result<Self, String> {
         match GoRegex::new(text) {
             // Lists of thousands of machines are valid; how they are matched is for whoever matches.
-            Err(error) if !error.message.contains("exceeds size limit") => Err(error.to_string()),
+            Err(error) if !error.is_too_large => Err(error.to_string()),
             _ => Ok(Self(text.to_owned())),
         }
     }

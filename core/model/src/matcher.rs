@@ -56,6 +56,8 @@ enum ValueRegex {
 pub struct MatcherError {
     /// The reason and the part at fault, as Go's compiler says it where that refuses it too.
     pub message: String,
+    /// Whether the expression is valid, but its compiled form exceeds the size limit.
+    pub is_too_large: bool,
 }
 
 /// The largest compiled regular expression of a query, in bytes.
@@ -229,9 +231,13 @@ fn compile_as(
     wrap: fn(&str) -> String,
     bytes_max: usize,
 ) -> Result<Regex, MatcherError> {
-    let ours = dialect::translate(text).map_err(|message| MatcherError { message })?;
+    let ours = dialect::translate(text)
+        .map_err(|message| MatcherError { message, is_too_large: false })?;
     let compiled = RegexBuilder::new(&wrap(&ours)).size_limit(bytes_max).build();
-    compiled.map_err(|error| MatcherError { message: format!("{}: `{text}`", reason(&error)) })
+    compiled.map_err(|error| MatcherError {
+        message: format!("{}: `{text}`", reason(&error)),
+        is_too_large: matches!(error, regex::Error::CompiledTooBig(_)),
+    })
 }
 
 /// Why our compiler does not take what Go's does.

@@ -58,6 +58,8 @@ pub enum StorageError {
         path: PathBuf,
         /// The engine's words.
         reason: String,
+        /// Whether its files are damaged.
+        is_corrupt: bool,
     },
     /// The log writer has been stopped.
     #[error("the raft log is closed: the node is stopping")]

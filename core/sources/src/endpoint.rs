@@ -301,6 +301,7 @@ impl Endpoint {
         if let SourceError::Unavailable(text)
         | SourceError::Rejected(text)
         | SourceError::Invalid(text)
+        | SourceError::Grpc { message: text, .. }
         | SourceError::Status { message: text, .. } = &mut error
         {
             *text = without_url_secrets(text);

@@ -27,6 +27,14 @@ pub enum SourceError {
         /// The server's explanation.
         message: String,
     },
+    /// The gRPC status says that the server has failed.
+    #[error("gRPC status {code:?}: {message}")]
+    Grpc {
+        /// The status code.
+        code: tonic::Code,
+        /// The server's explanation.
+        message: String,
+    },
     /// The server works, but cannot serve this request.
     #[error("{0}")]
     Rejected(String),

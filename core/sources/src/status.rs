@@ -110,11 +110,7 @@ impl EndpointStatus {
             Some(SourceError::Status { status, .. }) if is_shared => {
                 format!("HTTP status {status}")
             }
-            Some(SourceError::Unavailable(text))
-                if is_shared && text.starts_with("gRPC status") =>
-            {
-                text.split(':').next().unwrap_or_default().to_owned()
-            }
+            Some(SourceError::Grpc { code, .. }) if is_shared => format!("gRPC status {code:?}"),
             error => error.map(ToString::to_string).unwrap_or_default(),
         };
         Self {

@@ -317,7 +317,7 @@ fn is_damage(error: &StorageError) -> bool {
 /// An error's text without the advice to do what is being done.
 fn what_is_wrong(error: &StorageError) -> String {
     match error {
-        StorageError::Open { path, reason } => {
+        StorageError::Open { path, reason, .. } => {
             format!("{} cannot be opened: {reason}", path.display())
         }
         StorageError::Unreadable { path, reason, .. } => {

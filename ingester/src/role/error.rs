@@ -134,8 +134,7 @@ impl From<StorageError> for Error {
             StorageError::Damaged { what, reason } => {
                 Self::Damaged { what: format!("{what} is damaged: {reason}") }
             }
-            StorageError::Unreadable { .. } => Self::Unreadable(error.to_string()),
-            StorageError::Open { ref reason, .. } if reason.starts_with("Corruption") => {
+            StorageError::Unreadable { .. } | StorageError::Open { is_corrupt: true, .. } => {
                 Self::Unreadable(error.to_string())
             }
             other => Self::Failed(other.to_string()),

@@ -115,7 +115,11 @@ fn open_error(path: &Path, error: &Error) -> StorageError {
     if reason.contains(NO_ROOM) {
         return StorageError::Full { operation: "a start", path: path.to_owned(), reason };
     }
-    StorageError::Open { path: path.to_owned(), reason }
+    StorageError::Open {
+        path: path.to_owned(),
+        reason,
+        is_corrupt: error.kind() == ErrorKind::Corruption,
+    }
 }
 
 fn io_error(operation: &'static str, database: &DB, error: &Error) -> StorageError {

@@ -159,12 +159,11 @@ impl Decoder for Undecoded {
 }
 
 fn error(status: &Status) -> SourceError {
-    let message = excerpt(status.message());
-    let text = format!("gRPC status {:?}: {message}", status.code());
+    let error = SourceError::Grpc { code: status.code(), message: excerpt(status.message()) };
     match status.code() {
         Code::InvalidArgument | Code::ResourceExhausted | Code::OutOfRange => {
-            SourceError::Rejected(text)
+            SourceError::Rejected(error.to_string())
         }
-        _ => SourceError::Unavailable(text),
+        _ => error,
     }
 }

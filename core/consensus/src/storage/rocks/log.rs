@@ -88,9 +88,7 @@ impl RocksLog {
         let database = match (attempt(), &torn) {
             // No other process has the folder, or this one would not have come so far. If another opens it now, it
             // writes to a WAL of its own.
-            (Err(StorageError::Open { reason, .. }), Some(torn))
-                if reason.starts_with("Corruption") =>
-            {
+            (Err(StorageError::Open { is_corrupt: true, .. }), Some(torn)) => {
                 torn.cut()?;
                 attempt()?
             }

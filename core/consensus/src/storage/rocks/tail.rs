@@ -154,6 +154,7 @@ fn or_nothing<T: Default>(folder: &Path, found: io::Result<T>) -> Result<T, Stor
         found => found.map_err(|error| StorageError::Open {
             path: folder.to_owned(),
             reason: format!("IO error: {error}"),
+            is_corrupt: false,
         }),
     }
 }
@@ -161,7 +162,7 @@ fn or_nothing<T: Default>(folder: &Path, found: io::Result<T>) -> Result<T, Stor
 fn changed(folder: &Path, file: &Path, at: usize) -> StorageError {
     let reason =
         format!("Corruption: {} has changed at byte {at} since it was written", file.display());
-    StorageError::Open { path: folder.to_owned(), reason }
+    StorageError::Open { path: folder.to_owned(), reason, is_corrupt: true }
 }
 
 /// Where the torn batch begins with which a WAL ends, if it does. Fails with the place of a damage.
