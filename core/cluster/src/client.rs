@@ -41,6 +41,7 @@ mod router;
 mod ruler_membership;
 mod rulers;
 mod scraper_registry;
+mod session;
 
 pub use cluster_client::ClusterClient;
 pub use enlist::Registration;

@@ -12,19 +12,17 @@ use bytes::Bytes;
 use chassis::{Context, jitter};
 use config::scrape_job::ScrapeSettings;
 use futures::future::BoxFuture;
-use futures::stream::{self, FuturesUnordered, StreamExt};
 use model::{Clock, Failure, TimestampMs};
 use proto::questions::Answer;
 use proto::scrapers as pb;
-use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
+use tokio::sync::watch;
 use tonic::{Code, Status};
 use tracing::{debug, info, warn};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::meta_leader::RETRY_INTERVAL;
-use super::questions::Answerer;
 use super::scraper_registry::ScrapersClient;
+use super::session::{self, Connection, Event, RoleEnd, TaskEnd, silent};
 use crate::scrapers::ScraperSchedule;
 use crate::topology::TopologyWatch;
 
@@ -32,8 +30,6 @@ use crate::topology::TopologyWatch;
 const SIGN_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the leader may take to answer one.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// Messages that wait for the connection. Each of them gets an answer first.
-const REQUESTS_MAX: usize = 8;
 /// How long a gateway that stops waits until others have its targets. Mostly that takes three seconds.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -42,9 +38,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Registration {
     client: ScrapersClient,
     schedule: watch::Receiver<Arc<ScraperSchedule>>,
-    leaving: watch::Sender<bool>,
-    has_left: watch::Receiver<bool>,
-    answerer: Answerer,
+    end: RoleEnd,
 }
 
 /// Since when all gateways know each version of the lists.
@@ -58,9 +52,7 @@ struct Member {
     settings: watch::Receiver<Arc<ScrapeSettings>>,
     schedule: watch::Receiver<Arc<ScraperSchedule>>,
     known_since: watch::Sender<KnownSince>,
-    leaving: watch::Receiver<bool>,
-    has_left: watch::Sender<bool>,
-    answerer: Answerer,
+    end: TaskEnd,
     /// Why nobody scrapes, as it was last logged.
     obstacle: String,
 }
@@ -81,15 +73,9 @@ impl Registration {
         let known = current.lists.iter().map(|list| (list.version, TimestampMs::MIN));
         let known_since = watch::Sender::new(known.collect::<KnownSince>());
         let schedule = watch::Sender::new(Arc::new(current.shared(&known_since.borrow())));
-        let (leaving, has_left) = (watch::Sender::new(false), watch::Sender::new(false));
-        let answerer = Answerer::default();
-        let registration = Self {
-            client: client.clone(),
-            schedule: schedule.subscribe(),
-            leaving: leaving.clone(),
-            has_left: has_left.subscribe(),
-            answerer: answerer.clone(),
-        };
+        let (role_end, task_end) = session::ends();
+        let registration =
+            Self { client: client.clone(), schedule: schedule.subscribe(), end: role_end };
         let following = follow(topology, known_since.subscribe(), schedule);
         let member = Member {
             name: Arc::clone(name),
@@ -98,9 +84,7 @@ impl Registration {
             settings,
             schedule: registration.schedule.clone(),
             known_since,
-            leaving: leaving.subscribe(),
-            has_left,
-            answerer,
+            end: task_end,
             obstacle: String::new(),
         };
         let stopping = context.tasks.stopping();
@@ -130,14 +114,12 @@ impl Registration {
         &self,
         answer: impl Fn(Bytes) -> BoxFuture<'static, Result<Bytes, Failure>> + Send + Sync + 'static,
     ) {
-        self.answerer.answer_with(answer);
+        self.end.answerer.answer_with(answer);
     }
 
     /// Gives the targets to other gateways. The process should go on scraping until this returns.
     pub async fn leave(&self) {
-        self.leaving.send_replace(true);
-        let mut has_left = self.has_left.clone();
-        if tokio::time::timeout(LEAVE_TIMEOUT, has_left.wait_for(|it| *it)).await.is_err() {
+        if !self.end.leave(LEAVE_TIMEOUT).await {
             warn!(
                 "this gateway's targets will miss a scrape: other gateways did not take over in time"
             );
@@ -154,10 +136,8 @@ impl Member {
                 debug!(%status, "failed to register this gateway with the meta group's leader");
                 obstacle(&status).into_iter().for_each(|obstacle| self.log_obstacle(obstacle));
             }
-            // Whoever leaves does not look for another leader: the other gateways will miss it.
-            if *self.leaving.borrow() {
-                self.has_left.send_replace(true);
-                return;
+            if self.end.is_leaving() {
+                return self.end.finish();
             }
             if self.has_jobs() {
                 jitter::sleep(RETRY_INTERVAL).await;
@@ -165,47 +145,33 @@ impl Member {
             }
             tokio::select! {
                 Ok(()) = self.settings.changed() => {}
-                Ok(()) = self.leaving.changed() => {}
+                Ok(()) = self.end.leaving.changed() => {}
                 else => return,
             }
         }
     }
 
-    /// Says that the gateway is there, until the leader has let it go.
+    /// Keeps the gateway registered until the leader releases it.
     async fn take_part(&mut self) -> Result<(), Status> {
-        let silent = || Status::deadline_exceeded("the meta group's leader is not responding");
-        let (sender, receiver) = mpsc::channel(REQUESTS_MAX);
-        let send = |request| sender.try_send(request).map_err(|_| silent());
-        send(self.request(None))?;
-        let requests = stream::unfold(receiver, async |mut receiver| {
-            let request = receiver.recv().await?;
-            Some((request, receiver))
-        });
-        let enlisting = self.client.enlist(requests.boxed());
-        let enlisted = tokio::time::timeout(SILENCE_MAX, enlisting).await;
-        let mut replies = enlisted.map_err(|_| silent())??;
-        let (mut heard, mut said) = (Instant::now(), Instant::now());
-        let mut answers = FuturesUnordered::new();
+        let (requests, stream) = session::requests(self.request(None));
+        let enlisted = tokio::time::timeout(SILENCE_MAX, self.client.enlist(stream)).await;
+        let replies = enlisted.map_err(|_| silent())??;
+        let mut session = self.end.session(Connection { requests, replies }, SILENCE_MAX);
         loop {
             let answer = tokio::select! {
-                reply = tokio::time::timeout_at(heard + SILENCE_MAX, replies.next()) => {
-                    let reply = reply.ok().flatten().ok_or_else(silent)??;
-                    heard = Instant::now();
-                    match reply.question {
-                        Some(question) => answers.push(self.answerer.answer(question)),
-                        None if reply.is_released => return Ok(()),
-                        None => self.learn(reply),
+                event = session.next(SIGN_INTERVAL, |reply| reply.question.take()) => match event? {
+                    Event::Reply(reply) if reply.is_released => return Ok(()),
+                    Event::Reply(reply) => {
+                        self.learn(reply);
+                        continue;
                     }
-                    continue;
-                }
-                Some(answer) = answers.next() => Some(answer),
+                    Event::Due(answer) => answer,
+                },
                 Ok(()) = self.schedule.changed() => None,
                 Ok(()) = self.settings.changed() => None,
-                Ok(()) = self.leaving.changed() => None,
-                () = tokio::time::sleep_until(said + SIGN_INTERVAL) => None,
+                Ok(()) = self.end.leaving.changed() => None,
             };
-            said = Instant::now();
-            send(self.request(answer))?;
+            session.send(self.request(answer))?;
         }
     }
 
@@ -220,7 +186,7 @@ impl Member {
             jobs: digest(&self.settings.borrow()),
             clock_ms: self.clock.now_ms(),
             version: self.schedule.borrow().version(),
-            leaves: !self.has_jobs() || *self.leaving.borrow(),
+            leaves: !self.has_jobs() || self.end.is_leaving(),
             answer,
         }
     }

@@ -16,20 +16,19 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use chassis::{Context, jitter};
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 use model::Failure;
 use parking_lot::Mutex;
 use proto::questions::Answer;
 use proto::records as pb;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 use tracing::{debug, warn};
 
-use super::questions::Answerer;
 use super::records::{
     FRESH_TIME, NAME_TAKEN, RETRY_INTERVAL, RecordsClient, RecordsNode, SILENCE_MAX, lost,
 };
+use super::session::{self, Connection, Event, RoleEnd, TaskEnd, silent};
 use crate::records::{Records, RulerLease};
 use crate::wire::decode_units;
 
@@ -37,8 +36,6 @@ use crate::wire::decode_units;
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
 /// The same for a ruler without units. It renews at once when it gets some.
 const IDLE_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
-/// Messages that wait for the connection. Each of them gets an answer first.
-const REQUESTS_MAX: usize = 8;
 /// How long a ruler that stops waits until others have its units.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// After a quick restart, the name still belongs to the process before. Only a clash that lasts is worth a word.
@@ -54,9 +51,7 @@ pub struct RulerMembership {
     client: RecordsClient,
     units: watch::Receiver<Arc<Units>>,
     fresh_until: Arc<Mutex<Option<Instant>>>,
-    leaving: watch::Sender<bool>,
-    has_left: watch::Receiver<bool>,
-    answerer: Answerer,
+    end: RoleEnd,
 }
 
 /// The side of the process that speaks to the leader.
@@ -67,17 +62,13 @@ struct Member {
     client: RecordsClient,
     units: watch::Sender<Arc<Units>>,
     fresh_until: Arc<Mutex<Option<Instant>>>,
-    leaving: watch::Receiver<bool>,
-    has_left: watch::Sender<bool>,
-    answerer: Answerer,
+    end: TaskEnd,
     /// It was said that another process has the name.
     is_warned: bool,
 }
 
-/// The conversation with one leader.
-struct Session {
-    requests: mpsc::Sender<pb::LeaseRequest>,
-    replies: BoxStream<'static, Result<pb::LeaseReply, Status>>,
+/// The renewals of one session.
+struct Renewals {
     /// The number of the last request.
     number: u64,
     /// When those requests were sent that are not answered yet.
@@ -92,16 +83,13 @@ impl RulerMembership {
     #[must_use]
     pub fn start(name: &Arc<str>, client: &RecordsClient, context: &Context) -> Arc<Self> {
         let (units, fresh_until) = (watch::Sender::default(), Arc::default());
-        let (leaving, has_left) = (watch::Sender::new(false), watch::Sender::new(false));
-        let answerer = Answerer::default();
+        let (role_end, task_end) = session::ends();
         let membership = Self {
             name: Arc::clone(name),
             client: client.clone(),
             units: units.subscribe(),
             fresh_until: Arc::clone(&fresh_until),
-            leaving: leaving.clone(),
-            has_left: has_left.subscribe(),
-            answerer: answerer.clone(),
+            end: role_end,
         };
         let member = Member {
             name: Arc::clone(name),
@@ -109,9 +97,7 @@ impl RulerMembership {
             client: client.clone(),
             units,
             fresh_until,
-            leaving: leaving.subscribe(),
-            has_left,
-            answerer,
+            end: task_end,
             is_warned: false,
         };
         let stopping = context.tasks.stopping();
@@ -132,15 +118,13 @@ impl RulerMembership {
         &self,
         answer: impl Fn(Bytes) -> BoxFuture<'static, Result<Bytes, Failure>> + Send + Sync + 'static,
     ) {
-        self.answerer.answer_with(answer);
+        self.end.answerer.answer_with(answer);
     }
 
     /// Gives the units to other rulers at once. The process should have ended what it had begun for them, and owns none from
     /// here on.
     pub async fn leave(&self) {
-        self.leaving.send_replace(true);
-        let mut has_left = self.has_left.clone();
-        if tokio::time::timeout(LEAVE_TIMEOUT, has_left.wait_for(|it| *it)).await.is_err() {
+        if !self.end.leave(LEAVE_TIMEOUT).await {
             warn!(
                 "other rulers take over the rules of this one three seconds after it has stopped"
             );
@@ -156,7 +140,7 @@ impl RulerLease for RulerMembership {
 
     fn is_fresh(&self) -> bool {
         let is_fresh = self.fresh_until.lock().is_some_and(|until| Instant::now() < until);
-        is_fresh && !*self.leaving.borrow()
+        is_fresh && !self.end.is_leaving()
     }
 
     async fn ask(&self, question: Bytes) -> Vec<(String, Result<Bytes, Failure>)> {
@@ -169,11 +153,9 @@ impl Member {
         let begun = Instant::now();
         loop {
             let released = self.take_part().await;
-            // Whoever leaves does not look for another leader: it will miss this one.
-            if *self.leaving.borrow() {
+            if self.end.is_leaving() {
                 self.units.send_replace(Arc::default());
-                self.has_left.send_replace(true);
-                return;
+                return self.end.finish();
             }
             if let Err(failure) = released {
                 debug!(%failure, "failed to renew this ruler's lease");
@@ -186,62 +168,50 @@ impl Member {
         }
     }
 
-    /// Renews the lease until the leader has let this ruler go.
+    /// Renews the lease until the leader releases this ruler.
     async fn take_part(&mut self) -> Result<(), Failure> {
+        let failed = |status: Status| lost(status.message());
         let beginning = tokio::time::timeout(SILENCE_MAX, self.begin()).await;
-        let mut session = beginning.unwrap_or_else(|_| Err(lost("it is not responding")))?;
-        let (mut heard, mut said) = (Instant::now(), Instant::now());
-        let mut answers = FuturesUnordered::new();
+        let (connection, mut renewals) = beginning.map_err(|_| failed(silent()))??;
+        let mut session = self.end.session(connection, SILENCE_MAX);
         loop {
             let is_idle = self.units.borrow().is_empty();
             let interval = if is_idle { IDLE_RENEWAL_INTERVAL } else { RENEWAL_INTERVAL };
             let answer = tokio::select! {
-                reply = tokio::time::timeout_at(heard + SILENCE_MAX, session.replies.next()) => {
-                    let reply = reply.ok().flatten().ok_or_else(|| lost("it stopped responding"))?;
-                    let reply = reply.map_err(|status| lost(status.message()))?;
-                    heard = Instant::now();
-                    if let Some(question) = reply.question {
-                        answers.push(self.answerer.answer(question));
-                        continue;
+                event = session.next(interval, |reply| reply.question.take()) => {
+                    match event.map_err(failed)? {
+                        Event::Reply(reply) if reply.is_released => return Ok(()),
+                        Event::Reply(reply) => match self.learn(reply, &mut renewals) {
+                            // Others may be waiting for what this ruler has just lost.
+                            true => None,
+                            false => continue,
+                        },
+                        Event::Due(answer) => answer,
                     }
-                    if reply.is_released {
-                        return Ok(());
-                    }
-                    if !self.learn(reply, &mut session) {
-                        continue;
-                    }
-                    // Others may be waiting for what this ruler has just lost.
-                    None
                 }
-                Some(answer) = answers.next() => Some(answer),
-                Ok(()) = self.leaving.changed() => {
+                Ok(()) = self.end.leaving.changed() => {
                     self.units.send_replace(Arc::default());
                     None
                 }
-                () = tokio::time::sleep_until(said + interval) => None,
             };
-            said = Instant::now();
-            session.number += 1;
-            session.sent.push_back((session.number, said));
-            let request = self.request(session.number, session.known_list, answer);
-            session.requests.try_send(request).map_err(|_| lost("it is not responding"))?;
+            renewals.number += 1;
+            renewals.sent.push_back((renewals.number, Instant::now()));
+            let request = self.request(renewals.number, renewals.known_list, answer);
+            session.send(request).map_err(failed)?;
         }
     }
 
-    async fn begin(&self) -> Result<Session, Failure> {
+    async fn begin(
+        &self,
+    ) -> Result<(Connection<pb::LeaseRequest, pb::LeaseReply>, Renewals), Failure> {
         let first = self.request(1, 0, None);
         let call = |node: Arc<dyn RecordsNode>| {
             let first = first.clone();
             async move {
-                let (requests, receiver) = mpsc::channel(REQUESTS_MAX);
                 let sent = VecDeque::from([(first.number, Instant::now())]);
-                requests.try_send(first).expect("a new channel has room");
-                let requested = stream::unfold(receiver, async |mut receiver| {
-                    let request = receiver.recv().await?;
-                    Some((request, receiver))
-                });
-                let replies = node.lease(requested.boxed()).await?;
-                Ok(Session { requests, replies, number: 1, sent, known_list: 0 })
+                let (requests, stream) = session::requests(first);
+                let replies = node.lease(stream).await?;
+                Ok((Connection { requests, replies }, Renewals { number: 1, sent, known_list: 0 }))
             }
         };
         self.client.call(call).await
@@ -254,18 +224,18 @@ impl Member {
             run: self.run,
             number,
             known_list,
-            leaves: *self.leaving.borrow(),
+            leaves: self.end.is_leaving(),
             answer,
         }
     }
 
-    /// Takes over what the leader says. Tells whether the units have come anew.
-    fn learn(&mut self, reply: pb::LeaseReply, session: &mut Session) -> bool {
+    /// Applies a reply. Returns whether it has a list of units.
+    fn learn(&mut self, reply: pb::LeaseReply, renewals: &mut Renewals) -> bool {
         let pb::LeaseReply { number, units, .. } = reply;
         let has_come = units.is_some();
         if let Some(list) = units {
-            session.known_list = list.number;
-            let units = if *self.leaving.borrow() { Units::new() } else { decode_units(list) };
+            renewals.known_list = list.number;
+            let units = if self.end.is_leaving() { Units::new() } else { decode_units(list) };
             self.units.send_if_modified(|known| {
                 let has_changed = **known != units;
                 if has_changed {
@@ -275,7 +245,7 @@ impl Member {
             });
         }
         // Only now: until here the ruler may have had units that belong to others.
-        while let Some((_, sent)) = session.sent.pop_front_if(|(sent, _)| *sent <= number) {
+        while let Some((_, sent)) = renewals.sent.pop_front_if(|(sent, _)| *sent <= number) {
             *self.fresh_until.lock() = Some(sent + FRESH_TIME);
         }
         has_come

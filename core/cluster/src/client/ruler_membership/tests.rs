@@ -1,12 +1,13 @@
 //! Rulers that talk to a leader whose words a test decides.
 
 use futures::FutureExt;
+use futures::stream::{self, BoxStream, StreamExt};
 use model::SlotMap;
 use model::clock::ManualClock;
 use model::records::RecordRefusal;
 use promql::fragment::Fragment;
 use proto::questions::{AskReply, AskRequest, Question};
-use tokio::sync::mpsc::Receiver;
+use tokio::sync::mpsc::{self, Receiver};
 
 use super::*;
 use crate::client::node::{IndexAnswer, IndexQuery, IngesterNode, NodeError, ReadScope};
