@@ -33,9 +33,9 @@ use self::outbox::{Outbox, RelayedAlert};
 use self::queue::AlertQueue;
 use crate::builtin::is_sent_by_copy;
 use crate::metrics::RulerMetrics;
-use crate::packed::{pack, unpack};
+use crate::records::packed::{pack, unpack};
 use crate::role::RulerParts;
-use crate::status::RulerQuestion;
+use crate::rules::status::RulerQuestion;
 
 /// Longest wait for the queues when a node stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -16,8 +16,8 @@ use promql::parse::ParseOptions;
 use tokio::sync::watch;
 use tracing::error;
 
-use crate::packed::unpack;
-use crate::rule_files::{GroupRecord, RULES};
+use crate::node_files::rule_files::{GroupRecord, RULES};
+use crate::records::packed::unpack;
 
 /// Groups that are read before others get a turn.
 const GROUPS_A_TURN: usize = 16;

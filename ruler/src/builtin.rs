@@ -20,8 +20,8 @@ use model::{Labels, TenantId, TimestampMs};
 use tokio::time::{Instant, timeout};
 
 use crate::dispatch::BuiltinUpdate;
-use crate::runner::RuleRunner;
-use crate::schedule::Schedule;
+use crate::rules::RuleRunner;
+use crate::rules::schedule::Schedule;
 
 /// Between two looks at the problems.
 const INTERVAL: Duration = Duration::from_secs(1);

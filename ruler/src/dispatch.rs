@@ -12,17 +12,14 @@
 
 mod builtin_alerts;
 mod cleaning;
-mod delivery;
 mod flush;
 mod group_timers;
 pub(crate) mod held_alert;
 mod notice_log;
 mod notifier;
 pub(crate) mod posted;
-mod posted_configuration;
 mod posting;
 mod renewals;
-mod routing;
 pub(crate) mod silencing;
 mod stand_in;
 pub(crate) mod store;
@@ -48,24 +45,22 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 pub(crate) use self::builtin_alerts::BuiltinUpdate;
-pub(crate) use self::posted_configuration::{HeldConfiguration, PostedConfiguration};
 pub(crate) use self::posting::TooManyAlerts;
-pub use self::routing::AlertmanagerFile;
-pub(crate) use self::routing::unconfigured_record;
 
-use self::delivery::{Connect, Services};
 use self::notifier::Notifier;
 use self::renewals::Renewals;
 use self::stand_in::StandIn;
 use self::store::{AlertStore, RecordKind, Tenant};
 use self::tenant_dispatcher::TenantDispatcher;
 use crate::config::Config;
+use crate::file_sync::proposal::Proposer;
 use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
 use crate::outages::Outages;
-use crate::proposal::Proposer;
 use crate::records::read_record;
 use crate::role::{RulerParts, spawn};
+use crate::routing::delivery::{Connect, Services};
+use crate::routing::{AlertmanagerFile, unconfigured_record};
 use crate::send::SenderMetrics;
 
 /// What the log says where alerts are only shown.

@@ -31,8 +31,8 @@ use crate::alertmanagers::AlertmanagerQueues;
 use crate::book::{HeldGroup, RuleBook};
 use crate::dispatch::Dispatcher;
 use crate::role::RulerParts;
-use crate::schedule::Schedule;
-use crate::status::{GroupStatus, TenantStatus};
+use crate::rules::schedule::Schedule;
+use crate::rules::status::{GroupStatus, TenantStatus};
 
 /// Longest wait for the records of a process that has just started.
 const KNOWN_TIMEOUT: Duration = Duration::from_secs(3);

@@ -16,9 +16,9 @@
 //! - Rules of a group see what the rules before them have stored at the same instant.
 //! - Alerts fire as in Prometheus. Those that were firing when Varve stopped or could not store samples keep firing until it has
 //!   worked for one lookback delta, and for at most an hour without a result ([`outages`]).
-//! - Scrape jobs that a restart has lost are reported ([`lost_jobs`]). A copy of a cluster notifies nobody of its rules.
+//! - Scrape jobs that a restart has lost are reported ([`file_sync::lost_jobs`]). A copy of a cluster notifies nobody of its rules.
 //! - Varve's own failures are reported by alerts that need neither samples nor records ([`builtin`]).
-//! - A missing file removes no rules ([`removal`]).
+//! - A missing file removes no rules ([`file_sync::removal`]).
 //! - Rules whose alerts do not change write no records.
 //! - A group is evaluated at fixed instants. One that is missed is counted, and never made up.
 //!
@@ -32,32 +32,22 @@ mod book;
 mod builtin;
 mod config;
 mod dispatch;
-mod evaluation;
+mod file_sync;
 mod http;
-mod lost_jobs;
-mod measured_records;
 mod metrics;
 mod node_files;
-mod orphans;
 mod outages;
-mod owned_group;
-mod packed;
-mod proposal;
 mod records;
-mod removal;
 mod role;
-mod rule_files;
-mod runner;
-mod schedule;
+mod routing;
+mod rules;
 mod send;
-mod status;
-mod templates;
 #[cfg(test)]
 mod testing;
 
 pub use self::config::{Config, NotificationConfig, QueueConfig};
 pub use alertmanagers::{AlertmanagerClient, AlertmanagerEntry, Alertmanagers};
-pub use dispatch::AlertmanagerFile;
 pub use node_files::{RulerSettings, SettingsSource};
 pub use role::{Error, Ruler, RulerParts};
-pub use templates::{TemplateFiles, local_zone};
+pub use routing::AlertmanagerFile;
+pub use routing::templates::{TemplateFiles, local_zone};

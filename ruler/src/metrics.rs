@@ -14,7 +14,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
-use crate::schedule::Schedule;
+use crate::rules::schedule::Schedule;
 
 /// Upper bounds of the time that a rule, a group or a request to an Alertmanager takes, in seconds.
 const BUCKETS_S: [f64; 10] = [0.001, 0.0025, 0.01, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0, 60.0];

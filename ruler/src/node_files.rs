@@ -1,5 +1,7 @@
 //! What the configuration of a node says of rules and alerts, read and checked.
 
+pub(crate) mod rule_files;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -13,12 +15,12 @@ use config::{ConfigFile, GlobMatches};
 use model::Labels;
 use promql::parse::ParseOptions;
 
+use self::rule_files::{GroupDefaults, propose_rules};
 use crate::config::Config;
-use crate::dispatch::AlertmanagerFile;
-use crate::lost_jobs::ConfiguredJobs;
-use crate::proposal::ProposedFile;
-use crate::rule_files::{GroupDefaults, propose_rules};
-use crate::templates::local_zone;
+use crate::file_sync::lost_jobs::ConfiguredJobs;
+use crate::file_sync::proposal::ProposedFile;
+use crate::routing::AlertmanagerFile;
+use crate::routing::templates::local_zone;
 
 /// The parts of a `prometheus.yml`, and of the files that it and the flags name, by which a ruler works.
 #[derive(Debug, Clone)]

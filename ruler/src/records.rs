@@ -1,5 +1,8 @@
 //! Reading one record, and the error for a write that another one has overtaken.
 
+pub(crate) mod measured;
+pub(crate) mod packed;
+
 use cluster::records::{Record, Records};
 use model::{Failure, FailureKind};
 

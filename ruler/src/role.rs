@@ -21,17 +21,17 @@ use crate::book::{RuleBook, read_groups};
 use crate::builtin::BuiltinAlerts;
 use crate::config::Config;
 use crate::dispatch::{Dispatcher, is_configured};
+use crate::file_sync::lost_jobs::LostJobs;
+use crate::file_sync::proposal::Proposer;
+use crate::file_sync::removal::{FileRemoval, record_holdings};
 use crate::http::RulesApi;
-use crate::lost_jobs::LostJobs;
-use crate::measured_records::MeasuredRecords;
 use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
-use crate::orphans::end_orphans;
 use crate::outages::Outages;
-use crate::proposal::Proposer;
-use crate::removal::{FileRemoval, record_holdings};
-use crate::runner::RuleRunner;
-use crate::schedule::Schedule;
+use crate::records::measured::MeasuredRecords;
+use crate::rules::RuleRunner;
+use crate::rules::orphans::end_orphans;
+use crate::rules::schedule::Schedule;
 
 /// Longest wait for evaluations that run when a node stops. Whoever takes the groups over begins with their next instants.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);

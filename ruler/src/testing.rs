@@ -33,9 +33,9 @@ use tower::ServiceExt;
 
 use crate::alertmanagers::Alertmanagers;
 use crate::config::Config;
+use crate::node_files::rule_files::{GroupDefaults, propose_rules};
 use crate::node_files::{RulerSettings, SettingsSource};
 use crate::role::{Ruler, RulerParts};
-use crate::rule_files::{GroupDefaults, propose_rules};
 use flaws::{Flaw, FlawedRecords};
 
 /// When tests begin: a whole minute.

@@ -4,7 +4,7 @@ use cluster::records::Records;
 use serde_json::Value;
 
 use super::*;
-use crate::packed::unpack;
+use crate::records::packed::unpack;
 use crate::testing::RulerSite;
 
 const CONFIG: &str = "alertmanager_config: '{route: {receiver: a}, receivers: [{name: a}]}'";

@@ -12,7 +12,7 @@ use model::{TenantId, TimestampMs};
 use super::Dispatcher;
 use super::store::RecordKind;
 use super::tenant_alerts::ENDED_KEPT_MS;
-use crate::packed::{pack, unpack};
+use crate::records::packed::{pack, unpack};
 
 /// Begins the key under which a process holds a built-in alert that it has raised.
 pub(super) const IN_MEMORY: &str = "memory/";

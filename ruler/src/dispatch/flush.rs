@@ -22,10 +22,10 @@ use alerting::route::RouteNode;
 use model::{Labels, TimestampMs};
 
 use super::held_alert::HeldAlert;
-use super::routing::Routing;
 use super::store::RecordKind;
 use super::tenant_alerts::{AlertGroup, GroupId, TenantAlerts};
 use crate::builtin::is_sent_by_copy;
+use crate::routing::Routing;
 
 /// When a flush is, and what it may say.
 #[derive(Debug, Clone, Copy)]

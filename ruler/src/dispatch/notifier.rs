@@ -15,12 +15,12 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::DispatcherParts;
-use super::delivery::Kept;
 use super::flush::{Flush, FlushMessage};
 use super::stand_in::StandIn;
 use super::store::{AlertStore, Tenant};
 use super::tenant_alerts::GroupId;
-use crate::packed::pack;
+use crate::records::packed::pack;
+use crate::routing::delivery::Kept;
 
 /// The shortest time that receivers have to take a message, as in Alertmanager.
 const DELIVERY_TIMEOUT_MIN: Duration = Duration::from_secs(10);

@@ -17,7 +17,7 @@ use super::Dispatcher;
 use super::posted::{Change, PostedRecord};
 use super::store::RecordKind;
 use super::tenant_alerts::TenantAlerts;
-use crate::packed::pack;
+use crate::records::packed::pack;
 
 /// From one attempt to the next.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);

@@ -21,7 +21,7 @@ use tracing::warn;
 use uuid::Uuid;
 
 use super::store::RecordKind;
-use crate::packed::pack;
+use crate::records::packed::pack;
 
 /// The most alerts in one record, which has 64 KiB.
 const RECORD_ALERTS_MAX: usize = 3_000;
@@ -155,7 +155,7 @@ mod tests {
     use model::clock::ManualClock;
 
     use super::*;
-    use crate::packed::unpack;
+    use crate::records::packed::unpack;
 
     const MINUTE_MS: i64 = 60_000;
 

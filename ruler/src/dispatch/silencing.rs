@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::Dispatcher;
 use super::posting::RETRY_INTERVAL;
 use super::store::RecordKind;
-use crate::packed::{pack, unpack};
+use crate::records::packed::{pack, unpack};
 use crate::records::{contended, read_record};
 
 /// How often a write is tried against others.

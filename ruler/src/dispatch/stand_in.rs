@@ -28,9 +28,10 @@ use super::posted::PostedRecord;
 use super::posting::Changes;
 use super::store::RecordKind;
 use super::tenant_alerts::{GroupId, TenantAlerts};
-use super::{AlertmanagerFile, Dispatcher, DispatcherParts};
+use super::{Dispatcher, DispatcherParts};
 use crate::node_files::RulerSettings;
-use crate::packed::pack;
+use crate::records::packed::pack;
+use crate::routing::AlertmanagerFile;
 
 /// How long a ruler has no lease before it assumes that no other ruler notifies. A failover takes much less.
 const ISOLATED_AFTER: Duration = Duration::from_secs(15);

@@ -15,13 +15,13 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
 use tracing::{error, warn};
 
-use super::delivery::Connect;
 use super::renewals::RenewalRecord;
-use super::routing::Routing;
 use super::tenant_alerts::TenantAlerts;
 use super::undelivered::FailedIntegrations;
 use super::{CONFIGURATION, DispatcherParts};
-use crate::packed::unpack;
+use crate::records::packed::unpack;
+use crate::routing::Routing;
+use crate::routing::delivery::Connect;
 
 /// Longest wait for what others have written to arrive here.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -44,7 +44,7 @@ pub(crate) struct AlertStore {
 
 /// What a record is about. Its name begins the record's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RecordKind {
+pub(crate) enum RecordKind {
     /// A tenant's configuration.
     Notify,
     /// An alert of a rule.
@@ -309,7 +309,7 @@ impl RecordKind {
     }
 
     /// The key of a tenant's record.
-    pub(super) fn key(self, tenant: &TenantId, rest: &[&str]) -> String {
+    pub(crate) fn key(self, tenant: &TenantId, rest: &[&str]) -> String {
         key(self.name(), &[&[tenant.as_str()], rest].concat())
     }
 

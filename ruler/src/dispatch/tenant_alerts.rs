@@ -25,7 +25,7 @@ use model::{Labels, LabelsBuilder, TenantId, TimestampMs};
 use super::held_alert::{HeldAlert, Source};
 use super::notice_log::NoticeLog;
 use super::posted::PostedRecord;
-use super::routing::Routing;
+use crate::routing::Routing;
 
 /// How long an alert that has ended is kept, so that everybody can be told.
 pub(super) const ENDED_KEPT_MS: i64 = 15 * 60_000;

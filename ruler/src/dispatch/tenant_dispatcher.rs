@@ -31,11 +31,11 @@ use super::cleaning::tidy_records;
 use super::flush::{FlushTerms, Withheld};
 use super::group_timers::{DueGroup, GroupTimers};
 use super::notifier::{FlushEnd, LATE_MS, Notifier};
-use super::routing::Routing;
 use super::store::RecordKind;
 use super::tenant_alerts::GroupId;
 use crate::outages::{Outages, outage_until};
-use crate::packed::pack;
+use crate::records::packed::pack;
+use crate::routing::Routing;
 
 /// How long an owner that has a lease waits for the silences before it goes on alone.
 const ALONE_AFTER: Duration = Duration::from_secs(30);

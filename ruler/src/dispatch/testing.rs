@@ -19,12 +19,12 @@ use parking_lot::{Condvar, Mutex};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::delivery::{Connect, Deliver, Kept};
 use super::posted::PostedRecord;
 use super::store::RecordKind;
 use super::{Dispatcher, DispatcherParts};
 use crate::config::Config;
-use crate::packed::pack;
+use crate::records::packed::pack;
+use crate::routing::delivery::{Connect, Deliver, Kept};
 use crate::send::ConfigSource;
 use crate::testing::flaws::{Flaw, FlawedRecords};
 use crate::testing::{START_MS, TestClock};

@@ -18,7 +18,7 @@ use serde::Serialize;
 use super::{RulesApi, ShownGroup, answer};
 use crate::dispatch::held_alert::HeldAlert;
 use crate::dispatch::tenant_alerts::TenantAlerts;
-use crate::status::RuleStatus;
+use crate::rules::status::RuleStatus;
 
 #[derive(Serialize)]
 struct Alerts {

@@ -27,10 +27,10 @@ use serde_json::{Value, json};
 
 use super::RulesApi;
 use super::alertmanager::writer_of;
-use crate::packed::unpack;
+use crate::file_sync::removal::LoadedFiles;
+use crate::node_files::rule_files::{GroupRecord, RULES};
+use crate::records::packed::unpack;
 use crate::records::{contended, read_record};
-use crate::removal::LoadedFiles;
-use crate::rule_files::{GroupRecord, RULES};
 
 /// The largest group that is read, in bytes.
 const BODY_BYTES_MAX: usize = 4 << 20;

@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 use tower::ServiceExt;
 
 use super::RulesApi;
-use crate::packed::{pack, unpack};
-use crate::status::RulerQuestion;
+use crate::records::packed::{pack, unpack};
+use crate::rules::status::RulerQuestion;
 
 const TENANT: HeaderName = HeaderName::from_static("x-scope-orgid");
 

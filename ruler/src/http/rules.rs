@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::alerts::{AlertView, ShownAlert};
 use super::rule_filter::{RuleFilter, token};
 use super::{RulesApi, ShownGroup, answer};
-use crate::status::RuleStatus;
+use crate::rules::status::RuleStatus;
 
 /// What Go writes for a time that never was.
 const NEVER: &str = "0001-01-01T00:00:00Z";

@@ -19,7 +19,7 @@ use super::answer::{Invalid, Refusal};
 use super::{BODY_BYTES_MAX, date, writer_of};
 use crate::dispatch::Dispatcher;
 use crate::dispatch::posted::PostedRecord;
-use crate::packed::pack;
+use crate::records::packed::pack;
 
 /// The most bytes of labels, annotations and link of one alert. Its record has 64 KiB.
 const ALERT_BYTES_MAX: usize = 48 << 10;

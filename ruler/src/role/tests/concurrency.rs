@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::config::Config;
-use crate::runner::PENDING_RESULTS_MAX;
+use crate::rules::PENDING_RESULTS_MAX;
 use crate::testing::RulerSite;
 
 /// How many of 400 rules of this kind have stored a series with `text` after the time of one write.

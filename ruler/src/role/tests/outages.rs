@@ -5,8 +5,8 @@ use std::time::Duration;
 use chassis::problems::ProblemKind;
 use serde_json::Value;
 
-use crate::packed::{pack, unpack};
-use crate::status::RulerQuestion;
+use crate::records::packed::{pack, unpack};
+use crate::rules::status::RulerQuestion;
 use crate::testing::RulerSite;
 
 const RULES: &str = "

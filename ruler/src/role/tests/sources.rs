@@ -3,7 +3,7 @@
 use cluster::records::Records;
 use serde_json::{Value, json};
 
-use crate::packed::unpack;
+use crate::records::packed::unpack;
 use crate::testing::RulerSite;
 
 const DOWN: &str = "{alert: Down, expr: up == 0, labels: {team: a}, annotations: {summary: down}}";

@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::expressions::lookback_ms;
 use super::{EvaluationFailure, RuleEvaluation};
-use crate::runner::Turn;
+use crate::rules::Turn;
 
 /// Queries that the templates of a rule may have at one instant, for all of its alerts together.
 const TEMPLATE_QUERIES_MAX: usize = 1_000;

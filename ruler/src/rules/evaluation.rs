@@ -34,8 +34,8 @@ use tokio::time::Instant;
 
 use crate::book::HeldGroup;
 use crate::dispatch::TooManyAlerts;
-use crate::packed::pack;
-use crate::runner::{PENDING_RESULTS_MAX, RuleRunner, Turn};
+use crate::records::packed::pack;
+use crate::rules::{PENDING_RESULTS_MAX, RuleRunner, Turn};
 
 /// The most keys and values that are written at once, in bytes.
 const WRITE_BYTES_MAX: usize = 1 << 20;

@@ -18,9 +18,9 @@ use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
 use crate::book::{HeldGroups, RuleBook};
-use crate::evaluation::alert_writes;
-use crate::packed::unpack;
-use crate::runner::RuleRunner;
+use crate::records::packed::unpack;
+use crate::rules::RuleRunner;
+use crate::rules::evaluation::alert_writes;
 
 /// The longest time between two checks. They find groups whose removal this process has not seen, and delete old records.
 const INTERVAL: Duration = Duration::from_secs(300);

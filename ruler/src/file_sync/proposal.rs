@@ -11,7 +11,7 @@
 //! back. It says that its file differs, in its log and by `varve_rules_file_differs`.
 //!
 //! A file of which the cluster has nothing is always proposed. One that a node no longer has is not ended here: see
-//! [`crate::removal`].
+//! [`crate::file_sync::removal`].
 //!
 //! What a node has proposed is a record as well, `proposed/KIND/NODE/FILE`: it has to survive the node's restart.
 
@@ -30,11 +30,11 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::dispatch::unconfigured_record;
 use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
-use crate::packed::json;
 use crate::records::contended;
+use crate::records::packed::json;
+use crate::routing::unconfigured_record;
 
 /// Begins the keys of what nodes have proposed.
 const PROPOSED: &str = "proposed";

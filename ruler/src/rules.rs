@@ -1,5 +1,11 @@
 //! What evaluations of rules have in common: who owns what, how many run at a time, where they read and write.
 
+pub(crate) mod evaluation;
+pub(crate) mod orphans;
+pub(crate) mod owned_group;
+pub(crate) mod schedule;
+pub(crate) mod status;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -10,10 +16,10 @@ use promql::grid::Grid;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tracing::warn;
 
+use self::evaluation::markers;
 use crate::alertmanagers::AlertmanagerQueues;
 use crate::book::HeldGroup;
 use crate::dispatch::Dispatcher;
-use crate::evaluation::markers;
 use crate::metrics::RulerMetrics;
 use crate::outages::Outages;
 use crate::role::RulerParts;

@@ -16,7 +16,7 @@ use config::ConfigFile;
 use tracing::debug;
 
 use crate::book::RuleBook;
-use crate::removal::{LoadedFiles, report_missing};
+use crate::file_sync::removal::{LoadedFiles, report_missing};
 use crate::role::RulerParts;
 
 /// Begins the keys.

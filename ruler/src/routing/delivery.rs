@@ -56,17 +56,17 @@ pub(crate) trait Connect: Debug + Send + Sync + 'static {
 
 /// The services that Alertmanager knows.
 #[derive(Debug)]
-pub(super) struct Services {
-    pub(super) context: Context,
+pub(crate) struct Services {
+    pub(crate) context: Context,
     /// Where users reach this cluster.
-    pub(super) external_url: String,
-    pub(super) local_zone: TimeZone,
-    pub(super) metrics: Arc<SenderMetrics>,
+    pub(crate) external_url: String,
+    pub(crate) local_zone: TimeZone,
+    pub(crate) metrics: Arc<SenderMetrics>,
 }
 
 impl Services {
     /// Only checks whether receivers could be reached.
-    pub(super) fn unreachable(context: Context) -> Self {
+    pub(crate) fn unreachable(context: Context) -> Self {
         Self {
             context,
             external_url: String::new(),

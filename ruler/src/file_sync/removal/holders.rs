@@ -18,7 +18,7 @@ use tracing::debug;
 
 use super::{active_files, names};
 use crate::book::RuleBook;
-use crate::packed::{pack, unpack};
+use crate::records::packed::{pack, unpack};
 use crate::role::RulerParts;
 
 /// Begins the keys.

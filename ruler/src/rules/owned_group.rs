@@ -25,11 +25,11 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::book::HeldGroup;
-use crate::evaluation::{RuleEvaluation, RuleState, alert_writes};
 use crate::metrics::GroupCounters;
-use crate::orphans::send_resolved;
-use crate::packed::unpack;
-use crate::runner::RuleRunner;
+use crate::records::packed::unpack;
+use crate::rules::RuleRunner;
+use crate::rules::evaluation::{RuleEvaluation, RuleState, alert_writes};
+use crate::rules::orphans::send_resolved;
 
 /// A group that this process evaluates.
 #[derive(Debug)]

@@ -19,9 +19,9 @@ use tokio::time::Instant;
 use tracing::{debug, info};
 
 use crate::book::{HeldGroup, HeldGroups, RuleBook};
-use crate::owned_group::OwnedGroup;
 use crate::role::spawn;
-use crate::runner::RuleRunner;
+use crate::rules::RuleRunner;
+use crate::rules::owned_group::OwnedGroup;
 
 /// The longest sleep. The clock may be set meanwhile, and a lease may be fresh again.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);

@@ -7,6 +7,10 @@
 //! Everything is built before anything is replaced. The record has the texts of the templates, too, so only secrets are read
 //! from files later, by the ruler that sends.
 
+pub(crate) mod delivery;
+pub(crate) mod posted_configuration;
+pub(crate) mod templates;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -24,16 +28,16 @@ use model::{Labels, TenantId};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use super::delivery::{Connect, Deliver, Services};
-use super::store::RecordKind;
+use self::delivery::{Connect, Deliver, Services};
+use self::templates::TemplateFiles;
+use crate::dispatch::store::RecordKind;
+use crate::file_sync::proposal::ProposedFile;
 use crate::node_files::RulerSettings;
-use crate::packed::{pack, unpack};
-use crate::proposal::ProposedFile;
+use crate::records::packed::{pack, unpack};
 use crate::send::ConfigSource;
-use crate::templates::{self, TemplateFiles};
 
 /// What holds for a tenant for whom nobody has configured anything: alerts are shown, and people are not told.
-pub(super) const UNCONFIGURED: &str = "route:\n  receiver: nobody\nreceivers:\n  - name: nobody\n";
+pub(crate) const UNCONFIGURED: &str = "route:\n  receiver: nobody\nreceivers:\n  - name: nobody\n";
 
 /// The longest file that is read, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -54,13 +58,13 @@ pub struct AlertmanagerFile {
 /// The value of a record `unit/notify/TENANT`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct RoutingRecord {
+pub(crate) struct RoutingRecord {
     /// The file's path, if it is from a file.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(super) path: String,
-    pub(super) text: String,
+    pub(crate) path: String,
+    pub(crate) text: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) templates: BTreeMap<String, String>,
+    pub(crate) templates: BTreeMap<String, String>,
     /// The order in which `templates` are loaded, unless it is that of their names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     template_order: Vec<String>,
@@ -73,15 +77,15 @@ pub(super) struct RoutingRecord {
 #[derive(Debug)]
 pub(crate) struct Routing {
     pub(crate) config: AlertmanagerConfig,
-    pub(super) routes: RouteTree,
-    pub(super) intervals: TimeIntervals,
-    pub(super) external_labels: Labels,
+    pub(crate) routes: RouteTree,
+    pub(crate) intervals: TimeIntervals,
+    pub(crate) external_labels: Labels,
     /// Reaches the receivers.
-    pub(super) deliver: Arc<dyn Deliver>,
+    pub(crate) deliver: Arc<dyn Deliver>,
     /// Those of each route, which notifications carry.
     route_labels: Vec<BTreeMap<String, Template>>,
     /// What it is built from.
-    pub(super) record: RoutingRecord,
+    pub(crate) record: RoutingRecord,
     /// For the templates of route labels.
     external_url: String,
 }
@@ -160,7 +164,7 @@ fn read_text(path: &Path) -> Result<String, String> {
 
 impl Routing {
     /// By what the alerts of a tenant go who has no record.
-    pub(super) fn unconfigured(services: &dyn Connect) -> Self {
+    pub(crate) fn unconfigured(services: &dyn Connect) -> Self {
         let routing = Self::new(RoutingRecord::unconfigured(), services);
         routing.expect("one route and a receiver without settings are always valid")
     }
@@ -169,12 +173,12 @@ impl Routing {
     ///
     /// # Errors
     /// When it is not valid, or from a later version.
-    pub(super) fn from_record(value: &[u8], services: &dyn Connect) -> Result<Self, String> {
+    pub(crate) fn from_record(value: &[u8], services: &dyn Connect) -> Result<Self, String> {
         Self::new(unpack(value).map_err(|failure| failure.to_string())?, services)
     }
 
     /// An invalid template is no error here: it must not keep other receivers from being notified.
-    pub(super) fn new(record: RoutingRecord, services: &dyn Connect) -> Result<Self, String> {
+    pub(crate) fn new(record: RoutingRecord, services: &dyn Connect) -> Result<Self, String> {
         let name = if record.path.is_empty() { "alertmanager.yml" } else { &record.path };
         let config = AlertmanagerConfig::read(name, &record.text);
         let config = config.map_err(|mistake| mistake.to_string())?;
@@ -205,13 +209,13 @@ impl Routing {
     }
 
     /// A route, and whom it tells.
-    pub(super) fn route(&self, index: usize) -> Option<(&RouteNode, &Receiver)> {
+    pub(crate) fn route(&self, index: usize) -> Option<(&RouteNode, &Receiver)> {
         let route = self.routes.nodes().get(index)?;
         Some((route, self.config.receiver(&route.receiver)?))
     }
 
     /// The labels of a route for a notification. One whose template fails is left out.
-    pub(super) fn route_labels(&self, route: usize, notification: &Notification) -> Labels {
+    pub(crate) fn route_labels(&self, route: usize, notification: &Notification) -> Labels {
         let Some(labels) = self.route_labels.get(route).filter(|labels| !labels.is_empty()) else {
             return Labels::empty();
         };
@@ -230,12 +234,12 @@ impl RoutingRecord {
     }
 
     /// Whether nobody has configured any receiver.
-    pub(super) fn is_unconfigured(&self) -> bool {
+    pub(crate) fn is_unconfigured(&self) -> bool {
         self.path.is_empty() && self.text == UNCONFIGURED
     }
 
     /// That of a configuration which is from no file.
-    pub(super) fn posted(
+    pub(crate) fn posted(
         text: String,
         templates: Vec<(String, String)>,
         external_labels: &Labels,
@@ -253,7 +257,7 @@ impl RoutingRecord {
     }
 
     /// Its templates, and the errors of the files that are left out.
-    pub(super) fn define_templates(&self) -> (TemplateSet, Vec<String>) {
+    pub(crate) fn define_templates(&self) -> (TemplateSet, Vec<String>) {
         match self.template_order.as_slice() {
             [] => templates::define(&self.templates),
             order => templates::define(

@@ -15,8 +15,8 @@ use model::{Failure, Labels};
 use serde::{Deserialize, Serialize};
 
 use super::delivery::Services;
-use super::routing::{Routing, RoutingRecord, UNCONFIGURED};
-use crate::packed::{pack, unpack};
+use super::{Routing, RoutingRecord, UNCONFIGURED};
+use crate::records::packed::{pack, unpack};
 
 /// What stands for a secret in a configuration that was read from here or from a file.
 const COVER: &str = "<secret>";
@@ -163,7 +163,7 @@ mod tests {
         let record = posted.clone().record(&Labels::empty()).unwrap();
         let held = HeldConfiguration::read(&record).unwrap();
         assert_eq!(held, Some(HeldConfiguration { file: String::new(), shown: posted }));
-        let unconfigured = crate::dispatch::unconfigured_record();
+        let unconfigured = crate::routing::unconfigured_record();
         assert_eq!(HeldConfiguration::read(&unconfigured).unwrap(), None);
     }
 

@@ -11,12 +11,12 @@ use futures::future::Either;
 use model::{Failure, TenantId, TimestampMs};
 use serde::{Deserialize, Serialize};
 
+use crate::file_sync::removal::LoadedFiles;
 use crate::http::RulesApi;
 use crate::http::remote::RemoteRequest;
-use crate::orphans::place_of;
-use crate::packed::{pack, unpack};
-use crate::removal::LoadedFiles;
-use crate::schedule::Schedule;
+use crate::records::packed::{pack, unpack};
+use crate::rules::orphans::place_of;
+use crate::rules::schedule::Schedule;
 
 /// Longest wait for other rulers; one that is silent has three seconds. What it owns is shown as it is recorded then.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

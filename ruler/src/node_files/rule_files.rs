@@ -14,8 +14,8 @@ use model::TenantId;
 use model::records::limits::VALUE_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::packed::pack;
-use crate::proposal::ProposedFile;
+use crate::file_sync::proposal::ProposedFile;
+use crate::records::packed::pack;
 
 /// Begins the keys of all groups.
 pub(crate) const RULES: &str = "unit/rules";

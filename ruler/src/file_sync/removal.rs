@@ -27,12 +27,12 @@ pub(crate) use self::holders::record_holdings;
 use self::holders::{ForeignFiles, Holding, former_holding};
 use crate::book::RuleBook;
 use crate::dispatch::CONFIGURATION;
-use crate::lost_jobs::job_key;
+use crate::file_sync::lost_jobs::job_key;
+use crate::node_files::rule_files::{GroupRecord, RULES};
 use crate::node_files::{RuleFolder, RulerSettings};
-use crate::packed::{pack, unpack};
+use crate::records::packed::{pack, unpack};
 use crate::role::RulerParts;
-use crate::rule_files::{GroupRecord, RULES};
-use crate::status::RulerQuestion;
+use crate::rules::status::RulerQuestion;
 
 /// Between two surveys. A file must be missing in two of them: a new leader knows all rulers only after three seconds.
 const INTERVAL: Duration = Duration::from_secs(4);
