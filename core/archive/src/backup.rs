@@ -93,6 +93,7 @@ impl Backup {
     ///
     /// # Errors
     /// When no run has completed there, the manifest is damaged, or the store fails.
+    #[chassis::boxed]
     pub async fn open(store: &ArchiveStore) -> Result<Option<Self>, Failure> {
         Self::open_generation(store, None).await
     }
@@ -101,6 +102,7 @@ impl Backup {
     ///
     /// # Errors
     /// As [`Self::open`], and when it does not.
+    #[chassis::boxed]
     pub async fn open_generation(
         store: &ArchiveStore,
         generation: Option<u64>,
@@ -153,6 +155,7 @@ impl Backup {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn verify(&self) -> Result<Vec<BackupDamage>, Failure> {
         let stored = self.stored_sizes().await?;
         let checks: Vec<_> =
@@ -205,6 +208,7 @@ impl Backup {
     ///
     /// # Errors
     /// When `to` has other objects, or a store fails.
+    #[chassis::boxed]
     pub async fn check_destination(
         &self,
         to: &ArchiveStore,
@@ -242,6 +246,7 @@ impl Backup {
     ///
     /// # Errors
     /// When `to` has other objects, the generation is removed meanwhile, or a store fails.
+    #[chassis::boxed]
     pub async fn copy_to(&self, to: &ArchiveStore) -> Result<Vec<Path>, Failure> {
         let present = self.check_destination(to).await?;
         self.copy_objects(to, &present, &BTreeSet::new()).await

@@ -3,9 +3,13 @@
 //! A runtime of one thread is a test's or a simulation's, where it is done in turn: what happens next then never
 //! depends on which thread is faster.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
+use chassis::blocking::{self, is_in_turn};
+use futures::FutureExt;
 use model::Failure;
-use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::task::{self, JoinError, JoinSet};
+use tokio::runtime::Handle;
+use tokio::task::{self, JoinSet};
 
 use crate::failure;
 
@@ -13,15 +17,9 @@ use crate::failure;
 pub(crate) async fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {
-    if is_in_turn() {
-        return Ok(work());
-    }
-    match task::spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
-        Ok(done) => Ok(done),
-        // As if it had happened here.
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        Err(Err(_)) => Err(failure::stopping()),
-    }
+    let done = blocking::run(|| catch_unwind(AssertUnwindSafe(work))).await;
+    // A panic continues in the caller.
+    Ok(done.map_err(|_| failure::stopping())?.unwrap_or_else(|panic| resume_unwind(panic)))
 }
 
 /// Has `work` done while the caller goes on. Nobody hears when it has ended.
@@ -29,7 +27,7 @@ pub(crate) fn behind(work: impl FnOnce() + Send + 'static) {
     if is_in_turn() {
         work();
     } else {
-        drop(task::spawn_blocking(work));
+        blocking::start(work);
     }
 }
 
@@ -42,15 +40,11 @@ pub(crate) async fn on_runtime<T: Send + 'static>(
         return request.await;
     }
     let mut tasks = JoinSet::new();
-    tasks.spawn(request);
+    tasks.spawn(request.boxed());
     match tasks.join_next().await.expect("a task was spawned") {
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
         joined => joined?,
     }
-}
-
-fn is_in_turn() -> bool {
-    Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread
 }
 
 #[cfg(test)]

@@ -87,6 +87,7 @@ impl Claims {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn take(&self, work: &Path) -> Result<Claimed, ArchiveError> {
         let tries = self.tries(work).await?;
         let newest = tries.last_key_value().map(|(number, newest)| (*number, *newest));
@@ -113,6 +114,7 @@ impl Claims {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn take_once(&self, work: &Path) -> Result<bool, ArchiveError> {
         self.create(&folder(work)).await
     }
@@ -121,6 +123,7 @@ impl Claims {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn forget_before(&self, kind: &str, number: u64) -> Result<(), ArchiveError> {
         let folder = folder(&Path::from(kind));
         let is_over = |path: &Path| {
@@ -144,6 +147,7 @@ impl Claims {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn now_ms(&self) -> Result<i64, ArchiveError> {
         let path = Path::from("claims.now");
         let objects = self.store.objects();
@@ -242,6 +246,7 @@ impl Claim {
 
     /// The work is done, or somebody else may do it. If the store does not answer, the work stays ours until we ask for
     /// it again, or others find us dead.
+    #[chassis::boxed]
     pub async fn give_back(self) {
         if self.claims.delete(&try_path(&self.work, self.number)).await.is_err() {
             self.claims.kept.lock().await.insert(self.work, self.number);
@@ -252,6 +257,7 @@ impl Claim {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn fail(self) -> Result<u32, ArchiveError> {
         let failed = folder(&self.work).join(format!("{}.failed", self.number));
         self.claims.create(&failed).await?;

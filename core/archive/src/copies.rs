@@ -101,6 +101,7 @@ impl RecoveryCopies {
     ///
     /// # Errors
     /// When the store fails, or a manifest has a newer format.
+    #[chassis::boxed]
     pub async fn inventory(&self) -> Result<CopyInventory, ArchiveError> {
         let listed = self.list(&Path::from(FOLDER)).await?;
         let written_ms = listed.iter().map(|meta| meta.last_modified.timestamp_millis()).max();
@@ -118,6 +119,7 @@ impl RecoveryCopies {
     ///
     /// # Errors
     /// When it cannot be read, is damaged, or has a newer format.
+    #[chassis::boxed]
     pub async fn open(&self, object: &CopyObject) -> Result<ShipmentFile, ArchiveError> {
         Inbox::new(self.store.clone()).open(&object.as_shipment()).await
     }
@@ -126,6 +128,7 @@ impl RecoveryCopies {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn delete_lineage(&self, lineage: u32) -> Result<(), ArchiveError> {
         let listed = self.list(&Path::from(FOLDER)).await?.into_iter().map(|meta| meta.location);
         let own = listed.filter(|path| name::owner_of(path).is_some_and(|(it, _)| it == lineage));

@@ -74,6 +74,7 @@ impl ArchiveCopy {
     /// # Errors
     /// When a store does not answer, or has something else than it was given. What is there by then stays, and is not
     /// copied again.
+    #[chassis::boxed]
     pub async fn copy_new(&self) -> Result<u64, ArchiveError> {
         let mut copied_bytes = 0;
         *self.progress.lock() = CopyProgress::default();

@@ -93,6 +93,7 @@ impl ArchiveDeletes {
     ///
     /// # Errors
     /// When the store fails, or the record is damaged.
+    #[chassis::boxed]
     pub async fn newest(&self) -> Result<Arc<DeleteList>, Failure> {
         Ok(self.newest_stored().await?.list)
     }
@@ -101,6 +102,7 @@ impl ArchiveDeletes {
     ///
     /// # Errors
     /// When the store fails, or the record is damaged.
+    #[chassis::boxed]
     pub async fn newest_stored(&self) -> Result<StoredDeletes, Failure> {
         let known = self.known.lock().clone();
         let number = self.newest_number(known.number).await?;
@@ -130,6 +132,7 @@ impl ArchiveDeletes {
     ///
     /// # Errors
     /// When the store fails, or the record is missing or damaged.
+    #[chassis::boxed]
     pub async fn list(&self, number: u64) -> Result<Arc<DeleteList>, Failure> {
         let path = path_of(number);
         let text: String =
@@ -145,6 +148,7 @@ impl ArchiveDeletes {
     ///
     /// # Errors
     /// When the archive is missing, the store fails, or the newest record is damaged.
+    #[chassis::boxed]
     pub async fn publish(&self, list: &DeleteList) -> Result<(), Failure> {
         if list.version == 0 {
             return Ok(());
@@ -178,6 +182,7 @@ impl ArchiveDeletes {
     ///
     /// # Errors
     /// For the first one that is missing or damaged, or when the store fails.
+    #[chassis::boxed]
     pub async fn verify(&self) -> Result<(), Failure> {
         let named = match Merges::new(self.store.clone()).newest().await {
             Err(error) if error.has_moved() => 0,

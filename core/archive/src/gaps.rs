@@ -100,6 +100,7 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn recorded(&self) -> Result<BTreeSet<ArchiveGap>, ArchiveError> {
         let folder = Path::from(FOLDER);
         let gaps = self.store.objects().list(Some(&folder)).try_filter_map(async |object| {
@@ -113,6 +114,7 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// When the store does not take them.
+    #[chassis::boxed]
     pub async fn record(&self, gaps: &BTreeSet<ArchiveGap>) -> Result<(), ArchiveError> {
         for path in gaps.iter().map(path_of) {
             let written = self.store.objects().put(&path, "{}".into()).await;
@@ -126,6 +128,7 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// When the archive is not there at all, the store does not answer, or a compactor has to finish a merge first.
+    #[chassis::boxed]
     pub async fn catch_up(
         &self,
         handed_over: &HandedOver,
@@ -151,6 +154,7 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// As [`Self::catch_up`].
+    #[chassis::boxed]
     pub async fn skip_empty_days(&self, left: Day) -> Result<(), Failure> {
         let mut merge = FinishedMerge::after(self.newest().await?.as_ref());
         merge.archived = merge.archived.max(left);
@@ -161,6 +165,7 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// When the store does not answer, or a log is damaged.
+    #[chassis::boxed]
     pub async fn find(&self) -> Result<BTreeSet<ArchiveGap>, Failure> {
         let mut gaps = BTreeSet::new();
         if let Some(newest) = self.newest().await? {
@@ -178,6 +183,7 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// When the store does not answer, or a log or a record is damaged.
+    #[chassis::boxed]
     pub async fn of_tables(
         &self,
         tenant: &TenantId,
@@ -225,6 +231,7 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// When the store does not answer, or a log is damaged.
+    #[chassis::boxed]
     pub async fn table_merges(&self, tenant: &TenantId) -> Result<TableMerges, Failure> {
         Ok(merges_in(&self.snapshots(tenant).await?))
     }
@@ -233,6 +240,7 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// When the store does not answer, a log is damaged, or a merge is under way.
+    #[chassis::boxed]
     pub async fn accept(&self) -> Result<BTreeSet<ArchiveGap>, Failure> {
         let (newest, gaps) = (self.newest().await?, self.find().await?);
         // The gaps of an older version's merges are found as long as one of these is the newest.

@@ -95,6 +95,7 @@ impl Inbox {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn list(&self) -> Result<Vec<ShipmentObject>, ArchiveError> {
         self.list_folder(Path::from(name::FOLDER)).await
     }
@@ -103,6 +104,7 @@ impl Inbox {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn list_day(&self, day: Day) -> Result<Vec<ShipmentObject>, ArchiveError> {
         self.list_folder(Path::from(name::FOLDER).join(day.to_string())).await
     }
@@ -143,6 +145,7 @@ impl Inbox {
     ///
     /// # Errors
     /// When it cannot be read, is damaged, or is of a newer version.
+    #[chassis::boxed]
     pub async fn open(&self, object: &ShipmentObject) -> Result<ShipmentFile, ArchiveError> {
         ShipmentFile::open(&self.store, object).await
     }
@@ -151,6 +154,7 @@ impl Inbox {
     ///
     /// # Errors
     /// When the store does not do it. It may have been done.
+    #[chassis::boxed]
     pub async fn put_aside(&self, object: &ShipmentObject) -> Result<(), ArchiveError> {
         let aside =
             Path::from_iter(std::iter::once(ASIDE.into()).chain(object.path.parts().skip(1)));
@@ -165,6 +169,7 @@ impl Inbox {
     ///
     /// # Errors
     /// When the store does not do it. It may have been done.
+    #[chassis::boxed]
     pub async fn delete(&self, object: &ShipmentObject) -> Result<(), ArchiveError> {
         match self.store.objects().delete(&object.path).await {
             Ok(()) | Err(StoreError::NotFound { .. }) => Ok(()),

@@ -104,6 +104,7 @@ impl NodeLease {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn all(store: &ArchiveStore) -> Result<Vec<(u64, Self)>, Error> {
         let objects = store.objects().list(Some(&Path::from(FOLDER))).try_collect::<Vec<_>>();
         let objects = objects.await.map_err(|error| store.explain(&error))?;
@@ -119,6 +120,7 @@ impl NodeLease {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn has_peers(&self) -> Result<bool, Error> {
         Ok(Self::all(&self.store)
             .await?
@@ -130,6 +132,7 @@ impl NodeLease {
     ///
     /// # Errors
     /// When the store does not answer, or a newer version has written it.
+    #[chassis::boxed]
     pub async fn read(&self, role: LeaseRole) -> Result<Option<Lease>, Error> {
         let Some(object) = self.store.read_if_there(&self.path(role)).await? else {
             return Ok(None);
@@ -147,6 +150,7 @@ impl NodeLease {
     ///
     /// # Errors
     /// When the store refuses, does not answer, or is an empty folder in place of the archive.
+    #[chassis::boxed]
     pub async fn write(&self, role: LeaseRole, lease: &Lease) -> Result<(), Error> {
         self.store.check_is_there().await?;
         let object = serde_json::to_vec(lease).unwrap_or_default();
@@ -159,6 +163,7 @@ impl NodeLease {
     ///
     /// # Errors
     /// When the store refuses, or does not answer.
+    #[chassis::boxed]
     pub async fn transfer(&self) -> Result<LeaseTransfer, Failure> {
         let holder = self.read(LeaseRole::Holder).await?;
         let Some(mut last) = self.read(LeaseRole::Contender).await? else {

@@ -126,6 +126,7 @@ impl Merges {
     ///
     /// # Errors
     /// When the store does not answer, or a record is damaged.
+    #[chassis::boxed]
     pub async fn newest(&self) -> Result<Option<FinishedMerge>, ArchiveError> {
         match self.newest_number().await? {
             0 => Ok(None),
@@ -147,6 +148,7 @@ impl Merges {
     ///
     /// # Errors
     /// When the store does not answer, or a record is damaged.
+    #[chassis::boxed]
     pub async fn finished_after(&self, number: u64) -> Result<Vec<FinishedMerge>, ArchiveError> {
         let Some(next) = self.read(number + 1).await? else { return Ok(Vec::new()) };
         let later = stream::iter(number + 2..=number + FINISHED_MAX);
@@ -162,6 +164,7 @@ impl Merges {
     ///
     /// # Errors
     /// When the store does not answer, or the record is damaged.
+    #[chassis::boxed]
     pub async fn finished(&self, number: u64) -> Result<Option<FinishedMerge>, ArchiveError> {
         self.read(number).await
     }
@@ -171,6 +174,7 @@ impl Merges {
     ///
     /// # Errors
     /// When the store does not answer, or the record is damaged.
+    #[chassis::boxed]
     pub async fn still_has(&self, merge: &FinishedMerge) -> Result<bool, ArchiveError> {
         Ok(self.finished(merge.number).await?.as_ref() == Some(merge))
     }
@@ -179,6 +183,7 @@ impl Merges {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn ended_ms(&self, number: u64) -> Result<Option<i64>, ArchiveError> {
         let path = path_of::<FinishedMerge>(number);
         match self.store.objects().head(&path).await {
@@ -192,6 +197,7 @@ impl Merges {
     ///
     /// # Errors
     /// When the store does not answer, or the record is damaged.
+    #[chassis::boxed]
     pub async fn open(&self, number: u64) -> Result<Option<MergePlan>, ArchiveError> {
         self.read(number).await
     }
@@ -200,6 +206,7 @@ impl Merges {
     ///
     /// # Errors
     /// When the store does not answer. It may have begun all the same.
+    #[chassis::boxed]
     pub async fn begin(&self, plan: MergePlan) -> Result<MergePlan, ArchiveError> {
         self.create(&plan).await
     }
@@ -208,6 +215,7 @@ impl Merges {
     ///
     /// # Errors
     /// When the store does not answer. It may have ended all the same.
+    #[chassis::boxed]
     pub async fn finish(&self, merge: FinishedMerge) -> Result<FinishedMerge, ArchiveError> {
         self.create(&merge).await
     }

@@ -61,6 +61,7 @@ impl ArchiveSite {
     ///
     /// # Errors
     /// When the archive is not there, the store fails, or a log is damaged.
+    #[chassis::boxed]
     pub async fn has_samples(&self) -> Result<bool, Failure> {
         self.store.check_is_there().await?;
         // Samples move from these to the tables, so they are read first.
@@ -86,6 +87,7 @@ impl ArchiveSite {
     ///
     /// # Errors
     /// As [`Self::has_samples`].
+    #[chassis::boxed]
     pub async fn is_empty(&self) -> Result<bool, Failure> {
         Ok(!self.has_samples().await?
             && self.gaps().await?.is_empty()
@@ -96,6 +98,7 @@ impl ArchiveSite {
     ///
     /// # Errors
     /// When that would lose samples of either store, or a store fails.
+    #[chassis::boxed]
     pub async fn method_from(&self, source: &Self) -> Result<MoveMethod, Failure> {
         let (here, left_for) = self.merges.last_here().await?;
         let (there, _) = source.merges.last_here().await?;
@@ -126,6 +129,7 @@ impl ArchiveSite {
     ///
     /// # Errors
     /// When a store fails. Repeating the call continues the work.
+    #[chassis::boxed]
     pub async fn reopen(&self, source: Option<&Self>) -> Result<bool, Failure> {
         if !self.is_left().await? {
             return Ok(false);
@@ -183,6 +187,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn set_loss_accepted(&self, is_accepted: bool) -> Result<(), ArchiveError> {
         let path = Path::from(LOSS_ACCEPTED);
         if !is_accepted {
@@ -196,6 +201,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn is_loss_accepted(&self) -> Result<bool, Failure> {
         Ok(self.read_if_there(&Path::from(LOSS_ACCEPTED)).await?.is_some())
     }

@@ -95,6 +95,7 @@ impl RestoreSurvey {
     ///
     /// # Errors
     /// When there is no archive, it has moved, the store fails, or the newest merge record is damaged.
+    #[chassis::boxed]
     pub async fn read(store: &ArchiveStore) -> Result<Self, Failure> {
         let owner = store.owner().await?;
         let owner = owner.ok_or_else(|| store::Error::Gone { archive: store.to_string() })?;
@@ -154,6 +155,7 @@ impl RestoreSurvey {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn activity(&self, now_ms: TimestampMs) -> Result<Option<OwnerActivity>, Failure> {
         let mut leases = NodeLease::all(&self.store).await?;
         leases.retain(|(_, lease)| lease.lineage() == self.newest.lineage);
@@ -171,6 +173,7 @@ impl RestoreSurvey {
     ///
     /// # Errors
     /// When the store fails, or another restore has taken the archive since the survey.
+    #[chassis::boxed]
     pub async fn transfer(
         &self,
         cluster: Uuid,

@@ -98,6 +98,7 @@ impl RetentionRecord {
     ///
     /// # Errors
     /// When the store does not answer, the archive is not there, or the record is damaged.
+    #[chassis::boxed]
     pub async fn newest(
         store: &ArchiveStore,
         known: Option<&Self>,
@@ -126,6 +127,7 @@ impl RetentionRecord {
     ///
     /// # Errors
     /// When the store refuses, or does not answer.
+    #[chassis::boxed]
     pub async fn create(&self, store: &ArchiveStore) -> Result<(), ArchiveError> {
         let path = path_of(self.number);
         let object = self.encode(&path)?;

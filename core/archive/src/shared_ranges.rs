@@ -104,6 +104,7 @@ impl SharedRanges {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn offer(&self) -> Result<Option<RangeOffer>, ArchiveError> {
         self.read(OFFER).await
     }
@@ -112,6 +113,7 @@ impl SharedRanges {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn set_offer(&self, offer: &RangeOffer) -> Result<(), ArchiveError> {
         self.write(OFFER, offer).await
     }
@@ -120,6 +122,7 @@ impl SharedRanges {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn merged(
         &self,
         key: &str,
@@ -133,6 +136,7 @@ impl SharedRanges {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn set_merged(
         &self,
         key: &str,

@@ -65,6 +65,7 @@ impl SampleTables {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn tenants(&self) -> Result<Vec<TenantId>, DeltaError> {
         let folder = Path::from(TENANTS);
         let found = self.store.objects().list_with_delimiter(Some(&folder)).await;

@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::ops::ControlFlow;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 /// Threads on which work may block at a time, beside one for each query. They are made when they are
 /// needed; who blocks on them for long has a bound of his own that leaves some to others.
@@ -41,7 +41,9 @@ pub async fn run<T: Send + 'static>(
     if is_in_turn() {
         return Ok(work());
     }
-    tokio::task::spawn_blocking(work).await.map_err(|_| GivenUp)
+    let (sender, receiver) = oneshot::channel();
+    spawn(Box::new(move || drop(sender.send(work()))));
+    receiver.await.map_err(|_| GivenUp)
 }
 
 /// Starts `work` where it may block, and waits for nothing.
@@ -49,8 +51,13 @@ pub fn start(work: impl FnOnce() + Send + 'static) {
     if IS_SIMULATED.get() {
         work();
     } else {
-        drop(tokio::task::spawn_blocking(work));
+        spawn(Box::new(work));
     }
+}
+
+/// Not generic, so that the runtime's code for a task is compiled once.
+fn spawn(work: Box<dyn FnOnce() + Send>) {
+    drop(tokio::task::spawn_blocking(work));
 }
 
 /// Has also what is only [started](start) from this thread be done in turn. Such work must never wait for its taker.
@@ -68,7 +75,9 @@ pub fn outlet<T>(ahead: usize) -> (Outlet<T>, mpsc::Receiver<T>) {
     (Outlet { sender, is_in_turn }, receiver)
 }
 
-pub(crate) fn is_in_turn() -> bool {
+/// Whether work is done in turn, as in tests and simulations.
+#[must_use]
+pub fn is_in_turn() -> bool {
     Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread
 }
 

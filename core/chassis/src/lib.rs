@@ -53,6 +53,9 @@ pub mod tenant;
 pub mod ticker;
 mod token_bucket;
 
+/// Makes an `async fn` return a boxed future. Otherwise its body, and every future that it awaits, is compiled again in
+/// each crate that calls it.
+pub use async_recursion::async_recursion as boxed;
 pub use backoff::Backoff;
 pub use clock::SystemClock;
 pub use context::Context;

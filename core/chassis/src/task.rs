@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::select;
+use futures::future::{BoxFuture, select};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -87,8 +87,16 @@ impl Tasks {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
+        // With the box, the runtime's code for a task is compiled once for each output type, and not for each future.
+        self.spawn_boxed(name, future.boxed())
+    }
+
+    fn spawn_boxed<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        future: BoxFuture<'static, T>,
+    ) -> JoinHandle<T> {
         let running = Running::new(self, name);
-        // An async block would have the future twice, as what it captures and as what it awaits.
         let supervised = AssertUnwindSafe(future).catch_unwind();
         let supervised = supervised.map(move |outcome| running.outcome(outcome));
         tokio::spawn(self.inner.tracker.track_future(supervised))

@@ -230,6 +230,7 @@ impl HttpClient {
     }
 
     /// Sends one request, and returns its response whatever the status.
+    #[chassis::boxed]
     async fn send_once(
         &self,
         request: &ClientRequest,

@@ -32,6 +32,7 @@ impl Backup {
     ///
     /// # Errors
     /// When a record or a table's log cannot be read.
+    #[chassis::boxed]
     pub async fn missing(&self, clock: &Arc<dyn Clock>) -> Result<Vec<String>, Failure> {
         let Shortfall { required, lost } = self.shortfall(clock).await?;
         Ok(required.into_iter().chain(lost).collect())

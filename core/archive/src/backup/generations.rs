@@ -47,6 +47,7 @@ impl BackupGenerations {
     ///
     /// # Errors
     /// When the store fails, or a manifest has a newer format.
+    #[chassis::boxed]
     pub async fn read(store: &ArchiveStore) -> Result<Self, Failure> {
         let (mut readable, mut unreadable) = (Vec::new(), Vec::new());
         for number in Manifest::numbers(store).await? {
@@ -73,6 +74,7 @@ impl BackupGenerations {
     ///
     /// # Errors
     /// When there is no generation, or the store fails.
+    #[chassis::boxed]
     pub async fn summaries(&self) -> Result<Vec<GenerationSummary>, Failure> {
         self.check_exists()?;
         let present = sizes(&self.store).await?;
@@ -110,6 +112,7 @@ impl BackupGenerations {
     ///
     /// # Errors
     /// When one of them does not exist, in which case nothing is removed, or the store fails.
+    #[chassis::boxed]
     pub async fn remove(&self, numbers: &[u64]) -> Result<(), Failure> {
         self.check_exists()?;
         let known = self.numbers();

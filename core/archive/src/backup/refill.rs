@@ -17,6 +17,7 @@ impl Backup {
     ///
     /// # Errors
     /// When `to` has an archive or other objects, its recovery copies are of another cluster, or a store fails.
+    #[chassis::boxed]
     pub async fn refill(&self, to: &ArchiveStore) -> Result<Vec<Path>, Failure> {
         if let Some(owner) = to.owner().await? {
             return Err(rejected(format!(

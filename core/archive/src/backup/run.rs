@@ -98,6 +98,7 @@ impl BackupRun {
     ///
     /// # Errors
     /// When the destination has something other than a backup, or fails.
+    #[chassis::boxed]
     pub async fn begin(to: ArchiveStore, clock: Arc<dyn Clock>) -> Result<Self, Failure> {
         let destination = Destination::open(&to).await.map_err(destination_failure)?;
         let started_ms = clock.now_ms();
@@ -114,6 +115,7 @@ impl BackupRun {
     ///
     /// # Errors
     /// When a store fails, or the source is incomplete or another cluster. Earlier generations remain valid.
+    #[chassis::boxed]
     pub async fn take(&self, source: &BackupSource) -> Result<BackupSummary, Failure> {
         if let Some(archive) = &source.archive
             && archive.owner().await? != Some(source.cluster)

@@ -58,6 +58,7 @@ impl RecoveryCopies {
     ///
     /// # Errors
     /// When the store fails, or a manifest has a newer format.
+    #[chassis::boxed]
     pub async fn orphan_all(&self) -> Result<(), Failure> {
         let inventory = self.inventory().await?;
         let newest = lineage(inventory.generation_max());
@@ -89,6 +90,7 @@ impl RecoveryCopies {
     ///
     /// # Errors
     /// When the store fails, a record is damaged, or the archive is being moved.
+    #[chassis::boxed]
     pub async fn recover(&self, now_ms: TimestampMs) -> Result<RecoveryProgress, Failure> {
         let merges = Merges::new(self.store.clone());
         let progress =
@@ -119,6 +121,7 @@ impl RecoveryCopies {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn delete_orphans(&self, merged: Vec<CopyObject>) -> Result<(), ArchiveError> {
         self.delete(merged.into_iter().map(|object| object.path).collect()).await
     }

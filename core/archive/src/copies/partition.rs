@@ -228,6 +228,7 @@ impl RecoveryCopies {
     ///
     /// # Errors
     /// When the store fails, or a manifest has a newer format.
+    #[chassis::boxed]
     pub async fn prepare(&self, log: PartitionLog) -> Result<CopyDirectory, ArchiveError> {
         let mut directory = self.directory(log).await?;
         if let Some(manifest) = directory.repaired(log) {
@@ -242,6 +243,7 @@ impl RecoveryCopies {
     ///
     /// # Errors
     /// When the store fails, or a manifest has a newer format.
+    #[chassis::boxed]
     pub async fn slots_copied_by(
         &self,
         partitions: BTreeSet<PartitionId>,
@@ -259,6 +261,7 @@ impl RecoveryCopies {
     ///
     /// # Errors
     /// When the store fails. The copy may be complete nevertheless.
+    #[chassis::boxed]
     pub async fn commit(&self, plan: CopyPlan) -> Result<bool, ArchiveError> {
         let CopyPlan { from, mut manifest, .. } = plan;
         if from == 0 {

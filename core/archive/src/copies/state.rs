@@ -80,6 +80,7 @@ impl RecoveryCopies {
     ///
     /// # Errors
     /// When the store fails, a copy has a newer format, or all are damaged.
+    #[chassis::boxed]
     pub async fn newest_state(&self) -> Result<Option<StoredState>, ArchiveError> {
         self.newest_of(self.states(&Path::from(STATE)).await?).await
     }
@@ -88,6 +89,7 @@ impl RecoveryCopies {
     ///
     /// # Errors
     /// When the store fails, or a copy has a newer format.
+    #[chassis::boxed]
     pub async fn state_before(
         &self,
         version: &StateVersion,
@@ -116,6 +118,7 @@ impl RecoveryCopies {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn next_state(&self, lineage: u32) -> Result<StateVersion, ArchiveError> {
         let directory = Path::from(format!("{STATE}{lineage}"));
         let older = self.states(&directory).await?;
@@ -128,6 +131,7 @@ impl RecoveryCopies {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn write_state(
         &self,
         version: StateVersion,

@@ -76,6 +76,7 @@ impl ArchiveDeletes {
     ///
     /// # Errors
     /// When the store fails, or the record is damaged.
+    #[chassis::boxed]
     pub async fn purged(&self, id: u64) -> Result<Option<PurgeReport>, Failure> {
         self.read(&path_of(id, PURGED)).await
     }
@@ -84,6 +85,7 @@ impl ArchiveDeletes {
     ///
     /// # Errors
     /// When the store fails, or a record is damaged.
+    #[chassis::boxed]
     pub async fn erase(&self, id: u64, delay: Duration) -> Result<bool, Failure> {
         if self.is_erased(id).await? {
             return Ok(true);
@@ -105,6 +107,7 @@ impl ArchiveDeletes {
     ///
     /// # Errors
     /// When the store fails, or a record is damaged.
+    #[chassis::boxed]
     pub async fn erase_request(&self, id: u64) -> Result<Option<EraseRequest>, Failure> {
         if self.is_erased(id).await? {
             return Ok(None);
@@ -121,6 +124,7 @@ impl ArchiveDeletes {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn add_replaced(&self, id: u64, replaced: &ReplacedFiles) -> Result<(), Failure> {
         let path = path_of(id, REPLACED).join(format!("{}.json", random_id()));
         self.write(&path, replaced, PutMode::Create).await
@@ -130,6 +134,7 @@ impl ArchiveDeletes {
     ///
     /// # Errors
     /// When the archive is missing, the store fails, or a record is damaged.
+    #[chassis::boxed]
     pub async fn set_purged(&self, id: u64) -> Result<PurgeReport, Failure> {
         let (mut days, mut files) = (BTreeMap::<(usize, String), u64>::new(), BTreeSet::new());
         for object in self.objects(&path_of(id, REPLACED)).await? {
@@ -156,6 +161,7 @@ impl ArchiveDeletes {
     ///
     /// # Errors
     /// When the archive is missing, or the store fails.
+    #[chassis::boxed]
     pub async fn set_erased(&self, id: u64) -> Result<(), Failure> {
         self.store.check_is_there().await?;
         self.write(&path_of(id, ERASED), &true, PutMode::Create).await

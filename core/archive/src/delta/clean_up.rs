@@ -53,6 +53,7 @@ impl DeltaTable {
     ///
     /// # Errors
     /// When the store fails, or the log is not whole. The next clean-up goes on.
+    #[chassis::boxed]
     pub async fn clean_up(&self) -> Result<CleanedUp, DeltaError> {
         // What is garbage now stays garbage: no commit names a file that old, and no name is used again. So it does not
         // matter how much time passes after this.
@@ -86,6 +87,7 @@ impl DeltaTable {
     ///
     /// # Errors
     /// When the store fails, or the log is damaged.
+    #[chassis::boxed]
     pub async fn erase(&self, before_ms: i64) -> Result<(), DeltaError> {
         let listed = self.store.list(Some(&self.path)).try_collect::<Vec<_>>().await;
         let mut garbage = listed.map_err(DeltaError::store("list", &self.path))?;
@@ -118,6 +120,7 @@ impl DeltaTable {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn delete_removed(&self, table: &TableSnapshot) -> Result<(), DeltaError> {
         let removed = table.removed.keys().filter(|file| table.file(file).is_none());
         self.delete(removed.map(|file| self.locate(file)).collect()).await

@@ -46,6 +46,7 @@ impl DeltaTable {
     ///
     /// # Errors
     /// When the store fails, or the log is not whole.
+    #[chassis::boxed]
     pub async fn snapshot(&self) -> Result<Option<Arc<TableSnapshot>>, DeltaError> {
         let hinted = match self.last_checkpoint().await {
             Some(version) => self.read_from(version).await.ok().flatten(),
@@ -63,6 +64,7 @@ impl DeltaTable {
     ///
     /// # Errors
     /// When the store fails, or the log is not whole.
+    #[chassis::boxed]
     pub async fn refresh(
         &self,
         known: &Arc<TableSnapshot>,

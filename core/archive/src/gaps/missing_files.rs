@@ -26,6 +26,7 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// When the store does not answer, or a log is damaged.
+    #[chassis::boxed]
     pub async fn of_missing_files(&self) -> Result<BTreeSet<ArchiveGap>, Failure> {
         let mut gaps = BTreeSet::new();
         for tenant in self.tables.tenants().await? {
@@ -43,6 +44,7 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// When the store does not answer, a log is damaged, or a compactor has replaced the files meanwhile.
+    #[chassis::boxed]
     pub async fn accept_missing_files(&self) -> Result<BTreeSet<ArchiveGap>, Failure> {
         let mut gaps = BTreeSet::new();
         for tenant in self.tables.tenants().await? {

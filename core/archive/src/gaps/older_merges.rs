@@ -24,6 +24,7 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// When the store does not answer, a record is damaged, or a merge is under way. The gaps are recorded even then.
+    #[chassis::boxed]
     pub async fn record_older(&self, newest: &FinishedMerge) -> Result<(), Failure> {
         let gaps = self.of_older_merges(newest).await?;
         if !gaps.is_empty() {

@@ -160,6 +160,7 @@ impl Imports {
     ///
     /// # Errors
     /// When a file is missing, or the store fails.
+    #[chassis::boxed]
     pub async fn submit(&self, name: &PieceName, manifest: &PieceManifest) -> Result<(), Failure> {
         let stored = self.list(&[FILES, name.tenant.as_str()]).await?;
         let sizes: BTreeMap<_, _> =
@@ -177,6 +178,7 @@ impl Imports {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn waiting(&self) -> Result<BTreeSet<PieceName>, ArchiveError> {
         let objects = self.list(&[WAITING]).await?;
         let parts = objects.iter().filter_map(|object| parts_of(&object.location));
@@ -187,6 +189,7 @@ impl Imports {
     ///
     /// # Errors
     /// When it is missing or damaged, or the store fails.
+    #[chassis::boxed]
     pub async fn manifest(&self, name: &PieceName) -> Result<PieceManifest, ArchiveError> {
         self.read(&name.path(WAITING, "")).await
     }
@@ -196,6 +199,7 @@ impl Imports {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn first_counts(
         &self,
         name: &PieceName,
@@ -214,6 +218,7 @@ impl Imports {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn finished(
         &self,
         tenant: &TenantId,
@@ -237,6 +242,7 @@ impl Imports {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn finish(&self, piece: &FinishedPiece) -> Result<(), ArchiveError> {
         let FinishedPiece { name, merge, has_failed } = piece;
         let result = if *has_failed { "failed" } else { "ok" };
@@ -255,6 +261,7 @@ impl Imports {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn delete_abandoned(&self, now_ms: i64) -> Result<(), ArchiveError> {
         self.delete_uploads(&[FILES], now_ms.saturating_sub(ABANDONED_MS)).await
     }
@@ -263,6 +270,7 @@ impl Imports {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn erase(&self, tenant: &TenantId, oldest_ms: i64) -> Result<(), ArchiveError> {
         self.delete_uploads(&[FILES, tenant.as_str()], oldest_ms).await
     }

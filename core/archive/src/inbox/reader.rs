@@ -154,6 +154,7 @@ impl ShipmentFile {
     ///
     /// # Errors
     /// When it cannot be read.
+    #[chassis::boxed]
     pub async fn series_in(
         &self,
         tenant: &TenantId,

@@ -41,6 +41,7 @@ impl Inbox {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn list_damaged(&self) -> Result<Vec<ShipmentObject>, ArchiveError> {
         let directory = Path::from(ASIDE);
         let listed = self.store.objects().list(Some(&directory)).try_collect::<Vec<_>>().await;

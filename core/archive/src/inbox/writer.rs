@@ -211,6 +211,7 @@ impl ShipmentWriter {
     ///
     /// # Errors
     /// When the store does not take it. It may be there all the same.
+    #[chassis::boxed]
     pub async fn finish(mut self) -> Result<ShipmentObject, ArchiveError> {
         self.end_row_group()?;
         let end = self.end().map_err(|error| ArchiveError::unwritten(&self.path, error))?;
@@ -259,6 +260,7 @@ impl ShipmentWriter {
 
     /// Has the store forget what was sent. Whoever just drops the writer may leave parts that nobody sees, and that
     /// stores keep until their own rules delete them.
+    #[chassis::boxed]
     pub async fn abandon(self) {
         if let Some(mut upload) = self.upload
             && let Err(error) = upload.abort().await

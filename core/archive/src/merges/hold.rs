@@ -30,6 +30,7 @@ impl Merges {
     ///
     /// # Errors
     /// When the store does not answer, or a record is damaged.
+    #[chassis::boxed]
     pub async fn hold(&self, to: &str, version: u64) -> Result<Option<HeldMerge>, ArchiveError> {
         self.release(Some(version)).await?;
         let hold = Hold { moves_to: to.to_owned(), version };
@@ -51,6 +52,7 @@ impl Merges {
     ///
     /// # Errors
     /// As [`Merges::hold`].
+    #[chassis::boxed]
     pub async fn leave(&self, number: u64, to: &str, version: u64) -> Result<(), ArchiveError> {
         let hold = Hold { moves_to: to.to_owned(), version };
         self.create_hold::<FinishedMerge>(number, &hold).await
@@ -60,6 +62,7 @@ impl Merges {
     ///
     /// # Errors
     /// As [`Merges::hold`].
+    #[chassis::boxed]
     pub async fn release(&self, current: Option<u64>) -> Result<(), ArchiveError> {
         let newest = self.newest_number().await?;
         for number in newest..=newest + 2 {
@@ -79,6 +82,7 @@ impl Merges {
     ///
     /// # Errors
     /// As [`Merges::hold`].
+    #[chassis::boxed]
     pub async fn last_here(&self) -> Result<(Option<FinishedMerge>, Option<String>), ArchiveError> {
         let newest = self.newest_number().await?;
         let hold = self.read_hold::<FinishedMerge>(newest).await?;

@@ -71,6 +71,7 @@ impl TableFile {
     ///
     /// # Errors
     /// When it cannot be read, is damaged, or is not as Varve writes it.
+    #[chassis::boxed]
     pub async fn open(bytes: FileBytes, tail: FileTail) -> Result<Self, FileError> {
         let file = CheckedFile::open(bytes, tail).await?;
         let metadata = with_dictionaries(&file);
@@ -127,6 +128,7 @@ impl TableFile {
     ///
     /// # Errors
     /// When they cannot be read.
+    #[chassis::boxed]
     pub async fn series(&self, row_group: usize) -> Result<Vec<RowSeries>, FileError> {
         self.fetch_series(row_group).await?.decode()
     }
@@ -135,6 +137,7 @@ impl TableFile {
     ///
     /// # Errors
     /// When they cannot be read.
+    #[chassis::boxed]
     pub async fn fetch_series(&self, row_group: usize) -> Result<FetchedLabels, FileError> {
         FetchedLabels::fetch(self.file.clone(), self.metadata.clone(), row_group).await
     }

@@ -97,6 +97,7 @@ impl CheckedFile {
     ///
     /// # Errors
     /// When it cannot be read, is damaged, or is not as Varve writes it.
+    #[chassis::boxed]
     pub async fn open(bytes: FileBytes, tail: FileTail) -> Result<Self, FileError> {
         let read = bytes.read_one(tail.data_bytes()..tail.file_bytes).await?;
         Self::of_tail(bytes, tail, read, FORMAT_VERSION)

@@ -15,6 +15,7 @@ const READ_BYTES: u64 = 8 << 20;
 ///
 /// # Errors
 /// When it cannot be read, or has other bytes than were written.
+#[chassis::boxed]
 pub async fn verify(bytes: FileBytes, tail: FileTail) -> Result<i64, FileError> {
     if let FileBytes::Object(store, path) = &bytes {
         let file: Arc<str> = path.as_ref().into();

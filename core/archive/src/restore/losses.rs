@@ -50,6 +50,7 @@ impl RestoreLosses {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn record_damaged(
         &self,
         object: &ShipmentObject,
@@ -65,6 +66,7 @@ impl RestoreLosses {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn recorded(&self) -> Result<Vec<CopyGap>, ArchiveError> {
         let folder = Path::from(FOLDER);
         let paths = self.store.objects().list(Some(&folder)).map_ok(|it| it.location);
@@ -78,6 +80,7 @@ impl RestoreLosses {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn problem(&self) -> Result<Option<String>, ArchiveError> {
         Ok(Self::failure(&self.recorded().await?).map(|it| it.to_string()))
     }
@@ -103,6 +106,7 @@ impl RestoreLosses {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn accept(&self) -> Result<Vec<CopyGap>, ArchiveError> {
         let losses = self.recorded().await?;
         for path in losses.iter().map(path_of) {

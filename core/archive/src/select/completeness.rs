@@ -19,6 +19,7 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// Names the days or times that have lost samples, or a day that was set aside; or when a table cannot be read.
+    #[chassis::boxed]
     pub async fn check_complete(
         &self,
         tenant: &TenantId,

@@ -33,6 +33,7 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// As [`Self::select`].
+    #[chassis::boxed]
     pub async fn series(&self, request: &SeriesRequest) -> Result<Vec<Labels>, Failure> {
         let add = |found: &mut Selection, index: &SeriesIndex, series: Option<Vec<u32>>| {
             let series = series.unwrap_or_else(|| index.find(&[]));
@@ -49,6 +50,7 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// As [`Self::select`].
+    #[chassis::boxed]
     pub async fn label_names(&self, request: &SeriesRequest) -> Result<Vec<String>, Failure> {
         let add = |found: &mut Texts, index: &SeriesIndex, series: Option<Vec<u32>>| match series {
             None => index.names().try_for_each(|name| found.add(name)),
@@ -61,6 +63,7 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// As [`Self::select`].
+    #[chassis::boxed]
     pub async fn label_values(
         &self,
         name: &str,

@@ -69,6 +69,7 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// When a file or table cannot be read, or the day was set aside.
+    #[chassis::boxed]
     pub async fn look_up(
         &self,
         tenant: &TenantId,

@@ -46,6 +46,7 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// As [`Self::select`].
+    #[chassis::boxed]
     pub async fn preview_delete(
         &self,
         tenant: &TenantId,
@@ -95,6 +96,7 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// As [`Self::select`].
+    #[chassis::boxed]
     pub async fn widened_delete(
         &self,
         tenant: &TenantId,

@@ -80,6 +80,7 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// When a file or table cannot be read, or a day of the cover was set aside.
+    #[chassis::boxed]
     pub async fn select_rolled(
         &self,
         tenant: &TenantId,

@@ -87,6 +87,7 @@ impl SampleReader {
     ///
     /// # Errors
     /// When a file cannot be read, or is damaged.
+    #[chassis::boxed]
     pub async fn next(
         &mut self,
         most: usize,
@@ -105,6 +106,7 @@ impl SampleReader {
     ///
     /// # Errors
     /// When a file cannot be read, or is damaged.
+    #[chassis::boxed]
     pub async fn next_page(
         &mut self,
         most: usize,

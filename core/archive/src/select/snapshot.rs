@@ -106,6 +106,7 @@ impl ArchiveReader {
     ///
     /// # Errors
     /// When the store cannot be read.
+    #[chassis::boxed]
     pub async fn snapshot(&self) -> Result<ArchiveSnapshot, Failure> {
         let archived = self.0.catalog.archived().await?;
         Ok(ArchiveSnapshot {
@@ -121,6 +122,7 @@ impl ArchiveReader {
     ///
     /// # Errors
     /// When the store cannot be read.
+    #[chassis::boxed]
     pub async fn snapshot_for_writes(&self) -> Result<ArchiveSnapshot, Failure> {
         Ok(self.snapshot().await?.for_writes())
     }
@@ -129,6 +131,7 @@ impl ArchiveReader {
     ///
     /// # Errors
     /// When the store cannot be read.
+    #[chassis::boxed]
     pub async fn clear_purged(&self) -> Result<(), Failure> {
         let Some(disk) = &self.0.disk else { return Ok(()) };
         let deletes = self.0.catalog.archived().await?.deletes;
@@ -171,6 +174,7 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// When a file or table cannot be read, or a day in `range` was set aside.
+    #[chassis::boxed]
     pub async fn select(
         &self,
         tenant: &TenantId,
@@ -189,6 +193,7 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// As [`Self::select`].
+    #[chassis::boxed]
     pub async fn samples_per_day(
         &self,
         tenant: &TenantId,

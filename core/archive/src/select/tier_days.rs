@@ -53,6 +53,7 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// When a table cannot be read.
+    #[chassis::boxed]
     pub async fn tier_days(
         &self,
         tenant: &TenantId,
@@ -66,6 +67,7 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// When a table cannot be read, or the store does not respond.
+    #[chassis::boxed]
     pub async fn tier_days_in(
         &self,
         tenant: &TenantId,

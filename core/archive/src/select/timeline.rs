@@ -38,6 +38,7 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// When a table cannot be read.
+    #[chassis::boxed]
     pub async fn timeline(&self, tenant: &TenantId) -> Result<Vec<TierTimeline>, Failure> {
         try_join_all(Tier::ALL.map(|tier| self.timeline_of(tenant, tier))).await
     }

@@ -107,6 +107,7 @@ impl ActivityWatch {
     ///
     /// # Errors
     /// When the store fails.
+    #[chassis::boxed]
     pub async fn poll(&mut self) -> Result<bool, Error> {
         let listed = self.store.objects.list(Some(&Path::from(LEASES))).try_collect::<Vec<_>>();
         let (holders, signs): (Vec<_>, Vec<_>) = listed

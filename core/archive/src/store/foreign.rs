@@ -37,6 +37,7 @@ impl ForeignBucket {
     ///
     /// # Errors
     /// When the store fails, as for the other methods.
+    #[chassis::boxed]
     pub async fn names(&self, prefix: &str) -> io::Result<Vec<String>> {
         let listed = self.0.objects.list_with_delimiter(Some(&ObjectPath::from(prefix))).await;
         let listed = listed.map_err(|error| reworded(&self.0.explain(&error)))?;
@@ -46,12 +47,14 @@ impl ForeignBucket {
     }
 
     /// The size of an object in bytes.
+    #[chassis::boxed]
     pub async fn size(&self, path: &str) -> io::Result<u64> {
         let meta = self.0.objects.head(&ObjectPath::from(path)).await;
         meta.map(|meta| meta.size).map_err(|error| self.explain(&error))
     }
 
     /// A part of an object.
+    #[chassis::boxed]
     pub async fn read(&self, path: &str, range: Range<u64>) -> io::Result<Bytes> {
         let bytes = self.0.objects.get_range(&ObjectPath::from(path), range).await;
         bytes.map_err(|error| self.explain(&error))

@@ -45,6 +45,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// When one of these is not so, or the store does not answer.
+    #[chassis::boxed]
     pub async fn join(&self, member: &Member) -> Result<(), Error> {
         if self.visit(member).await? {
             return Ok(());
@@ -61,6 +62,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// When the store is another's, or not safe, or does not answer.
+    #[chassis::boxed]
     pub async fn visit(&self, member: &Member) -> Result<bool, Error> {
         if member.has_handed_over && self.owner().await?.is_none() {
             return Err(Error::Gone { archive: self.to_string() });
@@ -84,6 +86,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[chassis::boxed]
     pub async fn is_in_use(&self) -> Result<bool, Error> {
         Ok(!self.nodes().await?.is_empty())
     }

@@ -35,6 +35,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// When it is another's, of a newer version, or does not answer.
+    #[chassis::boxed]
     pub async fn claim(&self, owner: Uuid) -> Result<(), Error> {
         let found = match self.owner().await? {
             Some(found) => found,
@@ -85,6 +86,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// As [`ArchiveStore::owner`].
+    #[chassis::boxed]
     pub async fn restored_after(&self, lineage: u32) -> Result<Option<Uuid>, Error> {
         let is_later = |text: &Bytes| {
             serde_json::from_slice::<Owner>(text).is_ok_and(|it| it.lineage > Some(lineage))
@@ -97,6 +99,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// When it is of a newer version, or does not answer.
+    #[chassis::boxed]
     pub async fn owner(&self) -> Result<Option<Uuid>, Error> {
         let text = self.read_if_there(&ObjectPath::from(PATH)).await?;
         text.map(|text| self.read(&text)).transpose()
@@ -107,6 +110,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// When it is not, or does not answer.
+    #[chassis::boxed]
     pub async fn check_is_there(&self) -> Result<(), Error> {
         match self.owner().await? {
             Some(_) => Ok(()),

@@ -30,6 +30,7 @@ impl ArchiveStore {
     /// # Errors
     /// When several writers won, or one won and another's object is there; also when the store does not answer, which
     /// says nothing about it.
+    #[chassis::boxed]
     pub async fn probe(&self) -> Result<(), Error> {
         let run = Uuid::new_v4();
         let paths = (0..RACES).map(|race| ObjectPath::from(format!("probe/{run}/{race}")));
@@ -49,6 +50,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// When the store refuses either, or does not answer.
+    #[chassis::boxed]
     pub async fn probe_delete(&self) -> Result<(), Error> {
         let path = ObjectPath::from("probe/delete");
         self.objects().put(&path, "{}".into()).await.map_err(|error| self.explain(&error))?;

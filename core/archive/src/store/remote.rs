@@ -104,6 +104,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// When the store cannot be read.
+    #[chassis::boxed]
     pub async fn read_part(
         &self,
         path: &str,
@@ -116,6 +117,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// When the store cannot be read.
+    #[chassis::boxed]
     pub async fn read_up_to(
         &self,
         path: &str,
@@ -144,6 +146,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// When the store cannot be read.
+    #[chassis::boxed]
     pub async fn list_part(&self, query: &ListQuery) -> Result<ObjectList, Error> {
         self.list_up_to(query, LISTED_MAX).await
     }
@@ -153,6 +156,7 @@ impl ArchiveStore {
     ///
     /// # Errors
     /// When the store cannot be read.
+    #[chassis::boxed]
     pub async fn list_up_to(&self, query: &ListQuery, limit: usize) -> Result<ObjectList, Error> {
         let failed = |error: object_store::Error| self.explain(&error);
         let prefix = ObjectPath::parse(&query.prefix).map_err(|error| failed(error.into()))?;
