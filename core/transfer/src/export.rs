@@ -15,15 +15,15 @@ use serde::Deserialize;
 use tsdb::{TsdbWriter, Ulid};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::endpoint::HttpEndpoint;
-use crate::fetch::json;
+use crate::api::ApiClient;
+use crate::fetch::fetch;
 use crate::remote_read::{intersection, read_varve};
 use crate::source::InputError;
 
 /// What an export reads.
 #[derive(Debug)]
 pub struct ExportPlan {
-    varve: HttpEndpoint,
+    varve: ApiClient,
     selectors: Vec<Vec<Matcher>>,
     range: TimeRange,
     downsampled_until: Option<Day>,
@@ -68,11 +68,11 @@ impl ExportPlan {
     /// # Errors
     /// When Varve cannot be read.
     pub fn new(
-        varve: HttpEndpoint,
+        varve: ApiClient,
         selectors: Vec<Vec<Matcher>>,
         mut range: TimeRange,
     ) -> Result<Self, InputError> {
-        let timeline: Timeline = json(&varve, "/api/v1/status/archive/timeline", &[])?;
+        let timeline: Timeline = fetch(&varve, "/api/v1/status/archive/timeline", &[])?.data()?;
         let archived = timeline.tiers.iter().flat_map(|tier| &tier.spans);
         let archived_ms = archived.map(|span| span.start * 1000).min().unwrap_or(range.end_ms);
         range.start_ms = range.start_ms.max(0);
@@ -188,14 +188,14 @@ impl Timeline {
 }
 
 /// The first day of `range` with a series, or its last day. Nodes may have samples that are older than the archive.
-fn first_day(varve: &HttpEndpoint, range: TimeRange) -> Result<Day, InputError> {
+fn first_day(varve: &ApiClient, range: TimeRange) -> Result<Day, InputError> {
     let (mut low, mut high) = (day_of(range.start_ms).0, day_of(range.end_ms).0);
     while low < high {
         let middle = low.midpoint(high);
         let [start, end] =
             [Day(low).previous(), Day(middle)].map(|day| (day.end_ms() / 1000).to_string());
         let form = [("start", start.as_str()), ("end", end.as_str()), ("limit", "1")];
-        let names: Vec<String> = json(varve, "/api/v1/labels", &form)?;
+        let names: Vec<String> = fetch(varve, "/api/v1/labels", &form)?.data()?;
         (low, high) = if names.is_empty() { (middle + 1, high) } else { (low, middle) };
     }
     Ok(Day(low))

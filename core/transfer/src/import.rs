@@ -49,7 +49,7 @@ pub use self::report::{ImportProgress, ImportReport, ImportStage, SkippedSamples
 use self::sink::{SpilledUnit, UnitSink};
 use self::spill::SpilledDay;
 use self::work_directory::WorkDirectory;
-use crate::endpoint::HttpEndpoint;
+use crate::api::ApiClient;
 use crate::source::{ImportSource, InputError, SourceFilter, SourceUnit};
 
 /// How often in a row the plan is made again without any day being uploaded.
@@ -83,10 +83,10 @@ impl<'a> Importer<'a> {
     /// When the cluster accepts no imports, or the work directory is not writable.
     pub fn new(
         source: &'a dyn ImportSource,
-        varve: &'a HttpEndpoint,
+        varve: &'a ApiClient,
         options: &'a ImportOptions,
     ) -> Result<Self, ImportFailure> {
-        let api = ImportApi::new(varve);
+        let api = ImportApi { varve };
         Ok(Self {
             source,
             options,
@@ -104,7 +104,7 @@ impl<'a> Importer<'a> {
     /// How far the run has got. Call it from another thread.
     #[must_use]
     pub fn progress(&self) -> ImportProgress {
-        ImportProgress { retrying: self.api.retrying(), ..self.progress.lock().clone() }
+        ImportProgress { retrying: self.api.varve.retrying(), ..self.progress.lock().clone() }
     }
 
     /// Finds out what would be imported. Changes nothing in the cluster.

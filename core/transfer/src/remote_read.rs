@@ -4,17 +4,19 @@ mod thinned;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use archive::raw::DaySamples;
-use http::{HeaderValue, Method};
+use http::Method;
+use http::header::CONTENT_TYPE;
 use model::labels::METRIC_NAME;
 use model::{Day, Labels, MatchOp, Matcher, Tier, TimeRange};
 use remote_read::{
     REQUEST_HEADERS, ReadResponseDecoder, ReadResponseError, RemoteSeries, request_body,
 };
 
-use crate::endpoint::HttpEndpoint;
-use crate::fetch::{FetchError, Fetched, with_retries};
+use crate::api::{ApiClient, ApiError, ApiRequest, Retries, RetryLimit};
+use crate::fetch::{HINT, TIMEOUT, retry_limit};
 use crate::source::{
     ImportSource, InputError, SeriesSink, SourceFilter, SourceListing, SourceUnit,
 };
@@ -32,12 +34,28 @@ const SPLIT_MIN_MS: i64 = 60_000;
 
 const DAYS_MAX: i64 = 36_600;
 
+/// A response may take any time, as long as it is never silent for [`TIMEOUT`].
+const RESPONSE_TIMEOUT: Duration = Duration::from_hours(24 * 365);
+
 /// A server with a remote read endpoint. Each day is a unit.
 #[derive(Debug)]
 pub struct RemoteReadSource {
-    endpoint: HttpEndpoint,
+    server: ApiClient,
     path: &'static str,
     range: TimeRange,
+}
+
+/// Why a read failed.
+#[derive(Debug, thiserror::Error)]
+enum FetchError {
+    /// The response has broken off, which the client cannot retry because its series have been passed on.
+    #[error("{0}")]
+    Interrupted(String),
+    /// A shorter time range may succeed.
+    #[error("{0}")]
+    TooLarge(String),
+    #[error(transparent)]
+    Permanent(#[from] InputError),
 }
 
 /// Receives series.
@@ -46,8 +64,8 @@ pub(crate) type EachSeries<'a> = dyn FnMut(RemoteSeries) -> Result<(), InputErro
 impl RemoteReadSource {
     /// The samples of `range` at `path` of a server. The range must not end in the future.
     #[must_use]
-    pub const fn new(endpoint: HttpEndpoint, path: &'static str, range: TimeRange) -> Self {
-        Self { endpoint, path, range }
+    pub const fn new(server: ApiClient, path: &'static str, range: TimeRange) -> Self {
+        Self { server, path, range }
     }
 }
 
@@ -60,12 +78,11 @@ impl ImportSource for RemoteReadSource {
             ));
         }
         let (url, tenant) =
-            (self.endpoint.shown(self.path), self.endpoint.headers.get("x-scope-orgid"));
-        let without_query = url.split('?').next().unwrap_or_default();
-        // One attempt, so that a wrong URL fails at once.
+            (self.server.shown(self.path), self.server.headers.get("x-scope-orgid"));
+        // Finds a wrong URL before the plan is shown.
         let (probe, end_ms) = ([Matcher::equal(METRIC_NAME, "up")], self.range.end_ms);
         match read_once(
-            &self.endpoint,
+            &self.server,
             self.path,
             &probe,
             TimeRange::new(end_ms, end_ms),
@@ -77,7 +94,7 @@ impl ImportSource for RemoteReadSource {
                 let text = format!("{error}; a remote read URL usually ends in {USUAL_PATH}");
                 return Err(InputError::Failed(text));
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(InputError::Failed(error.to_string())),
         }
         let units = (first.0..=last.0).map(Day).map(|day| {
             let range =
@@ -90,7 +107,7 @@ impl ImportSource for RemoteReadSource {
                 labels: Labels::empty(),
             }
         });
-        let summary = format!("remote read from {without_query}");
+        let summary = format!("remote read from {}", self.server.shown_without_query(self.path));
         Ok(SourceListing { summary, units: units.collect(), ..SourceListing::default() })
     }
 
@@ -103,11 +120,7 @@ impl ImportSource for RemoteReadSource {
         let range = intersection(unit.range.unwrap_or(self.range), filter.range);
         let mut each = |series| pass(series, sink);
         for selector in or_all(&filter.selectors) {
-            in_parts(range, |part| {
-                with_retries(&self.endpoint, || {
-                    read_once(&self.endpoint, self.path, &selector, part, &mut each)
-                })
-            })?;
+            in_parts(range, |part| read_part(&self.server, self.path, &selector, part, &mut each))?;
         }
         Ok(())
     }
@@ -117,7 +130,7 @@ impl ImportSource for RemoteReadSource {
         days: &[Day],
         selectors: &[Vec<Matcher>],
     ) -> Result<BTreeSet<Day>, InputError> {
-        thinned::thinned_days(&self.endpoint, days, selectors)
+        thinned::thinned_days(&self.server, days, selectors)
     }
 }
 
@@ -147,7 +160,7 @@ fn pass(series: RemoteSeries, sink: &mut dyn SeriesSink) -> Result<(), InputErro
 /// Reads the series of Varve that match any selector. Each sample is passed once, also after a retry. A series comes in several
 /// parts, in order of time, if the range exceeds a limit.
 pub(crate) fn read_varve(
-    varve: &HttpEndpoint,
+    varve: &ApiClient,
     selectors: &[Vec<Matcher>],
     range: TimeRange,
     each: &mut EachSeries<'_>,
@@ -173,7 +186,7 @@ pub(crate) fn read_varve(
                 passed.push((part.end_ms, series.labels.clone()));
                 each(series)
             };
-            with_retries(varve, || read_once(varve, VARVE_READ_PATH, selector, part, &mut once))
+            read_part(varve, VARVE_READ_PATH, selector, part, &mut once)
         })?;
     }
     Ok(())
@@ -196,42 +209,77 @@ fn in_parts(
                     "{text}; raise the limit, or select fewer series with --match"
                 )));
             }
-            Err(error) => return Err(error.into()),
+            Err(FetchError::Interrupted(text)) => return Err(InputError::Failed(text)),
+            Err(FetchError::Permanent(error)) => return Err(error),
         }
     }
     Ok(())
 }
 
-fn read_once(
-    endpoint: &HttpEndpoint,
+/// Reads `range` again from its start if its response breaks off.
+fn read_part(
+    server: &ApiClient,
     path: &str,
     selector: &[Matcher],
     range: TimeRange,
     each: &mut EachSeries<'_>,
 ) -> Result<(), FetchError> {
-    let mut request =
-        endpoint.request(Method::POST, path, request_body(&[selector.to_vec()], range).into());
-    for (name, value) in REQUEST_HEADERS {
-        request.headers.insert(name, HeaderValue::from_static(value));
+    let mut retries = Retries::new(RetryLimit::TRANSFER);
+    loop {
+        let result = read_once(server, path, selector, range, each);
+        let is_interrupted = matches!(result, Err(FetchError::Interrupted(_)));
+        if !is_interrupted || !server.runtime.block_on(retries.wait(Duration::ZERO)) {
+            return result;
+        }
     }
-    let mut fetched = Fetched::send(endpoint, path, request)?;
-    let place = format!("{}, {}", fetched.url, Day::of(range.end_ms));
+}
+
+fn read_once(
+    server: &ApiClient,
+    path: &str,
+    selector: &[Matcher],
+    range: TimeRange,
+    each: &mut EachSeries<'_>,
+) -> Result<(), FetchError> {
+    let mut request = ApiRequest {
+        body: request_body(&[selector.to_vec()], range).into(),
+        is_idempotent: true,
+        timeout: RESPONSE_TIMEOUT,
+        retry: retry_limit(server),
+        hint: HINT,
+        ..ApiRequest::new(Method::POST, path)
+    };
+    for (name, value) in REQUEST_HEADERS {
+        request = request.with_header(name, value);
+    }
+    let url = server.shown_without_query(path);
+    let interrupted =
+        |why: String| FetchError::Interrupted(format!("failed to read from {url}: {why}; {HINT}"));
+    let opened = unless_silent(server, server.open(&request)).map_err(interrupted)?;
+    let mut response = opened.map_err(|error| match &error {
+        ApiError::Rejected(it) if it.exceeds_limit() => FetchError::TooLarge(error.to_string()),
+        _ => FetchError::Permanent(error.into()),
+    })?;
+    let place = format!("{url}, {}", Day::of(range.end_ms));
     let failed = |error: ReadResponseError| {
         let text = format!("{place}: {error}");
         match error {
             ReadResponseError::TooLarge(_) => FetchError::TooLarge(text),
             ReadResponseError::Server(why) if why.contains("exceed") => FetchError::TooLarge(text),
             ReadResponseError::Server(_) | ReadResponseError::Frame(_) => {
-                FetchError::Temporary(text)
+                FetchError::Interrupted(text)
             }
             ReadResponseError::Invalid(_) => InputError::Damaged(text).into(),
             ReadResponseError::ContentType(_) => InputError::Failed(text).into(),
         }
     };
-    let mut decoder = ReadResponseDecoder::new(fetched.content_type(), range, RESPONSE_BYTES_MAX)
-        .map_err(failed)?;
+    let content_type = response.headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
+    let mut decoder =
+        ReadResponseDecoder::new(content_type.unwrap_or_default(), range, RESPONSE_BYTES_MAX)
+            .map_err(failed)?;
     while !decoder.is_finished() {
-        match fetched.chunk()? {
+        let chunk = unless_silent(server, response.chunk()).map_err(interrupted)?;
+        match chunk.map_err(|error| interrupted(error.to_string()))? {
             Some(bytes) => decoder.push(&bytes),
             None => decoder.finish(),
         }
@@ -240,6 +288,11 @@ fn read_once(
         }
     }
     Ok(())
+}
+
+fn unless_silent<T>(server: &ApiClient, step: impl Future<Output = T>) -> Result<T, String> {
+    let result = server.runtime.block_on(async { tokio::time::timeout(TIMEOUT, step).await });
+    result.map_err(|_| format!("no data for {TIMEOUT:?}"))
 }
 
 fn or_all(selectors: &[Vec<Matcher>]) -> Vec<Vec<Matcher>> {

@@ -19,8 +19,8 @@ use tsdb::ChunkSamples;
 
 pub(crate) use self::compare::Value;
 use self::compare::{GAP_MS, Outcome, Totals, compare_samples};
-use crate::endpoint::HttpEndpoint;
-use crate::fetch::{json, with_retries};
+use crate::api::ApiClient;
+use crate::fetch::fetch;
 use crate::remote_read::read_varve;
 use crate::source::InputError;
 
@@ -36,7 +36,7 @@ const EXAMPLES_MAX: usize = 5;
 /// Verifies one day.
 #[derive(Debug)]
 pub struct DayVerifier {
-    varve: HttpEndpoint,
+    varve: ApiClient,
     day: Day,
     stored: Tier,
     fills_gaps: bool,
@@ -82,7 +82,7 @@ struct HistogramSum {
 impl DayVerifier {
     /// For a day whose finest tier is `stored`. With `fills_gaps`, a sample may be missing where Varve has no gap.
     #[must_use]
-    pub fn new(varve: &HttpEndpoint, day: Day, stored: Tier, fills_gaps: bool) -> Self {
+    pub fn new(varve: &ApiClient, day: Day, stored: Tier, fills_gaps: bool) -> Self {
         Self {
             varve: varve.clone(),
             day,
@@ -238,8 +238,7 @@ impl DayVerifier {
         let time = (self.day.end_ms() / 1000).to_string();
         let form =
             [("query", query.as_str()), ("time", time.as_str()), ("resolution_mode", "strict")];
-        let vector: Vector =
-            with_retries(&self.varve, || json(&self.varve, "/api/v1/query", &form))?;
+        let vector: Vector = fetch(&self.varve, "/api/v1/query", &form)?.data()?;
         let values =
             vector.result.into_iter().filter_map(|Element { metric, value, histogram }| {
                 let text = value.map(|(_, text)| text).or(histogram.map(|(_, it)| it.sum))?;

@@ -7,18 +7,17 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use archive::backup::{
     BackupPreparation, BackupRun, BackupSource, BackupSummary, destination_failure,
 };
 use archive::store::{ArchiveStore, Config, open_for_reading, open_store};
-use chassis::{Context, jitter};
+use chassis::Context;
 use clap::Args;
 use model::calendar::rfc3339;
 use model::size::short;
 use tokio::runtime::Handle;
 use transfer::backup::count_samples;
-use transfer::endpoint::HttpEndpoint;
 
 use self::generations::GenerationCommand;
 pub(crate) use self::generations::announce;
@@ -27,8 +26,6 @@ use crate::commands::arguments::absolute_url;
 use crate::commands::output::{Output, ProgressLine, print};
 use crate::commands::server::Server;
 
-/// Pauses before the recovery copies are requested again, such as after a leader change.
-const RETRY_PAUSES_S: [u64; 3] = [1, 3, 10];
 /// Between two requests that keep nodes from deleting the copies that have not been read yet.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(120);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
@@ -87,10 +84,10 @@ impl BackupArgs {
     }
 
     async fn take(&self) -> anyhow::Result<()> {
-        let endpoint = self.server.endpoint(None, &Handle::current())?;
+        let client = self.server.client(None, &Handle::current())?;
         let to = self.access.open(self.destination.as_deref().unwrap_or_default())?;
         let run = BackupRun::begin(to.clone(), Context::system().clock).await?;
-        let (api, prepared) = prepare(&endpoint).await?;
+        let (api, prepared) = NodeApi::prepare(client).await?;
         let taken = Box::pin(transfer(&run, &to, &api, prepared, self.keep)).await;
         api.release().await;
         let summary = taken?;
@@ -147,25 +144,6 @@ impl DestinationFlags {
             proxy_from_environment: self.proxy_from_environment,
             ..Config::default()
         })
-    }
-}
-
-/// Has the leaders of all partitions write their recovery copies.
-async fn prepare(endpoint: &HttpEndpoint) -> anyhow::Result<(NodeApi, BackupPreparation)> {
-    let (mut api, mut pauses) = (NodeApi::new(endpoint.clone()), RETRY_PAUSES_S.into_iter());
-    loop {
-        let failure = match api.prepare().await {
-            Ok(prepared) if prepared.ready => return Ok((api, prepared)),
-            // The node has waited already.
-            Ok(_) => continue,
-            Err(failure) => failure,
-        };
-        api.release().await;
-        match pauses.next().filter(|_| failure.is_retryable()) {
-            Some(seconds) => jitter::sleep(Duration::from_secs(seconds)).await,
-            None => bail!(failure),
-        }
-        api = NodeApi::new(endpoint.clone());
     }
 }
 

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use config::parse_duration;
+use transfer::api::{ApiRequest, RetryLimit};
 
 use crate::commands::output::print;
-use crate::commands::server::Server;
+use crate::commands::server::{SHORT_TIMEOUT, Server};
 
 mod alertmanager_config;
 mod clients;
@@ -87,8 +88,15 @@ impl Check {
             Self::Logins { files } => logins::check(&files),
             Self::Limits { files } => limits::check(&files),
             Self::Metrics(metrics) => metrics.run(),
-            Self::Ready(server) => print(&server.text("/-/ready")?),
-            Self::Healthy(server) => print(&server.text("/-/healthy")?),
+            Self::Ready(server) => probe(&server, "/-/ready"),
+            Self::Healthy(server) => probe(&server, "/-/healthy"),
         }
     }
+}
+
+/// Makes one attempt, since health checks have their own retries.
+fn probe(server: &Server, path: &str) -> anyhow::Result<()> {
+    let request =
+        ApiRequest { timeout: SHORT_TIMEOUT, retry: RetryLimit::NONE, ..ApiRequest::get(path) };
+    print(server.call(&request)?.text().trim_end())
 }

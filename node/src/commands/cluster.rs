@@ -17,10 +17,11 @@ use clap::Subcommand;
 use ingester::control_plane::overview::Overview;
 
 use crate::commands::recover::Remains;
-use crate::commands::server::Server;
+use crate::commands::server::{SHORT_TIMEOUT, Server};
 use certificates::Certificates;
 use command::{CommandArgs, WaitArgs};
 use status::{StatusArgs, StatusSection};
+use transfer::api::ApiRequest;
 
 /// Between two looks at a cluster that changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -182,7 +183,8 @@ impl Cluster {
 }
 
 pub(crate) fn overview(server: &Server) -> anyhow::Result<Overview> {
-    server.get("/api/v1/status/cluster")
+    let request = ApiRequest::get("/api/v1/status/cluster");
+    Ok(server.call(&ApiRequest { timeout: SHORT_TIMEOUT, ..request })?.data()?)
 }
 
 /// Shows `text` instead of what was there before, if this is a terminal; else below it.

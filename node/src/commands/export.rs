@@ -15,7 +15,7 @@ use transfer::source::InputError;
 
 use crate::commands::arguments::parse_time;
 use crate::commands::output::report;
-use crate::commands::server::Server;
+use crate::commands::server::{Server, runtime};
 
 const BUFFER_BYTES: usize = 256 << 10;
 
@@ -61,9 +61,7 @@ pub(crate) struct Selection {
 impl Export {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         let (Self::Blocks { selection, .. } | Self::Openmetrics { selection, .. }) = &self;
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.context("failed to start the async runtime")?;
+        let runtime = runtime()?;
         let plan = selection.plan(runtime.handle())?;
         if let Some(day) = plan.downsampled_until() {
             report(&format!(
@@ -94,7 +92,7 @@ impl Export {
 
 impl Selection {
     fn plan(&self, runtime: &tokio::runtime::Handle) -> anyhow::Result<ExportPlan> {
-        let varve = self.server.endpoint(self.tenant.as_deref(), runtime)?;
+        let varve = self.server.client(self.tenant.as_deref(), runtime)?;
         // The end is part of a block's name. One in the future would make a later run skip an incomplete day.
         let now_ms = chassis::Context::system().clock.now_ms();
         let range = TimeRange::new(self.start.unwrap_or(0), self.end.unwrap_or(now_ms).min(now_ms));

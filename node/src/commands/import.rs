@@ -29,7 +29,7 @@ use transfer::text::{FileFormat, FileSource};
 use self::bucket::BucketFlags;
 use crate::commands::arguments::{absolute_url, parse_time};
 use crate::commands::output::{Output, print};
-use crate::commands::server::{Server, endpoint};
+use crate::commands::server::{Server, api_client};
 
 /// The kinds of sources.
 #[derive(Debug, Subcommand)]
@@ -165,7 +165,7 @@ impl Import {
                 let now_ms = chassis::Context::system().clock.now_ms();
                 let range =
                     TimeRange::new(start_ms.max(0), flags.end.unwrap_or(now_ms).min(now_ms));
-                let source = endpoint(
+                let source = api_client(
                     &source_url,
                     source_config_file.as_deref(),
                     source_tenant.as_deref(),
@@ -189,7 +189,7 @@ impl Import {
 impl ImportFlags {
     fn run(&self, source: &dyn ImportSource, runtime: &Handle) -> anyhow::Result<()> {
         let options = self.options()?;
-        let varve = self.server.endpoint(self.tenant.as_deref(), runtime)?;
+        let varve = self.server.client(self.tenant.as_deref(), runtime)?;
         let importer = Importer::new(source, &varve, &options)?;
         let plan = show::with_progress(&importer, || importer.plan())?;
         let mut json = show::plan_json(&plan);

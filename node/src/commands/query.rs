@@ -7,17 +7,17 @@ mod show;
 mod sql;
 mod times;
 
-use anyhow::Context;
 use clap::{Args, Subcommand};
 use model::TimestampMs;
 use tokio::runtime::Runtime;
 
-use self::api::{ApiClient, RequestFlags};
+use self::api::{QueryApi, RequestFlags};
 use self::show::ResultFormat;
 use self::times::{RangeFlags, Times};
 use crate::commands::arguments::parse_time;
 use crate::commands::output::{print, report};
 use crate::commands::promql::from_standard_input;
+use crate::commands::server::runtime;
 
 /// A query, or a subcommand.
 #[derive(Debug, Args)]
@@ -56,9 +56,7 @@ enum QueryCommand {
 
 impl QueryArgs {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.context("failed to start the async runtime")?;
+        let runtime = runtime()?;
         let now_ms = chassis::Context::system().clock.now_ms();
         match &self.command {
             Some(QueryCommand::Compare(compare)) => compare.run(&runtime, now_ms),
@@ -77,7 +75,7 @@ impl QueryArgs {
         } else {
             Times::Instant(self.at)
         };
-        let varve = ApiClient::varve(&self.request, runtime.handle())?;
+        let varve = QueryApi::varve(&self.request, runtime.handle())?;
         let response = runtime.block_on(varve.query(&expression, times))?;
         for annotation in &response.annotations {
             report(annotation);

@@ -12,16 +12,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use axum::http::{HeaderValue, Method, header};
+use axum::http::Method;
 use clap::{Args, Subcommand};
 use config::parse_duration;
 use serde_json::{Value, json};
+use transfer::api::ApiRequest;
 use url::form_urlencoded;
 
 use crate::commands::check::rules::read;
 use crate::commands::dashboard::{self, elements, text};
 use crate::commands::output::{ExitWith, Output, print, report};
-use crate::commands::server::{Server, exchange};
+use crate::commands::server::{Server, explain, runtime};
 use crate::readers::FileReaders;
 
 /// The exit code if a rule drops series that are in use.
@@ -157,22 +158,18 @@ impl UsageFlags {
             .extend_pairs(parameters)
             .extend_pairs(self.ignore.iter().map(|selector| ("ignore[]", selector)))
             .finish();
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.context("failed to start the async runtime")?;
-        let endpoint = self.server.endpoint(self.tenant.as_deref(), runtime.handle())?;
+        let runtime = runtime()?;
+        let client = self.server.client(self.tenant.as_deref(), runtime.handle())?;
         let body = json!({"readers": readers.to_json(), "rules": rules}).to_string();
-        let mut request = endpoint.request(Method::POST, &format!("{path}?{query}"), body.into());
-        request.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        let hint = "check --url and --timeout";
-        let response = runtime.block_on(exchange(
-            &endpoint.client,
-            request,
-            endpoint.shown(path),
-            self.timeout,
-            hint,
-        ))?;
-        let envelope: Value = serde_json::from_str(&response.text).unwrap_or_default();
+        let request = ApiRequest {
+            is_idempotent: true,
+            timeout: self.timeout,
+            hint: "check --url and --timeout",
+            ..ApiRequest::new(Method::POST, &format!("{path}?{query}"))
+        };
+        let response =
+            client.call(&request.with_body("application/json", body.into())).map_err(explain)?;
+        let envelope: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         let mut result: Value = response.data()?;
         // Another server's response must not pass as a check that found nothing.
         let is_conclusive = result["conclusive"]

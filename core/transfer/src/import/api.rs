@@ -1,41 +1,30 @@
 //! The requests of an import. All are idempotent, so they are retried while a node or its store restarts.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use archive::imports::{ImportTarget, PieceId, PieceManifest, PieceState, PieceStatus};
 use bytes::Bytes;
-use chassis::jitter;
-use client::ClientRequest;
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Method, StatusCode};
+use http::{Method, StatusCode};
 use model::relabel::LabelMap;
 use model::{Day, Labels, TimeRange};
-use parking_lot::Mutex;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use url::form_urlencoded;
 
 use super::error::ImportFailure;
-use crate::endpoint::HttpEndpoint;
+use crate::api::{ApiClient, ApiError, ApiRequest, ApiResponse, RetryLimit};
 
 const IMPORTS: &str = "/api/v1/admin/imports";
 
 /// For one request, which may carry a file of 64 MiB.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How long a request that keeps failing is retried.
-const RETRY_TIME_MAX: Duration = Duration::from_secs(600);
+const RETRY: RetryLimit = RetryLimit::seconds(600);
 
-/// The same for the first request: a node that has just started may not have opened the archive yet.
-const FIRST_RETRY_TIME_MAX: Duration = Duration::from_secs(15);
+/// For the first request: a node that has just started may not have opened the archive yet.
+const FIRST_RETRY: RetryLimit = RetryLimit::seconds(15);
 
-/// From the start of one attempt to the next.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(4);
-
-const RESPONSE_BYTES_MAX: usize = 64 << 20;
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// The most series of a response.
 const SERIES_MAX: &str = "20000";
@@ -43,39 +32,29 @@ const SERIES_MAX: &str = "20000";
 /// The cluster that is imported into.
 #[derive(Debug)]
 pub(super) struct ImportApi<'a> {
-    pub(super) varve: &'a HttpEndpoint,
-    /// Until the first success, a failure is more likely a mistake than an outage.
-    has_responded: AtomicBool,
-    retrying: Mutex<Option<String>>,
+    pub(super) varve: &'a ApiClient,
 }
 
-#[derive(Debug, Deserialize)]
-struct Success<T> {
-    data: T,
-}
-
-#[derive(Debug, Deserialize)]
-struct Rejection {
-    error: String,
-}
-
-#[derive(Debug)]
-struct Response {
-    status: StatusCode,
-    /// The id of an error.
-    id: Option<HeaderValue>,
-    body: Vec<u8>,
-}
-
-impl<'a> ImportApi<'a> {
-    pub(super) fn new(varve: &'a HttpEndpoint) -> Self {
-        Self { varve, has_responded: AtomicBool::new(false), retrying: Mutex::default() }
+impl From<ApiError> for ImportFailure {
+    fn from(error: ApiError) -> Self {
+        let ApiError::Rejected(response) = &error else { return Self::Cluster(error.to_string()) };
+        if response.has_error_id("err-varve-import-incomplete") {
+            return Self::LostUpload(error.to_string());
+        }
+        let remedy = match response.status {
+            StatusCode::UNAUTHORIZED => "; check the credentials in --http.config.file",
+            StatusCode::NOT_FOUND => {
+                "; --url must name an upgraded node that is not only a gateway"
+            }
+            StatusCode::PAYLOAD_TOO_LARGE => "; raise the body limit of any proxy before the node",
+            _ if response.message().contains("X-Scope-OrgID") => "; check --tenant",
+            _ => "",
+        };
+        Self::Cluster(format!("{error}{remedy}"))
     }
+}
 
-    pub(super) fn retrying(&self) -> Option<String> {
-        self.retrying.lock().clone()
-    }
-
+impl ImportApi<'_> {
     /// What the cluster keeps and has, if `newest` is the source's newest day.
     pub(super) fn target(&self, newest: Day) -> Result<ImportTarget, ImportFailure> {
         self.get(&format!("{IMPORTS}?newest={newest}"))
@@ -89,7 +68,8 @@ impl<'a> ImportApi<'a> {
         bytes: Bytes,
     ) -> Result<(), ImportFailure> {
         let path = format!("{IMPORTS}/{day}/{id}/{name}");
-        self.call(Method::PUT, &path, Some(("application/octet-stream", bytes))).map(drop)
+        let request = ApiRequest::new(Method::PUT, &path);
+        self.call(request.with_body("application/octet-stream", bytes)).map(drop)
     }
 
     /// Waits while too many days are not merged yet.
@@ -101,7 +81,8 @@ impl<'a> ImportApi<'a> {
     ) -> Result<(), ImportFailure> {
         let json = serde_json::to_vec(manifest).expect("a manifest has only strings as keys");
         let path = format!("{IMPORTS}/{day}/{id}");
-        self.call(Method::PUT, &path, Some(("application/json", json.into()))).map(drop)
+        let request = ApiRequest::new(Method::PUT, &path);
+        self.call(request.with_body("application/json", json.into())).map(drop)
     }
 
     /// Waits until an uploaded day is merged or queryable, or has failed.
@@ -122,7 +103,7 @@ impl<'a> ImportApi<'a> {
             if [state, PieceState::Queryable, PieceState::Failed].contains(&status.state) {
                 return Ok(status);
             }
-            self.pause_until(start + PAUSE_MIN);
+            self.varve.runtime.block_on(async { sleep_until(start + POLL_INTERVAL_MIN).await });
         }
     }
 
@@ -138,9 +119,7 @@ impl<'a> ImportApi<'a> {
             .append_pair("end", &(range.end_ms / 1000).to_string())
             .append_pair("limit", SERIES_MAX)
             .finish();
-        let (path, body) = ("/api/v1/series", ("application/x-www-form-urlencoded", form.into()));
-        let series: Vec<LabelMap> =
-            self.parse(path, &self.call(Method::POST, path, Some(body))?)?;
+        let series: Vec<LabelMap> = self.call(ApiRequest::query("/api/v1/series", form))?.data()?;
         Ok(series.into_iter().map(Labels::from_pairs).collect())
     }
 
@@ -152,105 +131,18 @@ impl<'a> ImportApi<'a> {
     }
 
     fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ImportFailure> {
-        self.parse(path, &self.call(Method::GET, path, None)?)
+        Ok(self.call(ApiRequest::get(path))?.data()?)
     }
 
-    fn parse<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> Result<T, ImportFailure> {
-        serde_json::from_slice(body).map(|Success { data }| data).map_err(|error| {
-            let url = self.varve.shown(path);
-            ImportFailure::Cluster(format!("unexpected response from {url}: {error}; check --url"))
-        })
-    }
-
-    /// Returns the body of a successful response.
-    fn call(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<(&'static str, Bytes)>,
-    ) -> Result<Vec<u8>, ImportFailure> {
-        let mut request = self.varve.request(method, path, Bytes::new());
-        if let Some((content_type, body)) = body {
-            request.headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-            request.body = body;
-        }
-        let url = self.varve.shown(path.split('?').next().unwrap_or(path));
-        let has_responded = self.has_responded.load(Ordering::Relaxed);
-        let retry_time = if has_responded { RETRY_TIME_MAX } else { FIRST_RETRY_TIME_MAX };
-        let (mut deadline, mut pause) = (Instant::now() + retry_time, PAUSE_MIN);
+    fn call(&self, request: ApiRequest) -> Result<ApiResponse, ImportFailure> {
+        let retry = if self.varve.has_responded() { RETRY } else { FIRST_RETRY };
+        let request = ApiRequest { is_idempotent: true, timeout: TIMEOUT, retry, ..request };
         loop {
-            let start = Instant::now();
-            let error = match self.varve.runtime.block_on(self.send(request.clone())) {
-                Ok(it) if it.status.is_success() => {
-                    self.has_responded.store(true, Ordering::Relaxed);
-                    *self.retrying.lock() = None;
-                    return Ok(it.body);
-                }
-                Ok(it) if it.is("err-varve-import-incomplete") => {
-                    return Err(ImportFailure::LostUpload(it.error(&url)));
-                }
-                // A merge can take longer than any timeout.
-                Ok(it) if it.status == StatusCode::TOO_MANY_REQUESTS => {
-                    deadline = Instant::now() + RETRY_TIME_MAX;
-                    it.message()
-                }
-                Ok(it) if it.status.is_server_error() && !it.is("err-varve-admin-disabled") => {
-                    it.error(&url)
-                }
-                Ok(it) => return Err(ImportFailure::Cluster(it.error(&url))),
-                Err(why) if has_responded => why,
-                Err(why) => {
-                    let error =
-                        format!("no response from {url}; is a node running there (--url)? {why}");
-                    return Err(ImportFailure::Cluster(error));
-                }
-            };
-            if Instant::now() > deadline {
-                return Err(ImportFailure::Cluster(error));
-            }
-            *self.retrying.lock() = Some(error);
-            self.pause_until(start + jitter::spread(pause));
-            pause = PAUSE_MAX.min(2 * pause);
-        }
-    }
-
-    async fn send(&self, request: ClientRequest) -> Result<Response, String> {
-        let sent = self.varve.client.send_by(request, Instant::now() + TIMEOUT).await;
-        let (mut response, mut body) = (sent.map_err(|error| error.to_string())?, Vec::new());
-        while let Some(chunk) = response.chunk().await.map_err(|error| error.to_string())? {
-            body.extend_from_slice(&chunk);
-            if body.len() > RESPONSE_BYTES_MAX {
-                return Err(format!("the response has more than {RESPONSE_BYTES_MAX} bytes"));
+            match self.varve.call(&request) {
+                // A merge can take longer than any limit.
+                Err(error) if error.status() == Some(StatusCode::TOO_MANY_REQUESTS) => {}
+                result => return Ok(result?),
             }
         }
-        Ok(Response { status: response.status, id: response.headers.remove("x-varve-error"), body })
-    }
-
-    fn pause_until(&self, end: Instant) {
-        self.varve.runtime.block_on(async { tokio::time::sleep_until(end).await });
-    }
-}
-
-impl Response {
-    fn is(&self, id: &str) -> bool {
-        self.id.as_ref().is_some_and(|own| own == id)
-    }
-
-    fn message(&self) -> String {
-        let text = |_| String::from_utf8_lossy(&self.body).trim().chars().take(1_000).collect();
-        serde_json::from_slice(&self.body).map_or_else(text, |Rejection { error }| error)
-    }
-
-    fn error(&self, url: &str) -> String {
-        let remedy = match self.status {
-            StatusCode::UNAUTHORIZED => "; check the credentials in --http.config.file",
-            StatusCode::NOT_FOUND => {
-                "; --url must name an upgraded node that is not only a gateway"
-            }
-            StatusCode::PAYLOAD_TOO_LARGE => "; raise the body limit of any proxy before the node",
-            _ if self.message().contains("X-Scope-OrgID") => "; check --tenant",
-            _ => "",
-        };
-        format!("{url} returned {}: {}{remedy}", self.status, self.message())
     }
 }

@@ -47,12 +47,7 @@ fn read(script: &'static [Response]) -> Result<Vec<(String, i64)>, InputError> {
         runtime.spawn(axum::serve(listener, router).into_future());
         let client =
             client::HttpClient::new(&Default::default(), &chassis::Context::system()).unwrap();
-        HttpEndpoint {
-            url,
-            headers: http::HeaderMap::new(),
-            client,
-            runtime: runtime.handle().clone(),
-        }
+        ApiClient::new(url, http::HeaderMap::new(), client, runtime.handle().clone())
     });
     let mut samples = Vec::new();
     read_varve(&varve, &[], TimeRange::new(0, 1_000_000), &mut |series| {

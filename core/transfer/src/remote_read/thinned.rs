@@ -8,8 +8,8 @@ use promql::quote;
 use serde_json::Value;
 
 use super::{USUAL_PATH, or_all};
-use crate::endpoint::HttpEndpoint;
-use crate::fetch::{FetchError, envelope, json, with_retries};
+use crate::api::ApiClient;
+use crate::fetch::fetch;
 use crate::source::InputError;
 
 /// Part of the info that all versions of Varve attach to such samples.
@@ -17,18 +17,18 @@ const THINNED: &str = "only the first and the last sample of each";
 
 /// Those of `days` on which `read` thins selected series. Empty if that is not the remote read URL of a Varve.
 pub(super) fn thinned_days(
-    read: &HttpEndpoint,
+    read: &ApiClient,
     days: &[Day],
     selectors: &[Vec<Matcher>],
 ) -> Result<BTreeSet<Day>, InputError> {
     let base = read.url.as_ref().rsplit_once(USUAL_PATH).and_then(|(base, _)| base.parse().ok());
     let Some(url) = base else { return Ok(BTreeSet::new()) };
-    let varve = HttpEndpoint { url, ..read.clone() };
-    let timeline = with_retries(&varve, || json(&varve, "/api/v1/status/archive/timeline", &[]));
-    let timeline: Value = match timeline {
-        Ok(timeline) => timeline,
-        // Other servers do not have this route.
-        Err(_) => return Ok(BTreeSet::new()),
+    let mut varve = read.clone();
+    varve.url = url;
+    let timeline = fetch(&varve, "/api/v1/status/archive/timeline", &[]);
+    // Other servers do not have this route.
+    let Ok(timeline) = timeline.and_then(|it| it.data::<Value>()) else {
+        return Ok(BTreeSet::new());
     };
     let tiers = timeline["tiers"].as_array().into_iter().flatten();
     let spans: Vec<&Value> = tiers.filter_map(|tier| tier["spans"].as_array()).flatten().collect();
@@ -39,7 +39,7 @@ pub(super) fn thinned_days(
             continue;
         }
         for selector in or_all(selectors) {
-            if with_retries(&varve, || is_thinned(&varve, &selector, *day))? {
+            if is_thinned(&varve, &selector, *day)? {
                 thinned.insert(*day);
                 break;
             }
@@ -49,13 +49,13 @@ pub(super) fn thinned_days(
 }
 
 /// The info depends only on the tiers that the selector needs. So the query selects no series, and reaches no limit.
-fn is_thinned(varve: &HttpEndpoint, selector: &[Matcher], day: Day) -> Result<bool, FetchError> {
+fn is_thinned(varve: &ApiClient, selector: &[Matcher], day: Day) -> Result<bool, InputError> {
     let text = |it: &Matcher| quote(it.name()) + it.op().symbol() + &quote(it.value());
     let matchers: Vec<String> = selector.iter().map(text).collect();
     let query = format!("{{{},__no_series__=\"1\"}}[1ms]", matchers.join(","));
     let time = (day.end_ms() / 1000 - 1).to_string();
     let response: Value =
-        envelope(varve, "/api/v1/query", &[("query", &*query), ("time", &*time)])?;
+        fetch(varve, "/api/v1/query", &[("query", &*query), ("time", &*time)])?.json()?;
     let mut infos = response["infos"].as_array().into_iter().flatten();
     Ok(infos.any(|info| info.as_str().is_some_and(|text| text.contains(THINNED))))
 }

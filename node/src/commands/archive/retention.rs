@@ -3,10 +3,12 @@
 
 use anyhow::{Context as _, anyhow};
 use archive::store::ArchiveStore;
+use axum::http::Method;
 use chassis::Context;
 use compactor::RetentionSummary;
 use model::size::short;
 use serde_json::json;
+use transfer::api::ApiRequest;
 
 use super::ArchiveArgs;
 use crate::commands::output::{Output, print};
@@ -15,10 +17,11 @@ use crate::wiring::roles::retention::{NOTHING_PENDING, PendingStatus, RetentionS
 
 /// Asks a node, which also knows the retention of a cluster without an archive.
 pub(super) fn ask(server: &Server, output: Output, is_applied: bool) -> anyhow::Result<()> {
-    let status: RetentionStatus = match is_applied {
-        true => server.ask("/api/v1/cluster/apply-retention", &[], true)?,
-        false => server.get_patiently("/api/v1/status/retention")?,
+    let request = match is_applied {
+        true => ApiRequest::new(Method::POST, "/api/v1/cluster/apply-retention"),
+        false => ApiRequest::get("/api/v1/status/retention"),
     };
+    let status: RetentionStatus = server.call(&request)?.data()?;
     if output == Output::Json {
         return print(&serde_json::to_string(&status)?);
     }

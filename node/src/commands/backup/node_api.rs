@@ -2,57 +2,54 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use archive::backup::{BackupPreparation, OBJECT_HEADER};
 use archive::store::ArchiveStore;
 use archive::store::remote::{ListQuery, ObjectList, ObjectPart, RemoteFolder, RemoteObject};
 use async_trait::async_trait;
-use axum::http::{HeaderMap, Method, StatusCode};
-use bytes::Bytes;
-use chassis::jitter;
+use axum::http::{Method, StatusCode};
 use model::{Failure, FailureKind};
-use serde::de::DeserializeOwned;
-use serde_json::Value;
-use tokio::time::Instant;
-use transfer::endpoint::HttpEndpoint;
+use transfer::api::{ApiClient, ApiError, ApiRequest, ApiResponse, Retries, RetryLimit};
 use url::form_urlencoded;
 use uuid::Uuid;
 
-const TIMEOUT: Duration = Duration::from_secs(150);
-const RESPONSE_BYTES_MAX: usize = 64 << 20;
-/// Pauses before a read is sent again. Together they outlast the restart of a node.
-const RETRY_PAUSES_S: [u64; 5] = [1, 2, 4, 8, 15];
+/// For the recovery copies, which a leader change can interrupt.
+const PREPARE_RETRY: RetryLimit = RetryLimit { attempts: 4, ..RetryLimit::seconds(15) };
 
 /// One backup, as a node serves it.
 #[derive(Debug, Clone)]
 pub(super) struct NodeApi {
-    endpoint: HttpEndpoint,
+    client: ApiClient,
     id: Uuid,
     /// Whose temporary directory is read; `None` for the archive.
     node: Option<u64>,
 }
 
-struct Response {
-    status: StatusCode,
-    headers: HeaderMap,
-    body: Vec<u8>,
-}
-
 impl NodeApi {
-    /// A new backup.
-    pub(super) fn new(endpoint: HttpEndpoint) -> Self {
-        Self { endpoint, id: Uuid::new_v4(), node: None }
-    }
-
-    /// Starts the recovery copies, or waits a few more seconds for them.
-    pub(super) async fn prepare(&self) -> Result<BackupPreparation, Failure> {
-        self.data(&self.send(Method::POST, "").await?)
+    /// Starts a backup, and waits until the leaders of all partitions have written their recovery copies.
+    pub(super) async fn prepare(client: ApiClient) -> Result<(Self, BackupPreparation), Failure> {
+        let mut api = Self { client, id: Uuid::new_v4(), node: None };
+        let mut retries = Retries::new(PREPARE_RETRY);
+        loop {
+            let response = api.send(Method::POST, "", RetryLimit::NONE).await;
+            let error = match response.and_then(|it| it.data::<BackupPreparation>()) {
+                Ok(prepared) if prepared.ready => return Ok((api, prepared)),
+                // The node has waited already.
+                Ok(_) => continue,
+                Err(error) => error,
+            };
+            api.release().await;
+            if !error.is_temporary() || !retries.wait(error.retry_after()).await {
+                return Err(api.failure(&error));
+            }
+            // Nodes do not resume a backup that has failed.
+            api.id = Uuid::new_v4();
+        }
     }
 
     /// Has the nodes delete their temporary files. If this fails, they do so later.
     pub(super) async fn release(&self) {
-        _ = self.send(Method::DELETE, "").await;
+        _ = self.send(Method::DELETE, "", RetryLimit::NONE).await;
     }
 
     /// The temporary directory of a node, or the archive. Errors call it `name`.
@@ -60,75 +57,61 @@ impl NodeApi {
         ArchiveStore::of_node(name, Arc::new(Self { node, ..self.clone() }))
     }
 
-    async fn get(&self, route: &str, parameters: [(&str, String); 3]) -> Result<Response, Failure> {
+    async fn get(
+        &self,
+        route: &str,
+        parameters: [(&str, String); 3],
+    ) -> Result<ApiResponse, Failure> {
         let node = self.node.map(|node| ("node", node.to_string()));
         let query = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(parameters)
             .extend_pairs(node)
             .finish();
-        let mut pauses = RETRY_PAUSES_S.into_iter();
-        loop {
-            match (self.send(Method::GET, &format!("/{route}?{query}")).await, pauses.next()) {
-                (Err(failure), Some(seconds)) if failure.is_retryable() => {
-                    jitter::sleep(Duration::from_secs(seconds)).await;
-                }
-                (response, _) => return response,
-            }
-        }
+        let response =
+            self.send(Method::GET, &format!("/{route}?{query}"), RetryLimit::TRANSFER).await;
+        response.map_err(|error| self.failure(&error))
     }
 
-    async fn send(&self, method: Method, suffix: &str) -> Result<Response, Failure> {
+    async fn send(
+        &self,
+        method: Method,
+        suffix: &str,
+        retry: RetryLimit,
+    ) -> Result<ApiResponse, ApiError> {
         let path = format!("/api/v1/admin/backups/{}{suffix}", self.id);
-        let request = self.endpoint.request(method, &path, Bytes::new());
-        let silent = |error: client::ClientError| {
-            self.failure(
-                true,
-                &format!("does not respond: {error}; is a node running there (--url)?"),
-            )
-        };
-        let sent = self.endpoint.client.send_by(request, Instant::now() + TIMEOUT);
-        let (mut response, mut body) = (Box::pin(sent).await.map_err(silent)?, Vec::new());
-        while let Some(chunk) = response.chunk().await.map_err(silent)? {
-            body.extend_from_slice(&chunk);
-            if body.len() > RESPONSE_BYTES_MAX {
-                return Err(self.unrecognized());
+        let request = ApiRequest { retry, ..ApiRequest::new(method, &path) };
+        self.client.send(&request).await
+    }
+
+    fn failure(&self, error: &ApiError) -> Failure {
+        let text = match error {
+            ApiError::Rejected(response) => {
+                format!(
+                    "{} returned {}: {}",
+                    self.client.shown(""),
+                    response.status,
+                    reason(response)
+                )
             }
-        }
-        let status = response.status;
-        if status.is_success() {
-            return Ok(Response { status, headers: response.headers.clone(), body });
-        }
-        let envelope: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let text: String = String::from_utf8_lossy(&body).trim().chars().take(500).collect();
-        let reason = match (status, envelope["error"].as_str()) {
-            (_, Some("admin APIs disabled")) => "start the node with --web.enable-admin-api",
-            (StatusCode::UNAUTHORIZED, _) => "provide valid credentials with --http.config.file",
-            (StatusCode::NOT_FOUND, _) => {
-                "check --url, and upgrade the node if it is older than this program"
-            }
-            (_, error) => error.unwrap_or(&text),
+            _ => error.to_string(),
         };
-        let is_retryable = matches!(status.as_u16(), 429 | 502..=504);
-        Err(self.failure(is_retryable, &format!("returned {status}: {reason}")))
+        let kind =
+            if error.is_temporary() { FailureKind::Unavailable } else { FailureKind::Invalid };
+        Failure::new(kind, "err-varve-backup-incomplete", text)
     }
+}
 
-    fn data<T: DeserializeOwned>(&self, response: &Response) -> Result<T, Failure> {
-        let envelope: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-        T::deserialize(&envelope["data"]).map_err(|_| self.unrecognized())
-    }
-
-    fn unrecognized(&self) -> Failure {
-        self.failure(false, "sent a response that this version does not recognize")
-    }
-
-    fn failure(&self, is_retryable: bool, what: &str) -> Failure {
-        let kind = if is_retryable { FailureKind::Unavailable } else { FailureKind::Invalid };
-        Failure::new(
-            kind,
-            "err-varve-backup-incomplete",
-            format!("{} {what}", self.endpoint.shown("")),
-        )
-    }
+fn reason(response: &ApiResponse) -> String {
+    let message = response.message();
+    let remedy = match response.status {
+        _ if message == "admin APIs disabled" => "start the node with --web.enable-admin-api",
+        StatusCode::UNAUTHORIZED => "provide valid credentials with --http.config.file",
+        StatusCode::NOT_FOUND => {
+            "check --url, and upgrade the node if it is older than this program"
+        }
+        _ => return message,
+    };
+    remedy.to_owned()
 }
 
 #[async_trait]
@@ -145,13 +128,14 @@ impl RemoteFolder for NodeApi {
             let (bytes, modified_ms) = (bytes.parse().ok()?, modified_ms.parse().ok()?);
             Some(RemoteObject { path: path.to_owned(), bytes, modified_ms, e_tag: String::new() })
         });
-        let object = object.ok_or_else(|| self.unrecognized())?;
+        let object =
+            object.ok_or_else(|| self.failure(&response.unrecognized("it is no object")))?;
         Ok(Some(ObjectPart { object, bytes: response.body.into() }))
     }
 
     async fn list(&self, query: ListQuery) -> Result<ObjectList, Failure> {
         let ListQuery { prefix, after, is_flat } = query;
         let parameters = [("prefix", prefix), ("after", after), ("flat", is_flat.to_string())];
-        self.data(&self.get("list", parameters).await?)
+        self.get("list", parameters).await?.data().map_err(|error| self.failure(&error))
     }
 }

@@ -6,14 +6,16 @@
 //! | `--watch` | sees all that goes on, anew every second | gets one object a second |
 
 use anyhow::bail;
+use axum::http::Method;
 use clap::Args;
 use ingester::control_plane::overview::{Overview, Task};
 use serde::{Deserialize, Serialize};
+use transfer::api::ApiRequest;
 
 use super::progress::CommandState;
 use super::{overview, pause, redraw, show};
 use crate::commands::output::{Output, print};
-use crate::commands::server::Server;
+use crate::commands::server::{SHORT_TIMEOUT, Server};
 
 /// After so many looks in a row that show nothing of a command, it was taken back. The node that is asked may take a
 /// moment to hear of it.
@@ -168,7 +170,8 @@ impl Executed {
 }
 
 pub(super) fn execute(server: &Server, command: &str) -> anyhow::Result<Executed> {
-    server.post(&format!("/api/v1/cluster/{command}"))
+    let request = ApiRequest::new(Method::POST, &format!("/api/v1/cluster/{command}"));
+    Ok(server.call(&ApiRequest { timeout: SHORT_TIMEOUT, ..request })?.data()?)
 }
 
 #[cfg(test)]

@@ -111,6 +111,8 @@ mod tests {
         let answers = [("503 Service Unavailable", "opening the storage"), ("200 OK", &*well)];
         std::thread::scope(|scope| {
             scope.spawn(|| {
+                // The client does not retry a node that has never responded.
+                drop(listener.accept().unwrap());
                 for (status, text) in answers {
                     let (mut stream, _) = listener.accept().unwrap();
                     assert!(stream.read(&mut [0; 4096]).unwrap() > 0);

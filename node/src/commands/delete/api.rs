@@ -1,30 +1,26 @@
 //! The client of the delete routes below `/api/v1/admin/tsdb`.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use anyhow::{Context, bail};
-use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::http::{Method, StatusCode, header};
 use model::{Labels, TimestampMs};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use sources::varve::CALLER_HEADER;
 use tokio::runtime::Runtime;
-use transfer::endpoint::HttpEndpoint;
+use transfer::api::{ApiClient, ApiError, ApiRequest, ApiResponse};
 use url::form_urlencoded;
 
-use crate::commands::server::{Response, Server, exchange, seconds};
-
-/// A preview may take as long as a query.
-const TIMEOUT: Duration = Duration::from_secs(150);
+use crate::commands::server::{Server, runtime, seconds};
 
 const EXAMPLES_MAX: usize = 3;
 
 #[derive(Debug)]
 pub(super) struct DeleteApi {
-    endpoint: HttpEndpoint,
-    runtime: Runtime,
+    client: ApiClient,
+    _runtime: Runtime,
 }
 
 /// Both ends are inclusive, and `None` is unbounded.
@@ -93,15 +89,13 @@ pub(super) fn parse<T: DeserializeOwned>(json: &Value) -> anyhow::Result<T> {
 
 impl DeleteApi {
     pub(super) fn new(server: &Server, tenant: Option<&str>) -> anyhow::Result<Self> {
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.context("failed to start the async runtime")?;
-        Ok(Self { endpoint: server.endpoint(tenant, runtime.handle())?, runtime })
+        let runtime = runtime()?;
+        Ok(Self { client: server.client(tenant, runtime.handle())?, _runtime: runtime })
     }
 
     /// The node's URL, without a password.
     pub(super) fn url(&self) -> String {
-        self.endpoint.shown("")
+        self.client.shown("")
     }
 
     /// A few of the previewed series, without those of query sources.
@@ -120,34 +114,33 @@ impl DeleteApi {
             .extend_pairs(preview.range.end_ms.map(|ms| ("end", seconds(ms))))
             .append_pair("limit", &EXAMPLES_MAX.to_string())
             .finish();
-        let path = format!("/api/v1/series?{query}");
-        let mut request = self.endpoint.request(Method::GET, &path, bytes::Bytes::new());
-        request.headers.insert(CALLER_HEADER, HeaderValue::from_static("varve-delete"));
-        let sent = exchange(&self.endpoint.client, request, self.url(), TIMEOUT, "check --url");
-        let series: Vec<BTreeMap<String, String>> = self.runtime.block_on(sent)?.data()?;
+        let request = ApiRequest::get(&format!("/api/v1/series?{query}"));
+        let response = self.client.call(&request.with_header(CALLER_HEADER, "varve-delete"))?;
+        let series: Vec<BTreeMap<String, String>> = response.data()?;
         Ok(series.into_iter().map(Labels::from_pairs).collect())
     }
 
     pub(super) fn receipts(&self) -> anyhow::Result<Value> {
-        self.send(Method::GET, "deletes", &[])?.data()
+        Ok(self.send(Method::GET, "deletes", &[])?.data()?)
     }
 
     pub(super) fn receipt(&self, id: u64) -> anyhow::Result<Value> {
-        self.send(Method::GET, &format!("deletes/{id}"), &[])?.data()
+        Ok(self.send(Method::GET, &format!("deletes/{id}"), &[])?.data()?)
     }
 
     pub(super) fn preview(&self, route: &str, form: &[(&str, String)]) -> anyhow::Result<Value> {
-        self.propose(route, &[form, &[("dry_run", "true".to_owned())]].concat())?.data()
+        Ok(self.propose(route, &[form, &[("dry_run", "true".to_owned())]].concat())?.data()?)
     }
 
     /// Returns the id of the new delete.
     pub(super) fn create(&self, route: &str, form: &[(&str, String)]) -> anyhow::Result<u64> {
-        let location = self.propose(route, form)?.location;
+        let response = self.propose(route, form)?;
+        let location = response.headers.get(header::LOCATION).and_then(|it| it.to_str().ok());
         let id = location.and_then(|path| path.rsplit('/').next()?.parse().ok());
         id.context("the delete was accepted, but the response has no id; see `varve delete ls`")
     }
 
-    fn propose(&self, route: &str, form: &[(&str, String)]) -> anyhow::Result<Response> {
+    fn propose(&self, route: &str, form: &[(&str, String)]) -> anyhow::Result<ApiResponse> {
         // Fails unless the server is Varve. Prometheus and VictoriaMetrics would ignore `dry_run`, and delete without an undo.
         parse::<Vec<Receipt>>(&self.receipts()?)?;
         self.send(Method::POST, route, form)
@@ -159,34 +152,30 @@ impl DeleteApi {
         method: Method,
         route: &str,
         form: &[(&str, String)],
-    ) -> anyhow::Result<Response> {
-        let path = format!("/api/v1/admin/tsdb/{route}");
-        let hint = if method == Method::GET {
-            "is a node running there (--url)?"
-        } else {
-            "`varve delete ls` shows whether the request took effect"
-        };
+    ) -> anyhow::Result<ApiResponse> {
         let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
-        let mut request = self.endpoint.request(method, &path, body.into());
-        let content_type = HeaderValue::from_static("application/x-www-form-urlencoded");
-        request.headers.insert(header::CONTENT_TYPE, content_type);
-        let sent =
-            exchange(&self.endpoint.client, request, self.endpoint.shown(&path), TIMEOUT, hint);
-        let response = self.runtime.block_on(sent)?;
-        if response.status.is_success() {
-            return Ok(response);
+        let mut request =
+            ApiRequest::new(method, &format!("/api/v1/admin/tsdb/{route}")).with_form(body);
+        if !request.is_idempotent {
+            request.hint = "`varve delete ls` shows whether the request took effect";
         }
-        let envelope: Value = serde_json::from_str(&response.text).unwrap_or_default();
-        let reason = match (response.status, envelope["error"].as_str()) {
-            (_, Some("admin APIs disabled")) => "start the node with --web.enable-admin-api",
-            _ if response.text.contains("needs one X-Scope-OrgID") => {
+        let response = match self.client.call(&request) {
+            Err(ApiError::Rejected(response)) => response,
+            result => return Ok(result?),
+        };
+        let message = response.message();
+        let reason = match response.status {
+            _ if message == "admin APIs disabled" => "start the node with --web.enable-admin-api",
+            _ if message.contains("needs one X-Scope-OrgID") => {
                 "tenancy is enabled: name the tenant with --tenant"
             }
-            (StatusCode::UNAUTHORIZED, None) => "check --http.config.file and --tenant",
-            (StatusCode::NOT_FOUND, _) if route == "deletes" => {
+            StatusCode::UNAUTHORIZED if response.error().is_none() => {
+                "check --http.config.file and --tenant"
+            }
+            StatusCode::NOT_FOUND if route == "deletes" => {
                 "--url must be a Varve node with the querier role and a version that supports deletes"
             }
-            (_, error) => error.unwrap_or(response.text.trim()),
+            _ => message.as_str(),
         };
         bail!("{} returned {}: {reason:.1000}", response.url, response.status)
     }

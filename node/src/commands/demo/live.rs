@@ -4,19 +4,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
-use bytes::Bytes;
 use chassis::Context;
-use client::{ClientRequest, HttpClient};
-use config::sections::client::HttpClient as ClientSettings;
+use config::values::HttpUrl;
 use forward::write_request;
 use model::TimestampMs;
 use model::forwarded::{ForwardedSample, ForwardedValue};
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::runtime::Handle;
+use tokio::time::{MissedTickBehavior, interval};
 use tracing::warn;
+use transfer::api::{ApiClient, ApiRequest, RetryLimit};
 use url::form_urlencoded;
 
 use super::families::DemoInstance;
+use crate::commands::server::{api_client, remote_write};
 
 /// How often samples come. Nodes scrape as often.
 pub(super) const INTERVAL: Duration = Duration::from_secs(5);
@@ -44,8 +44,7 @@ struct Panel {
 /// Talks to a node.
 #[derive(Debug)]
 pub(super) struct Visitor {
-    client: HttpClient,
-    url: String,
+    client: ApiClient,
     context: Context,
     instances: Arc<[DemoInstance]>,
 }
@@ -60,8 +59,9 @@ impl Visitor {
         instances: Arc<[DemoInstance]>,
         context: &Context,
     ) -> anyhow::Result<Self> {
-        let client = HttpClient::new(&ClientSettings::default(), context)?;
-        Ok(Self { client, url, context: context.clone(), instances })
+        let url: HttpUrl = url.parse().map_err(anyhow::Error::msg)?;
+        let client = api_client(&url, None, None, &Handle::current())?;
+        Ok(Self { client, context: context.clone(), instances })
     }
 
     /// Sends and asks until it is dropped. What fails is logged, and left out.
@@ -75,7 +75,7 @@ impl Visitor {
                 warn!(%error, "failed to write demo samples");
             }
             let path = panel.path(now_ms / 1_000);
-            if let Err(error) = self.call(Method::GET, &path, &[], Bytes::new()).await {
+            if let Err(error) = self.call(ApiRequest::get(&path)).await {
                 warn!(%error, "demo dashboard query failed");
             }
         }
@@ -94,34 +94,13 @@ impl Visitor {
             })
         });
         let body = write_request(&samples.collect::<Vec<_>>()).map_err(anyhow::Error::msg)?;
-        let headers = [
-            (header::CONTENT_TYPE, "application/x-protobuf"),
-            (header::CONTENT_ENCODING, "snappy"),
-            (HeaderName::from_static("x-prometheus-remote-write-version"), "0.1.0"),
-        ];
-        self.call(Method::POST, "/api/v1/write", &headers, body.into()).await
+        self.call(remote_write(body)).await
     }
 
-    /// Passes over the answer if it is a success.
-    async fn call(
-        &self,
-        method: Method,
-        path: &str,
-        headers: &[(HeaderName, &'static str)],
-        body: Bytes,
-    ) -> anyhow::Result<()> {
-        let headers = headers.iter().cloned();
-        let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
-        let request = ClientRequest {
-            method,
-            url: format!("{}{path}", self.url),
-            unix_socket: None,
-            headers: HeaderMap::from_iter(headers),
-            body,
-        };
-        let mut answer = self.client.send_by(request, Instant::now() + TIMEOUT).await?;
-        while answer.chunk().await?.is_some() {}
-        anyhow::ensure!(answer.status.is_success(), "{path}: {}", answer.status_text());
+    /// Makes one attempt, and discards the response.
+    async fn call(&self, request: ApiRequest) -> anyhow::Result<()> {
+        let request = ApiRequest { timeout: TIMEOUT, retry: RetryLimit::NONE, ..request };
+        self.client.send(&request).await?;
         Ok(())
     }
 }

@@ -2,23 +2,21 @@
 
 use std::time::Duration;
 
-use axum::http::{HeaderValue, Method, StatusCode, header};
-use bytes::Bytes;
+use axum::http::{HeaderValue, StatusCode};
 use clap::Args;
-use client::ClientRequest;
 use config::parse_duration;
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use sources::varve::CALLER_HEADER;
 use tokio::runtime::Handle;
-use transfer::endpoint::HttpEndpoint;
+use transfer::api::{ApiClient, ApiError, ApiRequest, ApiResponse};
 use url::form_urlencoded;
 
 use super::parse_pair;
 use super::result::ApiResult;
 use super::times::{RangeSteps, Times};
-use crate::commands::server::{Response, Server, exchange, seconds};
+use crate::commands::server::{Server, seconds};
 
 /// How much of an unexpected response is shown.
 const EXCERPT_CHARS_MAX: usize = 200;
@@ -44,8 +42,8 @@ pub(super) struct RequestFlags {
 
 /// A server with the query API.
 #[derive(Debug)]
-pub(super) struct ApiClient<'a> {
-    pub(super) endpoint: HttpEndpoint,
+pub(super) struct QueryApi<'a> {
+    pub(super) client: ApiClient,
     pub(super) parameters: &'a [(String, String)],
     pub(super) timeout: Duration,
     /// For errors: what to check if there is no response, and the flag for credentials.
@@ -55,7 +53,7 @@ pub(super) struct ApiClient<'a> {
 
 /// A successful response.
 #[derive(Debug)]
-pub(super) struct ApiResponse<T> {
+pub(super) struct QueryResponse<T> {
     pub(super) data: T,
     /// Warnings and infos, each with its prefix.
     pub(super) annotations: Vec<String>,
@@ -80,14 +78,14 @@ struct Envelope<T> {
     infos: Option<Vec<String>>,
 }
 
-impl<'a> ApiClient<'a> {
+impl<'a> QueryApi<'a> {
     pub(super) fn varve(flags: &'a RequestFlags, runtime: &Handle) -> anyhow::Result<Self> {
-        let mut endpoint = flags.server.endpoint(flags.tenant.as_deref(), runtime)?;
+        let mut client = flags.server.client(flags.tenant.as_deref(), runtime)?;
         if flags.local {
-            endpoint.headers.insert(CALLER_HEADER, HeaderValue::from_static("varve-query"));
+            client.headers.insert(CALLER_HEADER, HeaderValue::from_static("varve-query"));
         }
         Ok(Self {
-            endpoint,
+            client,
             parameters: &flags.parameters,
             timeout: flags.timeout,
             url_hint: "check --url and --timeout",
@@ -99,7 +97,7 @@ impl<'a> ApiClient<'a> {
         &self,
         expression: &str,
         times: Times,
-    ) -> Result<ApiResponse<ApiResult>, QueryError> {
+    ) -> Result<QueryResponse<ApiResult>, QueryError> {
         let (path, times) = match times {
             Times::Instant(at) => ("/api/v1/query", Vec::from_iter(at.map(|ms| ("time", ms)))),
             Times::Range(RangeSteps { start_ms, end_ms, step_ms }) => (
@@ -108,17 +106,12 @@ impl<'a> ApiClient<'a> {
             ),
         };
         let form = self.form(Some(("query", expression)), &times);
-        self.send(path, self.post(path, form)).await
+        self.send(ApiRequest::query(path, form)).await
     }
 
-    /// A request with a form as its body.
-    pub(super) fn post(&self, path: &str, form: String) -> ClientRequest {
-        let mut request = self.endpoint.request(Method::POST, path, form.into());
-        request.headers.insert(
-            header::CONTENT_TYPE,
-            HeaderValue::from_static("application/x-www-form-urlencoded"),
-        );
-        request
+    /// Applies `--timeout`.
+    pub(super) fn with_timeout(&self, request: ApiRequest) -> ApiRequest {
+        ApiRequest { timeout: self.timeout, hint: self.url_hint, ..request }
     }
 
     /// `name` must need no escaping.
@@ -133,14 +126,12 @@ impl<'a> ApiClient<'a> {
             selector.map(|it| ("match[]", it)),
             &[("start", steps.start_ms), ("end", steps.end_ms)],
         );
-        let request = self.endpoint.request(Method::GET, &format!("{path}?{form}"), Bytes::new());
-        Ok(self.send(&path, request).await?.data)
+        Ok(self.send(ApiRequest::get(&format!("{path}?{form}"))).await?.data)
     }
 
     /// Varve's sources and their endpoints.
     pub(super) async fn sources(&self) -> Result<Value, QueryError> {
-        let path = "/api/v1/status/sources";
-        Ok(self.send(path, self.endpoint.request(Method::GET, path, Bytes::new())).await?.data)
+        Ok(self.send(ApiRequest::get("/api/v1/status/sources")).await?.data)
     }
 
     pub(super) fn form(&self, text: Option<(&str, &str)>, times: &[(&str, i64)]) -> String {
@@ -154,33 +145,34 @@ impl<'a> ApiClient<'a> {
 
     pub(super) async fn send<T: DeserializeOwned>(
         &self,
-        path: &str,
-        request: ClientRequest,
-    ) -> Result<ApiResponse<T>, QueryError> {
-        let sent = exchange(
-            &self.endpoint.client,
-            request,
-            self.endpoint.shown(path),
-            self.timeout,
-            self.url_hint,
-        );
-        let response = sent.await.map_err(|error| QueryError::Failed(format!("{error:#}")))?;
-        if !response.status.is_success() {
-            return Err(self.error(&response));
-        }
+        request: ApiRequest,
+    ) -> Result<QueryResponse<T>, QueryError> {
+        let request = self.with_timeout(request);
+        let response = self.client.send(&request).await.map_err(|error| self.failure(&error))?;
         let Ok(Envelope { data: Some(data), error: None, warnings, infos }) =
-            serde_json::from_str::<Envelope<T>>(&response.text)
+            serde_json::from_slice::<Envelope<T>>(&response.body)
         else {
             return Err(self.error(&response));
         };
         let warnings = warnings.into_iter().flatten().map(|text| format!("warning: {text}"));
         let infos = infos.into_iter().flatten().map(|text| format!("info: {text}"));
-        Ok(ApiResponse { data, annotations: warnings.chain(infos).collect(), body: response.text })
+        Ok(QueryResponse {
+            data,
+            annotations: warnings.chain(infos).collect(),
+            body: response.text().into_owned(),
+        })
     }
 
-    pub(super) fn error(&self, Response { url, status, text, .. }: &Response) -> QueryError {
-        let envelope = serde_json::from_str::<Envelope<IgnoredAny>>(text).ok();
-        let reason = match (*status, envelope.and_then(|it| it.error)) {
+    pub(super) fn failure(&self, error: &ApiError) -> QueryError {
+        match error {
+            ApiError::Rejected(response) => self.error(response),
+            _ => QueryError::Failed(error.to_string()),
+        }
+    }
+
+    pub(super) fn error(&self, response: &ApiResponse) -> QueryError {
+        let ApiResponse { url, status, .. } = response;
+        let reason = match (*status, response.error()) {
             (StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY, Some(error)) => {
                 return QueryError::Rejected(error);
             }
@@ -193,7 +185,7 @@ impl<'a> ApiClient<'a> {
             }
             (_, Some(error)) => error,
             (_, None) => {
-                let excerpt: String = text.trim().chars().take(EXCERPT_CHARS_MAX).collect();
+                let excerpt: String = response.message().chars().take(EXCERPT_CHARS_MAX).collect();
                 format!("not a response of Prometheus' query API: {excerpt:?}")
             }
         };

@@ -22,12 +22,12 @@ use url::Url;
 
 use self::difference::Equality;
 use self::variables::Variables;
-use super::api::{ApiClient, QueryError, RequestFlags};
+use super::api::{QueryApi, QueryError, RequestFlags};
 use super::parse_pair;
 use super::times::{RangeFlags, RangeSteps, Times, parse_positive_ms};
 use crate::commands::dashboard::{self, Dashboard, PanelQuery, elements, text};
 use crate::commands::output::{ExitWith, print, report};
-use crate::commands::server::endpoint;
+use crate::commands::server::api_client;
 
 /// Newer samples may not have reached both systems.
 const END_AGE_MS: i64 = 5 * 60_000;
@@ -80,8 +80,8 @@ type Outcome = (Verdict, Vec<String>);
 struct Comparison<'a> {
     flags: &'a Compare,
     runtime: &'a Runtime,
-    varve: ApiClient<'a>,
-    other: ApiClient<'a>,
+    varve: QueryApi<'a>,
+    other: QueryApi<'a>,
     steps: RangeSteps,
     /// Panels often repeat a query.
     outcomes: HashMap<(String, Times), Outcome>,
@@ -94,9 +94,9 @@ impl Compare {
     pub(super) fn run(&self, runtime: &Runtime, now_ms: TimestampMs) -> anyhow::Result<()> {
         let steps = self.range.steps(now_ms - END_AGE_MS)?.aligned();
         let dashboards = dashboard::read_all(&self.paths)?;
-        let varve = ApiClient::varve(&self.request, runtime.handle())?;
-        let other = ApiClient {
-            endpoint: endpoint(
+        let varve = QueryApi::varve(&self.request, runtime.handle())?;
+        let other = QueryApi {
+            client: api_client(
                 &self.other_url,
                 self.other_config_file.as_deref(),
                 self.other_tenant.as_deref(),
@@ -115,7 +115,7 @@ impl Compare {
         // Only for a warning, so it does not matter if the route is not accessible.
         if !self.request.local
             && let Ok(status) = runtime.block_on(varve.sources())
-            && let Some(name) = source_at(&status, &other.endpoint.shown(""))
+            && let Some(name) = source_at(&status, &other.client.shown(""))
         {
             report(&format!(
                 "warning: the other system is Varve's source {name:?}, so it is compared with itself; add --local"

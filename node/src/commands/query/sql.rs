@@ -6,20 +6,19 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use axum::http::{HeaderValue, header};
+use axum::http::header;
 use chassis::status::{ERROR_MARKER_BYTES_MAX, INFO, WARNING, marked_error};
 use clap::{Args, ValueEnum};
 use client::ClientResponse;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::runtime::Runtime;
-use tokio::time::Instant;
+use transfer::api::ApiRequest;
 
-use super::api::{ApiClient, RequestFlags};
+use super::api::{QueryApi, RequestFlags};
 use crate::commands::export::is_closed_pipe;
 use crate::commands::output::report;
 use crate::commands::promql::from_standard_input;
-use crate::commands::server::read_response;
 
 const PATH: &str = "/api/v1/sql";
 
@@ -72,7 +71,7 @@ impl SqlArgs {
     pub(super) fn run(&self, runtime: &Runtime) -> anyhow::Result<()> {
         let format = self.format()?;
         let query = if self.query == "-" { from_standard_input()? } else { self.query.clone() };
-        let varve = ApiClient::varve(&self.request, runtime.handle())?;
+        let varve = QueryApi::varve(&self.request, runtime.handle())?;
         let form = varve.form(Some(("query", &query)), &[]);
         let write = |out: &mut dyn Write| match format.media_type() {
             Some(media_type) => {
@@ -122,9 +121,9 @@ impl Format {
 }
 
 impl Table {
-    async fn fetch(varve: &ApiClient<'_>, form: &str) -> anyhow::Result<Self> {
-        let request = varve.post(PATH, format!("{form}&limit={TABLE_ROWS_MAX}"));
-        let response = varve.send::<Self>(PATH, request).await?;
+    async fn fetch(varve: &QueryApi<'_>, form: &str) -> anyhow::Result<Self> {
+        let request = ApiRequest::query(PATH, format!("{form}&limit={TABLE_ROWS_MAX}"));
+        let response = varve.send::<Self>(request).await?;
         for annotation in &response.annotations {
             report(&printable(annotation));
         }
@@ -179,20 +178,18 @@ fn printable(text: &str) -> String {
 
 /// Sends the query, and reports the warnings in the headers of its response.
 async fn open(
-    varve: &ApiClient<'_>,
+    varve: &QueryApi<'_>,
     form: String,
     media_type: &'static str,
 ) -> anyhow::Result<ClientResponse> {
-    let (mut request, url) = (varve.post(PATH, form), varve.endpoint.shown(PATH));
-    request.headers.insert(header::ACCEPT, HeaderValue::from_static(media_type));
-    let response = varve.endpoint.client.send_by(request, Instant::now() + varve.timeout).await;
-    let response =
-        response.with_context(|| format!("no response from {url}; {}", varve.url_hint))?;
+    let request =
+        varve.with_timeout(ApiRequest::query(PATH, form).with_header("accept", media_type));
+    let response = varve.client.open(&request).await.map_err(|error| varve.failure(&error))?;
     let content_type = response.headers.get(header::CONTENT_TYPE);
     let has_format =
         content_type.is_some_and(|it| it.as_bytes().starts_with(media_type.as_bytes()));
-    if !response.status.is_success() || !has_format {
-        return Err(varve.error(&read_response(response, url).await?).into());
+    if !has_format {
+        return Err(varve.error(&varve.client.read(&request, response).await?).into());
     }
     for (prefix, name) in [("warning", WARNING), ("info", INFO)] {
         for value in response.headers.get_all(name) {

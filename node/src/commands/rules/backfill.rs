@@ -18,17 +18,24 @@ use std::time::Duration;
 
 use alerting::group::{RecordingRule, Rule, RuleGroup, RuleGroupId};
 use anyhow::{Context, ensure};
+use axum::http::StatusCode;
 use clap::Args;
 use config::parse_duration;
 use forward::write_request;
 use model::calendar::rfc3339;
 use model::{TenantId, TimestampMs};
+use sources::varve::CALLER_HEADER;
 use tokio::time::Instant;
+use transfer::api::{ApiError, ApiRequest, RetryLimit};
+use url::form_urlencoded;
 
 use self::results::{Matrix, RecordedSample, StoredSamples, results, selector};
 use crate::commands::check::rules::options;
-use crate::commands::server::{Server, seconds};
+use crate::commands::server::{Server, explain, remote_write, runtime, seconds};
 use crate::commands::test::read_rules;
+
+/// For writes, which may reach a rate limit.
+const RETRY: RetryLimit = RetryLimit { time: Duration::from_secs(60), ..RetryLimit::TRANSFER };
 
 /// How long ago the last instant is at least: rulers may still be at work on those after it.
 const AGE_MIN_MS: i64 = 5 * 60_000;
@@ -192,7 +199,7 @@ impl Backfill {
         let mut doubtful: Vec<&RecordedSample> = vec![];
         for samples in samples.chunks(REQUEST_SAMPLES_MAX) {
             let request = write_request(samples).map_err(anyhow::Error::msg)?;
-            match self.server.write(&request)? {
+            match self.write(request)? {
                 None => filled.stored += samples.len(),
                 Some(refusal) => {
                     filled.refusal.get_or_insert(refusal);
@@ -208,6 +215,34 @@ impl Backfill {
         Ok(())
     }
 
+    /// Sends a remote write request. Returns the node's message if it rejects some samples; it stores the others.
+    fn write(&self, body: Vec<u8>) -> anyhow::Result<Option<String>> {
+        let request = ApiRequest { retry: RETRY, ..remote_write(body) };
+        let runtime = runtime()?;
+        match self.server.client(None, runtime.handle())?.call(&request) {
+            Ok(_) => Ok(None),
+            Err(ApiError::Rejected(response)) if response.status == StatusCode::BAD_REQUEST => {
+                Ok(Some(response.text().trim_end().to_owned()))
+            }
+            Err(error) => Err(explain(error)),
+        }
+    }
+
+    /// Without `reads_sources`, the node reads only its own cluster.
+    fn query(
+        &self,
+        path: &str,
+        form: &[(&str, &str)],
+        reads_sources: bool,
+    ) -> anyhow::Result<Matrix> {
+        let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
+        let mut request = ApiRequest::query(path, form);
+        if !reads_sources {
+            request = request.with_header(CALLER_HEADER, "command");
+        }
+        Ok(self.server.call(&request)?.data()?)
+    }
+
     /// The values of an expression at all instants of a piece.
     fn matrix(&self, group: &RuleGroup, query: &str, piece: Instants) -> anyhow::Result<Matrix> {
         let [start, end, step] = [piece.first_ms, piece.last_ms, piece.step_ms].map(seconds);
@@ -218,7 +253,7 @@ impl Backfill {
             ("step", &step),
             ("partial_response", "false"),
         ];
-        self.server.ask("/api/v1/query_range", &form, group.reads_sources)
+        self.query("/api/v1/query_range", &form, group.reads_sources)
     }
 
     /// What is stored of a rule in the time of a piece.
@@ -227,7 +262,7 @@ impl Backfill {
         let range_ms = piece.last_ms - piece.first_ms + 1;
         let query = format!("{}[{range_ms}ms]", selector(rule));
         let form: [(&str, &str); 2] = [("query", &query), ("time", &seconds(piece.last_ms))];
-        Ok(StoredSamples::new(self.server.ask("/api/v1/query", &form, false)?))
+        Ok(StoredSamples::new(self.query("/api/v1/query", &form, false)?))
     }
 }
 

@@ -1,0 +1,176 @@
+//! Responses that have been read, and the errors of requests.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use chassis::SystemClock;
+use chassis::status::{ERROR_ID, marked_error};
+use client::{ClientResponse, retry_after};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, StatusCode};
+use model::Clock;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+/// How much of a response that is not in Prometheus' envelope is shown.
+const MESSAGE_CHARS_MAX: usize = 1_000;
+
+/// A complete response.
+#[derive(Debug)]
+pub struct ApiResponse {
+    /// For messages: without a password or parameters.
+    pub url: String,
+    /// After redirects.
+    pub status: StatusCode,
+    /// The response headers.
+    pub headers: HeaderMap,
+    /// The response body.
+    pub body: Vec<u8>,
+}
+
+/// Why a request failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ApiError {
+    /// There is no response, or only a part of one.
+    #[error("{0}")]
+    Connection(String),
+    /// The status is not 2xx.
+    #[error("{} returned {}: {}", .0.url, .0.status, .0.message())]
+    Rejected(Box<ApiResponse>),
+    /// The response cannot be used.
+    #[error("{0}")]
+    Unusable(String),
+}
+
+#[derive(Deserialize)]
+struct Success<T> {
+    data: T,
+}
+
+#[derive(Deserialize)]
+struct Rejection {
+    error: String,
+}
+
+impl ApiResponse {
+    pub(super) async fn read(
+        url: String,
+        mut response: ClientResponse,
+        bytes_max: usize,
+    ) -> Result<Self, ApiError> {
+        let (status, headers, mut body) = (response.status, response.headers.clone(), Vec::new());
+        let end = loop {
+            match response.chunk().await {
+                Ok(Some(chunk)) => body.extend_from_slice(&chunk),
+                end => break end,
+            }
+            if body.len() > bytes_max {
+                return Err(ApiError::Unusable(format!(
+                    "{url} returned more than {bytes_max} bytes"
+                )));
+            }
+        };
+        // A stored object can end with any bytes.
+        let is_object =
+            headers.get(CONTENT_TYPE).is_some_and(|it| it == "application/octet-stream");
+        if !is_object && let Some(error) = marked_error(&body) {
+            return Err(ApiError::Unusable(error));
+        }
+        end.map_err(|error| {
+            ApiError::Connection(format!(
+                "{url} returned {status} with an incomplete body: {error}"
+            ))
+        })?;
+        let response = Self { url, status, headers, body };
+        if status == StatusCode::BAD_REQUEST
+            && response.text().contains("Client sent an HTTP request to an HTTPS")
+        {
+            return Err(ApiError::Unusable(format!(
+                "{} requires TLS: use an https:// URL, and --http.config.file for a private CA or a login",
+                response.url
+            )));
+        }
+        Ok(response)
+    }
+
+    /// The body as text.
+    #[must_use]
+    pub fn text(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(&self.body)
+    }
+
+    /// The `data` of Prometheus' envelope.
+    ///
+    /// # Errors
+    /// When the body has another format.
+    pub fn data<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        self.json().map(|Success { data }| data)
+    }
+
+    pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        serde_json::from_slice(&self.body).map_err(|error| self.unrecognized(&error.to_string()))
+    }
+
+    /// The error for a response that is wrong for this `reason`.
+    #[must_use]
+    pub fn unrecognized(&self, reason: &str) -> ApiError {
+        let Self { url, status, .. } = self;
+        ApiError::Unusable(format!(
+            "{url} returned {status} with a response that this version does not recognize: {reason}; check --url"
+        ))
+    }
+
+    /// The `error` of Prometheus' envelope.
+    #[must_use]
+    pub fn error(&self) -> Option<String> {
+        serde_json::from_slice(&self.body).ok().map(|Rejection { error }| error)
+    }
+
+    /// That error, or else the start of the body.
+    #[must_use]
+    pub fn message(&self) -> String {
+        self.error().unwrap_or_else(|| self.text().trim().chars().take(MESSAGE_CHARS_MAX).collect())
+    }
+
+    pub(crate) fn has_error_id(&self, id: &str) -> bool {
+        self.headers.get(ERROR_ID).is_some_and(|own| own == id)
+    }
+
+    /// Prometheus, Mimir, Cortex and Varve have no common status for their query limits.
+    pub(crate) fn exceeds_limit(&self) -> bool {
+        let text = self.text();
+        match self.status {
+            StatusCode::BAD_REQUEST => text.contains("exceed"),
+            StatusCode::INTERNAL_SERVER_ERROR => text.contains("exceed") && text.contains("limit"),
+            status => status == StatusCode::UNPROCESSABLE_ENTITY,
+        }
+    }
+}
+
+impl ApiError {
+    /// Whether the same request may succeed later.
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        match self {
+            Self::Connection(_) => true,
+            Self::Rejected(response) => {
+                matches!(response.status.as_u16(), 408 | 429 | 500..=599)
+                    && !response.has_error_id("err-varve-admin-disabled")
+                    && !response.exceeds_limit()
+            }
+            Self::Unusable(_) => false,
+        }
+    }
+
+    /// The delay that the server has requested, or zero.
+    #[must_use]
+    pub fn retry_after(&self) -> Duration {
+        let Self::Rejected(response) = self else { return Duration::ZERO };
+        retry_after(&response.headers, SystemClock.now_ms()).unwrap_or_default()
+    }
+
+    pub(crate) fn status(&self) -> Option<StatusCode> {
+        let Self::Rejected(response) = self else { return None };
+        Some(response.status)
+    }
+}
