@@ -12,6 +12,8 @@
 //!
 //! All buffers are used again, from batch to batch and from request to request.
 
+use std::num::NonZeroU16;
+
 pub(crate) use exposition::ByteRange;
 use model::{Failure, Histogram, TimestampMs};
 
@@ -141,6 +143,8 @@ pub(crate) struct BatchSeries {
     pub(crate) is_generated: bool,
     /// Its only sample is rejected, because another point has taken the millisecond. The source must have its labels.
     pub(crate) is_surplus: bool,
+    /// Of a series that the cache does not know, if its source translates names: its [origin](crate::origins).
+    pub(crate) origin: Option<NonZeroU16>,
     pub(crate) samples: u32,
     /// As many as `samples`, or none.
     pub(crate) starts: u32,

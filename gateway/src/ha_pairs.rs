@@ -243,4 +243,4 @@ fn no_election(pair: &HaPair) -> Failure {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -3,15 +3,16 @@
 //! Both look a series up by its raw text, and build labels only if the cache does not know it. An invalid line is
 //! skipped and counts as one rejected sample. Only the limits of a request reject all of it.
 
+mod claims;
 pub(crate) mod comments;
 pub(crate) mod influx;
-mod merged;
 pub(crate) mod text;
 
 use std::collections::BTreeMap;
 
 use exposition::Fault;
 use model::{Failure, FailureKind, TimestampMs};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::batch::{Batch, BatchSeries, ByteRange};
 use crate::labels::{SentLabels, shown};
@@ -85,21 +86,23 @@ impl ExtraLabels {
         hasher.fingerprint(&self.encoded)
     }
 
-    /// Appends a label of a series, unless one of these replaces it.
+    /// Appends a label of a series, unless one of these replaces it. Returns the hash of a label that is lost, or else 0.
     fn put_own(
         &self,
         out: &mut Vec<u8>,
         name: impl Iterator<Item = u8>,
         value: impl Iterator<Item = u8>,
-    ) {
+    ) -> u64 {
         let start = out.len();
         put_text(out, name);
         let name = &out[start..out.len() - 1];
-        if self.names.binary_search_by(|extra| extra.as_bytes().cmp(name)).is_ok() {
-            out.truncate(start);
-        } else {
-            put_text(out, value);
+        let is_replaced = self.names.binary_search_by(|extra| extra.as_bytes().cmp(name)).is_ok();
+        put_text(out, value);
+        if !is_replaced {
+            return 0;
         }
+        let label = out.split_off(start);
+        if memchr::memmem::find(&self.encoded, &label).is_some() { 0 } else { xxh3_64(&label) }
     }
 
     /// Completes the labels of `series`, which begin at `start` in `out`.

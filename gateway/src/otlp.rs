@@ -5,6 +5,7 @@ mod warnings;
 
 use std::collections::HashSet;
 use std::fmt;
+use std::num::NonZeroU16;
 use std::sync::{Arc, OnceLock};
 
 use config::ConfigFile;
@@ -20,6 +21,7 @@ use crate::batch::{Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, Se
 use crate::config::Config;
 use crate::exemplar::SentExemplar;
 use crate::labels::{LabelLimits, SentLabels, shown};
+use crate::origins::short_origin;
 use crate::rejections::{InvalidHistogram, Reason, Rejections};
 use crate::remote_write::RequestLimits;
 use crate::remote_write::recent_metadata::{MetadataPrint, RecentMetadata, RecentView};
@@ -136,6 +138,8 @@ impl<'a> OtlpSource<'a> {
                 None => self.translator.labels(i, &mut self.translated)?,
             };
             let Some(labels) = labels else { continue };
+            let is_new = batch.locations[i].is_none() && !self.translated.samples[i].is_generated;
+            let origin = is_new.then(|| short_origin(self.translator.origin(i, &self.translated)));
             if batch.locations[i].is_none_or(|it| it.position != SeriesLocation::DROPPED_BY_TENANT)
             {
                 self.resources.add(&self.translated, i);
@@ -145,7 +149,7 @@ impl<'a> OtlpSource<'a> {
                 batch.fingerprints[kept] = batch.fingerprints[i];
                 batch.locations[kept] = batch.locations[i];
             }
-            self.add_series(i, labels, batch);
+            self.add_series(i, labels, origin, batch);
             let metric = self.translated.samples[i].metric;
             if described.replace(metric) != Some(metric) {
                 self.add_metadata(metric, batch);
@@ -158,10 +162,17 @@ impl<'a> OtlpSource<'a> {
     }
 
     #[inline]
-    fn add_series(&self, index: usize, labels: ByteRange, batch: &mut Batch) {
+    fn add_series(
+        &self,
+        index: usize,
+        labels: ByteRange,
+        origin: Option<NonZeroU16>,
+        batch: &mut Batch,
+    ) {
         let sample = &self.translated.samples[index];
         let mut series = BatchSeries {
             labels,
+            origin,
             is_delta: sample.is_delta,
             is_generated: sample.is_generated,
             ..BatchSeries::default()

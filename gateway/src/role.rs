@@ -88,13 +88,13 @@ impl Gateway {
         self.handler.otlp_options.follow(Box::new(current));
     }
 
-    /// Stores one replica of each HA pair from now on, where tenants' limits say so. `client` knows which are elected. Once a
-    /// process.
+    /// Stores one replica of each HA pair from now on, where tenants' limits say so. `client` knows which are elected, and also
+    /// compares this gateway's input with that of others. Call it once.
     pub fn elect_ha_replicas(&self, client: HaPairsClient) {
         let Context { clock, tasks, .. } = &self.context;
         let tracker = HaTracker::new(
             &self.config.ha_tracker,
-            client,
+            client.clone(),
             Arc::clone(clock),
             self.handler.ha_metrics(),
         );
@@ -102,6 +102,12 @@ impl Gateway {
         if self.handler.ha_pairs.set(Arc::clone(&tracker)).is_err() {
             return;
         }
+        let (handler, clock, stopping) =
+            (Arc::clone(&self.handler), Arc::clone(clock), tasks.stopping());
+        tasks.spawn("compare-origins", async move {
+            let comparing = handler.compare_origins(&client, &*clock);
+            futures::future::select(std::pin::pin!(comparing), std::pin::pin!(stopping)).await;
+        });
         let (handler, stopping) = (Arc::clone(&self.handler), tasks.stopping());
         let recovering = tasks.clone();
         let recover = move |recovery: Recovery| {

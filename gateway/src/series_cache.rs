@@ -26,6 +26,7 @@ use smallvec::SmallVec;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128_with_secret;
 
+use crate::origins::Origins;
 use recent_points::RecentPoints;
 use sweep_timer::SWEEP_INTERVAL;
 use table::{Key, Table};
@@ -78,6 +79,7 @@ pub(crate) struct SeriesCache {
     routes: RwLock<Arc<RoutingTable>>,
     shards: [RwLock<Table>; SHARDS],
     recent_points: Mutex<RecentPoints>,
+    pub(crate) origins: Origins,
 }
 
 /// The size of the cache at one moment.
@@ -109,6 +111,11 @@ impl<'a> CacheView<'a> {
     /// Locks the latest points of all series.
     pub(crate) fn recent_points(&self) -> MutexGuard<'a, RecentPoints> {
         self.cache.recent_points.lock()
+    }
+
+    /// The origins of recent input.
+    pub(crate) const fn origins(&self) -> &'a Origins {
+        &self.cache.origins
     }
 
     /// The same for series that lose a label before they are stored: with and without it, the same bytes are different series.
@@ -220,6 +227,7 @@ impl SeriesCache {
                 RwLock::new(Table::new(per_shard, next_sweep))
             }),
             recent_points: Mutex::default(),
+            origins: Origins::new(),
         }
     }
 
@@ -262,6 +270,7 @@ impl SeriesCache {
         for shard in &self.shards {
             shard.write().retain(stays);
         }
+        self.recent_points.lock().clear();
         *current = Arc::clone(routes);
     }
 

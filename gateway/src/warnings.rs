@@ -17,7 +17,7 @@ pub(crate) enum WarningKind {
     ResourcesMerged,
     /// Several points of one series have the same millisecond, different points get the same labels, or lines are joined.
     PointsMerged,
-    /// The header `THANOS-TENANT` has no effect.
+    /// The header `X-Scope-OrgID` or `THANOS-TENANT` has no effect.
     TenantHeaderIgnored,
     /// The parameter `extra_label` has no effect.
     ExtraLabelIgnored,
@@ -33,7 +33,7 @@ impl WarningKind {
         match self {
             Self::ResourcesMerged => Some(ProblemKind::OtlpResourcesMerged),
             Self::PointsMerged => Some(ProblemKind::PointsMerged),
-            Self::TenantHeaderIgnored => Some(ProblemKind::ThanosTenantIgnored),
+            Self::TenantHeaderIgnored => Some(ProblemKind::TenantHeaderIgnored),
             Self::ExtraLabelIgnored => Some(ProblemKind::ExtraLabelIgnored),
             Self::HaPairDuplicated => Some(ProblemKind::HaPairDuplicated),
             Self::TargetInfoTruncated => None,

@@ -74,8 +74,8 @@ pub enum ProblemKind {
     OtlpResourcesMerged,
     /// Several points of one series have the same millisecond.
     PointsMerged,
-    /// Writes have a `THANOS-TENANT` header that has no effect.
-    ThanosTenantIgnored,
+    /// Writes have an `X-Scope-OrgID` or `THANOS-TENANT` header that has no effect.
+    TenantHeaderIgnored,
     /// Remote write or OTLP requests have an `extra_label` parameter that has no effect.
     ExtraLabelIgnored,
     /// Both replicas of an HA pair are stored.
@@ -121,7 +121,7 @@ impl ProblemKind {
         Self::RulesWithoutFile,
         Self::OtlpResourcesMerged,
         Self::PointsMerged,
-        Self::ThanosTenantIgnored,
+        Self::TenantHeaderIgnored,
         Self::ExtraLabelIgnored,
         Self::HaPairDuplicated,
     ];
@@ -156,7 +156,7 @@ impl ProblemKind {
             Self::RulesWithoutFile => "rules_without_file",
             Self::OtlpResourcesMerged => "otlp_resources_merged",
             Self::PointsMerged => "points_merged",
-            Self::ThanosTenantIgnored => "thanos_tenant_ignored",
+            Self::TenantHeaderIgnored => "tenant_header_ignored",
             Self::ExtraLabelIgnored => "extra_label_ignored",
             Self::HaPairDuplicated => "ha_pair_duplicated",
         }

@@ -336,6 +336,12 @@ impl Server {
         self.restricts_tenants
     }
 
+    /// The state that `/-/ready` reports.
+    #[must_use]
+    pub fn readiness(&self) -> &Readiness {
+        &self.shared.readiness
+    }
+
     /// The address that is listened on, with the real port.
     #[must_use]
     pub const fn local_address(&self) -> SocketAddr {

@@ -22,6 +22,7 @@ pub mod client;
 pub mod deletes;
 mod evaluate;
 pub mod ha_pairs;
+pub mod origins;
 pub mod records;
 mod rendezvous;
 pub mod ring;

@@ -285,6 +285,14 @@ pub struct RawLabel<'a> {
 #[derive(Debug, Clone)]
 pub struct RawLabels<'a>(&'a [u8]);
 
+impl<'a> RawLabels<'a> {
+    /// The labels of bytes in [`Labels`]' encoding, which are not checked. They end at the first malformed one.
+    #[must_use]
+    pub const fn new(encoded: &'a [u8]) -> Self {
+        Self(encoded)
+    }
+}
+
 impl<'a> Iterator for RawLabels<'a> {
     type Item = RawLabel<'a>;
 

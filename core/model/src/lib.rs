@@ -37,6 +37,7 @@ pub mod machine;
 pub mod matcher;
 pub mod metadata;
 pub mod no_proxy;
+pub mod recent_map;
 pub mod records;
 pub mod relabel;
 pub mod resume_point;

@@ -26,7 +26,7 @@ mod translator;
 
 pub use batch::{OtlpBatch, OtlpExemplar, OtlpMetadata, OtlpSample, OtlpValue};
 pub use error::{InvalidPoint, OtlpError, RejectedPoint};
-pub use merged::{MergeDetector, MergedResources, SentResources, merged_names};
+pub use merged::{MergeDetector, MergedResources, ResourceSample, SentResources};
 pub use options::{Options, TranslationFlags};
 pub use text::to_text;
 pub use translator::{OtlpLimits, Translator};

@@ -7,26 +7,24 @@
 //! Series are compared only while an identity has several resources, so other input costs a few lookups for each resource.
 //! Processes with equal resources are distinguished by their start times.
 
-mod names;
-mod recent;
 mod starts;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 
 use exposition::ByteRange;
 use model::TimestampMs;
+use model::recent_map::RecentMap;
 use model::sample::is_stale;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::batch::Role;
 use crate::error::shown;
 use crate::labels::is_label;
 use crate::messages::reader;
 use crate::{Options, OtlpBatch, OtlpValue, attributes};
-pub use names::merged_names;
-use recent::RecentMap;
 use starts::StartTimes;
 
 /// The points of a request that are compared.
@@ -45,6 +43,8 @@ const RESOURCE_BYTES_MAX: usize = 8 << 20;
 const WRITER_BYTES_MAX: usize = 2 << 20;
 /// The size of a generation of start times: those of about 20,000 resources.
 const START_BYTES_MAX: usize = 4 << 20;
+/// The series of a resource that are compared with other gateways.
+const SAMPLED_MAX: usize = 4;
 /// The attributes that a message names.
 const NAMED_MAX: usize = 8;
 
@@ -67,6 +67,9 @@ struct SentPoint<'a> {
     /// The hash of the series without the labels of its resource.
     key: u64,
     metric: &'a [u8],
+    /// Empty unless it is promoted.
+    scope: ByteRange,
+    attributes: ByteRange,
     start_ms: TimestampMs,
     timestamp_ms: TimestampMs,
     is_cumulative: bool,
@@ -75,7 +78,8 @@ struct SentPoint<'a> {
 /// Remembers recent resources of all tenants, in bounded memory.
 #[derive(Debug, Default)]
 pub struct MergeDetector {
-    hasher: RandomState,
+    /// Has no secret, because gateways compare their hashes.
+    hasher: BuildHasherDefault<DefaultHasher>,
     resources: RecentMap<KnownResource, RESOURCE_BYTES_MAX>,
     /// The latest writer of each identity, and the latest one with other attributes.
     identities: RecentMap<(Writer, Option<Writer>), WRITER_BYTES_MAX>,
@@ -123,6 +127,19 @@ pub struct MergedResources {
     promotes_all: bool,
 }
 
+/// A point of a resource, for comparison with other gateways.
+#[derive(Debug, Clone, Copy)]
+pub struct ResourceSample<'a> {
+    /// The hash of its tenant and series.
+    pub series: u64,
+    /// The hash of all attributes of the resource, and of the start time of a cumulative point.
+    pub origin: u64,
+    /// Its timestamp.
+    pub timestamp_ms: TimestampMs,
+    /// The name of its metric.
+    pub metric: &'a [u8],
+}
+
 impl<'a> SentResources<'a> {
     /// Adds a sample of `batch`. Deltas are left out, because those of several resources add up correctly.
     #[inline]
@@ -153,6 +170,8 @@ impl<'a> SentResources<'a> {
         self.points.push(SentPoint {
             key: low64(sample.key ^ metric.resource_key),
             metric: metric.name,
+            scope: metric.origin.scope,
+            attributes: sample.attributes,
             start_ms: sample.start_ms,
             timestamp_ms: sample.timestamp_ms,
             is_cumulative: sample.nanoseconds.is_none(),
@@ -218,6 +237,35 @@ impl MergeDetector {
             metric: metric.map(shown),
             promotes_all: options.promotes_all,
         })
+    }
+
+    /// Passes a few points of each resource to `take`, until that returns false. They have the smallest hashes, so resources with
+    /// similar series yield the same ones. Call it after [`MergeDetector::check`].
+    pub fn sample<'a>(
+        &self,
+        body: &[u8],
+        sent: &SentResources<'a>,
+        take: &mut dyn FnMut(ResourceSample<'a>) -> bool,
+    ) {
+        for resource in &sent.resources {
+            let Some(known) = self.resources.get(resource.key) else { continue };
+            let samples = sent.points[resource.points.clone()].iter().map(|point| {
+                let parts = [point.metric, point.scope.of(body), point.attributes.of(body)];
+                let hash = |seed, part| xxh3_64_with_seed(part, seed);
+                let start_ms = if point.is_cumulative { point.start_ms } else { 0 };
+                ResourceSample {
+                    series: parts.into_iter().fold(known.identity, hash),
+                    origin: known.content ^ start_ms.cast_unsigned(),
+                    timestamp_ms: point.timestamp_ms,
+                    metric: point.metric,
+                }
+            });
+            let mut samples: Vec<ResourceSample<'a>> = samples.collect();
+            samples.sort_unstable_by_key(|it| (it.series, it.timestamp_ms));
+            if !samples.into_iter().take(SAMPLED_MAX).all(&mut *take) {
+                return;
+            }
+        }
     }
 
     fn add_resource(

@@ -79,6 +79,8 @@ pub(crate) struct Metric<'a> {
     pub(crate) metadata_key: u128,
     /// The part of the keys of its samples that comes from its resource.
     pub(crate) resource_key: u128,
+    /// The hash of its scope's name.
+    pub(crate) scope_name: u64,
 }
 
 impl<'a> Repeated<'a> {

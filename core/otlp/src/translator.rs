@@ -8,12 +8,13 @@ mod target_info;
 
 use exposition::ByteRange;
 use exposition::protobuf::MessageReader;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::error::utf8;
 use crate::labels::{Labeler, has_target_info};
 use crate::messages::{self, Kind, Metric, Origin, Repeated};
 use crate::point::{DataPoint, Observations};
-use crate::{InvalidPoint, Options, OtlpBatch, OtlpError, OtlpMetadata, names};
+use crate::{InvalidPoint, Options, OtlpBatch, OtlpError, OtlpMetadata, attributes, names};
 use target_info::TargetInfoTimes;
 
 /// Samples, exemplars and rejected points after which a batch takes no further point.
@@ -82,6 +83,8 @@ struct Keys {
     resource: u128,
     scope: u128,
     metric: u128,
+    /// Part of `scope`, and the same in all processes.
+    scope_name: u64,
 }
 
 #[derive(Debug, Default)]
@@ -209,7 +212,12 @@ impl<'a> Translator<'a> {
         hash: &impl Fn(&[u8]) -> u128,
     ) -> Result<(), OtlpError> {
         self.metrics = Repeated::new(message, 2);
-        self.keys.scope = self.keys.resource;
+        // Even if it is no label, the name is part of the key, so that a series is new in each scope and its origin is checked.
+        let scope = Repeated::new(message, 1).read().ok().flatten();
+        let name = scope.and_then(|scope| messages::field(scope, 1).ok());
+        let name = name.unwrap_or(messages::EMPTY).rest();
+        self.keys.scope_name = xxh3_64(name);
+        self.keys.scope = self.keys.resource ^ hash(name).rotate_left(5);
         if self.options.promotes_scope {
             let (scope, url) = (messages::field(message, 1)?, messages::field(message, 3)?);
             (self.origin.scope, self.origin.schema_url) = (scope.range(), url.range());
@@ -235,8 +243,8 @@ impl<'a> Translator<'a> {
         self.keys.metric = self.keys.scope ^ family;
         let metadata_key = self.keys.options ^ family ^ hash(metric.description).rotate_left(2);
         let (origin, number) = (self.origin, self.metric.number + 1);
-        let resource_key = self.keys.resource;
-        self.metric = Metric { origin, number, metadata_key, resource_key, ..metric };
+        let (resource_key, scope_name) = (self.keys.resource, self.keys.scope_name);
+        self.metric = Metric { origin, number, metadata_key, resource_key, scope_name, ..metric };
         self.point = 0;
         let shared = [origin.resource, origin.scope, origin.schema_url];
         self.shared_bytes = self.scratch.len()
@@ -298,6 +306,19 @@ impl<'a> Translator<'a> {
             return Err(OtlpError::TooManyLabelBytes(REQUEST_LABEL_BYTES_MAX));
         }
         Ok(labels)
+    }
+
+    /// A hash of the names that the translation of a sample changes or omits: those of its scope, metric, unit and attributes.
+    /// It is the same in all processes.
+    pub fn origin(&self, sample: usize, batch: &OtlpBatch<'a>) -> u64 {
+        let sample = &batch.samples[sample];
+        let metric = &batch.metrics[sample.metric];
+        let name = xxh3_64_with_seed(metric.name, metric.scope_name);
+        let point = messages::reader(self.body, sample.attributes);
+        let attributes =
+            attributes::read(point, metric.kind.attributes_field()).unwrap_or_default();
+        let keys = attributes.iter().map(|it| xxh3_64(it.key));
+        keys.fold(xxh3_64_with_seed(metric.unit, name), u64::wrapping_add)
     }
 
     /// Translates the metadata of a metric of `batch`; `None` if it is invalid.

@@ -16,9 +16,11 @@ use super::series_writer::{RemainingBatch, SeriesSamples, SeriesWriter};
 use super::{WriteError, WriteOutcome};
 use crate::batch::{Batch, BatchMetadata, BatchSeries, BatchSource, offset32};
 use crate::labels::{LabelLimits, SentLabels};
+use crate::origins::Subject;
 use crate::rejections::{Reason, Rejections};
 use crate::remote_write::Reserve;
 use crate::series_cache::{CacheView, Fingerprint, SeriesLocation};
+use crate::warnings::Warning;
 
 /// Batches between two moments at which other requests may run: some 5 ms of work.
 const BATCHES_AT_ONCE: u32 = 16;
@@ -120,7 +122,7 @@ impl Sharder<'_> {
         buffers: &mut PartitionBuffers,
         outcome: &mut WriteOutcome,
     ) -> Result<(), WriteError> {
-        let WriteOutcome { rejections, dropped, .. } = outcome;
+        let WriteOutcome { rejections, dropped, warnings, .. } = outcome;
         let PartitionBuffers { partitions, batch, labels, exemplar_labels, newly_dropped, .. } =
             buffers;
         let batch = &*batch;
@@ -153,7 +155,7 @@ impl Sharder<'_> {
                 continue;
             }
             let new = NewSeries { fingerprint, labels: sent, data };
-            self.add_new(&new, partitions, labels, &mut writer)?;
+            self.add_new(&new, partitions, labels, &mut writer, warnings)?;
         }
         for partition in partitions {
             partition.close_if_full();
@@ -167,6 +169,7 @@ impl Sharder<'_> {
         partitions: &mut Vec<PartitionBuffer>,
         encoded: &mut Vec<u8>,
         writer: &mut SeriesWriter<'_>,
+        warnings: &mut Vec<Warning>,
     ) -> Result<(), WriteError> {
         let NewSeries { fingerprint, labels: sent, data } = new;
         let mut limits = self.label_limits;
@@ -194,6 +197,12 @@ impl Sharder<'_> {
                 )
             });
             return Ok(());
+        }
+        if let Some(origin) = data.series.origin
+            && self.cache.origins().has_changed(self.tenant, encoded, origin, sent)
+            && warnings.is_empty()
+        {
+            warnings.extend(Subject::Spelling.warning(sent));
         }
         let fingerprint = *fingerprint;
         let mut series = BufferedSeries::New { labels: encoded, fingerprint, in_frame: None };

@@ -4,18 +4,20 @@
 //! begin with the same one. Then the whole request has to have that label with that value: the replicas of a database may differ
 //! in a label `replica`, too, but they are not the only ones that a sender scrapes.
 //!
-//! Apart from that confirmation, only the first series of a request is read.
+//! Apart from that confirmation, only the first series of a request is read. It is also [compared](crate::origins) with other gateways.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use chassis::limits::TenantLimits;
+use cluster::origins::OriginSample;
 use model::{Failure, TenantId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::batch::{Batch, BatchSource};
+use crate::origins::{Origins, PendingSample, Subject};
 use crate::rejections::Rejections;
 use crate::remote_write::Version;
 use crate::remote_write::first_series::FirstSeries;
@@ -38,6 +40,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 const PAUSE: Duration = Duration::from_mins(1);
 /// A replica that has been silent for this long has stopped.
 const SILENCE_MAX: Duration = Duration::from_mins(3);
+/// Replicas scrape at different times, so gateways compare the periods of their samples.
+const PERIOD_MS: i64 = 180_000;
 /// How long a confirmation lasts.
 const CONFIRMED_FOR: Duration = Duration::from_mins(30);
 
@@ -48,7 +52,8 @@ const DEFAULT_CLUSTER: &str =
 /// Checks requests that are stored unchanged.
 #[derive(Debug)]
 pub(crate) struct PairDetector {
-    hasher: RandomState,
+    /// Has no secret, because gateways compare their hashes.
+    hasher: BuildHasherDefault<DefaultHasher>,
     seen: Mutex<Seen>,
 }
 
@@ -90,7 +95,7 @@ impl PairDetector {
     pub(crate) fn new() -> Self {
         let (now, series, pairs) = (Instant::now(), HashMap::new(), HashMap::new());
         let seen = Seen { next_sample: now, next_confirmation: now, series, pairs };
-        Self { hasher: RandomState::new(), seen: Mutex::new(seen) }
+        Self { hasher: BuildHasherDefault::new(), seen: Mutex::new(seen) }
     }
 
     /// The first series of a request, unless the request is skipped.
@@ -114,6 +119,7 @@ impl PairDetector {
         &self,
         tenant: &TenantId,
         first: &FirstSeries<'_>,
+        origins: &Origins,
         now: Instant,
         confirm: impl FnOnce(&ReplicaLabels<'_>) -> bool,
     ) -> Option<Warning> {
@@ -122,10 +128,20 @@ impl PairDetector {
         let pair = self.hasher.hash_one((tenant.as_str(), labels.name, labels.cluster));
         let series = self.hasher.hash_one((pair, others.collect::<Vec<_>>()));
         let last = Sighting { replica: self.hasher.hash_one(labels.value), at: now };
+        let timestamp_ms = first.timestamp_ms.unwrap_or_default() / PERIOD_MS;
+        let is_elsewhere = origins.add(PendingSample {
+            sample: OriginSample { key: series, origin: last.replica, timestamp_ms },
+            subject: Subject::Replica,
+            tenant: tenant.clone(),
+            sender: pair,
+            example: String::new(),
+        });
         let mut seen = self.seen.lock();
         if let Some(known) = seen.pairs.get_mut(&pair).filter(|it| now < it.until) {
             let before = std::mem::replace(&mut known.last, last);
-            if before.replica != last.replica {
+            if is_elsewhere {
+                known.other_at = now;
+            } else if before.replica != last.replica {
                 known.other_at = before.at;
             }
             return (now < known.other_at + SILENCE_MAX).then(|| labels.warning());
@@ -133,15 +149,16 @@ impl PairDetector {
         if seen.series.len() >= SERIES_MAX {
             seen.series.clear();
         }
-        let before = seen.series.insert(series, last)?;
-        let has_other = before.replica != last.replica && now < before.at + SILENCE_MAX;
-        if !has_other || now < seen.next_confirmation {
+        let before = seen.series.insert(series, last);
+        let other = before.filter(|it| it.replica != last.replica && now < it.at + SILENCE_MAX);
+        let other_at = other.map(|it| it.at).or(is_elsewhere.then_some(now))?;
+        if now < seen.next_confirmation {
             return None;
         }
         seen.next_confirmation = now + PAUSE;
         drop(seen);
         confirm(&labels).then(|| {
-            let known = ConfirmedPair { until: now + CONFIRMED_FOR, last, other_at: before.at };
+            let known = ConfirmedPair { until: now + CONFIRMED_FOR, last, other_at };
             self.seen.lock().add_pair(pair, known, now);
             labels.warning()
         })
@@ -242,7 +259,7 @@ mod tests {
         for (minute, replicas) in requests {
             let (body, now) = (body(replicas), start + Duration::from_mins(*minute));
             let first = detector.first_series(Version::V1, &body).unwrap();
-            let warning = detector.check(&tenant, &first, now, |labels| {
+            let warning = detector.check(&tenant, &first, &cache.origins, now, |labels| {
                 let view = cache.view(&tenant, &routes, false);
                 labels.is_of_all(&mut DecoderV1::new(&body, LIMITS), &view).unwrap()
             });

@@ -10,6 +10,7 @@ use chassis::grpc::Dialer;
 use chassis::problems::ProblemKind;
 use cluster::client::HaPairsNode;
 use cluster::ha_pairs::HaElection;
+use cluster::origins::{OriginSample, OriginTable};
 use cluster::{Topology, TopologyWatch};
 use model::clock::ManualClock;
 use prost::Message;
@@ -26,7 +27,8 @@ const MEDIA_TYPE_V2: &str = "application/x-protobuf;proto=io.prometheus.write.v2
 
 /// Elects whoever is heard first, and after that whom a test wants.
 #[derive(Debug, Default)]
-struct Leader {
+pub(crate) struct Leader {
+    origins: Mutex<OriginTable>,
     elections: Mutex<BTreeMap<HaPair, HaElection>>,
     is_away: Mutex<bool>,
 }
@@ -77,6 +79,11 @@ impl HaPairsNode for Leader {
             (pair.clone(), status)
         };
         Ok(self.elections.lock().iter().map(status).collect())
+    }
+
+    async fn compare(&self, gateway: u64, samples: &[OriginSample]) -> Result<Vec<u64>, Status> {
+        self.check()?;
+        Ok(self.origins.lock().compare(gateway, samples))
     }
 }
 

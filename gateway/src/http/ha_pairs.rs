@@ -192,7 +192,8 @@ impl WriteApi {
                 || HaSender::of(tenant, &limits, &first).is_some();
             return (!has_cluster).then(|| lacks_cluster(&limits));
         }
-        self.pair_detector.check(tenant, &first, Instant::now(), |replica| {
+        let origins = &self.distributor.cache().origins;
+        self.pair_detector.check(tenant, &first, origins, Instant::now(), |replica| {
             let routes = self.distributor.followed_routes();
             let cache = self.distributor.cache().view(tenant, &routes, false);
             replica.is_of_all(source, &cache).unwrap_or(false)

@@ -141,6 +141,7 @@ impl LinesApi {
             let mut source = InfluxSource::new(push, parameters.precision);
             let mut outcome = writes.distribute(tenant, &mut source, partitions, lease).await?;
             outcome.warnings.extend(comment_warning);
+            outcome.warnings.extend(source.sample(tenant, &writes.distributor.cache().origins));
             if let Some(name) = parameters.database.as_deref().filter(|_| outcome.samples() > 0) {
                 let scope = push.extra.fingerprint(&writes.distributor.cache().hasher(tenant));
                 outcome.warnings.extend(self.databases.note(scope, name));

@@ -105,7 +105,8 @@ impl WriteApi {
         let mut source =
             OtlpSource::new(body, &options, limits, label_limits, &self.recent_metadata);
         let mut outcome = self.distribute(tenant, &mut source, partitions, lease).await?;
-        outcome.warnings = source.warnings(tenant, &outcome.rejections, &self.merge_detector);
+        let (detector, origins) = (&self.merge_detector, &self.distributor.cache().origins);
+        outcome.warnings.extend(source.warnings(tenant, &outcome.rejections, detector, origins));
         outcome.warnings.extend(ignored.into_iter().flatten());
         let rejected_points = source.finish(&outcome.rejections);
         Ok((outcome, rejected_points))

@@ -72,6 +72,10 @@ impl Sender {
         let address = request.extensions().get::<ConnectInfo<SocketAddr>>();
         Self { address: address.map(|address| address.0.ip().to_canonical()), tenant }
     }
+
+    pub(super) const fn of_tenant(tenant: TenantId) -> Self {
+        Self { address: None, tenant: Some(tenant) }
+    }
 }
 
 impl fmt::Display for Sender {

@@ -1,7 +1,7 @@
 //! Reports warnings about accepted writes in the response, the log and the cluster status. Few senders show a successful
 //! response to anybody, so the response alone is not enough.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +11,9 @@ use chassis::form::Form;
 use chassis::problems::ProblemKind;
 use chassis::status::{WARNING, printable};
 use chassis::{Context, tenant};
+use cluster::client::HaPairsClient;
+use cluster::origins::OriginSample;
+use model::{Clock, TenantId};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
@@ -22,6 +25,10 @@ use crate::warnings::{Warning, WarningKind};
 /// How long the status shows a warning after its last request: longer than the intervals of senders.
 const SHOWN_FOR: Duration = Duration::from_mins(5);
 
+/// Gateways sample the start of each interval. It is aligned to the clock, so that they sample the same moments, and it drifts
+/// against the intervals of senders, so that each of them gets a turn.
+const COMPARISON_INTERVAL_MS: i64 = 4_637;
+
 /// Shows the latest warning of each kind as a problem of this process. Clones share their state.
 #[derive(Debug, Clone)]
 pub(super) struct WarningStatus {
@@ -30,10 +37,43 @@ pub(super) struct WarningStatus {
 }
 
 impl WriteApi {
-    /// The warning about a `THANOS-TENANT` header that has no effect.
+    /// The warning about a tenant header that has no effect.
     pub(super) fn tenant_warning(&self, request: &Request) -> Option<Warning> {
-        let text = tenant::ignored_header(request, self.config.tenancy_enabled)?;
+        let has_tenancy = self.config.tenancy_enabled;
+        let text = tenant::ignored_header(request, has_tenancy).or_else(|| {
+            let value = request.headers().get("x-scope-orgid").filter(|_| !has_tenancy)?;
+            let value = String::from_utf8_lossy(value.as_bytes());
+            (!value.is_empty() && value != TenantId::anonymous().as_str()).then(|| {
+                format!(
+                    "the header X-Scope-OrgID: {value:.150} is ignored, because tenancy is disabled, so all its values share the \
+                     same series; use --tenancy.enabled, replace the header with a label, or remove it"
+                )
+            })
+        })?;
         Some(Warning { kind: WarningKind::TenantHeaderIgnored, text })
+    }
+
+    /// Compares samples of the input with those of other gateways, forever. It sends nothing while there are none.
+    pub(crate) async fn compare_origins(&self, client: &HaPairsClient, clock: &dyn Clock) {
+        let origins = &self.distributor.cache().origins;
+        loop {
+            let pause_ms =
+                COMPARISON_INTERVAL_MS - clock.now_ms().rem_euclid(COMPARISON_INTERVAL_MS);
+            tokio::time::sleep(Duration::from_millis(pause_ms.unsigned_abs())).await;
+            let pending = origins.take();
+            if pending.is_empty() {
+                continue;
+            }
+            let samples: Vec<OriginSample> = pending.iter().map(|it| it.sample).collect();
+            // Without a leader, or with an older one, the samples are discarded.
+            let conflicts = client.compare(origins.gateway, &samples).await.unwrap_or_default();
+            let conflicts: HashSet<u64> = conflicts.into_iter().collect();
+            for it in pending.into_iter().filter(|it| conflicts.contains(&it.sample.key)) {
+                origins.add_conflict(it.sender);
+                let warning = it.subject.warning(&it.example);
+                self.report_warnings(&Sender::of_tenant(it.tenant), warning.as_slice());
+            }
+        }
     }
 
     /// Logs the warnings about a request, and shows them in the status.

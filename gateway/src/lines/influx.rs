@@ -3,28 +3,31 @@
 //! A series has one sample per millisecond. Further points are rejected, not moved: a retry in other batches or through
 //! another gateway would be moved elsewhere, and count twice. Only points without a timestamp take the next free millisecond.
 
+use cluster::origins::OriginSample;
 use exposition::Fault;
 use exposition::influx::{
     InfluxField, InfluxLine, InfluxLines, InfluxPrecision, split_key, unescape,
 };
 use model::labels::METRIC_NAME;
-use model::{Failure, FailureKind, TimestampMs};
+use model::{Failure, FailureKind, TenantId, TimestampMs};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::merged::RequestPoints;
+use super::claims::{Claims, Point};
 use super::{BATCH_LABELS_BYTES, InvalidLines, Push, PushHasher, Usage, gathered_labels};
 use crate::batch::{BATCH_FIELDS, Batch, BatchSeries, BatchSource, ByteRange, SentHistogram};
 use crate::exemplar::SentExemplar;
-use crate::labels::SentLabels;
+use crate::labels::{SentLabels, shown};
+use crate::origins::{Origins, PendingSample, Subject, shared_hash, short_origin};
 use crate::rejections::{InvalidHistogram, Rejections};
-use crate::series_cache::recent_points::{MillisecondClaim, PointIdentity};
+use crate::series_cache::recent_points::PointIdentity;
 use crate::series_cache::{CacheView, SeriesLocation};
 use crate::warnings::Warning;
 
 /// The labels of all fields of a line, which are in one batch.
 const LINE_LABELS_BYTES_MAX: usize = 8 << 20;
 
-/// The number of milliseconds that a point without a timestamp may choose from.
-const ASSIGNED_RANGE_MS: TimestampMs = 100;
+/// The points of a request that are compared with other gateways.
+const SAMPLED_MAX: usize = 64;
 
 /// Reads a body of Influx lines.
 #[derive(Debug)]
@@ -37,11 +40,13 @@ pub(crate) struct InfluxSource<'a> {
     fields: Vec<InfluxField>,
     /// The line of each series in the batch, whose `labels` are the name of its field until they are gathered.
     batch_lines: Vec<InfluxLine>,
-    /// Its number among the recent points, from the first batch on.
-    request: Option<u32>,
-    /// The latest timestamp that was assigned to a point without one.
+    /// The latest timestamp to which a point without one was moved.
     assigned_ms: Option<TimestampMs>,
-    points: RequestPoints,
+    claims: Claims,
+    /// The names of the first fields, until their points are claimed.
+    first_fields: Vec<ByteRange>,
+    /// The first points, each with the name of its field.
+    first_points: Vec<(Point, ByteRange)>,
 }
 
 impl<'a> InfluxSource<'a> {
@@ -54,13 +59,14 @@ impl<'a> InfluxSource<'a> {
             usage: Usage::default(),
             fields: Vec::new(),
             batch_lines: Vec::new(),
-            request: None,
             assigned_ms: None,
-            points: RequestPoints::default(),
+            claims: Claims::default(),
+            first_fields: Vec::new(),
+            first_points: Vec::new(),
         }
     }
 
-    /// The latest timestamp that was assigned to a point. It can be slightly in the future.
+    /// The latest timestamp to which a point was moved. It can be slightly in the future.
     pub(crate) const fn assigned_ms(&self) -> Option<TimestampMs> {
         self.assigned_ms
     }
@@ -89,6 +95,9 @@ impl<'a> InfluxSource<'a> {
         self.usage.samples += batch.samples.len() + invalid.count;
         self.usage.check(self.push.limits)?;
         batch.look_up(cache);
+        if self.first_points.is_empty() {
+            self.first_fields = batch.series.iter().take(SAMPLED_MAX).map(|it| it.labels).collect();
+        }
         Ok(invalid)
     }
 
@@ -131,34 +140,55 @@ impl<'a> InfluxSource<'a> {
 
     /// Claims a millisecond for each point, and marks those that get none. Returns whether there are any.
     fn claim_milliseconds(&mut self, cache: &CacheView<'_>, batch: &mut Batch) -> bool {
-        let mut points = cache.recent_points();
-        let request = *self.request.get_or_insert_with(|| points.next_request());
+        let push = self.push;
+        let points = batch.samples.iter().zip(&self.batch_lines);
+        let points = points.map(|(sample, line)| point(&push, sample.0, line));
         let mut has_surplus = false;
-        for (i, line) in self.batch_lines.iter().enumerate() {
-            if batch.locations[i].is_some_and(|it| it.position == SeriesLocation::DROPPED_BY_TENANT)
-            {
-                continue;
+        for (i, claimed_ms) in self.claims.add(cache, batch, points) {
+            match claimed_ms {
+                Some(timestamp_ms) => batch.samples[i].0 = timestamp_ms,
+                None => (batch.series[i].is_surplus, has_surplus) = (true, true),
             }
-            let is_assigned = line.timestamp_ms.is_none() && self.push.is_default_now;
-            let nanoseconds =
-                if is_assigned { PointIdentity::NO_TIMESTAMP } else { line.nanoseconds };
-            let point = PointIdentity { nanoseconds, request, position: line.key.start };
-            let (print, timestamp_ms) = (batch.fingerprints[i], &mut batch.samples[i].0);
-            let claim = if is_assigned {
-                let free_ms = (*timestamp_ms..*timestamp_ms + ASSIGNED_RANGE_MS)
-                    .find(|time| points.claim(print, *time, point) == MillisecondClaim::Granted);
-                *timestamp_ms = free_ms.unwrap_or(*timestamp_ms);
-                self.assigned_ms = self.assigned_ms.max(free_ms);
-                free_ms.map_or(MillisecondClaim::Taken, |_| MillisecondClaim::Granted)
-            } else {
-                points.claim(print, *timestamp_ms, point)
-            };
-            // InfluxDB also merges points with exactly the same timestamp, so they only cause a warning.
-            if claim == MillisecondClaim::Taken {
-                (batch.series[i].is_surplus, has_surplus) = (true, true);
-            }
+            self.assigned_ms = self.assigned_ms.max(claimed_ms);
         }
         has_surplus
+    }
+
+    /// Adds the first points to the next comparison with other gateways, and returns the warning from the last one. Call it when
+    /// the request is stored.
+    pub(crate) fn sample(&self, tenant: &TenantId, origins: &Origins) -> Option<Warning> {
+        let (Push { body, extra, .. }, subject, mut warning) = (self.push, Subject::Point, None);
+        for (point, field) in self.first_points.iter().take_while(|_| origins.has_room(subject)) {
+            let key = point.line.of(body);
+            let hash = |seed, part| xxh3_64_with_seed(part, seed);
+            let time = point.timestamp_ms.to_le_bytes();
+            let sender = [field.of(body), &extra.encoded[..]]
+                .into_iter()
+                .fold(shared_hash(tenant, key), hash);
+            let origin = match point.nanoseconds {
+                PointIdentity::NO_TIMESTAMP => origins.gateway,
+                nanoseconds => nanoseconds.into(),
+            };
+            let sample =
+                OriginSample { key: xxh3_64_with_seed(&time, sender), origin, timestamp_ms: 0 };
+            let (tenant, example) = (tenant.clone(), shown(key).into_owned());
+            if origins.add(PendingSample { sample, subject, tenant, sender, example }) {
+                warning = subject.warning(&shown(key));
+            }
+        }
+        warning
+    }
+
+    /// Keeps the first points of the request that are stored.
+    fn keep_first_points(&mut self, batch: &Batch) {
+        for (i, field) in std::mem::take(&mut self.first_fields).into_iter().enumerate() {
+            let is_dropped = batch.locations[i]
+                .is_some_and(|it| it.position == SeriesLocation::DROPPED_BY_TENANT);
+            if !is_dropped && !batch.series[i].is_surplus {
+                self.first_points
+                    .push((point(&self.push, batch.samples[i].0, &self.batch_lines[i]), field));
+            }
+        }
     }
 
     /// Builds the labels of the series that the cache does not know, and those that a rejection shows.
@@ -170,13 +200,17 @@ impl<'a> InfluxSource<'a> {
             if series.is_gathered || (location.is_some() && !series.is_surplus) {
                 continue;
             }
-            let start = gathered.len();
+            // The order of tags is no part of the origin, since InfluxDB ignores it too.
+            let (start, mut origin) = (gathered.len(), 0);
             let measurement = split_key(body, line.key, |name, value| {
+                origin ^= xxh3_64_with_seed(value, xxh3_64(name));
                 if name != METRIC_NAME.as_bytes() {
                     extra.put_own(gathered, identifier(name), unescape(value));
                 }
             })?;
             let field = series.labels.of(body);
+            origin ^= xxh3_64_with_seed(field, !xxh3_64(measurement));
+            series.origin = Some(short_origin(origin));
             let suffix = (field != b"value").then(|| std::iter::once(b'_').chain(sanitized(field)));
             let name = identifier(measurement).chain(suffix.into_iter().flatten());
             extra.put_own(gathered, METRIC_NAME.bytes(), name);
@@ -184,6 +218,13 @@ impl<'a> InfluxSource<'a> {
         }
         Ok(())
     }
+}
+
+#[inline]
+const fn point(push: &Push<'_>, timestamp_ms: TimestampMs, line: &InfluxLine) -> Point {
+    let is_assigned = line.timestamp_ms.is_none() && push.is_default_now;
+    let nanoseconds = if is_assigned { PointIdentity::NO_TIMESTAMP } else { line.nanoseconds };
+    Point { timestamp_ms, nanoseconds, line: line.key }
 }
 
 /// Characters outside ASCII are kept: otherwise all names of the same length in other scripts would collide.
@@ -199,7 +240,9 @@ fn identifier(name: &[u8]) -> impl Iterator<Item = u8> {
 
 impl BatchSource for InfluxSource<'_> {
     fn rewind(&mut self) {
-        *self = Self { request: self.request, ..Self::new(self.push, self.precision) };
+        let claims = std::mem::take(&mut self.claims);
+        *self = Self { claims, ..Self::new(self.push, self.precision) };
+        self.claims.rewind();
     }
 
     fn next_batch(
@@ -219,15 +262,14 @@ impl BatchSource for InfluxSource<'_> {
         if self.claim_milliseconds(cache, batch) {
             self.gather(batch).expect("the cache knows only series with valid tags");
         }
-        let points = batch.samples.iter().zip(&self.batch_lines);
-        self.points.add(cache, batch, points.map(|(sample, line)| (sample.0, line.key)));
-        batch.source_bytes = self.points.bytes();
+        self.keep_first_points(batch);
+        batch.source_bytes = self.claims.bytes();
         invalid.report(self.push.body, batch, rejections);
         Ok(!self.lines.is_done())
     }
 
     fn merged_points(&mut self, cache: &CacheView<'_>) -> Option<Warning> {
-        self.points.warning(cache, self.push.body)
+        self.claims.warning(cache, self.push.body)
     }
 
     fn labels<'s>(

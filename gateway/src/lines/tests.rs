@@ -254,10 +254,46 @@ fn different_lines_of_one_series_get_a_warning_whether_or_not_they_are_cached() 
         let body = format!("{first}\n{second}\n");
         for cached in [&[][..], &[first][..], &[first, second][..]] {
             let fixture = Fixture::new();
-            assert!(cached.iter().all(|line| !fixture.warns(&path, line).1), "{body}");
+            for (i, line) in cached.iter().enumerate() {
+                assert!(!fixture.warns(&path, line).1 || (is_merged && i == 1), "{body}");
+            }
             let (status, has_warning) = fixture.warns(&path, &body);
             assert_eq!((status < 300, has_warning), (true, is_merged), "{body} {cached:?}");
         }
+    }
+}
+
+#[test]
+fn spellings_of_one_series_get_a_warning_also_in_separate_requests() {
+    let group = format!("{TEXT}/metrics/job/x");
+    for (path, first, second, is_merged) in [
+        ("/write", "disk.io v=1 1", "disk-io v=1 2", true),
+        ("/write", "m,a.b=1 v=1 1", "m,a-b=1 v=1 2", true),
+        ("/write", "m f=1 1", "m_f value=1 2", true),
+        ("/write?extra_label=host=z", "m,host=a v=1 1", "m,host=b v=1 2", true),
+        ("/write", "m,a=1,b=2 v=1 1", "m,b=2,a=1 v=1 2", false),
+        (group.as_str(), r#"g{job="a"} 1 1"#, r#"g{job="b"} 1 2"#, true),
+        (group.as_str(), r#"g{job="x"} 1 1"#, "g 1 2", false),
+    ] {
+        let fixture = Fixture::new();
+        let warned = [first, second].map(|line| fixture.warns(path, line).1);
+        assert_eq!(warned, [false, is_merged], "{second}");
+    }
+}
+
+#[test]
+fn a_tenant_header_without_tenancy_gets_a_warning() {
+    let fixture = Fixture::new();
+    for (name, value, has_warning) in [
+        ("x-scope-orgid", "a", true),
+        ("thanos-tenant", "a", true),
+        ("x-scope-orgid", "anonymous", false),
+    ] {
+        let request =
+            Request::post("/write").header(name, value).body(Body::from("m v=1 1")).unwrap();
+        let response = fixture.runtime.block_on(fixture.router.clone().oneshot(request)).unwrap();
+        let is_warned = response.headers().contains_key(chassis::status::WARNING);
+        assert_eq!((response.status().as_u16(), is_warned), (204, has_warning), "{name}: {value}");
     }
 }
 

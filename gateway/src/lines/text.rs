@@ -6,7 +6,7 @@
 use exposition::{BYTE_ORDER_MARK, Fault, Lines};
 use model::{Failure, FailureKind, TimestampMs};
 
-use super::merged::RequestPoints;
+use super::claims::{Claims, Point};
 use super::{BATCH_LABELS_BYTES, InvalidLines, Push, PushHasher, Usage, gathered_labels, put_text};
 use crate::append::checked;
 use crate::batch::{
@@ -19,6 +19,7 @@ use crate::exposition::{
     SeriesText, SyntaxError,
 };
 use crate::labels::{SentLabels, shown};
+use crate::origins::short_origin;
 use crate::rejections::{InvalidHistogram, Rejections};
 use crate::remote_write::recent_metadata::{MetadataPrint, RecentView};
 use crate::series_cache::{CacheView, LabelHasher};
@@ -48,7 +49,7 @@ pub(crate) struct TextSource<'a> {
     recent: RecentView<'a>,
     /// The metadata of all batches so far.
     stored: Vec<MetadataPrint>,
-    points: RequestPoints,
+    claims: Claims,
 }
 
 #[derive(Debug)]
@@ -80,8 +81,8 @@ struct BatchLists {
     texts: Vec<u8>,
     /// Of each series.
     kinds: Vec<MetricKind>,
-    /// The timestamp and the line of each series.
-    points: Vec<(TimestampMs, ByteRange)>,
+    /// Of each series.
+    points: Vec<Point>,
     histograms: Vec<Result<SentHistogram, InvalidHistogram>>,
     /// The position in the body, and the timestamp of the sample.
     exemplars: Vec<(ByteRange, TimestampMs)>,
@@ -139,10 +140,10 @@ impl Entries<'_> {
 
 impl<'a> TextSource<'a> {
     pub(crate) fn new(push: Push<'a>, format: Format, recent: RecentView<'a>) -> Self {
-        let (line, made, usage, family, lists, stored, points) = Default::default();
+        let (line, made, usage, family, lists, stored, claims) = Default::default();
         let reader = PageReader::new(push.body, format, FORMS);
         let entries = Entries { body: push.body, format, reader, line, made, is_done: false };
-        Self { push, entries, usage, family, lists, recent, stored, points }
+        Self { push, entries, usage, family, lists, recent, stored, claims }
     }
 
     /// Records that the metadata is stored.
@@ -184,7 +185,7 @@ impl<'a> TextSource<'a> {
         batch.fingerprints.push(hasher.fingerprint(&texts[start..]));
         batch.series.push(series);
         self.lists.kinds.push(self.family.kind);
-        self.lists.points.push((timestamp_ms, self.entries.line));
+        self.lists.points.push(Point { timestamp_ms, nanoseconds: 0, line: self.entries.line });
         self.usage.labels_bytes += text.len() + self.push.extra.encoded.len();
     }
 
@@ -263,11 +264,13 @@ impl<'a> TextSource<'a> {
                     text: format!("a series is longer than {LINE_BYTES_MAX} bytes"),
                 });
             }
+            let mut origin = 0;
             for (name, value) in
                 exposition::labels(text, *kind).map_err(|fault| fault.within(text))?
             {
-                self.push.extra.put_own(gathered, name.bytes(), value.bytes());
+                origin ^= self.push.extra.put_own(gathered, name.bytes(), value.bytes());
             }
+            series.origin = Some(short_origin(origin));
             self.push.extra.complete(gathered, start, series);
         }
         Ok(())
@@ -276,7 +279,9 @@ impl<'a> TextSource<'a> {
 
 impl BatchSource for TextSource<'_> {
     fn rewind(&mut self) {
-        *self = Self::new(self.push, self.entries.format, self.recent);
+        let claims = std::mem::take(&mut self.claims);
+        *self = Self { claims, ..Self::new(self.push, self.entries.format, self.recent) };
+        self.claims.rewind();
     }
 
     fn next_batch(
@@ -305,15 +310,16 @@ impl BatchSource for TextSource<'_> {
         self.usage.check(self.push.limits)?;
         batch.source_bytes = self.lists.texts.capacity() + size_of_val(self.stored.as_slice());
         batch.look_up(cache);
-        self.points.add(cache, batch, self.lists.points.iter().copied());
-        batch.source_bytes += self.points.bytes();
+        // Only an Influx point can displace one of these, and then the partition decides.
+        self.claims.add(cache, batch, self.lists.points.iter().copied());
+        batch.source_bytes += self.claims.bytes();
         self.gather(batch).map_err(undecodable)?;
         invalid.report(self.push.body, batch, rejections);
         Ok(!self.entries.is_done)
     }
 
     fn merged_points(&mut self, cache: &CacheView<'_>) -> Option<Warning> {
-        self.points.warning(cache, self.push.body)
+        self.claims.warning(cache, self.push.body)
     }
 
     fn labels<'s>(

@@ -1,13 +1,15 @@
 //! The warnings about an OTLP request.
 
 use cluster::RejectReason;
+use cluster::origins::OriginSample;
 use model::TenantId;
-use otlp::{MergeDetector, merged_names};
+use otlp::MergeDetector;
 use parking_lot::Mutex;
 
 use super::OtlpSource;
 use crate::batch::Batch;
 use crate::labels::shown;
+use crate::origins::{Origins, PendingSample, Subject};
 use crate::rejections::{Reason, Rejections};
 use crate::series_cache::recent_points::{MillisecondClaim, PointIdentity};
 use crate::series_cache::{CacheView, SeriesLocation};
@@ -20,10 +22,12 @@ impl OtlpSource<'_> {
         tenant: &TenantId,
         rejections: &Rejections,
         detector: &Mutex<MergeDetector>,
+        origins: &Origins,
     ) -> Vec<Warning> {
         let duplicate = Reason::Ingester(RejectReason::DuplicateTimestamp);
         let has_duplicates = rejections.by_reason().any(|(reason, _)| reason == duplicate);
-        let merged = detector.lock().check(
+        let mut detector = detector.lock();
+        let merged = detector.check(
             tenant.as_str(),
             self.body,
             &self.resources,
@@ -32,6 +36,8 @@ impl OtlpSource<'_> {
         );
         let merged =
             merged.map(|it| Warning { kind: WarningKind::ResourcesMerged, text: it.to_string() });
+        let merged = merged.or(self.sample(tenant, &detector, origins));
+        drop(detector);
         let truncated = self.truncated_label.get().map(|name| Warning {
             kind: WarningKind::TargetInfoTruncated,
             text: format!(
@@ -52,14 +58,31 @@ impl OtlpSource<'_> {
                  that differ only in it are merged; rename the attribute"
             )
         });
-        // A metric's metadata is stored once a minute, so most requests are not read again.
-        let names = match self.metadata.is_empty() {
-            true => None,
-            false => merged_names(self.body, self.options),
-        };
-        let translation = overwritten.into_iter().chain(names);
-        let translation = translation.map(|text| Warning { kind: WarningKind::PointsMerged, text });
-        merged.into_iter().chain(truncated).chain(points).chain(translation).collect()
+        let overwritten = overwritten.map(|text| Warning { kind: WarningKind::PointsMerged, text });
+        merged.into_iter().chain(truncated).chain(points).chain(overwritten).collect()
+    }
+
+    /// Adds some points of each resource to the next comparison with other gateways, and returns the warning from the last one.
+    fn sample(
+        &self,
+        tenant: &TenantId,
+        detector: &MergeDetector,
+        origins: &Origins,
+    ) -> Option<Warning> {
+        let (subject, mut warning) = (Subject::Resource, None);
+        if !origins.has_room(subject) {
+            return None;
+        }
+        detector.sample(self.body, &self.resources, &mut |it| {
+            let sample =
+                OriginSample { key: it.series, origin: it.origin, timestamp_ms: it.timestamp_ms };
+            let (tenant, example) = (tenant.clone(), shown(it.metric).into_owned());
+            if origins.add(PendingSample { sample, subject, tenant, sender: it.series, example }) {
+                warning = subject.warning(&shown(it.metric));
+            }
+            origins.has_room(subject)
+        });
+        warning
     }
 
     /// Finds points that their partition would take for retries. `batch` has one location for each translated sample.
@@ -69,8 +92,8 @@ impl OtlpSource<'_> {
         for (i, sample) in self.translated.samples.iter().enumerate() {
             let Some(nanoseconds) = sample.nanoseconds else { continue };
             let points = points.get_or_insert_with(|| cache.recent_points());
-            let point = PointIdentity { nanoseconds, ..PointIdentity::default() };
-            if points.claim(batch.fingerprints[i], sample.timestamp_ms, point)
+            let point = PointIdentity { nanoseconds, request: 0 };
+            if points.claim(batch.fingerprints[i].low64(), sample.timestamp_ms, point)
                 == MillisecondClaim::Taken
                 && batch.locations[i]
                     .is_none_or(|it| it.position != SeriesLocation::DROPPED_BY_TENANT)

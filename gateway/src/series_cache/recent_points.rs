@@ -1,4 +1,4 @@
-//! Which point has taken each millisecond of a series, for protocols with finer timestamps.
+//! Which point has taken each millisecond of a series, for protocols with finer timestamps or with none.
 //!
 //! A partition takes a second sample with the same millisecond and value for a retry. Only the gateway sees the rest of the
 //! timestamp, so only it can tell that a point would be lost.
@@ -9,14 +9,12 @@
 
 use model::TimestampMs;
 
-use super::Fingerprint;
-
-/// 65,536 entries in 1.5 MiB. After 10,000 further points, 99.6% are still known.
+/// 65,536 entries in 1 MiB. After 10,000 further points, 99.6% are still known.
 const BUCKET_BITS: u32 = 14;
 const BUCKET_ENTRIES: usize = 4;
 
 /// Odd, so that the milliseconds of a series never share a key.
-const SPREAD: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
+const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The latest points of all series.
 #[derive(Debug, Default)]
@@ -33,15 +31,15 @@ pub(crate) struct PointIdentity {
     pub(crate) nanoseconds: u32,
     /// From [`RecentPoints::next_request`].
     pub(crate) request: u32,
-    /// Its position in the request, which may be read more than once.
-    pub(crate) position: u32,
 }
 
 /// Whether a point gets its millisecond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MillisecondClaim {
-    /// It is the first point, or has exactly its timestamp.
+    /// It is the first point, or a retry of that.
     Granted,
+    /// The same request has a point with exactly its timestamp.
+    Repeated,
     /// The millisecond belongs to a point with another timestamp, or with none.
     Taken,
 }
@@ -64,61 +62,65 @@ impl RecentPoints {
         self.last_request
     }
 
-    /// Assigns a millisecond of `series` to `point`, unless another point has it.
+    /// Forgets all points. Call it when refs may have come to mean other series.
+    pub(super) fn clear(&mut self) {
+        self.buckets = Vec::new();
+    }
+
+    /// Assigns a millisecond of a series to `point`, unless another point has it. `series` is a well-mixed hash.
     #[inline]
-    #[expect(clippy::cast_possible_truncation, reason = "key and bucket are parts of the hash")]
     pub(crate) fn claim(
         &mut self,
-        series: Fingerprint,
+        series: u64,
         timestamp_ms: TimestampMs,
         point: PointIdentity,
     ) -> MillisecondClaim {
         if self.buckets.is_empty() {
             self.buckets = vec![[Entry::default(); BUCKET_ENTRIES]; 1 << BUCKET_BITS];
         }
-        let hash = series.0 ^ u128::from(timestamp_ms.cast_unsigned()).wrapping_mul(SPREAD);
-        let (key, index) = (hash as u64, (hash >> (u128::BITS - BUCKET_BITS)) as usize);
-        let bucket = &mut self.buckets[index];
+        let key = series.wrapping_add(timestamp_ms.cast_unsigned().wrapping_mul(SPREAD));
+        let bucket = &mut self.buckets[((key >> 32) as usize) >> (32 - BUCKET_BITS)];
         let Some(Entry { point: owner, .. }) = bucket.iter_mut().find(|entry| entry.key == key)
         else {
             bucket.copy_within(..BUCKET_ENTRIES - 1, 1);
             bucket[0] = Entry { key, point };
             return MillisecondClaim::Granted;
         };
-        let has_same_timestamp = owner.nanoseconds == point.nanoseconds
-            && point.nanoseconds != PointIdentity::NO_TIMESTAMP;
-        if *owner == point || has_same_timestamp {
-            *owner = point;
-            MillisecondClaim::Granted
-        } else {
+        if owner.nanoseconds != point.nanoseconds
+            || point.nanoseconds == PointIdentity::NO_TIMESTAMP
+        {
             MillisecondClaim::Taken
+        } else if std::mem::replace(owner, point) == point {
+            MillisecondClaim::Repeated
+        } else {
+            MillisecondClaim::Granted
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::MillisecondClaim::{Granted, Taken};
+    use super::MillisecondClaim::{Granted, Repeated, Taken};
     use super::*;
 
     #[test]
     fn a_millisecond_belongs_to_its_first_point_and_to_retries_of_that() {
         let (mut points, none) = (RecentPoints::default(), PointIdentity::NO_TIMESTAMP);
-        for (series, timestamp_ms, nanoseconds, request, position, expected) in [
-            (1, 5, 100, 1, 0, Granted),
-            (1, 5, 100, 1, 0, Granted),
-            (1, 5, 100, 1, 1, Granted),
-            (1, 5, 200, 1, 2, Taken),
-            (1, 5, 200, 2, 0, Taken),
-            (1, 5, 100, 3, 7, Granted),
-            (1, 5, none, 4, 0, Taken),
-            (2, 5, 200, 4, 1, Granted),
-            (1, 6, none, 4, 0, Granted),
-            (1, 6, none, 4, 0, Granted),
-            (1, 6, none, 5, 0, Taken),
+        for (series, timestamp_ms, nanoseconds, request, expected) in [
+            (1, 5, 100, 1, Granted),
+            (1, 5, 100, 1, Repeated),
+            (1, 5, 200, 1, Taken),
+            (1, 5, 200, 2, Taken),
+            (1, 5, 100, 3, Granted),
+            (1, 5, 100, 3, Repeated),
+            (1, 5, none, 4, Taken),
+            (2, 5, 200, 4, Granted),
+            (1, 6, none, 4, Granted),
+            (1, 6, none, 4, Taken),
+            (1, 6, none, 5, Taken),
         ] {
-            let point = PointIdentity { nanoseconds, request, position };
-            let claim = points.claim(Fingerprint(series), timestamp_ms, point);
+            let point = PointIdentity { nanoseconds, request };
+            let claim = points.claim(series, timestamp_ms, point);
             assert_eq!(claim, expected, "{series} {timestamp_ms} {point:?}");
         }
     }
@@ -127,8 +129,7 @@ mod tests {
     fn a_full_table_grants_new_milliseconds_and_knows_the_latest() {
         let mut points = RecentPoints::default();
         let mut claim = |timestamp_ms, nanoseconds| {
-            let point = PointIdentity { nanoseconds, ..PointIdentity::default() };
-            points.claim(Fingerprint(1), timestamp_ms, point)
+            points.claim(1, timestamp_ms, PointIdentity { nanoseconds, request: 0 })
         };
         assert!((0..200_000).all(|timestamp_ms| claim(timestamp_ms, 0) == Granted));
         assert!((199_000..200_000).all(|timestamp_ms| claim(timestamp_ms, 1) == Taken));

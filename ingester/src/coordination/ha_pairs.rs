@@ -16,6 +16,7 @@ use std::sync::{Arc, Weak};
 use async_trait::async_trait;
 use cluster::client::{HaPairsNode, not_leader};
 use cluster::ha_pairs::{HaPair, HaPairStatus, HaReport};
+use cluster::origins::{OriginSample, OriginTable};
 use consensus::Candidate;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -31,7 +32,10 @@ use live::{HaChanges, LiveHaPairs};
 
 /// The pairs that gateways have told this node of since it came to lead. Clones are the same.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct HeardHaPairs(Arc<Mutex<Option<(Candidate, LiveHaPairs)>>>);
+pub(crate) struct HeardHaPairs {
+    live: Arc<Mutex<Option<(Candidate, LiveHaPairs)>>>,
+    origins: Arc<Mutex<OriginTable>>,
+}
 
 /// Takes gateways' calls where the meta group is led.
 #[derive(Debug, Clone)]
@@ -46,7 +50,7 @@ impl HeardHaPairs {
         elections: &HaElections,
         now: ClockReading,
     ) -> HaChanges {
-        let mut heard = self.0.lock();
+        let mut heard = self.live.lock();
         // Between two terms, others have heard what this node has not.
         if heard.as_ref().is_none_or(|(known, _)| *known != leader) {
             *heard = Some((leader, LiveHaPairs::new(now.instant)));
@@ -58,7 +62,7 @@ impl HeardHaPairs {
     /// A pair as it is known here; `None` if nobody is elected.
     fn status(&self, pair: &HaPair, elections: &HaElections) -> Option<HaPairStatus> {
         let (election, now) = (elections.get(pair)?.clone(), Instant::now());
-        let heard = self.0.lock();
+        let heard = self.live.lock();
         let live = heard.as_ref().map(|(_, live)| live.status(pair, election.term, now));
         let (silence, newest_ms) = live.unwrap_or_default();
         Some(HaPairStatus { election, silence, newest_ms })
@@ -117,5 +121,16 @@ impl HaPairsNode for MetaHaPairs {
         let elections = meta.group.machine().ha_elections();
         let status = |pair: &HaPair| Some((pair.clone(), meta.ha_pairs.status(pair, &elections)?));
         Ok(elections.keys().filter_map(status).collect())
+    }
+
+    /// Takes no read barrier: a deposed leader can only miss a conflict.
+    async fn compare(&self, gateway: u64, samples: &[OriginSample]) -> Result<Vec<u64>, Status> {
+        let ingester = self.0.upgrade();
+        let ingester = ingester.ok_or_else(|| Status::unavailable("this node is stopping"))?;
+        let meta = ingester.meta();
+        if !meta.group.leads() {
+            return Err(not_leader(meta.group.leader_node()));
+        }
+        Ok(meta.ha_pairs.origins.lock().compare(gateway, samples))
     }
 }

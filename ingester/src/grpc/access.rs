@@ -35,7 +35,7 @@ const UNREADABLE: [Code; 4] =
     [Code::OutOfRange, Code::ResourceExhausted, Code::Internal, Code::Unimplemented];
 
 /// Every method, and the roles that have a use for it.
-const TABLE: [(&str, &[&str]); 36] = [
+const TABLE: [(&str, &[&str]); 37] = [
     ("/varve.raft.v1.Raft/Control", &["ingester"]),
     ("/varve.raft.v1.Raft/Append", &["ingester"]),
     ("/varve.raft.v1.Raft/Replicate", &["ingester"]),
@@ -76,6 +76,7 @@ const TABLE: [(&str, &[&str]); 36] = [
     ("/varve.records.v1.Records/WriteUsage", &["ruler", "querier"]),
     ("/varve.ha_pairs.v1.HaPairs/Report", &["gateway"]),
     ("/varve.ha_pairs.v1.HaPairs/List", &["gateway"]),
+    ("/varve.ha_pairs.v1.HaPairs/Compare", &["gateway"]),
     ("/varve.ingester.v1.Querier/RunShard", &["querier", "ruler"]),
     ("/varve.ingester.v1.Querier/RegisterQuerier", &["querier"]),
     ("/varve.ingester.v1.Querier/ListQueriers", &["querier", "ruler"]),

@@ -368,7 +368,7 @@ async fn routes_over(
         let loaded = parts.ruler.reloader.loaded();
         gateway.follow_config_file(move || Arc::clone(&loaded.borrow().file));
         gateway.elect_ha_replicas(parts.ha_pairs);
-        routes = routes.merge(gateway.router());
+        routes = routes.merge(gateway.router()).merge(gateway::influx_ready(server.readiness()));
         server.install_grpc(gateway.grpc_methods());
     }
     if writes && !reads {

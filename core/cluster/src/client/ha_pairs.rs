@@ -16,6 +16,7 @@ use tonic::{Code, Status};
 
 use super::meta_leader::{MetaLeader, RETRY_INTERVAL};
 use crate::ha_pairs::{HaPair, HaPairStatus, HaReport};
+use crate::origins::OriginSample;
 use crate::topology::TopologyWatch;
 use crate::wire::{ClusterId, MESSAGE_BYTES_MAX, decode_elections, decode_pairs, encode_report};
 
@@ -39,6 +40,12 @@ pub trait HaPairsNode: Debug + Send + Sync + 'static {
     /// # Errors
     /// When another node leads.
     async fn list(&self) -> Result<Vec<(HaPair, HaPairStatus)>, Status>;
+
+    /// As [`OriginTable::compare`](crate::origins::OriginTable::compare).
+    ///
+    /// # Errors
+    /// When another node leads.
+    async fn compare(&self, gateway: u64, samples: &[OriginSample]) -> Result<Vec<u64>, Status>;
 }
 
 /// Calls whichever node leads the meta group. Clones share what they have found out.
@@ -99,6 +106,19 @@ impl HaPairsClient {
     /// As [`HaPairsClient::report`].
     pub async fn list(&self) -> Result<Vec<(HaPair, HaPairStatus)>, HaPairsError> {
         self.call(|node: Arc<dyn HaPairsNode>| async move { node.list().await }).await
+    }
+
+    /// Sends samples of this process' input, and returns the keys that [conflict](crate::origins) with those of other gateways.
+    ///
+    /// # Errors
+    /// When nobody leads the meta group, or its leader has an older version.
+    pub async fn compare(
+        &self,
+        gateway: u64,
+        samples: &[OriginSample],
+    ) -> Result<Vec<u64>, HaPairsError> {
+        self.call(|node: Arc<dyn HaPairsNode>| async move { node.compare(gateway, samples).await })
+            .await
     }
 
     /// Calls one node after the other until the leader answers.
@@ -168,6 +188,20 @@ impl HaPairsNode for RemoteHaPairs {
         let request = pb::ListRequest { cluster: Bytes::copy_from_slice(&self.cluster) };
         let reply = self.calls.clone().list(request).await?.into_inner();
         decode_pairs(reply).map_err(|error| chassis::grpc::status(&error.of_answer(self.node)))
+    }
+
+    async fn compare(&self, gateway: u64, samples: &[OriginSample]) -> Result<Vec<u64>, Status> {
+        let samples = samples
+            .iter()
+            .map(|it| pb::OriginSample {
+                key: it.key,
+                origin: it.origin,
+                timestamp_ms: it.timestamp_ms,
+            })
+            .collect();
+        let cluster = Bytes::copy_from_slice(&self.cluster);
+        let request = pb::CompareRequest { cluster, gateway, samples };
+        Ok(self.calls.clone().compare(request).await?.into_inner().conflicts)
     }
 }
 

@@ -39,7 +39,7 @@ impl RecordsClient {
         let answers = asked.unwrap_or_else(|_| Err(lost("the request timed out")));
         let mut answers = match answers {
             Ok(answers) => answers,
-            Err(failure) => return vec![("all others".to_owned(), Err(failure))],
+            Err(failure) => return vec![("the other rulers".to_owned(), Err(failure))],
         };
         answers.sort_by(|(left, _), (right, _)| left.cmp(right));
         let answer = |(name, answer): (String, Result<Bytes, String>)| {

@@ -26,7 +26,7 @@ impl StartTimes {
     /// Records `points`, and returns the metric of one that shows a second process.
     pub(super) fn record<'a>(&mut self, points: &[SentPoint<'a>]) -> Option<&'a [u8]> {
         let mut shared = None;
-        for &SentPoint { key, metric, start_ms, timestamp_ms, is_cumulative } in points {
+        for &SentPoint { key, metric, start_ms, timestamp_ms, is_cumulative, .. } in points {
             if !is_cumulative || !(1..timestamp_ms).contains(&start_ms) {
                 continue;
             }

@@ -10,9 +10,10 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use chassis::form::Form;
+use chassis::readiness::Phase;
 use chassis::routes::RouteAccess;
-use chassis::{Routes, status};
-use model::Failure;
+use chassis::{Readiness, Routes, status};
+use model::{Failure, FailureKind};
 use serde_json::{Value, json};
 
 use super::parameters::invalid;
@@ -28,7 +29,7 @@ const ID: &str = "0000000000000001";
 const STATEMENTS_MAX: usize = 100;
 const NAME_BYTES_MAX: usize = 1_000;
 
-/// All routes except `/query` without a prefix, which is also a page of the web UI.
+/// All routes except `/ready`, and `/query` without a prefix, which is also a page of the web UI.
 pub(super) fn routes() -> Routes {
     let mut routes = Routes::new();
     for prefix in INFLUX_PREFIXES {
@@ -36,7 +37,6 @@ pub(super) fn routes() -> Routes {
         let others = [
             ("ping", get(async || (StatusCode::NO_CONTENT, INFLUX_HEADERS))),
             ("health", get(health)),
-            ("ready", get(async || success(json!({"status": "ready"})))),
             ("api/v2/buckets", get(buckets).post(create_bucket)),
             ("api/v2/orgs", get(organizations)),
         ];
@@ -45,6 +45,24 @@ pub(super) fn routes() -> Routes {
         }
     }
     routes
+}
+
+/// The routes of InfluxDB's readiness probe, which follows `/-/ready`.
+pub fn influx_ready(readiness: &Readiness) -> Routes {
+    INFLUX_PREFIXES.into_iter().fold(Routes::new(), |routes, prefix| {
+        let readiness = readiness.clone();
+        let probe = get(move || std::future::ready(ready(&readiness)));
+        routes.route(&format!("{prefix}/ready"), RouteAccess::ANY_LOGIN, probe)
+    })
+}
+
+fn ready(readiness: &Readiness) -> Response {
+    let reason = match (readiness.phase(), readiness.withheld()) {
+        (Phase::Ready, None) => return success(json!({"status": "ready"})),
+        (Phase::Ready, Some(reason)) => format!("not ready: {reason}"),
+        (phase, _) => phase.text(),
+    };
+    error(&Failure::new(FailureKind::Unavailable, "err-varve-not-ready", reason))
 }
 
 /// Responds to the InfluxQL statements that clients send before they write. It needs no gateway, and changes nothing.
@@ -169,6 +187,16 @@ mod tests {
         let policies = results(query, "").unwrap();
         assert_eq!(policies[0]["messages"][0]["level"], "warning");
         assert_eq!(policies[1]["series"][0]["values"][0][0], "autogen");
+    }
+
+    #[test]
+    fn the_probe_fails_unless_the_node_is_ready() {
+        let readiness = Readiness::new();
+        assert_eq!(ready(&readiness).status(), 503);
+        readiness.ready();
+        assert_eq!(ready(&readiness).status(), 200);
+        readiness.withhold(Some("no quorum".to_owned()));
+        assert_eq!(ready(&readiness).status(), 503);
     }
 
     #[test]

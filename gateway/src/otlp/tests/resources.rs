@@ -117,7 +117,7 @@ async fn overwritten_attributes_and_equally_translated_names_get_a_warning() {
     for (metrics, expected) in [
         ("gauge name:m\npoint job=mail\npoint job=sms", r#"attribute "job" of metric "m""#),
         ("gauge name:n\npoint job=j int:1\npoint job=k int:2", r#"attribute "job" of metric "n""#),
-        ("gauge name:a.b\npoint\nscope\ngauge name:a_b\npoint", r#"metrics "a.b" and "a_b""#),
+        ("gauge name:a.b\npoint\nscope\ngauge name:a_b\npoint", r#"{__name__="a_b", job="j"}"#),
     ] {
         let text = format!("resource service.name=j\n{metrics}");
         let (status, response) = send(&gateway, "a", &text).await;
@@ -128,6 +128,24 @@ async fn overwritten_attributes_and_equally_translated_names_get_a_warning() {
     let one = "resource service.name=j\ngauge name:x.y\npoint job=j instance=i";
     let other = "resource service.name=k\ngauge name:x_y\npoint";
     store(&gateway, "a", &format!("{one}\n{other}")).await;
+}
+
+#[tokio::test]
+async fn names_and_scopes_that_share_a_series_get_a_warning_also_in_separate_requests() {
+    for (first, second, is_merged) in [
+        ("gauge name:a.b\npoint", "gauge name:a_b\npoint", true),
+        ("gauge name:m\npoint a.b=1", "gauge name:m\npoint a_b=1", true),
+        ("scope name:a\ngauge name:m\npoint", "scope name:b\ngauge name:m\npoint", true),
+        ("gauge name:m\npoint a=1 b=2", "gauge name:m\npoint b=2 a=1", false),
+        ("scope name:a\ngauge name:m\npoint", "scope name:a version:2\ngauge name:m\npoint", false),
+        ("resource pid=1\ngauge name:m\npoint", "resource pid=2\ngauge name:m\npoint", false),
+    ] {
+        let (gateway, _) = start();
+        store(&gateway, "a", first).await;
+        store(&gateway, "b", second).await;
+        let (status, response) = send(&gateway, "a", &format!("{second} t:2000")).await;
+        assert_eq!((status, response.contains("the same series")), (200, is_merged), "{second}");
+    }
 }
 
 #[tokio::test]

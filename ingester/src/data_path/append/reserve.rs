@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use cluster::{FrameBuilder, FrameRef, FrameView};
 use head::Head;
+use model::labels::{METRIC_NAME, RawLabels};
 use model::{Labels, TenantId, TimestampMs};
 use parking_lot::Mutex;
 
@@ -61,12 +62,19 @@ impl Writer {
                 qualifies[position as usize] |= value == 0.0;
             }
         }
-        let series = view.series().enumerate().filter(|(position, _)| qualifies[*position]);
-        series
+        view.series()
+            .enumerate()
+            .filter(|(position, _)| qualifies[*position])
+            .filter(|(_, encoded)| self == Self::Varve || is_up(encoded))
             .filter_map(|(position, encoded)| Some((position, Labels::from_encoded(encoded).ok()?)))
-            .filter(|(_, labels)| self == Self::Varve || labels.metric_name() == "up")
             .collect()
     }
+}
+
+/// Whether encoded labels have the metric name `up`. The name is nearly always their first label.
+fn is_up(encoded: &[u8]) -> bool {
+    let name = RawLabels::new(encoded).find(|label| label.name == METRIC_NAME.as_bytes());
+    name.is_some_and(|label| label.value == b"up")
 }
 
 impl SeriesReserve {

@@ -146,6 +146,9 @@ async fn call_enlisted(channel: Channel, method: &str) -> Status {
         }
         "HaPairs/Report" => ha_pairs.report(proto::ha_pairs::ReportRequest::default()).await.err(),
         "HaPairs/List" => ha_pairs.list(proto::ha_pairs::ListRequest::default()).await.err(),
+        "HaPairs/Compare" => {
+            ha_pairs.compare(proto::ha_pairs::CompareRequest::default()).await.err()
+        }
         "Querier/RunShard" => {
             querier.run_shard(proto::ingester::RunShardRequest::default()).await.err()
         }

@@ -2,21 +2,23 @@
 
 use std::collections::HashMap;
 
-/// Has at most two generations of about `BYTES_MAX` each.
+/// A map whose keys are hashes. It has at most two generations of about `BYTES_MAX` each.
 #[derive(Debug)]
-pub(super) struct RecentMap<V, const BYTES_MAX: usize> {
+pub struct RecentMap<V, const BYTES_MAX: usize> {
     current: HashMap<u64, V>,
     previous: HashMap<u64, V>,
     current_bytes: usize,
 }
 
 impl<V, const BYTES_MAX: usize> RecentMap<V, BYTES_MAX> {
-    pub(super) fn get(&self, key: u64) -> Option<&V> {
+    /// The value of `key`, unless it is forgotten.
+    #[must_use]
+    pub fn get(&self, key: u64) -> Option<&V> {
         self.current.get(&key).or_else(|| self.previous.get(&key))
     }
 
     /// Returns the value that it replaces.
-    pub(super) fn insert(&mut self, key: u64, value: V, heap_bytes: usize) -> Option<V> {
+    pub fn insert(&mut self, key: u64, value: V, heap_bytes: usize) -> Option<V> {
         if let Some(known) = self.current.get_mut(&key) {
             return Some(std::mem::replace(known, value));
         }
@@ -30,7 +32,7 @@ impl<V, const BYTES_MAX: usize> RecentMap<V, BYTES_MAX> {
     }
 
     /// Moves an entry to the current generation. Returns whether it exists.
-    pub(super) fn refresh(&mut self, key: u64, heap_bytes: impl FnOnce(&V) -> usize) -> bool {
+    pub fn refresh(&mut self, key: u64, heap_bytes: impl FnOnce(&V) -> usize) -> bool {
         if let Some(value) = self.previous.remove(&key) {
             let bytes = heap_bytes(&value);
             self.insert(key, value, bytes);
