@@ -31,11 +31,11 @@ use tokio::sync::watch;
 pub use self::client::AlertmanagerClient;
 use self::outbox::{Outbox, RelayedAlert};
 use self::queue::AlertQueue;
-use crate::builtin::is_sent_by_copy;
+use crate::copies::is_sent_by_copy;
 use crate::metrics::RulerMetrics;
+use crate::parts::RulerParts;
+use crate::question::RulerQuestion;
 use crate::records::packed::{pack, unpack};
-use crate::role::RulerParts;
-use crate::rules::status::RulerQuestion;
 
 /// Longest wait for the queues when a node stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -94,11 +94,15 @@ pub(crate) struct AlertmanagerQueues {
 }
 
 impl AlertmanagerQueues {
-    pub(crate) fn new(parts: &RulerParts, metrics: &Arc<RulerMetrics>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &RulerParts,
+        found: watch::Receiver<Arc<Alertmanagers>>,
+        metrics: &Arc<RulerMetrics>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             parts: parts.clone(),
             metrics: Arc::clone(metrics),
-            found: parts.alertmanagers.clone(),
+            found,
             queues: Mutex::default(),
             outbox: Mutex::default(),
         })

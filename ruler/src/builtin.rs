@@ -19,9 +19,10 @@ use chassis::problems::ProblemKind;
 use model::{Labels, TenantId, TimestampMs};
 use tokio::time::{Instant, timeout};
 
-use crate::dispatch::BuiltinUpdate;
-use crate::rules::RuleRunner;
-use crate::rules::schedule::Schedule;
+use crate::alertmanagers::AlertmanagerQueues;
+use crate::copies::CONTESTED;
+use crate::dispatch::{BuiltinUpdate, Dispatcher};
+use crate::parts::RulerParts;
 
 /// Between two looks at the problems.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -49,9 +50,6 @@ struct Definition {
     severity: &'static str,
     summary: &'static str,
 }
-
-/// Reports a copy of the cluster, and the copy's own silence.
-const CONTESTED: &str = "VarveArchiveContested";
 
 /// Problems that stop notifications have none: it would not be delivered either.
 const DEFINITIONS: [Definition; 15] = [
@@ -150,8 +148,9 @@ const DEFINITIONS: [Definition; 15] = [
 /// Raises and resolves the built-in alerts of one ruler.
 #[derive(Debug)]
 pub(crate) struct BuiltinAlerts {
-    runner: Arc<RuleRunner>,
-    schedule: Arc<Schedule>,
+    parts: RulerParts,
+    dispatcher: Arc<Dispatcher>,
+    alertmanagers: Arc<AlertmanagerQueues>,
     tenant: TenantId,
     firing: BTreeMap<Fingerprint, FiringAlert>,
     /// The alerts that have ended in this process since it last updated the records.
@@ -175,12 +174,16 @@ struct FiringAlert {
 }
 
 impl BuiltinAlerts {
-    pub(crate) fn new(runner: &Arc<RuleRunner>, schedule: &Arc<Schedule>) -> Self {
-        let tenant = runner.parts.config.tenant_of_files();
+    pub(crate) fn new(
+        parts: &RulerParts,
+        dispatcher: &Arc<Dispatcher>,
+        alertmanagers: &Arc<AlertmanagerQueues>,
+    ) -> Self {
         Self {
-            runner: Arc::clone(runner),
-            schedule: Arc::clone(schedule),
-            tenant,
+            parts: parts.clone(),
+            dispatcher: Arc::clone(dispatcher),
+            alertmanagers: Arc::clone(alertmanagers),
+            tenant: parts.config.tenant_of_files(),
             firing: BTreeMap::new(),
             ended: BTreeSet::new(),
             ended_in_isolation: BTreeMap::new(),
@@ -193,13 +196,12 @@ impl BuiltinAlerts {
     pub(crate) async fn run(mut self) {
         let started = Instant::now();
         loop {
-            self.runner.parts.context.tasks.ticker().next(INTERVAL).await;
-            let is_isolated = self.runner.dispatcher.is_isolated();
+            self.parts.context.tasks.ticker().next(INTERVAL).await;
+            let is_isolated = self.dispatcher.is_isolated();
             if is_isolated {
-                let settings = Arc::clone(&self.runner.parts.settings.borrow());
-                self.runner.dispatcher.stand_in_for_operator(&settings);
+                let settings = Arc::clone(&self.parts.settings.borrow());
+                self.dispatcher.stand_in_for_operator(&settings);
             }
-            self.resend_rule_alerts();
             for alert in self.current() {
                 self.raise(alert, is_isolated);
             }
@@ -212,8 +214,8 @@ impl BuiltinAlerts {
     /// An alert for each kind of problem that there is now. It names no node, so all rulers raise the same one.
     fn current(&self) -> Vec<Alert> {
         let (problems, now_ms) =
-            (self.runner.parts.context.problems.of_cluster(), self.runner.now_ms());
-        let settings = Arc::clone(&self.runner.parts.settings.borrow());
+            (self.parts.context.problems.of_cluster(), self.dispatcher.now_ms());
+        let settings = Arc::clone(&self.parts.settings.borrow());
         let alerts = DEFINITIONS.iter().filter_map(|it| {
             Some(it.alert(problems.get(&it.kind)?, &settings.external_url, now_ms))
         });
@@ -228,17 +230,17 @@ impl BuiltinAlerts {
         (firing.alert.annotations, firing.seen) = (annotations, seen);
         firing.was_isolated |= is_isolated;
         self.ended_in_isolation.remove(&fingerprint);
-        self.runner.dispatcher.set_builtin(&self.tenant, fingerprint, firing.alert.posted());
+        self.dispatcher.set_builtin(&self.tenant, fingerprint, firing.alert.posted());
     }
 
     fn resolve_ended(&mut self) {
-        let resolved_at_ms = Some(self.runner.now_ms());
+        let resolved_at_ms = Some(self.dispatcher.now_ms());
         let ended = self.firing.extract_if(.., |_, it| it.seen.elapsed() >= KEEP_FIRING);
         for (fingerprint, FiringAlert { alert, was_isolated, .. }) in ended {
-            self.runner.dispatcher.set_builtin(&self.tenant, fingerprint, None);
+            self.dispatcher.set_builtin(&self.tenant, fingerprint, None);
             self.ended.insert(fingerprint);
             let alert = Alert { state: AlertState::Inactive, resolved_at_ms, ..alert };
-            self.runner.alertmanagers.send(&self.tenant, alert.posted().into_iter().collect());
+            self.alertmanagers.send(&self.tenant, alert.posted().into_iter().collect());
             if was_isolated {
                 self.ended_in_isolation.insert(fingerprint, alert);
             }
@@ -247,10 +249,10 @@ impl BuiltinAlerts {
 
     /// Every ruler sends them: Alertmanagers deduplicate.
     fn send_to_alertmanagers(&mut self) {
-        if !self.runner.alertmanagers.has_any() {
+        if !self.alertmanagers.has_any() {
             return;
         }
-        let (now_ms, delay_ms) = (self.runner.now_ms(), self.runner.parts.config.resend_delay_ms);
+        let (now_ms, delay_ms) = (self.dispatcher.now_ms(), self.parts.config.resend_delay_ms);
         let ends_at_ms = Some(now_ms + 4 * delay_ms.max(60_000));
         let due =
             self.firing.values_mut().filter(|it| it.alert.is_due(it.sent_ms, now_ms, delay_ms));
@@ -258,26 +260,15 @@ impl BuiltinAlerts {
             firing.sent_ms = Some(now_ms);
             Some(PostedAlert { ends_at_ms, ..firing.alert.posted()? })
         });
-        self.runner.alertmanagers.send(&self.tenant, due.collect());
-    }
-
-    /// The Alertmanagers of `alerting` resolve what they do not receive again, also if a group is not evaluated because the
-    /// lease is lost or a query hangs.
-    fn resend_rule_alerts(&self) {
-        if !self.runner.alertmanagers.has_any() {
-            return;
-        }
-        for (_, owned) in self.schedule.owned() {
-            owned.resend_if_overdue(&self.runner);
-        }
+        self.alertmanagers.send(&self.tenant, due.collect());
     }
 
     /// Updates the records, if this process has a lease and they may be out of date.
     async fn record(&mut self, is_settled: bool) {
-        if !self.runner.parts.lease.is_fresh() {
+        if !self.parts.lease.is_fresh() {
             return;
         }
-        let fence = self.runner.dispatcher.fence(&self.tenant);
+        let fence = self.dispatcher.fence(&self.tenant);
         let term = fence.as_ref().map(|fence| fence.term);
         let firing = self.firing.iter().filter(|(_, it)| term.is_some() || it.was_isolated);
         let mut own: BTreeMap<Fingerprint, &Alert> =
@@ -296,7 +287,7 @@ impl BuiltinAlerts {
             return;
         }
         let update = BuiltinUpdate { fence, own, ended: &self.ended, is_settled };
-        let recording = self.runner.dispatcher.record_builtin(&self.tenant, update);
+        let recording = self.dispatcher.record_builtin(&self.tenant, update);
         let is_recorded = timeout(RECORDS_TIMEOUT, recording).await.is_ok_and(|it| it.is_ok());
         (self.recorded, self.recorded_at) = (wanted.filter(|_| is_recorded), Instant::now());
         if is_recorded {
@@ -304,11 +295,6 @@ impl BuiltinAlerts {
             self.ended_in_isolation.clear();
         }
     }
-}
-
-/// Whether a copy of a cluster notifies of an alert. It has the receivers of the original, but not its samples.
-pub(crate) fn is_sent_by_copy(labels: &Labels) -> bool {
-    labels.get(ALERT_NAME) == Some(CONTESTED)
 }
 
 impl Definition {

@@ -36,7 +36,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::{Context, Routes};
+use chassis::Context;
 use cluster::records::{Condition, Fence, RecordWrite, RecordWriteError, Records, RulerLease};
 use futures::future::select;
 use model::{Failure, FailureKind, TenantId, TimestampMs};
@@ -45,7 +45,6 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 pub(crate) use self::builtin_alerts::BuiltinUpdate;
-pub(crate) use self::posting::TooManyAlerts;
 
 use self::notifier::Notifier;
 use self::renewals::Renewals;
@@ -53,22 +52,16 @@ use self::stand_in::StandIn;
 use self::store::{AlertStore, RecordKind, Tenant};
 use self::tenant_dispatcher::TenantDispatcher;
 use crate::config::Config;
-use crate::file_sync::proposal::Proposer;
-use crate::metrics::RulerMetrics;
-use crate::node_files::RulerSettings;
 use crate::outages::Outages;
+use crate::parts::{RulerParts, spawn};
 use crate::records::read_record;
-use crate::role::{RulerParts, spawn};
 use crate::routing::delivery::{Connect, Services};
-use crate::routing::{AlertmanagerFile, unconfigured_record};
+use crate::routing::unconfigured_record;
 use crate::send::SenderMetrics;
 
 /// What the log says where alerts are only shown.
 const NOBODY_IS_TOLD: &str = "alert notifications are not configured: specify an alertmanager.yml with \
     --alertmanager.config-file, or list Alertmanagers in the alerting section";
-
-/// Begins the keys of what tenants have configured, which are also the units of notifications.
-pub(crate) const CONFIGURATION: &str = "unit/notify";
 
 /// There is no record below this: reading it shows whether somebody answers.
 const NOTHING: &str = "nothing/";
@@ -111,22 +104,8 @@ struct OwnedTenant {
 }
 
 impl Dispatcher {
-    /// Begins to follow the records, to notify the people of tenants that this process owns, and to have this node's
-    /// `alertmanager.yml` hold.
-    pub(crate) fn start(
-        parts: &RulerParts,
-        metrics: &Arc<RulerMetrics>,
-        outages: &Arc<Outages>,
-    ) -> Arc<Self> {
-        let proposer = Proposer {
-            kind: "notify",
-            node: Arc::clone(&parts.name),
-            records: Arc::clone(&parts.records),
-            metrics: Arc::clone(metrics),
-        };
-        let tenant = parts.config.tenant_of_files();
-        let files = move |settings: &RulerSettings| AlertmanagerFile::proposed(settings, &tenant);
-        spawn(&parts.context, "alertmanager-file", proposer.run(parts.settings.clone(), files));
+    /// Begins to follow the records, and to send the notifications of the tenants that this process owns.
+    pub(crate) fn start(parts: &RulerParts, outages: &Arc<Outages>) -> Arc<Self> {
         let sender_metrics = Arc::new(SenderMetrics::default());
         sender_metrics.register(&mut parts.context.metrics.lock());
         let services = Services {
@@ -163,7 +142,7 @@ impl Dispatcher {
         }
     }
 
-    /// The same without files.
+    /// The same with any receivers.
     fn follow(parts: DispatcherParts) -> Arc<Self> {
         let (records, clock) = (Arc::clone(&parts.records), Arc::clone(&parts.context.clock));
         let store = Arc::new(AlertStore::new(&parts));
@@ -177,11 +156,6 @@ impl Dispatcher {
         spawn(context, "notify", Arc::clone(&dispatcher).follow_units());
         spawn(context, "alerts-unrecorded", Arc::clone(&dispatcher).record_backlogs());
         dispatcher
-    }
-
-    /// Alertmanager's API.
-    pub(crate) fn router(self: &Arc<Self>) -> Routes {
-        crate::http::alertmanager::router(self)
     }
 
     pub(crate) fn now_ms(&self) -> TimestampMs {

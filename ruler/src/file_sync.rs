@@ -3,3 +3,90 @@
 pub(crate) mod lost_jobs;
 pub(crate) mod proposal;
 pub(crate) mod removal;
+
+use std::collections::BTreeSet;
+
+use alerting::record_key::{key, prefix};
+use chassis::problems::ProblemKind;
+use model::{Failure, TenantId};
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use crate::node_files::rule_files::RULES;
+use crate::parts::RulerParts;
+use crate::question::RulerQuestion;
+use crate::records::packed::{pack, unpack};
+use crate::routing::CONFIGURATION;
+
+/// Begins the keys of scrape jobs.
+const SCRAPED: &str = "scraped";
+
+/// The most files or jobs that a message names.
+const NAMED_MAX: usize = 5;
+
+/// The files and scrape jobs that rulers have, by the keys of their records. A key that ends with a slash stands for all below it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LoadedFiles(BTreeSet<String>);
+
+impl LoadedFiles {
+    /// Those of this process. One that is invalid counts, too.
+    pub(crate) fn of_process(parts: &RulerParts) -> Self {
+        let (settings, tenant) = (parts.settings.borrow(), parts.config.tenant_of_files());
+        let mut keys: BTreeSet<String> =
+            settings.rule_files.iter().map(|file| file.key.clone()).collect();
+        keys.extend(settings.scrape_jobs.names.iter().map(|name| job_key(name)));
+        if !settings.is_complete {
+            keys.insert(prefix(RULES, &[tenant.as_str()]));
+        }
+        if parts.config.notifications.alertmanager_config_file.is_some() {
+            keys.insert(key(CONFIGURATION, &[tenant.as_str()]));
+        }
+        Self(keys)
+    }
+
+    /// Those of all running rulers.
+    ///
+    /// # Errors
+    /// When one does not answer, or is too old to understand the question.
+    pub(crate) async fn of_cluster(parts: &RulerParts) -> Result<Self, Failure> {
+        let mut all = Self::of_process(parts);
+        for (_, answer) in parts.lease.ask(pack(&RulerQuestion::Files)).await {
+            all.0.extend(unpack::<Self>(&answer?)?.0);
+        }
+        Ok(all)
+    }
+
+    pub(crate) fn has_rule_file(&self, tenant: &TenantId, name: &str) -> bool {
+        self.0.contains(&key(RULES, &[tenant.as_str(), name]))
+            || self.0.contains(&prefix(RULES, &[tenant.as_str()]))
+    }
+
+    pub(crate) fn has_scrape_job(&self, name: &str) -> bool {
+        self.0.contains(&job_key(name))
+    }
+
+    pub(crate) fn has_alertmanager_file(&self, tenant: &TenantId) -> bool {
+        self.0.contains(&key(CONFIGURATION, &[tenant.as_str()]))
+    }
+}
+
+/// Sets a problem with a message that lists the first few `names`, or clears it if there are none.
+fn report_missing(
+    parts: &RulerParts,
+    kind: ProblemKind,
+    names: &[&str],
+    message: impl FnOnce(String) -> String,
+) {
+    let (named, rest) = names.split_at(names.len().min(NAMED_MAX));
+    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+    let message = (!names.is_empty()).then(|| message(named.join(", ") + &more));
+    if let Some(message) = message.as_ref().filter(|_| !parts.context.problems.has(kind)) {
+        warn!("{message}");
+    }
+    parts.context.problems.set(kind, message);
+}
+
+/// The key of a job's record.
+fn job_key(name: &str) -> String {
+    key(SCRAPED, &[name])
+}

@@ -4,7 +4,7 @@
 //! Any process answers for the whole cluster: what holds is in the records that it follows, and how rules are it asks their
 //! owners. Of an owner that does not answer the groups are shown all the same, with an unknown health and a warning.
 
-pub(crate) mod alertmanager;
+mod alertmanager;
 mod alerts;
 mod configuration;
 mod edit;
@@ -15,6 +15,7 @@ mod rules;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alerting::rule_file::RuleFileOptions;
 use axum::Json;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -30,7 +31,7 @@ use tracing::warn;
 use crate::alertmanagers::AlertmanagerQueues;
 use crate::book::{HeldGroup, RuleBook};
 use crate::dispatch::Dispatcher;
-use crate::role::RulerParts;
+use crate::parts::RulerParts;
 use crate::rules::schedule::Schedule;
 use crate::rules::status::{GroupStatus, TenantStatus};
 
@@ -41,6 +42,7 @@ const KNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(crate) struct RulesApi {
     pub(crate) parts: RulerParts,
+    pub(crate) rule_options: RuleFileOptions,
     pub(crate) book: RuleBook,
     pub(crate) schedule: Arc<Schedule>,
     pub(crate) alertmanagers: Arc<AlertmanagerQueues>,
@@ -64,9 +66,10 @@ struct Success<T> {
     warnings: Vec<String>,
 }
 
-/// The routes of rules and alerts.
+/// The routes of rules and alerts, and Alertmanager's API.
 pub(crate) fn router(api: &Arc<RulesApi>) -> Routes {
-    state_router().merge(edit::router()).merge(configuration::router()).with_state(Arc::clone(api))
+    let routes = state_router().merge(edit::router()).merge(configuration::router());
+    routes.with_state(Arc::clone(api)).merge(alertmanager::router(&api.dispatcher))
 }
 
 /// The routes that show no configuration, and so are open to queriers.

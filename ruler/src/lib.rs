@@ -1,7 +1,7 @@
 //! The ruler: evaluates recording and alerting rules, and notifies people.
 //!
 //! ```text
-//!  rule_files ─► proposal ─► records: groups ─► book ─► schedule ─► owned_group ─► evaluation ─► samples
+//!  node_files ─► file_sync ► records: groups ─► book ─► rules: schedule ─► group ─► evaluation ─► samples
 //!  /config/v1/rules ────────►    ▲                                                    │
 //!                                └─────────────── records: alerts ◄───────────────────┤
 //!                                                      │                              ▼
@@ -31,12 +31,15 @@ mod alertmanagers;
 mod book;
 mod builtin;
 mod config;
+mod copies;
 mod dispatch;
 mod file_sync;
 mod http;
 mod metrics;
 mod node_files;
 mod outages;
+mod parts;
+mod question;
 mod records;
 mod role;
 mod routing;
@@ -48,6 +51,7 @@ mod testing;
 pub use self::config::{Config, NotificationConfig, QueueConfig};
 pub use alertmanagers::{AlertmanagerClient, AlertmanagerEntry, Alertmanagers};
 pub use node_files::{RulerSettings, SettingsSource};
-pub use role::{Error, Ruler, RulerParts};
+pub use parts::RulerParts;
+pub use role::{Error, Ruler};
 pub use routing::AlertmanagerFile;
 pub use routing::templates::{TemplateFiles, local_zone};

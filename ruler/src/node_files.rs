@@ -9,18 +9,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use alerting::record_key::key;
 use alerting::rule_file::RuleFileOptions;
 use alerting::zone::TimeZone;
+use bytes::Bytes;
 use config::{ConfigFile, GlobMatches};
-use model::Labels;
+use model::{Labels, TenantId};
 use promql::parse::ParseOptions;
 
 use self::rule_files::{GroupDefaults, propose_rules};
 use crate::config::Config;
-use crate::file_sync::lost_jobs::ConfiguredJobs;
-use crate::file_sync::proposal::ProposedFile;
-use crate::routing::AlertmanagerFile;
+use crate::records::packed::pack;
 use crate::routing::templates::local_zone;
+use crate::routing::{AlertmanagerFile, CONFIGURATION};
 
 /// The parts of a `prometheus.yml`, and of the files that it and the flags name, by which a ruler works.
 #[derive(Debug, Clone)]
@@ -53,6 +54,39 @@ pub struct RulerSettings {
     pub(crate) has_alertmanagers: bool,
     /// Grows whenever somebody asks the node to read its files again. Then they hold, whether they have changed or not.
     pub(crate) requests: u64,
+}
+
+/// A file of a node, and the records that it asks for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ProposedFile {
+    /// Its path.
+    pub(crate) name: String,
+    /// The key of its record, or of all its records up to a slash.
+    pub(crate) key: String,
+    /// Values by key.
+    pub(crate) records: BTreeMap<String, Bytes>,
+}
+
+/// The scrape jobs of a configuration.
+#[derive(Debug, Clone)]
+pub(crate) struct ConfiguredJobs {
+    /// Those that are valid.
+    pub(crate) names: BTreeSet<String>,
+    /// Whether others were skipped.
+    pub(crate) has_errors: bool,
+    /// Whether it has jobs, or at least the key `scrape_configs`.
+    pub(crate) is_listed: bool,
+}
+
+impl ConfiguredJobs {
+    pub(crate) fn new(file: &ConfigFile) -> Self {
+        let jobs = file.scrape_settings(None).jobs;
+        Self {
+            names: jobs.iter().map(|job| job.name.clone()).collect(),
+            has_errors: file.scrape_errors().next().is_some(),
+            is_listed: !jobs.is_empty() || file.sections().scrape_configs.is_some(),
+        }
+    }
 }
 
 /// A folder in which rule files are looked for.
@@ -155,6 +189,17 @@ impl RulerSettings {
         self.alertmanager_file
             .as_deref()
             .map_or(&[], |file| file.templates.report.invalid.as_slice())
+    }
+
+    /// Its `alertmanager.yml`, if it has one, as the configuration of a tenant.
+    pub(crate) fn alertmanager_files(&self, tenant: &TenantId) -> Vec<ProposedFile> {
+        let files = self.alertmanager_file.iter().map(|file| {
+            let key = key(CONFIGURATION, &[tenant.as_str()]);
+            let records =
+                BTreeMap::from([(key.clone(), pack(&file.record(&self.external_labels)))]);
+            ProposedFile { name: file.path.clone(), key, records }
+        });
+        files.collect()
     }
 
     /// The directory whose listing shows whether a rule file exists: its own, or else the one in which a pattern would find

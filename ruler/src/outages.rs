@@ -12,7 +12,7 @@ use model::TimestampMs;
 use parking_lot::Mutex;
 
 use crate::config::Config;
-use crate::role::RulerParts;
+use crate::parts::RulerParts;
 
 /// Between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

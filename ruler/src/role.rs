@@ -1,17 +1,15 @@
 //! The role: builds the parts of the ruler and connects them; the only wiring.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::group::RuleGroup;
 use alerting::rule_file::RuleFileOptions;
 use bytes::Bytes;
-use chassis::{Context, Routes};
+use chassis::Routes;
 use cluster::records::{Records, RulerLease};
 use cluster::{Append, Evaluate};
 use config::RangeError;
-use futures::future::select;
 use model::{Failure, TenantId};
 use tokio::sync::watch;
 use tracing::warn;
@@ -28,44 +26,20 @@ use crate::http::RulesApi;
 use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
 use crate::outages::Outages;
+use crate::parts::{RulerParts, spawn};
 use crate::records::measured::MeasuredRecords;
 use crate::rules::RuleRunner;
+use crate::rules::metrics::GroupCollector;
 use crate::rules::orphans::end_orphans;
 use crate::rules::schedule::Schedule;
 
 /// Longest wait for evaluations that run when a node stops. Whoever takes the groups over begins with their next instants.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a ruler works with.
-#[derive(Debug, Clone)]
-pub struct RulerParts {
-    /// Its flags.
-    pub config: Arc<Config>,
-    /// Clock, metrics and tasks.
-    pub context: Context,
-    /// This process among the rulers. It has the same name when it starts again.
-    pub name: Arc<str>,
-    /// Its id in the cluster if it stores samples, which stays when its host name or port changes.
-    pub node: Option<u64>,
-    /// What all rulers know.
-    pub records: Arc<dyn Records>,
-    /// What this one owns.
-    pub lease: Arc<dyn RulerLease>,
-    /// Evaluates expressions.
-    pub evaluator: Arc<dyn Evaluate>,
-    /// Stores what rules record.
-    pub appender: Arc<dyn Append>,
-    /// What the node's configuration says, always current.
-    pub settings: watch::Receiver<Arc<RulerSettings>>,
-    /// The Alertmanagers that `alerting` names, as far as they have been found.
-    pub alertmanagers: watch::Receiver<Arc<Alertmanagers>>,
-}
-
 /// The ruler of one node. Clones are the same.
 #[derive(Debug, Clone)]
 pub struct Ruler {
-    api: Arc<RulesApi>,
-    pub(crate) dispatcher: Arc<Dispatcher>,
+    pub(crate) api: Arc<RulesApi>,
     stopping: watch::Sender<bool>,
 }
 
@@ -90,57 +64,57 @@ pub enum Error {
 
 impl Ruler {
     /// Begins to evaluate the rules that this process owns, to notify, and to have the files of this node hold. Registers
-    /// metrics, so there is one in a process.
+    /// metrics, so there is one in a process. `found` has the Alertmanagers that `alerting` names.
     ///
     /// # Errors
     /// When a setting is out of range.
-    pub fn start(parts: &RulerParts) -> Result<Self, Error> {
+    pub fn start(
+        parts: &RulerParts,
+        evaluator: Arc<dyn Evaluate>,
+        appender: Arc<dyn Append>,
+        found: watch::Receiver<Arc<Alertmanagers>>,
+    ) -> Result<Self, Error> {
         parts.config.validate()?;
         let records = MeasuredRecords::new(&parts.records, &mut parts.context.metrics.lock());
         let parts = &RulerParts { records, ..parts.clone() };
-        let metrics = Arc::new(RulerMetrics::default());
+        let (context, metrics) = (&parts.context, Arc::new(RulerMetrics::default()));
         metrics.notifications.show_capacity(parts.config.queue.alerts_max);
-        let promql = parts.evaluator.parse_options();
-        let (book, following) =
-            RuleBook::new(&parts.records, RuleFileOptions { promql, ..RuleFileOptions::default() });
-        spawn(&parts.context, "rule-records", following);
-        let alertmanagers = AlertmanagerQueues::new(parts, &metrics);
-        spawn(&parts.context, "alertmanagers", Arc::clone(&alertmanagers).follow());
-        spawn(&parts.context, "alertmanagers-collect", Arc::clone(&alertmanagers).collect());
+        let rule_options =
+            RuleFileOptions { promql: evaluator.parse_options(), ..RuleFileOptions::default() };
+        let (book, following) = RuleBook::new(&parts.records, rule_options);
+        spawn(context, "rule-records", following);
+        let alertmanagers = AlertmanagerQueues::new(parts, found, &metrics);
+        spawn(context, "alertmanagers", Arc::clone(&alertmanagers).follow());
+        spawn(context, "alertmanagers-collect", Arc::clone(&alertmanagers).collect());
         let outages = Outages::new(parts);
-        spawn(&parts.context, "outages", Arc::clone(&outages).run());
-        let dispatcher = Dispatcher::start(parts, &metrics, &outages);
+        spawn(context, "outages", Arc::clone(&outages).run());
+        let dispatcher = Dispatcher::start(parts, &outages);
         let undelivered =
             Arc::clone(&dispatcher).report_undelivered(parts.clone(), Arc::clone(&alertmanagers));
-        spawn(&parts.context, "notify-undelivered", undelivered);
-        let runner = RuleRunner::new(parts, &metrics, &alertmanagers, &dispatcher, outages);
+        spawn(context, "notify-undelivered", undelivered);
+        let (alerts, samples) = (&dispatcher.store, (evaluator, appender));
+        let runner = RuleRunner::new(parts, &metrics, &alertmanagers, alerts, samples, outages);
         let runner = Arc::new(runner);
         let schedule = Schedule::new(&runner, &book);
-        spawn(&parts.context, "builtin-alerts", BuiltinAlerts::new(&runner, &schedule).run());
-        metrics.register(&mut parts.context.metrics.lock(), &schedule);
-        let proposer = Proposer {
-            kind: "rules",
-            node: Arc::clone(&parts.name),
-            records: Arc::clone(&parts.records),
-            metrics: Arc::clone(&metrics),
-        };
-        let files = |settings: &RulerSettings| settings.rule_files.clone();
-        spawn(&parts.context, "rule-files", proposer.run(parts.settings.clone(), files));
-        spawn(&parts.context, "rule-files-held", record_holdings(parts.clone(), book.clone()));
-        spawn(&parts.context, "rule-files-removed", FileRemoval::new(parts, &book).run());
-        spawn(&parts.context, "scrape-jobs-lost", LostJobs::new(parts, &book).run());
-        spawn(&parts.context, "rules-gone", end_orphans(runner, book.clone()));
+        let builtin = BuiltinAlerts::new(parts, &dispatcher, &alertmanagers);
+        spawn(context, "builtin-alerts", builtin.run());
+        metrics.register(&mut context.metrics.lock());
+        let groups = Box::new(GroupCollector(Arc::downgrade(&schedule)));
+        context.metrics.lock().register_collector(groups);
+        sync_files(parts, &book, &metrics);
+        spawn(context, "rules-gone", end_orphans(runner, book.clone()));
         let (stopping, mut is_stopping) = watch::channel(false);
         let is_stopping = async move { drop(is_stopping.wait_for(|it| *it).await) };
-        spawn(&parts.context, "rules", Arc::clone(&schedule).run(is_stopping));
+        spawn(context, "rules", Arc::clone(&schedule).run(is_stopping));
         let api = RulesApi {
             parts: parts.clone(),
+            rule_options,
             book,
             schedule,
             alertmanagers,
-            dispatcher: Arc::clone(&dispatcher),
+            dispatcher,
         };
-        Ok(Self { api: Arc::new(api), dispatcher, stopping })
+        Ok(Self { api: Arc::new(api), stopping })
     }
 
     /// Checks that a node whose `alertmanager.yml` is invalid can use the configuration of its cluster instead.
@@ -182,7 +156,7 @@ impl Ruler {
 
     /// The ruler's routes: Prometheus' API for rules and alerts, and Alertmanager's.
     pub fn router(&self) -> Routes {
-        crate::http::router(&self.api).merge(self.dispatcher.router())
+        crate::http::router(&self.api)
     }
 
     /// Answers a question of another process.
@@ -203,16 +177,22 @@ impl Ruler {
     }
 }
 
-/// Runs something until the node stops.
-pub(crate) fn spawn(
-    context: &Context,
-    name: &'static str,
-    work: impl Future<Output = ()> + Send + 'static,
-) {
-    let stopping = context.tasks.stopping();
-    context.tasks.spawn(name, async move {
-        select(pin!(work), pin!(stopping)).await;
-    });
+/// Starts the tasks that apply the files of this node, and notice those that have gone.
+fn sync_files(parts: &RulerParts, book: &RuleBook, metrics: &Arc<RulerMetrics>) {
+    let proposer = |kind| Proposer {
+        kind,
+        node: Arc::clone(&parts.name),
+        records: Arc::clone(&parts.records),
+        metrics: Arc::clone(metrics),
+    };
+    let (context, tenant) = (&parts.context, parts.config.tenant_of_files());
+    let files = move |settings: &RulerSettings| settings.alertmanager_files(&tenant);
+    spawn(context, "alertmanager-file", proposer("notify").run(parts.settings.clone(), files));
+    let files = |settings: &RulerSettings| settings.rule_files.clone();
+    spawn(context, "rule-files", proposer("rules").run(parts.settings.clone(), files));
+    spawn(context, "rule-files-held", record_holdings(parts.clone(), book.clone()));
+    spawn(context, "rule-files-removed", FileRemoval::new(parts, book).run());
+    spawn(context, "scrape-jobs-lost", LostJobs::new(parts, book).run());
 }
 
 #[cfg(test)]

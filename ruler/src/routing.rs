@@ -24,17 +24,17 @@ use alerting::route::{RouteNode, RouteTree};
 use alerting::template::{NotificationScope, Template, TemplateSet};
 use bytes::Bytes;
 use chassis::Context;
-use model::{Labels, TenantId};
+use model::Labels;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use self::delivery::{Connect, Deliver, Services};
 use self::templates::TemplateFiles;
-use crate::dispatch::store::RecordKind;
-use crate::file_sync::proposal::ProposedFile;
-use crate::node_files::RulerSettings;
 use crate::records::packed::{pack, unpack};
 use crate::send::ConfigSource;
+
+/// Begins the keys of what tenants have configured, which are also the units of notifications.
+pub(crate) const CONFIGURATION: &str = "unit/notify";
 
 /// What holds for a tenant for whom nobody has configured anything: alerts are shown, and people are not told.
 pub(crate) const UNCONFIGURED: &str = "route:\n  receiver: nobody\nreceivers:\n  - name: nobody\n";
@@ -122,18 +122,7 @@ impl AlertmanagerFile {
         }
     }
 
-    /// What this process has proposed to hold for a tenant.
-    pub(crate) fn proposed(settings: &RulerSettings, tenant: &TenantId) -> Vec<ProposedFile> {
-        let files = settings.alertmanager_file.iter().map(|file| {
-            let key = RecordKind::Notify.key(tenant, &[]);
-            let value = pack(&file.record(&settings.external_labels));
-            let records = BTreeMap::from([(key.clone(), value)]);
-            ProposedFile { name: file.path.clone(), key, records }
-        });
-        files.collect()
-    }
-
-    fn record(&self, external_labels: &Labels) -> RoutingRecord {
+    pub(crate) fn record(&self, external_labels: &Labels) -> RoutingRecord {
         let posted =
             RoutingRecord::posted(self.text.clone(), self.templates.texts.clone(), external_labels);
         RoutingRecord { path: self.path.clone(), ..posted }

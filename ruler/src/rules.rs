@@ -1,6 +1,7 @@
-//! What evaluations of rules have in common: who owns what, how many run at a time, where they read and write.
+//! Evaluates rules. [`RuleRunner`] has what evaluations share: who owns what, how many run at a time, where they read and write.
 
-pub(crate) mod evaluation;
+mod evaluation;
+pub(crate) mod metrics;
 pub(crate) mod orphans;
 pub(crate) mod owned_group;
 pub(crate) mod schedule;
@@ -10,19 +11,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster::records::Fence;
-use cluster::{Appended, Evaluation, Expression, TimeSeries};
-use model::{Failure, FailureKind, Labels, TenantId, TimestampMs};
+use cluster::{Append, Appended, Evaluate, Evaluation, Expression, TimeSeries};
+use model::sample::stale_nan;
+use model::{Failure, FailureKind, Labels, Sample, TenantId, TimestampMs};
 use promql::grid::Grid;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tracing::warn;
 
-use self::evaluation::markers;
 use crate::alertmanagers::AlertmanagerQueues;
 use crate::book::HeldGroup;
-use crate::dispatch::Dispatcher;
+use crate::dispatch::store::AlertStore;
 use crate::metrics::RulerMetrics;
 use crate::outages::Outages;
-use crate::role::RulerParts;
+use crate::parts::RulerParts;
 
 /// Series and alerts of rules that wait for their writes without a turn. Enough for many rules to share one sync of the log.
 pub(crate) const PENDING_RESULTS_MAX: usize = 256;
@@ -34,7 +35,9 @@ pub(crate) struct RuleRunner {
     pub(crate) metrics: Arc<RulerMetrics>,
     pub(crate) alertmanagers: Arc<AlertmanagerQueues>,
     /// Knows all alerts of the cluster.
-    pub(crate) dispatcher: Arc<Dispatcher>,
+    alerts: Arc<AlertStore>,
+    evaluator: Arc<dyn Evaluate>,
+    appender: Arc<dyn Append>,
     pub(crate) outages: Arc<Outages>,
     /// What this process owns, with terms.
     units: watch::Receiver<Arc<BTreeMap<Arc<str>, u64>>>,
@@ -56,14 +59,17 @@ impl RuleRunner {
         parts: &RulerParts,
         metrics: &Arc<RulerMetrics>,
         alertmanagers: &Arc<AlertmanagerQueues>,
-        dispatcher: &Arc<Dispatcher>,
+        alerts: &Arc<AlertStore>,
+        (evaluator, appender): (Arc<dyn Evaluate>, Arc<dyn Append>),
         outages: Arc<Outages>,
     ) -> Self {
         Self {
             outages,
             metrics: Arc::clone(metrics),
             alertmanagers: Arc::clone(alertmanagers),
-            dispatcher: Arc::clone(dispatcher),
+            alerts: Arc::clone(alerts),
+            evaluator,
+            appender,
             units: parts.lease.units(),
             turns: Semaphore::new(parts.config.evaluations_max),
             remote_turns: Semaphore::new((parts.config.evaluations_max / 2).max(1)),
@@ -121,11 +127,11 @@ impl RuleRunner {
             reads_sources: false,
             allows_partial_response: false,
         };
-        Ok(self.parts.evaluator.evaluate(evaluation).await?.series)
+        Ok(self.evaluator.evaluate(evaluation).await?.series)
     }
 
     pub(crate) fn parse(&self, text: String) -> Result<Arc<Expression>, Failure> {
-        let expression = Expression::parse(text, self.parts.evaluator.parse_options());
+        let expression = Expression::parse(text, self.evaluator.parse_options());
         expression.map(Arc::new).map_err(|errors| {
             Failure::new(FailureKind::Invalid, "err-varve-invalid-query", errors.to_string())
         })
@@ -141,7 +147,7 @@ impl RuleRunner {
             return Ok(None);
         }
         let Appended { rejected, first_rejection, .. } =
-            self.parts.appender.append(tenant, series).await?;
+            self.appender.append(tenant, series).await?;
         let count: u64 = rejected.values().sum();
         Ok((count > 0).then(|| {
             let first = first_rejection.unwrap_or_default();
@@ -157,10 +163,16 @@ impl RuleRunner {
         series: &[Labels],
         at_ms: TimestampMs,
     ) -> bool {
-        let ended = self.append(tenant, &markers(series, at_ms)).await;
+        let marker = |labels: &Labels| time_series(labels.clone(), at_ms, stale_nan());
+        let markers: Vec<TimeSeries> = series.iter().map(marker).collect();
+        let ended = self.append(tenant, &markers).await;
         let count = series.len();
         ended
             .inspect_err(|error| warn!(%tenant, count, %error, "failed to write stale markers for rule series"))
             .is_ok()
     }
+}
+
+fn time_series(labels: Labels, timestamp_ms: TimestampMs, value: f64) -> TimeSeries {
+    TimeSeries { labels, samples: vec![Sample { timestamp_ms, value }], histograms: vec![] }
 }

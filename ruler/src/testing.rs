@@ -35,7 +35,8 @@ use crate::alertmanagers::Alertmanagers;
 use crate::config::Config;
 use crate::node_files::rule_files::{GroupDefaults, propose_rules};
 use crate::node_files::{RulerSettings, SettingsSource};
-use crate::role::{Ruler, RulerParts};
+use crate::parts::RulerParts;
+use crate::role::Ruler;
 use flaws::{Flaw, FlawedRecords};
 
 /// When tests begin: a whole minute.
@@ -305,12 +306,12 @@ impl RulerSite {
             node,
             records: Arc::<FlawedRecords>::clone(&flawed),
             lease: flawed,
-            evaluator: Arc::<MemorySamples>::clone(&samples),
-            appender: Arc::<MemorySamples>::clone(&samples),
             settings: settings.subscribe(),
-            alertmanagers: watch::Sender::new(Arc::new(Alertmanagers::default())).subscribe(),
         };
-        let ruler = Ruler::start(&parts).expect("the settings are the usual ones");
+        let found = watch::Sender::new(Arc::new(Alertmanagers::default())).subscribe();
+        let shared = || Arc::<MemorySamples>::clone(&samples);
+        let ruler = Ruler::start(&parts, shared(), shared(), found)
+            .expect("the settings are the usual ones");
         Self { ruler, samples, records, clock, parts, settings, flaws: flaws.to_vec() }
     }
 

@@ -15,7 +15,7 @@ use tracing::{error, warn};
 
 use super::{AlertmanagerClient, AlertmanagerEntry, SentAlert};
 use crate::metrics::RulerMetrics;
-use crate::role::{RulerParts, spawn};
+use crate::parts::{RulerParts, spawn};
 
 /// Whose alerts they are, where there are several tenants. Mimir's Alertmanager wants to know it.
 const TENANT: HeaderName = HeaderName::from_static("x-scope-orgid");

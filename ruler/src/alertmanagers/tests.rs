@@ -68,11 +68,11 @@ fn queues(site: &RulerSite, entries: Vec<(String, Vec<LabelRule>)>) -> Arc<Alert
     let labels = Labels::from_pairs([("cluster", "external"), ("region", "eu")]);
     let settings = RulerSettings { external_labels: labels, ..settings_of("groups: []", 0) };
     let parts = RulerParts {
-        alertmanagers: watch::Sender::new(Arc::new(found)).subscribe(),
         settings: watch::Sender::new(Arc::new(settings)).subscribe(),
         ..site.parts.clone()
     };
-    let queues = AlertmanagerQueues::new(&parts, &Arc::default());
+    let found = watch::Sender::new(Arc::new(found)).subscribe();
+    let queues = AlertmanagerQueues::new(&parts, found, &Arc::default());
     let found = queues.found();
     queues.set(&found);
     queues

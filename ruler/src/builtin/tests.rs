@@ -81,7 +81,7 @@ async fn the_end_of_an_alert_is_recorded_for_the_next_owner() {
     assert_eq!(recorded_states(&site).await, [AlertState::Inactive]);
     let next = site.restart("groups: []");
     next.at(100).await;
-    let tenant = next.ruler.dispatcher.store.tenant(&TenantId::anonymous());
+    let tenant = next.ruler.api.dispatcher.store.tenant(&TenantId::anonymous());
     let ended: Vec<bool> =
         tenant.alerts.read().alerts().map(|held| held.alert.ends_at_ms.is_some()).collect();
     assert_eq!(ended, [true]);

@@ -24,7 +24,7 @@ use model::{Labels, TimestampMs};
 use super::held_alert::HeldAlert;
 use super::store::RecordKind;
 use super::tenant_alerts::{AlertGroup, GroupId, TenantAlerts};
-use crate::builtin::is_sent_by_copy;
+use crate::copies::is_sent_by_copy;
 use crate::routing::Routing;
 
 /// When a flush is, and what it may say.

@@ -34,14 +34,6 @@ const DELAYED_FIRING_MS: i64 = 2_000;
 /// The most bytes that are written at once.
 const WRITE_BYTES_MAX: usize = 1 << 20;
 
-/// There is no room for more alerts of a tenant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("there are {alerts} alerts already, and the limit is {alerts_max} (--limits.alerts-max)")]
-pub(crate) struct TooManyAlerts {
-    alerts: usize,
-    alerts_max: usize,
-}
-
 /// Alerts that are new or differ, each with the revision of its record, or 0 if it has none.
 pub(super) type Changes = BTreeMap<Fingerprint, (PostedRecord, u64)>;
 
@@ -52,12 +44,6 @@ struct Posting {
     changed: Changes,
     /// What only ends later, with the end that is known.
     renewals: BTreeMap<Fingerprint, ((PostedRecord, u64), TimestampMs)>,
-}
-
-impl From<TooManyAlerts> for Failure {
-    fn from(error: TooManyAlerts) -> Self {
-        Self::new(FailureKind::TooMany, "err-varve-too-many-alerts", error.to_string())
-    }
 }
 
 impl Dispatcher {
@@ -101,7 +87,7 @@ impl Dispatcher {
         }
         let waited = tries_writing.then(|| now_ms..self.now_ms() + DELAYED_FIRING_MS);
         self.add_unrecorded(id, changed, waited.as_ref())?;
-        self.check_room(id, new.len())?;
+        self.store.check_room(id, new.len())?;
         self.add_unrecorded(id, new, waited.as_ref())?;
         if tries_writing && has_quorum() {
             let text =
@@ -128,7 +114,7 @@ impl Dispatcher {
             // Known alerts come first: they would expire if they were refused together with the new ones.
             let mut written = self.write_posting(tenant, changed, Vec::new()).await;
             if written.is_ok() && !new.is_empty() {
-                self.check_room(tenant, new.len())?;
+                self.store.check_room(tenant, new.len())?;
                 written = self.write_posting(tenant, new, Vec::new()).await;
             }
             match written {
@@ -141,19 +127,6 @@ impl Dispatcher {
                 // Another ruler has got the same alert.
                 Err(_) => jitter::sleep(RETRY_INTERVAL).await,
             }
-        }
-    }
-
-    /// Checks that a tenant may have so many alerts more; a limit of 0 is none.
-    ///
-    /// # Errors
-    /// When it may not.
-    pub(crate) fn check_room(&self, tenant: &TenantId, new: usize) -> Result<(), TooManyAlerts> {
-        let alerts_max = self.parts.config.limits_of(tenant).alertmanager_max_alerts_count;
-        let alerts = self.store.tenant(tenant).alerts.read().count();
-        match new > 0 && alerts_max > 0 && alerts + new > alerts_max {
-            true => Err(TooManyAlerts { alerts, alerts_max }),
-            false => Ok(()),
         }
     }
 

@@ -31,7 +31,6 @@ use super::tenant_alerts::{GroupId, TenantAlerts};
 use super::{Dispatcher, DispatcherParts};
 use crate::node_files::RulerSettings;
 use crate::records::packed::pack;
-use crate::routing::AlertmanagerFile;
 
 /// How long a ruler has no lease before it assumes that no other ruler notifies. A failover takes much less.
 const ISOLATED_AFTER: Duration = Duration::from_secs(15);
@@ -91,11 +90,9 @@ impl Dispatcher {
     pub(crate) fn stand_in_for_operator(&self, settings: &RulerSettings) {
         let id = self.parts.config.tenant_of_files();
         let tenant = self.store.tenant_or_insert(&id);
-        if tenant.alerts.read().routing.record.is_unconfigured() {
-            let files = AlertmanagerFile::proposed(settings, &id);
-            for record in files.iter().flat_map(|file| file.records.values()) {
-                self.store.configure_by_default(&tenant, record);
-            }
+        let is_unconfigured = tenant.alerts.read().routing.record.is_unconfigured();
+        if is_unconfigured && let Some(file) = &settings.alertmanager_file {
+            self.store.configure_by_default(&tenant, file.record(&settings.external_labels));
         }
         self.stand_in.backlogs.lock().entry(id).or_default();
     }

@@ -15,13 +15,14 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
 use tracing::{error, warn};
 
+use super::DispatcherParts;
 use super::renewals::RenewalRecord;
 use super::tenant_alerts::TenantAlerts;
 use super::undelivered::FailedIntegrations;
-use super::{CONFIGURATION, DispatcherParts};
+use crate::config::Config;
 use crate::records::packed::unpack;
-use crate::routing::Routing;
 use crate::routing::delivery::Connect;
+use crate::routing::{CONFIGURATION, Routing, RoutingRecord};
 
 /// Longest wait for what others have written to arrive here.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,6 +33,7 @@ const TIDY_INTERVAL: Duration = Duration::from_secs(60);
 /// Alerts by tenant.
 #[derive(Debug)]
 pub(crate) struct AlertStore {
+    config: Arc<Config>,
     records: Arc<dyn Records>,
     services: Arc<dyn Connect>,
     clock: Arc<dyn Clock>,
@@ -44,7 +46,7 @@ pub(crate) struct AlertStore {
 
 /// What a record is about. Its name begins the record's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RecordKind {
+pub(super) enum RecordKind {
     /// A tenant's configuration.
     Notify,
     /// An alert of a rule.
@@ -80,6 +82,7 @@ type Known = HashMap<Arc<str>, u64>;
 impl AlertStore {
     pub(super) fn new(parts: &DispatcherParts) -> Self {
         Self {
+            config: Arc::clone(&parts.config),
             records: Arc::clone(&parts.records),
             clock: Arc::clone(&parts.context.clock),
             tenants: RwLock::default(),
@@ -142,14 +145,30 @@ impl AlertStore {
         Arc::clone(tenants.entry(id.clone()).or_insert_with(|| self.new_tenant(id)))
     }
 
+    /// Checks that a tenant may have so many alerts more; a limit of 0 is none.
+    ///
+    /// # Errors
+    /// When it may not.
+    pub(crate) fn check_room(&self, tenant: &TenantId, new: usize) -> Result<(), Failure> {
+        let alerts_max = self.config.limits_of(tenant).alertmanager_max_alerts_count;
+        let alerts = self.tenant(tenant).alerts.read().count();
+        if new == 0 || alerts_max == 0 || alerts + new <= alerts_max {
+            return Ok(());
+        }
+        let text = format!(
+            "there are {alerts} alerts already, and the limit is {alerts_max} (--limits.alerts-max)"
+        );
+        Err(Failure::new(FailureKind::TooMany, "err-varve-too-many-alerts", text))
+    }
+
     /// Whether a tenant's alerts have an owner.
     pub(super) fn is_configured(&self, id: &TenantId) -> bool {
         !Arc::ptr_eq(&self.tenant(id).alerts.read().routing, &self.unconfigured)
     }
 
-    /// Applies the value of a configuration's record, unless the tenant has a configuration.
-    pub(super) fn configure_by_default(&self, tenant: &Tenant, record: &[u8]) {
-        let Ok(routing) = Routing::from_record(record, &*self.services) else { return };
+    /// Applies a configuration, unless the tenant has a configuration.
+    pub(super) fn configure_by_default(&self, tenant: &Tenant, record: RoutingRecord) {
+        let Ok(routing) = Routing::new(record, &*self.services) else { return };
         let mut alerts = tenant.alerts.write();
         if alerts.routing.record.is_unconfigured() {
             alerts.set_routing(Arc::new(routing));
@@ -309,7 +328,7 @@ impl RecordKind {
     }
 
     /// The key of a tenant's record.
-    pub(crate) fn key(self, tenant: &TenantId, rest: &[&str]) -> String {
+    pub(super) fn key(self, tenant: &TenantId, rest: &[&str]) -> String {
         key(self.name(), &[&[tenant.as_str()], rest].concat())
     }
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::Dispatcher;
 use crate::alertmanagers::AlertmanagerQueues;
 use crate::node_files::RulerSettings;
-use crate::role::RulerParts;
+use crate::parts::RulerParts;
 
 /// Between two checks.
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -8,36 +8,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alerting::record_key::{key, parts, prefix};
+use alerting::record_key::{parts, prefix};
 use bytes::Bytes;
 use chassis::problems::ProblemKind;
 use cluster::records::{RecordWrite, RecordWriteError};
-use config::ConfigFile;
 use tracing::debug;
 
+use super::{LoadedFiles, SCRAPED, job_key, report_missing};
 use crate::book::RuleBook;
-use crate::file_sync::removal::{LoadedFiles, report_missing};
-use crate::role::RulerParts;
-
-/// Begins the keys.
-const SCRAPED: &str = "scraped";
+use crate::parts::RulerParts;
 
 /// Between two surveys.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Jobs must be missing in so many surveys in a row: a new leader knows all rulers only after three seconds.
 const SURVEYS_MIN: u32 = 3;
-
-/// The scrape jobs of a configuration.
-#[derive(Debug, Clone)]
-pub(crate) struct ConfiguredJobs {
-    /// Those that are valid.
-    pub(crate) names: BTreeSet<String>,
-    /// Whether others were skipped.
-    has_errors: bool,
-    /// Whether it has jobs, or at least the key `scrape_configs`.
-    is_listed: bool,
-}
 
 /// Looks for lost jobs.
 #[derive(Debug)]
@@ -48,17 +33,6 @@ pub(crate) struct LostJobs {
     seen: BTreeSet<String>,
     /// In how many surveys in a row jobs were missing.
     surveys: u32,
-}
-
-impl ConfiguredJobs {
-    pub(crate) fn new(file: &ConfigFile) -> Self {
-        let jobs = file.scrape_settings(None).jobs;
-        Self {
-            names: jobs.iter().map(|job| job.name.clone()).collect(),
-            has_errors: file.scrape_errors().next().is_some(),
-            is_listed: !jobs.is_empty() || file.sections().scrape_configs.is_some(),
-        }
-    }
 }
 
 impl LostJobs {
@@ -126,17 +100,13 @@ impl LostJobs {
     }
 }
 
-/// The key of a job's record.
-pub(crate) fn job_key(name: &str) -> String {
-    key(SCRAPED, &[name])
-}
-
 #[cfg(test)]
 mod tests {
     use cluster::records::Records;
+    use config::ConfigFile;
 
     use super::*;
-    use crate::node_files::RulerSettings;
+    use crate::node_files::{ConfiguredJobs, RulerSettings};
     use crate::testing::{RulerSite, settings_of};
 
     const RULES: &str = "groups: [{name: g, rules: [{record: one, expr: vector(1)}]}]";

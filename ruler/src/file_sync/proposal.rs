@@ -31,7 +31,7 @@ use tracing::{info, warn};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::metrics::RulerMetrics;
-use crate::node_files::RulerSettings;
+use crate::node_files::{ProposedFile, RulerSettings};
 use crate::records::contended;
 use crate::records::packed::json;
 use crate::routing::unconfigured_record;
@@ -54,17 +54,6 @@ const WRITE_BYTES_MAX: usize = 1 << 20;
 /// Nodes whose proposals are remembered. Of more, those are forgotten that have not proposed anything for longest: where
 /// machines come and go, each has a new name.
 const NODES_MAX: usize = 100;
-
-/// A file of a node, and the records that it asks for.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ProposedFile {
-    /// Its path.
-    pub(crate) name: String,
-    /// The key of its record, or of all its records up to a slash.
-    pub(crate) key: String,
-    /// Values by key.
-    pub(crate) records: BTreeMap<String, Bytes>,
-}
 
 /// Proposes the files of one kind.
 #[derive(Debug)]

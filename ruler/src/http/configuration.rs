@@ -24,11 +24,10 @@ use model::{Failure, FailureKind, TenantId};
 use super::RulesApi;
 use super::alertmanager::writer_of;
 use super::edit::{EditError, Edited, yaml_text};
-use crate::dispatch::CONFIGURATION;
-use crate::file_sync::removal::LoadedFiles;
+use crate::file_sync::LoadedFiles;
 use crate::records::read_record;
 use crate::routing::posted_configuration::{HeldConfiguration, PostedConfiguration};
-use crate::routing::unconfigured_record;
+use crate::routing::{CONFIGURATION, unconfigured_record};
 
 /// The same API below the URL of Grafana's data source.
 const GRAFANA_PATH: &str = "/alerting/grafana/api/v1/alerts";

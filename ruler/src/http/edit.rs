@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use alerting::group::{RuleGroup, RuleGroupId};
 use alerting::record_key::prefix;
-use alerting::rule_file::RuleFileOptions;
 use axum::body::to_bytes;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, header};
@@ -27,7 +26,7 @@ use serde_json::{Value, json};
 
 use super::RulesApi;
 use super::alertmanager::writer_of;
-use crate::file_sync::removal::LoadedFiles;
+use crate::file_sync::LoadedFiles;
 use crate::node_files::rule_files::{GroupRecord, RULES};
 use crate::records::packed::unpack;
 use crate::records::{contended, read_record};
@@ -91,13 +90,9 @@ async fn set(
         let text = format!("a rule group must not exceed {BODY_BYTES_MAX} bytes");
         Failure::new(FailureKind::TooLarge, "err-varve-bad-rule-group", text)
     })?;
-    let options = RuleFileOptions {
-        promql: api.parts.evaluator.parse_options(),
-        ..RuleFileOptions::default()
-    };
     let text = config::decode_text(&body)
         .map_err(|error| invalid(format!("unable to decode rule group: {error}")))?;
-    let rules = RuleGroup::read(&text, &options).map_err(|errors| {
+    let rules = RuleGroup::read(&text, &api.rule_options).map_err(|errors| {
         let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
         invalid(errors.join(", "))
     })?;

@@ -9,6 +9,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderName, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use bytes::Bytes;
 use chassis::access::Right;
 use chassis::status::api_error;
 use chassis::{Routes, tenant};
@@ -18,8 +19,9 @@ use serde::{Deserialize, Serialize};
 use tower::ServiceExt;
 
 use super::RulesApi;
+use crate::file_sync::LoadedFiles;
+use crate::question::{RemoteRequest, RulerQuestion};
 use crate::records::packed::{pack, unpack};
-use crate::rules::status::RulerQuestion;
 
 const TENANT: HeaderName = HeaderName::from_static("x-scope-orgid");
 
@@ -31,15 +33,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How often a request is passed on.
 const ATTEMPTS_MAX: usize = 4;
-
-/// A request of somebody who reads rules.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RemoteRequest {
-    /// The path with its parameters.
-    uri: String,
-    /// Whose rules it asks for.
-    tenant: Option<String>,
-}
 
 /// What a ruler answers to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,8 +110,26 @@ async fn answer(
 }
 
 impl RulesApi {
+    /// Answers a question of another process.
+    ///
+    /// # Errors
+    /// When it is not understood.
+    pub(crate) async fn answer(self: &Arc<Self>, question: &[u8]) -> Result<Bytes, Failure> {
+        match unpack(question)? {
+            RulerQuestion::Groups(tenant) => {
+                // There is no other tenant whose groups could be here.
+                let tenant = TenantId::new(&tenant);
+                let statuses = tenant.map(|tenant| self.schedule.statuses(&tenant));
+                Ok(pack(&statuses.unwrap_or_default()))
+            }
+            RulerQuestion::Show(request) => Ok(pack(&self.show(request).await)),
+            RulerQuestion::Files => Ok(pack(&LoadedFiles::of_process(&self.parts))),
+            RulerQuestion::Alerts => Ok(pack(&self.alertmanagers.take_outbox())),
+        }
+    }
+
     /// Answers a request if that is for this ruler to do: the owner of the first group does it.
-    pub(crate) async fn show(self: &Arc<Self>, remote: RemoteRequest) -> Option<RemoteAnswer> {
+    async fn show(self: &Arc<Self>, remote: RemoteRequest) -> Option<RemoteAnswer> {
         let first = self.book.groups()?.keys().next().cloned();
         let units = Arc::clone(&self.parts.lease.units().borrow());
         if first.is_some_and(|first| !units.contains_key(&first)) {
@@ -150,7 +161,6 @@ mod tests {
     use std::collections::BTreeMap;
 
     use async_trait::async_trait;
-    use bytes::Bytes;
     use chassis::access::{Login, Scope};
     use parking_lot::Mutex;
     use tokio::sync::watch;

@@ -14,7 +14,7 @@ use model::TenantId;
 use model::records::limits::VALUE_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::file_sync::proposal::ProposedFile;
+use super::ProposedFile;
 use crate::records::packed::pack;
 
 /// Begins the keys of all groups.

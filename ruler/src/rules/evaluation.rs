@@ -27,15 +27,13 @@ use alerting::template::QueryAnswers;
 use bytes::Bytes;
 use cluster::TimeSeries;
 use cluster::records::{Fence, RecordWrite, RecordWriteError};
-use model::sample::stale_nan;
-use model::{Failure, Labels, Sample, TimestampMs};
+use model::{Failure, Labels, TimestampMs};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::book::HeldGroup;
-use crate::dispatch::TooManyAlerts;
 use crate::records::packed::pack;
-use crate::rules::{PENDING_RESULTS_MAX, RuleRunner, Turn};
+use crate::rules::{PENDING_RESULTS_MAX, RuleRunner, Turn, time_series};
 
 /// The most keys and values that are written at once, in bytes.
 const WRITE_BYTES_MAX: usize = 1 << 20;
@@ -89,12 +87,6 @@ impl From<Failure> for EvaluationFailure {
 
 impl From<EvaluationError> for EvaluationFailure {
     fn from(error: EvaluationError) -> Self {
-        Self::Failed(error.to_string())
-    }
-}
-
-impl From<TooManyAlerts> for EvaluationFailure {
-    fn from(error: TooManyAlerts) -> Self {
         Self::Failed(error.to_string())
     }
 }
@@ -209,7 +201,7 @@ impl RuleEvaluation<'_> {
         let is_new =
             |it: &&Fingerprint| evaluated.alerts.contains_key(it) && !state.alerts.contains_key(it);
         let new = evaluated.changed.iter().filter(is_new).count();
-        let check_room = |new| self.runner.dispatcher.check_room(&self.group.id.tenant, new);
+        let check_room = |new| self.runner.alerts.check_room(&self.group.id.tenant, new);
         check_room(new)?;
         // The tenant's limit does not count alerts whose writes are pending.
         if new == 0 || check_room(PENDING_RESULTS_MAX).is_ok() {
@@ -413,15 +405,6 @@ pub(crate) fn alert_writes(
     writes.push(write);
     writes.retain(|write| !write.is_empty());
     writes
-}
-
-fn time_series(labels: Labels, timestamp_ms: TimestampMs, value: f64) -> TimeSeries {
-    TimeSeries { labels, samples: vec![Sample { timestamp_ms, value }], histograms: vec![] }
-}
-
-/// A stale marker for each series.
-pub(crate) fn markers(series: &[Labels], at_ms: TimestampMs) -> Vec<TimeSeries> {
-    series.iter().map(|labels| time_series(labels.clone(), at_ms, stale_nan())).collect()
 }
 
 #[cfg(test)]

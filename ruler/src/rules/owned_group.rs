@@ -25,10 +25,10 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::book::HeldGroup;
-use crate::metrics::GroupCounters;
 use crate::records::packed::unpack;
 use crate::rules::RuleRunner;
 use crate::rules::evaluation::{RuleEvaluation, RuleState, alert_writes};
+use crate::rules::metrics::GroupCounters;
 use crate::rules::orphans::send_resolved;
 
 /// A group that this process evaluates.

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tracing::{debug, info};
 
 use crate::book::{HeldGroup, HeldGroups, RuleBook};
-use crate::role::spawn;
+use crate::parts::spawn;
 use crate::rules::RuleRunner;
 use crate::rules::owned_group::OwnedGroup;
 
@@ -90,6 +90,7 @@ impl Schedule {
                     self.adopt(&owned, &held);
                 }
                 adopted = Some(Instant::now());
+                self.resend_overdue();
             }
             let wait = self.begin_due();
             tokio::select! {
@@ -100,6 +101,14 @@ impl Schedule {
                 Ok(()) = groups.changed() => adopted = None,
                 () = tokio::time::sleep(wait) => {}
             }
+        }
+    }
+
+    /// The Alertmanagers of `alerting` resolve what they do not receive again, also if a group is not evaluated because the
+    /// lease is lost or a query hangs.
+    fn resend_overdue(&self) {
+        if self.runner.alertmanagers.has_any() {
+            self.owned().iter().for_each(|(_, owned)| owned.resend_if_overdue(&self.runner));
         }
     }
 

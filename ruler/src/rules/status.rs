@@ -1,39 +1,20 @@
 //! How rules are: what each ruler knows of its own groups, and tells the others when somebody asks one of them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::alert::{Alert, AlertState};
-use bytes::Bytes;
 use cluster::records::{Records, RulerLease};
-use futures::future::Either;
 use model::{Failure, TenantId, TimestampMs};
 use serde::{Deserialize, Serialize};
 
-use crate::file_sync::removal::LoadedFiles;
-use crate::http::RulesApi;
-use crate::http::remote::RemoteRequest;
+use crate::question::RulerQuestion;
 use crate::records::packed::{pack, unpack};
 use crate::rules::orphans::place_of;
 use crate::rules::schedule::Schedule;
 
 /// Longest wait for other rulers; one that is silent has three seconds. What it owns is shown as it is recorded then.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// What one ruler asks all others.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) enum RulerQuestion {
-    /// How the groups of a tenant are.
-    Groups(String),
-    /// What a user of another process wants to see. One ruler answers.
-    Show(RemoteRequest),
-    /// Which rule files and `alertmanager.yml` it has.
-    Files,
-    /// Which alerts it cannot send itself, because it has no Alertmanagers.
-    Alerts,
-}
 
 /// Groups by the keys of their records.
 pub(crate) type GroupStatuses = BTreeMap<String, GroupStatus>;
@@ -106,39 +87,14 @@ impl Schedule {
     }
 }
 
-impl RulesApi {
-    /// Answers a question of another process.
-    ///
-    /// # Errors
-    /// When it is not understood.
-    pub(crate) async fn answer(self: &Arc<Self>, question: &[u8]) -> Result<Bytes, Failure> {
-        match unpack(question)? {
-            RulerQuestion::Groups(tenant) => {
-                // There is no other tenant whose groups could be here.
-                let tenant = TenantId::new(&tenant);
-                let statuses = tenant.map(|tenant| self.schedule.statuses(&tenant));
-                Ok(pack(&statuses.unwrap_or_default()))
-            }
-            RulerQuestion::Show(request) => Ok(pack(&self.show(request).await)),
-            RulerQuestion::Files => Ok(pack(&LoadedFiles::of_process(&self.parts))),
-            RulerQuestion::Alerts => Ok(pack(&self.alertmanagers.take_outbox())),
-        }
-    }
-}
-
 impl TenantStatus {
     /// Asks everybody. `own` is what this process knows itself.
     pub(crate) async fn ask(own: GroupStatuses, lease: &dyn RulerLease, tenant: &TenantId) -> Self {
         let mut status = Self { groups: own, warnings: vec![] };
         let question = pack(&RulerQuestion::Groups(tenant.to_string()));
-        let asked = std::pin::pin!(lease.ask(question));
-        let timeout = std::pin::pin!(tokio::time::sleep(ANSWER_TIMEOUT));
-        let answers = match futures::future::select(asked, timeout).await {
-            Either::Left((answers, _)) => answers,
-            Either::Right(_) => {
-                status.warnings.push("timed out waiting for other rulers".to_owned());
-                return status;
-            }
+        let Ok(answers) = tokio::time::timeout(ANSWER_TIMEOUT, lease.ask(question)).await else {
+            status.warnings.push("timed out waiting for other rulers".to_owned());
+            return status;
         };
         for (name, answer) in answers {
             match answer.and_then(|answer| unpack::<GroupStatuses>(&answer)) {

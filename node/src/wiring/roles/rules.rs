@@ -63,18 +63,17 @@ impl RulerPlan {
         let name: Arc<str> = format!("{}:{}", process::hostname(), self.port).into();
         let loaded = self.reloader.loaded();
         let membership = RulerMembership::start(&name, &client, context);
-        let ruler = Ruler::start(&RulerParts {
+        let parts = RulerParts {
             config: Arc::new(self.config),
             context: context.clone(),
             name,
             node: self.ingesters.own().map(|ingester| ingester.node_id()),
             records: Arc::new(client),
             lease: Arc::<RulerMembership>::clone(&membership),
-            evaluator,
-            appender,
             settings: self.reloader.rules(),
-            alertmanagers: alertmanagers::find(loaded, self.discovery, context),
-        })?;
+        };
+        let found = alertmanagers::find(loaded, self.discovery, context);
+        let ruler = Ruler::start(&parts, evaluator, appender, found)?;
         let answering = ruler.clone();
         membership.answer_with(move |question| {
             let ruler = answering.clone();

@@ -18,8 +18,8 @@ use tracing::debug;
 
 use super::{active_files, names};
 use crate::book::RuleBook;
+use crate::parts::RulerParts;
 use crate::records::packed::{pack, unpack};
-use crate::role::RulerParts;
 
 /// Begins the keys.
 const HOLDER: &str = "holder";

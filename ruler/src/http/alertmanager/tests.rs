@@ -50,7 +50,7 @@ async fn ask_with(
     let request = Request::builder().method(method).uri(path);
     let request =
         request.header(header::CONTENT_TYPE, media_type).body(Body::from(body.to_owned()));
-    let router = site.dispatcher.router();
+    let router = super::router(&site.dispatcher);
     let response = router.oneshot(request.unwrap()).await.unwrap();
     assert_eq!(response.headers()[header::CACHE_CONTROL], "no-store");
     let status = response.status();

@@ -54,7 +54,7 @@ async fn a_firing_alert_names_its_silences() {
     let site = RulerSite::start("groups: [{name: g, rules: [{alert: A, expr: vector(1)}]}]");
     site.at(40).await;
     let silence = posted_silence("A", 40.0, 100.0);
-    let id = site.ruler.dispatcher.set_silence(&TenantId::anonymous(), &silence).await.unwrap();
+    let id = site.ruler.api.dispatcher.set_silence(&TenantId::anonymous(), &silence).await.unwrap();
     let rules = site.get("/api/v1/rules").await;
     assert_eq!(rules["groups"][0]["rules"][0]["alerts"][0]["silencedBy"], json!([id]));
     assert_eq!(site.get("/api/v1/alerts").await["alerts"][0]["silencedBy"], json!([id]));

@@ -3,8 +3,8 @@
 use chassis::problems::ProblemKind;
 use serde_json::Value;
 
+use crate::question::RulerQuestion;
 use crate::records::packed::{pack, unpack};
-use crate::rules::status::RulerQuestion;
 use crate::testing::{RulerSite, START_MS};
 
 const DOWN: &str = "{alert: Down, expr: up == 0}";

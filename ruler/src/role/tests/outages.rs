@@ -5,8 +5,8 @@ use std::time::Duration;
 use chassis::problems::ProblemKind;
 use serde_json::Value;
 
+use crate::question::RulerQuestion;
 use crate::records::packed::{pack, unpack};
-use crate::rules::status::RulerQuestion;
 use crate::testing::RulerSite;
 
 const RULES: &str = "

@@ -56,7 +56,7 @@ impl RuleEvaluation<'_> {
             reads_sources: self.group.rules.reads_sources,
             allows_partial_response: self.group.rules.allows_partial_response,
         };
-        let evaluated = self.runner.parts.evaluator.evaluate(evaluation).await?;
+        let evaluated = self.runner.evaluator.evaluate(evaluation).await?;
         if self.group.rules.allows_partial_response && !evaluated.warnings.is_empty() {
             let (group, warnings) = (&self.group.id.name, evaluated.warnings.join("; "));
             warn!(%group, %warnings, "the result of a rule may be incomplete");
