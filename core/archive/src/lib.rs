@@ -57,7 +57,7 @@ pub mod imports;
 pub mod inbox;
 pub mod incomplete;
 pub mod leases;
-mod lru;
+mod loading_cache;
 pub mod merges;
 pub mod parquet_stream;
 mod random_id;

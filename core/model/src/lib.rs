@@ -17,6 +17,7 @@
 
 pub mod append;
 pub mod block;
+pub mod cache;
 pub mod calendar;
 pub mod cardinality;
 pub mod chunk;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::try_join;
+use model::cache::ByteCache;
 use model::deletes::DeleteList;
 use model::{Clock, Day, Failure, TenantId, Tier, TimeRange, TimestampMs};
 use object_store::path::Path;
@@ -20,7 +21,6 @@ use crate::delta::{DataFile, DeltaError, DeltaTable, FileStatistics, TableSnapsh
 use crate::failure;
 use crate::gaps::{ArchiveGap, ArchiveGaps};
 use crate::hand_over::{FinishedMerge, TableMerges};
-use crate::lru::LruCache;
 use crate::merges::{FINISHED_MAX, Merges};
 use crate::raw::{FileError, FileTail};
 use crate::restore::RestoreLosses;
@@ -49,7 +49,7 @@ pub(super) struct Catalog {
     pub(super) losses: RestoreLosses,
     clock: Arc<dyn Clock>,
     newest: SharedLook<Archived>,
-    known: LruCache<(TenantId, TableKind), Arc<SharedLook<Arc<TableFiles>>>>,
+    known: ByteCache<(TenantId, TableKind), Arc<SharedLook<Arc<TableFiles>>>>,
 }
 
 /// What the archive has by the newest merge.
@@ -139,7 +139,7 @@ impl Catalog {
             losses: RestoreLosses::new(store.clone()),
             clock,
             newest: SharedLook::default(),
-            known: LruCache::new(cache_bytes),
+            known: ByteCache::new(cache_bytes),
         }
     }
 
@@ -203,11 +203,7 @@ impl Catalog {
         archived: &Archived,
     ) -> Result<Arc<TableFiles>, Failure> {
         let key = (tenant.clone(), kind);
-        let look = self.known.get(&key).unwrap_or_else(|| {
-            let look = Arc::<SharedLook<_>>::default();
-            self.known.put(key.clone(), Arc::clone(&look), 0);
-            look
-        });
+        let look = self.known.get_or_default(&key);
         let now_ms = self.clock.now_ms();
         let expected = archived.table_merges(tenant)[kind.place()];
         // A table that has lost commits is read each time, so that queries notice when they are restored.
@@ -222,7 +218,7 @@ impl Catalog {
         }
         // Boxed, because every query asks for all tables, and hardly any has to read one.
         let files = Box::pin(self.read_files(&look, tenant, kind, archived, now_ms)).await?;
-        self.known.put(key, look, files.memory_bytes());
+        self.known.put(&key, look, files.memory_bytes());
         Ok(files)
     }
 

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use model::cache::{ByteCache, ENTRY_BYTES};
 use model::{Rollup, TimeRange, TimestampMs};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::rows::{Decoder, GroupRows};
 use super::selection::{SelectedSeries, SeriesRows};
-use crate::lru::{ENTRY_BYTES, LruCache};
 use crate::raw::{DayBuffer, FileError, PackedRow, Rollups};
 
 const ROLLUP_BYTES: usize = size_of::<(TimestampMs, Rollup)>();
@@ -19,7 +19,7 @@ const ROLLUP_BYTES: usize = size_of::<(TimestampMs, Rollup)>();
 /// Rows by a hash of their file, row group and columns, and by the number of the first one.
 #[derive(Debug)]
 pub(super) struct RowCache {
-    entries: LruCache<(u128, u32), CachedRows>,
+    entries: ByteCache<(u128, u32), CachedRows>,
     bytes_max: usize,
 }
 
@@ -46,7 +46,7 @@ struct Lookup {
 
 impl RowCache {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { entries: LruCache::new(bytes_max), bytes_max }
+        Self { entries: ByteCache::new(bytes_max), bytes_max }
     }
 }
 
@@ -135,7 +135,7 @@ impl CacheShare {
             let bytes = rows.memory_bytes();
             let used = used_bytes.fetch_add(ENTRY_BYTES + bytes, Ordering::Relaxed) + bytes;
             if is_new && !is_read_only && used <= cache.bytes_max / 4 * 3 {
-                cache.entries.put((group, series.rows.start), rows.clone(), bytes);
+                cache.entries.put(&(group, series.rows.start), rows.clone(), bytes);
             }
             Ok(rows)
         });

@@ -14,7 +14,7 @@ use super::row_groups::{RowGroup, Wanted};
 use super::selection::{ArchivedSeries, SelectionLimit};
 use super::series_index::SeriesIndex;
 use super::series_range::SeriesRange;
-use crate::lru::LoadingCache;
+use crate::loading_cache::LoadingCache;
 use crate::raw::TableFile;
 use crate::store::{ArchiveStore, DiskCache, ObjectReader, ReadCache};
 

@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::cache::ByteCache;
 use object_store::path::Path;
 
 use super::disk_cache::DiskCache;
 use super::metrics::{Lookups, ReadMetrics};
-use crate::lru::LruCache;
 use crate::select::SelectionLimit;
 
 /// What is kept or evicted together. Checksums of files cover as much, so most reads are made of whole blocks.
@@ -31,7 +31,7 @@ pub struct ReadCache {
 /// Blocks of a store's objects, by their numbers. Objects never change, so no block gets old.
 #[derive(Debug)]
 pub(super) struct BlockCache {
-    memory: LruCache<(Path, u64), Bytes>,
+    memory: ByteCache<(Path, u64), Bytes>,
     disk: Option<DiskCache>,
     metrics: ReadMetrics,
 }
@@ -39,7 +39,7 @@ pub(super) struct BlockCache {
 impl BlockCache {
     pub(super) fn new(cache: ReadCache) -> Self {
         let ReadCache { memory_bytes, disk, metrics, .. } = cache;
-        Self { memory: LruCache::new(memory_bytes), disk, metrics }
+        Self { memory: ByteCache::new(memory_bytes), disk, metrics }
     }
 
     /// These blocks of an object; `None` for each that is not there.
@@ -58,7 +58,7 @@ impl BlockCache {
         };
         if let Some(disk) = &self.disk {
             for (number, bytes) in disk.read(path, missing).await {
-                self.memory.put((path.clone(), number), bytes.clone(), bytes.len());
+                self.memory.put(&(path.clone(), number), bytes.clone(), bytes.len());
                 blocks.insert(number, Some(bytes));
                 lookups.disk += 1;
                 lookups.misses -= 1;
@@ -75,7 +75,7 @@ impl BlockCache {
         let blocks = bytes.chunks(BLOCK_LENGTH).map(Bytes::copy_from_slice);
         let blocks: Vec<(u64, Bytes)> = (first..).zip(blocks).collect();
         for (number, block) in &blocks {
-            self.memory.put((path.clone(), *number), block.clone(), block.len());
+            self.memory.put(&(path.clone(), *number), block.clone(), block.len());
         }
         if let Some(disk) = &self.disk {
             disk.write(path, first, bytes);

@@ -3,16 +3,19 @@
 //! Rules and dashboards select the same series again and again. Even from the store's own cache, finding, verifying and
 //! copying their blocks takes several times as long as using the summaries.
 
+use std::sync::LazyLock;
+
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::reader::BlockReader;
 use crate::read_cache::{ReadCache, RowsVersion};
 
 /// Holds a day of about 3,000 series.
-pub(crate) static RECENT_BLOCKS: ReadCache<ReadKey, BlockReader> = ReadCache::new(24 << 20);
+pub(crate) static RECENT_BLOCKS: LazyLock<ReadCache<ReadKey, BlockReader>> =
+    LazyLock::new(|| ReadCache::new(24 << 20));
 
 /// Everything that the blocks of a read depend on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct ReadKey {
     version: RowsVersion,
     left_by: u64,

@@ -4,7 +4,7 @@
 //! one by one and without the lock, as they were at that instant: writes do not wait for a query's disk.
 
 use std::hash::Hash as _;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use model::storage::StorageError;
 use model::{FailureKind, SlotSet, TimeRange, TimestampMs};
@@ -25,7 +25,8 @@ pub(crate) const SERIES_UNDER_LOCK: usize = 4096;
 
 /// The series of a page that pass the filters with a given hash. With churn, a selector matches a few series in each of many
 /// pages, and decoding the others takes longer than the rest of the query. Holds about 50,000 series.
-static RECENT_MATCHES: ReadCache<(RowsVersion, u128), Page> = ReadCache::new(8 << 20);
+static RECENT_MATCHES: LazyLock<ReadCache<(RowsVersion, u128), Page>> =
+    LazyLock::new(|| ReadCache::new(8 << 20));
 
 /// Evicted pages that are still to be searched.
 #[derive(Debug)]
