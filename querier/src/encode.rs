@@ -19,8 +19,8 @@ pub(crate) mod text;
 use axum::body::Body;
 use model::{Failure, Labels};
 
-use crate::engine::report::{Statistics, Trace};
-use crate::value::Value;
+use crate::query::report::{Statistics, Trace};
+use crate::query::value::Value;
 use number::put_timestamp;
 use points::put_point;
 use report::{put_statistics, put_trace};

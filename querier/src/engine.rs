@@ -4,7 +4,6 @@
 //! after runs under one deadline and one limiter. Dropping the future at any point stops the query, whatever thread it
 //! runs on, and gives back all that it used.
 
-pub(crate) mod admission;
 mod blocked_queries;
 pub(crate) mod delete_preview;
 mod evaluate;
@@ -12,7 +11,6 @@ mod execution;
 mod explain;
 mod offload;
 pub(crate) mod read;
-pub(crate) mod report;
 mod request;
 mod served_fragments;
 mod served_shards;
@@ -46,25 +44,25 @@ use sources::Sources;
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 
-use crate::archive::{ArchiveClient, Sharding};
-use crate::cache::{Cache, CacheUse};
 use crate::config::Config;
 use crate::encode::AnswerDetails;
-use crate::exec::limiter::{QueryLimiter, timed_out};
-use crate::exec::query_pool::QueryPool;
-use crate::exec::recorder::QueryRecorder;
-use crate::external_labels::counts_into;
 use crate::features::Features;
-use crate::global::{SourceOptions, SourceView};
-use crate::merged::Merger;
+use crate::federation::external_labels::counts_into;
+use crate::federation::global::{SourceOptions, SourceView};
+use crate::federation::merged::Merger;
 use crate::metrics::QuerierMetrics;
+use crate::query::admission::Admission;
+use crate::query::limiter::{QueryLimiter, timed_out};
+use crate::query::pool::QueryPool;
+use crate::query::recorder::QueryRecorder;
+use crate::query::report::{Statistics, Timings, Trace};
+use crate::query::value::Value;
+use crate::storage::archive::{ArchiveClient, Sharding};
+use crate::storage::cache::{Cache, CacheUse};
 use crate::usage::{UsageReader, UsageRecorder};
-use crate::value::Value;
-use admission::Admission;
 use execution::{Executed, Execution, SharedResources};
 pub(crate) use explain::{ExplainedStage, Explanation};
 use offload::{Offload, run_offloadable};
-use report::{Statistics, Timings, Trace};
 pub(crate) use request::QueryRequest;
 use request::RangeQuery;
 use served_shards::SHARDS_QUEUED_MAX;

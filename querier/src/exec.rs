@@ -16,14 +16,9 @@
 //! with them the calls to the ingesters.
 
 pub(crate) mod answers;
-mod failure;
-pub(crate) mod limiter;
 pub(crate) mod node_fan_in;
-pub(crate) mod query_pool;
-pub(crate) mod recorder;
 pub(crate) mod remote;
 pub(crate) mod trace;
-pub(crate) mod yield_timer;
 
 use std::any::type_name;
 use std::collections::VecDeque;
@@ -45,10 +40,9 @@ use futures::stream::{BoxStream, StreamExt, select_all};
 use promql::stage::{BoundStage, RunningStage};
 use promql::tile::TileBuilder;
 
-pub(crate) use failure::from_datafusion;
-use failure::to_datafusion;
-use limiter::QueryLimiter;
-use yield_timer::YieldTimer;
+use crate::query::failure::to_datafusion;
+use crate::query::limiter::QueryLimiter;
+use crate::query::yield_timer::YieldTimer;
 
 /// A bound final stage over the fragments that it reads.
 #[derive(Debug)]

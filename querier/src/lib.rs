@@ -43,29 +43,24 @@
 //! soon as its series are known. Waiting tenants are served round-robin (`engine/admission`).
 
 mod activity;
-mod archive;
-mod cache;
 mod config;
 mod encode;
 mod engine;
 mod exec;
-mod external_labels;
 mod features;
-mod global;
+mod federation;
 mod http;
-mod lowest_timestamp;
-mod merged;
 mod metrics;
 mod names;
+mod query;
 mod role;
 mod series_filter;
 mod sql_source;
-mod tenant_federation;
+mod storage;
 #[cfg(test)]
 mod testing;
 mod usage;
-mod value;
 
-pub use self::archive::{Archive, ArchiveCache};
 pub use self::config::Config;
+pub use self::storage::archive::{Archive, ArchiveCache};
 pub use role::{Error, Querier};

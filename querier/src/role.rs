@@ -15,14 +15,14 @@ use promql::usage::SelectorUse;
 use sources::Sources;
 
 use crate::activity::QueryActivity;
-use crate::archive::{Archive, ArchiveClient};
 use crate::config::Config;
 use crate::engine::QueryEngine;
 use crate::engine::usage_report::LoadedRules;
 use crate::exec::node_fan_in::NodeFanIn;
 use crate::http::{self, QueryApi};
-use crate::lowest_timestamp;
 use crate::metrics::QuerierMetrics;
+use crate::storage::archive::{Archive, ArchiveClient};
+use crate::storage::lowest_timestamp;
 use crate::usage::UsageRecorder;
 
 /// The querier of one node. Cheap to clone; all clones are the same querier.

@@ -25,11 +25,11 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::engine::usage_report::UsageRequest;
 use crate::engine::{QueryEngine, QueryRequest};
-use crate::exec::limiter::{QueryLimiter, canceled};
-use crate::global::lists::{GlobalIndex, text_bytes};
-use crate::global::{SourceOptions, SourceScope};
+use crate::federation::global::lists::{GlobalIndex, text_bytes};
+use crate::federation::global::{SourceOptions, SourceScope};
+use crate::federation::tenants::{FederatedIndex, SeriesQuery};
+use crate::query::limiter::{QueryLimiter, canceled};
 use crate::series_filter::SeriesFilter;
-use crate::tenant_federation::{FederatedIndex, SeriesQuery};
 use crate::usage::ReaderKind;
 use in_memory::{PromqlResult, SeriesList};
 use stored::StoredRead;

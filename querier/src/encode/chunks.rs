@@ -15,8 +15,8 @@ use tokio::sync::oneshot;
 
 use super::points::{GridTimestamps, put_points};
 use super::{put_comma, put_labels};
-use crate::exec::limiter::canceled;
-use crate::value::ResultRows;
+use crate::query::limiter::canceled;
+use crate::query::value::ResultRows;
 
 /// Bytes after which a chunk is sent.
 const CHUNK_BYTES: usize = 64 * 1024;

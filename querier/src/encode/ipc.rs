@@ -18,7 +18,7 @@ use promql::tile::is_absent;
 
 use super::AnswerDetails;
 use super::text::put_strings;
-use crate::value::{ResultRow, ResultRows};
+use crate::query::value::{ResultRow, ResultRows};
 
 /// Points after which a batch is sent; about a megabyte.
 const BATCH_POINTS: usize = 65_536;

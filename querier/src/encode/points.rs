@@ -9,7 +9,7 @@ use promql::tile::is_absent;
 
 use super::number::{put_digits, put_float, put_timestamp};
 use super::put_comma;
-use crate::value::ResultRow;
+use crate::query::value::ResultRow;
 
 /// More than the longest text between two values.
 const STAMP_BYTES: usize = 32;

@@ -13,7 +13,7 @@ use promql::observe::ArchivePart;
 use super::number::put_timestamp;
 use super::put_comma;
 use super::text::put_string;
-use crate::engine::report::{Statistics, StepStatistics, Trace};
+use crate::query::report::{Statistics, StepStatistics, Trace};
 
 /// Writes `,"stats":{…}`, which stands beside the result.
 pub(super) fn put_statistics(out: &mut Vec<u8>, statistics: &Statistics) {
@@ -134,7 +134,7 @@ mod tests {
     use promql::observe::{StepCounts, StepMapping};
 
     use super::*;
-    use crate::engine::report::{StatisticsWanted, Timings};
+    use crate::query::report::{StatisticsWanted, Timings};
 
     fn statistics(wanted: StatisticsWanted) -> String {
         let grid = Grid { start_ms: 1_500, step_ms: 500, steps: 2 };

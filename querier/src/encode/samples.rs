@@ -14,7 +14,7 @@ use proto::remote_read::{Chunk, ChunkedReadResponse, ChunkedSeries, chunk};
 use proto::remote_write::histogram::{Count, ResetHint, ZeroCount};
 use proto::remote_write::{BucketSpan, Label, Sample, TimeSeries};
 
-use crate::value::ResultRow;
+use crate::query::value::ResultRow;
 
 /// A frame ends after so many bytes of chunks: Prometheus' default. Readers accept 50 times as much.
 const FRAME_BYTES: usize = 1 << 20;

@@ -5,7 +5,7 @@ use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
 use super::QueryEngine;
-use crate::archive::DeleteCounts;
+use crate::storage::archive::DeleteCounts;
 
 /// Serializes to the response of a dry run.
 #[derive(Debug, Clone, PartialEq, Eq)]

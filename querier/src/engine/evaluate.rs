@@ -8,10 +8,10 @@ use promql::tile::is_absent;
 use tokio::time::Instant;
 
 use super::{QueryEngine, QueryRequest, invalid};
-use crate::global::{SourceOptions, SourceScope};
+use crate::federation::global::{SourceOptions, SourceScope};
+use crate::query::value::{ResultRow, ResultRows, Value};
 use crate::series_filter::SeriesFilter;
 use crate::usage::ReaderKind;
-use crate::value::{ResultRow, ResultRows, Value};
 
 #[async_trait]
 impl Evaluate for QueryEngine {

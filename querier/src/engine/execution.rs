@@ -22,17 +22,18 @@ use promql::stage::{BindContext, FinalStage};
 use tokio::time::Instant;
 
 use super::offload::Offload;
-use super::report::{Timings, Trace};
-use crate::cache::Cache;
+use crate::exec::PromqlExec;
 use crate::exec::answers::FragmentAnswers;
-use crate::exec::limiter::QueryLimiter;
 use crate::exec::remote::RemoteFragmentExec;
 use crate::exec::trace::{trace_plan, trace_shard};
-use crate::exec::{PromqlExec, from_datafusion};
-use crate::global::SourceView;
+use crate::federation::global::SourceView;
 use crate::metrics::QuerierMetrics;
+use crate::query::failure::from_datafusion;
+use crate::query::limiter::QueryLimiter;
+use crate::query::report::{Timings, Trace};
+use crate::query::value::{ResultRows, Value};
 use crate::series_filter::SeriesFilter;
-use crate::value::{ResultRows, Value};
+use crate::storage::cache::Cache;
 
 /// Series beyond which looking at their labels takes longer than waking another thread.
 pub(super) const LIGHT_SERIES_MAX: usize = 2_000;

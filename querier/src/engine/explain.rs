@@ -12,7 +12,7 @@ use promql::series_set::SeriesSet;
 use promql::stage::FinalStage;
 
 use super::execution::{Binding, Execution};
-use crate::exec::recorder::QueryRecorder;
+use crate::query::recorder::QueryRecorder;
 
 /// How a query would be answered.
 #[derive(Debug)]

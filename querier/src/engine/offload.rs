@@ -13,7 +13,7 @@ use model::{Failure, FailureKind};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::exec::limiter::canceled;
+use crate::query::limiter::canceled;
 
 /// By this a query that turns out to be heavy asks for a thread of its own.
 #[derive(Debug, Clone, Default)]

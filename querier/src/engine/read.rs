@@ -25,14 +25,14 @@ use tokio::time::Instant;
 
 use super::execution::{Execution, LIGHT_SERIES_MAX};
 use super::offload::{Offload, run_offloadable};
-use super::report::Timings;
 use super::{QueryEngine, finish_by};
-use crate::cache::CacheUse;
-use crate::exec::limiter::QueryLimiter;
-use crate::exec::recorder::QueryRecorder;
+use crate::federation::tenants::FederatedTenant;
+use crate::query::limiter::QueryLimiter;
+use crate::query::recorder::QueryRecorder;
+use crate::query::report::Timings;
+use crate::query::value::ResultRows;
 use crate::series_filter::SeriesFilter;
-use crate::tenant_federation::FederatedTenant;
-use crate::value::ResultRows;
+use crate::storage::cache::CacheUse;
 
 /// Bytes of samples that a page should have.
 const PAGE_BYTES: usize = 16 << 20;
@@ -133,7 +133,7 @@ impl QueryEngine {
         outcome.await.inspect_err(count)
     }
 
-    /// As [`crate::cache::Cache::enter_archive_from`], for requests that do not run fragments.
+    /// As [`crate::storage::cache::Cache::enter_archive_from`], for requests that do not run fragments.
     pub(crate) async fn enter_archive_from(
         &self,
         start_ms: TimestampMs,
@@ -142,7 +142,7 @@ impl QueryEngine {
         self.shared.cache.enter_archive_from(start_ms, limiter).await
     }
 
-    /// As [`crate::archive::ArchiveClient::watch_restore`].
+    /// As [`crate::storage::archive::ArchiveClient::watch_restore`].
     pub(crate) fn watch_restore(
         &self,
         start_ms: TimestampMs,

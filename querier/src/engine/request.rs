@@ -8,8 +8,8 @@ use cluster::client::reads::Omissions;
 use model::{Tenants, TimestampMs};
 use promql::grid::Grid;
 
-use super::report::StatisticsWanted;
-use crate::global::SourceOptions;
+use crate::federation::global::SourceOptions;
+use crate::query::report::StatisticsWanted;
 use crate::series_filter::SeriesFilter;
 
 /// All that decides the answer to a range query, as panels ask it.

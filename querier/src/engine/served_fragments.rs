@@ -16,13 +16,13 @@ use tokio::time::Instant;
 use super::QueryEngine;
 use super::execution::{Execution, LIGHT_LOOKS_MAX, LIGHT_SERIES_MAX};
 use super::offload::{Offload, run_offloadable};
-use super::report::Timings;
-use crate::cache::CacheUse;
-use crate::exec::limiter::QueryLimiter;
-use crate::exec::query_pool::QueryMemory;
-use crate::exec::recorder::QueryRecorder;
-use crate::global::{SourceOptions, SourceScope, SourceView};
+use crate::federation::global::{SourceOptions, SourceScope, SourceView};
+use crate::query::limiter::QueryLimiter;
+use crate::query::pool::QueryMemory;
+use crate::query::recorder::QueryRecorder;
+use crate::query::report::Timings;
 use crate::series_filter::SeriesFilter;
+use crate::storage::cache::CacheUse;
 
 impl QueryEngine {
     /// The id of this cluster; empty if it is not known yet.

@@ -14,9 +14,9 @@ use promql::op::RemainingLimits;
 use tokio::time::Instant;
 
 use super::{QueryEngine, finish_by};
-use crate::archive::serve_shard;
-use crate::exec::limiter::QueryLimiter;
 use crate::metrics::ShardOutcome;
+use crate::query::limiter::QueryLimiter;
+use crate::storage::archive::serve_shard;
 
 /// Shards that may wait for a core: those of two large queries. Their callers compute further ones themselves.
 pub(super) const SHARDS_QUEUED_MAX: usize = 32;

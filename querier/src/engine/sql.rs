@@ -16,10 +16,10 @@ use tokio::time::Instant;
 
 use super::{QueryEngine, finish_by};
 use crate::activity::Origin;
-use crate::cache::CacheUse;
-use crate::exec::limiter::{QueryLimiter, canceled};
 use crate::http::QueryApi;
+use crate::query::limiter::{QueryLimiter, canceled};
 use crate::sql_source::QuerierSource;
+use crate::storage::cache::CacheUse;
 
 /// An SQL query as a client sent it.
 #[derive(Debug)]

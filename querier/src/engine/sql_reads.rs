@@ -11,13 +11,13 @@ use promql::fragment::Fragment;
 use tokio::time::Instant;
 
 use super::offload::run_offloadable;
-use super::report::Timings;
 use super::{QueryEngine, QueryRequest};
-use crate::archive::ArchiveClient;
-use crate::exec::limiter::QueryLimiter;
 use crate::exec::remote::OpenFragment;
+use crate::query::limiter::QueryLimiter;
+use crate::query::report::Timings;
+use crate::query::value::Value;
+use crate::storage::archive::ArchiveClient;
 use crate::usage::ReaderKind;
-use crate::value::Value;
 
 /// The result of `promql()`.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use model::time::format_duration;
 use model::{Failure, FailureKind, TenantId};
 use parking_lot::Mutex;
 
-use crate::exec::limiter::PerQueryLimits;
+use crate::query::limiter::PerQueryLimits;
 
 /// Queries at a time, by tenant. Who has none, or may have any number, is not here.
 type Counts = Arc<Mutex<HashMap<TenantId, usize>>>;

@@ -21,7 +21,7 @@ use self::readers::{Coverage, Readers};
 use self::tally::Tallies;
 use super::QueryEngine;
 use super::offload::{Offload, run_offloadable};
-use crate::exec::limiter::QueryLimiter;
+use crate::query::limiter::QueryLimiter;
 
 const DAY_MS: i64 = 86_400_000;
 

@@ -12,14 +12,14 @@ use promql::meter::Meter;
 use promql::op::OpError;
 use promql::roster::SharedRoster;
 
-use super::limiter::QueryLimiter;
 use super::remote::OpenFragment;
-use crate::cache::Cache;
-use crate::external_labels::ExternalLabels;
-use crate::global::SourceView;
-use crate::global::origins::GlobalFragment;
+use crate::federation::external_labels::ExternalLabels;
+use crate::federation::global::SourceView;
+use crate::federation::global::origins::GlobalFragment;
+use crate::federation::tenants::FederatedTenant;
 use crate::metrics::QuerierMetrics;
-use crate::tenant_federation::FederatedTenant;
+use crate::query::limiter::QueryLimiter;
+use crate::storage::cache::Cache;
 
 /// A running fragment of which all rosters have arrived.
 pub(crate) struct FragmentAnswers {

@@ -14,8 +14,8 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool};
 use datafusion::physical_plan::buffer::{MemoryBufferedStream, SizedMessage};
 use futures::stream::{self, SelectAll, StreamExt, select_all};
 
-use super::failure::from_datafusion;
-use super::query_pool::pool_exhausted;
+use crate::query::failure::from_datafusion;
+use crate::query::pool::pool_exhausted;
 
 /// Up to this size, decoding an answer is cheaper than starting a task for each node.
 const INLINE_BYTES_MAX: usize = 1 << 20;

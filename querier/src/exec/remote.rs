@@ -35,11 +35,11 @@ use promql::roster::SharedRoster;
 use promql::tile::TileBuilder;
 
 use super::answers::FragmentAnswers;
-use super::failure::to_datafusion;
-use super::limiter::QueryLimiter;
-use crate::archive::SAMPLES_ARCHIVED;
-use crate::cache::Cache;
 use crate::metrics::QuerierMetrics;
+use crate::query::failure::to_datafusion;
+use crate::query::limiter::QueryLimiter;
+use crate::storage::archive::SAMPLES_ARCHIVED;
+use crate::storage::cache::Cache;
 
 /// The metric for the samples that a source has read.
 pub(crate) const SAMPLES_READ: &str = "samples_read";

@@ -15,14 +15,14 @@ use promql::stage::{BindContext, FinalStage};
 use tokio::time::Instant;
 
 use super::answers::FragmentAnswers;
-use super::limiter::{PerQueryLimits, QueryLimiter};
-use super::query_pool::QueryPool;
 use super::remote::RemoteFragmentExec;
 use super::*;
-use crate::archive::ArchiveClient;
-use crate::cache::Cache;
-use crate::engine::admission::Admission;
 use crate::metrics::QuerierMetrics;
+use crate::query::admission::Admission;
+use crate::query::limiter::{PerQueryLimits, QueryLimiter};
+use crate::query::pool::QueryPool;
+use crate::storage::archive::ArchiveClient;
+use crate::storage::cache::Cache;
 use crate::testing::MemoryIngesters;
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use promql::stage::Operator;
 
 use super::PromqlExec;
 use super::remote::{SAMPLES_READ, SOURCE, STORE_READS};
-use crate::engine::report::Trace;
+use crate::query::report::Trace;
 
 /// The operators of `plan`, the last one on top, with what they have reported. An operator has the
 /// time that it took itself, a fragment the sum over its sources, which work at the same time.

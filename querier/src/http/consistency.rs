@@ -19,7 +19,7 @@ use sources::varve::CALLER_HEADER;
 use super::form::Form;
 use super::{QueryApi, bad_data, bad_parameter, resolution};
 use crate::engine::QueryRequest;
-use crate::global::{SourceOptions, SourceScope};
+use crate::federation::global::{SourceOptions, SourceScope};
 use crate::series_filter::SeriesFilter;
 
 /// Stands for the parameter `read_consistency` where only headers can be set, such as in Grafana's data sources.

@@ -19,8 +19,8 @@ use super::query::time_or;
 use super::{QueryApi, bad_data, respond};
 use crate::encode::number::{put_float, put_timestamp};
 use crate::encode::{put_comma, put_labels};
-use crate::global::lists::exemplars_bytes;
-use crate::tenant_federation::SeriesQuery;
+use crate::federation::global::lists::exemplars_bytes;
+use crate::federation::tenants::SeriesQuery;
 use crate::usage::{ReaderKind, UsageReader};
 
 pub(super) async fn query(State(api): State<Arc<QueryApi>>, request: Request) -> Response {

@@ -19,9 +19,9 @@ use super::{QueryApi, bad_data, typed};
 use crate::encode::exposition::{ExposedSeries, ExposedValue, Syntax};
 use crate::engine::read::StoredSelection;
 use crate::names::Escaping;
+use crate::query::value::{ResultRow, ResultRows};
 use crate::series_filter::SeriesFilter;
 use crate::usage::ReaderKind;
-use crate::value::{ResultRow, ResultRows};
 
 pub(super) async fn federate(State(api): State<Arc<QueryApi>>, request: Request) -> Response {
     answer(&api, request).await.unwrap_or_else(|failure| text(&failure))

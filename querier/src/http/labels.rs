@@ -24,10 +24,10 @@ use super::list_reads::ListReads;
 use super::query::time_or;
 use super::{QueryApi, bad_data, bad_parameter, respond};
 use crate::encode::{put_series, put_texts};
-use crate::exec::limiter::QueryLimiter;
-use crate::global::lists::text_bytes;
+use crate::federation::global::lists::text_bytes;
+use crate::federation::tenants::SeriesQuery;
 use crate::names::unescape;
-use crate::tenant_federation::SeriesQuery;
+use crate::query::limiter::QueryLimiter;
 use crate::usage::{ReaderKind, UsageReader};
 
 /// The series that a request is about, and how many entries it wants of them.

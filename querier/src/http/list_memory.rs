@@ -6,7 +6,7 @@ use model::{Failure, FailureKind, Labels};
 use promql::op::OperatorRuntime;
 
 use super::QueryApi;
-use crate::exec::limiter::QueryLimiter;
+use crate::query::limiter::QueryLimiter;
 
 /// Room for what surrounds a list in a response, and for the usual warnings.
 const ENVELOPE_BYTES: usize = 256;

@@ -9,10 +9,10 @@ use promql::account::Account;
 use super::QueryApi;
 use super::consistency::ReadSettings;
 use crate::encode::put_list_body;
-use crate::exec::limiter::QueryLimiter;
-use crate::global::SourceView;
-use crate::global::lists::GlobalIndex;
-use crate::tenant_federation::FederatedIndex;
+use crate::federation::global::SourceView;
+use crate::federation::global::lists::GlobalIndex;
+use crate::federation::tenants::FederatedIndex;
+use crate::query::limiter::QueryLimiter;
 
 /// The reads of one admitted request.
 pub(super) struct ListReads<'a> {

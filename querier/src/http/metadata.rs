@@ -19,8 +19,8 @@ use super::list_reads::ListReads;
 use super::{QueryApi, bad_data, respond};
 use crate::encode::put_comma;
 use crate::encode::text::put_string;
-use crate::global::lists::{record_bytes, text_bytes};
-use crate::tenant_federation::SeriesQuery;
+use crate::federation::global::lists::{record_bytes, text_bytes};
+use crate::federation::tenants::SeriesQuery;
 
 /// What the name of a series can have after that of its family.
 const SUFFIXES: [&str; 7] = ["", "_total", "_count", "_bucket", "_sum", "_gcount", "_info"];

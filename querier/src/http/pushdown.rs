@@ -25,8 +25,8 @@ use sources::varve::CALLER_HEADER;
 
 use super::{QueryApi, typed};
 use crate::activity::Origin;
-use crate::exec::query_pool::QueryMemory;
-use crate::global::lists::GlobalIndex;
+use crate::federation::global::lists::GlobalIndex;
+use crate::query::pool::QueryMemory;
 use crate::usage::ReaderKind;
 
 /// The most memory that decoding takes for each byte of a request: an empty message in a list has only two.

@@ -20,8 +20,8 @@ use super::{QueryApi, bad_data, bad_parameter, typed};
 use crate::activity::Origin;
 use crate::encode::AnswerFormat;
 use crate::engine::QueryRequest;
-use crate::engine::report::StatisticsWanted;
-use crate::global::{SourceOptions, SourceScope};
+use crate::federation::global::{SourceOptions, SourceScope};
+use crate::query::report::StatisticsWanted;
 use crate::series_filter::SeriesFilter;
 use crate::usage::{ReaderKind, UsageReader};
 

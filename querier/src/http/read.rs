@@ -31,9 +31,9 @@ use super::time::clamp_time;
 use super::{QueryApi, typed};
 use crate::encode::samples::{put_element, put_frames, put_series};
 use crate::engine::read::{Pages, StoredSelection};
+use crate::query::value::{ResultRow, ResultRows};
 use crate::series_filter::SeriesFilter;
 use crate::usage::ReaderKind;
-use crate::value::{ResultRow, ResultRows};
 use external::ExternalLabels;
 use joined::MergedSamples;
 

@@ -22,7 +22,7 @@ use super::query::timeout;
 use super::{QueryApi, bad_parameter, typed};
 use crate::activity::Origin;
 use crate::engine::sql::{SqlRequest, SqlRun, start};
-use crate::exec::limiter::canceled;
+use crate::query::limiter::canceled;
 
 /// The number and length of the warnings, and of the infos, in headers. Proxies often allow 4 KiB for all headers.
 const HEADER_VALUES_MAX: usize = 3;

@@ -11,7 +11,7 @@ use chassis::{Routes, status, tenant};
 use model::{Day, Failure, TenantId, Tier};
 use serde::Serialize;
 
-use crate::archive::Archive;
+use crate::storage::archive::Archive;
 
 /// How long a tier keeps the samples of a tenant.
 type TierRetention = dyn Fn(&TenantId, Tier) -> Duration + Send + Sync;

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use super::form::Form;
 use super::{QueryApi, bad_data, bad_parameter, respond};
 use crate::engine::usage_report::UsageRequest;
-use crate::exec::limiter::QueryLimiter;
+use crate::query::limiter::QueryLimiter;
 
 /// Enough for about 80,000 selectors.
 const BODY_BYTES_MAX: usize = 16 << 20;

@@ -10,7 +10,7 @@ use promql::source::{HistogramSamples, SeriesSamples};
 use promql::tile::{SamplesBuilder, TILE_ROWS_MAX};
 use sql::source::{LabeledTile, TileSource};
 
-use crate::value::{ResultRow, ResultRows, Value};
+use crate::query::value::{ResultRow, ResultRows, Value};
 
 #[derive(Debug)]
 pub(super) struct SeriesList(pub(super) Vec<Labels>);

@@ -7,8 +7,8 @@ use model::{Day, Failure, Matcher, Tier, TimeRange, TimestampMs};
 use sql::source::ALL_TIME;
 
 use super::Reads;
-use crate::archive::ArchiveClient;
-use crate::tenant_federation::FederatedTenant;
+use crate::federation::tenants::FederatedTenant;
+use crate::storage::archive::ArchiveClient;
 
 /// Archived days that are read together. A tile holds all of them for at least one series.
 const PIECE_DAYS: usize = 4;

@@ -17,8 +17,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::Reads;
 use super::raw_days::RawDays;
 use crate::engine::read::StoredSelection;
-use crate::exec::limiter::canceled;
 use crate::exec::remote::unordered::UnorderedTiles;
+use crate::query::limiter::canceled;
 
 /// Tiles that wait for the query's thread. One has about a megabyte.
 const TILES_AHEAD: usize = 2;

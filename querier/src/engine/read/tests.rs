@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::*;
 use crate::Config;
-use crate::archive::ArchiveClient;
+use crate::storage::archive::ArchiveClient;
 use crate::testing::{MemoryIngesters, labels};
 
 /// Series `m{i="…"}`, which are stored in the order of their numbers.

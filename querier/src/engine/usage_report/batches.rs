@@ -13,8 +13,8 @@ use model::{Failure, Labels, Matcher, TenantId, TimeRange};
 use promql::op::OperatorRuntime;
 use promql::roster::labels_bytes;
 
-use crate::exec::limiter::{QueryLimiter, canceled};
-use crate::global::lists::text_bytes;
+use crate::federation::global::lists::text_bytes;
+use crate::query::limiter::{QueryLimiter, canceled};
 
 /// The intended size of a batch. Sorting and counting are much faster while its labels fit into the CPU's cache.
 const BATCH_SERIES: u64 = 5_000;

@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 use super::batches::SeriesScope;
 use super::{DAY_MS, UsageRequest};
 use crate::engine::QueryEngine;
-use crate::exec::limiter::QueryLimiter;
-use crate::global::{SourceOptions, SourceScope, SourceView};
+use crate::federation::global::{SourceOptions, SourceScope, SourceView};
+use crate::query::limiter::QueryLimiter;
 use crate::usage::ReaderKind;
 
 /// A shorter period misses weekly reports.

@@ -11,7 +11,7 @@ use promql::usage::{LabelUse, SelectorUse};
 use super::MetricUsage;
 use super::batches::SeriesScope;
 use super::readers::{Readers, SelectorReaders};
-use crate::exec::limiter::QueryLimiter;
+use crate::query::limiter::QueryLimiter;
 
 /// Readers that are named for a metric.
 const READERS_MAX: usize = 20;

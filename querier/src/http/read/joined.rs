@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::{Histogram, TimestampMs};
 
-use crate::value::ResultRow;
+use crate::query::value::ResultRow;
 
 /// The samples of several series, each time once.
 #[derive(Debug, Default)]

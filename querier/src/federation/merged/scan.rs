@@ -1,0 +1,277 @@
+//! The merged series of all inputs, as the kernels read them. Only one series is decoded at a time.
+
+use std::mem::swap;
+use std::sync::Arc;
+
+use ::archive::raw::sort_key;
+use arrow_array::RecordBatch;
+use model::{Failure, Labels, TimeRange, TimestampMs};
+use promql::fragment::Fragment;
+use promql::grid::Grid;
+use promql::meter::Meter;
+use promql::op::{OpError, OperatorRuntime};
+use promql::roster::{Roster, SharedRoster, labels_bytes, series_index};
+use promql::source::{SampleBlock, SampleScan, SampleSource, Selection, SeriesSamples};
+use promql::tile::{SamplesView, TileView, is_absent};
+use sources::FetchedSeries;
+
+use super::dedup::{Deduplicator, Fallback, within};
+use crate::exec::remote::cut_off;
+use crate::storage::archive::{BLOCK_SAMPLES_MAX, LocalRuntime, merge};
+
+/// A series of up to this size is charged only after it is decoded.
+const UNCHECKED_BYTES_MAX: usize = 1 << 20;
+
+/// The series of one input.
+pub(super) struct InputSeries {
+    pub(super) batches: Vec<Batch>,
+    pub(super) replica_labels: Vec<String>,
+    pub(super) until_ms: Option<TimestampMs>,
+    /// Is charged for the batches.
+    pub(super) _charged: Arc<LocalRuntime>,
+}
+
+/// Series that have arrived together.
+pub(super) struct Batch {
+    /// Of each row.
+    pub(super) labels: Vec<Labels>,
+    pub(super) samples: BatchSamples,
+}
+
+/// The rows of a [`Batch`].
+pub(super) enum BatchSamples {
+    /// The fragment reads no samples.
+    None,
+    /// From an endpoint.
+    Fetched(FetchedSeries),
+    /// A cluster's stored samples.
+    Stored(RecordBatch),
+    /// Values at steps, which are read as samples.
+    Steps(RecordBatch, Grid),
+}
+
+/// Inputs in order of preference. Their series are selected already.
+pub(super) struct MergedSamples<'a> {
+    pub(super) inputs: &'a [InputSeries],
+    pub(super) rt: &'a dyn OperatorRuntime,
+}
+
+/// What one batch has of a series.
+#[derive(Clone, Copy)]
+struct Replica<'a> {
+    /// The position of its labels without the replica labels; after sorting, in the roster.
+    series: usize,
+    input: usize,
+    batch: &'a Batch,
+    row: usize,
+}
+
+struct MergedScan<'a> {
+    source: &'a MergedSamples<'a>,
+    range: TimeRange,
+    roster: SharedRoster,
+    /// By series, then in order of preference.
+    replicas: Vec<Replica<'a>>,
+    next: usize,
+    buffers: SeriesBuffers,
+}
+
+/// Blocks of one series each, which are reused.
+#[derive(Default)]
+struct SeriesBuffers {
+    /// The replicas so far.
+    merged: SampleBlock,
+    other: SampleBlock,
+    spare: SampleBlock,
+    deduplicator: Deduplicator,
+    charged_bytes: usize,
+}
+
+impl InputSeries {
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.iter().all(|batch| batch.labels.is_empty())
+    }
+}
+
+impl Batch {
+    /// A tile of `fragment`, which has no aggregation.
+    pub(super) fn of_tile(
+        fragment: &Fragment,
+        roster: &Roster,
+        tile: &RecordBatch,
+    ) -> Result<Self, Failure> {
+        let grid = fragment.grid;
+        let (series, samples) = match fragment.window.sends_samples() {
+            true => (SamplesView::new(tile)?.series(), BatchSamples::Stored(tile.clone())),
+            false => {
+                (TileView::new(tile, grid.steps)?.series(), BatchSamples::Steps(tile.clone(), grid))
+            }
+        };
+        let labels = series.iter().map(|series| roster.series.get(*series as usize).cloned());
+        Ok(Self { labels: labels.collect::<Option<_>>().ok_or_else(cut_off)?, samples })
+    }
+}
+
+impl<'a> Replica<'a> {
+    /// With the replica labels.
+    fn labels(&self) -> &'a Labels {
+        &self.batch.labels[self.row]
+    }
+
+    /// Makes it the only series of `block`.
+    fn read(&self, block: &mut SampleBlock, rt: &dyn OperatorRuntime) -> Result<(), OpError> {
+        let row = self.row;
+        block.clear();
+        match &self.batch.samples {
+            BatchSamples::None => {}
+            BatchSamples::Fetched(fetched) => {
+                // Chunks can expand to many times their size, so check first that there is room.
+                let bytes = fetched.decoded_bytes(row);
+                if bytes > UNCHECKED_BYTES_MAX {
+                    rt.reserve(bytes)?;
+                    rt.release(bytes);
+                }
+                fetched.decode(row, block);
+            }
+            BatchSamples::Stored(tile) => {
+                let view = SamplesView::new(tile)?;
+                let (timestamps_ms, values) = view.samples(row);
+                block.timestamps_ms.extend_from_slice(timestamps_ms);
+                block.values.extend_from_slice(values);
+                block.starts_ms.extend_from_slice(view.starts(row));
+                block.histograms.starts_ms.extend_from_slice(view.histogram_starts(row));
+                for (t, value) in view.histograms(row)? {
+                    block.histograms.timestamps_ms.push(t);
+                    block.histograms.values.push(Arc::new(value));
+                }
+            }
+            BatchSamples::Steps(tile, grid) => {
+                let (view, mut histograms) = (TileView::new(tile, grid.steps)?, vec![]);
+                let cells = view.row(row).iter().enumerate();
+                for (step, value) in cells.filter(|(_, value)| !is_absent(**value)) {
+                    block.timestamps_ms.push(grid.at(step));
+                    block.values.push(*value);
+                }
+                view.histograms(row, &mut histograms)?;
+                for histogram in histograms {
+                    block.histograms.timestamps_ms.push(grid.at(histogram.step as usize));
+                    block.histograms.values.push(histogram.value);
+                }
+            }
+        }
+        block.close_series(0);
+        Ok(())
+    }
+}
+
+impl SampleSource for MergedSamples<'_> {
+    fn select(&self, selection: &Selection<'_>) -> Result<Box<dyn SampleScan + '_>, OpError> {
+        let (mut shown, mut replicas, mut meter) = (vec![], vec![], Meter::new(self.rt));
+        for (input, InputSeries { batches, replica_labels, .. }) in self.inputs.iter().enumerate() {
+            for batch in batches {
+                for (row, labels) in batch.labels.iter().enumerate() {
+                    meter.series(labels_bytes(labels) + size_of::<Replica<'_>>())?;
+                    replicas.push(Replica { series: shown.len(), input, batch, row });
+                    shown.push(without_replica_labels(labels, replica_labels));
+                }
+            }
+        }
+        // In the archive's order, which the join with newer steps expects. Replicas of an input are preferred by name.
+        let keys: Vec<_> = shown.iter().map(sort_key).collect();
+        meter.charge(size_of_val(keys.as_slice()))?;
+        meter.sort_by(&mut replicas, |a, b| {
+            let order = keys[a.series].cmp(&keys[b.series]);
+            order.then(a.input.cmp(&b.input)).then_with(|| a.labels().cmp(b.labels()))
+        })?;
+        meter.refund(size_of_val(keys.as_slice()));
+        drop(keys);
+        meter.finish()?;
+        let mut series: Vec<Labels> = vec![];
+        for replica in &mut replicas {
+            if series.last() != Some(&shown[replica.series]) {
+                series.push(shown[replica.series].clone());
+            }
+            replica.series = series.len() - 1;
+        }
+        let (roster, range, buffers) =
+            (Roster::shared(series), selection.range, SeriesBuffers::default());
+        Ok(Box::new(MergedScan { source: self, range, roster, replicas, next: 0, buffers }))
+    }
+}
+
+impl SampleScan for MergedScan<'_> {
+    fn roster(&self) -> SharedRoster {
+        SharedRoster::clone(&self.roster)
+    }
+
+    fn next(&mut self, samples_hint: usize, block: &mut SampleBlock) -> Result<bool, OpError> {
+        block.clear();
+        for replicas in self.replicas[self.next..].chunk_by(|a, b| a.series == b.series) {
+            let samples = self.buffers.merge(replicas, self.source)?;
+            merge::append_run(within(samples, self.range), false, block);
+            block.close_series(series_index(replicas[0].series));
+            self.next += replicas.len();
+            if block.len() + block.series.len() >= samples_hint.min(BLOCK_SAMPLES_MAX) {
+                break;
+            }
+        }
+        Ok(!block.series.is_empty())
+    }
+}
+
+impl SeriesBuffers {
+    /// The samples of one series.
+    fn merge(
+        &mut self,
+        replicas: &[Replica<'_>],
+        source: &MergedSamples<'_>,
+    ) -> Result<SeriesSamples<'_>, OpError> {
+        let until_ms = |replica: &Replica<'_>| source.inputs[replica.input].until_ms;
+        let first = &replicas[0];
+        first.read(&mut self.merged, source.rt)?;
+        self.charge(source.rt)?;
+        let mut usable =
+            TimeRange::new(TimestampMs::MIN, until_ms(first).unwrap_or(TimestampMs::MAX));
+        for (previous, replica) in replicas.iter().zip(&replicas[1..]) {
+            replica.read(&mut self.other, source.rt)?;
+            let preferred = within(self.merged.series_samples(0), usable);
+            let samples = self.other.series_samples(0);
+            let is_history = until_ms(replica).is_some() && replica.input != previous.input;
+            // Single samples do not show whether two scrapers ran at the same time.
+            let is_same_replica =
+                replica.labels() == first.labels() && self.merged.len().min(self.other.len()) > 1;
+            self.spare.clear();
+            if matches!(replica.batch.samples, BatchSamples::Steps(..)) {
+                merge::append(&[preferred, samples], &mut self.spare);
+            } else {
+                let until_ms = until_ms(replica).unwrap_or(TimestampMs::MAX);
+                let other =
+                    Fallback { samples, until_ms, may_be_cut: is_history || is_same_replica };
+                self.deduplicator.append(preferred, other, &mut self.spare);
+            }
+            self.spare.close_series(0);
+            swap(&mut self.merged, &mut self.spare);
+            usable = TimeRange::ALL;
+            self.charge(source.rt)?;
+            source.rt.check()?;
+        }
+        Ok(within(self.merged.series_samples(0), usable))
+    }
+
+    /// Charges the query for the largest series so far.
+    fn charge(&mut self, rt: &dyn OperatorRuntime) -> Result<(), OpError> {
+        let bytes = self.merged.bytes() + self.other.bytes() + self.spare.bytes();
+        if bytes > self.charged_bytes {
+            rt.reserve(bytes - self.charged_bytes)?;
+            self.charged_bytes = bytes;
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn without_replica_labels(labels: &Labels, replica_labels: &[String]) -> Labels {
+    if replica_labels.is_empty() {
+        return labels.clone();
+    }
+    labels.retain_raw(|name| replica_labels.iter().all(|label| label.as_bytes() != name))
+}

@@ -1,0 +1,195 @@
+//! Answers over both sides for a caller that keeps them, and asks again when little has changed.
+//!
+//! ```text
+//!  steps of the caller ─┬─► partitions   from when on have samples come since? ─┐
+//!                       └─► archive      which days have other samples by now? ─┴─► so many steps stand
+//!  all others ────────────► as for everybody: partitions compute what they have every sample for
+//! ```
+//!
+//! **A step stands while every sample that it looks at does.** Partitions tell of each sample that has come, also of
+//! latecomers for days that have left. A day that leaves is no change, since the archive has the same samples: of two
+//! values for one timestamp the first one stays on both sides. What partitions cannot know is told by the version of a
+//! day: that it was merged again, or is in no tier any more. A day that has joined the archive since is no change, either.
+//!
+//! Both are asked before anything is computed. What comes in between may be in the answer already, and then counts as a
+//! change all the same.
+//!
+//! Steps that the partitions have computed are computed anew when their samples have left. The values would be the same,
+//! but this process adds them up in another order.
+
+use std::sync::Arc;
+
+use ::archive::select::ArchiveVersion;
+use cluster::FragmentMessage;
+use cluster::client::reads::{Omissions, ReadOptions};
+use cluster::client::{
+    CachedSteps, FragmentStream, IngesterReader, PartitionState, PartitionVersion, ResumePoint,
+    SourceId,
+};
+use futures::future::try_join;
+use futures::stream::StreamExt;
+use model::{Failure, TimeRange, TimestampMs};
+use promql::annotation::Annotation;
+use promql::fragment::Fragment;
+
+use super::super::partition_answers::PartitionAnswers;
+use super::super::tiers;
+use super::{ArchiveClient, or_empty};
+
+/// Takes the place of the archive's version where sources have one number each: its own is in [`ArchiveBasis`].
+const ARCHIVE_VERSION: PartitionVersion = PartitionVersion { incarnation: 0, applied: 0 };
+
+/// An answer that can be continued later.
+pub(crate) struct ResumableAnswer {
+    /// As [`IngesterReader::run_since`] sends them.
+    pub(crate) messages: FragmentStream,
+    /// What it rests on beside the versions of partitions; `None` if these have computed it alone. With it, series still
+    /// have their names, see [`crate::storage::archive::without_names`].
+    pub(crate) basis: Option<ArchiveBasis>,
+}
+
+/// What an answer over both sides rests on, beside the versions of partitions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ArchiveBasis {
+    /// The times of which the partitions had every sample.
+    complete: TimeRange,
+    /// What the archive had of the others.
+    archive: ArchiveVersion,
+}
+
+/// What the partitions say to a caller that has some steps.
+struct PartitionStates {
+    /// What they have now, beginning with [`ARCHIVE_VERSION`].
+    versions: Vec<(SourceId, PartitionVersion)>,
+    /// How many of the caller's first steps look at no sample that has changed.
+    standing: usize,
+}
+
+impl ArchiveClient {
+    /// The same client, which records unavailable partitions in `omissions` instead of failing.
+    pub(crate) fn omitting(&self, omissions: &Arc<Omissions>) -> Self {
+        let options =
+            ReadOptions { omissions: Some(Arc::clone(omissions)), ..ReadOptions::default() };
+        self.with_options(options).unwrap_or_else(|| self.clone())
+    }
+
+    /// As [`IngesterReader::run_since`], also of what the archive has a part in. `earlier` came with the answer
+    /// that the caller has.
+    ///
+    /// # Errors
+    /// As [`IngesterReader::run`].
+    pub(crate) async fn resume(
+        &self,
+        fragment: Fragment,
+        known: Vec<CachedSteps>,
+        earlier: Option<&ArchiveBasis>,
+    ) -> Result<ResumableAnswer, Failure> {
+        if self.ingesters.is_none() {
+            // Not cached, because no partition reports that days have joined the archive.
+            return Ok(ResumableAnswer { messages: self.run(fragment).await?, basis: None });
+        }
+        if self.needs_archive(&fragment) {
+            // Boxed, so that other fragments do not take the memory of all that this may need.
+            return Box::pin(self.resume_over_both(fragment, known, earlier)).await;
+        }
+        // Partitions continue only what they have computed alone.
+        let known = if earlier.is_none() { known } else { vec![] };
+        let messages = self.run_on_partitions(fragment, Some(known)).await?;
+        Ok(ResumableAnswer { messages, basis: None })
+    }
+
+    async fn resume_over_both(
+        &self,
+        fragment: Fragment,
+        known: Vec<CachedSteps>,
+        earlier: Option<&ArchiveBasis>,
+    ) -> Result<ResumableAnswer, Failure> {
+        let states = self.standing(&fragment, known);
+        let (partitions, archive) =
+            try_join(states, self.snapshot(&fragment.tenant, fragment.needs())).await?;
+        let complete = self.complete();
+        // At least one step needs the archive, or this would not have been called.
+        let older = fragment.at_steps(0..fragment.steps_within(complete).start.max(1));
+        let annotations = tiers::annotations(self, &archive, &older).await?;
+        let archive = archive.version(&fragment.tenant, older.needs()).await?;
+        let basis = ArchiveBasis { complete, archive };
+        let standing = earlier.map_or(0, |earlier| basis.standing_steps(&fragment, earlier));
+        let standing = standing.min(partitions.standing);
+        let messages = if standing == fragment.grid.steps {
+            let sources = partitions.versions.iter().map(|(source, _)| *source);
+            PartitionAnswers::empty(sources).without_series()
+        } else {
+            let rest = self.run_over_both(&fragment.after(standing), complete).await?;
+            annotated(rest, annotations)
+        };
+        let messages = partitions.with_resume_points(messages, standing);
+        Ok(ResumableAnswer { messages, basis: Some(basis) })
+    }
+
+    async fn standing(
+        &self,
+        fragment: &Fragment,
+        known: Vec<CachedSteps>,
+    ) -> Result<PartitionStates, Failure> {
+        let states = self.ingesters.as_ref().map(|it| it.partition_states(fragment, Some(known)));
+        let (mut versions, mut standing) = (vec![(SourceId::Archive, ARCHIVE_VERSION)], usize::MAX);
+        for PartitionState { source, complete, resume_point } in or_empty(states).await? {
+            self.completeness.observe(complete.start_ms, TimestampMs::MAX);
+            standing = standing.min(resume_point.as_ref().map_or(0, |it| it.skipped));
+            versions.extend(resume_point.map(|it| (source, it.version)));
+        }
+        Ok(PartitionStates { versions, standing })
+    }
+}
+
+/// Has the archive's part of `messages` say what is said of all steps, also of those that the caller has.
+pub(super) fn annotated(messages: FragmentStream, of_all: Vec<Annotation>) -> FragmentStream {
+    if of_all.is_empty() {
+        return messages;
+    }
+    let messages = messages.map(move |mut message| {
+        if let Ok(FragmentMessage::End { source: SourceId::Archive, annotations, .. }) =
+            &mut message
+        {
+            annotations.retain(|annotation| !of_all.contains(annotation));
+            annotations.extend_from_slice(&of_all);
+        }
+        message
+    });
+    messages.boxed()
+}
+
+impl ArchiveBasis {
+    /// How many of the first steps of `fragment` are what they were by `earlier`, as far as the partitions do not know it.
+    fn standing_steps(&self, fragment: &Fragment, earlier: &Self) -> usize {
+        let unchanged = fragment.steps_before(self.archive.unchanged_before(&earlier.archive));
+        if self.complete == earlier.complete {
+            return unchanged;
+        }
+        unchanged.min(fragment.steps_within(earlier.complete).start)
+    }
+
+    /// About how much memory it takes, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        size_of::<Self>() + self.archive.bytes()
+    }
+}
+
+impl PartitionStates {
+    /// Has the rosters of `messages` say what their answers rest on, which lack the first `skipped` steps.
+    fn with_resume_points(self, messages: FragmentStream, skipped: usize) -> FragmentStream {
+        let messages = messages.map(move |message| match message {
+            Ok(FragmentMessage::Roster { source, roster, complete, .. }) => {
+                let version = self.versions.iter().find(|(of, _)| *of == source);
+                let resume_point = version.map(|(_, version)| ResumePoint {
+                    version: *version,
+                    skipped,
+                    refs: vec![],
+                });
+                Ok(FragmentMessage::Roster { source, roster, complete, resume_point })
+            }
+            other => other,
+        });
+        messages.boxed()
+    }
+}

@@ -1,0 +1,139 @@
+//! The answers that were used most recently, as many as fit into a number of bytes.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::key::{CacheKey, KeyedFragment};
+use super::source_answer::SourceAnswer;
+use crate::metrics::QuerierMetrics;
+use crate::storage::archive::ArchiveBasis;
+
+/// A cached answer to one fragment, at consecutive steps.
+#[derive(Debug)]
+pub(super) struct CachedExtent {
+    pub(super) keyed: KeyedFragment,
+    /// One of each source, with all steps.
+    pub(super) answers: Vec<SourceAnswer>,
+    /// What they rest on beside their versions, if the archive has a part in them.
+    pub(super) basis: Option<ArchiveBasis>,
+}
+
+/// The newest extent of each key.
+#[derive(Debug)]
+pub(super) struct LruCache {
+    entries: Mutex<Entries>,
+    bytes_max: usize,
+    metrics: Arc<QuerierMetrics>,
+}
+
+#[derive(Debug, Default)]
+struct Entries {
+    by_key: HashMap<CacheKey, Entry>,
+    /// Keys by when they were used, oldest first.
+    by_use: BTreeMap<u64, CacheKey>,
+    uses: u64,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Entry {
+    extent: Arc<CachedExtent>,
+    bytes: usize,
+    used: u64,
+}
+
+impl LruCache {
+    /// An empty cache of at most `bytes_max`.
+    pub(super) fn new(bytes_max: usize, metrics: Arc<QuerierMetrics>) -> Self {
+        Self { entries: Mutex::default(), bytes_max, metrics }
+    }
+
+    /// The most bytes of one extent, so that no panel evicts all others.
+    pub(super) const fn extent_bytes_max(&self) -> usize {
+        self.bytes_max / 8
+    }
+
+    /// The extent of `key`, which becomes the most recently used.
+    pub(super) fn get(&self, key: &CacheKey) -> Option<Arc<CachedExtent>> {
+        let entries = &mut *self.entries.lock();
+        let entry = entries.by_key.get_mut(key)?;
+        entries.uses += 1;
+        let key = entries.by_use.remove(&entry.used)?;
+        entry.used = entries.uses;
+        entries.by_use.insert(entry.used, key);
+        Some(Arc::clone(&entry.extent))
+    }
+
+    /// Replaces the extent of the same key. The least recently used ones are evicted to make room.
+    pub(super) fn put(&self, extent: CachedExtent) {
+        let key = extent.keyed.key.clone();
+        let answers = extent.answers.iter().map(SourceAnswer::bytes).sum::<usize>();
+        let basis = extent.basis.as_ref().map_or(0, ArchiveBasis::bytes);
+        // The key counts, too: a matcher may list thousands of machines.
+        let bytes = size_of::<CachedExtent>() + key.text.len() + answers + basis;
+        let entries = &mut *self.entries.lock();
+        entries.remove(&key);
+        if bytes <= self.extent_bytes_max() {
+            entries.uses += 1;
+            entries.bytes += bytes;
+            let entry = Entry { extent: Arc::new(extent), bytes, used: entries.uses };
+            entries.by_use.insert(entries.uses, key.clone());
+            entries.by_key.insert(key, entry);
+        }
+        while entries.bytes > self.bytes_max {
+            let Some((_, oldest)) = entries.by_use.first_key_value() else { break };
+            let oldest = oldest.clone();
+            entries.remove(&oldest);
+            self.metrics.cache_evictions.inc();
+        }
+        self.metrics.cache_bytes.set(i64::try_from(entries.bytes).unwrap_or(i64::MAX));
+    }
+}
+
+impl Entries {
+    fn remove(&mut self, key: &CacheKey) {
+        if let Some(entry) = self.by_key.remove(key) {
+            self.by_use.remove(&entry.used);
+            self.bytes -= entry.bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::TenantId;
+    use promql::fragment::{Fragment, Selector, Window};
+    use promql::grid::Grid;
+
+    use super::*;
+
+    fn keyed(lookback_ms: i64) -> KeyedFragment {
+        let grid = Grid { start_ms: 0, step_ms: 10, steps: 10 };
+        let window = Window::Instant { lookback_ms };
+        KeyedFragment::new(&Fragment::new(
+            TenantId::anonymous(),
+            grid,
+            Selector::new(vec![]),
+            window,
+        ))
+    }
+
+    #[test]
+    fn the_least_recently_used_is_evicted() {
+        let metrics = Arc::new(QuerierMetrics::default());
+        // Extents without answers take what the struct and the question take; nine of them do not fit.
+        let bytes_max = 8 * (size_of::<CachedExtent>() + keyed(0).key.text.len());
+        let lru = LruCache::new(bytes_max, Arc::clone(&metrics));
+        let put = |n| lru.put(CachedExtent { keyed: keyed(n), answers: vec![], basis: None });
+        (0..8).for_each(put);
+        assert!(lru.get(&keyed(0).key).is_some());
+        put(8);
+        put(8);
+        let kept: Vec<i64> = (0..9).filter(|n| lru.get(&keyed(*n).key).is_some()).collect();
+        assert_eq!(kept, [0, 2, 3, 4, 5, 6, 7, 8]);
+        assert_eq!(metrics.cache_evictions.get(), 1);
+        assert_eq!(metrics.cache_bytes.get().unsigned_abs(), bytes_max as u64);
+    }
+}
