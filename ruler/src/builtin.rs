@@ -199,8 +199,7 @@ impl BuiltinAlerts {
             self.parts.context.tasks.ticker().next(INTERVAL).await;
             let is_isolated = self.dispatcher.is_isolated();
             if is_isolated {
-                let settings = Arc::clone(&self.parts.settings.borrow());
-                self.dispatcher.stand_in_for_operator(&settings);
+                self.dispatcher.stand_in_for_operator();
             }
             for alert in self.current() {
                 self.raise(alert, is_isolated);

@@ -32,16 +32,13 @@ mod tests;
 mod undelivered;
 
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::Context;
-use cluster::records::{Condition, Fence, RecordWrite, RecordWriteError, Records, RulerLease};
-use futures::future::select;
+use cluster::records::{Condition, Fence, RecordWrite, RecordWriteError, Records};
 use model::{Failure, FailureKind, TenantId, TimestampMs};
-use tokio::sync::oneshot;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 
 pub(crate) use self::builtin_alerts::BuiltinUpdate;
@@ -51,7 +48,6 @@ use self::renewals::Renewals;
 use self::stand_in::StandIn;
 use self::store::{AlertStore, RecordKind, Tenant};
 use self::tenant_dispatcher::TenantDispatcher;
-use crate::config::Config;
 use crate::outages::Outages;
 use crate::parts::{RulerParts, spawn};
 use crate::records::read_record;
@@ -72,7 +68,9 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(60);
 /// Notifies people of alerts.
 #[derive(Debug)]
 pub(crate) struct Dispatcher {
-    pub(crate) parts: DispatcherParts,
+    pub(crate) parts: RulerParts,
+    /// `None` for a dispatcher that gets no alerts from rules.
+    outages: Option<Arc<Outages>>,
     pub(crate) store: Arc<AlertStore>,
     /// When it began.
     pub(crate) started_ms: TimestampMs,
@@ -80,27 +78,12 @@ pub(crate) struct Dispatcher {
     stand_in: Arc<StandIn>,
 }
 
-/// What a dispatcher works with.
-#[derive(Debug, Clone)]
-pub(crate) struct DispatcherParts {
-    pub(crate) context: Context,
-    pub(crate) config: Arc<Config>,
-    /// This process among the rulers.
-    pub(crate) name: Arc<str>,
-    pub(crate) records: Arc<dyn Records>,
-    pub(crate) lease: Arc<dyn RulerLease>,
-    /// What receivers are reached by.
-    pub(crate) services: Arc<dyn Connect>,
-    /// `None` for a dispatcher that gets no alerts from rules.
-    pub(crate) outages: Option<Arc<Outages>>,
-}
-
 /// A tenant whose people this process notifies. That ends when this is dropped.
 #[derive(Debug)]
 struct OwnedTenant {
     /// `None` if this process stands in for the owner.
     term: Option<u64>,
-    _running: oneshot::Sender<()>,
+    _running: AbortOnDropHandle<()>,
 }
 
 impl Dispatcher {
@@ -114,16 +97,7 @@ impl Dispatcher {
             local_zone: parts.settings.borrow().local_zone.clone(),
             metrics: sender_metrics,
         };
-        let own = DispatcherParts {
-            context: parts.context.clone(),
-            config: Arc::clone(&parts.config),
-            name: Arc::clone(&parts.name),
-            records: Arc::clone(&parts.records),
-            lease: Arc::clone(&parts.lease),
-            services: Arc::new(services),
-            outages: Some(Arc::clone(outages)),
-        };
-        let dispatcher = Self::follow(own);
+        let dispatcher = Self::follow(parts.clone(), Arc::new(services), Some(Arc::clone(outages)));
         let settings = Arc::clone(&parts.settings.borrow());
         if settings.alertmanager_file.is_none()
             && !settings.has_alertmanagers
@@ -143,15 +117,25 @@ impl Dispatcher {
     }
 
     /// The same with any receivers.
-    fn follow(parts: DispatcherParts) -> Arc<Self> {
+    fn follow(
+        parts: RulerParts,
+        services: Arc<dyn Connect>,
+        outages: Option<Arc<Outages>>,
+    ) -> Arc<Self> {
         let (records, clock) = (Arc::clone(&parts.records), Arc::clone(&parts.context.clock));
-        let store = Arc::new(AlertStore::new(&parts));
+        let store = Arc::new(AlertStore::new(&parts, services));
         let renewals = Arc::new(Renewals::default());
         spawn(&parts.context, "alerts", Arc::clone(&store).follow());
         let started_ms = clock.now_ms();
         spawn(&parts.context, "renewals", Arc::clone(&renewals).run(records, clock));
-        let dispatcher =
-            Arc::new(Self { parts, store, started_ms, renewals, stand_in: Arc::default() });
+        let dispatcher = Arc::new(Self {
+            parts,
+            outages,
+            store,
+            started_ms,
+            renewals,
+            stand_in: Arc::default(),
+        });
         let context = &dispatcher.parts.context;
         spawn(context, "notify", Arc::clone(&dispatcher).follow_units());
         spawn(context, "alerts-unrecorded", Arc::clone(&dispatcher).record_backlogs());
@@ -219,6 +203,7 @@ impl Dispatcher {
     fn notifier(&self, tenant: &TenantId, term: Option<u64>) -> Notifier {
         Notifier {
             parts: self.parts.clone(),
+            outages: self.outages.clone(),
             store: Arc::clone(&self.store),
             tenant: self.store.tenant(tenant),
             stand_in: Arc::clone(&self.stand_in),
@@ -229,7 +214,6 @@ impl Dispatcher {
 
     /// Sends the notifications of one tenant; without a `term`, as a stand-in.
     fn notify(self: &Arc<Self>, tenant: TenantId, term: Option<u64>) -> OwnedTenant {
-        let (running, ended) = oneshot::channel();
         let dispatcher = Arc::clone(self);
         let work = async move {
             if let Some(term) = term {
@@ -241,9 +225,7 @@ impl Dispatcher {
             }
             TenantDispatcher::new(dispatcher.notifier(&tenant, term)).run().await;
         };
-        spawn(&self.parts.context, "notify-tenant", async move {
-            select(pin!(work), ended).await;
-        });
+        let running = AbortOnDropHandle::new(spawn(&self.parts.context, "notify-tenant", work));
         OwnedTenant { term, _running: running }
     }
 

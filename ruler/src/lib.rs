@@ -1,11 +1,11 @@
 //! The ruler: evaluates recording and alerting rules, and notifies people.
 //!
 //! ```text
-//!  node_files ─► file_sync ► records: groups ─► book ─► rules: schedule ─► group ─► evaluation ─► samples
-//!  /config/v1/rules ────────►    ▲                                                    │
-//!                                └─────────────── records: alerts ◄───────────────────┤
-//!                                                      │                              ▼
-//!                                    receivers ◄── dispatch        alertmanagers: those that `alerting` names
+//!  node_files ─► file_sync ─► records: groups ─► book ─► rules ─► samples
+//!  /config/v1/rules ───────────────┘                       │
+//!                              records: alerts ◄───────────┤
+//!                                     │                    ▼
+//!                   receivers ◄── dispatch       alertmanagers: those that `alerting` names
 //! ```
 //!
 //! All that must not be forgotten is in the [records](cluster::records), which are replicated as samples are: groups, alerts,

@@ -17,8 +17,8 @@ const BUCKETS_S: [f64; 10] = [0.001, 0.0025, 0.01, 0.025, 0.1, 0.25, 1.0, 2.5, 1
 #[derive(Debug)]
 pub(crate) struct RulerMetrics {
     pub(crate) notifications: NotificationMetrics,
-    rules: Histogram,
-    groups: Histogram,
+    pub(crate) rule_duration: Histogram,
+    pub(crate) group_duration: Histogram,
     differing_files: Family<FileLabel, Gauge>,
 }
 
@@ -48,8 +48,8 @@ impl Default for RulerMetrics {
     fn default() -> Self {
         Self {
             notifications: NotificationMetrics::default(),
-            rules: Histogram::new(BUCKETS_S),
-            groups: Histogram::new(BUCKETS_S),
+            rule_duration: Histogram::new(BUCKETS_S),
+            group_duration: Histogram::new(BUCKETS_S),
             differing_files: Family::default(),
         }
     }
@@ -68,23 +68,15 @@ impl RulerMetrics {
             "evaluation_duration",
             "Time to evaluate a rule and to store its result",
             Unit::Seconds,
-            self.rules.clone(),
+            self.rule_duration.clone(),
         );
         rule.register_with_unit(
             "group_duration",
             "Time to evaluate a rule group",
             Unit::Seconds,
-            self.groups.clone(),
+            self.group_duration.clone(),
         );
         self.notifications.register(registry);
-    }
-
-    pub(crate) fn observe_rule(&self, took: Duration) {
-        self.rules.observe(took.as_secs_f64());
-    }
-
-    pub(crate) fn observe_group(&self, took: Duration) {
-        self.groups.observe(took.as_secs_f64());
     }
 
     /// Shows whether something else holds than what a file of this node says.

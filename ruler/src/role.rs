@@ -89,8 +89,7 @@ impl Ruler {
         let outages = Outages::new(parts);
         spawn(context, "outages", Arc::clone(&outages).run());
         let dispatcher = Dispatcher::start(parts, &outages);
-        let undelivered =
-            Arc::clone(&dispatcher).report_undelivered(parts.clone(), Arc::clone(&alertmanagers));
+        let undelivered = Arc::clone(&dispatcher).report_undelivered(Arc::clone(&alertmanagers));
         spawn(context, "notify-undelivered", undelivered);
         let (alerts, samples) = (&dispatcher.store, (evaluator, appender));
         let runner = RuleRunner::new(parts, &metrics, &alertmanagers, alerts, samples, outages);

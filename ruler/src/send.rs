@@ -215,7 +215,10 @@ impl Sender {
         loop {
             attempts += 1;
             let end = deadline.min(Instant::now() + timeout);
-            let failure = match self.attempt(target, notification, &kept, end).await {
+            let begun = Instant::now();
+            let outcome = self.attempt(target, notification, &kept, end).await;
+            self.metrics.attempt(target.integration.kind(), begun.elapsed(), outcome.is_ok());
+            let failure = match outcome {
                 Ok(kept) => return Ok(kept),
                 Err(failure) => failure,
             };
@@ -243,19 +246,6 @@ impl Sender {
     }
 
     async fn attempt(
-        &self,
-        target: &Target,
-        notification: &Notification,
-        kept: &BTreeMap<String, String>,
-        deadline: Instant,
-    ) -> Result<BTreeMap<String, String>, Failure> {
-        let begun = Instant::now();
-        let outcome = self.exchange(target, notification, kept, deadline).await;
-        self.metrics.attempt(target.integration.kind(), begun.elapsed(), outcome.is_ok());
-        outcome
-    }
-
-    async fn exchange(
         &self,
         target: &Target,
         notification: &Notification,

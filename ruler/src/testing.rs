@@ -11,9 +11,9 @@ use alerting::rule_file::RuleFileOptions;
 use async_trait::async_trait;
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
+use chassis::Context;
 use chassis::limits::LimitsWatch;
 use chassis::problems::ProblemKind;
-use chassis::{Context, Routes};
 use cluster::records::{MemoryRecords, Records};
 use cluster::{Append, Appended, Evaluate, Evaluated, Evaluation, TimeSeries};
 use config::ConfigFile;
@@ -333,7 +333,12 @@ impl RulerSite {
 
     /// What the ruler answers to a request.
     pub(crate) async fn ask(&self, method: &str, path: &str, body: &str) -> (u16, String) {
-        ask(self.ruler.router(), method, path, body).await
+        let request = Request::builder().method(method).uri(path);
+        let request = request.body(Body::from(body.to_owned())).unwrap();
+        let response = self.ruler.router().oneshot(request).await.unwrap();
+        let status = response.status().as_u16();
+        let body = to_bytes(response.into_body(), 1 << 24).await.unwrap();
+        (status, String::from_utf8(body.to_vec()).unwrap())
     }
 
     /// The data of an answer of Prometheus' API.
@@ -348,15 +353,6 @@ impl RulerSite {
         let found = self.records.read(prefix).await.unwrap().records;
         found.into_iter().map(|record| record.key.to_string()).collect()
     }
-}
-
-async fn ask(routes: Routes, method: &str, path: &str, body: &str) -> (u16, String) {
-    let request = Request::builder().method(method).uri(path);
-    let request = request.body(Body::from(body.to_owned())).unwrap();
-    let response = routes.oneshot(request).await.unwrap();
-    let status = response.status().as_u16();
-    let body = to_bytes(response.into_body(), 1 << 24).await.unwrap();
-    (status, String::from_utf8(body.to_vec()).unwrap())
 }
 
 /// What a node with the default flags reads from a configuration, and the mistakes in that.

@@ -1,8 +1,6 @@
 //! Tells receivers, and writes what they know.
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use alerting::notice::NotificationLogEntry;
@@ -10,15 +8,16 @@ use cluster::records::{Fence, RecordWrite, RecordWriteError};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use model::TimestampMs;
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, warn};
 
-use super::DispatcherParts;
 use super::flush::{Flush, FlushMessage};
 use super::stand_in::StandIn;
 use super::store::{AlertStore, Tenant};
 use super::tenant_alerts::GroupId;
+use crate::outages::Outages;
+use crate::parts::RulerParts;
 use crate::records::packed::pack;
 use crate::routing::delivery::Kept;
 
@@ -51,14 +50,11 @@ enum Told {
     CutOff,
 }
 
-/// A message that is on its way. Whoever drops this cuts it off.
-#[derive(Debug)]
-struct Telling(JoinHandle<Told>);
-
 /// Tells the receivers of one tenant in one term.
 #[derive(Debug, Clone)]
 pub(super) struct Notifier {
-    pub(super) parts: DispatcherParts,
+    pub(super) parts: RulerParts,
+    pub(super) outages: Option<Arc<Outages>>,
     pub(super) store: Arc<AlertStore>,
     pub(super) tenant: Arc<Tenant>,
     pub(super) stand_in: Arc<StandIn>,
@@ -90,10 +86,11 @@ impl Notifier {
         let tell = |message: FlushMessage| {
             let (notifier, flush) = (self.clone(), Arc::clone(&flush));
             let telling = async move { notifier.tell(&flush, message, deadline, is_alone).await };
-            Telling(self.parts.context.tasks.spawn("notification", telling))
+            AbortOnDropHandle::new(self.parts.context.tasks.spawn("notification", telling))
         };
         let told = join_all(messages.into_iter().map(tell));
-        async move { FlushEnd { id, is_cut_off: told.await.contains(&Told::CutOff) } }.boxed()
+        let is_cut_off = told.map(|told| told.iter().any(|it| !matches!(it, Ok(Told::Done))));
+        is_cut_off.map(|is_cut_off| FlushEnd { id, is_cut_off }).boxed()
     }
 
     async fn tell(
@@ -198,21 +195,5 @@ impl Notifier {
     ) -> BoxFuture<'static, Result<u64, RecordWriteError>> {
         let write = RecordWrite { fence: self.fence.clone(), ..write };
         async move { self.parts.records.write(write).await }.boxed()
-    }
-}
-
-impl Future for Telling {
-    type Output = Told;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Told> {
-        // The process stops.
-        let told = Pin::new(&mut self.0).poll(context);
-        told.map(|told| told.unwrap_or(Told::CutOff))
-    }
-}
-
-impl Drop for Telling {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use alerting::posted_alert::Fingerprint;
 use bytes::Bytes;
 use chassis::jitter;
-use cluster::records::{Condition, RecordWrite, RecordWriteError};
+use cluster::records::RecordWriteError;
 use model::{Failure, FailureKind, TenantId, TimestampMs};
 use tokio::time::sleep;
 
@@ -18,6 +18,7 @@ use super::posted::{Change, PostedRecord};
 use super::store::RecordKind;
 use super::tenant_alerts::TenantAlerts;
 use crate::records::packed::pack;
+use crate::records::split_writes;
 
 /// From one attempt to the next.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -30,9 +31,6 @@ const SLOW_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long an alert whose request has waited in vain counts as firing afterwards: its group's flush is overdue.
 const DELAYED_FIRING_MS: i64 = 2_000;
-
-/// The most bytes that are written at once.
-const WRITE_BYTES_MAX: usize = 1 << 20;
 
 /// Alerts that are new or differ, each with the revision of its record, or 0 if it has none.
 pub(super) type Changes = BTreeMap<Fingerprint, (PostedRecord, u64)>;
@@ -146,20 +144,11 @@ impl Dispatcher {
         for (alert, (record, known)) in records {
             let key = RecordKind::Posted.key(tenant, &[&alert.to_string()]);
             let list = if record.ends_at_ms <= self.now_ms() { &mut puts } else { &mut firing };
-            list.push((key, pack(&record), Some(known)));
+            list.push((key, Some(pack(&record)), Some(known)));
         }
-        puts.extend(notices.into_iter().map(|(key, value)| (key, value, None)).chain(firing));
-        let (mut write, mut bytes, mut revision) = (RecordWrite::default(), 0, 0);
-        for (key, value, known) in puts {
-            bytes += key.len() + value.len();
-            write.conditions.extend(known.map(|revision| Condition { key: key.clone(), revision }));
-            write.puts.push((key, value));
-            if bytes > WRITE_BYTES_MAX {
-                revision = self.parts.records.write(std::mem::take(&mut write)).await?;
-                bytes = 0;
-            }
-        }
-        if !write.puts.is_empty() {
+        puts.extend(notices.into_iter().map(|(key, value)| (key, Some(value), None)).chain(firing));
+        let mut revision = 0;
+        for write in split_writes(puts) {
             revision = self.parts.records.write(write).await?;
         }
         Ok(revision)

@@ -5,7 +5,6 @@
 //! it again long before.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,16 +72,10 @@ impl Renewals {
         now_ms: TimestampMs,
     ) {
         let due_ms = known_ms - (ends_at_ms - now_ms) / 2;
-        match self.waiting.lock().entry(alert) {
-            Entry::Vacant(entry) => {
-                entry.insert(Waiting { ends_at_ms, due_ms });
-            }
-            Entry::Occupied(mut entry) => {
-                let waiting = entry.get_mut();
-                waiting.ends_at_ms = waiting.ends_at_ms.max(ends_at_ms);
-                waiting.due_ms = waiting.due_ms.min(due_ms);
-            }
-        }
+        let mut all = self.waiting.lock();
+        let waiting = all.entry(alert).or_insert(Waiting { ends_at_ms, due_ms });
+        waiting.ends_at_ms = waiting.ends_at_ms.max(ends_at_ms);
+        waiting.due_ms = waiting.due_ms.min(due_ms);
         self.has_more.notify_one();
     }
 

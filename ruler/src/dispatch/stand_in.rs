@@ -24,12 +24,12 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::debug;
 
+use super::Dispatcher;
 use super::posted::PostedRecord;
 use super::posting::Changes;
 use super::store::RecordKind;
 use super::tenant_alerts::{GroupId, TenantAlerts};
-use super::{Dispatcher, DispatcherParts};
-use crate::node_files::RulerSettings;
+use crate::parts::RulerParts;
 use crate::records::packed::pack;
 
 /// How long a ruler has no lease before it assumes that no other ruler notifies. A failover takes much less.
@@ -58,7 +58,7 @@ pub(super) struct StandIn {
 
 impl StandIn {
     /// Whether this process has had no lease for so long that it assumes that no other ruler notifies.
-    pub(super) fn is_isolated(&self, parts: &DispatcherParts) -> bool {
+    pub(super) fn is_isolated(&self, parts: &RulerParts) -> bool {
         let mut lost = self.lease_lost.lock();
         // A forgotten node gives up its lease, and the cluster reports it.
         if parts.lease.is_fresh() || parts.context.problems.has(ProblemKind::NodeForgotten) {
@@ -87,7 +87,8 @@ impl Dispatcher {
 
     /// Stands in for the operator's tenant, which has the built-in alerts. A process that has never seen a configuration of the
     /// cluster uses its own file.
-    pub(crate) fn stand_in_for_operator(&self, settings: &RulerSettings) {
+    pub(crate) fn stand_in_for_operator(&self) {
+        let settings = Arc::clone(&self.parts.settings.borrow());
         let id = self.parts.config.tenant_of_files();
         let tenant = self.store.tenant_or_insert(&id);
         let is_unconfigured = tenant.alerts.read().routing.record.is_unconfigured();

@@ -15,11 +15,11 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
 use tracing::{error, warn};
 
-use super::DispatcherParts;
 use super::renewals::RenewalRecord;
 use super::tenant_alerts::TenantAlerts;
 use super::undelivered::FailedIntegrations;
 use crate::config::Config;
+use crate::parts::RulerParts;
 use crate::records::packed::unpack;
 use crate::routing::delivery::Connect;
 use crate::routing::{CONFIGURATION, Routing, RoutingRecord};
@@ -80,15 +80,15 @@ pub(crate) struct Tenant {
 type Known = HashMap<Arc<str>, u64>;
 
 impl AlertStore {
-    pub(super) fn new(parts: &DispatcherParts) -> Self {
+    pub(super) fn new(parts: &RulerParts, services: Arc<dyn Connect>) -> Self {
         Self {
             config: Arc::clone(&parts.config),
             records: Arc::clone(&parts.records),
             clock: Arc::clone(&parts.context.clock),
             tenants: RwLock::default(),
             revision: watch::Sender::new(None),
-            unconfigured: Arc::new(Routing::unconfigured(&*parts.services)),
-            services: Arc::clone(&parts.services),
+            unconfigured: Arc::new(Routing::unconfigured(&*services)),
+            services,
         }
     }
 
@@ -229,21 +229,17 @@ impl AlertStore {
 
     fn put(&self, kind: RecordKind, tenant: &Tenant, record: &Record) {
         let (key, revision) = (&record.key, record.revision);
-        if kind == RecordKind::Notify {
-            match Routing::from_record(&record.value, &*self.services) {
-                Ok(routing) => tenant.alerts.write().set_routing(Arc::new(routing)),
+        // Whatever takes long is done before anybody has to wait for the lock.
+        let alerts = || tenant.alerts.write();
+        match kind {
+            RecordKind::Notify => match Routing::from_record(&record.value, &*self.services) {
+                Ok(routing) => alerts().set_routing(Arc::new(routing)),
                 Err(error) => error!(
                     tenant = %tenant.id,
                     error,
                     "failed to apply notification configuration; keeping the previous one"
                 ),
-            }
-            return;
-        }
-        // Whatever takes long is done before anybody has to wait for the lock.
-        let alerts = || tenant.alerts.write();
-        match kind {
-            RecordKind::Notify => {}
+            },
             RecordKind::Alert | RecordKind::Builtin => {
                 match read::<Alert>(record).map(|alert| alert.posted()) {
                     Some(Some(posted)) => alerts().put_rule_alert(key, posted, revision),

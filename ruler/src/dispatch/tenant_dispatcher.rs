@@ -125,7 +125,7 @@ impl TenantDispatcher {
                 () = tokio::time::sleep(pause) => self.begin_flushes(&mut flushes).await,
                 Some(()) = cleaning.next() => {}
                 _ = clean.tick(), if is_owner && cleaning.is_empty() && self.unsure_since.is_none() => {
-                    let outage = self.notifier.parts.outages.as_deref().map(Outages::last);
+                    let outage = self.notifier.outages.as_deref().map(Outages::last);
                     let over = tenant.alerts.read().over(&self.timers.keys(), outage, self.notifier.now_ms());
                     cleaning.push(tidy_records(self.notifier.clone(), over).boxed());
                 }
@@ -205,10 +205,11 @@ impl TenantDispatcher {
             Standing::Alone => true,
         };
         let (parts, now_ms) = (&self.notifier.parts, self.notifier.now_ms());
-        let is_ongoing = parts.outages.as_deref().is_some_and(Outages::is_ongoing);
+        let outages = self.notifier.outages.as_deref();
+        let is_ongoing = outages.is_some_and(Outages::is_ongoing);
         // A ruler that is alone misses renewals, even before the interruption counts as an outage.
         let outage = is_alone.then(|| outage_until(&parts.config, now_ms));
-        let outage = outage.or_else(|| parts.outages.as_deref().map(Outages::last));
+        let outage = outage.or_else(|| outages.map(Outages::last));
         let is_copy = parts.context.problems.has(ProblemKind::ClusterCopied);
         let withheld = match is_alone || is_ongoing {
             _ if parts.context.problems.has(ProblemKind::Drill) => Withheld::All,
@@ -233,7 +234,7 @@ impl TenantDispatcher {
 
     /// Whether this process owns the tenant, and knows all silences that somebody has an answer for.
     async fn standing(&mut self) -> Standing {
-        let Notifier { parts, store, tenant, stand_in, fence } = &self.notifier;
+        let Notifier { parts, store, tenant, stand_in, fence, .. } = &self.notifier;
         let is_current = tokio::select! {
             biased;
             () = self.notifier.lease_lost() => false,

@@ -17,17 +17,19 @@ use cluster::records::{MemoryRecords, RecordWrite, Records};
 use model::{Clock, TenantId, TimestampMs};
 use parking_lot::{Condvar, Mutex};
 use serde_json::json;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::Dispatcher;
 use super::posted::PostedRecord;
 use super::store::RecordKind;
-use super::{Dispatcher, DispatcherParts};
 use crate::config::Config;
+use crate::parts::RulerParts;
 use crate::records::packed::pack;
 use crate::routing::delivery::{Connect, Deliver, Kept};
 use crate::send::ConfigSource;
 use crate::testing::flaws::{Flaw, FlawedRecords};
-use crate::testing::{START_MS, TestClock};
+use crate::testing::{START_MS, TestClock, settings_of};
 
 /// How long an alert fires whose sender names no end.
 const RESOLVE_TIMEOUT_MS: i64 = 300_000;
@@ -71,7 +73,7 @@ pub(crate) struct Told {
     pub(crate) notification: Notification,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Receiving {
     receivers: Arc<Receivers>,
     clock: TestClock,
@@ -113,15 +115,16 @@ impl Site {
         let is_in_line = flaws.contains(&Flaw::OneAtATime);
         let services = Receiving { receivers: Arc::clone(&receivers), clock, is_in_line };
         let flawed = FlawedRecords::new(&records, flaws);
-        let dispatcher = Dispatcher::follow(DispatcherParts {
+        let parts = RulerParts {
             context: Context::new(Arc::new(clock)),
             config: Arc::new(Config::default()),
             name: "ruler:9009".into(),
             records: Arc::<FlawedRecords>::clone(&flawed),
             lease: flawed,
-            services: Arc::new(services),
-            outages: None,
-        });
+            node: None,
+            settings: watch::channel(Arc::new(settings_of("groups: []", 0))).1,
+        };
+        let dispatcher = Dispatcher::follow(parts, Arc::new(services), None);
         Self { dispatcher, records, receivers, clock, flaws: flaws.to_vec() }
     }
 
@@ -253,9 +256,7 @@ impl Connect for Receiving {
         _templates: &TemplateSet,
         _source: ConfigSource,
     ) -> Result<Arc<dyn Deliver>, String> {
-        let Self { receivers, clock, is_in_line } = self;
-        let receivers = Arc::clone(receivers);
-        Ok(Arc::new(Self { receivers, clock: *clock, is_in_line: *is_in_line }))
+        Ok(Arc::new(self.clone()))
     }
 }
 

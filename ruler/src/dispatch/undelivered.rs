@@ -11,8 +11,6 @@ use tokio::time::Instant;
 
 use super::Dispatcher;
 use crate::alertmanagers::AlertmanagerQueues;
-use crate::node_files::RulerSettings;
-use crate::parts::RulerParts;
 
 /// Between two checks.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -46,22 +44,17 @@ impl Dispatcher {
     /// Sets and clears the problem. Never completes.
     pub(crate) async fn report_undelivered(
         self: Arc<Self>,
-        parts: RulerParts,
         alertmanagers: Arc<AlertmanagerQueues>,
     ) {
         loop {
-            parts.context.tasks.ticker().next(INTERVAL).await;
-            let settings = Arc::clone(&parts.settings.borrow());
-            let message = self.undelivered(&settings, &alertmanagers);
-            parts.context.problems.set(ProblemKind::NotificationsUndelivered, message);
+            self.parts.context.tasks.ticker().next(INTERVAL).await;
+            let message = self.undelivered(&alertmanagers);
+            self.parts.context.problems.set(ProblemKind::NotificationsUndelivered, message);
         }
     }
 
-    fn undelivered(
-        &self,
-        settings: &RulerSettings,
-        alertmanagers: &AlertmanagerQueues,
-    ) -> Option<String> {
+    fn undelivered(&self, alertmanagers: &AlertmanagerQueues) -> Option<String> {
+        let settings = Arc::clone(&self.parts.settings.borrow());
         let id = self.parts.config.tenant_of_files();
         let tenant = self.store.tenant(&id);
         if let Some(integration) = self.fence(&id).and_then(|_| tenant.failed.first()) {

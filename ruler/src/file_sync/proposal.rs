@@ -23,7 +23,7 @@ use std::time::Duration;
 use alerting::record_key::{UNIT, key, parts, prefix};
 use bytes::Bytes;
 use chassis::jitter;
-use cluster::records::{Condition, Record, RecordSet, RecordWrite, RecordWriteError, Records};
+use cluster::records::{Record, RecordSet, RecordWrite, RecordWriteError, Records};
 use model::Failure;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -32,8 +32,8 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::metrics::RulerMetrics;
 use crate::node_files::{ProposedFile, RulerSettings};
-use crate::records::contended;
 use crate::records::packed::json;
+use crate::records::{RecordChange, contended, split_writes};
 use crate::routing::unconfigured_record;
 
 /// Begins the keys of what nodes have proposed.
@@ -47,9 +47,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// How often a write is tried against others that propose at the same time, as the nodes of a cluster do that starts.
 const ATTEMPTS_MAX: usize = 10;
-
-/// The most values that are written at once, in bytes.
-const WRITE_BYTES_MAX: usize = 1 << 20;
 
 /// Nodes whose proposals are remembered. Of more, those are forgotten that have not proposed anything for longest: where
 /// machines come and go, each has a new name.
@@ -75,19 +72,10 @@ struct LastProposal {
     hash: String,
 }
 
-/// What a node has, and how much that counts.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct NodeFiles<'a> {
-    pub(crate) files: &'a [ProposedFile],
-    /// Whether somebody wants them to hold, changed or not.
-    pub(crate) is_requested: bool,
-}
-
 /// What has to be written, and what differs.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Plan {
-    puts: Vec<(String, Bytes)>,
-    deletes: Vec<String>,
+    changes: Vec<RecordChange>,
     /// What is remembered once all that is written.
     proposed: Vec<(String, Bytes)>,
     forgotten: Vec<String>,
@@ -108,8 +96,7 @@ impl Proposer {
         loop {
             let current = Arc::clone(&settings.borrow_and_update());
             let own = files(&current);
-            let node = NodeFiles { files: &own, is_requested: current.requests != requests };
-            let pause = match self.propose(node).await {
+            let pause = match self.propose(&own, current.requests != requests).await {
                 Ok(differing) => {
                     (requests, complaint) = (current.requests, String::new());
                     let differs = |file: &ProposedFile| differing.contains(&file.name);
@@ -138,18 +125,23 @@ impl Proposer {
         }
     }
 
-    /// Writes what has changed. Returns the files for which something else holds.
+    /// Writes what has changed. Returns the files for which something else holds. `is_requested` if somebody wants
+    /// them to hold, changed or not.
     ///
     /// # Errors
     /// When records cannot be read or written.
-    pub(crate) async fn propose(&self, node: NodeFiles<'_>) -> Result<BTreeSet<String>, Failure> {
+    pub(crate) async fn propose(
+        &self,
+        files: &[ProposedFile],
+        is_requested: bool,
+    ) -> Result<BTreeSet<String>, Failure> {
         let proposals = prefix(PROPOSED, &[self.kind]);
         let all = format!("{UNIT}{}/", self.kind);
         for _ in 0..ATTEMPTS_MAX {
             let (proposed, held) =
                 tokio::try_join!(self.records.read(&proposals), self.records.read(&all))?;
-            let plan = self.plan(node, &proposed, &held);
-            match self.carry_out(&plan, &held).await {
+            let plan = self.plan(files, is_requested, &proposed, &held);
+            match self.carry_out(&plan).await {
                 Ok(()) => return Ok(plan.differing),
                 Err(RecordWriteError::Failed(failure)) => return Err(failure),
                 // Another node was faster, and has probably written the same.
@@ -159,8 +151,13 @@ impl Proposer {
         Err(contended("the configuration"))
     }
 
-    fn plan(&self, node: NodeFiles<'_>, proposed: &RecordSet, held: &RecordSet) -> Plan {
-        let NodeFiles { files, is_requested } = node;
+    fn plan(
+        &self,
+        files: &[ProposedFile],
+        is_requested: bool,
+        proposed: &RecordSet,
+        held: &RecordSet,
+    ) -> Plan {
         let own = prefix(PROPOSED, &[self.kind, &self.node]);
         let own = proposed.records.iter().filter(|record| record.key.starts_with(&own));
         let last: BTreeMap<String, LastProposal> = own.filter_map(last_proposal).collect();
@@ -197,11 +194,13 @@ impl Proposer {
                 plan.forgotten.push(key(PROPOSED, &[self.kind, &self.node, name]));
             }
         }
+        // A group that moves to another file must not be missing between two writes.
+        plan.changes.sort_by_key(|(_, value, _)| value.is_none());
         plan
     }
 
-    async fn carry_out(&self, plan: &Plan, held: &RecordSet) -> Result<(), RecordWriteError> {
-        for write in plan.writes(held) {
+    async fn carry_out(&self, plan: &Plan) -> Result<(), RecordWriteError> {
+        for write in split_writes(plan.changes.clone()) {
             let (puts, deletes) = (write.puts.len(), write.deletes.len());
             self.records.write(write).await?;
             info!(kind = self.kind, puts, deletes, "applied this node's files to the cluster");
@@ -253,39 +252,18 @@ impl Proposer {
 }
 
 impl Plan {
-    /// Has `records` take the place of those that hold.
+    /// Has `records` take the place of those that hold, unless somebody changes these meanwhile.
     fn replace(&mut self, holds: &[&Record], records: &BTreeMap<String, Bytes>) {
-        let held = holds.iter().filter(|record| is_among(record, records));
-        let held: BTreeSet<&str> = held.map(|record| &*record.key).collect();
-        let new = records.iter().filter(|(key, _)| !held.contains(key.as_str()));
-        self.puts.extend(new.map(|(key, value)| (key.clone(), value.clone())));
-        let gone = holds.iter().filter(|record| !records.contains_key(&*record.key));
-        self.deletes.extend(gone.map(|record| record.key.to_string()));
-    }
-
-    /// The changes, in pieces of a reasonable size, each of which holds only if nobody has changed its records since.
-    fn writes(&self, held: &RecordSet) -> Vec<RecordWrite> {
-        let revision = |key: &str| {
-            let at = held.records.binary_search_by(|record| (*record.key).cmp(key));
-            at.map_or(0, |at| held.records[at].revision)
-        };
-        let condition = |key: &String| Condition { key: key.clone(), revision: revision(key) };
-        let (mut writes, mut write, mut bytes) = (Vec::new(), RecordWrite::default(), 0);
-        for (key, value) in &self.puts {
-            if bytes + value.len() > WRITE_BYTES_MAX && !write.puts.is_empty() {
-                writes.push(std::mem::take(&mut write));
-                bytes = 0;
+        let mut holds: BTreeMap<&str, &Record> = holds.iter().map(|it| (&*it.key, *it)).collect();
+        for (key, value) in records {
+            let held = holds.remove(key.as_str());
+            if held.is_none_or(|held| !is_among(held, records)) {
+                let revision = held.map_or(0, |held| held.revision);
+                self.changes.push((key.clone(), Some(value.clone()), Some(revision)));
             }
-            bytes += key.len() + value.len();
-            write.conditions.push(condition(key));
-            write.puts.push((key.clone(), value.clone()));
         }
-        write.conditions.extend(self.deletes.iter().map(condition));
-        write.deletes.clone_from(&self.deletes);
-        if !write.puts.is_empty() || !write.deletes.is_empty() {
-            writes.push(write);
-        }
-        writes
+        let gone = holds.into_iter().map(|(key, held)| (key.to_owned(), None, Some(held.revision)));
+        self.changes.extend(gone);
     }
 }
 

@@ -14,6 +14,7 @@ use chassis::status::api;
 use model::calendar::rfc3339;
 use model::{Failure, Labels, TenantId, TimestampMs};
 use serde::Serialize;
+use serde_json::json;
 
 use super::{RulesApi, ShownGroup, answer};
 use crate::dispatch::held_alert::HeldAlert;
@@ -50,18 +51,6 @@ pub(super) struct AlertView<'a> {
     now_ms: TimestampMs,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ShownAlertmanagers {
-    active_alertmanagers: Vec<AlertmanagerUrl>,
-    dropped_alertmanagers: Vec<AlertmanagerUrl>,
-}
-
-#[derive(Serialize)]
-struct AlertmanagerUrl {
-    url: String,
-}
-
 pub(super) async fn alerts(State(api): State<Arc<RulesApi>>, request: Request) -> Response {
     answer(list(&api, request).await)
 }
@@ -93,13 +82,10 @@ fn alerts_of(group: &ShownGroup) -> Vec<&Alert> {
 
 pub(super) async fn alertmanagers(State(rules): State<Arc<RulesApi>>) -> Response {
     let found = rules.alertmanagers.found();
-    let url = |url: &String| AlertmanagerUrl { url: url.clone() };
-    api(Ok(ShownAlertmanagers {
-        active_alertmanagers: found.entries.iter().flat_map(|entry| &entry.urls).map(url).collect(),
-        dropped_alertmanagers: {
-            found.entries.iter().flat_map(|entry| &entry.dropped_urls).map(url).collect()
-        },
-    }))
+    let url = |url: &String| json!({ "url": url });
+    let active: Vec<_> = found.entries.iter().flat_map(|it| &it.urls).map(url).collect();
+    let dropped: Vec<_> = found.entries.iter().flat_map(|it| &it.dropped_urls).map(url).collect();
+    api(Ok(json!({ "activeAlertmanagers": active, "droppedAlertmanagers": dropped })))
 }
 
 impl RulesApi {

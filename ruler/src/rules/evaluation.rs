@@ -24,7 +24,6 @@ use alerting::group::{AlertingRule, RecordingRule, Rule, RuleGroupId};
 use alerting::outage::{LastOutage, is_watchdog};
 use alerting::posted_alert::{Fingerprint, PostedAlert};
 use alerting::template::QueryAnswers;
-use bytes::Bytes;
 use cluster::TimeSeries;
 use cluster::records::{Fence, RecordWrite, RecordWriteError};
 use model::{Failure, Labels, TimestampMs};
@@ -33,10 +32,8 @@ use tokio::time::Instant;
 
 use crate::book::HeldGroup;
 use crate::records::packed::pack;
+use crate::records::split_writes;
 use crate::rules::{PENDING_RESULTS_MAX, RuleRunner, Turn, time_series};
-
-/// The most keys and values that are written at once, in bytes.
-const WRITE_BYTES_MAX: usize = 1 << 20;
 
 /// What this process knows of a rule of its own. Clones share what is large: each evaluation begins with one, and users are
 /// shown others.
@@ -71,11 +68,13 @@ pub(crate) struct RuleEvaluation<'a> {
 }
 
 /// Why an evaluation has no result.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum EvaluationFailure {
     /// The group has another owner. Nothing that this process knows of it matters any more.
+    #[error("another ruler owns the rule")]
     NotOwned,
     /// People see the text.
+    #[error("{0}")]
     Failed(String),
 }
 
@@ -134,7 +133,7 @@ impl RuleEvaluation<'_> {
             Err(EvaluationFailure::NotOwned) => return false,
         };
         let took = begun.elapsed();
-        self.runner.metrics.observe_rule(took);
+        self.runner.metrics.rule_duration.observe(took.as_secs_f64());
         if let Some(reason) = &error {
             let (group, rule) = (self.group.id.to_string(), self.group.rules.rules[index].name());
             tracing::warn!(group, rule, reason, "rule evaluation failed");
@@ -224,8 +223,8 @@ impl RuleEvaluation<'_> {
         self.at_ms - since_ms > self.runner.parts.config.outage_tolerance_ms
     }
 
-    /// Ends all alerts of a rule whose evaluation fails.
-    async fn resolve_all(
+    /// Ends all alerts of a rule that fails or is gone.
+    pub(super) async fn resolve_all(
         &self,
         rule_key: &str,
         state: &mut RuleState,
@@ -387,24 +386,10 @@ pub(crate) fn alert_writes(
     rule_key: &str,
     evaluated: &EvaluatedAlerts,
 ) -> Vec<RecordWrite> {
-    let (mut writes, mut write, mut bytes) = (Vec::new(), RecordWrite::default(), 0);
-    for fingerprint in &evaluated.changed {
-        let key = group.alert(rule_key, *fingerprint);
-        let value = evaluated.alerts.get(fingerprint).map(pack);
-        let change_bytes = key.len() + value.as_ref().map_or(0, Bytes::len);
-        if bytes + change_bytes > WRITE_BYTES_MAX {
-            writes.push(std::mem::take(&mut write));
-            bytes = 0;
-        }
-        bytes += change_bytes;
-        match value {
-            Some(value) => write.puts.push((key, value)),
-            None => write.deletes.push(key),
-        }
-    }
-    writes.push(write);
-    writes.retain(|write| !write.is_empty());
-    writes
+    let changes = evaluated.changed.iter().map(|fingerprint| {
+        (group.alert(rule_key, *fingerprint), evaluated.alerts.get(fingerprint).map(pack), None)
+    });
+    split_writes(changes)
 }
 
 #[cfg(test)]

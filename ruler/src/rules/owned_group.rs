@@ -10,12 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::alert::Alert;
-use alerting::evaluation::end_alerts;
 use alerting::group::Rule;
 use alerting::outage::is_watchdog;
 use alerting::posted_alert::Fingerprint;
 use alerting::record_key::parts;
-use cluster::records::{Fence, RecordWriteError};
+use cluster::records::Fence;
 use model::labels::METRIC_NAME;
 use model::{Failure, Labels, LabelsBuilder, TimestampMs};
 use parking_lot::Mutex;
@@ -27,7 +26,7 @@ use tracing::{info, warn};
 use crate::book::HeldGroup;
 use crate::records::packed::unpack;
 use crate::rules::RuleRunner;
-use crate::rules::evaluation::{RuleEvaluation, RuleState, alert_writes};
+use crate::rules::evaluation::{RuleEvaluation, RuleState};
 use crate::rules::metrics::GroupCounters;
 use crate::rules::orphans::send_resolved;
 
@@ -106,7 +105,7 @@ impl OwnedGroup {
         }
         self.end_leftovers(&evaluation).await;
         let took = begun.elapsed();
-        runner.metrics.observe_group(took);
+        runner.metrics.group_duration.observe(took.as_secs_f64());
         let mut state = self.state.lock();
         (state.evaluated_ms, state.took) = (Some(begun_ms), took);
     }
@@ -251,8 +250,9 @@ impl Leftovers {
         }
         self.due_ms = None;
         for (rule_key, known) in &mut self.alerts {
-            match end_rule(evaluation, rule_key, known).await {
-                Ok(alerts) => *known = alerts,
+            let mut state = RuleState::of_alerts(known.clone());
+            match evaluation.resolve_all(rule_key, &mut state).await {
+                Ok(()) => *known = Arc::unwrap_or_clone(state.alerts),
                 Err(error) => {
                     let group = group.id.to_string();
                     warn!(group, rule_key, %error, "cannot resolve alerts of a removed rule yet");
@@ -282,20 +282,6 @@ impl Leftovers {
             }
         }
     }
-}
-
-/// Ends the alerts of a rule that is gone. Returns those that people may still have to be told of.
-async fn end_rule(
-    evaluation: &RuleEvaluation<'_>,
-    rule_key: &str,
-    known: &BTreeMap<Fingerprint, Alert>,
-) -> Result<BTreeMap<Fingerprint, Alert>, RecordWriteError> {
-    let ended = end_alerts(known, evaluation.at_ms);
-    for mut write in alert_writes(&evaluation.group.id, rule_key, &ended) {
-        write.fence = Some(evaluation.fence.clone());
-        evaluation.runner.parts.records.write(write).await?;
-    }
-    Ok(ended.alerts)
 }
 
 /// What the last owner of a group has left: the states of its rules, and what belongs to none of them.

@@ -24,8 +24,7 @@ fn file(texts: &[&str]) -> ProposedFile {
 
 /// Has a node propose what it has. Returns the files for which something else holds.
 async fn propose(node: &Proposer, files: &[ProposedFile], is_requested: bool) -> usize {
-    let files = NodeFiles { files, is_requested };
-    node.propose(files).await.unwrap().len()
+    node.propose(files, is_requested).await.unwrap().len()
 }
 
 async fn held(records: &MemoryRecords) -> Vec<String> {

@@ -8,37 +8,14 @@ use axum::response::{IntoResponse, Response};
 use chassis::status::{ERROR_ID, http_status};
 use model::Failure;
 use serde::Serialize;
+use serde_json::{Value, json};
 
 /// A request that is not answered as its sender wanted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Refusal {
     status: StatusCode,
     id: &'static str,
-    body: RefusalBody,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum RefusalBody {
-    /// What does not fit the description of the API: `{"code":…,"message":…}`.
-    Coded { code: u16, message: String },
-    /// What makes no sense: a bare JSON text.
-    Text(String),
-    /// What is not there.
-    Empty,
-    /// What the first version of the API is answered.
-    Removed,
-}
-
-#[derive(Serialize)]
-struct Coded<'a> {
-    code: u16,
-    message: &'a str,
-}
-
-#[derive(Serialize)]
-struct Removed {
-    status: &'static str,
-    error: &'static str,
+    body: Option<Value>,
 }
 
 /// 422, with what the specification of OpenAPI's Go library calls the reason.
@@ -97,25 +74,33 @@ impl Refusal {
         Self { id, ..Self::coded(StatusCode::NOT_FOUND, 404, message) }
     }
 
+    /// The request does not fit the description of the API.
     fn coded(status: StatusCode, code: u16, message: String) -> Self {
-        Self { status, id: Self::BAD_REQUEST, body: RefusalBody::Coded { code, message } }
+        Self {
+            status,
+            id: Self::BAD_REQUEST,
+            body: Some(json!({ "code": code, "message": message })),
+        }
     }
 
     /// What is asked for makes no sense.
     pub(super) fn senseless(text: impl ToString) -> Self {
-        let body = RefusalBody::Text(text.to_string());
+        let body = Some(Value::String(text.to_string()));
         Self { status: StatusCode::BAD_REQUEST, id: Self::BAD_REQUEST, body }
     }
 
     /// There is no silence with an id. A POST is told so, a GET finds nothing.
     pub(super) fn no_silence(text: Option<String>) -> Self {
-        let body = text.map_or(RefusalBody::Empty, RefusalBody::Text);
+        let body = text.map(Value::String);
         Self { status: StatusCode::NOT_FOUND, id: "err-varve-no-such-silence", body }
     }
 
-    pub(super) const fn removed() -> Self {
-        let id = "err-varve-alertmanager-v1";
-        Self { status: StatusCode::GONE, id, body: RefusalBody::Removed }
+    /// The response to the first version of the API.
+    pub(super) fn removed() -> Self {
+        let error = "The Alertmanager v1 API was deprecated in version 0.16.0 and is removed as of version \
+                     0.27.0 - please use the equivalent route in the v2 API";
+        let body = Some(json!({ "status": "deprecated", "error": error }));
+        Self { status: StatusCode::GONE, id: "err-varve-alertmanager-v1", body }
     }
 }
 
@@ -126,22 +111,13 @@ impl From<Failure> for Refusal {
             StatusCode::SERVICE_UNAVAILABLE => StatusCode::INTERNAL_SERVER_ERROR,
             status => status,
         };
-        Self { status, id: failure.id, body: RefusalBody::Text(failure.message.into_owned()) }
+        Self { status, id: failure.id, body: Some(Value::String(failure.message.into_owned())) }
     }
 }
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        let mut response = match &self.body {
-            RefusalBody::Coded { code, message } => json(&Coded { code: *code, message }),
-            RefusalBody::Text(text) => json(text),
-            RefusalBody::Empty => Response::default(),
-            RefusalBody::Removed => json(&Removed {
-                status: "deprecated",
-                error: "The Alertmanager v1 API was deprecated in version 0.16.0 and is removed as of version \
-                        0.27.0 - please use the equivalent route in the v2 API",
-            }),
-        };
+        let mut response = self.body.as_ref().map_or_else(Response::default, json);
         *response.status_mut() = self.status;
         response.headers_mut().insert(ERROR_ID, HeaderValue::from_static(self.id));
         response

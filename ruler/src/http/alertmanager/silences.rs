@@ -53,12 +53,6 @@ struct ShownMatcher<'a> {
     value: &'a str,
 }
 
-#[derive(Debug, Serialize)]
-struct SilenceCreated {
-    #[serde(rename = "silenceID")]
-    id: String,
-}
-
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct PostableSilence {
@@ -120,7 +114,7 @@ pub(super) async fn set(
     let set = dispatcher.set_silence(&tenant, &posted).await;
     let answer = |id: String| {
         let detail = format!("silence {id} of tenant {tenant}");
-        AuditDetail::of(detail, json(&SilenceCreated { id }))
+        AuditDetail::of(detail, json(&serde_json::json!({ "silenceID": id })))
     };
     set.map(answer).map_err(|error| match error {
         SilencingError::Refused(SilenceError::NotFound) => {

@@ -64,15 +64,6 @@ impl RuleEvaluation<'_> {
         Ok(evaluated.series)
     }
 
-    /// The same for a text.
-    pub(super) async fn query_text(
-        &self,
-        text: &str,
-        at_ms: TimestampMs,
-    ) -> Result<Vec<TimeSeries>, EvaluationFailure> {
-        self.query(&self.runner.parse(text.to_owned())?, at_ms).await
-    }
-
     /// The answer to a query of a template, which is the rule's `number`th at this instant.
     pub(super) async fn answer(
         &self,
@@ -84,11 +75,10 @@ impl RuleEvaluation<'_> {
                 "the rule has more than {TEMPLATE_QUERIES_MAX} queries in templates"
             ));
         }
-        match self.query_text(query, self.at_ms).await {
-            Ok(series) => Ok(series.into_iter().filter_map(query_sample).collect()),
-            Err(EvaluationFailure::Failed(text)) => Err(text),
-            Err(EvaluationFailure::NotOwned) => Err("another ruler owns the rule".to_owned()),
-        }
+        let expression =
+            self.runner.parse(query.to_owned()).map_err(|it| it.message.into_owned())?;
+        let series = self.query(&expression, self.at_ms).await.map_err(|it| it.to_string())?;
+        Ok(series.into_iter().filter_map(query_sample).collect())
     }
 
     /// The same for a label. A failed query fails the rule: its error text would change the label,
