@@ -2,7 +2,9 @@
 
 use archive::ArchiveError;
 use archive::delta::DeltaError;
+use archive::imports::incomplete;
 use archive::raw::FileError;
+use model::failure::FailureCause;
 use model::{Failure, FailureKind};
 
 /// Why a tenant's part of a merge could not be made.
@@ -48,4 +50,19 @@ impl From<FileError> for MergeError {
     fn from(error: FileError) -> Self {
         Self::Other(error.into())
     }
+}
+
+/// Why the archive does not take a valid piece.
+pub(crate) fn rejected(reason: &str) -> Failure {
+    let text = format!("the imported day was rejected: {reason}");
+    Failure::new(FailureKind::Invalid, "err-varve-import-rejected", text)
+}
+
+/// What a failure to read an uploaded object means. It must not block other merges, unless the store is at fault.
+pub(crate) fn of_upload(failure: Failure) -> Failure {
+    if failure.is_retryable() && !failure.is(FailureCause::ArchiveNewer) {
+        return failure;
+    }
+    // The remedy that follows is for files of the tables.
+    incomplete(failure.message.split("; ").next().unwrap_or_default())
 }

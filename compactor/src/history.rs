@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use archive::copies::lineage;
 use archive::hand_over::{
-    FinishedMerge, NextMerge, PartitionLog, Shipment, TableMerges, next_merge,
+    FinishedMerge, ImportOutcome, NextMerge, PartitionLog, Shipment, TableMerges, next_merge,
 };
 use archive::imports::{FinishedPiece, PieceName};
 use archive::inbox::ShipmentObject;
 use archive::merges::{MergeInput, MergePlan, Merges};
 use archive::{ArchiveError, Path};
 use model::closed_days::ClosedSpan;
-use model::{Day, TenantId};
+use model::{Day, Failure, TenantId};
 
-use crate::import::piece_of;
+use crate::archive::Archive;
 
 /// Merges before the newest one that are read at the start. What older ones have taken was deleted long ago; if not, it
 /// is merged once more, which changes nothing.
@@ -107,6 +107,32 @@ impl History {
         self.newest.as_ref().and_then(|it| it.tables.get(tenant)).copied().unwrap_or_default()
     }
 
+    /// The merges that all tables have, now that those of `tenants` have changed.
+    pub(crate) async fn tables_after(
+        &self,
+        archive: &Archive,
+        mut tenants: BTreeSet<TenantId>,
+    ) -> Result<BTreeMap<TenantId, TableMerges>, Failure> {
+        let mut tables = self.tables();
+        if tables.is_empty() && self.newest().is_some() {
+            // After an upgrade, this includes tenants that no longer send samples.
+            tenants.extend(archive.tables.tenants().await?);
+        }
+        for tenant in tenants {
+            match archive.gaps.table_merges(&tenant).await {
+                Ok(merges) => _ = tables.insert(tenant, merges),
+                Err(failure) if failure.is_retryable() => return Err(failure),
+                // A damaged log fails the tenant's queries by itself, and must not stop other tenants.
+                Err(_) => {}
+            }
+        }
+        if tables.is_empty() {
+            // The first days may have no samples. A record without any entry would pass for one of an older version.
+            tables.insert(TenantId::anonymous(), TableMerges::default());
+        }
+        Ok(tables)
+    }
+
     /// The finished merge that has taken an object.
     pub(crate) fn merge_of(&self, object: &ShipmentObject) -> Option<u64> {
         self.taken.get(&span_of(object)).copied()
@@ -163,6 +189,13 @@ impl History {
             ..<_>::default()
         })
     }
+}
+
+/// The piece that a merge has taken.
+fn piece_of(merge: &FinishedMerge) -> Option<FinishedPiece> {
+    let ImportOutcome { tenant, id, error, .. } = merge.imported.first()?;
+    let name = PieceName::parse(tenant.clone(), merge.day, id)?;
+    Some(FinishedPiece { name, merge: merge.number, has_failed: error.is_some() })
 }
 
 fn span_of(object: &ShipmentObject) -> ShippedSpan {

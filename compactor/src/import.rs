@@ -10,17 +10,17 @@ use std::time::Duration;
 use archive::Path;
 use archive::claims::{Claim, Claimed};
 use archive::hand_over::{FinishedMerge, ImportOutcome, MERGE_TRIES_MAX};
-use archive::imports::{FinishedPiece, ImportCounts, PieceName, incomplete, invalid};
+use archive::imports::{ImportCounts, PieceName, invalid};
 use archive::merges::{ImportInput, MergePlan};
 use chassis::Backoff;
-use model::failure::FailureCause;
 use model::{Failure, FailureKind, TimestampMs};
 use tracing::{info, warn};
 
 pub use self::service::ImportService;
+use crate::error::{of_upload, rejected};
 use crate::history::History;
-use crate::merge::Merger;
 use crate::part::PieceMerge;
+use crate::resources::MergeResources;
 
 /// The first pause while waiting for another process during an import. It grows with each check.
 pub(crate) const IMPORT_PAUSE: Duration = Duration::from_millis(20);
@@ -34,14 +34,14 @@ const ERROR_BYTES_MAX: usize = 2_000;
 /// The imports that follow a history of merges.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ImportQueue<'a> {
-    pub(crate) merger: &'a Merger,
+    pub(crate) resources: &'a MergeResources,
     pub(crate) history: &'a History,
 }
 
 impl ImportQueue<'_> {
     /// Removes the pieces that were merged from the queue, and returns the plan for the next one.
     pub(crate) async fn next(self) -> Result<Option<MergePlan>, Failure> {
-        let imports = &self.merger.archive.imports;
+        let imports = &self.resources.archive.imports;
         let mut next = Vec::new();
         for name in imports.waiting().await? {
             match self.history.import_of(&name) {
@@ -49,7 +49,7 @@ impl ImportQueue<'_> {
                 None => next.push(name),
             }
         }
-        self.merger.metrics.imports_waiting.set(i64::try_from(next.len()).unwrap_or(i64::MAX));
+        self.resources.metrics.imports_waiting.set(i64::try_from(next.len()).unwrap_or(i64::MAX));
         while let Some(name) = next.pop() {
             // A move of the archive copies manifests, and does not delete them after their merge.
             let finished = imports.finished(&name.tenant, Some(name.day)).await?;
@@ -74,7 +74,7 @@ impl ImportQueue<'_> {
         plan: &MergePlan,
         input: &ImportInput,
     ) -> Result<FinishedMerge, Failure> {
-        let archive = &self.merger.archive;
+        let archive = &self.resources.archive;
         let work = Path::from_iter(["merges", &plan.number.to_string(), input.tenant.as_str()]);
         let mut backoff = Backoff::new(IMPORT_PAUSE, PAUSE_MAX);
         loop {
@@ -103,10 +103,10 @@ impl ImportQueue<'_> {
         claim: Claim,
     ) -> Result<Option<FinishedMerge>, Failure> {
         let mut newest_ms = None;
-        self.merger.progress.begin(plan.number, plan.day, &input.tenant);
+        self.resources.progress.begin(plan.number, plan.day, &input.tenant);
         let merged = self.merge_piece(plan, input, claim.failures, &mut newest_ms);
         let merged = claim.hold(Box::pin(merged)).await;
-        self.merger.progress.end();
+        self.resources.progress.end();
         let finished = match merged {
             Err(failure) if failure.is_retryable() => Err(failure),
             Err(failure)
@@ -129,10 +129,10 @@ impl ImportQueue<'_> {
         failures: u32,
         newest_ms: &mut Option<TimestampMs>,
     ) -> Result<ImportCounts, Failure> {
-        let Self { merger, history } = self;
+        let Self { resources, history } = self;
         let name = PieceName::parse(input.tenant.clone(), plan.day, &input.id);
         let name = name.ok_or_else(|| invalid("its id cannot be parsed"))?;
-        let manifest = merger.archive.imports.manifest(&name).await;
+        let manifest = resources.archive.imports.manifest(&name).await;
         let manifest = manifest.map_err(|error| of_upload(error.into()))?;
         *newest_ms = manifest.newest_ms;
         if failures >= MERGE_TRIES_MAX {
@@ -140,13 +140,13 @@ impl ImportQueue<'_> {
                 "compactors stopped repeatedly while merging it; check their logs and memory, and run the import again",
             ));
         }
-        let retention = match &merger.stored {
-            Some(stored) => stored.for_deleting(&merger.archive.store).await?.1.retention,
-            None => merger.retention.clone(),
+        let retention = match &resources.stored {
+            Some(stored) => stored.for_deleting(&resources.archive.store).await?.1.retention,
+            None => resources.retention.clone(),
         };
-        let _turn = merger.archive.turn.lock().await;
-        let piece = PieceMerge::open(merger, history, name, manifest, retention);
-        Box::pin(Box::pin(piece).await?.run(merger)).await
+        let _turn = resources.archive.turn.lock().await;
+        let piece = PieceMerge::open(resources, history, name, manifest, retention);
+        Box::pin(Box::pin(piece).await?.run(resources)).await
     }
 
     async fn finish(
@@ -156,10 +156,10 @@ impl ImportQueue<'_> {
         newest_ms: Option<TimestampMs>,
         merged: Result<ImportCounts, Failure>,
     ) -> Result<FinishedMerge, Failure> {
-        let Self { merger, history } = self;
+        let Self { resources, history } = self;
         let ImportInput { tenant, id } = input.clone();
         let mut record = FinishedMerge { day: plan.day, ..FinishedMerge::after(history.newest()) };
-        record.tables = merger.tables_after(history, [tenant.clone()].into()).await?;
+        record.tables = history.tables_after(&resources.archive, [tenant.clone()].into()).await?;
         if record.tables.get(&tenant).is_some_and(|merges| merges.contains(&plan.number)) {
             record.reach_ms = record.reach_ms.max(newest_ms.unwrap_or(TimestampMs::MIN));
         } else if !history.tables().is_empty() {
@@ -171,42 +171,20 @@ impl ImportQueue<'_> {
             message[..message.floor_char_boundary(ERROR_BYTES_MAX)].to_owned()
         });
         record.imported = vec![ImportOutcome { tenant, id, taken: added, dropped, expired, error }];
-        let finished = merger.archive.merges.finish(record.clone()).await?;
+        let finished = resources.archive.merges.finish(record.clone()).await?;
         let (tenant, day, merge) = (&input.tenant, plan.day, plan.number);
         match merged {
             _ if finished != record => {}
             Ok(_) => {
-                merger.metrics.imported_days.inc();
-                merger.metrics.imported_samples.inc_by(added);
+                resources.metrics.imported_days.inc();
+                resources.metrics.imported_samples.inc_by(added);
                 info!(%tenant, %day, merge, added, dropped, expired, "imported a day");
             }
             Err(error) => {
-                merger.metrics.import_failures.inc();
+                resources.metrics.import_failures.inc();
                 warn!(%tenant, %day, merge, %error, "failed to import a day");
             }
         }
         Ok(finished)
     }
-}
-
-/// The piece that a merge has taken.
-pub(crate) fn piece_of(merge: &FinishedMerge) -> Option<FinishedPiece> {
-    let ImportOutcome { tenant, id, error, .. } = merge.imported.first()?;
-    let name = PieceName::parse(tenant.clone(), merge.day, id)?;
-    Some(FinishedPiece { name, merge: merge.number, has_failed: error.is_some() })
-}
-
-/// Why the archive does not take a valid piece.
-pub(crate) fn rejected(reason: &str) -> Failure {
-    let text = format!("the imported day was rejected: {reason}");
-    Failure::new(FailureKind::Invalid, "err-varve-import-rejected", text)
-}
-
-/// What a failure to read an uploaded object means. It must not block other merges, unless the store is at fault.
-pub(crate) fn of_upload(failure: Failure) -> Failure {
-    if failure.is_retryable() && !failure.is(FailureCause::ArchiveNewer) {
-        return failure;
-    }
-    // The remedy that follows is for files of the tables.
-    incomplete(failure.message.split("; ").next().unwrap_or_default())
 }

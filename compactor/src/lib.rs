@@ -34,6 +34,7 @@
 mod archive;
 mod backlog;
 mod day_rollups;
+mod day_sets;
 mod error;
 mod history;
 mod import;
@@ -44,6 +45,7 @@ mod next_series;
 mod part;
 mod progress;
 mod purge;
+mod resources;
 mod restore;
 mod retention;
 mod role;
@@ -54,10 +56,10 @@ mod workers;
 pub use import::ImportService;
 pub use progress::MergeProgress;
 pub use retention::{
-    EarlierRetention, PendingRetention, Retention, RetentionError, RetentionInEffect,
+    Config, EarlierRetention, PendingRetention, Retention, RetentionError, RetentionInEffect,
     RetentionSettings, RetentionSummary, StoredRetention,
 };
-pub use role::{Compactor, Config};
+pub use role::Compactor;
 
 #[cfg(test)]
 mod tests;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use archive::Path;
 use archive::claims::Claimed;
-use archive::hand_over::{FinishedMerge, MERGE_TRIES_MAX, MergePart, TableMerges, set_aside_after};
+use archive::hand_over::{FinishedMerge, MERGE_TRIES_MAX, MergePart, set_aside_after};
 use archive::inbox::ShipmentObject;
 use archive::merges::MergePlan;
 use chassis::jitter;
@@ -21,16 +21,12 @@ use model::{Failure, FailureKind, TenantId, Tier};
 use tracing::{debug, error, info, warn};
 use uuid::Uuid;
 
-use crate::archive::Archive;
 use crate::backlog::days_in;
 use crate::error::MergeError;
 use crate::history::History;
-use crate::metrics::CompactorMetrics;
-use crate::part::{Part, RANGE_BYTES};
-use crate::progress::Progress;
+use crate::part::Part;
+use crate::resources::MergeResources;
 use crate::restore::Inherited;
-use crate::retention::{Distributions, Retention, StoredRetention};
-use crate::workers::Workers;
 
 /// Shipments that are opened at a time: each waits for the store.
 const OPENED_AT_ONCE: usize = 16;
@@ -41,19 +37,10 @@ const PAUSE: Duration = Duration::from_secs(5);
 /// The same when more tenants' days cannot be merged than may be set aside, and somebody has to act.
 const STUCK_PAUSE: Duration = Duration::from_secs(300);
 
-/// Makes merges.
-#[derive(Debug, Clone)]
-pub(crate) struct Merger {
-    pub(crate) archive: Archive,
-    pub(crate) metrics: CompactorMetrics,
-    pub(crate) progress: Progress,
-    pub(crate) distributions: Distributions,
-    /// Decides which tiers get imported samples, unless there is a `stored` one.
-    pub(crate) retention: Retention,
-    pub(crate) stored: Option<StoredRetention>,
-    pub(crate) workers: Workers,
-    /// The input of one range of metrics.
-    pub(crate) range_bytes: u64,
+/// Merges the shipments of a day.
+#[derive(Debug)]
+pub(crate) struct Merger<'a> {
+    pub(crate) resources: &'a MergeResources,
 }
 
 /// A merge that is under way.
@@ -73,24 +60,7 @@ struct OpenMerge<'a> {
     assisted: BTreeSet<String>,
 }
 
-impl Merger {
-    /// Works on `archive`. Nobody looks at its metrics yet.
-    pub(crate) fn new(archive: Archive) -> Self {
-        let progress = Progress::new(Arc::clone(&archive.clock));
-        let (metrics, distributions) = (CompactorMetrics::default(), Distributions::default());
-        let workers = Workers::default();
-        Self {
-            archive,
-            metrics,
-            progress,
-            distributions,
-            retention: Retention::default(),
-            stored: None,
-            workers,
-            range_bytes: RANGE_BYTES,
-        }
-    }
-
+impl Merger<'_> {
     /// Brings a merge to its end, together with others. Fails only with what may pass.
     pub(crate) async fn merge(
         &self,
@@ -98,17 +68,17 @@ impl Merger {
         history: &History,
     ) -> Result<FinishedMerge, Failure> {
         let mut objects: BTreeMap<Path, ShipmentObject> = BTreeMap::new();
-        for object in self.archive.inbox.list_day(plan.day).await? {
+        for object in self.resources.archive.inbox.list_day(plan.day).await? {
             objects.insert(object.path.clone(), object);
         }
-        let inherited = Inherited { archive: &self.archive, history };
+        let inherited = Inherited { archive: &self.resources.archive, history };
         if !plan.recovered.is_empty() {
             objects.extend(inherited.copies().await?.into_iter().map(|it| (it.path.clone(), it)));
         }
         let paths = plan.inputs.iter().map(|input| &input.path).chain(&plan.recovered);
         let found: Vec<_> = paths.filter_map(|path| objects.remove(path)).collect();
         let deletes = match history.newest().and_then(|newest| newest.purge) {
-            Some(step) => self.archive.deletes.list(step.list).await?,
+            Some(step) => self.resources.archive.deletes.list(step.list).await?,
             None => Arc::default(),
         };
         let mut merge = OpenMerge {
@@ -160,14 +130,15 @@ impl Merger {
                 let inputs = merge.plan.inputs.iter();
                 let committed = merge.parts.iter().filter(|(_, part)| part.is_committed);
                 let tenants = committed.map(|(tenant, _)| tenant.clone()).collect();
-                let inherited = Inherited { archive: &self.archive, history: merge.history };
+                let inherited =
+                    Inherited { archive: &self.resources.archive, history: merge.history };
                 let finished = FinishedMerge {
                     number: merge.plan.number,
                     day,
                     archived: merge.plan.archived,
                     received: inputs.map(|input| (input.log, input.span)).collect(),
                     set_aside,
-                    tables: self.tables_after(merge.history, tenants).await?,
+                    tables: merge.history.tables_after(&self.resources.archive, tenants).await?,
                     recovered: merge.plan.recovered.clone(),
                     reach_ms: inherited.reach_ms(merge.plan, &merge.objects),
                     ..FinishedMerge::after(merge.history.newest())
@@ -190,38 +161,12 @@ impl Merger {
         }
     }
 
-    /// The merges that all tables have, now that those of `tenants` have changed.
-    pub(crate) async fn tables_after(
-        &self,
-        history: &History,
-        mut tenants: BTreeSet<TenantId>,
-    ) -> Result<BTreeMap<TenantId, TableMerges>, Failure> {
-        let mut tables = history.tables();
-        if tables.is_empty() && history.newest().is_some() {
-            // After an upgrade, this includes tenants that no longer send samples.
-            tenants.extend(self.archive.tables.tenants().await?);
-        }
-        for tenant in tenants {
-            match self.archive.gaps.table_merges(&tenant).await {
-                Ok(merges) => _ = tables.insert(tenant, merges),
-                Err(failure) if failure.is_retryable() => return Err(failure),
-                // A damaged log fails the tenant's queries by itself, and must not stop other tenants.
-                Err(_) => {}
-            }
-        }
-        if tables.is_empty() {
-            // The first days may have no samples. A record without any entry would pass for one of an older version.
-            tables.insert(TenantId::anonymous(), TableMerges::default());
-        }
-        Ok(tables)
-    }
-
     /// Finds out who has samples in the merge.
     async fn look(&self, merge: &mut OpenMerge<'_>) -> Result<(), MergeError> {
         if merge.objects.is_empty() {
             return self.look_at_tables(merge).await;
         }
-        let inbox = &self.archive.inbox;
+        let inbox = &self.resources.archive.inbox;
         let tenants = stream::iter(merge.objects.iter().enumerate()).map(async |(at, object)| {
             let file = inbox.open(object).await.map_err(MergeError::of_input(at))?;
             Ok::<_, MergeError>((at, file.tenants().to_vec()))
@@ -238,7 +183,7 @@ impl Merger {
 
     /// Without shipments the day is made anew, from the samples that it has.
     async fn look_at_tables(&self, merge: &mut OpenMerge<'_>) -> Result<(), MergeError> {
-        let tables = &self.archive.tables;
+        let tables = &self.resources.archive.tables;
         for tenant in tables.tenants().await? {
             let samples =
                 [tables.tier(&tenant, Tier::Raw), tables.histogram_tier(&tenant, Tier::Raw)];
@@ -265,7 +210,7 @@ impl Merger {
         open.rotate_left(usize::try_from(first).unwrap_or_default());
         for tenant in open {
             let part = self.make_part(merge, &tenant).await;
-            self.progress.end();
+            self.resources.progress.end();
             merge.parts.insert(tenant, part?);
         }
         Ok(())
@@ -279,13 +224,13 @@ impl Merger {
             if !merge.assisted.insert(offer.key.clone()) {
                 continue;
             }
-            let _turn = self.archive.turn.lock().await;
-            self.progress.begin(merge.plan.number, merge.plan.day, &tenant);
+            let _turn = self.resources.archive.turn.lock().await;
+            self.resources.progress.begin(merge.plan.number, merge.plan.day, &tenant);
             // The tenant's claimant merges what is left, and handles its errors.
             if let Err(error) = Box::pin(self.part(merge, &tenant).assist(offer)).await {
                 debug!(%tenant, merge = merge.plan.number, %error, "failed to compact a range");
             }
-            self.progress.end();
+            self.resources.progress.end();
         }
     }
 
@@ -297,7 +242,7 @@ impl Merger {
         let (number, day) = (merge.plan.number, merge.plan.day);
         let number_text = number.to_string();
         let work: Path = ["merges", &number_text, tenant.as_str()].into_iter().collect();
-        let claim = match self.archive.claims.take(&work).await? {
+        let claim = match self.resources.archive.claims.take(&work).await? {
             Claimed::Ours(claim) => claim,
             Claimed::Others(tries) => return Ok(MergePart { is_committed: false, tries }),
         };
@@ -307,15 +252,15 @@ impl Merger {
             let is_committed = self.part(merge, tenant).is_committed().await?;
             return Ok(MergePart { is_committed, tries });
         }
-        self.progress.begin(number, day, tenant);
+        self.resources.progress.begin(number, day, tenant);
         let made = async {
-            let _turn = self.archive.turn.lock().await;
+            let _turn = self.resources.archive.turn.lock().await;
             self.part(merge, tenant).merge(tries).await
         };
         let failure = match claim.hold(Box::pin(made)).await {
             Ok(samples) => {
                 claim.give_back().await;
-                self.metrics.samples.inc_by(samples);
+                self.resources.metrics.samples.inc_by(samples);
                 return Ok(MergePart { is_committed: true, tries });
             }
             Err(MergeError::Other(failure)) if !failure.is_retryable() => failure,
@@ -324,7 +269,7 @@ impl Merger {
                 return Err(other);
             }
         };
-        self.metrics.failures.inc();
+        self.resources.metrics.failures.inc();
         let tries = claim.fail().await?;
         if tries == MERGE_TRIES_MAX {
             let follows = match merge.objects.is_empty() {
@@ -343,7 +288,7 @@ impl Merger {
 
     fn part<'a>(&'a self, merge: &'a OpenMerge<'_>, tenant: &'a TenantId) -> Part<'a> {
         Part {
-            merger: self,
+            resources: self.resources,
             plan: merge.plan,
             tenant,
             history: merge.history,
@@ -355,18 +300,18 @@ impl Merger {
 
     /// How others have ended the merge.
     async fn ended(&self, plan: &MergePlan) -> Result<Option<FinishedMerge>, Failure> {
-        let finished = self.archive.merges.finished_after(plan.number - 1).await?;
+        let finished = self.resources.archive.merges.finished_after(plan.number - 1).await?;
         Ok(finished.into_iter().next())
     }
 
     async fn put_aside(&self, object: &ShipmentObject, why: &Failure) -> Result<(), Failure> {
-        match self.archive.inbox.put_aside(object).await.map_err(Failure::from) {
+        match self.resources.archive.inbox.put_aside(object).await.map_err(Failure::from) {
             Ok(()) => {}
             // It is gone already.
             Err(failure) if failure.kind == FailureKind::Corrupt => {}
             Err(failure) => return Err(failure),
         }
-        self.metrics.damaged_shipments.inc();
+        self.resources.metrics.damaged_shipments.inc();
         warn!(
             object = %object.path, error = %why,
             "an object in the archive's inbox is damaged and was set aside; its samples will be uploaded again"
@@ -385,8 +330,8 @@ impl Merger {
     }
 
     async fn finish(&self, merge: FinishedMerge) -> Result<FinishedMerge, Failure> {
-        let finished = self.archive.merges.finish(merge).await?;
-        self.metrics.merges.inc();
+        let finished = self.resources.archive.merges.finish(merge).await?;
+        self.resources.metrics.merges.inc();
         info!(
             merge = finished.number,
             day = %finished.day,

@@ -39,16 +39,15 @@ use model::{Failure, TenantId};
 
 use self::new_day::WantedRollups;
 pub(crate) use self::piece::PieceMerge;
-pub(crate) use self::purge::TablePurge;
+pub(crate) use self::purge::{TablePurge, purged_days};
 use self::range_merge::RangeMerge;
 use self::sharing::SharedMerge;
-pub(crate) use self::survey::RANGE_BYTES;
 use self::survey::Survey;
 use self::tables::{DayFiles, PartTables};
 use crate::archive::Archive;
 use crate::error::MergeError;
 use crate::history::History;
-use crate::merge::Merger;
+use crate::resources::MergeResources;
 
 /// Shipments that are opened at a time: each waits for the store.
 const OPENED_AT_ONCE: usize = 16;
@@ -56,7 +55,7 @@ const OPENED_AT_ONCE: usize = 16;
 /// A tenant's part of a merge.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Part<'a> {
-    pub(crate) merger: &'a Merger,
+    pub(crate) resources: &'a MergeResources,
     pub(crate) plan: &'a MergePlan,
     pub(crate) tenant: &'a TenantId,
     /// The merges before this one.
@@ -96,22 +95,22 @@ impl Part<'_> {
         }
         let mut tables = PartTables::read(self).await?;
         let found = tables.merges().collect();
-        record_gaps(&self.merger.archive, self.history, self.tenant, found).await?;
-        Box::pin(tables.split_joined(&self.merger.archive)).await?;
+        record_gaps(&self.resources.archive, self.history, self.tenant, found).await?;
+        Box::pin(tables.split_joined(&self.resources.archive)).await?;
         let merge = self.range_merge(Some(&tables));
         let (columns, offer) = self.divide(&merge, &mut tables, failures).await?;
-        let merged = self.shared(merge, offer).merge_all(&self.merger.workers);
+        let merged = self.shared(merge, offer).merge_all(&self.resources.workers);
         let (mut new, mut samples) = (DayFiles::default(), 0);
         for range in Box::pin(merged).await? {
             samples += range.samples;
             new.extend(range.files);
         }
         // Others may have ended the merge without this part, and purged a delete since.
-        if self.merger.archive.merges.finished(self.plan.number).await?.is_some() {
+        if self.resources.archive.merges.finished(self.plan.number).await?.is_some() {
             return Ok(0);
         }
         Box::pin(tables.add_to_rollups(self, &columns, &new)).await?;
-        Box::pin(tables.add_version_files(&self.merger.archive, &columns, &mut new)).await?;
+        Box::pin(tables.add_version_files(&self.resources.archive, &columns, &mut new)).await?;
         tables.replace(&columns, new).await?;
         Ok(samples)
     }
@@ -127,7 +126,7 @@ impl Part<'_> {
         if merge.key(&offer) != offer.key || self.is_committed().await? {
             return Ok(());
         }
-        Box::pin(self.shared(merge, offer).assist(&self.merger.workers)).await
+        Box::pin(self.shared(merge, offer).assist(&self.resources.workers)).await
     }
 
     /// Reads all that the merge has of the tenant, and writes nothing. So a part that is set aside is known to be whole.
@@ -162,7 +161,7 @@ impl Part<'_> {
             failures,
             series: survey.series,
             columns: columns.names().iter().map(ToString::to_string).collect(),
-            ranges: survey.ranges(&existing, self.merger.range_bytes),
+            ranges: survey.ranges(&existing, self.resources.range_bytes),
         };
         Ok((columns, RangeOffer { key: merge.key(&offer), ..offer }))
     }
@@ -178,25 +177,25 @@ impl Part<'_> {
             histograms: histograms.left.is_none(),
         });
         RangeMerge {
-            archive: self.merger.archive.clone(),
-            progress: self.merger.progress.clone(),
+            archive: self.resources.archive.clone(),
+            progress: self.resources.progress.clone(),
             tenant: self.tenant.clone(),
             day: self.plan.day,
             deletes: Arc::clone(self.deletes),
             shipments: self.inputs.iter().map(|at| (*at, self.objects[*at].clone())).collect(),
             old: old.unwrap_or_default(),
             wanted: wanted.unwrap_or_default(),
-            distributions: self.merger.distributions.of_tenant(self.tenant),
+            distributions: self.resources.distributions.of_tenant(self.tenant),
         }
     }
 
     fn shared(&self, merge: RangeMerge, offer: RangeOffer) -> SharedMerge {
-        self.merger.progress.set_total(offer.series);
-        let merged = self.merger.metrics.ranges.clone();
+        self.resources.progress.set_total(offer.series);
+        let merged = self.resources.metrics.ranges.clone();
         SharedMerge { merge, offer, records: self.records(), merged }
     }
 
     fn records(&self) -> SharedRanges {
-        SharedRanges::new(self.merger.archive.store.clone(), self.plan.number, self.tenant)
+        SharedRanges::new(self.resources.archive.store.clone(), self.plan.number, self.tenant)
     }
 }

@@ -26,10 +26,10 @@ use model::{Day, Failure, FailureKind, Tier, TimeRange};
 use tokio::time::Instant;
 use tracing::{error, info};
 
+use crate::archive::Archive;
 use crate::backlog::days_in;
 use crate::history::History;
-use crate::merge::Merger;
-use crate::part::TablePurge;
+use crate::part::{TablePurge, purged_days};
 
 /// The longest time until a delete is considered again, after a failure or while its erasure is not due.
 const PAUSE_MAX: Duration = Duration::from_mins(5);
@@ -37,7 +37,7 @@ const PAUSE_MAX: Duration = Duration::from_mins(5);
 /// The purges that follow a history of merges.
 #[derive(Debug)]
 pub(crate) struct Purges<'a> {
-    pub(crate) merger: &'a Merger,
+    pub(crate) archive: &'a Archive,
     pub(crate) history: &'a History,
     /// Until when this compactor skips some deletes, by id.
     pub(crate) postponed: &'a mut BTreeMap<u64, Instant>,
@@ -47,15 +47,10 @@ const fn days_of(delete: &Delete) -> RangeInclusive<Day> {
     Day::of(delete.range.start_ms)..=Day::of(delete.range.end_ms)
 }
 
-/// The days that a purge may rewrite. The hint of the next histogram, up to an hour later, refers to a deleted one.
-pub(crate) const fn purged_days(delete: &Delete) -> RangeInclusive<Day> {
-    Day::of(delete.range.start_ms)..=Day::of(delete.range.end_ms.saturating_add(3_600_000))
-}
-
 impl Purges<'_> {
     /// Reports completed purges, and returns the plan of the next step.
     pub(crate) async fn next(&mut self) -> Result<Option<MergePlan>, Failure> {
-        let stored = self.merger.archive.deletes.newest_stored().await?;
+        let stored = self.archive.deletes.newest_stored().await?;
         self.postponed.retain(|_, until| *until > Instant::now());
         let mut deletes = stored.list.deletes.clone();
         deletes.retain(|delete| !self.postponed.contains_key(&delete.id));
@@ -86,7 +81,7 @@ impl Purges<'_> {
         if day > self.history.archived() {
             return Ok(false);
         }
-        let archive = &self.merger.archive;
+        let archive = self.archive;
         let list = archive.deletes.newest().await?;
         for delete in list.open().filter(|delete| edge_days(delete.range).contains(&day)) {
             for tables in archive.tables.of_tenant(&delete.tenant).chunks(Tier::ALL.len()) {
@@ -106,7 +101,7 @@ impl Purges<'_> {
 
     /// The [`PurgeStep::before`] of the next step, if there is one to take now.
     async fn next_purge(&self, delete: &Delete) -> Result<Option<Day>, Failure> {
-        let (archive, tenant, days) = (&self.merger.archive, &delete.tenant, days_of(delete));
+        let (archive, tenant, days) = (self.archive, &delete.tenant, days_of(delete));
         if archive.deletes.purged(delete.id).await?.is_some() {
             return Ok(None);
         }
@@ -140,7 +135,7 @@ impl Purges<'_> {
 
     /// The same for a delete that has ended.
     async fn next_erasure(&mut self, delete: &Delete) -> Result<Option<Day>, Failure> {
-        let archive = &self.merger.archive;
+        let archive = self.archive;
         let Some(request) = archive.deletes.erase_request(delete.id).await? else {
             return Ok(None);
         };
@@ -175,7 +170,7 @@ impl Purges<'_> {
     /// Takes the step of the open merge, and ends it. Returns `None` while another compactor has claimed it.
     pub(crate) async fn take(&mut self, step: PurgeStep) -> Result<Option<FinishedMerge>, Failure> {
         let work = Path::from_iter(["merges", &self.history.next_number().to_string(), "purge"]);
-        let Claimed::Ours(claim) = self.merger.archive.claims.take(&work).await? else {
+        let Claimed::Ours(claim) = self.archive.claims.take(&work).await? else {
             return Ok(None);
         };
         let finished = claim.hold(Box::pin(self.finish(step, claim.failures))).await;
@@ -184,10 +179,10 @@ impl Purges<'_> {
     }
 
     async fn finish(&mut self, step: PurgeStep, failures: u32) -> Result<FinishedMerge, Failure> {
-        let (merger, history) = (self.merger, self.history);
+        let (archive, history) = (self.archive, self.history);
         let purge = Some(PurgeStep { delete: 0, ..step });
         let mut record = FinishedMerge { purge, ..FinishedMerge::after(history.newest()) };
-        let list = merger.archive.deletes.list(step.list).await?;
+        let list = archive.deletes.list(step.list).await?;
         if let Some(delete) = list.get(step.delete) {
             let mut result = Box::pin(self.run(delete, step, failures)).await;
             if result.is_ok()
@@ -195,7 +190,7 @@ impl Purges<'_> {
                 && let Some(expected) = record.tables.get_mut(&delete.tenant)
             {
                 // Readers then detect a table that has lost the commits of this step.
-                let found = merger.archive.gaps.table_merges(&delete.tenant).await;
+                let found = archive.gaps.table_merges(&delete.tenant).await;
                 result = found.map(|found| *expected = found);
             }
             if self.postpone_on_failure(delete, result)?.is_some() {
@@ -209,7 +204,7 @@ impl Purges<'_> {
                 }
             }
         }
-        Ok(merger.archive.merges.finish(record).await?)
+        Ok(archive.merges.finish(record).await?)
     }
 
     async fn run(&self, delete: &Delete, step: PurgeStep, failures: u32) -> Result<(), Failure> {
@@ -218,7 +213,7 @@ impl Purges<'_> {
                 "compactors stopped repeatedly during this step; check their logs and memory";
             return Err(Failure::new(FailureKind::Internal, "err-varve-internal", text));
         }
-        let (archive, history) = (&self.merger.archive, self.history);
+        let (archive, history) = (self.archive, self.history);
         let _turn = archive.turn.lock().await;
         archive.check_is_open(history.next_number()).await?;
         let tables = TablePurge { archive, history, delete };

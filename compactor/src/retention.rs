@@ -14,6 +14,8 @@
 
 mod change;
 mod first;
+mod inventory;
+mod metrics;
 mod policy;
 mod problem;
 mod series;
@@ -32,6 +34,7 @@ use model::{Day, Labels, MatchOp, Matcher, TenantId, Tier};
 use promql::parse::MatchError;
 
 pub use self::first::EarlierRetention;
+pub(crate) use self::inventory::Inventory;
 pub use self::policy::RetentionSettings;
 use self::series::ChosenSeries;
 pub(crate) use self::series::{Distributions, intersection, satisfies};
@@ -47,6 +50,15 @@ const SELECTOR_BYTES_MAX: usize = 1024;
 pub(crate) const KEPT_SETS_MAX: usize = 16;
 
 const DAY_MS: i64 = 24 * 3_600_000;
+
+/// What a node tells its compactor.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Config {
+    /// How long samples are kept, measured from the newest archived day.
+    pub retention: Retention,
+    /// Bytes that all tables may take, if they are in a folder: `--storage.retention.size`.
+    pub bytes_max: Option<u64>,
+}
 
 /// What can be set for a tier.
 const AGE_MS_MIN: i64 = DAY_MS;

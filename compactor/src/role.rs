@@ -23,8 +23,9 @@ use crate::merge::Merger;
 use crate::metrics::CompactorMetrics;
 use crate::progress::{MergeProgress, Progress};
 use crate::purge::Purges;
+use crate::resources::MergeResources;
 use crate::restore::Inherited;
-use crate::retention::{Retention, StoredRetention};
+use crate::retention::{Config, StoredRetention};
 use crate::store_failure::StoreFailure;
 use crate::upkeep::schedule::Schedule;
 use crate::workers::Workers;
@@ -34,15 +35,6 @@ const PAUSE: Duration = Duration::from_secs(10);
 
 /// The idle pauses after an import or a purge, whose next step may come from another process.
 const SHORT_PAUSES: Backoff = Backoff::new(IMPORT_PAUSE, PAUSE).with_factor(1.25);
-
-/// What a node tells its compactor.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Config {
-    /// How long samples are kept, measured from the newest archived day.
-    pub retention: Retention,
-    /// Bytes that all tables may take, if they are in a folder: `--storage.retention.size`.
-    pub bytes_max: Option<u64>,
-}
 
 /// Merges closed samples into the archive. Any number of nodes may do so.
 #[derive(Debug, Clone)]
@@ -61,7 +53,7 @@ pub struct Compactor {
 /// Looks at the archive again and again.
 #[derive(Debug)]
 pub(crate) struct Looker {
-    merger: Merger,
+    resources: MergeResources,
     history: History,
     backlog: Backlog,
     /// The newest merge of an older version that was checked for gaps.
@@ -152,8 +144,8 @@ impl Compactor {
 
     /// Works on the archive in `store` for as long as somebody polls this; for simulations, which have one thread.
     pub async fn run_in_place(config: Config, clock: Arc<dyn Clock>, store: ArchiveStore) {
-        let merger = Merger::new(Archive::new(store, clock));
-        work(config, None, Problems::default(), merger, &Notify::new()).await;
+        let resources = MergeResources::new(Archive::new(store, clock));
+        work(config, None, Problems::default(), resources, &Notify::new()).await;
     }
 
     /// What this node merges at the moment.
@@ -167,8 +159,8 @@ impl Compactor {
     /// # Errors
     /// When the store does not answer.
     pub async fn merge_next(store: ArchiveStore, clock: Arc<dyn Clock>) -> Result<bool, Failure> {
-        let merger = Merger::new(Archive::new(store, clock));
-        Looker::new(merger).look().await
+        let resources = MergeResources::new(Archive::new(store, clock));
+        Looker::new(resources).look().await
     }
 
     /// Has a day merged once more, for tenants whose part of it was set aside. Returns the number of the merge, which any
@@ -227,10 +219,20 @@ impl ArchiveWork {
         let Some(store) = store else { return std::future::pending().await };
         let archive = Archive::new(store, Arc::clone(&self.clock));
         let (metrics, progress) = (self.metrics.clone(), self.progress.clone());
-        let merger =
-            Merger { metrics, progress, workers: self.workers.clone(), ..Merger::new(archive) };
-        work(self.config.clone(), self.stored.clone(), self.problems.clone(), merger, &self.queued)
-            .await;
+        let resources = MergeResources {
+            metrics,
+            progress,
+            workers: self.workers.clone(),
+            ..MergeResources::new(archive)
+        };
+        work(
+            self.config.clone(),
+            self.stored.clone(),
+            self.problems.clone(),
+            resources,
+            &self.queued,
+        )
+        .await;
     }
 }
 
@@ -239,26 +241,27 @@ async fn work(
     config: Config,
     stored: Option<StoredRetention>,
     problems: Problems,
-    merger: Merger,
+    resources: MergeResources,
     queued: &Notify,
 ) {
     let distributions = config.retention.distributions.clone();
     let retention = config.retention.clone();
-    let merger = Merger { distributions, retention, stored: stored.clone(), ..merger };
-    let (archive, metrics) = (merger.archive.clone(), merger.metrics.clone());
+    let resources =
+        MergeResources { distributions, retention, stored: stored.clone(), ..resources };
+    let (archive, metrics) = (resources.archive.clone(), resources.metrics.clone());
     let store_failure = StoreFailure::new(problems.clone());
     let upkeep = Schedule::new(config, stored, archive, metrics, problems);
     tokio::select! {
         biased;
-        () = Looker::new(merger).run(store_failure, queued) => {}
+        () = Looker::new(resources).run(store_failure, queued) => {}
         () = Box::pin(upkeep.run()) => {}
     }
 }
 
 impl Looker {
-    pub(crate) fn new(merger: Merger) -> Self {
+    pub(crate) fn new(resources: MergeResources) -> Self {
         Self {
-            merger,
+            resources,
             history: History::default(),
             backlog: Backlog::default(),
             checked: 0,
@@ -282,19 +285,19 @@ impl Looker {
             if looked.is_ok() && std::mem::take(&mut is_waiting) {
                 info!("the archive is available again");
             }
-            self.merger.metrics.waiting.set(i64::from(is_waiting));
+            self.resources.metrics.waiting.set(i64::from(is_waiting));
             if !matches!(looked, Ok(true)) {
                 let idle_pause = self.idle_pauses.next_delay();
                 let pause = jitter::sleep(if is_waiting { PAUSE } else { idle_pause });
                 // A claim that expires and a purge that becomes due change nothing in the store.
                 let is_done = looked.is_ok() && !self.has_open_merge && self.postponed.is_empty();
                 // A long look may have missed a change, although the store is idle again.
-                let is_idle = is_done && self.merger.archive.store.is_idle_since(began);
+                let is_idle = is_done && self.resources.archive.store.is_idle_since(began);
                 let longest = if is_idle { IDLE_PAUSE_MAX } else { Duration::ZERO };
                 tokio::select! {
                     biased;
                     () = queued.notified() => {}
-                    () = self.merger.archive.store.pause(pause, longest) => {}
+                    () = self.resources.archive.store.pause(pause, longest) => {}
                 }
             }
         }
@@ -302,7 +305,7 @@ impl Looker {
 
     /// Records what the archive has lost before an upgrade. The next merge would hide that.
     async fn record_older_gaps(&mut self) -> Result<(), Failure> {
-        let Archive { merges, gaps, .. } = &self.merger.archive;
+        let Archive { merges, gaps, .. } = &self.resources.archive;
         let newest = self.history.newest();
         let Some(newest) = newest.filter(|it| it.lacks_tables() && it.number != self.checked)
         else {
@@ -324,7 +327,7 @@ impl Looker {
     /// Deletes the merged shipments of a day at once if the archive is in the data directory, where no other compactor reads
     /// them.
     async fn delete_local_shipments(&self, day: Day) -> Result<(), Failure> {
-        let Archive { store, inbox, .. } = &self.merger.archive;
+        let Archive { store, inbox, .. } = &self.resources.archive;
         if store.is_shared() || self.history.set_aside().iter().any(|(_, kept)| *kept == day) {
             return Ok(());
         }
@@ -337,16 +340,20 @@ impl Looker {
     }
 
     const fn inherited(&self) -> Inherited<'_> {
-        Inherited { archive: &self.merger.archive, history: &self.history }
+        Inherited { archive: &self.resources.archive, history: &self.history }
     }
 
     const fn purges(&mut self) -> Purges<'_> {
-        Purges { merger: &self.merger, history: &self.history, postponed: &mut self.postponed }
+        Purges {
+            archive: &self.resources.archive,
+            history: &self.history,
+            postponed: &mut self.postponed,
+        }
     }
 
     /// Shipments come first, then purges, then imported days, then days without rollups.
     async fn next_plan(&mut self) -> Result<Option<MergePlan>, Failure> {
-        let mut objects = self.merger.archive.inbox.list().await?;
+        let mut objects = self.resources.archive.inbox.list().await?;
         self.history.retain(&objects);
         let mut plan = self.history.plan(&objects, None);
         while let Some(day) = plan.as_ref().map(|plan| plan.day) {
@@ -358,7 +365,7 @@ impl Looker {
             plan = self.history.plan(&objects, None);
         }
         // This also reports the previous import as done, which must not wait for a long merge.
-        let imports = ImportQueue { merger: &self.merger, history: &self.history };
+        let imports = ImportQueue { resources: &self.resources, history: &self.history };
         let import = Box::pin(imports.next()).await;
         if plan.is_none() {
             if let Some(purge) = Box::pin(self.purges().next()).await? {
@@ -367,7 +374,7 @@ impl Looker {
             if let Some(import) = import? {
                 return Ok(Some(import));
             }
-            let day = self.backlog.next(&self.merger.archive).await?;
+            let day = self.backlog.next(&self.resources.archive).await?;
             plan = day.and_then(|day| self.history.plan(&objects, Some(day)));
         }
         let Some(plan) = plan else { return Ok(None) };
@@ -376,9 +383,9 @@ impl Looker {
 
     /// Makes the next merge, if there is one to be made.
     pub(crate) async fn look(&mut self) -> Result<bool, Failure> {
-        self.history.follow(&self.merger.archive.merges).await?;
+        self.history.follow(&self.resources.archive.merges).await?;
         self.record_older_gaps().await?;
-        let Archive { merges, claims, .. } = self.merger.archive.clone();
+        let Archive { merges, claims, .. } = self.resources.archive.clone();
         let number = self.history.next_number();
         let plan = match merges.open(number).await? {
             Some(plan) => plan,
@@ -402,10 +409,12 @@ impl Looker {
             }
             (None, Some(input)) => {
                 self.idle_pauses = SHORT_PAUSES;
-                let imports = ImportQueue { merger: &self.merger, history: &self.history };
+                let imports = ImportQueue { resources: &self.resources, history: &self.history };
                 Box::pin(imports.merge(&plan, input)).await?
             }
-            (None, None) => self.merger.merge(&plan, &self.history).await?,
+            (None, None) => {
+                Merger { resources: &self.resources }.merge(&plan, &self.history).await?
+            }
         };
         if !plan.takes_samples() {
             self.backlog.note(plan.day);
@@ -415,7 +424,7 @@ impl Looker {
             debug!(%error, "failed to delete merged shipments; a later clean-up will");
         }
         let set_aside = self.history.set_aside().len();
-        self.merger.metrics.set_aside.set(i64::try_from(set_aside).unwrap_or(i64::MAX));
+        self.resources.metrics.set_aside.set(i64::try_from(set_aside).unwrap_or(i64::MAX));
         // Whatever stays is forgotten after the next merge.
         let _ = claims.forget_before("merges", number + 1).await;
         let _ = claims.forget_before(RANGE_WORK, number + 1).await;

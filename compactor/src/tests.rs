@@ -27,10 +27,10 @@ use model::{Clock, Day, Histogram, Labels, TenantId, TimestampMs};
 use self::fleet::{Partition, Samples, Sent, Value};
 use self::tiers::check_rollups;
 use crate::archive::Archive;
-use crate::merge::Merger;
 use crate::metrics::CompactorMetrics;
-use crate::retention::Retention;
-use crate::role::{Config, Looker};
+use crate::resources::MergeResources;
+use crate::retention::{Config, Retention};
+use crate::role::Looker;
 use crate::upkeep::Upkeep;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -50,7 +50,7 @@ async fn claim(store: &TestStore) {
 }
 
 fn compactor(store: &TestStore) -> Looker {
-    Looker::new(Merger::new(archive(store)))
+    Looker::new(MergeResources::new(archive(store)))
 }
 
 fn upkeep(config: Config, store: &TestStore) -> Upkeep {
@@ -327,7 +327,7 @@ async fn an_archive_in_the_data_directory_keeps_only_shipments_that_are_still_ne
             let log = table.path().clone().join("_delta_log");
             store.put(&log.join("00000000000000000000.json"), "{}").await;
         }
-        let mut compactor = Looker::new(Merger::new(own.clone()));
+        let mut compactor = Looker::new(MergeResources::new(own.clone()));
         while compactor.look().await.unwrap() {}
         assert_eq!(own.inbox.list().await.unwrap()[0].shipment.day, oldest);
     }

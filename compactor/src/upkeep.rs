@@ -1,8 +1,6 @@
 //! What is done for an archive once an hour: days that have outlived their retention go, and so do files that no table names
 //! any more, and shipments that were merged a day ago. Days that do not change any more are joined.
 
-pub(crate) mod day_sets;
-pub(crate) mod inventory;
 mod rewrite;
 pub(crate) mod schedule;
 mod tenant;
@@ -14,13 +12,12 @@ use archive::select::FOLDER_TABLE_MS;
 use model::{Day, Failure, TenantId, Tier};
 use parking_lot::Mutex;
 
-use self::inventory::Inventory;
 use self::tenant::{TenantUpkeep, tables_of};
 use crate::archive::Archive;
 use crate::history::History;
 use crate::metrics::CompactorMetrics;
 use crate::restore::Inherited;
-use crate::role::Config;
+use crate::retention::{Config, Inventory};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -38,9 +35,6 @@ pub(crate) struct Upkeep {
     metrics: CompactorMetrics,
     today: Day,
 }
-
-/// How many bytes the days of all tables have.
-type DayBytes = BTreeMap<Day, u64>;
 
 impl Upkeep {
     pub(crate) const fn new(config: Config, archive: Archive, metrics: CompactorMetrics) -> Self {
@@ -138,33 +132,5 @@ impl Upkeep {
             }
         }
         Ok(())
-    }
-}
-
-/// The first of the newest days that take no more than `bytes_max` together. The newest one always stays.
-fn first_within(days: &DayBytes, bytes_max: u64) -> Day {
-    let mut bytes = 0_u64;
-    let mut first = None;
-    for (day, more) in days.iter().rev() {
-        bytes = bytes.saturating_add(*more);
-        if first.is_some() && bytes > bytes_max {
-            break;
-        }
-        first = Some(*day);
-    }
-    first.unwrap_or(Day::NONE)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_oldest_days_go_while_all_take_too_much() {
-        let days: DayBytes = [(3, 10), (4, 20), (7, 30)].map(|(day, n)| (Day(day), n)).into();
-        for (bytes_max, first) in [(60, 3), (59, 4), (50, 4), (49, 7), (0, 7)] {
-            assert_eq!(first_within(&days, bytes_max), Day(first), "{bytes_max}");
-        }
-        assert_eq!(first_within(&DayBytes::new(), 0), Day::NONE);
     }
 }

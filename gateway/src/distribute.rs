@@ -15,6 +15,7 @@
 //! The outcome (reliability contract C3): one retryable failure makes the whole request retryable,
 //! because only the sender can resend it; else what was refused is told; else all is stored.
 
+pub(crate) mod cache_size;
 mod partition_buffer;
 mod series_writer;
 pub(crate) mod sharder;
@@ -386,6 +387,11 @@ impl WriteOutcome {
     /// Samples and histograms that the write had.
     pub(crate) const fn samples(&self) -> u64 {
         self.sent.samples + self.sent.histograms
+    }
+
+    /// Adds it to the gateway's counters.
+    pub(crate) fn record(&self, tenant: &TenantId, metrics: &GatewayMetrics) {
+        metrics.count_samples(tenant, self.samples(), &self.dropped.by_rule, &self.rejections);
     }
 
     /// Adds what became of this write to what became of those before it.

@@ -234,7 +234,7 @@ impl WriteApi {
             .await
             .map_err(|_| self.too_slow())?
             .map_err(|error| error.failure())?;
-        self.metrics.count_outcome(tenant, &outcome);
+        outcome.record(tenant, &self.metrics);
         rates.charge(tenant, outcome.samples() - outcome.dropped.samples());
         Ok(outcome)
     }

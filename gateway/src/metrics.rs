@@ -1,23 +1,20 @@
 //! Every metric of the gateway, below the prefix `varve_gateway`.
 
 use std::collections::HashSet;
-use std::fmt;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use model::TenantId;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric};
+use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
-use crate::distribute::{Distributor, WriteOutcome};
 use crate::ha_pairs::metrics::HaPairMetrics;
+use crate::rejections::Rejections;
 
 /// Upper bounds of the append latency's buckets, in seconds: from an fsync on a fast disk to the
 /// write timeout.
@@ -71,13 +68,9 @@ struct RuleLabels {
     rule: u64,
 }
 
-/// Asks the series cache for its size when `/metrics` is read.
-#[derive(Debug)]
-struct CacheSizeCollector(Weak<Distributor>);
-
 impl GatewayMetrics {
     /// Registers everything; once a process.
-    pub(crate) fn register(&self, registry: &mut Registry, distributor: &Arc<Distributor>) {
+    pub(crate) fn register(&self, registry: &mut Registry, cache_size: Box<dyn Collector>) {
         let gateway = registry.sub_registry_with_prefix("varve_gateway");
         gateway.register("requests", "Write requests, by HTTP status", self.requests.clone());
         gateway.register("samples", "Samples and histograms received", self.samples.clone());
@@ -130,7 +123,7 @@ impl GatewayMetrics {
             self.append_duration.clone(),
         );
         self.ha_pairs.register(gateway);
-        gateway.register_collector(Box::new(CacheSizeCollector(Arc::downgrade(distributor))));
+        gateway.register_collector(cache_size);
     }
 
     pub(crate) fn count_request(&self, status: StatusCode) {
@@ -142,12 +135,19 @@ impl GatewayMetrics {
         self.decoded_bytes.inc_by(decoded as u64);
     }
 
-    pub(crate) fn count_outcome(&self, tenant: &TenantId, outcome: &WriteOutcome) {
-        self.samples.inc_by(outcome.samples());
-        for (rule, n) in (1_u64..).zip(&outcome.dropped.by_rule).filter(|(_, n)| **n > 0) {
+    /// Counts the samples of a write, and those that each rule has `dropped`.
+    pub(crate) fn count_samples(
+        &self,
+        tenant: &TenantId,
+        samples: u64,
+        dropped: &[u64],
+        rejections: &Rejections,
+    ) {
+        self.samples.inc_by(samples);
+        for (rule, n) in (1_u64..).zip(dropped).filter(|(_, n)| **n > 0) {
             self.dropped.get_or_create(&RuleLabels { tenant: tenant.to_string(), rule }).inc_by(*n);
         }
-        for (reason, n) in outcome.rejections.by_reason() {
+        for (reason, n) in rejections.by_reason() {
             self.discarded.get_or_create(&ReasonLabel { reason: reason.id() }).inc_by(n);
             if reason.is_limit() {
                 self.count_limited(tenant, reason.id());
@@ -198,26 +198,5 @@ impl Default for GatewayMetrics {
             append_duration: Histogram::new(APPEND_BUCKETS_S),
             ha_pairs: HaPairMetrics::default(),
         }
-    }
-}
-
-impl Collector for CacheSizeCollector {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let Some(distributor) = self.0.upgrade() else { return Ok(()) };
-        let size = distributor.cache_size();
-        for (name, help, unit, value) in [
-            ("series_cache_entries", "Series in the series cache", None, size.entries),
-            (
-                "series_cache_size",
-                "Memory used by the series cache",
-                Some(&Unit::Bytes),
-                size.bytes,
-            ),
-        ] {
-            let gauge = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
-            let descriptor = encoder.encode_descriptor(name, help, unit, gauge.metric_type())?;
-            gauge.encode(descriptor)?;
-        }
-        Ok(())
     }
 }

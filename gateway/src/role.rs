@@ -10,6 +10,7 @@ use tokio::sync::Semaphore;
 
 use crate::config::Config;
 use crate::distribute::Distributor;
+use crate::distribute::cache_size::CacheSizeCollector;
 use crate::ha_pairs::{HaTracker, Recovery};
 use crate::http::targets::TargetsApi;
 use crate::http::{self, WriteApi};
@@ -52,7 +53,8 @@ impl Gateway {
             config.limits(),
             Arc::clone(&metrics),
         ));
-        metrics.register(&mut context.metrics.lock(), &distributor);
+        let cache_size = CacheSizeCollector(Arc::downgrade(&distributor));
+        metrics.register(&mut context.metrics.lock(), Box::new(cache_size));
         let in_flight = Arc::new(Semaphore::new(config.in_flight_bytes_max));
         let pages = PageStore::new(&config, context, &distributor, &metrics);
         let handler = WriteApi::new(config.clone(), distributor, in_flight, metrics, context);

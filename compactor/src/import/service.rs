@@ -16,8 +16,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use crate::archive::Archive;
 use crate::backlog::days_in;
-use crate::retention::StoredRetention;
-use crate::role::Config;
+use crate::retention::{Config, StoredRetention};
 
 /// The most days of a tenant that wait for a merge.
 const WAITING_MAX: usize = 8;

@@ -36,10 +36,10 @@ use super::record_gaps;
 use super::survey::Survey;
 use super::tables::TableState;
 use crate::archive::Archive;
+use crate::error::rejected;
 use crate::history::History;
-use crate::import::rejected;
-use crate::merge::Merger;
 use crate::progress::Progress;
+use crate::resources::MergeResources;
 use crate::retention::Retention;
 
 /// The inputs and settings of a piece's merge, for any thread.
@@ -63,18 +63,18 @@ pub(crate) struct PieceMerge {
 impl PieceMerge {
     /// Reads the tables for the merge that follows `history`.
     pub(crate) async fn open(
-        merger: &Merger,
+        resources: &MergeResources,
         history: &History,
         name: PieceName,
         manifest: PieceManifest,
         retention: Retention,
     ) -> Result<Self, Failure> {
-        let (archive, tenant) = (merger.archive.clone(), &name.tenant);
+        let (archive, tenant) = (resources.archive.clone(), &name.tenant);
         let tables = Tier::ALL.map(|tier| archive.tables.tier(tenant, tier));
         let mut numbers =
             DayTables::read::<DetailedRollups>(&archive, tables, &manifest, &manifest.numbers)
                 .await?;
-        numbers.choose_distributions(merger.distributions.of_tenant(tenant));
+        numbers.choose_distributions(resources.distributions.of_tenant(tenant));
         let tables = Tier::ALL.map(|tier| archive.tables.histogram_tier(tenant, tier));
         let histograms =
             DayTables::read::<HistogramRollups>(&archive, tables, &manifest, &manifest.histograms)
@@ -92,7 +92,7 @@ impl PieceMerge {
         let piece = Self {
             deletes,
             newest: newest.min(Day::of(archive.clock.now_ms())).max(name.day),
-            progress: merger.progress.clone(),
+            progress: resources.progress.clone(),
             number: history.next_number(),
             archive,
             name,
@@ -140,15 +140,15 @@ impl PieceMerge {
     }
 
     /// Writes and verifies all files, then commits them.
-    pub(crate) async fn run(self, merger: &Merger) -> Result<ImportCounts, Failure> {
+    pub(crate) async fn run(self, resources: &MergeResources) -> Result<ImportCounts, Failure> {
         self.progress.set_total(self.manifest.series());
-        let (mut ranges, piece) = (self.ranges(merger.range_bytes), Arc::new(self));
-        let merged = Box::pin(piece.merge_when_idle(merger, &mut ranges)).await?;
+        let (mut ranges, piece) = (self.ranges(resources.range_bytes), Arc::new(self));
+        let merged = Box::pin(piece.merge_when_idle(resources, &mut ranges)).await?;
         let (count, queue) = (ranges.len(), Arc::new(Mutex::new(ranges)));
         let shared = Arc::clone(&piece);
         let work = move || Box::pin(Arc::clone(&shared).drain(Arc::clone(&queue)));
         let (mut numbers, mut histograms) = (Rewritten::default(), Rewritten::default());
-        for ranges in merger.workers.run(count, work).await.into_iter().chain([Ok(merged)]) {
+        for ranges in resources.workers.run(count, work).await.into_iter().chain([Ok(merged)]) {
             for [of_numbers, of_histograms] in ranges? {
                 numbers.extend(of_numbers);
                 histograms.extend(of_histograms);

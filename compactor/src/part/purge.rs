@@ -7,6 +7,7 @@ mod late_edges;
 mod series;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use archive::day_files::{
@@ -27,11 +28,15 @@ use super::record_gaps;
 use super::series_reader::SeriesReader;
 use super::tables::TableState;
 use crate::archive::Archive;
+use crate::day_sets::{DaySet, day_sets};
 use crate::history::History;
 use crate::new_files::NewFiles;
-use crate::purge::purged_days;
 use crate::retention::satisfies;
-use crate::upkeep::day_sets::{DaySet, day_sets};
+
+/// The days that a purge may rewrite. The hint of the next histogram, up to an hour later, refers to a deleted one.
+pub(crate) const fn purged_days(delete: &Delete) -> RangeInclusive<Day> {
+    Day::of(delete.range.start_ms)..=Day::of(delete.range.end_ms.saturating_add(3_600_000))
+}
 
 /// The purge of a delete in the merge that follows `history`.
 #[derive(Debug, Clone, Copy)]

@@ -9,9 +9,6 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use super::{OPENED_AT_ONCE, Part};
 use crate::error::MergeError;
 
-/// The input of one range, in bytes: about 20 seconds of work.
-pub(crate) const RANGE_BYTES: u64 = 256 << 20;
-
 /// Larger days get larger ranges. Each range adds a file to every table, which has at most 100,000.
 const RANGES_MAX: u64 = 64;
 
@@ -53,8 +50,8 @@ impl Survey {
         existing: &MetricRanges,
     ) -> Result<Self, MergeError> {
         let failed = MergeError::of_input(at);
-        let file = part.merger.archive.inbox.open(&part.objects[at]).await.map_err(&failed)?;
-        let step_bytes = part.merger.range_bytes / STEPS_PER_RANGE;
+        let file = part.resources.archive.inbox.open(&part.objects[at]).await.map_err(&failed)?;
+        let step_bytes = part.resources.range_bytes / STEPS_PER_RANGE;
         // Bytes that may be added before the next step is noted. The first step is at the first series.
         let (mut survey, mut credit) = (Self::default(), 0_u64);
         let names = file.label_names(part.tenant, |metric, bytes| {
@@ -111,6 +108,7 @@ mod tests {
     use archive::delta::FileStatistics;
 
     use super::*;
+    use crate::resources::RANGE_BYTES;
 
     #[test]
     fn late_samples_split_a_range_only_between_large_files() {

@@ -81,7 +81,7 @@ pub(super) struct TableState {
 
 /// Whether the tenant's tables have the merge of this part, or a later one.
 pub(super) async fn is_committed(part: &Part<'_>) -> Result<bool, MergeError> {
-    let numbers = part.merger.archive.tables.table::<Floats>(part.tenant);
+    let numbers = part.resources.archive.tables.table::<Floats>(part.tenant);
     let number = part.plan.number.cast_signed();
     Ok(TableState::read(numbers).await?.merge() >= Some(number))
 }
@@ -109,7 +109,7 @@ impl DayFiles {
 
 impl PartTables {
     pub(super) async fn read(part: &Part<'_>) -> Result<Self, MergeError> {
-        let (tables, tenant) = (&part.merger.archive.tables, part.tenant);
+        let (tables, tenant) = (&part.resources.archive.tables, part.tenant);
         Ok(Self {
             day: part.plan.day,
             number: part.plan.number.cast_signed(),
@@ -146,7 +146,7 @@ impl PartTables {
         columns: &LabelColumns,
         new: &DayFiles,
     ) -> Result<(), MergeError> {
-        let late = LateRollups { archive: &part.merger.archive, columns, day: self.day };
+        let late = LateRollups { archive: &part.resources.archive, columns, day: self.day };
         let Self { numbers, histograms, .. } = self;
         if numbers.has_late_samples(part, &new.numbers) {
             let samples = (&numbers.samples.table, &new.numbers.samples[..]);

@@ -11,8 +11,8 @@ use archive::retention::{PendingPolicies, RetentionPolicy, RetentionRecord};
 use config::RETENTION_DELAY_MS;
 use model::{Failure, FailureKind, TimestampMs};
 
+use super::Config;
 use super::policy::{ConfiguredOverrides, RetentionSettings, without_redundant};
-use crate::role::Config;
 
 const HOUR_MS: i64 = 3_600_000;
 

@@ -4,10 +4,10 @@ use archive::retention::{RetentionPolicy, RetentionRecord};
 use model::{Failure, Tier};
 
 use super::AGE_MS_MAX;
+use super::Config;
+use super::inventory::Inventory;
 use super::policy::{RetentionSettings, without_redundant};
 use crate::archive::Archive;
-use crate::role::Config;
-use crate::upkeep::inventory::Inventory;
 
 /// The retention that the ingesters apply without an archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,9 +10,9 @@ use archive::retention::{ConfiguredAges, PolicyOverride, RetentionPolicy};
 use config::{ConfigFile, RequestedRetention, TierAges};
 use model::{Failure, FailureKind, TenantId, Tier};
 
+use super::Config;
 use super::series::{ChosenSeries, Distributions};
 use super::{Ages, Override, Retention, RetentionError};
-use crate::role::Config;
 
 /// The retention settings of a process. The default is a process without any setting.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

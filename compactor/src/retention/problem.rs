@@ -2,9 +2,9 @@
 
 use archive::retention::RetentionRecord;
 
+use super::Config;
 use super::policy::RetentionSettings;
 use super::summary::when;
-use crate::role::Config;
 
 /// The pending change, or else why the shorter `settings` of this process have no effect.
 pub(super) fn of(record: &RetentionRecord, settings: &RetentionSettings) -> Option<String> {

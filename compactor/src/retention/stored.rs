@@ -17,14 +17,14 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::Config;
 use super::change::{self, Turn};
 use super::first::{self, EarlierRetention};
+use super::metrics::RetentionMetrics;
 use super::policy::{RetentionSettings, without_redundant};
 use super::summary::{RetentionSummary, changed_meanwhile};
 use super::{AGE_MS_MAX, Retention, problem};
 use crate::archive::Archive;
-use crate::metrics::RetentionMetrics;
-use crate::role::Config;
 use crate::store_failure::StoreFailure;
 
 /// Between two reads of the record.

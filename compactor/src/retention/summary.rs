@@ -12,10 +12,10 @@ use model::calendar::rfc3339;
 use model::size::{format_size, short};
 use model::{Clock, Failure, FailureKind, TimestampMs};
 
+use super::Config;
 use super::change;
+use super::inventory::Inventory;
 use crate::archive::Archive;
-use crate::role::Config;
-use crate::upkeep::inventory::Inventory;
 
 /// Within this time, a running process with a longer setting cancels a pending retention, even if the archive was idle.
 const OBJECTION_TIME: Duration = Duration::from_secs(30);

@@ -140,7 +140,8 @@ async fn a_purge_rewrites_only_its_files_and_keeps_all_other_samples_to_the_bit(
     let samples = [samples(), around_range()].concat();
     let store = shipped(&samples).await;
     let delete = hide(&store, "edge|started|turns|odd", RANGE).await;
-    let mut compactor = Looker::new(Merger { range_bytes: 1, ..Merger::new(archive(&store)) });
+    let mut compactor =
+        Looker::new(MergeResources { range_bytes: 1, ..MergeResources::new(archive(&store)) });
     while Box::pin(compactor.look()).await.unwrap() {}
     check(&store, &samples).await;
     let report = purge(&store, &delete).await;

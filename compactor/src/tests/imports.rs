@@ -102,7 +102,11 @@ impl Site {
 
     fn compactor(&self) -> Looker {
         let (retention, range_bytes) = (self.retention.clone(), self.range_bytes);
-        Looker::new(Merger { retention, range_bytes, ..Merger::new(archive(&self.store)) })
+        Looker::new(MergeResources {
+            retention,
+            range_bytes,
+            ..MergeResources::new(archive(&self.store))
+        })
     }
 
     /// Makes all merges, and returns the last one.
@@ -255,8 +259,11 @@ async fn a_large_day_in_one_file_is_divided_among_threads() {
         site.upload(tier, &samples).await;
         let archive = archive(&site.store);
         let workers = Workers::with_threads(&chassis::Context::new(Arc::clone(&archive.clock)), 2);
-        let mut compactor =
-            Looker::new(Merger { workers, range_bytes: 32 << 10, ..Merger::new(archive) });
+        let mut compactor = Looker::new(MergeResources {
+            workers,
+            range_bytes: 32 << 10,
+            ..MergeResources::new(archive)
+        });
         assert_eq!(Box::pin(compactor.look()).await, Ok(true));
         assert_eq!((site.outcome().await, site.files(tier).await), (Ok([1_200, 0, 0]), 4));
         check_rollups(&site.store, &samples, DAY).await;

@@ -25,14 +25,14 @@ struct World {
     closed_ms: TimestampMs,
 }
 
-/// A merger that splits wherever it can.
-fn merger(store: &TestStore) -> Merger {
-    Merger { range_bytes: 1, ..Merger::new(archive(store)) }
+/// Resources that split wherever they can.
+fn resources(store: &TestStore) -> MergeResources {
+    MergeResources { range_bytes: 1, ..MergeResources::new(archive(store)) }
 }
 
 /// Merges until nothing is left. Returns how many ranges this compactor has merged.
-async fn run(merger: Merger) -> Result<u64, model::Failure> {
-    let (ranges, mut compactor) = (merger.metrics.ranges.clone(), Looker::new(merger));
+async fn run(resources: MergeResources) -> Result<u64, model::Failure> {
+    let (ranges, mut compactor) = (resources.metrics.ranges.clone(), Looker::new(resources));
     while Box::pin(compactor.look()).await? {}
     Ok(ranges.get())
 }
@@ -71,7 +71,7 @@ impl World {
 
     /// Returns how many ranges were merged.
     async fn merge(&mut self) -> u64 {
-        let ranges = run(merger(&self.store)).await.unwrap();
+        let ranges = run(resources(&self.store)).await.unwrap();
         let known = self.partition.head.head.closed().days.merge();
         for merge in archive(&self.store).merges.finished_after(known).await.unwrap() {
             self.partition.receive(&merge);
@@ -134,7 +134,7 @@ async fn two_compactors_share_one_day_with_the_same_result_as_one() {
     let mut alone = World::new().await;
     assert_eq!(alone.merge().await, 6);
     let shared = World::new().await;
-    let (one, other) = tokio::join!(run(merger(&shared.store)), run(merger(&shared.store)));
+    let (one, other) = tokio::join!(run(resources(&shared.store)), run(resources(&shared.store)));
     let (one, other) = (one.unwrap(), other.unwrap());
     assert!(one > 0 && other > 0 && one + other == 6, "{one} and {other} ranges");
     assert_eq!(shared.check().await, alone.check().await);
@@ -146,7 +146,7 @@ async fn two_compactors_share_one_day_with_the_same_result_as_one() {
 async fn several_threads_merge_each_range_once() {
     let world = World::new().await;
     let workers = Workers::with_threads(&Context::new(Arc::new(ManualClock::new(0))), 3);
-    assert_eq!(run(Merger { workers, ..merger(&world.store) }).await.unwrap(), 6);
+    assert_eq!(run(MergeResources { workers, ..resources(&world.store) }).await.unwrap(), 6);
     world.check().await;
 }
 
@@ -230,8 +230,8 @@ async fn play(rounds: Vec<Round>) {
             store.advance(Duration::from_secs(61));
         };
         store.cut_off_after(requests);
-        let second = Merger { range_bytes, ..merger(&store) };
-        let _ = tokio::join!(run(merger(&store)), run(second), expire);
+        let second = MergeResources { range_bytes, ..resources(&store) };
+        let _ = tokio::join!(run(resources(&store)), run(second), expire);
         store.reconnect();
         if !before.is_empty() {
             let found = read(&store, DAY).await;

@@ -232,8 +232,8 @@ async fn each_series_is_kept_in_each_tier_for_its_time() {
     let (store, retention) = (TestStore::default(), retention());
     let inbox = archive(&store).inbox;
     let distributions = retention.distributions.clone();
-    let merger = Merger { distributions, ..Merger::new(archive(&store)) };
-    let (mut partition, mut compactor) = (Partition::new(0, 1), Looker::new(merger));
+    let resources = MergeResources { distributions, ..MergeResources::new(archive(&store)) };
+    let (mut partition, mut compactor) = (Partition::new(0, 1), Looker::new(resources));
     let mut archived = Day::NONE;
     for day in 0..50 {
         let start_ms = BASE_MS + day * DAY_MS;

@@ -11,9 +11,9 @@ use archive::raw::{DayBuffer, LabelColumns, Table};
 use archive::tables::Partition;
 use model::{Day, Failure};
 
-use super::day_sets::{DaySet, day_sets, next_join};
 use super::tenant::KeptTable;
 use crate::archive::Archive;
+use crate::day_sets::{DaySet, day_sets, next_join};
 use crate::new_files::NewFiles;
 use crate::next_series::NextSeries;
 use crate::retention::KeptSeries;

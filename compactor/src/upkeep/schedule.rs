@@ -13,8 +13,7 @@ use tracing::{debug, info, warn};
 use super::{HOUR_MS, Upkeep};
 use crate::archive::Archive;
 use crate::metrics::CompactorMetrics;
-use crate::retention::StoredRetention;
-use crate::role::Config;
+use crate::retention::{Config, StoredRetention};
 
 /// Between two checks whether an hour has passed.
 const PAUSE: Duration = Duration::from_secs(60);

@@ -16,10 +16,10 @@ use parking_lot::Mutex;
 use tracing::{info, warn};
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::day_sets::{DaySet, day_sets};
 use super::rewrite::{join, rest_of};
 use crate::archive::Archive;
 use crate::backlog::days_in;
+use crate::day_sets::{DaySet, day_sets};
 use crate::metrics::CompactorMetrics;
 use crate::retention::{KeptSeries, TenantRetention, intersection};
 

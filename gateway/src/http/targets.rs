@@ -24,7 +24,7 @@ use serde::de::DeserializeOwned;
 use self::listing::Listing;
 use self::output::JsonOutput;
 use crate::scrape::Scraper;
-use crate::scrape::question::{MetadataFilter, Question, ShownStep};
+use crate::scrape::question::{MetadataFilter, Question, ShownStep, no_pool};
 use crate::scrape::report::{TargetFilter, TenantFilter};
 
 /// Who knows about targets.
@@ -204,9 +204,4 @@ fn pool(form: &Form) -> Result<String, Failure> {
         "" => Err(bad_data("no scrapePool parameter provided")),
         pool => Ok(pool.to_owned()),
     }
-}
-
-/// There is no job with this name.
-pub(crate) fn no_pool(name: &str) -> Failure {
-    bad_data(format!("error retrieving scrape config: scrape pool {name:?} not found"))
 }

@@ -5,6 +5,7 @@ use std::io::{Read, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chassis::form::bad_data;
 use cluster::client::FamilyMetadata;
 use config::scrape_job::ScrapeJob;
 use flate2::Compression;
@@ -19,7 +20,6 @@ use super::Scraper;
 use super::paging::{Cursor, PageRequest};
 use super::report::{TargetFilter, TargetsReport, TenantFilter};
 use super::target_labels::public_labels;
-use crate::http::targets::no_pool;
 
 /// The longest answer, unpacked: a hundred thousand targets with long labels.
 const ANSWER_BYTES_MAX: u64 = 512 << 20;
@@ -108,6 +108,11 @@ pub(crate) struct ShownRule {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     replacement: String,
     action: String,
+}
+
+/// There is no job with this name.
+pub(crate) fn no_pool(name: &str) -> Failure {
+    bad_data(format!("error retrieving scrape config: scrape pool {name:?} not found"))
 }
 
 impl Scraper {

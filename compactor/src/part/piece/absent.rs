@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::PieceMerge;
 use super::day_tables::{DayTier, Rewritten};
-use crate::import::rejected;
+use crate::error::rejected;
 use crate::retention::{KEPT_SETS_MAX, satisfies};
 
 /// A label with more bytes of values is not used, since the log repeats them for each file.

@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 
 use super::day_tables::Rewritten;
 use super::{PieceMerge, range};
-use crate::import::of_upload;
-use crate::merge::Merger;
+use crate::error::of_upload;
+use crate::resources::MergeResources;
 
 /// The work for one rollup.
 const ROLLUP_WORK: u64 = 16;
@@ -52,14 +52,14 @@ impl PieceMerge {
     /// Merges what it can of `ranges`, and leaves the rest there.
     pub(super) async fn merge_when_idle(
         self: &Arc<Self>,
-        merger: &Merger,
+        resources: &MergeResources,
         ranges: &mut Vec<MetricRange>,
     ) -> Result<Vec<[Rewritten; 2]>, Failure> {
-        let (work, threads) = (self.work(), merger.workers.idle_threads());
-        if ranges.is_empty() || work < merger.range_bytes / SMALL_DAY_DIVISOR {
+        let (work, threads) = (self.work(), resources.workers.idle_threads());
+        if ranges.is_empty() || work < resources.range_bytes / SMALL_DAY_DIVISOR {
             return Ok(Vec::new());
         }
-        let count = work / merger.range_bytes.div_ceil(SMALL_RANGE_DIVISOR);
+        let count = work / resources.range_bytes.div_ceil(SMALL_RANGE_DIVISOR);
         let count = count.min(RANGES_PER_THREAD * threads as u64);
         if threads > 1 && count > ranges.len() as u64 {
             *ranges = Box::pin(self.even_cuts(count)).await?.split(ranges);
@@ -67,7 +67,7 @@ impl PieceMerge {
         let piece = Arc::clone(self);
         let merge = move |metrics| async move { Box::pin(range::merge(&piece, &metrics)).await };
         let timeout = Duration::from_micros(work).clamp(TIMEOUT_MIN, TIMEOUT_MAX);
-        merger.workers.run_when_idle(ranges, timeout, merge).await
+        resources.workers.run_when_idle(ranges, timeout, merge).await
     }
 
     /// A byte of the files that are rewritten counts as a sample.

@@ -10,7 +10,7 @@ use super::PieceMerge;
 use super::day_tables::{DayTables, DayTier, Rewritten};
 use super::series::{Kind, SeriesTiers};
 use crate::day_rollups::RollUp;
-use crate::import::{of_upload, rejected};
+use crate::error::{of_upload, rejected};
 use crate::new_files::NewFiles;
 use crate::part::series_reader::{DayInTable, SeriesReader};
 use crate::retention::{KeptSeries, satisfies};

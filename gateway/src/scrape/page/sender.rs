@@ -169,7 +169,7 @@ impl SampleSender {
         drop(idle);
         let outcome = written.map_err(|error| error.failure())?;
         source.finish();
-        self.parts.gateway_metrics.count_outcome(tenant, &outcome);
+        outcome.record(tenant, &self.parts.gateway_metrics);
         self.parts.metrics.count_rejections(&outcome.rejections);
         let limit = exceeded_limit(&outcome.rejections);
         for ReadScrape { scrape, samples } in scrapes {

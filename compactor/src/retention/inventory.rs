@@ -1,14 +1,13 @@
 //! Which days all tables have, and how large they are: what retention is measured from, and what it would delete.
 
+use std::collections::BTreeMap;
+
 use archive::hand_over::FinishedMerge;
 use model::{Day, Failure, TenantId, Tier};
 
-use super::day_sets::day_sets;
-use super::tenant::tables_of;
-use super::{DayBytes, first_within};
+use super::{Config, Retention};
 use crate::archive::Archive;
-use crate::retention::Retention;
-use crate::role::Config;
+use crate::day_sets::day_sets;
 
 /// The files of an archive.
 #[derive(Debug)]
@@ -27,6 +26,9 @@ struct DayFiles {
     bytes: u64,
 }
 
+/// How many bytes the days of all tables have.
+type DayBytes = BTreeMap<Day, u64>;
+
 impl Inventory {
     /// Reads all tables. `merge` is the newest one.
     pub(crate) async fn read(
@@ -38,15 +40,16 @@ impl Inventory {
         let mut tenants = Vec::new();
         for tenant in archive.tables.tenants().await? {
             let mut files = Vec::new();
-            for table in tables_of(&archive.tables, &tenant).into_iter().flatten() {
-                let snapshot = match table.table.snapshot().await.map_err(Failure::from) {
+            let tiers = Tier::ALL.into_iter().cycle();
+            for (table, tier) in archive.tables.of_tenant(&tenant).into_iter().zip(tiers) {
+                let snapshot = match table.snapshot().await.map_err(Failure::from) {
                     Ok(Some(snapshot)) => snapshot,
                     Err(failure) if failure.is_retryable() => return Err(failure),
                     // A damaged table is reported when it is cleaned up.
                     Ok(None) | Err(_) => continue,
                 };
                 files.extend(day_sets(&snapshot).iter().map(|set| DayFiles {
-                    tier: table.tier,
+                    tier,
                     day: set.last(),
                     bytes: set.files.iter().map(|file| file.bytes).sum(),
                 }));
@@ -101,5 +104,33 @@ impl Inventory {
             files.iter().filter(is_lost).map(|files| files.bytes).sum()
         };
         self.tenants.iter().map(of_tenant).sum()
+    }
+}
+
+/// The first of the newest days that take no more than `bytes_max` together. The newest one always stays.
+fn first_within(days: &DayBytes, bytes_max: u64) -> Day {
+    let mut bytes = 0_u64;
+    let mut first = None;
+    for (day, more) in days.iter().rev() {
+        bytes = bytes.saturating_add(*more);
+        if first.is_some() && bytes > bytes_max {
+            break;
+        }
+        first = Some(*day);
+    }
+    first.unwrap_or(Day::NONE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_days_go_while_all_take_too_much() {
+        let days: DayBytes = [(3, 10), (4, 20), (7, 30)].map(|(day, n)| (Day(day), n)).into();
+        for (bytes_max, first) in [(60, 3), (59, 4), (50, 4), (49, 7), (0, 7)] {
+            assert_eq!(first_within(&days, bytes_max), Day(first), "{bytes_max}");
+        }
+        assert_eq!(first_within(&DayBytes::new(), 0), Day::NONE);
     }
 }

@@ -1,0 +1,46 @@
+//! The archive, threads, settings and metrics that merges of shipments and of imports share.
+
+use std::sync::Arc;
+
+use crate::archive::Archive;
+use crate::metrics::CompactorMetrics;
+use crate::progress::Progress;
+use crate::retention::{Distributions, Retention, StoredRetention};
+use crate::workers::Workers;
+
+/// The input of one range, in bytes: about 20 seconds of work.
+pub(crate) const RANGE_BYTES: u64 = 256 << 20;
+
+/// What every merge works with.
+#[derive(Debug, Clone)]
+pub(crate) struct MergeResources {
+    pub(crate) archive: Archive,
+    pub(crate) metrics: CompactorMetrics,
+    pub(crate) progress: Progress,
+    pub(crate) distributions: Distributions,
+    /// Decides which tiers get imported samples, unless there is a `stored` one.
+    pub(crate) retention: Retention,
+    pub(crate) stored: Option<StoredRetention>,
+    pub(crate) workers: Workers,
+    /// The input of one range of metrics.
+    pub(crate) range_bytes: u64,
+}
+
+impl MergeResources {
+    /// Works on `archive`. Nobody looks at its metrics yet.
+    pub(crate) fn new(archive: Archive) -> Self {
+        let progress = Progress::new(Arc::clone(&archive.clock));
+        let (metrics, distributions) = (CompactorMetrics::default(), Distributions::default());
+        let workers = Workers::default();
+        Self {
+            archive,
+            metrics,
+            progress,
+            distributions,
+            retention: Retention::default(),
+            stored: None,
+            workers,
+            range_bytes: RANGE_BYTES,
+        }
+    }
+}
