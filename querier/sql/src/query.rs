@@ -73,6 +73,8 @@ impl SqlQuery {
         on_own_thread(Box::pin(async move { consume(self.open().await?).await })).await
     }
 
+    // Boxed, so that DataFusion's SQL planner is not compiled again in the querier.
+    #[chassis::boxed]
     async fn open(self) -> Result<SqlRows, Failure> {
         let statement = statement::parse(&self.text)?;
         let titles = statement.column_titles();
