@@ -1,9 +1,8 @@
 //! The answers that were used most recently, as many as fit into a number of bytes.
 
-use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use model::cache::ByteCache;
 
 use super::key::{CacheKey, KeyedFragment};
 use super::source_answer::SourceAnswer;
@@ -23,31 +22,15 @@ pub(super) struct CachedExtent {
 /// The newest extent of each key.
 #[derive(Debug)]
 pub(super) struct LruCache {
-    entries: Mutex<Entries>,
+    entries: ByteCache<CacheKey, Arc<CachedExtent>>,
     bytes_max: usize,
     metrics: Arc<QuerierMetrics>,
-}
-
-#[derive(Debug, Default)]
-struct Entries {
-    by_key: HashMap<CacheKey, Entry>,
-    /// Keys by when they were used, oldest first.
-    by_use: BTreeMap<u64, CacheKey>,
-    uses: u64,
-    bytes: usize,
-}
-
-#[derive(Debug)]
-struct Entry {
-    extent: Arc<CachedExtent>,
-    bytes: usize,
-    used: u64,
 }
 
 impl LruCache {
     /// An empty cache of at most `bytes_max`.
     pub(super) fn new(bytes_max: usize, metrics: Arc<QuerierMetrics>) -> Self {
-        Self { entries: Mutex::default(), bytes_max, metrics }
+        Self { entries: ByteCache::new(bytes_max), bytes_max, metrics }
     }
 
     /// The most bytes of one extent, so that no panel evicts all others.
@@ -57,13 +40,7 @@ impl LruCache {
 
     /// The extent of `key`, which becomes the most recently used.
     pub(super) fn get(&self, key: &CacheKey) -> Option<Arc<CachedExtent>> {
-        let entries = &mut *self.entries.lock();
-        let entry = entries.by_key.get_mut(key)?;
-        entries.uses += 1;
-        let key = entries.by_use.remove(&entry.used)?;
-        entry.used = entries.uses;
-        entries.by_use.insert(entry.used, key);
-        Some(Arc::clone(&entry.extent))
+        self.entries.get(key)
     }
 
     /// Replaces the extent of the same key. The least recently used ones are evicted to make room.
@@ -73,37 +50,20 @@ impl LruCache {
         let basis = extent.basis.as_ref().map_or(0, ArchiveBasis::bytes);
         // The key counts, too: a matcher may list thousands of machines.
         let bytes = size_of::<CachedExtent>() + key.text.len() + answers + basis;
-        let entries = &mut *self.entries.lock();
-        entries.remove(&key);
         if bytes <= self.extent_bytes_max() {
-            entries.uses += 1;
-            entries.bytes += bytes;
-            let entry = Entry { extent: Arc::new(extent), bytes, used: entries.uses };
-            entries.by_use.insert(entries.uses, key.clone());
-            entries.by_key.insert(key, entry);
+            let evicted = self.entries.put(&key, Arc::new(extent), bytes);
+            self.metrics.cache_evictions.inc_by(evicted as u64);
+        } else {
+            self.entries.remove(&key);
         }
-        while entries.bytes > self.bytes_max {
-            let Some((_, oldest)) = entries.by_use.first_key_value() else { break };
-            let oldest = oldest.clone();
-            entries.remove(&oldest);
-            self.metrics.cache_evictions.inc();
-        }
-        self.metrics.cache_bytes.set(i64::try_from(entries.bytes).unwrap_or(i64::MAX));
-    }
-}
-
-impl Entries {
-    fn remove(&mut self, key: &CacheKey) {
-        if let Some(entry) = self.by_key.remove(key) {
-            self.by_use.remove(&entry.used);
-            self.bytes -= entry.bytes;
-        }
+        self.metrics.cache_bytes.set(i64::try_from(self.entries.bytes()).unwrap_or(i64::MAX));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use model::TenantId;
+    use model::cache::ENTRY_BYTES;
     use promql::fragment::{Fragment, Selector, Window};
     use promql::grid::Grid;
 
@@ -124,7 +84,7 @@ mod tests {
     fn the_least_recently_used_is_evicted() {
         let metrics = Arc::new(QuerierMetrics::default());
         // Extents without answers take what the struct and the question take; nine of them do not fit.
-        let bytes_max = 8 * (size_of::<CachedExtent>() + keyed(0).key.text.len());
+        let bytes_max = 8 * (ENTRY_BYTES + size_of::<CachedExtent>() + keyed(0).key.text.len());
         let lru = LruCache::new(bytes_max, Arc::clone(&metrics));
         let put = |n| lru.put(CachedExtent { keyed: keyed(n), answers: vec![], basis: None });
         (0..8).for_each(put);
