@@ -18,9 +18,9 @@
 //! ```
 //!
 //! A request can ask several tenants at once. To all of the above these are further partitions, whose series get a
-//! label (`tenant_federation`). So are other clusters and Prometheus servers (`global`).
+//! label (`federation::tenants`). So are other clusters and Prometheus servers (`federation::global`).
 //!
-//! In a process with an archive, `archive` stands in front of the partitions, and answers for the days that have left them.
+//! In a process with an archive, `storage::archive` stands in front of the partitions, and answers for the days that have left them.
 //! It divides a large read into shards: the partitions of a `ShardExec`, which run in parallel, here and on other queriers.
 //!
 //! Remote read and `/federate` return samples as they are stored: `engine::read` asks the partitions for them, page by
@@ -40,7 +40,7 @@
 //! queries, and cancels one when an operator says so.
 //!
 //! Limits: time, samples, memory, and how many queries run and wait (see [`Config`]). A query that cannot fit fails as
-//! soon as its series are known. Waiting tenants are served round-robin (`engine/admission`).
+//! soon as its series are known. Waiting tenants are served round-robin (`query/admission`).
 
 mod activity;
 mod config;

@@ -1,6 +1,7 @@
 //! The state of one running query, which all layers above share: its admission, limits, statistics and result.
 
 pub(crate) mod admission;
+pub(crate) mod cache_use;
 pub(crate) mod failure;
 pub(crate) mod limiter;
 pub(crate) mod pool;

@@ -53,10 +53,15 @@ struct Reads {
 
 impl QuerierSource {
     /// Must be called on the main runtime.
-    pub(crate) fn new(engine: QueryEngine, tenants: Tenants, limiter: Arc<QueryLimiter>) -> Self {
+    pub(crate) fn open(
+        engine: QueryEngine,
+        tenants: Tenants,
+        limiter: Arc<QueryLimiter>,
+    ) -> Arc<dyn SqlSource> {
         let (account, runtime) = (limiter.account(), Handle::current());
         let (notes, evaluation) = (SqlNotes::default(), Mutex::default());
-        Self(Arc::new(Reads { engine, tenants, limiter, account, runtime, notes, evaluation }))
+        let reads = Reads { engine, tenants, limiter, account, runtime, notes, evaluation };
+        Arc::new(Self(Arc::new(reads)))
     }
 
     /// Runs `work` on the main runtime.

@@ -16,9 +16,8 @@ use ::archive::incomplete::IncompleteReason;
 use cluster::client::SeriesRequest;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::future::try_join_all;
-use model::{Failure, FailureKind, Labels, Matcher, Tenants, TimeRange, TimestampMs};
-use promql::fragment::{Fragment, Selector, SeriesPage, StoredPart, Window};
-use promql::grid::Grid;
+use model::{Failure, FailureKind, Labels, Tenants, TimestampMs};
+use promql::fragment::{Fragment, SeriesPage, StoredPart};
 use promql::meter::Meter;
 use promql::roster::{labels_bytes, series_index};
 use tokio::time::Instant;
@@ -27,12 +26,13 @@ use super::execution::{Execution, LIGHT_SERIES_MAX};
 use super::offload::{Offload, run_offloadable};
 use super::{QueryEngine, finish_by};
 use crate::federation::tenants::FederatedTenant;
+use crate::query::cache_use::CacheUse;
 use crate::query::limiter::QueryLimiter;
 use crate::query::recorder::QueryRecorder;
 use crate::query::report::Timings;
 use crate::query::value::ResultRows;
 use crate::series_filter::SeriesFilter;
-use crate::storage::cache::CacheUse;
+use crate::storage::selection::StoredSelection;
 
 /// Bytes of samples that a page should have.
 const PAGE_BYTES: usize = 16 << 20;
@@ -45,17 +45,6 @@ const PAGE_GROWTH: usize = 4;
 
 /// Runs of a page. Each is a query of all partitions.
 const PAGE_RUNS_MAX: usize = 8;
-
-/// Whose samples, of which series, and when.
-#[derive(Debug, Clone)]
-pub(crate) struct StoredSelection {
-    /// Whose series.
-    pub(crate) tenants: Tenants,
-    /// All must hold.
-    pub(crate) matchers: Vec<Matcher>,
-    /// Both ends are wanted.
-    pub(crate) range: TimeRange,
-}
 
 /// A selection that is read page by page.
 #[derive(Debug)]
@@ -314,16 +303,6 @@ impl StoredSelection {
             Some(TenantPart { tenant, selection, series: 0..0 })
         };
         FederatedTenant::all(&self.tenants).filter_map(part).collect()
-    }
-
-    /// Asks for `part` of its samples.
-    pub(crate) fn fragment(&self, part: StoredPart) -> Fragment {
-        let Self { tenants, matchers, range } = self;
-        // Windows are open on their left.
-        let range_ms = range.end_ms.saturating_sub(range.start_ms).saturating_add(1);
-        let selector = Selector::new(matchers.clone());
-        let window = Window::Stored { range_ms, part };
-        Fragment::new(tenants.first().clone(), Grid::instant(range.end_ms), selector, window)
     }
 }
 

@@ -17,12 +17,12 @@ use super::QueryEngine;
 use super::execution::{Execution, LIGHT_LOOKS_MAX, LIGHT_SERIES_MAX};
 use super::offload::{Offload, run_offloadable};
 use crate::federation::global::{SourceOptions, SourceScope, SourceView};
+use crate::query::cache_use::CacheUse;
 use crate::query::limiter::QueryLimiter;
 use crate::query::pool::QueryMemory;
 use crate::query::recorder::QueryRecorder;
 use crate::query::report::Timings;
 use crate::series_filter::SeriesFilter;
-use crate::storage::cache::CacheUse;
 
 impl QueryEngine {
     /// The id of this cluster; empty if it is not known yet.

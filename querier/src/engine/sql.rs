@@ -1,4 +1,4 @@
-//! Runs SQL under the rules of a PromQL query: tenant limits, admission, deadline, and the list of running queries.
+//! Runs SQL under the rules of a PromQL query: tenant limits, admission and deadline.
 //!
 //! An SQL query holds a thread until its client has read the result. So it first waits for one of a few SQL slots, and
 //! only then for an ordinary one: slow exports cannot take the slots of dashboards.
@@ -6,20 +6,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::sql::source::SqlSource;
 use ::sql::{SqlQuery, SqlRows};
-use datafusion::common::runtime::SpawnedTask;
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use model::{Failure, FailureKind, Tenants};
-use promql::grid::Grid;
 use tokio::time::Instant;
 
 use super::{QueryEngine, finish_by};
 use crate::activity::Origin;
-use crate::http::QueryApi;
-use crate::query::limiter::{QueryLimiter, canceled};
-use crate::sql_source::QuerierSource;
-use crate::storage::cache::CacheUse;
+use crate::metrics::QuerierMetrics;
+use crate::query::cache_use::CacheUse;
+use crate::query::limiter::QueryLimiter;
 
 /// An SQL query as a client sent it.
 #[derive(Debug)]
@@ -32,40 +28,20 @@ pub(crate) struct SqlRequest {
     pub(crate) pushdown: bool,
 }
 
-/// The outcome of a running query. Dropping it cancels the query.
-pub(crate) type SqlRun = BoxFuture<'static, Result<(), Failure>>;
-
-/// Starts `request`, whose rows `consume` reads on the query's thread. It runs in a task, so that deadline and
-/// cancellation take effect even if the client does not read.
-pub(crate) fn start<F>(
-    api: &Arc<QueryApi>,
-    request: SqlRequest,
-    consume: impl FnOnce(SqlRows, Arc<QueryLimiter>) -> F + Send + 'static,
-) -> SqlRun
-where
-    F: Future<Output = Result<(), Failure>> + Send + 'static,
-{
-    let api = Arc::clone(api);
-    let task = SpawnedTask::spawn(async move {
-        let (started, now_ms) = (Instant::now(), api.clock.now_ms());
-        let (grid, origin) = (Grid::instant(now_ms), request.origin.clone());
-        let active = api.activity.begin(&request.text, &request.tenants, grid, origin, now_ms);
-        let outcome = active.finish(api.engine.run_sql(request, now_ms, consume)).await;
-        let metrics = &api.engine.shared.metrics;
-        match &outcome {
-            Ok(()) => metrics.sql_duration.observe(started.elapsed().as_secs_f64()),
-            Err(failure) => metrics.count_failure(failure.id),
-        }
-        outcome
-    });
-    task.join_unwind().map(|joined| joined.unwrap_or_else(|_| Err(canceled().failure))).boxed()
-}
+/// Creates the source of the tables for a query that was admitted.
+type OpenTables = fn(QueryEngine, Tenants, Arc<QueryLimiter>) -> Arc<dyn SqlSource>;
 
 impl QueryEngine {
-    async fn run_sql<F>(
+    pub(crate) fn metrics(&self) -> &QuerierMetrics {
+        &self.shared.metrics
+    }
+
+    /// Runs `request`, whose rows `consume` reads on the query's thread.
+    pub(crate) async fn run_sql<F>(
         &self,
         request: SqlRequest,
         now_ms: i64,
+        open_tables: OpenTables,
         consume: impl FnOnce(SqlRows, Arc<QueryLimiter>) -> F + Send + 'static,
     ) -> Result<(), Failure>
     where
@@ -83,7 +59,7 @@ impl QueryEngine {
         let limiter = QueryLimiter::new(&self.pool, tenants.ids(), limits, deadline, permit);
         let limiter = Arc::new(limiter.with(None, Some(CacheUse::default())));
         let _stop = limiter.stop().clone().drop_guard();
-        let source = Arc::new(QuerierSource::new(self.clone(), tenants, Arc::clone(&limiter)));
+        let source = open_tables(self.clone(), tenants, Arc::clone(&limiter));
         let limits = Arc::clone(&limiter);
         let query = SqlQuery { text, source, limits, now_ms, pushdown };
         let charged = Arc::clone(&limiter);

@@ -12,11 +12,11 @@ use tokio::time::Instant;
 
 use super::offload::run_offloadable;
 use super::{QueryEngine, QueryRequest};
-use crate::exec::remote::OpenFragment;
 use crate::query::limiter::QueryLimiter;
 use crate::query::report::Timings;
 use crate::query::value::Value;
 use crate::storage::archive::ArchiveClient;
+use crate::storage::open_fragment::OpenFragment;
 use crate::usage::ReaderKind;
 
 /// The result of `promql()`.

@@ -12,14 +12,13 @@ use promql::meter::Meter;
 use promql::op::OpError;
 use promql::roster::SharedRoster;
 
-use super::remote::OpenFragment;
-use crate::federation::external_labels::ExternalLabels;
 use crate::federation::global::SourceView;
-use crate::federation::global::origins::GlobalFragment;
+use crate::federation::global::origins::{GlobalFragment, OriginAnswer};
 use crate::federation::tenants::FederatedTenant;
 use crate::metrics::QuerierMetrics;
 use crate::query::limiter::QueryLimiter;
 use crate::storage::cache::Cache;
+use crate::storage::open_fragment::OpenFragment;
 
 /// A running fragment of which all rosters have arrived.
 pub(crate) struct FragmentAnswers {
@@ -28,13 +27,6 @@ pub(crate) struct FragmentAnswers {
     current: usize,
     /// How many sources came before it.
     passed: usize,
-}
-
-/// What one origin sends for one tenant.
-pub(crate) struct OriginAnswer {
-    /// Applied to its rosters in this order.
-    pub(crate) labels: Vec<ExternalLabels>,
-    pub(crate) open: OpenFragment,
 }
 
 impl FragmentAnswers {

@@ -99,7 +99,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::exec::remote::cut_off;
+    use crate::query::failure::cut_off;
 
     fn fan_in(pool_bytes: usize) -> NodeFanIn {
         NodeFanIn(Arc::new(GreedyMemoryPool::new(pool_bytes)))

@@ -9,8 +9,8 @@ use promql::observe::{OperatorReport, ShardReport};
 use promql::stage::Operator;
 
 use super::PromqlExec;
-use super::remote::{SAMPLES_READ, SOURCE, STORE_READS};
 use crate::query::report::Trace;
+use crate::storage::open_fragment::{SAMPLES_READ, SOURCE, STORE_READS};
 
 /// The operators of `plan`, the last one on top, with what they have reported. An operator has the
 /// time that it took itself, a fragment the sum over its sources, which work at the same time.

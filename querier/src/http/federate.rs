@@ -17,10 +17,10 @@ use super::labels::selectors;
 use super::query::lookback;
 use super::{QueryApi, bad_data, typed};
 use crate::encode::exposition::{ExposedSeries, ExposedValue, Syntax};
-use crate::engine::read::StoredSelection;
 use crate::names::Escaping;
 use crate::query::value::{ResultRow, ResultRows};
 use crate::series_filter::SeriesFilter;
+use crate::storage::selection::StoredSelection;
 use crate::usage::ReaderKind;
 
 pub(super) async fn federate(State(api): State<Arc<QueryApi>>, request: Request) -> Response {

@@ -1,6 +1,7 @@
 //! `/api/v1/sql`. The result is encoded on the query's low-priority thread, at the pace at which the client reads it.
 
 mod body;
+mod run;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -21,8 +22,9 @@ use super::limit::limit_of;
 use super::query::timeout;
 use super::{QueryApi, bad_parameter, typed};
 use crate::activity::Origin;
-use crate::engine::sql::{SqlRequest, SqlRun, start};
+use crate::engine::sql::SqlRequest;
 use crate::query::limiter::canceled;
+use run::{SqlRun, start};
 
 /// The number and length of the warnings, and of the infos, in headers. Proxies often allow 4 KiB for all headers.
 const HEADER_VALUES_MAX: usize = 3;

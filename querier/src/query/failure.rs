@@ -1,4 +1,5 @@
-//! Carries our failures through DataFusion's error type, so that users read our text and not DataFusion's.
+//! Failures that all layers share. They are carried through DataFusion's error type, so that users read our text and not
+//! DataFusion's.
 
 use datafusion::error::DataFusionError;
 use model::{Failure, FailureKind};
@@ -21,6 +22,15 @@ pub(crate) fn from_datafusion(error: &DataFusionError) -> Failure {
             format!("query runtime failed: {other}"),
         ),
     }
+}
+
+/// A source did not send everything.
+pub(crate) fn cut_off() -> Failure {
+    Failure::new(
+        FailureKind::Unavailable,
+        "err-varve-fragment-cut-off",
+        "a partition stopped before it had sent everything; please retry",
+    )
 }
 
 #[cfg(test)]

@@ -16,10 +16,10 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::admission::AdmissionPermit;
+use super::cache_use::CacheUse;
+use super::pool::{QueryMemory, QueryPool};
 use super::recorder::QueryRecorder;
-use crate::query::admission::AdmissionPermit;
-use crate::query::pool::{QueryMemory, QueryPool};
-use crate::storage::cache::CacheUse;
 
 /// What each query may use.
 #[derive(Debug, Clone, Copy)]

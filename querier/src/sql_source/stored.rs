@@ -16,9 +16,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Reads;
 use super::raw_days::RawDays;
-use crate::engine::read::StoredSelection;
-use crate::exec::remote::unordered::UnorderedTiles;
 use crate::query::limiter::canceled;
+use crate::storage::open_fragment::unordered::UnorderedTiles;
+use crate::storage::selection::StoredSelection;
 
 /// Tiles that wait for the query's thread. One has about a megabyte.
 const TILES_AHEAD: usize = 2;

@@ -44,7 +44,6 @@ mod lru;
 mod source_answer;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cluster::FragmentMessage;
 use cluster::client::reads::Omissions;
@@ -56,6 +55,7 @@ use promql::fragment::{Fragment, Window};
 use promql::meter::Meter;
 
 use crate::metrics::{CacheOutcome, QuerierMetrics};
+use crate::query::cache_use::CacheUse;
 use crate::query::limiter::QueryLimiter;
 use crate::query::yield_timer::YieldTimer;
 use crate::storage::archive::{ArchiveBasis, ArchiveClient, ResumableAnswer, without_names};
@@ -83,13 +83,6 @@ struct ResumedAnswer {
     /// The sources' answers at all steps.
     answers: Vec<SourceAnswer>,
     basis: Option<ArchiveBasis>,
-}
-
-/// How much of a query came from the cache, in steps of its fragments.
-#[derive(Debug, Default)]
-pub(crate) struct CacheUse {
-    known: AtomicUsize,
-    steps: AtomicUsize,
 }
 
 impl Cache {
@@ -295,8 +288,7 @@ impl Cache {
             _ => CacheOutcome::Partial,
         };
         self.metrics.count_cached(outcome);
-        cache_use.known.fetch_add(known, Ordering::Relaxed);
-        cache_use.steps.fetch_add(steps, Ordering::Relaxed);
+        cache_use.add(known, steps);
     }
 }
 
@@ -311,20 +303,6 @@ fn is_worth_keeping(fragment: &Fragment) -> bool {
         && !matches!(fragment.window, Window::Samples { .. })
         && fragment.reads_samples
         && fragment.counted.is_none()
-}
-
-impl CacheUse {
-    /// The header `Cache-Status` (RFC 9211) of the query's answer; `None` when nothing was looked up.
-    pub(crate) fn status(&self) -> Option<String> {
-        let (known, steps) =
-            (self.known.load(Ordering::Relaxed), self.steps.load(Ordering::Relaxed));
-        match known {
-            _ if steps == 0 => None,
-            0 => Some("varve; fwd=miss".to_owned()),
-            _ if known == steps => Some("varve; hit".to_owned()),
-            _ => Some(format!("varve; fwd=partial; detail=\"{known} of {steps} steps\"")),
-        }
-    }
 }
 
 #[cfg(test)]

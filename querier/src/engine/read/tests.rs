@@ -3,7 +3,7 @@
 use std::thread::{self, ThreadId};
 
 use chassis::memory::ProcessMemory;
-use model::TenantId;
+use model::{TenantId, TimeRange};
 use parking_lot::Mutex;
 
 use super::*;

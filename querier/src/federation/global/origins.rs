@@ -17,12 +17,12 @@ use sources::varve::{ServedBy, check_distinct};
 use super::member::{add_advertised, disjoint_groups, overlap_warning};
 use super::readers::MemberReader;
 use super::{Member, SourceView};
-use crate::exec::answers::OriginAnswer;
-use crate::exec::remote::OpenFragment;
+use crate::federation::external_labels::ExternalLabels;
 use crate::federation::merged::MergedAnswer;
 use crate::metrics::QuerierMetrics;
 use crate::query::limiter::{QueryLimiter, canceled};
 use crate::storage::cache::Cache;
+use crate::storage::open_fragment::OpenFragment;
 
 /// A fragment of one tenant, over this cluster and its sources.
 pub(crate) struct GlobalFragment {
@@ -41,6 +41,13 @@ pub(super) struct SeriesOrigin {
     pub(super) members: Vec<Member>,
     /// The clusters that have answered, each once.
     pub(super) served: Mutex<Vec<(Arc<Source>, ServedBy)>>,
+}
+
+/// What one origin sends for one tenant.
+pub(crate) struct OriginAnswer {
+    /// Applied to its rosters in this order.
+    pub(crate) labels: Vec<ExternalLabels>,
+    pub(crate) open: OpenFragment,
 }
 
 impl GlobalFragment {

@@ -18,11 +18,12 @@ use promql::roster::labels_bytes;
 use sources::FetchedSeries;
 
 use super::scan::{Batch, BatchSamples, InputSeries};
-use crate::engine::read::StoredSelection;
-use crate::exec::remote::{REPEATED_FAILURES, RETRIES_MAX, cut_off};
+use crate::query::failure::cut_off;
 use crate::query::limiter::QueryLimiter;
 use crate::storage::archive::{LocalRuntime, PartitionAnswers};
 use crate::storage::cache::Cache;
+use crate::storage::open_fragment::{REPEATED_FAILURES, RETRIES_MAX};
+use crate::storage::selection::StoredSelection;
 
 /// This cluster, or another one.
 #[async_trait]

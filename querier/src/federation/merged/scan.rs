@@ -16,7 +16,7 @@ use promql::tile::{SamplesView, TileView, is_absent};
 use sources::FetchedSeries;
 
 use super::dedup::{Deduplicator, Fallback, within};
-use crate::exec::remote::cut_off;
+use crate::query::failure::cut_off;
 use crate::storage::archive::{BLOCK_SAMPLES_MAX, LocalRuntime, merge};
 
 /// A series of up to this size is charged only after it is decoded.

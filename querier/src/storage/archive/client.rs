@@ -28,8 +28,8 @@ use super::divided::{DividedFragment, without_names};
 use super::local_run::{LocalRuns, LocalRuntime, prefetch};
 use super::partition_answers::PartitionAnswers;
 use super::{Archive, Sharding, tiers};
-use crate::engine::read::StoredSelection;
-use crate::exec::remote::cut_off;
+use crate::query::failure::cut_off;
+use crate::storage::selection::StoredSelection;
 
 pub(crate) use deletes::DeleteCounts;
 pub(crate) use resume::{ArchiveBasis, ResumableAnswer};

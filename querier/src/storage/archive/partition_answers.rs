@@ -12,7 +12,7 @@ use promql::annotation::Annotation;
 use promql::op::OperatorRuntime;
 use promql::roster::SharedRoster;
 
-use crate::exec::remote::cut_off;
+use crate::query::failure::cut_off;
 
 /// What all partitions have answered.
 #[derive(Debug, Clone, Default)]

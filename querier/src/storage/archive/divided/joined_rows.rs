@@ -20,7 +20,7 @@ use super::super::local_run::{LocalRuntime, pass_on};
 use super::super::partition_answers::PartitionAnswers;
 use super::super::series_union::SeriesUnion;
 use super::row_writer::RowWriter;
-use crate::exec::remote::cut_off;
+use crate::query::failure::cut_off;
 
 /// The steps of joined rows.
 #[derive(Debug, Clone, Copy)]

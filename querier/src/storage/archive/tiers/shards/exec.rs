@@ -23,7 +23,7 @@ use promql::fragment::Fragment;
 use promql::tile::TileBuilder;
 
 use super::runner::{ShardAnswer, ShardedRun};
-use crate::exec::remote::cut_off;
+use crate::query::failure::cut_off;
 use crate::query::failure::from_datafusion;
 
 /// The answer of each shard that has ended, without its tiles: record batches have no room for a roster or for costs.

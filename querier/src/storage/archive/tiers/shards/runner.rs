@@ -21,8 +21,8 @@ use super::super::super::local_run::LocalRuntime;
 use super::super::{PreparedRun, Selected};
 use super::hedge::Hedge;
 use super::{range_of, sent_of};
-use crate::exec::remote::cut_off;
 use crate::metrics::{QuerierMetrics, ShardOutcome};
+use crate::query::failure::cut_off;
 use crate::query::limiter::{canceled, timed_out};
 
 /// A shard, and where it runs.
