@@ -27,6 +27,7 @@ use chassis::limits::drop_rules::DropRules;
 use cluster::{
     AppendAck, Appended, Destination, IngesterClient, RejectReason, RoutingTable, Written,
 };
+use model::failure::FailureCause;
 use model::frame::{deltas_unsupported, has_deltas};
 use model::{Failure, FailureKind, SeriesRef, TenantId, TimestampMs};
 use tokio::time::Instant;
@@ -146,7 +147,7 @@ impl Distributor {
             let newer = self.client.routes().current();
             match written {
                 Err(WriteError::Append(failure))
-                    if failure.id == "err-varve-stale-routes" && !Arc::ptr_eq(&newer, &routes) =>
+                    if failure.is(FailureCause::StaleRoutes) && !Arc::ptr_eq(&newer, &routes) =>
                 {
                     routes = newer;
                 }
@@ -339,7 +340,7 @@ impl Distributor {
                 }
                 Err(error) => {
                     // To an older leader, the frame's mode is unknown.
-                    let is_too_old = is_deltas && error.id == "err-varve-bad-frame";
+                    let is_too_old = is_deltas && error.is(FailureCause::BadFrame);
                     let error = if is_too_old { deltas_unsupported() } else { error };
                     write.unsent = Vec::new().into_iter();
                     if failure

@@ -72,6 +72,10 @@ pub enum FailureCause {
     NewerCall,
     /// Rollups of native histograms were requested.
     NoHistogramRollups,
+    /// A query has too many samples in memory.
+    QuerySamples,
+    /// A tenant has too many records.
+    RecordLimit,
     /// The caller's routes are older than the node's.
     StaleRoutes,
 }
@@ -91,6 +95,8 @@ impl FailureCause {
             Self::InaccurateSum => "err-varve-inaccurate-sum",
             Self::NewerCall => "err-varve-newer-call",
             Self::NoHistogramRollups => "err-varve-no-histogram-rollups",
+            Self::QuerySamples => "err-varve-query-samples",
+            Self::RecordLimit => "err-varve-record-limit",
             Self::StaleRoutes => "err-varve-stale-routes",
         }
     }

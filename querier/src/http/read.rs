@@ -18,6 +18,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use chassis::status::text;
 use futures::stream::{self, BoxStream, StreamExt};
+use model::failure::FailureCause;
 use model::{Failure, FailureKind, Labels, MatchOp, Matcher, Tenants, TimeRange};
 use promql::op::OperatorRuntime;
 use promql::usage::LabelUse;
@@ -204,7 +205,7 @@ async fn samples(
 
 /// Prometheus' text for a read of more samples than a query may have.
 fn too_many(failure: Failure, samples_max: usize) -> Failure {
-    if failure.id != "err-varve-query-samples" {
+    if !failure.is(FailureCause::QuerySamples) {
         return failure;
     }
     let text = format!("exceeded sample limit ({samples_max})");

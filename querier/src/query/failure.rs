@@ -24,6 +24,11 @@ pub(crate) fn from_datafusion(error: &DataFusionError) -> Failure {
     }
 }
 
+/// Whether a query has exceeded its own memory limit, or that of all queries.
+pub(crate) fn is_out_of_memory(failure: &Failure) -> bool {
+    matches!(failure.id, "err-varve-query-memory" | "err-varve-total-query-memory")
+}
+
 /// A source did not send everything.
 pub(crate) fn cut_off() -> Failure {
     Failure::new(

@@ -12,6 +12,7 @@ use chassis::{Tasks, jitter};
 use cluster::records::Records;
 use futures::future::{join_all, select};
 use model::calendar::rfc3339;
+use model::failure::FailureCause;
 use model::{Clock, Failure, TenantId, TimestampMs};
 use parking_lot::Mutex;
 use tracing::info;
@@ -204,7 +205,7 @@ impl Flusher {
     ) -> Result<(), Failure> {
         let (added, now_ms) = (Arc::new(pending.lock().of(tenant)), self.clock.now_ms());
         match self.store.add(tenant, Arc::clone(&added), now_ms).await {
-            Err(failure) if failure.id == "err-varve-record-limit" => {
+            Err(failure) if failure.is(FailureCause::RecordLimit) => {
                 pending.lock().lost_ms = Some(now_ms);
             }
             stored => stored?,

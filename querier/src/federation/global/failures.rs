@@ -12,6 +12,7 @@ use sources::{Source, SourceError};
 use tokio::time::{Instant, timeout};
 
 use super::{Member, SourceScope, SourceView};
+use crate::query::failure::is_out_of_memory;
 
 /// The most warnings, and infos, that are passed on from sources. Missing sources are always named.
 const NOTES_MAX: usize = 50;
@@ -206,6 +207,5 @@ impl SourceView {
 
 /// Whether the response did not fit into the memory that the query had left.
 fn is_too_large(error: &SourceError) -> bool {
-    let ids = ["err-varve-query-memory", "err-varve-total-query-memory"];
-    matches!(error, SourceError::Query(failure) if ids.contains(&failure.id))
+    matches!(error, SourceError::Query(failure) if is_out_of_memory(failure))
 }

@@ -42,6 +42,7 @@ use super::super::local_run::LocalRuntime;
 use super::super::partition_answers::PartitionAnswers;
 use super::{PreparedRun, Selected, Sent, demand, selector_text};
 use crate::metrics::QuerierMetrics;
+use crate::query::failure::is_out_of_memory;
 use crate::query::limiter::canceled;
 use hedge::Hedge;
 use runner::{Shard, ShardedRun};
@@ -66,9 +67,6 @@ const BUFFERED_CELLS_MAX: usize = 8 << 20;
 
 /// A shard with more bytes from the partitions stays in this process.
 const SENT_BYTES_MAX: usize = 8 << 20;
-
-/// The errors after which a fragment runs without shards.
-const MEMORY_FAILURES: [&str; 2] = ["err-varve-query-memory", "err-varve-total-query-memory"];
 
 /// How a querier divides and distributes its archive reads.
 #[derive(Debug)]
@@ -95,7 +93,7 @@ pub(super) async fn run(
         let tracker = TaskTracker::new();
         match Box::pin(sharding.run(client, &whole, &place, &tracker)).await {
             Ok(Some(messages)) => return Ok(messages),
-            Err(failure) if !MEMORY_FAILURES.contains(&failure.id) => return Err(failure),
+            Err(failure) if !is_out_of_memory(&failure) => return Err(failure),
             Ok(None) | Err(_) => {}
         }
         // Canceled shards release their memory when their threads have ended.
