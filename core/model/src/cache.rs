@@ -127,7 +127,7 @@ mod tests {
         put_all(&cache, 0..3);
         cache.put(&3, 3, 10_000);
         assert_eq!(cached(&cache, 0..9), [3]);
-        cache.put(&3, 4, 10_001);
+        assert_eq!(cache.put(&3, 4, 10_001), 1);
         assert_eq!((cache.get(&3), cache.bytes()), (None, 0));
     }
 }
