@@ -1,11 +1,8 @@
 //! The records of another node, over gRPC: encode, call, decode.
 
-use std::pin::Pin;
-use std::task::{Context, Poll};
-
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::stream::{self, BoxStream, Stream, StreamExt};
+use futures::stream::{self, BoxStream, StreamExt};
 use model::records::{RecordRefusal, USAGE_PREFIX};
 use model::{Failure, FailureKind};
 use proto::questions::{AskReply, AskRequest};
@@ -18,6 +15,7 @@ use super::node::NodeError;
 use super::questions::MESSAGE_BYTES_MAX;
 use super::records::{RecordNews, RecordsNode, lost};
 use super::remote::refusal;
+use super::session::Requests;
 use crate::records::{RecordEvent, RecordSet, RecordWrite};
 use crate::wire::{ClusterId, RecordPageReader, decode_written, encode_write};
 
@@ -28,9 +26,6 @@ pub(super) struct RemoteRecords {
     cluster: Bytes,
     calls: Calls<Channel>,
 }
-
-/// A stream with a name: in the future of a call, the compiler does not see how long a bare trait object lives.
-struct Requests(BoxStream<'static, pb::LeaseRequest>);
 
 impl RemoteRecords {
     /// Those of node `node` of `cluster`, which `channel` leads to.
@@ -127,13 +122,5 @@ impl RecordsNode for RemoteRecords {
         let request = AskRequest { cluster: self.cluster.clone(), ..request };
         let replies = self.calls.clone().ask(request).await;
         Ok(replies.map_err(|status| refusal(self.node, &status))?.into_inner().boxed())
-    }
-}
-
-impl Stream for Requests {
-    type Item = pb::LeaseRequest;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_next_unpin(context)
     }
 }

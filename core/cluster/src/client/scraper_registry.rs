@@ -3,16 +3,14 @@
 //! Any node can be asked first. One that does not lead names the leader, which the next call goes to.
 
 use std::fmt::Debug;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use chassis::grpc::Dialer;
 use chassis::jitter;
-use futures::stream::{BoxStream, Stream, StreamExt, TryStreamExt};
+use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use model::{Failure, FailureKind};
 use proto::questions::{AskReply, AskRequest};
 use proto::scrapers as pb;
@@ -22,6 +20,7 @@ use tonic::transport::Channel;
 
 use super::meta_leader::{MetaLeader, RETRY_INTERVAL};
 use super::questions::{MESSAGE_BYTES_MAX, read};
+use super::session::Requests;
 use crate::scrapers::ScrapersOfCluster;
 use crate::topology::TopologyWatch;
 
@@ -65,9 +64,6 @@ pub struct ScrapersClient {
 /// Another node.
 #[derive(Debug)]
 struct RemoteRegistry(Calls<Channel>);
-
-/// A stream with a name: in the future of a call, the compiler does not see how long a bare trait object lives.
-struct Requests(BoxStream<'static, pb::EnlistRequest>);
 
 impl ScrapersClient {
     /// A client that follows `topology`. `local` is this node with its id, if it is one; `dialer` reaches the others.
@@ -188,14 +184,6 @@ impl ScraperRegistry for RemoteRegistry {
         request: AskRequest,
     ) -> Result<BoxStream<'static, Result<AskReply, Status>>, Status> {
         Ok(self.0.clone().ask(request).await?.into_inner().boxed())
-    }
-}
-
-impl Stream for Requests {
-    type Item = pb::EnlistRequest;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_next_unpin(context)
     }
 }
 

@@ -4,10 +4,12 @@
 //! members, and each answer travels in a request. A session ends when the leader is silent for too long. What requests and
 //! replies mean is up to [`super::enlist`] and [`super::ruler_membership`].
 
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
+use futures::stream::{self, BoxStream, FuturesUnordered, Stream, StreamExt};
 use proto::questions::{Answer, Question};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -48,6 +50,9 @@ pub(super) struct Connection<Q, R> {
     pub(super) requests: mpsc::Sender<Q>,
     pub(super) replies: BoxStream<'static, Result<R, Status>>,
 }
+
+/// Requests for a gRPC call. With a bare trait object, the compiler cannot prove that the call's future is `Send`.
+pub(super) struct Requests<Q>(pub(super) BoxStream<'static, Q>);
 
 /// What the member has to handle next.
 pub(super) enum Event<R> {
@@ -109,6 +114,14 @@ impl TaskEnd {
         let (answerer, answers, now) =
             (self.answerer.clone(), FuturesUnordered::new(), Instant::now());
         Session { connection, answerer, answers, silence_max, last_reply: now, last_request: now }
+    }
+}
+
+impl<Q> Stream for Requests<Q> {
+    type Item = Q;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Q>> {
+        self.0.poll_next_unpin(context)
     }
 }
 
