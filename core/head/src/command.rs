@@ -457,24 +457,21 @@ impl<'a> Command<'a> {
         partition: Option<PartitionId>,
         fields: &'a [u8],
     ) -> Option<Result<Self, CommandError>> {
-        let (count, mut rest) = fields.split_first_chunk()?;
-        let count = usize::from(u16::from_le_bytes(*count));
-        let mut frames = Vec::with_capacity(count.min(rest.len() / 4));
+        let mut fields = FieldReader(fields);
+        let count = usize::from(fields.u16().ok()?);
+        let mut frames = Vec::with_capacity(count.min(fields.left() / 4));
         for _ in 0..count {
-            let mut generation = None;
-            if let Some(partition) = partition {
-                let (number, tail) = rest.split_first_chunk()?;
-                generation = Some(Generation { partition, number: u64::from_le_bytes(*number) });
-                rest = tail;
-            }
-            let (len, tail) = rest.split_first_chunk::<4>()?;
-            let (frame, tail) = tail.split_at_checked(u32::from_le_bytes(*len) as usize)?;
+            let generation = match partition {
+                Some(partition) => Some(Generation { partition, number: fields.u64().ok()? }),
+                None => None,
+            };
+            let len = fields.u32().ok()? as usize;
+            let frame = fields.bytes(len).ok()?;
             match FrameView::parse(frame) {
                 Ok(view) => frames.push((view, generation)),
                 Err(error) => return Some(Err(error.into())),
             }
-            rest = tail;
         }
-        rest.is_empty().then_some(Ok(Self::Frames(frames)))
+        fields.is_empty().then_some(Ok(Self::Frames(frames)))
     }
 }

@@ -1,10 +1,8 @@
 //! Section H of a frame: exemplars.
 
 use crate::TimestampMs;
+use crate::codec::FieldReader;
 use crate::labels::LabelsIter;
-
-/// Bytes before an exemplar's labels: ref, timestamp, value's bits, length of the labels.
-const HEADER_BYTES: usize = 22;
 
 /// One exemplar of a frame.
 #[derive(Debug, Clone, Copy)]
@@ -32,19 +30,12 @@ pub(super) fn put(out: &mut Vec<u8>, record: &ExemplarRecord<'_>) {
 
 /// Takes an exemplar off the front of the section.
 pub(super) fn take<'a>(rest: &mut &'a [u8]) -> Option<ExemplarRecord<'a>> {
-    let (header, tail) = rest.split_first_chunk::<HEADER_BYTES>()?;
-    let (series, header) = header.split_first_chunk::<4>()?;
-    let (timestamp_ms, header) = header.split_first_chunk::<8>()?;
-    let (bits, header) = header.split_first_chunk::<8>()?;
-    let len = u16::from_le_bytes(*header.first_chunk::<2>()?);
-    let (labels, tail) = tail.split_at_checked(usize::from(len))?;
-    *rest = tail;
-    Some(ExemplarRecord {
-        series: u32::from_le_bytes(*series),
-        timestamp_ms: i64::from_le_bytes(*timestamp_ms),
-        value: f64::from_bits(u64::from_le_bytes(*bits)),
-        labels,
-    })
+    let mut fields = FieldReader(rest);
+    let (series, timestamp_ms) = (fields.u32().ok()?, fields.i64().ok()?);
+    let (value, len) = (f64::from_bits(fields.u64().ok()?), fields.u16().ok()?);
+    let labels = fields.bytes(usize::from(len)).ok()?;
+    *rest = fields.0;
+    Some(ExemplarRecord { series, timestamp_ms, value, labels })
 }
 
 /// Checks that `section` is made of whole exemplars of known series or of those below `new_series`.
