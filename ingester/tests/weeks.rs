@@ -35,7 +35,7 @@ const LIFE_DAYS: i64 = 10;
 const PARTITIONS: u32 = 4;
 /// The fleet and a tenth of it for each kept day.
 const ALIVE_MAX: usize = (FLEET * (10 + KEPT_DAYS) / 10) as usize;
-/// What the fleet stores in about 38 hours.
+/// What the fleet stores in about 38 hours as chunks, or in five days as blocks.
 const KEPT_BYTES: u64 = 2 << 20;
 /// About what the fleet adds to the log in a week.
 const WEEK_LOG_BYTES: u64 = 32 << 20;
@@ -175,7 +175,7 @@ fn disk_bytes(folder: &Path, is_counted: fn(&str) -> bool) -> u64 {
 async fn start(
     folder: &Path,
     clock: &Arc<ManualClock>,
-    retention_size: u64,
+    config: Config,
 ) -> (Context, Arc<Ingester>) {
     let context = Context::new(Arc::<ManualClock>::clone(clock));
     let config = Config {
@@ -183,10 +183,7 @@ async fn start(
         checkpoint_interval_ms: 1_000,
         checkpoint_log_bytes: 1 << 20,
         retention_time: Duration::from_hours(24) * KEPT_DAYS,
-        retention_size,
-        // Blocks are smaller than chunks, so what fits a size would depend on how far compaction is.
-        disable_block_compaction: retention_size > 0,
-        ..Config::default()
+        ..config
     };
     let node = Ingester::start(config, &context, folder, Readiness::new()).await.unwrap();
     (context, node)
@@ -231,12 +228,17 @@ async fn retention_caught_up(node: &Arc<Ingester>, alive_max: usize) {
     await_value("retention", async || living_series(node).await, |alive| *alive <= alive_max).await;
 }
 
-/// The filled windows that wait for a checkpoint or for block compaction.
-fn pending_windows(context: &Context) -> u64 {
+fn gauge(context: &Context, name: &str) -> u64 {
     let mut text = String::new();
     prometheus_client::encoding::text::encode(&mut text, &context.metrics.lock()).unwrap();
-    let name = "varve_ingester_block_compaction_pending_windows ";
-    text.lines().find_map(|line| line.strip_prefix(name)).unwrap().parse().unwrap()
+    let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    value.unwrap().parse().unwrap()
+}
+
+/// Waits until no filled window waits for a checkpoint or for block compaction.
+async fn compaction_caught_up(context: &Context) {
+    let pending = async || gauge(context, "varve_ingester_block_compaction_pending_windows");
+    await_value("compaction", pending, |windows| *windows == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -244,7 +246,7 @@ async fn eight_weeks_of_churn_leave_memory_and_disk_flat() {
     let _turn = TURN.lock().await;
     let folder = data_directory();
     let clock = Arc::new(ManualClock::new(START_MS));
-    let (context, node) = start(folder.path(), &clock, 0).await;
+    let (context, node) = start(folder.path(), &clock, Config::default()).await;
     let mut senders: Vec<Sender> = (0..PARTITIONS).map(Sender::new).collect();
     let (mut memory, mut states) = ([0_u64; 4], Vec::new());
     for hour in 0..=8 * WEEK_HOURS + 2 {
@@ -255,7 +257,7 @@ async fn eight_weeks_of_churn_leave_memory_and_disk_flat() {
             (_, 0) => retention_caught_up(&node, ALIVE_MAX).await,
             // A window was filled since then. Its compaction needs a checkpoint, which also deletes the expired windows.
             (week @ (3 | 4 | 7 | 8), 2) => {
-                await_value("compaction", async || pending_windows(&context), |it| *it == 0).await;
+                compaction_caught_up(&context).await;
                 let disk = DiskUsage::of(folder.path());
                 println!("week {week}: {disk:?}, {} bytes of memory", resident_bytes());
                 states.push(disk.state);
@@ -279,7 +281,7 @@ async fn eight_weeks_of_churn_leave_memory_and_disk_flat() {
     drop(node);
     context.tasks.drain(Duration::from_secs(30)).await.unwrap();
     drop(context);
-    let (_context, node) = start(folder.path(), &clock, 0).await;
+    let (_context, node) = start(folder.path(), &clock, Config::default()).await;
     assert!(living_series(&node).await <= alive);
     node.drain().await.unwrap();
 }
@@ -289,7 +291,10 @@ async fn what_does_not_fit_the_size_goes_early_and_the_rest_stays() {
     let _turn = TURN.lock().await;
     let folder = data_directory();
     let clock = Arc::new(ManualClock::new(START_MS));
-    let (_context, node) = start(folder.path(), &clock, KEPT_BYTES).await;
+    // Without blocks, what fits does not depend on how far compaction is.
+    let config =
+        Config { retention_size: KEPT_BYTES, disable_block_compaction: true, ..Config::default() };
+    let (_context, node) = start(folder.path(), &clock, config).await;
     let mut senders: Vec<Sender> = (0..PARTITIONS).map(Sender::new).collect();
     for hour in 0..4 * 24 {
         pass_hour(hour, &clock, &node, &mut senders).await;
@@ -298,5 +303,31 @@ async fn what_does_not_fit_the_size_goes_early_and_the_rest_stays() {
     let alive = (FLEET + FLEET / 10) as usize;
     retention_caught_up(&node, alive).await;
     assert_eq!(living_series(&node).await, alive);
+    node.drain().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_size_limit_counts_compacted_windows_as_blocks() {
+    let _turn = TURN.lock().await;
+    let folder = data_directory();
+    let clock = Arc::new(ManualClock::new(START_MS));
+    let config = Config { retention_size: KEPT_BYTES, ..Config::default() };
+    let (context, node) = start(folder.path(), &clock, config).await;
+    let mut senders: Vec<Sender> = (0..PARTITIONS).map(Sender::new).collect();
+    let replaced_daily = FLEET as usize / 10;
+    for hour in 0..WEEK_HOURS {
+        pass_hour(hour, &clock, &node, &mut senders).await;
+        // Three days fit as long as compaction keeps up. As chunks, the first one would be gone.
+        if matches!(hour, 23 | 47 | 59 | 71) {
+            compaction_caught_up(&context).await;
+            let days = usize::try_from(hour / 24).unwrap();
+            assert_eq!(living_series(&node).await, FLEET as usize + days * replaced_daily);
+        }
+    }
+    // Nothing has expired by age. Between two and six days are left, depending on how far compaction was.
+    retention_caught_up(&node, FLEET as usize + 5 * replaced_daily).await;
+    let stored = async || gauge(&context, "varve_ingester_sealed_chunk_bytes");
+    await_value("the size limit", stored, |bytes| *bytes <= KEPT_BYTES).await;
+    assert!(living_series(&node).await >= FLEET as usize + replaced_daily);
     node.drain().await.unwrap();
 }

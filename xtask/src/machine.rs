@@ -115,8 +115,7 @@ const fn need(package: &'static str, purpose: &'static str, sign: Sign) -> Need 
 /// # Errors
 /// When something is missing and cannot be installed from here; the text is the command that can.
 pub(crate) fn provide(needs: &[&[Need]]) -> Result<()> {
-    let missing: Vec<Need> =
-        needs.iter().copied().flatten().copied().filter(|need| !need.sign.is_there()).collect();
+    let missing = missing(needs);
     if missing.is_empty() {
         return Ok(());
     }
@@ -140,6 +139,10 @@ pub(crate) fn provide(needs: &[&[Need]]) -> Result<()> {
         Some(need) => bail!("{} is installed, and still {:?} is missing", need.package, need.sign),
         None => Ok(()),
     }
+}
+
+fn missing(needs: &[&[Need]]) -> Vec<Need> {
+    needs.iter().copied().flatten().copied().filter(|need| !need.sign.is_there()).collect()
 }
 
 impl Sign {
@@ -201,6 +204,12 @@ mod tests {
 
     #[test]
     fn what_is_there_is_not_installed_again() {
-        provide(&[&[need("coreutils", "lists", Sign::Program("ls"))]]).unwrap();
+        let there = need("no such package", "lists", Sign::Program("ls"));
+        let absent = need("absent", "is missing", Sign::Program("no such program"));
+        let packages: Vec<_> =
+            missing(&[&[there], &[absent]]).iter().map(|it| it.package).collect();
+        assert_eq!(packages, ["absent"]);
+        // An attempt to install this package would fail.
+        provide(&[&[there]]).unwrap();
     }
 }

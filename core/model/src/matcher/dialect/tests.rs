@@ -107,9 +107,31 @@ fn what_go_refuses_is_refused_in_its_words() {
 }
 
 #[test]
+#[expect(clippy::disallowed_types, reason = "this crate has no runtime")]
 fn no_expression_takes_long() {
-    for part in ["{", "{1", "[:", "[[:", "a[:]", "(?", "(", "\\Q", "[\\p"] {
-        let _ = translate(&part.repeat((1 << 20) / part.len()));
+    for (part, outcome) in [
+        ("{", r"\{\{"),
+        ("{1", r"\{1\{1"),
+        ("[:", "missing closing ]"),
+        ("[[:", "missing closing ]"),
+        ("a[:]", "a[:]a[:]"),
+        ("(?", "invalid or unsupported Perl syntax"),
+        ("(", "missing closing )"),
+        (r"\Q", r"\\Q\\Q"),
+        (r"[\p", "invalid character class range"),
+    ] {
+        // The time for a mebibyte in so many expressions.
+        let time = |expressions: usize| {
+            let go = part.repeat((1 << 20) / expressions / part.len());
+            let start = std::time::Instant::now();
+            for _ in 0..expressions {
+                let result = translate(&go).unwrap_or_else(Into::into);
+                assert!(result.starts_with(outcome), "{part}: {result:.40}");
+            }
+            start.elapsed()
+        };
+        // The ratio is 1 on any machine, and would be 256 with quadratic time. A busy machine gets further attempts.
+        assert!((0..5).any(|_| time(1) < 16 * time(256)), "{part}");
     }
 }
 
