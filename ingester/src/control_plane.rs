@@ -26,7 +26,7 @@ pub(crate) mod lost_writes;
 pub(crate) mod membership;
 pub(crate) mod meta;
 pub(crate) mod opening;
-pub mod overview;
+pub(crate) mod overview;
 pub(crate) mod placement;
 pub(crate) mod quarantine;
 pub(crate) mod reconciler;

@@ -37,7 +37,7 @@
 #![recursion_limit = "256"]
 
 mod config;
-pub mod control_plane;
+mod control_plane;
 mod coordination;
 mod data_path;
 mod grpc;

@@ -11,6 +11,7 @@ use archive::copies::SecretsKey;
 use archive::select::ArchiveReader;
 use chassis::{Context, Readiness, Routes};
 use cluster::client::{HaPairsClient, RecordsClient, ScrapersClient};
+use cluster::overview::{Overview, Task};
 use cluster::service::{HaPairsService, IngesterService, RecordsService, ScrapersService};
 use cluster::{ClusterClient, IngesterClient, RoutingTableWatch, TopologyWatch};
 use consensus::Storage;
@@ -30,15 +31,13 @@ use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::meta::MetaReply;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::opening::{self, Opened};
-use crate::control_plane::overview::{Overview, Task};
 use crate::control_plane::reconciler::{Reconciler, ReconcilerTasks};
 use crate::control_plane::recover::lacks_nothing;
 use crate::control_plane::restore::{self, PreparedRestore};
-use crate::control_plane::{level, lost_writes};
+use crate::control_plane::{level, lost_writes, overview};
 use crate::coordination::ha_pairs::MetaHaPairs;
 use crate::coordination::records::{self, LocalRecords};
-use crate::coordination::scrapers;
-use crate::coordination::scrapers::MetaScrapers;
+use crate::coordination::scrapers::{self, MetaScrapers};
 use crate::data_path::copies::last_start;
 use crate::data_path::forwarding::ForwardingTask;
 use crate::data_path::fragments::QueryLimits;
@@ -331,7 +330,7 @@ impl Ingester {
 
     /// The cluster, as far as its nodes answer within a moment.
     pub(crate) async fn overview(&self) -> Overview {
-        Overview::gather(&self.meta, self.host.node(), &self.partitions()).await
+        overview::gather(&self.meta, self.host.node(), &self.partitions()).await
     }
 
     /// What takes a while in the cluster: drains, splits and copies.

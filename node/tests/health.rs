@@ -20,7 +20,7 @@ use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::Duration;
 
-use ingester::control_plane::overview::{NodeOverview, Overview};
+use cluster::overview::{NodeOverview, Overview};
 
 use crate::trio::{ask, form, varve};
 use crate::varve::{Varve, await_for, free_address};

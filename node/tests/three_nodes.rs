@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::Duration;
 
-use ingester::control_plane::overview::PartitionOverview;
+use cluster::overview::PartitionOverview;
 use loadtest::chaos::ChaosArgs;
 use loadtest::clock::pause;
 

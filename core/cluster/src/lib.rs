@@ -23,6 +23,7 @@ pub mod deletes;
 mod evaluate;
 pub mod ha_pairs;
 pub mod origins;
+pub mod overview;
 pub mod records;
 mod rendezvous;
 pub mod ring;

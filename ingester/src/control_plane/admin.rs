@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use cluster::overview::{NodeOverview, Overview, PartitionOverview, ReplicaState};
 use model::{Failure, FailureKind, PartitionId};
 
 use crate::control_plane::level;
@@ -11,7 +12,6 @@ use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::scrapers::ClusterFeature;
 use crate::control_plane::meta::table::Duty;
 use crate::control_plane::meta::{MetaCommand, MetaReply};
-use crate::control_plane::overview::{NodeOverview, Overview, PartitionOverview, ReplicaState};
 
 /// How long a node may take to hear of a change that it has asked for.
 const NEWS_TIMEOUT: Duration = Duration::from_secs(1);

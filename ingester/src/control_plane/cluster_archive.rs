@@ -33,16 +33,17 @@ use cluster::{ArchiveLocation, Topology, TopologyWatch};
 use futures::FutureExt as _;
 use model::{Failure, FailureKind};
 use parking_lot::Mutex;
+use proto::meta::ArchiveCopy;
 use uuid::Uuid;
 
 use crate::config::Config;
 use crate::control_plane::admin;
 use crate::control_plane::level::{self, NotRaised};
 use crate::control_plane::meta::{MetaCommand, MetaReply};
-use crate::data_path::hand_over::ShipmentProgress;
+use crate::data_path::copies;
+use crate::data_path::hand_over::{self, ShipmentProgress};
 use crate::data_path::partitions::LocalPartition;
 use crate::data_path::retention::RetentionLimits;
-use crate::data_path::{copies, hand_over};
 use crate::role::Ingester;
 
 /// A new cluster is ready a moment before it has agreed on its archive. The command line waits five seconds for a response.
@@ -104,8 +105,13 @@ impl ArchiveUse {
 }
 
 impl MoveStatus {
-    pub(crate) fn get(&self) -> Option<MoveProgress> {
-        self.0.lock().clone()
+    /// What a node reports of the move that it does.
+    pub(crate) fn report(&self) -> Option<ArchiveCopy> {
+        self.0.lock().clone().map(|progress| ArchiveCopy {
+            done_bytes: progress.done_bytes,
+            total_bytes: progress.total_bytes,
+            failure: progress.failure.unwrap_or_default(),
+        })
     }
 }
 

@@ -26,6 +26,7 @@ use archive::store::Activity;
 use chassis::problems::ProblemKind;
 use chassis::readiness::Phase;
 use chassis::{Context, Readiness, jitter};
+use cluster::overview::Overview;
 use futures::FutureExt;
 use futures::future::select;
 use proto::meta::CallingNode;
@@ -33,7 +34,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::control_plane::cluster_archive::{ArchiveStatus, ProcessArchive};
-use crate::control_plane::overview::{Overview, OverviewWatch};
+use crate::control_plane::overview::OverviewWatch;
 use crate::control_plane::succession::OtherCluster;
 use crate::coordination::records::lacks_ruler;
 use crate::http::observer::Observer;

@@ -40,13 +40,12 @@ use model::Failure;
 use model::codec::{CodecError, FieldReader};
 use tracing::warn;
 
-use crate::control_plane::admin;
 use crate::control_plane::host::Host;
 use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::{Duty, Table};
 use crate::control_plane::meta::{Meta, MetaCommand};
-use crate::control_plane::overview::Overview;
+use crate::control_plane::{admin, overview};
 use crate::role::Ingester;
 
 /// Everything that is older than levels.
@@ -167,7 +166,7 @@ pub(crate) async fn start_at_older_founders(table: &Table, meta: &MetaAccess, ho
     if !is_new || table.level >= FOUNDERS || !host.config().cluster.starts_at_founders_level {
         return;
     }
-    let overview = Overview::gather(meta, host.node(), &host.partitions().all()).await;
+    let overview = overview::gather(meta, host.node(), &host.partitions().all()).await;
     if overview.nodes.len() >= host.config().cluster.peers.len()
         && let Err(error) = admin::raise(overview.level, &overview, meta).await
     {

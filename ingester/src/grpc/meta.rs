@@ -20,12 +20,11 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use crate::control_plane::deletes;
 use crate::control_plane::level::{self, TooOld};
 use crate::control_plane::membership::peers::hello;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::{MetaCommand, MetaReply};
-use crate::control_plane::overview::{self, Overview, archive};
+use crate::control_plane::{deletes, overview};
 use crate::data_path::hand_over::announcement::announce_to_all;
 use crate::data_path::partitions::LocalPartitionsView;
 
@@ -220,7 +219,7 @@ impl Meta for MembershipService {
             lacks_copies,
             clock_ms,
             clock_ahead_ms,
-            archive_copy: archive::report(&membership.meta.archive_move),
+            archive_copy: membership.meta.archive_move.report(),
             scrapers: membership.meta.gateways.report(),
             rules: membership.meta.rulers.report(),
             forwarding: membership.meta.forwarding.report(),
@@ -237,7 +236,7 @@ impl Meta for MembershipService {
         let Membership { meta, partitions, .. } = self.membership_in(&cluster)?;
         meta.health.others.note(&process, &problems);
         let (NodeIdentity { node, .. }, _) = self.membership()?;
-        let overview = Overview::gather(meta, *node, &partitions.all()).await;
+        let overview = overview::gather(meta, *node, &partitions.all()).await;
         let json = serde_json::to_vec(&overview).expect("numbers and texts are always JSON");
         Ok(Response::new(OverviewAnswer { json: json.into() }))
     }

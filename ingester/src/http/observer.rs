@@ -15,6 +15,7 @@ use chassis::access::Right;
 use chassis::grpc::{self, Dialer};
 use chassis::problems::Problems;
 use chassis::{Routes, status};
+use cluster::overview::{Overview, Task};
 use cluster::{Topology, TopologyWatch};
 use model::{Failure, FailureKind};
 use proto::meta::meta_client::MetaClient;
@@ -22,7 +23,6 @@ use proto::meta::{AnnounceMergeRequest, OverviewRequest};
 use tonic::transport::Channel;
 
 use crate::control_plane::health::reported;
-use crate::control_plane::overview::{Overview, Task};
 use crate::control_plane::succession::{self, OtherCluster};
 use crate::control_plane::{admin, level};
 use crate::data_path::remote_archive;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ::cluster::overview::{Task, Unit};
 use axum::body::Body;
 use axum::extract::Request;
 use chassis::grpc::Dialer;
@@ -13,7 +14,6 @@ use super::*;
 use crate::config::{ClusterConfig, Config};
 use crate::control_plane::meta::table::Duty;
 use crate::control_plane::meta::{MetaCommand, MetaReply};
-use crate::control_plane::overview::{Task, Unit};
 
 const SOON: Duration = Duration::from_secs(60);
 

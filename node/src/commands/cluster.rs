@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Subcommand;
-use ingester::control_plane::overview::Overview;
+use cluster::overview::Overview;
 
 use crate::commands::recover::Remains;
 use crate::commands::server::{SHORT_TIMEOUT, Server};
@@ -201,7 +201,7 @@ fn pause() {
 
 #[cfg(test)]
 mod tests {
-    use ingester::control_plane::overview::{PartitionOverview, ReplicaOverview, ReplicaState};
+    use cluster::overview::{PartitionOverview, ReplicaOverview, ReplicaState};
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::sync::atomic::AtomicBool;
 
-use ingester::control_plane::overview::{Overview, ReplicaState};
+use cluster::overview::{Overview, ReplicaState};
 
 use crate::trio::form;
 use crate::varve::Varve;

@@ -4,11 +4,11 @@
 //! follows the same rules as those of the new cluster.
 
 use chassis::problems::ProblemKind;
+use cluster::overview::LeaseState;
 use model::{Failure, FailureKind};
 use uuid::Uuid;
 
 use super::follower::Follower;
-use crate::control_plane::overview::archive::LeaseState;
 use crate::role::Ingester;
 
 impl Follower {

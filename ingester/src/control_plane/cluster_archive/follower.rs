@@ -12,6 +12,7 @@ use archive::leases::POLL_INTERVAL;
 use archive::store::{self, ArchiveStore, Member, is_same_place};
 use chassis::problems::ProblemKind;
 use chassis::{Tasks, jitter};
+use cluster::overview::LeaseState;
 use cluster::{ArchiveLocation, ClusterArchive, Topology};
 use futures::FutureExt as _;
 use futures::future::{join3, select};
@@ -22,7 +23,6 @@ use super::lease::Standing;
 use super::process_archive::{ArchiveUsers, ProcessArchive};
 use super::status::ArchiveState;
 use super::{audit, cluster_member, older_data};
-use crate::control_plane::overview::archive::LeaseState;
 use crate::http::observer::Observer;
 use crate::role::Ingester;
 

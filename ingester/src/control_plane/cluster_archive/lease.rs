@@ -11,21 +11,19 @@
 //! A folder with another creation time is a copy, unless it has replaced its original: on the same machine, it has the
 //! original's path, or that path no longer has a lease. A host name is no evidence of that: pods of two namespaces share it.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
+use std::{fs, io};
 
 use archive::leases::{Lease, LeaseRole, NodeLease, POLL_INTERVAL, RESPONSE_POLLS};
 use chassis::{atomic_file, blocking, process};
+use cluster::overview::LeaseState;
 use model::{Failure, FailureKind};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tracing::debug;
 use uuid::Uuid;
-
-use crate::control_plane::overview::archive::LeaseState;
 
 /// In the data folder.
 const FILE: &str = "archive-lease.json";

@@ -14,6 +14,7 @@ use chassis::Context;
 use chassis::grpc::Dialer;
 use chassis::problems::{ProblemKind, Problems};
 use cluster::TopologyWatch;
+use cluster::overview::{LeaseState, ProblemOverview};
 use consensus::Transport;
 use futures::future::select;
 use parking_lot::Mutex;
@@ -26,8 +27,6 @@ use crate::control_plane::membership::peers::hello;
 use crate::control_plane::meta::MetaCommand;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::{Duty, Table};
-use crate::control_plane::overview::ProblemOverview;
-use crate::control_plane::overview::archive::LeaseState;
 use crate::data_path::gate::Gate;
 
 /// How long a node may take to say who it is.

@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster::overview::Overview;
 use consensus::{FIRST_NODE, Members};
 use model::PartitionId;
 
 use super::verdict::{partitions, silent_nodes};
 use crate::control_plane::meta::table::{Duty, Node, Partition, Table};
-use crate::control_plane::overview::Overview;
 use crate::control_plane::placement;
 use crate::control_plane::reconciler::meta_voter_count;
 use crate::role::Ingester;

@@ -4,13 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chassis::problems::{ProblemKind, Problems};
+use cluster::overview::{LeaseState, Overview, PartitionOverview, ProblemOverview, ReplicaState};
 use model::Failure;
 use model::failure::FailureCause;
 use tokio::time::Instant;
 use tracing::{info, warn};
-
-use crate::control_plane::overview::archive::LeaseState;
-use crate::control_plane::overview::{Overview, PartitionOverview, ProblemOverview, ReplicaState};
 
 /// How long a quorum may be missing before that is a problem. An election takes a second or two.
 const QUORUM_GRACE: Duration = Duration::from_secs(5);

@@ -9,7 +9,6 @@ use proto::meta::meta_client::MetaClient;
 use proto::meta::{Digest, ReplicaReport, ReportAnswer, ReportRequest};
 use tonic::transport::Channel;
 
-use super::archive;
 use crate::control_plane::level;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::Table;
@@ -82,7 +81,7 @@ pub(super) async fn ask_all(
         replicas: report_all(here, is_brief),
         level: level::NEWEST,
         clock_ahead_ms: meta.clock.ahead_ms(),
-        archive_copy: archive::report(&meta.archive_move),
+        archive_copy: meta.archive_move.report(),
         scrapers: meta.gateways.report(),
         rules: meta.rulers.report(),
         forwarding: meta.forwarding.report(),

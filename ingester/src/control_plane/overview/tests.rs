@@ -1,5 +1,7 @@
 //! What a table and the reports of its nodes say together.
 
+mod tasks;
+
 use model::PartitionId;
 
 use super::*;
@@ -48,7 +50,7 @@ pub(crate) fn moving() -> Overview {
         ..ReportAnswer::default()
     };
     let reports = (1..=3).map(|node| (node, answer(node))).collect();
-    Overview::new(1, &table, &reports)
+    assemble(1, &table, &reports)
 }
 
 #[test]
@@ -71,7 +73,7 @@ fn any_number_of_partitions_share_the_slots_evenly() {
         |id| Partition { id: PartitionId(id), generation: 1, replicas: vec![], leaving: vec![] };
     let slots = model::SlotMap::even(1, 6).owners().to_vec();
     let table = Table { partitions: (0..6).map(partition).collect(), slots, ..Table::default() };
-    let partitions = Overview::new(1, &table, &BTreeMap::new()).partitions;
+    let partitions = assemble(1, &table, &BTreeMap::new()).partitions;
     let slots: Vec<usize> = partitions.iter().map(|partition| partition.slots).collect();
     assert_eq!(slots, [10_923, 10_923, 10_922, 10_923, 10_923, 10_922]);
 }
@@ -105,7 +107,7 @@ fn a_replica_follows_once_it_lacks_nothing_and_tells_how_much_has_come() {
         ..ReportAnswer::default()
     };
     let reports = all.iter().map(|report| (report.replica, answer(report))).collect();
-    let overview = Overview::new(1, &table, &reports);
+    let overview = assemble(1, &table, &reports);
     let PartitionOverview { closed_before_ms, left_ms, .. } = overview.partitions[0];
     assert_eq!((closed_before_ms, left_ms), (Some(7_200_000), Some(-86_400_000)));
     let replicas = overview.partitions[0].replicas.iter();
@@ -136,7 +138,7 @@ fn a_leader_reports_whom_it_cannot_reach_and_whether_it_has_a_quorum() {
     let seen = |lacks_quorum, unreachable| {
         let leader = ReplicaReport { leads: true, lacks_quorum, unreachable, ..report(1) };
         let reports = BTreeMap::from([(1, answer(leader)), (2, answer(report(2)))]);
-        let partition = Overview::new(2, &table, &reports).partitions.remove(0);
+        let partition = assemble(2, &table, &reports).partitions.remove(0);
         (partition.has_quorum(), partition.replicas[1].state)
     };
     assert_eq!(seen(false, vec![]), (true, ReplicaState::Follows));
@@ -152,7 +154,7 @@ fn a_cluster_is_as_new_as_its_oldest_node() {
     let levels = |used: u32, ids: &[u64]| {
         let nodes = ids.iter().copied().map(node).collect();
         let table = Table { level: used, nodes, ..Table::default() };
-        let overview = Overview::new(1, &table, &reports);
+        let overview = assemble(1, &table, &reports);
         (overview.level, overview.nodes.iter().map(|node| node.level).collect::<Vec<_>>())
     };
     assert_eq!(levels(level::FIRST, &[1]), (2, vec![2]));
@@ -166,7 +168,7 @@ fn only_a_clock_that_is_wrong_is_shown() {
     let answer = |clock_ahead_ms| ReportAnswer { clock_ahead_ms, ..ReportAnswer::default() };
     let reports = BTreeMap::from([(1, answer(-600_000)), (2, answer(2_000))]);
     let table = Table { nodes: (1..=3).map(node).collect(), ..Table::default() };
-    let overview = Overview::new(1, &table, &reports);
+    let overview = assemble(1, &table, &reports);
     let clocks = overview.nodes.iter().map(|node| node.clock_ahead_s);
     assert_eq!(clocks.collect::<Vec<_>>(), [Some(-600), None, None]);
 }
@@ -174,7 +176,7 @@ fn only_a_clock_that_is_wrong_is_shown() {
 #[test]
 fn a_node_without_others_is_a_cluster_of_one() {
     let reports = BTreeMap::from([(1, ReportAnswer::default())]);
-    let overview = Overview::new(1, &Table::default(), &reports);
+    let overview = assemble(1, &Table::default(), &reports);
     let nodes: Vec<_> = overview.nodes.iter().map(|node| (node.node, node.answers)).collect();
     assert_eq!(nodes, [(1, true)]);
 }

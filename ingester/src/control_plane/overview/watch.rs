@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::overview::Overview;
 use proto::meta::{HealthReport, ReportAnswer};
 
-use super::Overview;
+use super::assemble;
 use super::reports::ask_all;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::data_path::partitions::LocalPartition;
@@ -31,7 +32,7 @@ struct Signs {
 }
 
 impl OverviewWatch {
-    /// As [`Overview::gather`].
+    /// As [`super::gather`].
     pub(crate) async fn current(
         &mut self,
         meta: &MetaAccess,
@@ -48,7 +49,7 @@ impl OverviewWatch {
         }
         let table = machine.table();
         let reports = ask_all(meta, node, here, false).await;
-        let overview = Arc::new(Overview::new(node, &table, &reports));
+        let overview = Arc::new(assemble(node, &table, &reports));
         let is_healthy = overview.nodes.iter().all(|node| node.answers && node.shortage.is_none())
             && overview
                 .partitions

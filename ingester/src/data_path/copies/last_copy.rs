@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use archive::leases::POLL_INTERVAL;
 use chassis::jitter;
+use cluster::overview::LeaseState;
 use futures::FutureExt as _;
 use futures::future::{join, join_all};
 use model::{Failure, FailureKind, PartitionId, TimestampMs};
@@ -18,7 +19,6 @@ use tracing::{info, warn};
 
 use super::Copier;
 use super::state::HOME;
-use crate::control_plane::overview::archive::LeaseState;
 use crate::data_path::hand_over::LeaderView;
 use crate::data_path::partitions::LocalPartition;
 use crate::role::Ingester;

@@ -16,8 +16,7 @@ use tokio::sync::Notify;
 
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::Duty;
-use crate::control_plane::overview::Overview;
-use crate::control_plane::{admin, level};
+use crate::control_plane::{admin, level, overview};
 use crate::data_path::partitions::LocalPartition;
 use crate::role::Ingester;
 
@@ -87,7 +86,7 @@ pub(crate) async fn announce_to_all(
     here: &[LocalPartition],
 ) -> Result<bool, Failure> {
     if meta.group.machine().with_table(|table| table.level) < level::REACH {
-        admin::raise(level::REACH, &Overview::gather(meta, node, here).await, meta).await?;
+        admin::raise(level::REACH, &overview::gather(meta, node, here).await, meta).await?;
     }
     if merge == 0 {
         return Ok(true);

@@ -8,7 +8,7 @@
 use anyhow::bail;
 use axum::http::Method;
 use clap::Args;
-use ingester::control_plane::overview::{Overview, Task};
+use cluster::overview::{Overview, Task};
 use serde::{Deserialize, Serialize};
 use transfer::api::ApiRequest;
 
@@ -176,7 +176,7 @@ pub(super) fn execute(server: &Server, command: &str) -> anyhow::Result<Executed
 
 #[cfg(test)]
 mod tests {
-    use ingester::control_plane::overview::Unit;
+    use cluster::overview::Unit;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The problems of a cluster's processes as text, a line each.
 
 use chassis::problems::ProblemKind;
-use ingester::control_plane::overview::{Overview, ProblemOverview, ReplicaState};
+use cluster::overview::{Overview, ProblemOverview, ReplicaState};
 
 /// The most processes that a line names.
 const NAMED_MAX: usize = 3;

@@ -4,9 +4,7 @@
 //! matter who has given it, or whether the one who waits for it has come later.
 
 use archive::store::is_same_place;
-use ingester::control_plane::overview::{
-    Overview, PartitionOverview, ReplicaOverview, ReplicaState,
-};
+use cluster::overview::{Overview, PartitionOverview, ReplicaOverview, ReplicaState};
 use model::size::short;
 
 use super::show;
@@ -157,7 +155,7 @@ fn replica(now: &Overview, id: u32, node: u64) -> Option<&ReplicaOverview> {
 #[cfg(test)]
 mod tests {
     use ReplicaState::{Follows, Joins, Leads, Leaves, Silent};
-    use ingester::control_plane::overview::{ArchiveOverview, NodeOverview};
+    use cluster::overview::{ArchiveOverview, NodeOverview};
 
     use super::*;
     use crate::commands::cluster::tests::{cluster, partition};

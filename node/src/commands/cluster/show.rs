@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use ingester::control_plane::overview::{
+use cluster::overview::{
     ForwardingOverview, GatewayOverview, NodeOverview, Overview, PartitionOverview,
     ReplicaOverview, ReplicaState, RulerOverview, Task, Unit,
 };

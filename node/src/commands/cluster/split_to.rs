@@ -7,8 +7,8 @@ use std::cmp::Reverse;
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use anyhow::{Context, ensure};
+use cluster::overview::{Overview, PartitionOverview};
 use ingester::Config;
-use ingester::control_plane::overview::{Overview, PartitionOverview};
 
 use super::command::{WaitArgs, execute};
 use super::overview;
@@ -127,7 +127,7 @@ impl SplitSequence {
 mod tests {
     use anyhow::bail;
     use clap::Parser;
-    use ingester::control_plane::overview::ReplicaState;
+    use cluster::overview::ReplicaState;
 
     use super::*;
     use crate::commands::cluster::tests::{cluster, partition};

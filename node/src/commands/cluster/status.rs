@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
-use ingester::control_plane::overview::Overview;
+use cluster::overview::Overview;
 use tokio::time::Instant;
 
 use super::{overview, pause, redraw, show};

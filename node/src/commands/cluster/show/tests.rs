@@ -2,7 +2,7 @@
 
 use expect_test::expect;
 
-use ingester::control_plane::overview::{ArchiveOverview, RulesOverview, ScrapingOverview};
+use cluster::overview::{ArchiveOverview, RulesOverview, ScrapingOverview};
 
 use super::*;
 use crate::commands::cluster::tests::{cluster, partition};

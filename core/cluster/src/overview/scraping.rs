@@ -5,9 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::meta::ReportAnswer;
 use serde::{Deserialize, Serialize};
 
-use crate::control_plane::meta::scrapers::ClusterFeature;
-use crate::control_plane::meta::table::Table;
-
 /// The gateways that have scrape jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrapingOverview {
@@ -28,7 +25,8 @@ pub struct GatewayOverview {
 
 impl ScrapingOverview {
     /// By the word of the meta group's leader; `None` when no gateway has jobs.
-    pub(super) fn new(table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> Option<Self> {
+    #[must_use]
+    pub fn new(is_enabled: bool, reports: &BTreeMap<u64, ReportAnswer>) -> Option<Self> {
         // One that led before may not know yet that it does not.
         let told = reports.values().map(|report| &report.scrapers).max_by_key(|told| told.len())?;
         let gateway = |told: &proto::meta::ScrapingGateway| GatewayOverview {
@@ -36,7 +34,6 @@ impl ScrapingOverview {
             jobs: format!("{:016x}", told.jobs),
         };
         let gateways: Vec<GatewayOverview> = told.iter().map(gateway).collect();
-        let is_enabled = table.enabled.contains(&ClusterFeature::Scraping);
         (!gateways.is_empty()).then_some(Self { is_enabled, gateways })
     }
 

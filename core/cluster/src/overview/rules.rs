@@ -5,9 +5,6 @@ use std::collections::BTreeMap;
 use proto::meta::{ReportAnswer, RulerReport};
 use serde::{Deserialize, Serialize};
 
-use crate::control_plane::meta::scrapers::ClusterFeature;
-use crate::control_plane::meta::table::Table;
-
 /// The rulers of a cluster that has rules.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RulesOverview {
@@ -28,13 +25,13 @@ pub struct RulerOverview {
 
 impl RulesOverview {
     /// By the word of whoever leads the partition of the records; `None` when nobody has any rules.
-    pub(super) fn new(table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> Option<Self> {
+    #[must_use]
+    pub fn new(is_enabled: bool, reports: &BTreeMap<u64, ReportAnswer>) -> Option<Self> {
         // One that led before may not know yet that it does not.
         let told = reports.values().filter_map(|report| report.rules.as_ref());
         let told = told.max_by_key(|told| told.rulers.len())?;
         let ruler =
             |told: &RulerReport| RulerOverview { name: told.name.clone(), units: told.units };
-        let is_enabled = table.enabled.contains(&ClusterFeature::Rules);
         Some(Self { is_enabled, rulers: told.rulers.iter().map(ruler).collect() })
     }
 }

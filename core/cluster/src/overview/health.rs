@@ -21,7 +21,8 @@ pub struct ProblemOverview {
 
 impl ProblemOverview {
     /// Each problem once, although several nodes may have heard of it.
-    pub(super) fn all(reports: &BTreeMap<u64, ReportAnswer>) -> Vec<Self> {
+    #[must_use]
+    pub fn all(reports: &BTreeMap<u64, ReportAnswer>) -> Vec<Self> {
         let reported = reports.values().filter_map(|report| report.health.as_ref());
         let mut distinct = BTreeMap::new();
         for Problem { process, kind, message } in reported.flat_map(|health| &health.problems) {
@@ -47,24 +48,28 @@ impl ProblemOverview {
     }
 
     /// What a node is called as a process.
-    pub(crate) fn node_name(node: u64) -> String {
+    #[must_use]
+    pub fn node_name(node: u64) -> String {
         format!("node {node}")
     }
 }
 
 /// What `node` refuses for lack of disk space or memory.
-pub(super) fn shortage(node: u64, reports: &BTreeMap<u64, ReportAnswer>) -> Option<String> {
+#[must_use]
+pub fn shortage(node: u64, reports: &BTreeMap<u64, ReportAnswer>) -> Option<String> {
     let shortage = &health(node, reports)?.shortage;
     (!shortage.is_empty()).then(|| shortage.clone())
 }
 
 /// Whether no node leads the meta group with a quorum. One that is too old to report its health might.
-pub(super) fn lacks_meta_quorum(reports: &BTreeMap<u64, ReportAnswer>) -> bool {
+#[must_use]
+pub fn lacks_meta_quorum(reports: &BTreeMap<u64, ReportAnswer>) -> bool {
     reports.values().all(|report| report.health.as_ref().is_some_and(|it| !it.has_meta_quorum))
 }
 
 /// The tenants whose new series any node has refused recently, each once.
-pub(super) fn refused_tenants(reports: &BTreeMap<u64, ReportAnswer>) -> Vec<String> {
+#[must_use]
+pub fn refused_tenants(reports: &BTreeMap<u64, ReportAnswer>) -> Vec<String> {
     let reported = reports.values().filter_map(|report| report.health.as_ref());
     let tenants: BTreeSet<&String> = reported.flat_map(|health| &health.refused_tenants).collect();
     tenants.into_iter().cloned().collect()
@@ -72,7 +77,8 @@ pub(super) fn refused_tenants(reports: &BTreeMap<u64, ReportAnswer>) -> Vec<Stri
 
 /// The node because of which a partition accepts no writes: its leader, or a voter without which it commits nothing. A
 /// node that is short but hands over to others refuses no write.
-pub(super) fn refusing_node(
+#[must_use]
+pub fn refusing_node(
     replicas: &[ReplicaOverview],
     reports: &BTreeMap<u64, ReportAnswer>,
 ) -> Option<u64> {

@@ -18,7 +18,9 @@ pub struct ForwardingOverview {
 }
 
 impl ForwardingOverview {
-    pub(super) fn all(reports: &BTreeMap<u64, ReportAnswer>) -> Vec<Self> {
+    /// Each storage once, in the order of their names.
+    #[must_use]
+    pub fn all(reports: &BTreeMap<u64, ReportAnswer>) -> Vec<Self> {
         let mut storages = BTreeMap::<&str, Self>::new();
         for told in reports.values().flat_map(|report| &report.forwarding) {
             let storage = storages.entry(&told.name).or_default();

@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use cluster::{ArchiveLocation, ClusterArchive};
 use proto::meta::{ArchiveCopy, HealthReport, ReportAnswer};
 use serde::{Deserialize, Serialize};
 
 use super::{Overview, ReplicaState, Task, Unit};
-use crate::control_plane::cluster_archive::MoveStatus;
-use crate::control_plane::level;
+use crate::{ArchiveLocation, ClusterArchive};
 
 /// Where the archive is, and where it is going.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,28 +48,23 @@ pub struct ArchiveOverview {
 
 /// Whether a node, or a cluster as a whole, may write to the archive.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum LeaseState {
+pub enum LeaseState {
     /// That is not known yet.
     #[default]
     Undecided,
+    /// It may write.
     Held,
     /// It is a copy.
     Refused,
 }
 
-/// What a node reports of the move that it does.
-pub(crate) fn report(status: &MoveStatus) -> Option<ArchiveCopy> {
-    status.get().map(|progress| ArchiveCopy {
-        done_bytes: progress.done_bytes,
-        total_bytes: progress.total_bytes,
-        failure: progress.failure.unwrap_or_default(),
-    })
-}
-
 impl ArchiveOverview {
-    pub(super) fn new(
+    /// `None` without an archive. Nodes below the feature level `notices_level` do not announce their writes.
+    #[must_use]
+    pub fn new(
         archive: &ClusterArchive,
         reports: &BTreeMap<u64, ReportAnswer>,
+        notices_level: u32,
     ) -> Option<Self> {
         let (url, node) = match archive.location.as_ref()? {
             ArchiveLocation::Url(url) => (Some(url.clone()), None),
@@ -85,7 +78,7 @@ impl ArchiveOverview {
             (nodes(|it| it.awaits_archive_lease), nodes(|it| it.is_copy));
         let restored_nodes = nodes(|it| it.is_copy && it.is_original_silent);
         let is_idle = !nodes(|it| it.is_archive_idle && it.has_meta_quorum).is_empty()
-            && reports.values().all(|report| report.level >= level::NOTICES);
+            && reports.values().all(|report| report.level >= notices_level);
         let moves_to = archive.moves_to.clone();
         // A move from a node's directory to `--archive.url` begins only once that store works.
         let reports = reports.iter().filter(|_| moves_to.is_some() || node.is_some());
@@ -131,7 +124,8 @@ impl Overview {
     }
 
     /// What the leases of the nodes that answer say about the cluster. A node that is too old to have one counts as a holder.
-    pub(crate) fn leases(&self) -> LeaseState {
+    #[must_use]
+    pub fn leases(&self) -> LeaseState {
         let answering = self.nodes.iter().filter(|node| node.answers).count();
         let archive = self.archive.as_ref().filter(|archive| archive.url.is_some());
         archive.map_or(LeaseState::Undecided, |archive| archive.leases(answering))
@@ -139,7 +133,8 @@ impl Overview {
 
     /// Whether the cluster reaches the asking node at `address`, and another node holds its lease. A copy that runs beside its
     /// original has another address, and in a copy of the whole cluster no node holds a lease.
-    pub(crate) fn accepts(&self, address: &str) -> bool {
+    #[must_use]
+    pub fn accepts(&self, address: &str) -> bool {
         let Some(archive) = self.archive.as_ref().filter(|it| it.url.is_some()) else {
             return false;
         };
@@ -153,12 +148,14 @@ impl Overview {
     }
 
     /// Whether processes may stop polling the archive.
-    pub(crate) fn is_archive_idle(&self) -> bool {
+    #[must_use]
+    pub fn is_archive_idle(&self) -> bool {
         self.archive.as_ref().is_some_and(|archive| archive.is_idle)
     }
 
     /// Whether the originals of all copied nodes are down, so that this cluster is the only one that can notify anybody.
-    pub(crate) fn is_restored(&self) -> bool {
+    #[must_use]
+    pub fn is_restored(&self) -> bool {
         let is_restored = |it: &ArchiveOverview| {
             !it.restored_nodes.is_empty() && it.restored_nodes == it.copied_nodes
         };
@@ -185,7 +182,7 @@ mod tests {
             let health = HealthReport { is_archive_idle: true, has_meta_quorum, ..<_>::default() };
             let leader = ReportAnswer { health: Some(health), level: 16, ..<_>::default() };
             let other = ReportAnswer { level: level_of_other, ..ReportAnswer::default() };
-            ArchiveOverview::new(&archive, &[(1, leader), (2, other)].into()).unwrap().is_idle
+            ArchiveOverview::new(&archive, &[(1, leader), (2, other)].into(), 16).unwrap().is_idle
         };
         assert_eq!(
             [is_idle(true, 16), is_idle(false, 16), is_idle(true, 15)],
