@@ -6,7 +6,6 @@
 //! ```
 
 mod held;
-mod mail_sink;
 pub(crate) mod rules;
 mod site;
 mod storm;
@@ -18,15 +17,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use testkit::clock::{now_ms, pause};
+use testkit::mail::MailSink;
+use testkit::webhooks::WebhookSink;
+
 use crate::blast::{Blast, Pace, join};
-use crate::clock::{now_ms, pause};
 use crate::counters::Counters;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::Cadence;
 use crate::ledger::LoadPlan;
 use crate::report::Report;
-use crate::webhooks::WebhookSink;
-use mail_sink::MailSink;
 use site::AlertingSite;
 use storm::Storm;
 

@@ -8,8 +8,7 @@ use promql_oracle::{
     LabelSet, Point, QueryResult, QueryValue, SampleValue, Series, ShownAnnotation,
 };
 use serde::Deserialize;
-
-use crate::query::{HistogramAnswer, LabelMap, MatrixSeries, milliseconds};
+use testkit::query::{HistogramAnswer, LabelMap, MatrixSeries, milliseconds};
 
 #[derive(Debug, Deserialize)]
 struct Envelope<'a> {

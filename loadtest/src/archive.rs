@@ -18,15 +18,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
+use testkit::clock::now_ms;
 
 use crate::blast::{Blast, BlastReport, Pace};
-use crate::clock::now_ms;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::{Cadence, mix};
 use crate::ledger::LoadPlan;
 use crate::overview::Overview;
 use crate::verify::{VerifyReport, verify};
-
 pub use stores::StoresArgs;
 pub(crate) use stores::verdict;
 

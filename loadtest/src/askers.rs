@@ -6,10 +6,11 @@
 use std::thread;
 use std::time::Duration;
 
+use testkit::clock::{Stopwatch, now_ms};
+use testkit::query::{NO_CACHE, QueryClient, seconds};
+
 use crate::blast::join;
-use crate::clock::{Stopwatch, now_ms};
 use crate::fleet::Fleet;
-use crate::query::{NO_CACHE, QueryClient, seconds};
 
 /// So slow an answer may be without delaying the next question of its thread.
 const ANSWER_MS: u32 = 80;

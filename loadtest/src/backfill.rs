@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use testkit::wait::await_some;
 
-use crate::clock::await_some;
 use crate::fleet::Fleet;
 use crate::http::{HttpConnection, PostTarget};
 use crate::identity::Cadence;

@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use anyhow::bail;
 use serde::Serialize;
+use testkit::clock::{Stopwatch, pause};
+use testkit::process;
+use testkit::query::Protocol;
 
-use crate::clock::{Stopwatch, pause};
-use crate::http::{HttpConnection, PostTarget, Protocol};
+use crate::http::{HttpConnection, PostTarget};
 use crate::ledger::{LedgerWriter, LoadPlan, RequestOutcome, RequestSpan, outcome_of};
-use crate::process;
 use crate::template::{Compression, RequestTemplate};
-
 pub(crate) use together::{join, run_beside};
 pub use together::{run_all, run_for};
 

@@ -31,8 +31,8 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::builder::PossibleValuesParser;
+use testkit::clock::{Stopwatch, now_ms};
 
-use crate::clock::{Stopwatch, now_ms};
 use crate::identity::mix;
 use fault::{IDLE_KILL, SLOW, UPGRADE};
 use schedule::{Schedule, ScheduleResult};

@@ -17,9 +17,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
+use testkit::ports::free_socket_address;
 
 use crate::blast::BlastReport;
-use crate::server::free_address;
 use archive_query::ArchiveQueryArgs;
 use saturation::SaturationArgs;
 use scaling::ScalingArgs;
@@ -75,5 +75,5 @@ fn p99_ms(reports: &[BlastReport]) -> f64 {
 }
 
 fn free_addresses(count: usize) -> anyhow::Result<Vec<SocketAddr>> {
-    (0..count).map(|_| free_address()).collect()
+    (0..count).map(|_| free_socket_address()).collect()
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::Context;
 use serde::Deserialize;
+use testkit::query::QueryClient;
+use testkit::wait::await_some;
 
-use crate::clock::await_some;
 use crate::overview::{Overview, REPLICAS};
-use crate::query::QueryClient;
 
 /// Longest wait until all replicas of all partitions have said what they have.
 const TIMEOUT: Duration = Duration::from_secs(120);

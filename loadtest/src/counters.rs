@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::query::QueryClient;
+use testkit::query::QueryClient;
 
 /// Values by name and labels, as they are written. Each is the sum over all nodes.
 #[derive(Debug, Default)]

@@ -12,8 +12,8 @@ use clap::{Args, ValueEnum};
 use promql_oracle::engines::{HEADS, LOCAL, StartEngine};
 use promql_oracle::fuzz::{CaseGenerator, Fuzzer, Language, Mismatch, SeedReport, comparison};
 use promql_oracle::{MetricNameRemoval, ReferenceEngine};
+use testkit::clock::Stopwatch;
 
-use crate::clock::Stopwatch;
 use crate::served::ServedEngine;
 
 /// Time between two lines that tell how far it is.

@@ -17,9 +17,10 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use testkit::clock::Stopwatch;
+
 pub use self::deployment::SourceLayout;
 use self::ha_pair::PairSchedule;
-use crate::clock::Stopwatch;
 
 /// Arguments of `global`.
 #[derive(Debug, clap::Args)]

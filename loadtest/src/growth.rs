@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use clap::ValueEnum;
+use testkit::clock::{Stopwatch, now_ms, pause};
+use testkit::process;
+use testkit::query::QueryClient;
 
 use crate::blast::Blast;
-use crate::clock::{Stopwatch, now_ms, pause};
 use crate::fleet::{Fleet, Shape};
 use crate::history::{History, LookBack};
 use crate::peers::writes;
-use crate::process;
-use crate::query::QueryClient;
 use crate::report::median;
 use crate::server::{Product, ServerProcess};
 use crate::year::YearLoad;

@@ -8,11 +8,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use testkit::clock::{Stopwatch, pause};
+use testkit::query::{NO_CACHE, QueryClient, seconds};
 
 use crate::archive::verdict;
-use crate::clock::{Stopwatch, pause};
 use crate::overview::Overview;
-use crate::query::{NO_CACHE, QueryClient, seconds};
 use crate::server::{Product, ServerProcess};
 use crate::year::YearLoad;
 use crate::year::load::{DAY_MS, HOUR_MS, keep_all};

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use testkit::query::Protocol;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
@@ -17,18 +18,6 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The most a response's body may have; the sender only wants the first line of an error.
 const BODY_BYTES_MAX: usize = 1 << 20;
-
-/// A version of remote write.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Protocol {
-    /// Each series contains its label strings.
-    #[default]
-    #[value(name = "1.0")]
-    V1,
-    /// Series refer to the request's symbol table.
-    #[value(name = "2.0")]
-    V2,
-}
 
 /// Where requests go.
 #[derive(Debug, Clone)]
@@ -59,23 +48,13 @@ pub struct HttpConnection {
 
 /// What came back.
 #[derive(Debug)]
-pub struct HttpResponse {
+pub struct PostResponse {
     /// HTTP status.
     pub status: u16,
     /// Body as text.
     pub text: String,
     /// Whether the server keeps the connection.
     pub is_kept: bool,
-}
-
-impl Protocol {
-    /// The values of `Content-Type` and `X-Prometheus-Remote-Write-Version`.
-    pub(crate) const fn headers(self) -> (&'static str, &'static str) {
-        match self {
-            Self::V1 => ("application/x-protobuf", "0.1.0"),
-            Self::V2 => ("application/x-protobuf;proto=io.prometheus.write.v2.Request", "2.0.0"),
-        }
-    }
 }
 
 impl PostTarget {
@@ -126,7 +105,7 @@ impl HttpConnection {
     ///
     /// # Errors
     /// The connection broke or timed out: whether the server stored anything is unknown.
-    pub fn post(&mut self, endpoint: &PostTarget, body: &[u8]) -> anyhow::Result<HttpResponse> {
+    pub fn post(&mut self, endpoint: &PostTarget, body: &[u8]) -> anyhow::Result<PostResponse> {
         let (content_type, version) = endpoint.protocol.headers();
         let mut head = String::with_capacity(256);
         write!(
@@ -147,7 +126,7 @@ impl HttpConnection {
         self.read_answer()
     }
 
-    fn read_answer(&mut self) -> anyhow::Result<HttpResponse> {
+    fn read_answer(&mut self) -> anyhow::Result<PostResponse> {
         let line = self.read_line()?;
         let status = line.split(' ').nth(1).and_then(|word| word.parse().ok());
         let Some(status) = status else { bail!("not a status line: {line:?}") };
@@ -165,7 +144,7 @@ impl HttpConnection {
             }
         }
         let body = if is_chunked { self.read_chunks()? } else { self.read_exactly(length)? };
-        Ok(HttpResponse { status, text: String::from_utf8_lossy(&body).into_owned(), is_kept })
+        Ok(PostResponse { status, text: String::from_utf8_lossy(&body).into_owned(), is_kept })
     }
 
     fn read_chunks(&mut self) -> anyhow::Result<Vec<u8>> {

@@ -12,17 +12,18 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
+use testkit::clock::now_ms;
+use testkit::process;
 
 use self::command::Cost;
 use self::source::History;
 use crate::blast::{Blast, run_beside, run_for};
-use crate::clock::now_ms;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::Cadence;
 use crate::ledger::LoadPlan;
 use crate::report::Report;
 use crate::server::{Product, ServerProcess};
-use crate::{process, shipped};
+use crate::shipped;
 
 /// Which programs to measure, and how.
 #[derive(Debug, clap::Args)]

@@ -7,9 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::ensure;
+use testkit::clock::{now_ms, pause};
 
 use crate::blast::{Blast, BlastReport, Pace};
-use crate::clock::{now_ms, pause};
 use crate::fleet::{Fleet, Shape};
 use crate::identity::{Cadence, mix};
 use crate::ledger::LoadPlan;

@@ -21,8 +21,8 @@ use std::sync::Mutex;
 
 use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
+use testkit::clock::{Stopwatch, now_ms};
 
-use crate::clock::{Stopwatch, now_ms};
 use crate::fleet::Fleet;
 use crate::identity::Cadence;
 

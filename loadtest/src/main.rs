@@ -13,14 +13,12 @@ use loadtest::alerts::AlertsArgs;
 use loadtest::archive::{ArchiveArgs, StoresArgs};
 use loadtest::blast::{Blast, BlastReport, Pace, run_for};
 use loadtest::chaos::ChaosArgs;
-use loadtest::clock::now_ms;
 use loadtest::cluster::ClusterArgs;
 use loadtest::fleet::{Fleet, SERIES_MAX, Shape};
 use loadtest::fuzz::FuzzArgs;
 use loadtest::global::GlobalArgs;
 use loadtest::global::bench::GlobalBenchArgs;
 use loadtest::growth::GrowthArgs;
-use loadtest::http::Protocol;
 use loadtest::identity::Cadence;
 use loadtest::import::ImportBenchArgs;
 use loadtest::kill::KillArgs;
@@ -39,6 +37,8 @@ use loadtest::template::Compression;
 use loadtest::verify::{VerifyReport, verify};
 use loadtest::year::YearArgs;
 use promql_oracle::engines;
+use testkit::clock::now_ms;
+use testkit::query::Protocol;
 
 #[derive(Debug, Parser)]
 #[command(name = "varve-loadtest", about, version)]

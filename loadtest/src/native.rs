@@ -6,8 +6,8 @@
 
 use model::Histogram;
 use model::histogram::Side;
+use testkit::query::HistogramAnswer;
 
-use crate::query::HistogramAnswer;
 use crate::snappy::put_varint;
 
 /// Bytes that differ from sample to sample: count (8), sum's tag and sum (9), tag and length of the

@@ -10,12 +10,12 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::ensure;
+use testkit::clock::now_ms;
+use testkit::query::QueryClient;
 
 use crate::askers::Askers;
 use crate::blast::{Blast, join, run_beside, run_for};
-use crate::clock::now_ms;
 use crate::peers::{queries, writes};
-use crate::query::QueryClient;
 use crate::report::{Report, median};
 use crate::server::{Product, ServerProcess};
 

@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use testkit::wait::await_some;
 
-use crate::clock::await_some;
 use crate::overview::Overview;
 use crate::shim;
 use node::{Node, Recipe};

@@ -17,10 +17,11 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use model::Day;
 use serde_json::Value;
+use testkit::clock::{Stopwatch, now_ms};
+use testkit::query::QueryClient;
+use testkit::wait::await_some;
 
-use crate::clock::{Stopwatch, await_some, now_ms};
 use crate::overview::Overview;
-use crate::query::QueryClient;
 use crate::server::{Product, ServerProcess};
 use crate::year::load::{DAY_MS, HOUR_MS, keep_all};
 use difference::Difference;

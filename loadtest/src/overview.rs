@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use serde::Deserialize;
-
-use crate::clock::await_some;
-use crate::query::QueryClient;
+use testkit::query::QueryClient;
+use testkit::wait::await_some;
 
 /// How many replicas the partitions of our clusters have.
 pub(crate) const REPLICAS: usize = 3;

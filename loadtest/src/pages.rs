@@ -9,8 +9,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use crate::listener::{PageListener, ServedPage};
-use crate::server::free_address;
+use testkit::listener::{PageListener, ServedPage};
+use testkit::ports::free_socket_address;
 
 /// Different pages that a target serves in turn. Behind the last one its counters begin anew.
 const PAGES: u32 = 64;
@@ -153,7 +153,7 @@ impl PageServer {
 
 /// An address for each target, from `first` on, all with the same port.
 pub(crate) fn target_addresses(first: Ipv4Addr, targets: u32) -> anyhow::Result<Vec<SocketAddr>> {
-    let (first, port) = (u32::from(first), free_address()?.port());
+    let (first, port) = (u32::from(first), free_socket_address()?.port());
     Ok((first..first + targets).map(|it| SocketAddr::from((Ipv4Addr::from(it), port))).collect())
 }
 
@@ -234,7 +234,7 @@ mod tests {
     use flate2::read::GzDecoder;
 
     use super::*;
-    use crate::query::QueryClient;
+    use testkit::query::QueryClient;
 
     #[test]
     fn a_page_is_like_that_of_a_node_exporter() {

@@ -23,8 +23,8 @@ use std::time::Duration;
 
 use model::TimestampMs;
 use serde::Serialize;
+use testkit::clock::pause;
 
-use crate::clock::pause;
 use crate::peers::dashboard::DashboardFigure;
 use crate::peers::look_back::LookBackFigure;
 use crate::peers::mixed::MixedFigure;

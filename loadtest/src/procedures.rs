@@ -15,11 +15,11 @@ use std::thread;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
+use testkit::clock::Stopwatch;
 
 use self::history::SentHistory;
 use self::site::Site;
 use self::steps::Operator;
-use crate::clock::Stopwatch;
 
 /// Which sequences to run.
 #[derive(Debug, Clone, Args)]

@@ -11,13 +11,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
+use testkit::clock::{Stopwatch, now_ms, pause};
+use testkit::process;
+use testkit::query::QueryClient;
+use testkit::wait::await_some;
 
 use self::requests::{CHECKED_METRIC, DEVICES, Requests, Row, SERIES_PER_HOST, STEP_MS};
-use crate::clock::{Stopwatch, await_some, now_ms, pause};
-use crate::query::QueryClient;
 use crate::report::Report;
 use crate::server::{Product, ServerProcess};
-use crate::{process, shipped};
+use crate::shipped;
 
 const CONNECTIONS: u32 = 4;
 

@@ -19,12 +19,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, ensure};
 use clap::Parser;
+use testkit::clock::now_ms;
+use testkit::process;
 
-use crate::clock::now_ms;
 use crate::peers::table::{Better, Table};
 use crate::report::Report;
 use crate::server::Product;
-use crate::{process, shipped};
+use crate::shipped;
 use contender::Contender;
 use dataset::{Dataset, Scenario};
 use rows::Row;

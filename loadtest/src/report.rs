@@ -2,7 +2,7 @@
 
 use std::io::{Write, stderr};
 
-use crate::clock::Stopwatch;
+use testkit::clock::Stopwatch;
 
 /// Figures in their order.
 #[derive(Debug)]

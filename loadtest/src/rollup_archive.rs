@@ -17,8 +17,7 @@ use ::archive::tables::days::DayVersion;
 use ::archive::tables::{Partition, SampleTables};
 use model::clock::ManualClock;
 use model::{Day, Labels, Rollup, TenantId, Tier};
-
-use crate::clock::now_ms;
+use testkit::clock::now_ms;
 
 /// The name of all series.
 pub const METRIC: &str = "queue_length";

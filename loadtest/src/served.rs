@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use promql_oracle::promqltest::script::EvalTime;
 use promql_oracle::{Engine, QueryRange, QueryResult, Series};
 use tempfile::TempDir;
+use testkit::query::{Protocol, QueryClient, seconds};
 
-use crate::http::Protocol;
-use crate::query::{QueryClient, seconds};
 use crate::server::{Product, ServerProcess};
 use crate::{answer, write_request};
 

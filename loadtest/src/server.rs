@@ -2,21 +2,18 @@
 
 use std::fmt;
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
-use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use serde::Serialize;
-
-use crate::clock::{Stopwatch, await_some, pause};
-use crate::process;
-use crate::query::QueryClient;
+use testkit::clock::{Stopwatch, pause};
+use testkit::ports::free_socket_address;
+use testkit::process;
+use testkit::query::QueryClient;
+use testkit::wait::await_some;
 
 /// Longest wait for a server to become ready, or to shut down.
 const START_DEADLINE: Duration = Duration::from_secs(180);
@@ -119,7 +116,7 @@ impl ServerProcess {
     /// # Errors
     /// No port is free.
     pub fn new(product: Product, binary: PathBuf, folder: PathBuf) -> anyhow::Result<Self> {
-        let address = free_address()?.to_string();
+        let address = free_socket_address()?.to_string();
         let (url, arguments) = (format!("http://{address}"), Vec::new());
         let configuration = "global: {}\n".to_owned();
         let base_arguments = product.arguments(&folder, &address);
@@ -349,31 +346,6 @@ impl Drop for ServerProcess {
             let _ = child.wait();
         }
     }
-}
-
-/// An address where nobody listens, reserved until this process ends: its server may start late, and restart. The port is
-/// below the ephemeral ones (`net.ipv4.ip_local_port_range`, from 32768 on). The reservation is the UDP port of the same
-/// number, which other processes that call this function cannot bind.
-///
-/// # Errors
-/// No port is free.
-pub fn free_address() -> anyhow::Result<SocketAddr> {
-    const PORTS: Range<u32> = 10_000..32_000;
-    static GIVEN: AtomicU32 = AtomicU32::new(0);
-    static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
-    // Other processes begin elsewhere.
-    let first = std::process::id().wrapping_mul(211);
-    for _ in PORTS {
-        let place = first.wrapping_add(GIVEN.fetch_add(1, Ordering::Relaxed));
-        let port = PORTS.start + place % (PORTS.end - PORTS.start);
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, u16::try_from(port)?));
-        let Ok(reservation) = UdpSocket::bind(address) else { continue };
-        if TcpListener::bind(address).is_ok() {
-            RESERVED.lock().unwrap_or_else(PoisonError::into_inner).push(reservation);
-            return Ok(address);
-        }
-    }
-    bail!("no port of {PORTS:?} is free on {}", Ipv4Addr::LOCALHOST)
 }
 
 /// Bytes that the files in a folder take on disk.

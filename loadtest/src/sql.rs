@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, ensure};
 use serde_json::Value;
+use testkit::clock::Stopwatch;
+use testkit::query::{QueryClient, unpack};
 
-use crate::clock::Stopwatch;
-use crate::query::{QueryClient, unpack};
 use crate::report::Report;
 use crate::server::{Product, ServerProcess};
 use crate::shipped;

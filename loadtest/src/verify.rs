@@ -15,12 +15,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
 use serde::Serialize;
+use testkit::query::{HistogramAnswer, LabelMap, MatrixSeries, QueryClient, milliseconds};
 
 use crate::fleet::Fleet;
 use crate::identity::{Lane, is_visible, shows_as, value_bits};
 use crate::ledger::{Ledger, RequestOutcome};
 use crate::native;
-use crate::query::{HistogramAnswer, LabelMap, MatrixSeries, QueryClient, milliseconds};
 
 /// Points asked for in one query, at most.
 const POINTS_MAX: u32 = 200_000;

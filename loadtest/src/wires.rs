@@ -12,8 +12,8 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::Context;
-
-use crate::clock::{await_some, pause};
+use testkit::clock::pause;
+use testkit::wait::await_some;
 
 /// Between two looks at a link that is cut, and at whether it is time to end.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

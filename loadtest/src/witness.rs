@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use testkit::wait::await_some;
 
 use crate::acks::Acks;
-use crate::clock::await_some;
 
 /// So many requests may be on their way to a node: the ack after theirs is that of a later one.
 pub(crate) const CONNECTIONS: u32 = 2;

@@ -17,14 +17,15 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use testkit::clock::{Stopwatch, now_ms};
+use testkit::ports::free_socket_address;
 
 use crate::archive::object_store::{ObjectStore, StoreProduct};
 use crate::archive::verdict;
-use crate::clock::{Stopwatch, now_ms};
 use crate::fleet::Fleet;
 use crate::nodes::{Nodes, trust};
 use crate::overview::Overview;
-use crate::server::{Product, ServerProcess, free_address};
+use crate::server::{Product, ServerProcess};
 use figures::FigureTable;
 use grafana::Sides;
 pub use load::YearLoad;
@@ -138,7 +139,8 @@ impl YearArgs {
     fn start_nodes(&self, store: &ObjectStore) -> anyhow::Result<(Nodes, Vec<String>)> {
         let [url, credentials] = store.flags();
         let trust = trust(&self.varve, &self.folder, false)?;
-        let addresses = (0..NODES).map(|_| free_address()).collect::<anyhow::Result<Vec<_>>>()?;
+        let addresses =
+            (0..NODES).map(|_| free_socket_address()).collect::<anyhow::Result<Vec<_>>>()?;
         let peers: Vec<String> = addresses.iter().map(ToString::to_string).collect();
         let own = ["--target=gateway,ingester,querier", "--ingester.partitions=4"];
         let shared = [trust.as_str(), url.as_str(), credentials.as_str()];
@@ -157,7 +159,7 @@ impl YearArgs {
         flags: &[String],
         more: &[&str],
     ) -> anyhow::Result<ServerProcess> {
-        let address = free_address()?;
+        let address = free_socket_address()?;
         let folder: &Path = &self.folder.join(format!("{role}-{}", address.port()));
         let target = format!("--target={role}");
         let flags = flags.iter().map(String::as_str).chain([target.as_str()]);

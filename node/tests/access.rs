@@ -8,9 +8,5 @@ mod certificates;
 mod clients;
 #[path = "access/connections.rs"]
 mod connections;
-#[path = "cluster/http.rs"]
-mod http;
 #[path = "access/requests.rs"]
 mod requests;
-#[path = "cluster/varve.rs"]
-mod varve;

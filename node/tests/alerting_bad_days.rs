@@ -3,11 +3,6 @@
 
 #![expect(clippy::panic, reason = "a node that misbehaves fails the test, with its log")]
 
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;
-
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -15,15 +10,19 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use loadtest::blast::Blast;
-use loadtest::clock::{Stopwatch, now_ms};
 use loadtest::fleet::{Fleet, Shape};
 use loadtest::identity::Cadence;
 use loadtest::ledger::LoadPlan;
 use loadtest::shim;
-use loadtest::webhooks::WebhookSink;
 use model::calendar::rfc3339;
 use serde_json::Value as Json;
-use varve::{Varve, await_for, free_address};
+use testkit::clock::{Stopwatch, now_ms};
+use testkit::command::ask;
+use testkit::ports::free_address;
+use testkit::trio;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
+use testkit::webhooks::WebhookSink;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -227,7 +226,7 @@ fn await_problem(node: &Varve, text: &str) {
 
 fn await_status(node: &Varve, text: &str) {
     let url = format!("--url={}", node.url());
-    let status = || trio::ask(&["cluster", "status", &url]).unwrap_or_else(|error| error);
+    let status = || ask(&["cluster", "status", &url]).unwrap_or_else(|error| error);
     await_that(node, text, || status().contains(text));
 }
 

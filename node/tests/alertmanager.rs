@@ -8,33 +8,29 @@
 //!  rules of Varve ─► Alertmanager ─► a webhook
 //! ```
 
-#[path = "alertmanager/program.rs"]
-mod alertmanager;
 #[path = "alertmanager/grafana.rs"]
 mod grafana;
 #[path = "alertmanager/mail.rs"]
 mod mail;
-#[path = "prometheus/program.rs"]
-mod program;
 #[path = "alertmanager/requests.rs"]
 mod requests;
 #[path = "alertmanager/templates.rs"]
 mod templates;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use alertmanager::Alertmanager;
-use loadtest::listener::{PageListener, ServedPage};
-use loadtest::query::QueryClient;
-use loadtest::webhooks::{ReceivedNotification, WebhookSink};
-use program::{TIMEOUT, end, start_prometheus};
 use serde_json::Value as Json;
-use varve::{Varve, await_for, free_address};
+use testkit::alertmanager::AlertmanagerProcess;
+use testkit::listener::{PageListener, ServedPage};
+use testkit::ports::free_address;
+use testkit::prometheus::{TIMEOUT, end, start_prometheus};
+use testkit::query::QueryClient;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
+use testkit::webhooks::{ReceivedNotification, WebhookSink};
 
 /// What both sides are told to be, so that their links are the same.
 const EXTERNAL_URL: &str = "http://alerts.example";
@@ -146,7 +142,7 @@ fn a_prometheus_finds_in_varve_what_an_alertmanager_is() {
     let folder = tempfile::tempdir().expect("there is room");
     let [ours, theirs] = [(); 2].map(|()| WebhookSink::start().expect("a port is free"));
     let node = start_varve(folder.path(), "global: {}\n", Some(&notifications(&ours)));
-    let peer = Alertmanager::start(folder.path(), &notifications(&theirs), EXTERNAL_URL);
+    let peer = AlertmanagerProcess::start(folder.path(), &notifications(&theirs), EXTERNAL_URL);
     let switch = Switch::start();
     let config = switch.config(&[&node.address, &peer.address]);
     for (name, text) in [("prometheus.yml", &*config), ("rules.yml", RULES)] {
@@ -189,7 +185,7 @@ fn assert_same_message([ours, theirs]: &[ReceivedNotification; 2]) {
 fn an_alertmanager_keeps_the_alerts_of_varves_rules_until_these_end() {
     let folder = tempfile::tempdir().expect("there is room");
     let sink = WebhookSink::start().expect("a port is free");
-    let peer = Alertmanager::start(folder.path(), &notifications(&sink), EXTERNAL_URL);
+    let peer = AlertmanagerProcess::start(folder.path(), &notifications(&sink), EXTERNAL_URL);
     let switch = Switch::start();
     switch.set(true);
     let node = start_varve(folder.path(), &switch.config(&[&peer.address]), None);

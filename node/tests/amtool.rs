@@ -4,19 +4,15 @@
 //! They say different things of three commands. `config show` lists Alertmanager's defaults, `cluster show` names its
 //! peers, and newer versions than 0.25 answer 404 where somebody ends a silence that is not there.
 
-#[path = "alertmanager/program.rs"]
-mod alertmanager;
-#[path = "cluster/varve.rs"]
-mod varve;
-
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use alertmanager::Alertmanager;
-use loadtest::webhooks::WebhookSink;
-use varve::{Varve, await_for};
+use testkit::alertmanager::AlertmanagerProcess;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
+use testkit::webhooks::WebhookSink;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -147,7 +143,7 @@ fn amtool_works_as_with_an_alertmanager() {
     );
     let path = folder.path().join("alertmanager.yml");
     fs::write(&path, &config).expect("the folder is writable");
-    let peer = Alertmanager::start(folder.path(), &config, "http://alerts.example");
+    let peer = AlertmanagerProcess::start(folder.path(), &config, "http://alerts.example");
     let node = Varve::new(folder.path());
     let mut node =
         node.with_variable("VARVE_ALERTMANAGER_CONFIG_FILE", &path.display().to_string());

@@ -1,14 +1,8 @@
 //! The HTTP API of a real node, call by call as `tests/api/*.txt` have them: what Grafana sends, what a
 //! node tells about itself, and what nobody should send.
 
-#[path = "cluster/call.rs"]
+#[path = "api/call.rs"]
 mod call;
-#[path = "cluster/http.rs"]
-mod http;
-#[path = "cluster/samples.rs"]
-mod samples;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fs;
 use std::io::{Read, Write};
@@ -17,12 +11,12 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::{TryRecvError, sync_channel};
 use std::time::Duration;
 
-use http::send;
-use loadtest::clock::Stopwatch;
-use loadtest::process::peak_memory_bytes;
-use samples::T0_MS;
 use tempfile::TempDir;
-use varve::Varve;
+use testkit::clock::Stopwatch;
+use testkit::http::send;
+use testkit::process::peak_memory_bytes;
+use testkit::samples::{self, T0_MS};
+use testkit::varve::Varve;
 
 /// How much longer good questions may take beside bad ones than alone. They share the cores with those, and
 /// with a sender that is as busy.

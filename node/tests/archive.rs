@@ -2,15 +2,13 @@
 
 #![expect(clippy::panic, reason = "a node that misbehaves fails the test, with its log")]
 
-#[path = "cluster/varve.rs"]
-mod varve;
-
 use std::fs;
 use std::time::Duration;
 
 use loadtest::shim;
 use serde_json::Value;
-use varve::{Varve, await_for};
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 /// Longest wait for a node to know; it looks every few seconds.
 const TIMEOUT: Duration = Duration::from_secs(300);

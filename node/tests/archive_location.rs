@@ -8,10 +8,6 @@ mod growing;
 mod losses;
 #[path = "archive_location/moves.rs"]
 mod moves;
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fmt::Write as _;
 use std::fs;
@@ -19,13 +15,15 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use loadtest::clock::pause;
-use loadtest::query::seconds;
 use model::Day;
 use serde_json::Value as Json;
 use tempfile::TempDir;
-use trio::ask;
-use varve::{Varve, await_for, free_address};
+use testkit::clock::pause;
+use testkit::command::ask;
+use testkit::ports::free_address;
+use testkit::query::seconds;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 const HOUR_MS: i64 = 3_600_000;

@@ -7,16 +7,10 @@
 mod archiving_node;
 #[path = "complete_answers/backups.rs"]
 mod backups;
-#[path = "../../core/archive/src/store/tests/gcs_server.rs"]
-mod gcs_server;
 #[path = "complete_answers/seaweedfs.rs"]
 mod seaweedfs;
 #[path = "complete_answers/stores.rs"]
 mod stores;
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fs;
 use std::process::Command;

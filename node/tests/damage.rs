@@ -5,20 +5,16 @@
 
 #[path = "damage/blocks.rs"]
 mod blocks;
-#[path = "cluster/load.rs"]
-mod load;
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::AtomicBool;
 
+use loadtest::small_load;
 use loadtest::verify::verify;
-use varve::{Varve, program};
+use testkit::command::program;
+use testkit::varve::Varve;
 
 /// What is done to a file.
 #[derive(Debug, Clone, Copy)]
@@ -57,7 +53,7 @@ fn written(folder: &Path) -> (Varve, PathBuf) {
     let ledger = folder.join("ledger");
     let mut node = Varve::new(folder);
     node.start();
-    let report = load::blast(&node.url(), 2, 60, &ledger).run(&AtomicBool::new(false));
+    let report = small_load::blast(&node.url(), 2, 60, &ledger).run(&AtomicBool::new(false));
     assert_eq!(report.expect("the node takes the load").samples_acked, 120_000);
     (node, ledger)
 }
@@ -178,5 +174,5 @@ fn a_tail_that_was_never_acked_may_be_torn() {
     node.start();
     let torn = format!("never acknowledged are dropped\" file={} offset=", newest.display());
     assert!(node.log().contains(&torn), "it is dropped without a word:\n{}", node.log());
-    load::assert_all_there(&node.url(), &ledger);
+    small_load::assert_all_there(&node.url(), &ledger);
 }

@@ -2,17 +2,14 @@
 //!
 //! Needs `promtool` of the package `prometheus`.
 
-#[path = "cluster/http.rs"]
-mod http;
-#[path = "cluster/varve.rs"]
-mod varve;
-
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use http::send;
-use varve::{Varve, await_for};
+use testkit::clock::this_second_ms;
+use testkit::http::send;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -54,7 +51,7 @@ fn promtool_collects_all_that_it_asks_for() {
         .spawn()
         .expect("promtool is installed");
     // The queries use CPU time, which is to be found.
-    let (client, now_ms) = (node.client(), varve::this_second_ms());
+    let (client, now_ms) = (node.client(), this_second_ms());
     let ended = await_for("promtool to end", 3 * TIMEOUT, || {
         client.vector("sum_over_time(vector(1)[1h:10ms])", now_ms).expect("the node answers");
         promtool.try_wait().expect("the child is ours")

@@ -2,13 +2,8 @@
 
 #[path = "forwarding/cases.rs"]
 mod cases;
-#[path = "cluster/earlier.rs"]
-#[expect(dead_code, reason = "it needs only some of the versions")]
-mod earlier;
 #[path = "forwarding/receiver.rs"]
 mod receiver;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fmt::Write;
 use std::fs;
@@ -16,12 +11,16 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use cases::cases;
-use loadtest::clock::now_ms;
-use loadtest::listener::{PageListener, ServedPage};
 use loadtest::server;
+use testkit::clock::now_ms;
+use testkit::command::program;
+use testkit::earlier;
+use testkit::listener::{PageListener, ServedPage};
+use testkit::varve::Varve;
+use testkit::wait::await_for;
+
+use cases::cases;
 use receiver::Receiver;
-use varve::{Varve, await_for, program};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Sends what there is soon, and tries again soon.

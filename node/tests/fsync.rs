@@ -1,24 +1,21 @@
 //! No ack comes before the disk has the sample: with a slow `fdatasync`, acks are slow.
 
-#[path = "cluster/load.rs"]
-mod load;
-#[path = "cluster/varve.rs"]
-mod varve;
-
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use loadtest::blast::BlastReport;
 use loadtest::shim;
-use varve::Varve;
+use loadtest::small_load;
+use testkit::varve::Varve;
 
 /// What the shim adds to every `fdatasync`.
 const DELAY: Duration = Duration::from_millis(300);
 
 /// One sample each of a thousand series, in two requests; the ledger's name is its own.
 fn write(node: &Varve, tick: i64) -> BlastReport {
-    let mut blast = load::blast(&node.url(), 1, 1, &node.folder.join(format!("ledger-{tick}")));
+    let mut blast =
+        small_load::blast(&node.url(), 1, 1, &node.folder.join(format!("ledger-{tick}")));
     blast.load.cadence.start_ms += tick * 1000;
     blast.pace.connections = 1;
     blast.pace.resend_percent = 0;
@@ -53,7 +50,7 @@ fn no_ack_is_faster_than_the_disk() {
     let fastest = fastest_ack(&node);
     assert!(fastest >= DELAY, "an ack came after {fastest:?} and did not wait for the disk");
     assert!(write(&node, 8).latency_ms.p50 < delay_ms, "the delay was the shim's");
-    load::assert_all_there(&node.url(), &node.folder.join("ledger-8"));
+    small_load::assert_all_there(&node.url(), &node.folder.join("ledger-8"));
 }
 
 #[test]

@@ -1,16 +1,13 @@
 //! A node whose checkpoints find no room goes on, and takes them again by itself.
 
-#[path = "cluster/load.rs"]
-mod load;
-#[path = "cluster/varve.rs"]
-mod varve;
-
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use loadtest::shim;
-use varve::{Varve, await_for};
+use loadtest::small_load;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 /// RocksDB looks for room every 5 s, and the node tries again after 10 s.
 const SOON: Duration = Duration::from_secs(60);
@@ -18,7 +15,7 @@ const SOON: Duration = Duration::from_secs(60);
 /// Writes a sample each of a thousand series that no other run has, and returns their ledger.
 fn write(node: &Varve, run: &str) -> PathBuf {
     let ledger = node.folder.join(run);
-    let mut blast = load::blast(&node.url(), 1, 1, &ledger);
+    let mut blast = small_load::blast(&node.url(), 1, 1, &ledger);
     blast.load.fleet.run = run.to_owned();
     let report = blast.run(&AtomicBool::new(false)).expect("the node takes the load");
     assert_eq!(report.samples_acked, 1000);
@@ -50,6 +47,6 @@ fn a_node_whose_checkpoints_find_no_room_takes_writes_and_needs_no_restart() {
     node.kill();
     node.start();
     for ledger in ledgers {
-        load::assert_all_there(&node.url(), &ledger);
+        small_load::assert_all_there(&node.url(), &ledger);
     }
 }

@@ -4,23 +4,17 @@
 mod campaigns;
 #[path = "global/fixtures.rs"]
 mod fixtures;
-#[path = "cluster/http.rs"]
-mod http;
 #[path = "global/lists.rs"]
 mod lists;
 #[path = "global/rules.rs"]
 mod rules;
 #[path = "global/sample_protocols.rs"]
 mod sample_protocols;
-#[path = "cluster/samples.rs"]
-mod samples;
 #[path = "global/source_config.rs"]
 mod source_config;
 #[path = "global/terminal.rs"]
 mod terminal;
 #[path = "global/thanos.rs"]
 mod thanos;
-#[path = "cluster/varve.rs"]
-mod varve;
 #[path = "global/varve_sources.rs"]
 mod varve_sources;

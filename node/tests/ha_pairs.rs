@@ -11,25 +11,18 @@
 
 #![expect(clippy::print_stdout, reason = "the figures belong into the test's output")]
 
-#[path = "prometheus/program.rs"]
-mod program;
-#[expect(dead_code, reason = "its Prometheus is for one server alone")]
-#[path = "prometheus/scraper.rs"]
-mod scraper;
-#[path = "cluster/varve.rs"]
-mod varve;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::Duration;
 
-use loadtest::query::{QueryClient, milliseconds};
 use serde_json::Value as Json;
-
-use program::{end, start_prometheus};
-use scraper::Exporter;
-use varve::{Varve, await_for, free_address, this_second_ms};
+use testkit::clock::this_second_ms;
+use testkit::ports::free_address;
+use testkit::prometheus::{Exporter, end, start_prometheus};
+use testkit::query::{QueryClient, milliseconds};
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 /// Longest wait for a server to be elected, and for its samples.
 const TIMEOUT: Duration = Duration::from_secs(90);

@@ -2,48 +2,35 @@
 //!
 //! Each node here gets five days of samples that end now. So the first days go to the archive while the test looks on.
 
-#[path = "released/answers.rs"]
-mod answers;
-#[path = "hand_over/bucket.rs"]
-mod bucket;
-#[path = "cluster/earlier.rs"]
-#[expect(dead_code, reason = "it needs only some of the versions")]
-mod earlier;
 #[path = "hand_over/found.rs"]
 mod found;
-#[path = "cluster/load.rs"]
-mod load;
 #[path = "hand_over/moved.rs"]
 mod moved;
 #[path = "hand_over/outside.rs"]
 mod outside;
-#[path = "../../core/archive/src/store/tests/program.rs"]
-mod program;
 #[path = "hand_over/released.rs"]
 mod released;
 #[path = "hand_over/restored.rs"]
 mod restored;
 #[path = "hand_over/sent.rs"]
 mod sent;
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fs;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use bucket::{Access, Bucket, VARIABLES};
-use found::{ArchivePlace, differences, read};
-use loadtest::clock::{now_ms, pause};
 use loadtest::identity::mix;
-use loadtest::query::seconds;
+use serde_json::Value as Json;
+use testkit::clock::{now_ms, pause, this_second_ms};
+use testkit::moto::{Access, MotoBucket, VARIABLES};
+use testkit::query::seconds;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
+
+use found::{ArchivePlace, differences, read};
 use outside::read_outside;
 use sent::{FiveDays, HOUR_MS};
-use serde_json::Value as Json;
-use varve::{Varve, await_for, this_second_ms};
 
 /// How often the node is killed.
 const KILLS: u64 = 6;
@@ -195,7 +182,7 @@ fn await_state(node: &Varve, state: &str) -> String {
 #[test]
 fn samples_wait_for_a_bucket_that_is_not_there() {
     let folder = tempfile::tempdir().expect("there is room");
-    let bucket = Bucket::start("later", Access::Missing);
+    let bucket = MotoBucket::start("later", Access::Missing);
     let place = ArchivePlace { url: bucket.url(), variables: VARIABLES.to_vec() };
     let mut node = node(folder.path(), Some(&place));
     let days = FiveDays::until(this_second_ms());
@@ -228,7 +215,7 @@ fn samples_wait_for_a_bucket_that_is_not_there() {
 #[test]
 fn samples_stay_while_the_bucket_cannot_be_written_to() {
     let folder = tempfile::tempdir().expect("there is room");
-    let bucket = Bucket::start("read-only", Access::Whole);
+    let bucket = MotoBucket::start("read-only", Access::Whole);
     let place = ArchivePlace { url: bucket.url(), variables: VARIABLES.to_vec() };
     let mut node = node(folder.path(), Some(&place));
     let days = FiveDays::until(this_second_ms());
@@ -296,7 +283,7 @@ fn an_empty_folder_in_place_of_the_archive_hides_no_samples() {
 #[test]
 fn a_store_that_is_not_safe_gets_nothing() {
     let folder = tempfile::tempdir().expect("there is room");
-    let bucket = Bucket::start("unfair", Access::Unconditional);
+    let bucket = MotoBucket::start("unfair", Access::Unconditional);
     let place = ArchivePlace { url: bucket.url(), variables: VARIABLES.to_vec() };
     let mut node = node(folder.path(), Some(&place));
     node.start();

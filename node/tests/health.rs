@@ -2,16 +2,8 @@
 
 #[path = "health/guards.rs"]
 mod guards;
-#[path = "cluster/http.rs"]
-mod http;
-#[path = "cluster/load.rs"]
-mod load;
 #[path = "health/startup.rs"]
 mod startup;
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fs;
 use std::path::Path;
@@ -21,9 +13,12 @@ use std::thread;
 use std::time::Duration;
 
 use cluster::overview::{NodeOverview, Overview};
-
-use crate::trio::{ask, form, varve};
-use crate::varve::{Varve, await_for, free_address};
+use loadtest::small_load;
+use testkit::command::{ask, varve};
+use testkit::ports::free_address;
+use testkit::trio::form;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -237,9 +232,9 @@ fn lose_writes(end: fn(&mut Varve)) {
     nodes[1].start();
     await_ready(&nodes[1]);
     let ledger = folder.path().join("ledger");
-    let load = load::blast(&nodes[2].url(), 1, 5, &ledger);
+    let load = small_load::blast(&nodes[2].url(), 1, 5, &ledger);
     load.run(&AtomicBool::new(false)).expect("two nodes accept the load");
-    load::assert_all_there(&nodes[2].url(), &ledger);
+    small_load::assert_all_there(&nodes[2].url(), &ledger);
     end(&mut nodes[2]);
     nodes[1].kill();
     fs::remove_dir_all(&nodes[1].data).expect("the folder is there");

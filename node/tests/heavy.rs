@@ -1,10 +1,5 @@
 //! Heavy queries: they end when nobody waits for them, and stay within their memory.
 
-#[path = "cluster/load.rs"]
-mod load;
-#[path = "cluster/varve.rs"]
-mod varve;
-
 use std::fmt::Write as _;
 use std::fs;
 use std::io::{ErrorKind, Write as _};
@@ -13,12 +8,14 @@ use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::Duration;
 
-use loadtest::clock::Stopwatch;
 use loadtest::fleet::Shape;
-use loadtest::process::peak_memory_bytes;
-use loadtest::query::seconds;
+use loadtest::small_load;
 use tempfile::TempDir;
-use varve::{Varve, await_for};
+use testkit::clock::Stopwatch;
+use testkit::process::peak_memory_bytes;
+use testkit::query::seconds;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The memory limit of one query here.
@@ -42,10 +39,10 @@ impl Loaded {
         }
         node.start();
         let ledger = folder.path().join("ledger");
-        let mut blast = load::blast(&node.url(), hosts, 60, &ledger);
+        let mut blast = small_load::blast(&node.url(), hosts, 60, &ledger);
         blast.load.fleet.shape = Shape::Counters;
         blast.run(&AtomicBool::new(false)).expect("the node takes the load");
-        load::assert_all_there(&node.url(), &ledger);
+        small_load::assert_all_there(&node.url(), &ledger);
         Self { node, start_ms: blast.load.cadence.start_ms, _folder: folder }
     }
 

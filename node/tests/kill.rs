@@ -2,13 +2,11 @@
 //!
 //! By hand, with other moments: `varve-loadtest kill --varve … --folder … --kills 10 --seed …`.
 
-#[path = "cluster/under_test.rs"]
-mod under_test;
-
 use std::io::stderr;
 
 use loadtest::fleet::Shape;
 use loadtest::kill::KillArgs;
+use testkit::command::program;
 
 /// How often the node is killed.
 const KILLS: u64 = 10;
@@ -19,7 +17,7 @@ const ACKED_MIN: u64 = 500_000;
 fn every_acked_sample_survives_being_killed() {
     let folder = tempfile::tempdir().expect("there is room");
     let args = KillArgs {
-        varve: under_test::program(),
+        varve: program(),
         folder: folder.path().to_owned(),
         kills: KILLS,
         hosts: 5,

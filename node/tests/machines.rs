@@ -5,20 +5,13 @@
 //! start on all machines at once; everything else is done on one after the other. What needs one machine only is
 //! typed by `pages.rs`.
 
-#[path = "cluster/load.rs"]
-mod load;
-#[path = "cluster/terminal.rs"]
-mod terminal;
-#[path = "cluster/varve.rs"]
-mod varve;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::sync::atomic::AtomicBool;
 
-use load::{assert_all_there, blast};
-use terminal::Terminal;
-use varve::free_address;
+use loadtest::small_load::{assert_all_there, blast};
+use testkit::ports::free_address;
+use testkit::terminal::Terminal;
 
 /// What a node logs once it serves.
 const READY: &str = "msg=ready";

@@ -1,11 +1,5 @@
 //! Graphs of days whose raw samples have expired have all their points, at the right level, and say that they are approximate.
 
-#[path = "cluster/earlier.rs"]
-#[expect(dead_code, reason = "only one version has an archive")]
-mod earlier;
-#[path = "cluster/varve.rs"]
-mod varve;
-
 use std::path::Path;
 use std::sync::Arc;
 
@@ -15,8 +9,8 @@ use archive::tables::{SampleTables, day_of};
 use chassis::SystemClock;
 use model::{Day, TenantId, Tier};
 use serde_json::Value as Json;
-
-use crate::varve::Varve;
+use testkit::earlier;
+use testkit::varve::Varve;
 
 const TENANT: &str = "team-a";
 

@@ -8,24 +8,16 @@
 
 #![expect(clippy::print_stdout, reason = "the commands belong into the test's output")]
 
-#[path = "cluster/load.rs"]
-mod load;
-#[path = "../../core/archive/src/store/tests/program.rs"]
-mod program;
 #[path = "pages/storage.rs"]
 mod storage;
-#[path = "cluster/terminal.rs"]
-mod terminal;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use terminal::{Terminal, lacking};
-use varve::await_for;
+use testkit::terminal::{Terminal, lacking};
+use testkit::wait::await_for;
 
 /// The address that the pages use, which is the default.
 const DEFAULT: &str = "127.0.0.1:9009";

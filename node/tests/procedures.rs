@@ -1,15 +1,12 @@
 //! Two seeds of `cargo xtask procedures`: the manual's procedures in a random order lose no sample.
 
-#[path = "cluster/under_test.rs"]
-mod under_test;
-
 use loadtest::procedures::ProceduresArgs;
+use testkit::command::program;
 
 fn check(first_seed: u64) {
     let weed =
         std::env::var_os("VARVE_WEED").expect("`cargo xtask test` installs SeaweedFS").into();
-    let args =
-        ProceduresArgs { varve: under_test::program(), weed, seeds: 1, first_seed, steps: 4 };
+    let args = ProceduresArgs { varve: program(), weed, seeds: 1, first_seed, steps: 4 };
     let mut report = Vec::new();
     let has_passed = args.run(&mut report).expect("there is room");
     assert!(has_passed, "{}", String::from_utf8_lossy(&report));

@@ -19,27 +19,18 @@ mod counter;
 mod expressions;
 #[path = "prometheus/history.rs"]
 mod history;
-#[path = "cluster/http.rs"]
-mod http;
 #[path = "prometheus/import_faults.rs"]
 mod import_faults;
 #[path = "prometheus/import_routes.rs"]
 mod import_routes;
 #[path = "prometheus/migration.rs"]
 mod migration;
-#[path = "prometheus/program.rs"]
-mod program;
 #[path = "prometheus/scraper.rs"]
 mod scraper;
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use loadtest::query::{LabelMap, QueryClient, milliseconds, seconds};
 use loadtest::served::ServedEngine;
 use loadtest::server::Product;
 use promql_oracle::compliance::{Demo, queries};
@@ -48,11 +39,16 @@ use promql_oracle::fuzz::comparison::{ask, same_values};
 use promql_oracle::promqltest::script::EvalTime;
 use promql_oracle::{Engine, QueryValue};
 use serde_json::Value;
+use testkit::clock::this_second_ms;
+use testkit::command::program;
+use testkit::prometheus::Exporter;
+use testkit::query::{LabelMap, QueryClient, milliseconds, seconds};
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 use counter::increase_where_they_differ;
 use expressions::{Closeness, EXPRESSIONS};
-use scraper::{Exporter, Prometheus};
-use varve::{Varve, await_for, this_second_ms};
+use scraper::Prometheus;
 
 /// Longest wait for some seconds of scrapes to arrive.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -107,7 +103,7 @@ fn range_queries_equal_those_of_prometheus() {
 fn what_the_compliance_tester_asks_is_answered_as_prometheus_answers_it() {
     let demo = Demo::before(this_second_ms());
     let mut prometheus = ServedEngine::prometheus();
-    let mut varve = ServedEngine::new(Product::Varve, varve::program());
+    let mut varve = ServedEngine::new(Product::Varve, program());
     prometheus.load(&demo.series()).expect("Prometheus takes an hour of samples");
     varve.load(&demo.series()).expect("Varve takes an hour of samples");
     let (mut n_answered, mut differences) = (0, Vec::new());
@@ -137,7 +133,7 @@ fn await_scrapes(client: &QueryClient, n: i64) {
         (range_ms > 0).then_some(())?;
         let query = format!("sum by (job) (count_over_time(up[{range_ms}ms]))");
         let counts = client.vector(&query, from_ms + range_ms).ok()?;
-        let count = |sample: &loadtest::query::VectorSample| sample.value.1.parse::<i64>().ok();
+        let count = |sample: &testkit::query::VectorSample| sample.value.1.parse::<i64>().ok();
         let fewest = counts.iter().filter_map(count).min()?;
         (counts.len() == 2 && fewest >= n).then_some(())
     });

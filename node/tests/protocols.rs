@@ -6,8 +6,6 @@ mod delta_alerts;
 mod deltas;
 #[path = "protocols/drop_rules.rs"]
 mod drop_rules;
-#[path = "cluster/http.rs"]
-mod http;
 #[path = "protocols/lines.rs"]
 mod lines;
 #[path = "protocols/otlp_sdks.rs"]
@@ -16,7 +14,3 @@ mod otlp_sdks;
 mod otlp_transport;
 #[path = "protocols/senders.rs"]
 mod senders;
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;

@@ -4,30 +4,23 @@
 mod configuration;
 #[path = "ready/founders.rs"]
 mod founders;
-#[path = "cluster/load.rs"]
-mod load;
 #[path = "ready/replacement.rs"]
 mod replacement;
-#[path = "cluster/samples.rs"]
-#[expect(dead_code, reason = "only single series are written")]
-mod samples;
 #[path = "ready/succession.rs"]
 mod succession;
 #[path = "ready/targets.rs"]
 mod targets;
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
 use proto::remote_write::WriteRequest;
-
-use crate::trio::ask;
-use crate::varve::{Varve, await_for, free_address};
+use testkit::command::ask;
+use testkit::ports::free_address;
+use testkit::samples;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 

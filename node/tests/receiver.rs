@@ -5,20 +5,18 @@
 
 #[path = "receiver/cases.rs"]
 mod cases;
-#[path = "cluster/http.rs"]
-mod http;
 #[path = "receiver/reading.rs"]
 mod reading;
 #[path = "receiver/series.rs"]
 mod series;
-#[path = "cluster/varve.rs"]
-mod varve;
 
-use http::{HttpResponse, send};
 use prost::Message;
 use proto::remote_write::{Label, Sample, TimeSeries, WriteRequest};
+use testkit::clock::this_second_ms;
+use testkit::http::{HttpResponse, send};
+use testkit::varve::Varve;
+
 use series::{Series, request};
-use varve::{Varve, this_second_ms};
 
 /// Headers of remote write 2.0.
 const VERSION_2: &str = "Content-Encoding: snappy\r\n\

@@ -1,20 +1,9 @@
 //! Recoveries, planned stops and restores, with real processes: nothing that the store has is lost, and a drill stays muted.
 
-#[path = "deletes/calls.rs"]
-mod calls;
-#[path = "cluster/http.rs"]
-mod http;
 #[path = "recovery/older_data.rs"]
 mod older_data;
 #[path = "recovery/restores.rs"]
 mod restores;
-#[path = "cluster/samples.rs"]
-#[expect(dead_code, reason = "these tests use a part of it")]
-mod samples;
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fmt::Debug;
 use std::ops::Range;
@@ -22,10 +11,11 @@ use std::path::Path;
 
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
-
-use crate::calls::{eventually, get, write};
-use crate::trio::ask;
-use crate::varve::{Varve, this_second_ms};
+use testkit::api::{eventually, get, write};
+use testkit::clock::this_second_ms;
+use testkit::command::ask;
+use testkit::trio;
+use testkit::varve::Varve;
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -80,7 +70,7 @@ impl Site {
 
     /// Waits until the archive has copies of all that was acknowledged so far, and of so many silences.
     fn await_copies(&self, silences: usize) {
-        let since_ms = loadtest::clock::now_ms();
+        let since_ms = testkit::clock::now_ms();
         await_eq("recovery copies", &(true, json!(silences)), || {
             let report = self
                 .restore("unused", &["--archive.url", &self.path("archive")])

@@ -3,14 +3,10 @@
 //!
 //! Invariant: each file of each version is read by a test. One list declares the tests and the files that they cover.
 
-#[path = "released/answers.rs"]
-mod answers;
 #[path = "released/archive.rs"]
 mod archive;
 #[path = "released/cluster.rs"]
 mod cluster;
-#[path = "cluster/earlier.rs"]
-mod earlier;
 #[path = "released/flags.rs"]
 mod flags;
 #[path = "released/lifecycle.rs"]
@@ -19,16 +15,14 @@ mod lifecycle;
 mod names;
 #[path = "released/single.rs"]
 mod single;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value as Json, json};
-
-use answers::{Answers, differences};
+use testkit::answers::{self, Answers, differences};
+use testkit::earlier;
 
 /// Declares a module of tests for each version, and `COVERED`. A test names a module with `check` and `FILES`.
 macro_rules! versions {
@@ -37,7 +31,7 @@ macro_rules! versions {
             $(
                 #[test]
                 fn $test() {
-                    crate::$kind::check(crate::earlier::$version);
+                    crate::$kind::check(testkit::earlier::$version);
                 }
             )+
         })+

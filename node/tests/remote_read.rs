@@ -10,26 +10,25 @@
 
 #[path = "remote_read/block.rs"]
 mod block;
-#[path = "prometheus/program.rs"]
-mod program;
 #[path = "remote_read/transfers.rs"]
 mod transfers;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fs;
 use std::path::Path;
 use std::process::Child;
 
-use loadtest::query::{HistogramAnswer, LabelMap, QueryClient};
 use prost::Message;
 use proto::remote_read::{LabelMatcher, Query, ReadRequest};
 use proto::remote_write::histogram::{Count, ResetHint, ZeroCount};
 use proto::remote_write::{BucketSpan, Histogram, Label, Sample, TimeSeries, WriteRequest};
+use testkit::clock::this_second_ms;
+use testkit::ports::free_address;
+use testkit::prometheus::{TIMEOUT, end, start_prometheus};
+use testkit::query::{HistogramAnswer, LabelMap, QueryClient};
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 use block::Block;
-use program::{TIMEOUT, end, start_prometheus};
-use varve::{Varve, await_for, free_address, this_second_ms};
 
 /// Samples of a series: more than three chunks hold.
 const SAMPLES: i64 = 400;

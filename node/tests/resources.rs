@@ -10,26 +10,21 @@ mod front;
 mod memory;
 #[path = "resources/polling.rs"]
 mod polling;
-#[path = "../../core/archive/src/store/tests/program.rs"]
-mod program;
 #[path = "resources/slots.rs"]
 mod slots;
 #[path = "resources/stores.rs"]
 mod stores;
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fs;
 use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
-use loadtest::clock::now_ms;
 use prost::Message;
 use proto::remote_write::{Label, Sample, TimeSeries, WriteRequest};
-use varve::{Varve, await_for};
+use testkit::clock::now_ms;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 

@@ -2,33 +2,28 @@
 
 #![expect(clippy::panic, reason = "a node that misbehaves fails the test, with its log")]
 
-#[path = "hand_over/bucket.rs"]
-mod bucket;
 #[path = "retention/copies.rs"]
 mod copies;
-#[path = "../../core/archive/src/store/tests/program.rs"]
-mod program;
 #[path = "retention/settings.rs"]
 mod settings;
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use bucket::{Access, Bucket, VARIABLES};
-use loadtest::query::seconds;
 use loadtest::shim;
 use model::Day;
 use prost::Message;
 use proto::remote_write::{Label, Sample, TimeSeries, WriteRequest};
 use serde_json::Value as Json;
 use tempfile::TempDir;
-use varve::{Varve, await_for, this_second_ms};
+use testkit::clock::this_second_ms;
+use testkit::command::{program, varve};
+use testkit::moto::{Access, MotoBucket, VARIABLES};
+use testkit::query::seconds;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 const HOUR_MS: i64 = 3_600_000;
@@ -103,7 +98,7 @@ impl Site {
     }
 
     fn command(&self, arguments: &[&str]) -> Output {
-        let mut command = Command::new(varve::program());
+        let mut command = Command::new(program());
         command.arg("archive").args(arguments).arg("--archive.url").arg(self.archive());
         command.output().expect("the binary was built")
     }
@@ -122,7 +117,7 @@ impl Site {
 fn until(node: &Varve, what: &str, mut is_so: impl FnMut() -> bool) {
     let seen = await_for(what, TIMEOUT, || {
         // Some checks start a process.
-        loadtest::clock::pause(Duration::from_millis(200));
+        testkit::clock::pause(Duration::from_millis(200));
         is_so().then_some(())
     });
     assert!(seen.is_some(), "{what}:\n{}", node.log());
@@ -305,7 +300,7 @@ fn a_sample_from_a_clock_that_jumped_ahead_expires_nothing() {
     node.stop();
 
     let mut node = start("15d", &year_later);
-    trio::varve(&["archive", "retention", "--apply", "--url", &node.url()]);
+    varve(&["archive", "retention", "--apply", "--url", &node.url()]);
     until(&node, "retention to run", || !has_sample(&node, "history", site.days_ago(20)));
     assert!(has_sample(&node, "history", site.days_ago(3)), "{}", node.log());
     node.stop();
@@ -343,7 +338,7 @@ fn an_archive_that_is_created_by_default_stores_the_earlier_retention() {
 
 #[test]
 fn refused_deletes_are_reported_until_they_succeed() {
-    let (site, bucket) = (Site::new(), Bucket::start("undeletable", Access::NoDeletes));
+    let (site, bucket) = (Site::new(), MotoBucket::start("undeletable", Access::NoDeletes));
     let url = bucket.url();
     let node = site.start(&[&[("VARVE_ARCHIVE_URL", &*url)][..], &VARIABLES].concat());
     until(&node, "a warning", || node.log().contains("expired data cannot be deleted"));

@@ -16,11 +16,6 @@
 
 #![expect(clippy::panic, reason = "a cluster that misbehaves fails the test, with its log")]
 
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -29,16 +24,17 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use loadtest::blast::Blast;
-use loadtest::clock::{Stopwatch, now_ms};
 use loadtest::fleet::{Fleet, Shape};
 use loadtest::identity::Cadence;
 use loadtest::ledger::LoadPlan;
-use loadtest::process::signal;
-use loadtest::query::{QueryClient, milliseconds};
-use loadtest::webhooks::{ReceivedNotification, WebhookSink};
 use serde_json::{Value as Json, json};
-use trio::form;
-use varve::{Varve, await_for};
+use testkit::clock::{Stopwatch, now_ms};
+use testkit::process::signal;
+use testkit::query::{QueryClient, milliseconds};
+use testkit::trio::form;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
+use testkit::webhooks::{ReceivedNotification, WebhookSink};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// A node that stands still does not answer.

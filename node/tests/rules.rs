@@ -6,16 +6,15 @@
 mod backfill;
 #[path = "rules/check.rs"]
 mod check;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use loadtest::clock::now_ms;
 use serde_json::Value as Json;
-use varve::{Varve, await_for};
+use testkit::clock::now_ms;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 

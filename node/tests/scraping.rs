@@ -2,11 +2,6 @@
 
 #[path = "scraping/discovery.rs"]
 mod discovery;
-#[path = "cluster/earlier.rs"]
-#[expect(dead_code, reason = "it needs only some of the versions")]
-mod earlier;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,11 +11,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use loadtest::clock::now_ms;
-use loadtest::listener::{PageListener, ServedPage};
 use loadtest::server;
 use serde_json::Value as Json;
-use varve::{Varve, await_for, free_address, program};
+use testkit::clock::now_ms;
+use testkit::command::program;
+use testkit::earlier;
+use testkit::listener::{PageListener, ServedPage};
+use testkit::ports::free_address;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 /// What `cargo xtask up` and the packages start with.
 const STARTER: &str = include_str!("../../deploy/prometheus.yml");

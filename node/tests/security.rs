@@ -5,20 +5,15 @@
 
 #[path = "security/chart.rs"]
 mod chart;
-#[path = "prometheus/program.rs"]
-mod program;
-#[path = "cluster/terminal.rs"]
-mod terminal;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 use std::fs;
 use std::process::Child;
 use std::time::Duration;
 
-use program::{end, start_prometheus};
-use terminal::Terminal;
-use varve::{await_for, free_address};
+use testkit::ports::free_address;
+use testkit::prometheus::{end, start_prometheus};
+use testkit::terminal::Terminal;
+use testkit::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

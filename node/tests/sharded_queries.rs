@@ -1,17 +1,15 @@
 //! Real queriers, with and without an ingester, share a large archive query, and answer it completely when one of them is gone.
 
-#[path = "cluster/trio.rs"]
-mod trio;
-#[path = "cluster/varve.rs"]
-mod varve;
-
 use std::path::Path;
 use std::time::Duration;
 
-use loadtest::query::seconds;
 use loadtest::rollup_archive::{METRIC, RollupArchive};
-
-use crate::varve::{Varve, await_for, free_address};
+use testkit::command::{ask, varve};
+use testkit::ports::free_address;
+use testkit::query::seconds;
+use testkit::trio;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 /// Longer than a querier is skipped after a call to it has failed.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -86,7 +84,7 @@ fn each_querier_computes_its_share_without_deleted_samples_and_a_dead_one_is_rep
         "--url",
         &url,
     ];
-    let delete = || match trio::ask(&command) {
+    let delete = || match ask(&command) {
         Err(error) if error.contains("returned 503") => None,
         result => Some(result),
     };
@@ -100,7 +98,7 @@ fn standalone_queriers_with_a_cluster_port_share_queries() {
     let (nodes, archive) = cluster(folder.path(), "ingester");
     let path = |name: &str| folder.path().join(name).display().to_string();
     let authority = format!("--authority={}", path("certificates"));
-    trio::varve(&["cluster", "certificates", &path("querier"), "--target=querier", &authority]);
+    varve(&["cluster", "certificates", &path("querier"), "--target=querier", &authority]);
     // The second one has the certificate of a node.
     let mut queriers =
         [("a", "querier"), ("b", "certificates"), ("c", "querier")].map(|(name, certificates)| {

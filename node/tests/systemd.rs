@@ -2,11 +2,10 @@
 //!
 //! Needs `systemd-analyze`; `cargo xtask test` installs it. A machine without it fails the test.
 
-#[path = "cluster/under_test.rs"]
-mod under_test;
-
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use testkit::command::program;
 
 /// The exposure that `systemd-analyze security` may find, in tenths, 0 (none) to 100.
 const EXPOSURE_MAX: u32 = 15;
@@ -16,7 +15,7 @@ fn unit(dir: &Path) -> PathBuf {
     let text =
         std::fs::read_to_string("../deploy/systemd/varve.service").expect("the unit file is there");
     let path = dir.join("varve.service");
-    let built = under_test::program();
+    let built = program();
     let text = text.replace("/usr/bin/varve ", &format!("{} ", built.display()));
     std::fs::write(&path, text).expect("the folder is writable");
     path

@@ -6,20 +6,15 @@ use std::time::Duration;
 
 use cluster::overview::PartitionOverview;
 use loadtest::chaos::ChaosArgs;
-use loadtest::clock::pause;
+use loadtest::small_load::{assert_all_there, blast};
+use testkit::clock::pause;
+use testkit::command::{ask, program, varve};
+use testkit::trio::form;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
-use crate::load::{assert_all_there, blast};
-use crate::trio::{ask, form, varve};
-use crate::varve::{Varve, await_for, program};
-
-#[path = "cluster/load.rs"]
-mod load;
-#[path = "cluster/trio.rs"]
-mod trio;
 #[path = "three_nodes/usage_report.rs"]
 mod usage_report;
-#[path = "cluster/varve.rs"]
-mod varve;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

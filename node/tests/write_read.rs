@@ -1,17 +1,15 @@
 //! What is written is read, before and after a stop; what cannot be run is refused with a reason.
 
-#[path = "cluster/load.rs"]
-mod load;
-#[path = "cluster/varve.rs"]
-mod varve;
-
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use loadtest::clock::now_ms;
-use loadtest::process::signal;
-use loadtest::query::milliseconds;
-use varve::{Varve, await_for, free_address};
+use loadtest::small_load;
+use testkit::clock::now_ms;
+use testkit::ports::free_address;
+use testkit::process::signal;
+use testkit::query::milliseconds;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 /// Samples of two hosts over a minute, awkward values among them.
 #[test]
@@ -20,15 +18,15 @@ fn a_stop_and_a_start_change_nothing() {
     let ledger = folder.path().join("ledger");
     let mut node = Varve::new(folder.path());
     node.start();
-    let report = load::blast(&node.url(), 2, 60, &ledger).run(&AtomicBool::new(false));
+    let report = small_load::blast(&node.url(), 2, 60, &ledger).run(&AtomicBool::new(false));
     let report = report.expect("the node takes the load");
     assert_eq!((report.samples_acked, report.unacked.len()), (120_000, 0));
-    let before = load::assert_all_there(&node.url(), &ledger);
+    let before = small_load::assert_all_there(&node.url(), &ledger);
 
     let exit = node.stop();
     assert!(exit.log.contains("msg=stopped"), "{}", exit.log);
     node.start();
-    let after = load::assert_all_there(&node.url(), &ledger);
+    let after = small_load::assert_all_there(&node.url(), &ledger);
     assert_eq!((before.acked, before.found), (after.acked, after.found));
 }
 
@@ -39,7 +37,8 @@ fn an_ack_means_that_the_next_query_sees_the_sample() {
     node.start();
     let client = node.client();
     for tick in 0..20 {
-        let mut blast = load::blast(&node.url(), 1, 1, &folder.path().join(format!("{tick}")));
+        let mut blast =
+            small_load::blast(&node.url(), 1, 1, &folder.path().join(format!("{tick}")));
         blast.load.cadence.start_ms += i64::from(tick) * 1000;
         blast.run(&AtomicBool::new(false)).expect("the node takes the load");
         let at_ms = blast.load.cadence.start_ms;
@@ -176,10 +175,10 @@ fn an_ingester_alone_keeps_what_processes_beside_it_write_and_read() {
     gateway.start();
     querier.start();
     let ledger = folder.path().join("ledger");
-    let report = load::blast(&gateway.url(), 1, 60, &ledger).run(&AtomicBool::new(false));
+    let report = small_load::blast(&gateway.url(), 1, 60, &ledger).run(&AtomicBool::new(false));
     let report = report.expect("the gateway takes the load");
     assert_eq!((report.samples_acked, report.unacked.len()), (60_000, 0));
-    load::assert_all_there(&querier.url(), &ledger);
+    small_load::assert_all_there(&querier.url(), &ledger);
     // Grafana asks for these where it asks its queries.
     for path in ["rules", "alerts", "alertmanagers", "targets", "status/buildinfo"] {
         let answer = ureq::get(format!("{}/api/v1/{path}", querier.url())).call();

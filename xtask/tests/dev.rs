@@ -1,9 +1,6 @@
 //! `cargo xtask dev --nodes 3`, as a newcomer types it: builds, and runs a cluster until it is told to stop.
 
-#[path = "terminal/running.rs"]
-mod running;
-
-use running::Running;
+use testkit::xtask::Running;
 
 #[test]
 fn a_cluster_comes_up_and_stops() {

@@ -1,9 +1,6 @@
 //! `cargo xtask up`, as a newcomer types it: builds, starts a node, and says how to use it once it is ready.
 
-#[path = "terminal/running.rs"]
-mod running;
-
-use running::Running;
+use testkit::xtask::Running;
 
 #[test]
 fn a_node_comes_up_and_greets() {

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use anyhow::ensure;
+use testkit::clock::Stopwatch;
+use testkit::query::QueryClient;
 
 use super::start_node;
 use crate::blast::join;
-use crate::clock::Stopwatch;
-use crate::query::QueryClient;
 use crate::report::Report;
 
 const TENANTS: u32 = 10_000;

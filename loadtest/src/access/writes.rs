@@ -11,16 +11,16 @@ use std::sync::Arc;
 use std::thread;
 
 use anyhow::{Context, ensure};
+use testkit::clock::now_ms;
+use testkit::process;
 use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::start_node;
 use crate::blast::join;
-use crate::clock::now_ms;
 use crate::fleet::{Fleet, Shape};
 use crate::http::{HttpConnection, PostTarget};
 use crate::identity::Cadence;
-use crate::process;
 use crate::report::Report;
 use crate::server::{Product, ServerProcess};
 use crate::template::RequestTemplate;

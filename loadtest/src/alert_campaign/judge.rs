@@ -5,9 +5,9 @@ use std::fmt;
 use std::time::Duration;
 
 use anyhow::ensure;
+use testkit::webhooks::ReceivedNotification;
 
 use super::files::{INTERVAL, LOOKBACK_DELTA};
-use crate::webhooks::ReceivedNotification;
 
 /// How much later than Prometheus' page Varve's may arrive.
 const PAGE_DELAY_MAX: Duration = INTERVAL.saturating_mul(2);

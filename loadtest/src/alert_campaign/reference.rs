@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use testkit::webhooks::WebhookSink;
+
 use super::files;
 use crate::server::{Product, ServerProcess};
-use crate::webhooks::WebhookSink;
 
 /// Prometheus drops notifications until it has discovered its Alertmanager, five seconds after its start. With the default
 /// delay, it would send them a minute later.

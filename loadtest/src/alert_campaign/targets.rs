@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use testkit::clock::pause;
+use testkit::listener::{PageListener, ServedPage};
+use testkit::ports::free_socket_address;
+
 use super::files;
-use crate::clock::pause;
-use crate::listener::{PageListener, ServedPage};
-use crate::server::free_address;
 
 /// Shorter than the `for` of the alert `Spike`.
 const SPIKE: Duration = Duration::from_secs(4);
@@ -31,7 +32,7 @@ impl Targets {
     pub(super) fn start() -> anyhow::Result<Self> {
         let state = Arc::<State>::default();
         let shared = Arc::clone(&state);
-        let addresses = vec![free_address()?, free_address()?];
+        let addresses = vec![free_socket_address()?, free_socket_address()?];
         let listener = PageListener::start(addresses, move |target, _| shared.page(target))?;
         Ok(Self { state, listener })
     }

@@ -10,18 +10,19 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use promql_oracle::{LabelSet, Point, SampleValue, Series};
 use serde_json::{Value, json};
+use testkit::clock::{now_ms, pause};
+use testkit::ports::free_socket_address;
+use testkit::query::{Protocol, QueryClient};
+use testkit::wait::await_some;
+use testkit::webhooks::WebhookSink;
 
 use super::conditions::{Condition, Layout, Step};
 use super::files::{self, INCIDENT_ALERTS, INTERVAL, STANDING_ALERTS, WATCHDOG};
 use super::judge::{self, Differences, RESOLUTION_DELAY_MAX, Timeline};
 use super::reference::Reference;
 use super::targets::Targets;
-use crate::clock::{await_some, now_ms, pause};
-use crate::http::Protocol;
 use crate::procedures::site::{ArchivePlace, MACHINES, Settings, Site};
-use crate::query::QueryClient;
-use crate::server::{ServerProcess, free_address};
-use crate::webhooks::WebhookSink;
+use crate::server::ServerProcess;
 use crate::{shim, write_request};
 
 /// The longest wait for what is not timed: the reference, a built-in alert, a recovery.
@@ -80,7 +81,7 @@ impl Trial {
                 flags.push("--target=gateway,ingester,querier,compactor".to_owned());
             }
             Layout::DeadSource => {
-                own_sections = files::write_global_rules(folder, free_address()?)?
+                own_sections = files::write_global_rules(folder, free_socket_address()?)?
             }
         }
         let archive = if condition.needs_archive() {
@@ -174,12 +175,12 @@ impl Trial {
             Step::RemoveJobs => self.remove_jobs(),
             Step::AddFailingDiscovery => {
                 let discovery =
-                    format!("http_sd_configs: [{{url: 'http://{}/'}}]", free_address()?);
+                    format!("http_sd_configs: [{{url: 'http://{}/'}}]", free_socket_address()?);
                 self.jobs.push(format!("{{job_name: undiscovered, {discovery}}}"));
                 self.reload()
             }
             Step::AddDeadTarget => {
-                self.jobs.push(files::job("new", free_address()?));
+                self.jobs.push(files::job("new", free_socket_address()?));
                 self.standing.push("NewTargetDown");
                 self.reload()
             }

@@ -5,11 +5,11 @@ use std::path::Path;
 use anyhow::ensure;
 use model::calendar::rfc3339;
 use serde_json::{Value, json};
+use testkit::clock::{Stopwatch, now_ms};
+use testkit::query::QueryClient;
 
 use super::site::AlertingSite;
-use crate::clock::{Stopwatch, now_ms};
 use crate::counters::Counters;
-use crate::query::QueryClient;
 use crate::report::Report;
 
 const ALERTS: u32 = 100_000;

@@ -3,10 +3,11 @@
 use std::path::Path;
 
 use anyhow::Context;
+use testkit::ports::free_socket_address;
+use testkit::process;
 
 use crate::nodes::{Nodes, trust};
-use crate::process;
-use crate::server::{Product, ServerProcess, free_address};
+use crate::server::{Product, ServerProcess};
 
 const NODES: usize = 3;
 
@@ -40,7 +41,8 @@ impl AlertingSite {
             let (urls, process_ids) = (vec![server.url.clone()], vec![server.pid()?]);
             return Ok(Self { urls, process_ids, _running: Running::Alone(server) });
         }
-        let addresses = (0..NODES).map(|_| free_address()).collect::<anyhow::Result<Vec<_>>>()?;
+        let addresses =
+            (0..NODES).map(|_| free_socket_address()).collect::<anyhow::Result<Vec<_>>>()?;
         let trust = trust(varve, folder, true)?;
         let flags = [&[&*trust], flags].concat();
         let mut nodes = Nodes::start(varve, folder, &addresses, &addresses, &flags, None)?;

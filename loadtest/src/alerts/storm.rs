@@ -5,16 +5,16 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use model::calendar::day_number;
-
-use crate::clock::{Stopwatch, await_some, now_ms, pause};
-use crate::counters::Counters;
-use crate::fleet::{Fleet, Shape};
-use crate::report::Report;
-use crate::webhooks::ReceivedNotification;
+use testkit::clock::{Stopwatch, now_ms, pause};
+use testkit::wait::await_some;
+use testkit::webhooks::ReceivedNotification;
 
 use super::rules::{GROUP_WAIT_S, STORM_HOSTS};
 use super::site::AlertingSite;
 use super::{EVALUATION, RECORD_WRITE, Sinks, load};
+use crate::counters::Counters;
+use crate::fleet::{Fleet, Shape};
+use crate::report::Report;
 
 const MINUTE: Duration = Duration::from_secs(60);
 /// Longest wait for the last alerts to be told of.

@@ -6,9 +6,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-
-use crate::clock::await_some;
-use crate::server::free_address;
+use testkit::ports::free_socket_address;
+use testkit::wait::await_some;
 
 /// Longest wait for one to answer.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -66,7 +65,7 @@ impl ObjectStore {
         fs::write(folder.join("credentials"), credentials)?;
         let mut ports = [0; SEAWEEDFS_PORTS.len()];
         for port in &mut ports {
-            *port = free_address()?.port();
+            *port = free_socket_address()?.port();
         }
         let store = Self { product, program: program.to_owned(), folder, ports, child: None };
         fs::write(store.settings(), store.settings_text())?;

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use anyhow::ensure;
+use testkit::clock::pause;
 
 use super::{ArchiveArgs, LoadResult, calm, read_back};
 use crate::blast::{join, run_all};
-use crate::clock::pause;
 use crate::server::{Product, ServerProcess};
 
 /// Runs it.

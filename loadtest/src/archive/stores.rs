@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use serde_json::Value as Json;
+use testkit::query::QueryClient;
+use testkit::wait::await_some;
 
 use super::object_store::{ObjectStore, StoreProduct};
 use super::{ArchiveArgs, read_back, report};
 use crate::blast::run_all;
-use crate::clock::await_some;
-use crate::query::QueryClient;
 use crate::server::{Product, ServerProcess};
 
 /// Longest wait for a node to know. `SeaweedFS` takes a quarter of a minute for an object that eight writers want.

@@ -9,15 +9,15 @@ use std::thread;
 
 use anyhow::{Context, ensure};
 use serde_json::Value as Json;
+use testkit::clock::pause;
+use testkit::ports::free_socket_address;
+use testkit::query::QueryClient;
 
 use super::object_store::{ObjectStore, StoreProduct};
 use super::{ArchiveArgs, LoadResult, calm, read_back};
 use crate::blast::{join, run_all};
-use crate::clock::pause;
 use crate::identity::mix;
 use crate::nodes::{Nodes, trust};
-use crate::query::QueryClient;
-use crate::server::free_address;
 
 const NODES: usize = 3;
 
@@ -91,7 +91,8 @@ pub(super) fn run(
     let trust = trust(&args.varve, folder, false)?;
     let flags = store.flags();
     let flags = ["--ingester.partitions=4", &trust, &flags[0], &flags[1]];
-    let addresses = (0..NODES).map(|_| free_address()).collect::<anyhow::Result<Vec<_>>>()?;
+    let addresses =
+        (0..NODES).map(|_| free_socket_address()).collect::<anyhow::Result<Vec<_>>>()?;
     let mut nodes = Nodes::start(&args.varve, folder, &addresses, &addresses, &flags, None)?;
     nodes.await_whole().context("form a cluster")?;
     let urls = nodes.urls();

@@ -5,9 +5,9 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::Duration;
 
 use anyhow::Context;
+use testkit::clock::{Stopwatch, pause};
 
 use super::{Blast, BlastReport, RETRY_PAUSE};
-use crate::clock::{Stopwatch, pause};
 
 /// Runs several loads side by side, each until it is sent or `stop` is set. One that fails ends the others.
 ///

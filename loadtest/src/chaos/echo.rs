@@ -4,11 +4,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use testkit::clock::pause;
+
 use super::below;
 use super::breaches::Breaches;
 use crate::acks::Acks;
 use crate::blast::Blast;
-use crate::clock::pause;
 use crate::http::{HttpConnection, PostTarget};
 use crate::identity::{Cadence, mix};
 use crate::ledger::{LoadPlan, RequestSpan};

@@ -3,8 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use testkit::clock::pause;
+
 use super::stage::Stage;
-use crate::clock::pause;
 use crate::identity::mix;
 
 /// A node goes on with the newer of two versions.

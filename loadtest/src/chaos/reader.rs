@@ -5,13 +5,14 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use testkit::clock::{Stopwatch, pause};
+use testkit::query::{QueryClient, milliseconds};
+
 use super::below;
 use super::breaches::Breaches;
 use crate::acks::Acks;
 use crate::blast::Blast;
-use crate::clock::{Stopwatch, pause};
 use crate::identity::{is_visible, mix, shows_as, value_bits};
-use crate::query::{QueryClient, milliseconds};
 
 /// Between two questions.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -155,7 +156,7 @@ mod tests {
     use crate::fleet::{Fleet, Shape};
     use crate::identity::Cadence;
     use crate::ledger::LoadPlan;
-    use crate::query::seconds;
+    use testkit::query::seconds;
 
     fn load(url: String) -> Blast {
         let (run, shape) = ("a".to_owned(), Shape::Counters);

@@ -11,6 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use testkit::clock::{now_ms, pause};
 
 use super::breaches::Breaches;
 use super::echo::echo;
@@ -20,7 +21,6 @@ use super::reader::{self, Readings};
 use super::stage::{CALM, Stage};
 use super::versions::Versions;
 use crate::blast::{Blast, Pace, join, run_all};
-use crate::clock::{now_ms, pause};
 use crate::comparison::differing;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::{Cadence, mix};

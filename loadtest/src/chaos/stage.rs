@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
+use testkit::clock::pause;
+use testkit::wait::await_some;
 
 use super::versions::Versions;
-use crate::clock::{await_some, pause};
 use crate::nodes::Nodes;
 use crate::overview::Overview;
 use crate::wires::Wires;

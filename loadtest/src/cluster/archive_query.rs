@@ -10,12 +10,13 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use clap::{Args, value_parser};
 use serde_json::Value;
+use testkit::clock::Stopwatch;
+use testkit::process::cpu_seconds;
+use testkit::query::{QueryClient, seconds};
+use testkit::wait::await_some;
 
 use super::{NODES, free_addresses};
-use crate::clock::{Stopwatch, await_some};
 use crate::nodes::{Nodes, trust};
-use crate::process::cpu_seconds;
-use crate::query::{QueryClient, seconds};
 use crate::report::Report;
 use crate::rollup_archive::{JOBS, METRIC, RollupArchive};
 use crate::server::{Product, ServerProcess};

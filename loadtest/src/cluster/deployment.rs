@@ -4,14 +4,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
+use testkit::process;
+use testkit::query::QueryClient;
+use testkit::wait::await_some;
 
 use super::free_addresses;
 use super::victoria_metrics::VictoriaMetricsCluster;
-use crate::clock::await_some;
 use crate::nodes::{Nodes, trust};
 use crate::overview::Overview;
-use crate::process;
-use crate::query::QueryClient;
 use crate::server::{Product, ServerProcess};
 
 /// Longest wait for every node of a new cluster to be ready.

@@ -9,12 +9,12 @@ use std::io::Write;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use testkit::query::QueryClient;
 
 use super::traffic::{Felt, Traffic};
 use super::{NODES, free_addresses};
 use crate::nodes::{Nodes, trust};
 use crate::overview::{Overview, Partition};
-use crate::query::QueryClient;
 
 /// With two, the fourth node gets a replica of one by itself, and lacks the other.
 const PARTITIONS: u32 = 2;

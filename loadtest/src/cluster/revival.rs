@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use testkit::clock::Stopwatch;
+use testkit::query::QueryClient;
+use testkit::wait::await_some;
 
 use crate::blast::Blast;
-use crate::clock::{Stopwatch, await_some};
 use crate::nodes::Nodes;
-use crate::query::QueryClient;
 
 /// Longest wait for a node to be ready and to answer.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(300);

@@ -7,17 +7,17 @@ use std::sync::atomic::AtomicBool;
 
 use anyhow::Context;
 use clap::Args;
+use testkit::clock::now_ms;
+use testkit::process;
 
 use super::relocation::Relocation;
 use super::{NODES, SERIES_PER_HOST, free_addresses, p99_ms, revival};
 use crate::blast::{Blast, run_all};
-use crate::clock::now_ms;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::Cadence;
 use crate::ledger::LoadPlan;
 use crate::nodes::{Nodes, trust};
 use crate::overview::Overview;
-use crate::process;
 
 const STEP_MS: i64 = 15_000;
 

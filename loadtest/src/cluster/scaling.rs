@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use clap::{Args, ValueEnum, value_parser};
+use testkit::clock::{Stopwatch, pause};
 
 use super::deployment::{Deployment, Topology};
 use super::figures::{self, ClusterFigures, HIGH_RATE, LOW_RATE, load_name};
 use super::steady_load::SteadyLoad;
 use super::victoria_metrics;
-use crate::clock::{Stopwatch, pause};
 use crate::overview::REPLICAS;
 use crate::report::Report;
 use crate::server::Product;

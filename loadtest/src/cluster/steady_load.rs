@@ -16,15 +16,16 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use testkit::clock::{Stopwatch, now_ms, pause};
+use testkit::query::{NO_CACHE, QueryClient};
+use testkit::wait::await_some;
 
 use super::SERIES_PER_HOST;
 use super::deployment::Deployment;
 use crate::blast::{Blast, BlastReport, Latency, Pace, join, run_all};
-use crate::clock::{Stopwatch, await_some, now_ms, pause};
 use crate::fleet::{Fleet, Shape};
 use crate::identity::Cadence;
 use crate::ledger::LoadPlan;
-use crate::query::{NO_CACHE, QueryClient};
 use crate::report::median;
 
 const SAMPLES_PER_REQUEST: u32 = 2000;

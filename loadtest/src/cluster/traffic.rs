@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use testkit::clock::{Stopwatch, now_ms, pause};
+use testkit::query::QueryClient;
+
 use super::SERIES_PER_HOST;
 use crate::blast::{Blast, BlastReport, Pace, join, run_all};
-use crate::clock::{Stopwatch, now_ms, pause};
 use crate::fleet::{Fleet, Shape};
 use crate::identity::{Cadence, mix};
 use crate::ledger::LoadPlan;
-use crate::query::QueryClient;
 use crate::witness::{CONNECTIONS, Witness};
 
 const STEP_MS: i64 = 1000;

@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
+use testkit::ports::free_socket_address;
+use testkit::query::QueryClient;
 
 use crate::overview::REPLICAS;
-use crate::query::QueryClient;
-use crate::server::{ServerProcess, free_address};
+use crate::server::ServerProcess;
 
 const PROGRAMS: [&str; 3] = ["vmstorage", "vminsert", "vmselect"];
 
@@ -47,7 +48,7 @@ impl VictoriaMetricsCluster {
         ];
         let mut storages = Vec::new();
         for node in 0..nodes {
-            let (for_insert, for_select) = (free_address()?, free_address()?);
+            let (for_insert, for_select) = (free_socket_address()?, free_socket_address()?);
             let arguments = [
                 format!("-storageDataPath={}", folder.join(format!("data-{node}")).display()),
                 format!("-vminsertAddr={for_insert}"),

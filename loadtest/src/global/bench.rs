@@ -11,14 +11,15 @@ use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
 use serde_json::{Value, json};
+use testkit::clock::{Stopwatch, pause};
+use testkit::listener::{PageListener, ServedPage};
+use testkit::ports::free_socket_address;
+use testkit::process;
 
 use self::dataset::{Dataset, SERIES_PER_TARGET, instance};
 use super::instance::Instance;
-use crate::clock::{Stopwatch, pause};
-use crate::listener::{PageListener, ServedPage};
 use crate::report::{Report, median};
-use crate::server::free_address;
-use crate::{process, shipped};
+use crate::shipped;
 
 /// Every query is computed, and one cluster can stand in for 200.
 const FLAGS: [&str; 2] = ["--query.cache-bytes-max=0", "--query.max-queued=2000"];
@@ -181,7 +182,7 @@ impl GlobalBenchArgs {
         const QUERY: &str = "sum(x{region!='r0'})";
         let (dataset, requests) = (Dataset::new(), Arc::new(AtomicUsize::new(0)));
         let counted = Arc::clone(&requests);
-        let source = PageListener::start(vec![free_address()?], move |_, _| {
+        let source = PageListener::start(vec![free_socket_address()?], move |_, _| {
             counted.fetch_add(1, Ordering::Relaxed);
             ServedPage::new("503 Service Unavailable", "text/plain", "unavailable\n")
         })?;

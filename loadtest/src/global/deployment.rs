@@ -9,12 +9,11 @@ use anyhow::ensure;
 use model::calendar::rfc3339;
 use promql_oracle::{LabelSet, Series};
 use serde_json::{Value, json};
+use testkit::query::{Protocol, QueryClient};
 
 use super::cases::QueryCase;
 use super::instance::Instance;
-use crate::http::Protocol;
 use crate::identity::mix;
-use crate::query::QueryClient;
 use crate::write_request;
 
 const FLAGS: [&str; 5] = [

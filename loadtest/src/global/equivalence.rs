@@ -8,10 +8,10 @@ use anyhow::Context;
 use promql_oracle::fuzz::comparison::{self, EngineAnswer};
 use promql_oracle::fuzz::{FuzzCase, hangs_on_last_bits};
 use promql_oracle::{MetricNameRemoval, QueryValue, Series};
+use testkit::query::QueryClient;
 
 use super::cases::QueryCase;
 use super::deployment::{Deployment, Distribution, SourceLayout};
-use crate::query::QueryClient;
 use crate::{answer, served};
 
 /// For each pair of statuses, so that a frequent fault does not hide the others.

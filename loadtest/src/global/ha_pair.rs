@@ -12,13 +12,13 @@ use anyhow::{Context, bail, ensure};
 use promql_oracle::promqltest::script::EvalTime;
 use promql_oracle::{QueryRange, QueryValue};
 use serde_json::json;
+use testkit::clock::{Stopwatch, now_ms, pause};
+use testkit::listener::{PageListener, ServedPage};
+use testkit::ports::free_socket_address;
+use testkit::query::QueryClient;
 
 use super::instance::Instance;
-use crate::clock::{Stopwatch, now_ms, pause};
 use crate::identity::mix;
-use crate::listener::{PageListener, ServedPage};
-use crate::query::QueryClient;
-use crate::server::free_address;
 use crate::{answer, served};
 
 const TARGETS: usize = 10;
@@ -86,7 +86,7 @@ struct Pair {
 /// A server does not start, or a query fails, has a warning, or returns a target twice.
 pub fn run(varve: &Path, schedule: PairSchedule) -> anyhow::Result<PairReport> {
     let PairSchedule { duration, interval_ms, phase_scrapes } = schedule;
-    let addresses = (0..TARGETS).map(|_| free_address()).collect::<anyhow::Result<_>>()?;
+    let addresses = (0..TARGETS).map(|_| free_socket_address()).collect::<anyhow::Result<_>>()?;
     let targets = PageListener::start(addresses, move |_, _| {
         pause(Duration::from_millis(
             mix(now_ms().unsigned_abs()) % (interval_ms.unsigned_abs() * 2 / 3),

@@ -5,9 +5,9 @@ use std::path::Path;
 use anyhow::ensure;
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::query::QueryClient;
 
 use crate::counters::Counters;
-use crate::query::QueryClient;
 use crate::server::{Product, ServerProcess};
 
 #[derive(Debug)]

@@ -9,15 +9,15 @@ use std::thread;
 
 use anyhow::anyhow;
 use model::Day;
+use testkit::clock::{now_ms, pause};
+use testkit::process;
 
 use super::{REST, head};
 use crate::backfill::Backfill;
-use crate::clock::{now_ms, pause};
 use crate::counters::Counters;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::Cadence;
 use crate::overview::Overview;
-use crate::process;
 use crate::server::ServerProcess;
 use crate::template::{Compression, RequestTemplate};
 use crate::year::load::DAY_MS;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use tempfile::NamedTempFile;
+use testkit::clock::{Stopwatch, pause};
+use testkit::process;
 
 use super::source::History;
-use crate::clock::{Stopwatch, pause};
-use crate::process;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const TIMEOUT: Duration = Duration::from_mins(30);

@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use serde_json::Value;
+use testkit::clock::{Stopwatch, now_ms, pause};
+use testkit::process;
+use testkit::query::{QueryClient, seconds};
+use testkit::wait::await_some;
 
 use super::source::{count, own_metric};
 use super::{Bench, command};
 use crate::archive::object_store::{ObjectStore, StoreProduct};
-use crate::clock::{Stopwatch, await_some, now_ms, pause};
 use crate::identity::Cadence;
-use crate::process;
-use crate::query::{QueryClient, seconds};
 use crate::server::ServerProcess;
 
 const TIMEOUT: Duration = Duration::from_mins(10);

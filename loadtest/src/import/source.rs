@@ -9,12 +9,13 @@ use anyhow::{Context, ensure};
 use model::Labels;
 use model::chunk::prometheus::encode_series;
 use serde_json::Value;
+use testkit::clock::now_ms;
+use testkit::query::{QueryClient, seconds};
+use testkit::wait::await_some;
 use tsdb::{TsdbWriter, Ulid};
 
-use crate::clock::{await_some, now_ms};
 use crate::fleet::{Fleet, Shape};
 use crate::identity::{Lane, mix, value_bits};
-use crate::query::{QueryClient, seconds};
 
 const DAY_MS: i64 = 86_400_000;
 const INTERVAL_MS: u32 = 15_000;

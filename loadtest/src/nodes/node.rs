@@ -11,13 +11,13 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use testkit::ports::free_socket_address;
+use testkit::process;
+use testkit::query::QueryClient;
+use testkit::wait::await_some;
 
 use super::damage;
-use crate::clock::await_some;
 use crate::overview::Overview;
-use crate::process;
-use crate::query::QueryClient;
-use crate::server::free_address;
 use crate::shim;
 
 /// Longest wait for a node to end that was told to, or whose disk fails.
@@ -72,7 +72,7 @@ impl Recipe {
         clock_off_by_s: i64,
     ) -> anyhow::Result<Node> {
         let folder = self.folder.join(format!("node-{number}"));
-        let web = free_address()?;
+        let web = free_socket_address()?;
         fs::create_dir_all(&folder)?;
         let own = [
             "run".to_owned(),

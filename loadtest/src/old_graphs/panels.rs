@@ -8,10 +8,10 @@ use anyhow::{Context, anyhow, ensure};
 use promql_oracle::QueryResult;
 use promql_oracle::dashboards::mapped;
 use serde_json::Value;
+use testkit::query::{QueryClient, seconds};
 
 use super::samples::SCRAPE_MS;
 use crate::answer;
-use crate::query::{QueryClient, seconds};
 use crate::year::load::DAY_MS;
 
 /// Days of a graph, and the step that Grafana chooses for a panel of 1,000 pixels.

@@ -12,13 +12,14 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use model::Day;
 use serde::{Deserialize, Serialize};
+use testkit::clock::{Stopwatch, pause};
+use testkit::process;
+use testkit::wait::await_some;
 
 use super::old_samples::{SERIES, STEP_MS};
 use crate::archive::object_store::ObjectStore;
 use crate::archive::verdict;
-use crate::clock::{Stopwatch, await_some, pause};
 use crate::overview::Overview;
-use crate::process;
 use crate::server::ServerProcess;
 
 const WINDOW_MS: i64 = 2 * 3_600_000;

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use serde::Serialize;
+use testkit::clock::{Stopwatch, now_ms};
+use testkit::query::{QueryClient, seconds};
 
 use crate::blast::join;
-use crate::clock::{Stopwatch, now_ms};
-use crate::query::{QueryClient, seconds};
 use crate::server::{Product, ServerProcess};
 
 const RANGE_MS: i64 = 6 * 3_600_000;

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
+use testkit::clock::now_ms;
+use testkit::query::QueryClient;
 
 use super::progress;
-use crate::clock::now_ms;
 use crate::history::{History, LookBack};
-use crate::query::QueryClient;
 use crate::server::Product;
 use crate::year::YearLoad;
 

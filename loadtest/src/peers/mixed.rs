@@ -1,12 +1,12 @@
 //! Simple queries at a steady rate while samples are written.
 
 use serde::Serialize;
+use testkit::clock::now_ms;
+use testkit::query::QueryClient;
 
 use crate::askers::Askers;
 use crate::blast::run_beside;
-use crate::clock::now_ms;
 use crate::peers::writes;
-use crate::query::QueryClient;
 use crate::server::{Product, ServerProcess};
 
 const QUERIES_PER_SECOND: u32 = 50;

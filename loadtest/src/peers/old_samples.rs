@@ -10,16 +10,16 @@ use std::time::Duration;
 use anyhow::ensure;
 use model::Day;
 use serde::Serialize;
+use testkit::clock::{Stopwatch, now_ms, pause};
+use testkit::query::QueryClient;
 
 use crate::archive::object_store::{ObjectStore, StoreProduct};
 use crate::archive::verdict;
-use crate::clock::{Stopwatch, now_ms, pause};
 use crate::fleet::{Fleet, Shape};
-use crate::http::{HttpConnection, HttpResponse, PostTarget};
+use crate::http::{HttpConnection, PostResponse, PostTarget};
 use crate::identity::Cadence;
 use crate::peers::archiving::{self, ArchiveFigure};
 use crate::peers::{queries, writes};
-use crate::query::QueryClient;
 use crate::server::{Product, ServerProcess};
 use crate::template::{Compression, RequestTemplate};
 
@@ -201,7 +201,7 @@ impl OldSamplesBench<'_> {
         let endpoint = PostTarget::new(&server.url, "/api/v1/write")?;
         let mut connection = HttpConnection::open(&endpoint)?;
         for q in (0..TICKS).step_by(REQUEST_TICKS as usize) {
-            let HttpResponse { status, text, .. } =
+            let PostResponse { status, text, .. } =
                 connection.post(&endpoint, requests.at(cadence, q)?)?;
             ensure!((200..300).contains(&status), "{status} to sample {q}: {text}");
         }

@@ -4,12 +4,12 @@
 use anyhow::ensure;
 use model::TimestampMs;
 use serde::Serialize;
+use testkit::clock::Stopwatch;
+use testkit::process;
+use testkit::query::{NO_CACHE, QueryClient, seconds};
 
-use crate::clock::Stopwatch;
 use crate::fleet::Fleet;
 use crate::peers::writes::WriteLoad;
-use crate::process;
-use crate::query::{NO_CACHE, QueryClient, seconds};
 use crate::server::{Product, ServerProcess};
 
 const WARM_UPS: usize = 1;

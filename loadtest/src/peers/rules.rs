@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use serde::Serialize;
+use testkit::clock::{now_ms, pause};
+use testkit::ports::free_socket_address;
+use testkit::process;
 
 use crate::alerts::rules;
 use crate::backfill::Backfill;
-use crate::clock::{now_ms, pause};
 use crate::counters::Counters;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::Cadence;
-use crate::process;
-use crate::server::{Product, ServerProcess, free_address};
+use crate::server::{Product, ServerProcess};
 
 const RULES: u32 = 1_000;
 const INTERVAL: Duration = Duration::from_secs(4);
@@ -97,7 +98,7 @@ fn measure(server: &ServerProcess, vmalert: Option<&Vmalert>) -> anyhow::Result<
 impl Vmalert {
     /// Its program is beside that of the server.
     fn start(binary: &Path, server: &ServerProcess, rules: &Path) -> anyhow::Result<Self> {
-        let (program, address) = (binary.with_file_name("vmalert"), free_address()?);
+        let (program, address) = (binary.with_file_name("vmalert"), free_socket_address()?);
         let mut command = Command::new(&program);
         command.arg(format!("-rule={}", rules.display())).arg(format!("-httpListenAddr={address}"));
         // It wants somebody to notify, although no alert fires.

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use serde::Serialize;
+use testkit::clock::{now_ms, pause};
+use testkit::process;
+use testkit::query::QueryClient;
 
-use crate::clock::{now_ms, pause};
 use crate::counters::Counters;
 use crate::pages::{PagePlan, PageServer};
-use crate::process;
-use crate::query::QueryClient;
 use crate::server::{Product, ServerProcess};
 
 /// How long a server without targets is looked at.

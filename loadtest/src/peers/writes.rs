@@ -5,15 +5,15 @@ use std::sync::atomic::AtomicBool;
 
 use model::TimestampMs;
 use serde::Serialize;
+use testkit::clock::now_ms;
+use testkit::process;
+use testkit::query::Protocol;
 
 use crate::backfill::Backfill;
 use crate::blast::Blast;
-use crate::clock::now_ms;
 use crate::fleet::{Fleet, Shape};
-use crate::http::Protocol;
 use crate::identity::Cadence;
 use crate::ledger::LoadPlan;
-use crate::process;
 use crate::server::{Product, ServerProcess};
 
 const STEP_MS: i64 = 15_000;

@@ -5,9 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::ensure;
+use testkit::clock::now_ms;
+use testkit::query::{QueryClient, milliseconds};
+use testkit::wait::await_some;
 
-use crate::clock::{await_some, now_ms};
-use crate::query::{QueryClient, milliseconds};
 use crate::server::{Product, ServerProcess};
 
 /// The longest wait for Prometheus to scrape, and to send what it has queued during a procedure.

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use promql_oracle::{LabelSet, Point, SampleValue, Series};
+use testkit::clock::{now_ms, pause};
+use testkit::query::{MatrixSeries, Protocol, QueryClient, milliseconds};
+use testkit::wait::await_some;
 
-use crate::clock::{await_some, now_ms, pause};
-use crate::http::Protocol;
 use crate::identity::Cadence;
-use crate::query::{MatrixSeries, QueryClient, milliseconds};
 use crate::write_request;
 
 /// Enough for every partition to have some.

@@ -6,9 +6,10 @@ use std::process::Command;
 use std::thread;
 
 use anyhow::{Context, anyhow, ensure};
+use testkit::ports::free_socket_address;
 
 use crate::archive::object_store::{ObjectStore, StoreProduct};
-use crate::server::{Product, ServerProcess, free_address};
+use crate::server::{Product, ServerProcess};
 
 /// The machines of a cluster. A single node runs on the first.
 pub(crate) const MACHINES: usize = 3;
@@ -54,7 +55,7 @@ impl Site {
             let folder = folder.join(format!("node-{machine}"));
             ServerProcess::new(Product::Varve, varve.to_owned(), folder)
         };
-        let peer = |_| Ok(free_address()?.to_string());
+        let peer = |_| Ok(free_socket_address()?.to_string());
         let bucket = |weed| ObjectStore::new(StoreProduct::SeaweedFs, weed, &folder.join("bucket"));
         let mut bucket = weed.map(bucket).transpose()?;
         bucket.iter_mut().try_for_each(ObjectStore::start)?;

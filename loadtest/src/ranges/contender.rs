@@ -9,15 +9,15 @@ use anyhow::{Context, ensure};
 use model::Day;
 use rustix::fs::{Advice, fadvise};
 use serde::{Deserialize, Serialize};
+use testkit::clock::Stopwatch;
+use testkit::process;
+use testkit::query::QueryClient;
 
 use super::dataset::{Dataset, Scenario};
 use crate::archive::verdict;
-use crate::clock::Stopwatch;
 use crate::counters::Counters;
 use crate::overview::Overview;
 use crate::peers::table::{Better, Table};
-use crate::process;
-use crate::query::QueryClient;
 use crate::report::Report;
 use crate::server::{Product, ServerProcess, allocated_bytes};
 use crate::year::load::HOUR_MS;

@@ -6,14 +6,14 @@ use std::io::Write;
 use std::path::Path;
 
 use anyhow::{Context, anyhow, ensure};
+use testkit::clock::{Stopwatch, now_ms};
+use testkit::query::{QueryClient, seconds};
 
 use super::contender::Contender;
 use super::dataset::{Dataset, Scenario};
 use super::rows::{self, Row};
 use super::timing;
-use crate::clock::{Stopwatch, now_ms};
 use crate::fleet::Fleet;
-use crate::query::{QueryClient, seconds};
 use crate::report::{Report, median};
 use crate::server::Product;
 use crate::shipped;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
 use serde::Deserialize;
+use testkit::query::{LabelMap, milliseconds, unpack};
 
-use crate::query::{LabelMap, milliseconds, unpack};
 use crate::server::Product;
 
 /// The points of each series. An entry of a list is a series without points.

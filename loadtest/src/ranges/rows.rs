@@ -1,7 +1,8 @@
 //! The queries of each scenario, and their targets: the highest acceptable ratio to `VictoriaMetrics`.
 
+use testkit::query::{NO_CACHE, seconds};
+
 use super::dataset::{Dataset, Scenario};
-use crate::query::{NO_CACHE, seconds};
 use crate::year::load::HOUR_MS;
 
 const AGGREGATION: Option<f64> = Some(1.0 / 3.0);

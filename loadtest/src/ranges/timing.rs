@@ -4,6 +4,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use anyhow::{Context, ensure};
+use testkit::clock::Stopwatch;
+use testkit::process;
+use testkit::query::QueryClient;
 
 use super::Options;
 use super::contender::Contender;
@@ -11,10 +14,7 @@ use super::dataset::Dataset;
 use super::responses;
 use super::rows::{Request, Row};
 use crate::blast::join;
-use crate::clock::Stopwatch;
 use crate::peers::table::{Better, Table};
-use crate::process;
-use crate::query::QueryClient;
 use crate::report::median;
 use crate::server::ServerProcess;
 

@@ -9,14 +9,16 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use testkit::clock::{now_ms, pause};
+use testkit::ports::free_socket_address;
+use testkit::query::QueryClient;
+use testkit::wait::await_some;
 
 use super::ScrapeArgs;
 use super::compare::{Comparison, Side, compare};
 use super::jobs::JOBS;
 use super::twins::{PageSource, SIDES, TwinTargets};
-use crate::clock::{await_some, now_ms, pause};
-use crate::query::QueryClient;
-use crate::server::{ServerProcess, free_address};
+use crate::server::ServerProcess;
 
 const SHOP: &str = include_str!("../../scrape/shop.py");
 /// Between two scrapes of a target.
@@ -43,7 +45,7 @@ struct PlannedTarget {
 
 /// Has both scrape for as long as `args` say. Tells whether both have stored the same.
 pub(super) fn run(args: &ScrapeArgs, out: &mut impl Write) -> anyhow::Result<bool> {
-    let [shop_address, host_address] = [free_address()?, free_address()?];
+    let [shop_address, host_address] = [free_socket_address()?, free_socket_address()?];
     let script = args.folder.join("shop.py");
     std::fs::write(&script, SHOP)?;
     let mut shop = Command::new(&args.python);

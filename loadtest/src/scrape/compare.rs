@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::Context;
-
-use crate::query::{LabelMap, MatrixSeries, QueryClient, milliseconds};
+use testkit::query::{LabelMap, MatrixSeries, QueryClient, milliseconds};
 
 /// Series whose values cannot be the same: how long a scrape took.
 const OWN_VALUES: [&str; 1] = ["scrape_duration_seconds"];

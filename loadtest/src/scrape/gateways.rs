@@ -11,15 +11,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use testkit::clock::{Stopwatch, now_ms, pause};
+use testkit::listener::{PageListener, ServedPage};
+use testkit::ports::free_socket_address;
+use testkit::query::{MatrixSeries, QueryClient, milliseconds};
+use testkit::wait::await_some;
 
 use super::ScrapeArgs;
 use super::instants::{self, InstantReport};
-use crate::clock::{Stopwatch, await_some, now_ms, pause};
-use crate::listener::{PageListener, ServedPage};
 use crate::nodes::{Nodes, trust};
 use crate::pages::TEXT;
-use crate::query::{MatrixSeries, QueryClient, milliseconds};
-use crate::server::free_address;
 use crate::wires::Wires;
 
 const NODES: usize = 3;
@@ -271,7 +272,8 @@ fn configuration() -> String {
 
 /// Starts a proxy for each node, which has all targets behind it.
 fn start_proxies(asks: &AskLog) -> anyhow::Result<PageListener> {
-    let addresses = (0..NODES).map(|_| free_address()).collect::<anyhow::Result<Vec<_>>>()?;
+    let addresses =
+        (0..NODES).map(|_| free_socket_address()).collect::<anyhow::Result<Vec<_>>>()?;
     let asks = Arc::clone(asks);
     PageListener::start(addresses, move |gateway, head| {
         let at_ms = now_ms();

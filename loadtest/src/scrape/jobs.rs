@@ -2,8 +2,9 @@
 
 use std::fmt::Write;
 
-use crate::clock::now_ms;
-use crate::listener::ServedPage;
+use testkit::clock::now_ms;
+use testkit::listener::ServedPage;
+
 use crate::pages::{TEXT, page};
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

@@ -8,9 +8,9 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context;
+use testkit::clock::now_ms;
+use testkit::listener::{PageListener, ServedPage};
 
-use crate::clock::now_ms;
-use crate::listener::{PageListener, ServedPage};
 use crate::pages::target_addresses;
 use crate::server::Product;
 
@@ -125,7 +125,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
-    use crate::server::free_address;
+    use testkit::ports::free_socket_address;
 
     fn ask(address: SocketAddr, agent: &str) -> String {
         let head = format!("GET / HTTP/1.1\r\nhost: a\r\nUser-Agent: {agent}\r\n\r\n");
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn both_sides_get_the_same_pages_in_the_same_order() {
         let next = AtomicUsize::new(0);
-        let exporter = PageListener::start(vec![free_address().unwrap()], move |_, _| {
+        let exporter = PageListener::start(vec![free_socket_address().unwrap()], move |_, _| {
             let number = next.fetch_add(1, Ordering::Relaxed);
             ServedPage::new("200 OK", "text/plain", &format!("page {number}"))
         });

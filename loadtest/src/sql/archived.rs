@@ -5,14 +5,14 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use testkit::clock::Stopwatch;
+use testkit::process;
+use testkit::query::QueryClient;
 
 use super::{Bench, SQL_PATH, timed};
-use crate::clock::Stopwatch;
 use crate::fleet::Shape;
 use crate::import::recovery::await_archive;
 use crate::import::source::History;
-use crate::process;
-use crate::query::QueryClient;
 use crate::report::median;
 use crate::server::ServerProcess;
 

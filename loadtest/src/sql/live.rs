@@ -5,15 +5,15 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use testkit::clock::now_ms;
+use testkit::process;
+use testkit::query::{NO_CACHE, QueryClient, seconds};
 
 use super::{Bench, SQL_PATH, timed};
 use crate::blast::{Blast, run_beside, run_for};
-use crate::clock::now_ms;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::Cadence;
 use crate::ledger::LoadPlan;
-use crate::process;
-use crate::query::{NO_CACHE, QueryClient, seconds};
 use crate::report::median;
 use crate::server::ServerProcess;
 

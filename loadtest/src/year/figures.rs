@@ -7,12 +7,12 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::ensure;
+use testkit::clock::{Stopwatch, pause};
+use testkit::query::{NO_CACHE, QueryClient, seconds};
 
 use super::load::MEASURED;
 use crate::archive::object_store::ObjectStore;
-use crate::clock::{Stopwatch, pause};
 use crate::history::LookBack;
-use crate::query::{NO_CACHE, QueryClient, seconds};
 
 const REPETITIONS: usize = 9;
 

@@ -10,12 +10,12 @@ use anyhow::ensure;
 use promql_oracle::fuzz::comparison::same_values;
 use promql_oracle::{QueryResult, QueryValue, SampleValue, Series};
 use serde::de::DeserializeOwned;
+use testkit::clock::Stopwatch;
+use testkit::query::{LabelMap, QueryClient, unpack};
 
 use super::load::{COMPARED, DAY_MS, STEP_MS};
 use crate::answer;
-use crate::clock::Stopwatch;
 use crate::fleet::Fleet;
-use crate::query::{LabelMap, QueryClient, unpack};
 
 /// Days of a panel, and the seconds between its steps: Grafana's choice for a panel of 1,000 pixels.
 const RANGES: [(i64, i64); 3] = [(7, 600), (30, 1_800), (365, 21_600)];

@@ -8,7 +8,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 
-use loadtest::query::{LabelMap, milliseconds, seconds};
+use testkit::query::{LabelMap, milliseconds, seconds};
 
 const STALE_BITS: u64 = 0x7ff0_0000_0000_0002;
 

@@ -15,7 +15,6 @@ use cluster::{FrameBuilder, IngesterClient};
 use compactor::{Compactor, Retention};
 use ingester::Ingester;
 use loadtest::answer;
-use loadtest::query::seconds;
 use model::clock::ManualClock;
 use model::shard::slot_of;
 use model::{Labels, PartitionId, TenantId, TimestampMs};
@@ -24,6 +23,7 @@ use promql_oracle::product::push_series;
 use promql_oracle::{Engine, MetricNameRemoval, Point, QueryRange, QueryResult, Series};
 use querier::Querier;
 use tempfile::TempDir;
+use testkit::query::seconds;
 use tokio::runtime::Runtime;
 use tower::util::ServiceExt;
 

@@ -2,8 +2,9 @@
 
 use std::fs;
 
+use testkit::varve::Varve;
+
 use crate::clients::{await_that, post};
-use crate::varve::Varve;
 
 /// The token of each login is its name.
 const LOGINS: &str = "logins:

@@ -5,14 +5,16 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use loadtest::clock::now_ms;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType,
     date_time_ymd,
 };
+use testkit::clock::now_ms;
+use testkit::command::program;
+use testkit::ports::free_address;
+use testkit::varve::Varve;
 
 use crate::clients::{await_that, python};
-use crate::varve::{Varve, free_address, program};
 
 const CLUSTER_EXPIRY: &str = r#"varve_certificate_expiry_timestamp_seconds{certificate="cluster"}"#;
 const DAY_S: u64 = 86_400;

@@ -4,8 +4,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::http::{HttpResponse, send};
-use crate::varve::{Varve, await_for};
+use testkit::http::{HttpResponse, send};
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 /// `headers` each end with a line break.
 pub(crate) fn post(node: &Varve, path: &str, headers: &str, body: &[u8]) -> HttpResponse {

@@ -5,13 +5,14 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use chassis::open_files::OpenFileLimit;
-use loadtest::clock::now_ms;
-use loadtest::process::peak_memory_bytes;
+use testkit::clock::now_ms;
+use testkit::http::send;
+use testkit::ports::free_address;
+use testkit::process::peak_memory_bytes;
+use testkit::varve::Varve;
 
 use crate::clients::python;
-use crate::http::send;
 use crate::requests::{JSON, gauge};
-use crate::varve::{Varve, free_address};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

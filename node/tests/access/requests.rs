@@ -4,10 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use loadtest::clock::now_ms;
+use testkit::clock::now_ms;
+use testkit::ports::free_address;
+use testkit::varve::Varve;
 
 use crate::clients::{post, python};
-use crate::varve::{Varve, free_address};
 
 pub(crate) const JSON: &str = "Content-Type: application/json\r\n";
 

@@ -7,11 +7,12 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 use ureq::http::Response;
 
 use crate::TIMEOUT;
 use crate::requests::send;
-use crate::varve::{Varve, await_for};
 
 const PROVISIONED: &str = "../deploy/grafana/provisioning/datasources/varve.yml";
 

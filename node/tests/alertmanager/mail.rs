@@ -144,7 +144,7 @@ fn generated_addresses_get_the_envelope_that_alertmanager_sends() {
     let directory = tempfile::tempdir().expect("there is room");
     let [(our_config, ours), (their_config, theirs)] = [start_server(), start_server()];
     let node = start_varve(directory.path(), "global: {}\n", Some(&our_config));
-    let peer = Alertmanager::start(directory.path(), &their_config, EXTERNAL_URL);
+    let peer = AlertmanagerProcess::start(directory.path(), &their_config, EXTERNAL_URL);
     let theirs = notify(&peer.url(), &alerts, &theirs);
     let ours = notify(&node.url(), &alerts, &ours);
     for (case, alert) in alerts.iter().enumerate() {

@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use testkit::command::program;
+
 use super::*;
 
 const ALERT: &str = r#"[{"labels": {"alertname": "Down"}, "startsAt": "2024-01-02T03:04:05Z"}]"#;
@@ -68,7 +70,7 @@ fn check_reports_unknown_methods_and_templates() {
         ("{{ if .CommonLabels.rare }}{{ now.Nope }}{{ end }}", false, "Nope in type time.Time"),
     ] {
         let config = write_config(directory.path(), "http://127.0.0.1:1/", text);
-        let mut check = Command::new(varve::program());
+        let mut check = Command::new(program());
         let output = check.args(["check", "alertmanager-config", &config]).output().unwrap();
         let printed = String::from_utf8_lossy(&output.stdout);
         assert!(

@@ -2,7 +2,8 @@
 
 use std::thread;
 
-use crate::trio::ask;
+use testkit::command::ask;
+
 use crate::{
     HISTORY, HOUR_MS, Site, T0_MS, URL, await_all, await_left, await_place, await_state,
     await_status, command, count, day, move_archive, query, started, until, with_history, write,

@@ -2,8 +2,9 @@
 
 use std::fs;
 
-use crate::trio::ask;
-use crate::varve::Varve;
+use testkit::command::ask;
+use testkit::varve::Varve;
+
 use crate::{
     HISTORY, Site, URL, await_all, await_state, await_status, command, count, day, move_archive,
     query, started, try_write, with_history, write_and_archive,
@@ -41,7 +42,7 @@ fn a_node_on_an_empty_volume_serves_nothing_until_it_is_given_another_archive() 
 #[test]
 fn an_unreachable_archive_leaves_a_node_ready_but_not_healthy() {
     let site = Site::new();
-    let url = format!("s3://bucket?endpoint=http://{}", crate::varve::free_address());
+    let url = format!("s3://bucket?endpoint=http://{}", testkit::ports::free_address());
     let node = site.node("node").with_variable(URL, &url).with_variable("AWS_ACCESS_KEY_ID", "key");
     let mut node = started(node.with_variable("AWS_SECRET_ACCESS_KEY", "secret"));
     let waited = command(&node, &["cluster", "status", "--wait=1s"]);
@@ -61,7 +62,7 @@ fn an_unreachable_archive_leaves_a_node_ready_but_not_healthy() {
     assert_eq!(moved.expect("the node responds").0, 400);
 
     // A restart does not extend the warning to the time in which this cluster has run.
-    let ran_at = (loadtest::clock::now_ms() / 1_000 + 1).to_string();
+    let ran_at = (testkit::clock::now_ms() / 1_000 + 1).to_string();
     node.stop();
     let node = started(node);
     let warns = |start: &str| {

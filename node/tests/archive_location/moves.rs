@@ -3,8 +3,10 @@
 use std::fs;
 use std::process::Command;
 
-use crate::trio::{ask, form};
-use crate::varve::Varve;
+use testkit::command::ask;
+use testkit::trio::form;
+use testkit::varve::Varve;
+
 use crate::{
     HISTORY, Site, URL, await_all, await_place, await_state, await_status, command, count,
     move_archive, started, until, with_history, write_and_archive,
@@ -139,7 +141,7 @@ fn the_status_says_why_a_local_archive_does_not_move_to_the_given_url() {
     let mut node = started(site.node("node"));
     await_state(&node, "used");
     node.stop();
-    let url = format!("s3://bucket?endpoint=http://{}", crate::varve::free_address());
+    let url = format!("s3://bucket?endpoint=http://{}", testkit::ports::free_address());
     let node = node.with_variable(URL, &url).with_variable("AWS_ACCESS_KEY_ID", "key");
     let node = started(node.with_variable("AWS_SECRET_ACCESS_KEY", "secret"));
     await_status(&node, "the archive cannot move to --archive.url: node 1: ");

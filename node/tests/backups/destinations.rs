@@ -7,9 +7,9 @@ use std::process::Command;
 
 use loadtest::archive::object_store::{ObjectStore, StoreProduct};
 use serde_json::Value;
+use testkit::command::program;
 
 use crate::fixture::{days_ago, import_days, node, outcome, run, started, text};
-use crate::varve::program;
 
 /// Runs a command to which the permissions of files apply, also if root runs the test.
 fn run_unprivileged(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {

@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 
-use loadtest::query::seconds;
 use serde_json::Value;
-
-use crate::calls::{await_states, delete, eventually, get, write};
-use crate::trio::varve;
-use crate::varve::{Varve, program, this_second_ms};
+use testkit::api::{await_states, delete, eventually, get, write};
+use testkit::clock::this_second_ms;
+use testkit::command::{program, varve};
+use testkit::query::seconds;
+use testkit::varve::Varve;
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 pub(crate) const DAY_MS: i64 = 24 * HOUR_MS;

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use model::Day;
+use testkit::command::varve;
+use testkit::earlier::{V0_3_0, unpack};
 
-use crate::earlier::{V0_3_0, unpack};
 use crate::fixture::{
     DAY_MS, HOUR_MS, await_value, back_up, days_ago, generations, import_days, node, purge,
     restored, run, started, text, value, write_minutes,
 };
-use crate::trio::varve;
 
 const COUNT: &str = "count_over_time(level[1d])";
 

@@ -3,17 +3,18 @@
 use std::fs;
 use std::path::Path;
 
-use loadtest::query::seconds;
 use proto::remote_write::histogram::{Count, ZeroCount};
 use proto::remote_write::{Histogram, WriteRequest};
+use testkit::clock::this_second_ms;
+use testkit::command::varve;
+use testkit::query::seconds;
+use testkit::samples;
+use testkit::varve::Varve;
 
 use crate::fixture::{
     DAY_MS, HOUR_MS, await_value, back_up, days_ago, import_days, minutes, node, purge, run,
     started, text, value, write_minutes,
 };
-use crate::samples;
-use crate::trio::varve;
-use crate::varve::{Varve, this_second_ms};
 
 /// Of the day that was 30 days ago, `slo` keeps its raw samples, and the other series only rollups.
 const CONFIG: &str = "storage: {archive: {overrides: [{match: '{__name__=\"slo\"}', raw: 90d}]}}";

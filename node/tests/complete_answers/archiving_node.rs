@@ -6,14 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use loadtest::query::seconds;
 use model::Day;
 use prost::Message;
 use proto::remote_write::{Label, Sample, TimeSeries, WriteRequest};
 use serde_json::Value as Json;
 use tempfile::TempDir;
-
-use crate::varve::{Varve, await_for, program};
+use testkit::command::program;
+use testkit::query::seconds;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 
@@ -114,7 +115,7 @@ impl ArchivingNode {
 
     pub(crate) fn await_that(&self, what: &str, mut is_so: impl FnMut() -> bool) {
         let seen = await_for(what, TIMEOUT, || {
-            loadtest::clock::pause(Duration::from_millis(250));
+            testkit::clock::pause(Duration::from_millis(250));
             is_so().then_some(())
         });
         assert!(seen.is_some(), "waited in vain for {what}\n{}", self.node.log());

@@ -5,10 +5,11 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value as Json;
+use testkit::command::{ask, varve};
+use testkit::trio::form;
+use testkit::varve::Varve;
 
 use crate::archiving_node::{ArchivingNode, day, hours_of, start_ms};
-use crate::trio::{ask, form, varve};
-use crate::varve::Varve;
 
 const ADMIN_API: &str = "VARVE_WEB_ENABLE_ADMIN_API";
 

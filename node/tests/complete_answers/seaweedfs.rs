@@ -6,9 +6,9 @@ use archive::backup::Backup;
 use archive::store::remote::ListQuery;
 use archive::store::{ArchiveStore, Config};
 use loadtest::archive::object_store::{ObjectStore, StoreProduct};
+use testkit::command::{ask, varve};
 
 use crate::archiving_node::ArchivingNode;
-use crate::trio::{ask, varve};
 
 const DIRECTORY: &str = "imports/done";
 

@@ -6,10 +6,12 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::json;
+use testkit::command::program;
+use testkit::gcs::GcsServer;
+use testkit::ports::free_address;
+use testkit::varve::Varve;
 
 use crate::archiving_node::{ArchivingNode, day};
-use crate::gcs_server::GcsServer;
-use crate::varve::{Varve, free_address, program};
 use crate::{check_days, check_reports};
 
 const KEY: &str = "GOOGLE_SERVICE_ACCOUNT_KEY";

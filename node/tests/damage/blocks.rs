@@ -6,11 +6,15 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use loadtest::identity::Cadence;
+use loadtest::small_load::{self, assert_all_there};
 use loadtest::verify::verify;
+use testkit::clock::this_second_ms;
+use testkit::command::{ask, varve};
+use testkit::trio;
+use testkit::varve::{COMPACTED_SAMPLES, PENDING_WINDOWS, Varve};
+use testkit::wait::await_for;
 
-use crate::load::{self, assert_all_there};
-use crate::varve::{COMPACTED_SAMPLES, PENDING_WINDOWS, Varve, await_for, this_second_ms};
-use crate::{Blow, data_files, trio};
+use crate::{Blow, data_files};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const DISABLE: &str = "VARVE_INGESTER_DISABLE_BLOCK_COMPACTION";
@@ -20,7 +24,7 @@ const TICKS: u32 = 150;
 /// Fills this many windows, and half of the next one. Returns the ledger.
 fn backfill(node: &Varve, windows: i64) -> PathBuf {
     let ledger = node.folder.join("ledger");
-    let mut blast = load::blast(&node.url(), 1, TICKS, &ledger);
+    let mut blast = small_load::blast(&node.url(), 1, TICKS, &ledger);
     blast.load.fleet.series_per_host = 500;
     blast.load.cadence = Cadence {
         start_ms: (this_second_ms() / WINDOW_MS - windows - 1) * WINDOW_MS,
@@ -49,7 +53,7 @@ fn take_leadership(node: &Varve, partition: &str) -> bool {
     let opened = log.lines().find(|line| line.contains("the ingester is open"));
     let id = opened.and_then(|line| line.split(' ').find_map(|field| field.strip_prefix("node=")));
     let (id, url) = (id.expect("the node logs its ID"), node.url());
-    trio::ask(&["cluster", "transfer-leader", partition, id, "--url", &url]).is_ok()
+    ask(&["cluster", "transfer-leader", partition, id, "--url", &url]).is_ok()
 }
 
 #[test]
@@ -87,7 +91,7 @@ fn a_single_node_names_a_corrupted_block() {
     assert!(node.await_blocks() > 0);
     node.stop();
     corrupt_blocks(&node.data);
-    let report = trio::varve(&["recover", &format!("--storage.path={}", node.data.display())]);
+    let report = varve(&["recover", &format!("--storage.path={}", node.data.display())]);
     assert!(report.contains("queries of the corrupted samples fail"), "{report}");
     node.start();
     let error = format!("{:#}", verify(&node.url(), &ledger).expect_err("a block is corrupted"));
@@ -103,7 +107,7 @@ fn a_replica_with_a_corrupted_block_is_replaced_by_a_snapshot_with_blocks() {
         [("VARVE_INGESTER_PARTITIONS", "3"), ("VARVE_INGESTER_CHECKPOINT_INTERVAL_MS", "1000")];
     let mut nodes = trio::form(folder.path(), &variables);
     let await_health =
-        |node: &Varve| trio::varve(&["cluster", "status", "--wait=2m", "--url", &node.url()]);
+        |node: &Varve| varve(&["cluster", "status", "--wait=2m", "--url", &node.url()]);
     await_health(&nodes[0]);
     let ledger = backfill(&nodes[0], 2);
     for node in &nodes {

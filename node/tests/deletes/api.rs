@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
-
-use crate::calls::{await_states, delete_json, eventually};
-use crate::http::{self, HttpResponse};
-use crate::trio;
-use crate::varve::{Varve, free_address};
+use testkit::api::{await_states, delete_json, eventually};
+use testkit::command::{ask, varve};
+use testkit::http::{self, HttpResponse};
+use testkit::ports::free_address;
+use testkit::varve::Varve;
 
 /// Sends `METHOD PATH`. A relative path is one of the TSDB admin API.
 fn send(node: &Varve, tenant: &str, request: &str, body: &str) -> HttpResponse {
@@ -103,7 +103,7 @@ fn a_request_that_may_delete_more_than_intended_is_rejected() {
 
 fn separate_roles(directory: &Path) -> [Varve; 3] {
     let path = |name| directory.join(name).display().to_string();
-    trio::varve(&["cluster", "certificates", &path("certificates")]);
+    varve(&["cluster", "certificates", &path("certificates")]);
     let address = free_address();
     let settings = settings(directory)
         .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &address)
@@ -162,7 +162,7 @@ fn a_separate_querier_deletes_only_within_its_tenant() {
         serde_json::from_slice(&send(&querier, "a", "GET deletes/2", "").body).expect("it is JSON");
     assert_eq!(receipt["data"]["purged"]["ingesters"], json!({ "series": 1, "samples": 1 }));
 
-    trio::varve(&[
+    varve(&[
         "delete",
         "tenant",
         "b",
@@ -197,7 +197,7 @@ fn a_later_archive_and_its_new_location_get_the_list() {
     node.start();
     await_response(&node, "GET /api/v1/status/archive", r#""state":"used""#);
     assert!(first.join("deletes").is_dir());
-    trio::varve(&["archive", "move", &second.display().to_string(), "--url", &node.url()]);
+    varve(&["archive", "move", &second.display().to_string(), "--url", &node.url()]);
     assert_all(&node, &[("a", "POST delete_series?match[]=down", "204 ok")]);
     await_response(&node, "GET deletes/2", r#""state":"ended""#);
     assert!(second.join("deletes").is_dir());
@@ -241,12 +241,12 @@ fn a_rejected_import_needs_again_after_the_purge_and_a_correction_does_not() {
         .with_variable("VARVE_WEB_ENABLE_ADMIN_API", "true");
     node.start();
     let (url, file) = (node.url(), directory.path().join("history.txt").display().to_string());
-    let t = loadtest::clock::now_ms() - 5 * crate::history::DAY_MS;
+    let t = testkit::clock::now_ms() - 5 * crate::history::DAY_MS;
     let import = |value: u32, flags: &[&str]| {
         fs::write(&file, format!("visits {value} {t}\n")).expect("there is room");
         let mut command = vec!["import", "text", file.as_str(), "--yes", "--url", url.as_str()];
         command.extend_from_slice(flags);
-        trio::ask(&command)
+        ask(&command)
     };
     eventually("the archive", || import(1, &["--dry-run"]));
     delete_json(&url, &["visits", "--yes", "--no-preview"]);

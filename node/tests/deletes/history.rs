@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use loadtest::query::{milliseconds, seconds};
 use model::TimeRange;
 use serde_json::{Value, json};
-
-use crate::calls::get;
+use testkit::api::get;
+use testkit::query::{milliseconds, seconds};
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 pub(crate) const DAY_MS: i64 = 24 * HOUR_MS;

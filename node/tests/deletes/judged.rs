@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use loadtest::query::{QueryClient, seconds};
 use loadtest::server::{Product, ServerProcess};
 use serde_json::{Value, json};
-
-use crate::calls::{await_states, delete, delete_json, get, write};
-use crate::varve::{Varve, this_second_ms};
+use testkit::api::{await_states, delete, delete_json, get, write};
+use testkit::clock::this_second_ms;
+use testkit::query::{QueryClient, seconds};
+use testkit::varve::Varve;
 
 const STEP_MS: i64 = 15_000;
 const STEPS: i64 = 200;

@@ -4,15 +4,16 @@ use std::path::Path;
 use std::process::Command;
 use std::{fs, thread};
 
-use loadtest::clock::now_ms;
-use loadtest::query::seconds;
 use model::{Day, Tier, TimeRange};
 use serde_json::{Value, json};
+use testkit::api::{await_states, delete, delete_json, eventually, write};
+use testkit::clock::{now_ms, this_second_ms};
+use testkit::command::{ask, varve};
+use testkit::query::seconds;
+use testkit::trio::form;
+use testkit::varve::Varve;
 
-use crate::calls::{await_states, delete, delete_json, eventually, write};
 use crate::history::{DAY_MS, HOUR_MS, History, Samples};
-use crate::trio::{ask, form, varve};
-use crate::varve::{Varve, this_second_ms};
 
 /// The series that is deleted entirely, the one that loses two ranges, and one that loses nothing.
 const USERS: [&str; 3] = ["forgotten", "trimmed", "untouched"];

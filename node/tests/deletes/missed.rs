@@ -4,10 +4,10 @@ use std::fs;
 use std::process::Command;
 
 use serde_json::{Value, json};
-
-use crate::calls::{await_states, delete, delete_json, eventually, get, write};
-use crate::trio::ask;
-use crate::varve::{Varve, this_second_ms};
+use testkit::api::{await_states, delete, delete_json, eventually, get, write};
+use testkit::clock::this_second_ms;
+use testkit::command::ask;
+use testkit::varve::Varve;
 
 fn await_eq(what: &str, expected: &Value, read: impl Fn() -> Value) {
     eventually(what, || match read() {

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use loadtest::global::ha_pair::{self, PairSchedule};
 use loadtest::global::{SourceLayout, cases, equivalence};
-
-use crate::varve::program;
+use testkit::command::program;
 
 /// Runs the scripts with the fuzzer's earlier findings, and random queries.
 fn check(layout: SourceLayout) {

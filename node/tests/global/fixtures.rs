@@ -5,16 +5,16 @@ use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use loadtest::query::seconds;
 use loadtest::server::{Product, ServerProcess};
 use proto::remote_write::WriteRequest;
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::command::program;
+use testkit::http::{HttpResponse, send};
+use testkit::query::seconds;
+use testkit::samples;
 
-use crate::http::{HttpResponse, send};
-use crate::samples;
-pub(crate) use crate::samples::T0_MS;
-use crate::varve::program;
+pub(crate) use testkit::samples::T0_MS;
 
 type Pairs<'a> = &'a [(&'a str, &'a str)];
 

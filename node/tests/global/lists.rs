@@ -1,9 +1,9 @@
 //! Series and labels over sources are those of one cluster with all series.
 
 use serde_json::json;
+use testkit::samples;
 
 use crate::fixtures::{Server, T0_MS, series};
-use crate::samples;
 
 fn write(server: &Server, label_sets: &[&str]) {
     let all: Vec<_> =

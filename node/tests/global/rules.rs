@@ -4,12 +4,13 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use loadtest::clock::now_ms;
-use loadtest::query::seconds;
 use serde_json::Value;
+use testkit::clock::now_ms;
+use testkit::command::program;
+use testkit::query::seconds;
+use testkit::wait::await_for;
 
 use crate::fixtures::Server;
-use crate::varve::{await_for, program};
 
 const RULES: &str = "
 groups:

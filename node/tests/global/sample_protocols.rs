@@ -3,10 +3,11 @@
 use proto::remote_write::histogram::{Count, ZeroCount};
 use proto::remote_write::{BucketSpan, Histogram, WriteRequest};
 use serde_json::json;
+use testkit::clock::this_second_ms;
+use testkit::samples;
+use testkit::wait::await_for;
 
 use crate::fixtures::{Server, T0_MS, series};
-use crate::samples;
-use crate::varve::{await_for, this_second_ms};
 
 /// A file with one source, whose series get no label.
 fn reading(kind: &str, source: &Server) -> String {

@@ -6,11 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use loadtest::listener::{PageListener, ServedPage, header};
 use serde_json::{Value, json};
+use testkit::clock::this_second_ms;
+use testkit::listener::{PageListener, ServedPage, header};
+use testkit::ports::free_address;
+use testkit::wait::await_for;
 
 use crate::fixtures::{Server, T0_MS, series};
-use crate::varve::{await_for, free_address, this_second_ms};
 
 const STATUS: &str = "/api/v1/status/sources";
 const QUERY: &str = "sum by (region) (x)";

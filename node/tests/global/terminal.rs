@@ -5,9 +5,10 @@ use std::process::Command;
 
 use expect_test::expect;
 use serde_json::{Value, json};
+use testkit::command::program;
+use testkit::ports::free_address;
 
 use crate::fixtures::{Server, T0_MS, series};
-use crate::varve::{free_address, program};
 
 const RANGE: [&str; 3] = ["--start=2026-01-01", "--end=2026-01-01T00:01:00Z", "--step=30s"];
 

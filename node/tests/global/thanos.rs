@@ -1,21 +1,19 @@
 //! Varve over Thanos stores, and under a Thanos sidecar. No real Thanos runs: the stores are generated from the protobuf
 //! definitions, and the sidecar's requests are replayed.
 
-#[path = "../../../core/sources/src/thanos_store/tests/server.rs"]
-mod server;
-
 use std::time::Duration;
 
 use model::{Matcher, TimeRange};
 use remote_read::{ReadResponseDecoder, request_body};
 use serde_json::{Value, json};
+use testkit::ports::free_address;
+use testkit::samples;
+use testkit::thanos::{ThanosTestStore, series, serve};
+use testkit::wait::await_for;
 use tokio::runtime::Runtime;
 use tonic::Status;
 
-use self::server::{TestStore, series, serve};
 use crate::fixtures::{Server, T0_MS};
-use crate::samples;
-use crate::varve::{await_for, free_address};
 
 const AGENT: (&str, &str) = ("User-Agent", "Thanos/0.40.1");
 
@@ -25,7 +23,7 @@ fn a_pair_of_sidecars_and_their_store_gateway_count_once() {
         let external = format!("region=us,replica={replica}");
         let samples = steps.map(|step| (T0_MS + i64::from(step) * 15_000, f64::from(step)));
         let series = series(&format!("__name__=x,{external}"), samples, &[]);
-        TestStore::new(component, &external, vec![series])
+        ThanosTestStore::new(component, &external, vec![series])
     };
     let stores =
         [store("store", "a", 0..30), store("sidecar", "a", 20..50), store("sidecar", "b", 20..60)];
@@ -51,7 +49,7 @@ fn a_pair_of_sidecars_and_their_store_gateway_count_once() {
 #[test]
 fn advertised_labels_allow_pushdown_until_a_series_contradicts_them() {
     let x = |region: &str| series(&format!("__name__=x,region={region}"), [(T0_MS, 1.0)], &[]);
-    let store = TestStore::new("sidecar", "region=us", vec![x("us")]);
+    let store = ThanosTestStore::new("sidecar", "region=us", vec![x("us")]);
     let runtime = Runtime::new().unwrap();
     let url = runtime.block_on(serve(store.router()));
     let source = format!("{{name: us, type: thanos_store, urls: ['{url}']}}");
@@ -67,7 +65,7 @@ fn advertised_labels_allow_pushdown_until_a_series_contradicts_them() {
         assert_eq!(plan.contains("no label separates source us from local"), is_merged, "{plan}");
     }
 
-    let grown = TestStore::new("sidecar", "", vec![x("ap"), x("eu"), x("us")]);
+    let grown = ThanosTestStore::new("sidecar", "", vec![x("ap"), x("eu"), x("us")]);
     std::mem::swap(&mut store.0.lock().raw, &mut grown.0.lock().raw);
     assert_eq!(node.query("sum(x)", T0_MS).rows(), ["3"]);
 }

@@ -1,12 +1,12 @@
 //! Sources of type `varve`, and loops between clusters.
 
 use cluster::pushdown::{MEDIA_TYPE, ServeOptions, encode_fragment_request};
-use loadtest::listener::{PageListener, ServedPage};
-use loadtest::server::free_address;
 use model::{Matcher, TenantId};
 use promql::fragment::{Fragment, RangeFunction, Selector, SeriesPage, StoredPart, Window};
 use promql::grid::Grid;
 use serde_json::json;
+use testkit::listener::{PageListener, ServedPage};
+use testkit::ports::free_socket_address;
 
 use crate::fixtures::{Server, T0_MS, series};
 
@@ -125,7 +125,8 @@ fn a_bad_url_is_explained_or_replaced_by_the_next() {
         (unfinished(false), "2s"),
     ] {
         let bad =
-            PageListener::start(vec![free_address().unwrap()], move |_, _| page.clone()).unwrap();
+            PageListener::start(vec![free_socket_address().unwrap()], move |_, _| page.clone())
+                .unwrap();
         let url = format!("http://{}", bad.addresses[0]);
         configure(
             &eu,

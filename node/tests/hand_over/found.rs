@@ -5,16 +5,18 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use archive::hand_over::closed_before;
-use loadtest::clock::pause;
 use model::Day;
 use prost::Message;
 use proto::remote_read::{LabelMatcher, Query, ReadRequest, ReadResponse};
 use proto::remote_write::TimeSeries;
 use proto::remote_write::histogram::Count;
 use serde_json::Value as Json;
+use testkit::clock::pause;
+use testkit::command::program;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 use crate::sent::{HOUR_MS, Samples, Stored, text_of};
-use crate::varve::{Varve, await_for, program};
 
 /// The default of `--archive.late`.
 const LATE_MS: i64 = 12 * HOUR_MS;

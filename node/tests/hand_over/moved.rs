@@ -7,12 +7,16 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use loadtest::query::seconds;
+use testkit::clock::this_second_ms;
+use testkit::command::program;
+use testkit::moto::{Access, MotoBucket, VARIABLES};
+use testkit::ports::free_address;
+use testkit::query::seconds;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
-use crate::bucket::{Access, Bucket, VARIABLES};
 use crate::found::{ArchivePlace, differences, read};
 use crate::sent::{FiveDays, HOUR_MS, Stored};
-use crate::varve::{Varve, await_for, free_address, program, this_second_ms};
 use crate::{NOTICE_TIMEOUT, ask, await_state, node};
 
 /// What `varve …` prints when it succeeds.
@@ -115,7 +119,7 @@ fn a_nodes_own_archive_is_read_by_others_and_moves_while_samples_come() {
 #[test]
 fn a_querier_without_credentials_for_the_archive_says_so_and_leaves_nothing_out() {
     let folder = tempfile::tempdir().expect("there is room");
-    let bucket = Bucket::start("locked", Access::Whole);
+    let bucket = MotoBucket::start("locked", Access::Whole);
     let bucket = ArchivePlace { url: bucket.url(), variables: VARIABLES.to_vec() };
     let mut first = node(&room(folder.path(), "1"), Some(&bucket));
     let days = FiveDays::until(this_second_ms());

@@ -5,16 +5,17 @@
 
 use std::time::Duration;
 
-use loadtest::clock::now_ms;
 use loadtest::shim;
 use model::Day;
 use proto::remote_write_v2::{Request, Sample, TimeSeries};
+use testkit::answers::{END_S, ask, differences, read};
+use testkit::clock::now_ms;
+use testkit::earlier::{V0_1_0, V0_2_0, unpack};
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
-use crate::answers::{END_S, ask, differences, read};
-use crate::earlier::{V0_1_0, V0_2_0, unpack};
 use crate::found::has_left;
 use crate::sent::{HOUR_MS, post};
-use crate::varve::{Varve, await_for};
 
 /// Longest wait for samples to leave.
 const TIMEOUT: Duration = Duration::from_secs(180);

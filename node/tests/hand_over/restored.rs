@@ -8,15 +8,16 @@ use std::time::Duration;
 
 use loadtest::archive::object_store::{ObjectStore, StoreProduct};
 use loadtest::blast::Blast;
-use loadtest::clock::now_ms;
-use loadtest::query::seconds;
+use loadtest::small_load::{assert_all_there, blast};
 use serde_json::{Value as Json, json};
-
-use crate::answers::END_S;
-use crate::earlier::{V0_2_0, unpack};
-use crate::load::{assert_all_there, blast};
-use crate::trio::{ask, form, varve};
-use crate::varve::{Varve, await_for};
+use testkit::answers::END_S;
+use testkit::clock::now_ms;
+use testkit::command::{ask, varve};
+use testkit::earlier::{V0_2_0, unpack};
+use testkit::query::seconds;
+use testkit::trio::form;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 

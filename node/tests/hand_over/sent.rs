@@ -8,8 +8,7 @@ use model::sample::stale_nan;
 use prost::Message;
 use proto::remote_write_v2::histogram::Count;
 use proto::remote_write_v2::{BucketSpan, Histogram, Request, Sample, TimeSeries};
-
-use crate::varve::await_for;
+use testkit::wait::await_for;
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 const MINUTE_MS: i64 = 60_000;

@@ -3,10 +3,11 @@
 use std::fs;
 use std::process::Command;
 
+use testkit::command::{ask, program};
+use testkit::http::send;
+use testkit::varve::Varve;
+
 use crate::await_text;
-use crate::http::send;
-use crate::trio::ask;
-use crate::varve::{Varve, program};
 
 /// A login whose token is `abc`, without its tenants.
 const LOGIN: &str = "\

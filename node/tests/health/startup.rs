@@ -2,8 +2,10 @@
 
 use std::fs;
 
-use crate::trio::ask;
-use crate::varve::{Varve, await_for};
+use testkit::command::ask;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
+
 use crate::{TIMEOUT, get};
 
 #[test]

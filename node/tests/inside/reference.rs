@@ -11,8 +11,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use expect_test::expect_file;
-use loadtest::clock::await_some;
 use node::{Cli, Config, Node};
+use testkit::wait::await_some;
 
 /// Longest wait for the node to use its archive, whose metrics are there then.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(120);

@@ -15,13 +15,14 @@ use std::time::Duration;
 use axum::http::Method;
 use chassis::access::Right;
 use chassis::routes::{Requirement, RouteAccess};
-use loadtest::clock::{await_some, now_ms};
 use node::{Config, Node};
 use prost::Message;
 use proto::ingester as pb;
 use proto::remote_read::label_matcher::Type;
 use proto::remote_read::{LabelMatcher, Query, ReadRequest};
 use proto::remote_write::{Exemplar, Label, MetricMetadata, Sample, TimeSeries, WriteRequest};
+use testkit::clock::now_ms;
+use testkit::wait::await_some;
 
 /// Longest wait for an answer, and for rules, alerts and targets to be there.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -10,15 +10,16 @@ use std::time::Duration;
 
 use archive::hand_over::closed_before;
 use loadtest::identity::Cadence;
-use loadtest::query::QueryClient;
+use loadtest::small_load::{assert_all_there, blast};
 use model::Day;
 use serde_json::Value as Json;
+use testkit::clock::this_second_ms;
+use testkit::installed::InstalledServer;
+use testkit::query::QueryClient;
+use testkit::terminal::{Terminal, lacking};
+use testkit::wait::await_for;
 
 use super::{Step, is_start, start, steps, without_remark};
-use crate::load::{assert_all_there, blast};
-use crate::program::Server;
-use crate::terminal::{Terminal, lacking};
-use crate::varve::{await_for, this_second_ms};
 
 const PAGE: &str = "../docs/operations/storage.md";
 /// The newest archived day on the page.
@@ -37,7 +38,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// Whoever reads the page.
 struct Reader {
     terminal: Terminal,
-    moto: Server,
+    moto: InstalledServer,
     /// When the first sample is.
     start_ms: i64,
 }
@@ -45,7 +46,7 @@ struct Reader {
 impl Reader {
     /// One who has credentials for the bucket, and knows where the archive will be.
     fn new() -> Self {
-        let moto = Server::start("moto_server", &["-H", "127.0.0.1", "-p", "0"]);
+        let moto = InstalledServer::start("moto_server", &["-H", "127.0.0.1", "-p", "0"]);
         let bucket = ureq::put(format!("http://{}/metrics", moto.address)).send_empty();
         bucket.expect("moto makes a bucket");
         let start_ms = this_second_ms() - i64::from(TICKS) * HOUR_MS;

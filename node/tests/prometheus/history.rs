@@ -5,10 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use loadtest::query::seconds;
 use serde_json::Value;
-
-use crate::varve::{Varve, program};
+use testkit::command::program;
+use testkit::query::seconds;
+use testkit::varve::Varve;
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 pub(crate) const DAY_MS: i64 = 24 * HOUR_MS;

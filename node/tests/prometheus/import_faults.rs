@@ -7,11 +7,14 @@ use std::thread;
 use std::time::UNIX_EPOCH;
 
 use model::Day;
+use testkit::clock::this_second_ms;
+use testkit::prometheus::end;
+use testkit::trio;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
+use crate::TIMEOUT;
 use crate::history::{DAY_MS, fail, import, result, succeed, write_blocks};
-use crate::program::end;
-use crate::varve::{Varve, await_for, this_second_ms};
-use crate::{TIMEOUT, trio};
 
 const ADMIN_API: &str = "VARVE_WEB_ENABLE_ADMIN_API";
 

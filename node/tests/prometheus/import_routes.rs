@@ -2,9 +2,13 @@
 
 use std::fs;
 
+use testkit::clock::this_second_ms;
+use testkit::command::varve;
+use testkit::http;
+use testkit::ports::free_address;
+use testkit::varve::Varve;
+
 use crate::history::{DAY_MS, fail, import, result};
-use crate::varve::{Varve, free_address, this_second_ms};
-use crate::{http, trio};
 
 /// The status, error id and body of a response.
 fn call(node: &Varve, tenant: &str, request: &str, body: &str) -> String {
@@ -21,7 +25,7 @@ fn call(node: &Varve, tenant: &str, request: &str, body: &str) -> String {
 fn a_querier_accepts_a_tenants_import_for_a_separate_compactor() {
     let directory = tempfile::tempdir().expect("there is room");
     let path = |name| directory.path().join(name).display().to_string();
-    trio::varve(&["cluster", "certificates", &path("certificates")]);
+    varve(&["cluster", "certificates", &path("certificates")]);
     let address = free_address();
     let settings = Varve::new(directory.path())
         .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &address)

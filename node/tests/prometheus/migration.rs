@@ -4,13 +4,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-use loadtest::query::{QueryClient, seconds};
 use serde_json::Value;
+use testkit::clock::this_second_ms;
+use testkit::command::program;
+use testkit::ports::free_address;
+use testkit::prometheus::{end, start_prometheus_with};
+use testkit::query::{QueryClient, seconds};
+use testkit::varve::Varve;
 
 use crate::expressions::Closeness::{self, Exact, Sum};
 use crate::history::{DAY_MS, HOUR_MS, STEP_MS, fail, import, result, succeed, write_blocks};
-use crate::program::{end, start_prometheus_with};
-use crate::varve::{Varve, free_address, program, this_second_ms};
 use crate::{Points, await_scrapes, compare, labels, points, residues};
 
 const QUERIES: [(&str, Closeness); 12] = [

@@ -1,24 +1,14 @@
-//! The real programs beside the node: an exporter and the Prometheus that scrapes it.
-
-#![expect(clippy::panic, reason = "called by tests only; a missing package fails the test")]
+//! A real Prometheus that scrapes an exporter, and sends to the node.
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Child;
 
-use loadtest::process::signal;
-use loadtest::query::QueryClient;
-
-use crate::program::{INSTALL, TIMEOUT, await_ok, end, start_prometheus};
-use crate::varve::{await_for, free_address, terminate};
-
-/// A `prometheus-node-exporter`.
-#[derive(Debug)]
-pub(crate) struct Exporter {
-    /// Where it is scraped.
-    pub(crate) address: String,
-    child: Child,
-}
+use testkit::ports::free_address;
+use testkit::process::{signal, terminate};
+use testkit::prometheus::{TIMEOUT, end, start_prometheus};
+use testkit::query::QueryClient;
+use testkit::wait::await_for;
 
 /// A `prometheus` that scrapes the exporter and itself every second.
 #[derive(Debug)]
@@ -28,41 +18,6 @@ pub(crate) struct Prometheus {
     exporter: String,
     varve: String,
     child: Child,
-}
-
-impl Exporter {
-    pub(crate) fn start() -> Self {
-        let address = free_address();
-        let child = Self::spawn(&address);
-        Self { address, child }
-    }
-
-    /// Killed and started again: its counters of its own start at zero.
-    pub(crate) fn restart(&mut self) {
-        end(&mut self.child);
-        self.child = Self::spawn(&self.address);
-    }
-
-    fn spawn(address: &str) -> Child {
-        let child = Command::new("/usr/bin/prometheus-node-exporter")
-            .arg(format!("--web.listen-address={address}"))
-            // What these collectors show differs between machines, or takes longer than a scrape.
-            .args(["--no-collector.systemd", "--no-collector.textfile"])
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap_or_else(|error| panic!("{error}; install the package: {INSTALL}"));
-        let client = QueryClient::new(&format!("http://{address}"));
-        await_ok(&client, "/metrics");
-        child
-    }
-}
-
-impl Drop for Exporter {
-    fn drop(&mut self) {
-        end(&mut self.child);
-    }
 }
 
 impl Prometheus {

@@ -5,10 +5,11 @@ use std::io::Write;
 use std::process::Stdio;
 use std::time::Duration;
 
-use loadtest::webhooks::WebhookSink;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
+use testkit::webhooks::WebhookSink;
 
 use crate::senders::python;
-use crate::varve::{Varve, await_for};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 

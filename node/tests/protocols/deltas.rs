@@ -7,9 +7,10 @@ use std::thread;
 use std::time::Duration;
 
 use loadtest::otlp_request::{SentKind, SentMetric, SentPoint, encode};
-
-use crate::trio;
-use crate::varve::{Varve, await_for, this_second_ms};
+use testkit::clock::this_second_ms;
+use testkit::trio;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Enough for every partition to have some.

@@ -3,11 +3,12 @@
 use loadtest::otlp_request::{SentKind, SentMetric, SentPoint, encode};
 use prost::Message;
 use proto::{remote_write as v1, remote_write_v2 as v2};
+use testkit::clock::this_second_ms;
+use testkit::http::HttpResponse;
+use testkit::varve::Varve;
 
-use crate::http::HttpResponse;
 use crate::lines::post;
 use crate::senders::snippet;
-use crate::varve::{Varve, this_second_ms};
 
 const PAGE: &str = include_str!("../../../docs/operations/drop_rules.md");
 const PROTOCOLS: usize = 5;

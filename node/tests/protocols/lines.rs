@@ -6,10 +6,10 @@ use std::process::Command;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::Value;
+use testkit::http::{HttpResponse, send};
+use testkit::varve::Varve;
 
-use crate::http::{HttpResponse, send};
 use crate::senders::{python, run, snippet};
-use crate::varve::Varve;
 
 const PAGE: &str = include_str!("../../../docs/operations/push.md");
 const URL: &str = "http://localhost:9009";
@@ -74,7 +74,7 @@ fn errors_name_a_wrong_time_unit() {
     let mut node = Varve::new(directory.path());
     node.start();
     assert_eq!(post(&node, "/write", "", b"m f=1").status, 204);
-    let now_ms = loadtest::clock::now_ms();
+    let now_ms = testkit::clock::now_ms();
     for (precision, time) in
         [("ns", now_ms / 1_000), ("ms", now_ms / 1_000), ("s", now_ms), ("s", now_ms * 1_000_000)]
     {
@@ -121,7 +121,7 @@ fn influxdb_client_and_requests_like_telegrafs_write_with_a_token() {
             );
             post(&node, &format!("{base}{path}"), &headers, &body.finish().unwrap())
         };
-        let now_ms = loadtest::clock::now_ms();
+        let now_ms = testkit::clock::now_ms();
         let line = format!("{output},host=a uptime=60u,uptime_format=\" 0:01\" {now_ms}000000\n");
         assert_eq!([write("wrong", &line).status, write(TOKEN, &line).status], [401, 204]);
         let partial = write(TOKEN, &format!("{line}room celsius=warm\n{output},host=a users=2i\n"));

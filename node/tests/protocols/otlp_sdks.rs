@@ -5,9 +5,10 @@ use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::ports::free_address;
+use testkit::varve::Varve;
 
 use crate::senders::{node_js, python, run, snippet};
-use crate::varve::{Varve, free_address};
 
 const MANUAL: &str = include_str!("../../../docs/operations/opentelemetry.md");
 
@@ -89,7 +90,7 @@ impl OtlpNode {
 
     /// The current values of a query.
     pub(crate) fn values(&self, query: &str) -> Vec<String> {
-        let samples = self.varve.client().vector(query, loadtest::clock::now_ms() + 1_000);
+        let samples = self.varve.client().vector(query, testkit::clock::now_ms() + 1_000);
         samples.expect("the query succeeds").into_iter().map(|sample| sample.value.1).collect()
     }
 }

@@ -4,12 +4,12 @@ use std::io::Write as _;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use loadtest::clock::now_ms;
 use serde_json::{Value, json};
+use testkit::clock::now_ms;
+use testkit::http::{HttpResponse, send};
+use testkit::varve::Varve;
 
-use crate::http::{HttpResponse, send};
 use crate::otlp_sdks::OtlpNode;
-use crate::varve::Varve;
 
 const JSON: &str = "Content-Type: application/json; charset=utf-8";
 const GZIP: &str = "Content-Type: application/json\r\nContent-Encoding: gzip";

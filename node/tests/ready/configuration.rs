@@ -2,10 +2,11 @@
 
 use std::fs;
 
-use loadtest::process::signal;
+use testkit::clock::this_second_ms;
+use testkit::command::ask;
+use testkit::process::signal;
+use testkit::varve::Varve;
 
-use crate::trio::ask;
-use crate::varve::{Varve, this_second_ms};
 use crate::{await_status, await_text, listening_node, standalone, write};
 
 /// Each file with a valid text, and one that is invalid because of the last word.

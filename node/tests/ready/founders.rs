@@ -3,9 +3,10 @@
 use std::fs;
 
 use loadtest::otlp_request::{SentKind, SentMetric, SentPoint, encode};
+use testkit::clock::this_second_ms;
+use testkit::command::varve;
+use testkit::trio::form;
 
-use crate::trio::{form, varve};
-use crate::varve::this_second_ms;
 use crate::{PARTITIONS, await_status, await_text, get, write};
 
 #[test]

@@ -4,10 +4,11 @@ use std::fs;
 use std::sync::atomic::AtomicBool;
 
 use cluster::overview::{Overview, ReplicaState};
+use loadtest::small_load;
+use testkit::trio::form;
+use testkit::varve::Varve;
 
-use crate::trio::form;
-use crate::varve::Varve;
-use crate::{PARTITIONS, await_ready, await_status, get, load};
+use crate::{PARTITIONS, await_ready, await_status, get};
 
 fn replace_disk(node: &mut Varve) {
     node.kill();
@@ -21,7 +22,7 @@ fn all_disks_can_be_replaced_in_turn() {
     let mut nodes = form(folder.path(), &[PARTITIONS]);
     await_status(&nodes[0], "all is well");
     let ledger = folder.path().join("ledger");
-    let load = load::blast(&nodes[0].url(), 24, 3, &ledger);
+    let load = small_load::blast(&nodes[0].url(), 24, 3, &ledger);
     load.run(&AtomicBool::new(false)).expect("the cluster accepts the load");
     for (at, node) in nodes.iter_mut().enumerate() {
         replace_disk(node);
@@ -40,7 +41,7 @@ fn all_disks_can_be_replaced_in_turn() {
         );
     }
     await_status(&nodes[0], "all is well");
-    load::assert_all_there(&nodes[0].url(), &ledger);
+    small_load::assert_all_there(&nodes[0].url(), &ledger);
 }
 
 #[test]

@@ -2,8 +2,10 @@
 
 use std::fs;
 
-use crate::trio::varve;
-use crate::varve::{Varve, this_second_ms};
+use testkit::clock::this_second_ms;
+use testkit::command::varve;
+use testkit::varve::Varve;
+
 use crate::{await_ready, await_text, get, listening_node, standalone, write};
 
 fn await_sum(process: &Varve, at_ms: i64, sum: u32) {

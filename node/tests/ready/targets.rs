@@ -3,10 +3,10 @@
 use std::fs;
 use std::io::{BufRead, BufReader};
 
-use loadtest::process::{memory_bytes, peak_memory_bytes, signal};
 use serde_json::{Map, Value, json};
+use testkit::process::{memory_bytes, peak_memory_bytes, signal};
+use testkit::varve::Varve;
 
-use crate::varve::Varve;
 use crate::{await_text, get, listening_node, standalone};
 
 const JOBS: usize = 20;

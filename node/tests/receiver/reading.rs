@@ -5,9 +5,9 @@ use proto::remote_read::{LabelMatcher, Query, ReadRequest, ReadResponse};
 use proto::remote_write::TimeSeries;
 use proto::remote_write::histogram::Count;
 use serde_json::Value as Json;
+use testkit::varve::Varve;
 
 use super::series::{Labels, Series, Value};
-use super::varve::Varve;
 
 /// Names of the metadata's types, by number.
 const KINDS: [&str; 8] =

@@ -3,9 +3,10 @@
 use std::process::Command;
 use std::{fs, thread};
 
-use crate::calls::{await_states, delete_json, eventually};
-use crate::trio::{ask, varve};
-use crate::varve::Varve;
+use testkit::api::{await_states, delete_json, eventually};
+use testkit::command::{ask, varve};
+use testkit::varve::Varve;
+
 use crate::{SERIES, Site, await_archive, await_eq, count, has_problem, silence, silences};
 
 fn rule_groups(node: &Varve) -> [bool; 2] {

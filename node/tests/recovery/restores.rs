@@ -4,11 +4,11 @@ use std::process::Command;
 use std::{fs, thread};
 
 use loadtest::otlp_request::{SentKind, SentMetric, SentPoint, encode};
-use loadtest::webhooks::WebhookSink;
+use testkit::api::{eventually, get};
+use testkit::command::{ask, program, varve};
+use testkit::varve::Varve;
+use testkit::webhooks::WebhookSink;
 
-use crate::calls::{eventually, get};
-use crate::trio::{ask, varve};
-use crate::varve::{Varve, program};
 use crate::{SERIES, Site, await_archive, await_eq, count, has_problem, silence, silences, value};
 
 fn await_restored(node: &Varve) {
@@ -253,7 +253,7 @@ fn a_node_with_nothing_to_copy_does_not_need_its_archive_to_stop() {
     assert!(refusal.contains("with --from") && !refusal.contains("add --force"), "{refusal}");
     node.stop();
     // A node copies everything once after its start.
-    let started_ms = loadtest::clock::now_ms();
+    let started_ms = testkit::clock::now_ms();
     node.start();
     await_eq("recovery copies", &true, || {
         let report = site.restore("unused", &["--archive.url", &archive]).unwrap_or_default();

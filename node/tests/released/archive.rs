@@ -2,13 +2,12 @@
 
 use std::path::Path;
 
-use loadtest::clock::now_ms;
 use loadtest::shim;
 use serde_json::Value as Json;
-
-use crate::answers::{END_S, differences, read, recorded_form};
-use crate::earlier::{V0_3_0, unpack};
-use crate::varve::Varve;
+use testkit::answers::{END_S, differences, read, recorded_form};
+use testkit::clock::now_ms;
+use testkit::earlier::{V0_3_0, unpack};
+use testkit::varve::Varve;
 
 const STORED: &str = "archive.tar.zst";
 const EXPECTED: &str = "archive.json";

@@ -8,9 +8,11 @@ use std::process::Command;
 use std::time::Duration;
 use std::{fs, thread};
 
-use crate::answers::{ask, differences, read};
-use crate::earlier::unpack;
-use crate::varve::{Varve, await_for, program};
+use testkit::answers::{ask, differences, read};
+use testkit::command::program;
+use testkit::earlier::unpack;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 const STORED: &str = "cluster.tar.zst";
 const EXPECTED: &str = "cluster.json";

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-use crate::answers::read;
-use crate::varve::program;
+use testkit::answers::read;
+use testkit::command::program;
 
 const EXPECTED: &str = "flags.json";
 pub(crate) const FILES: [&str; 1] = [EXPECTED];

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value as Json, json};
-
-use crate::answers::{END_S, differences, read, recorded_form};
-use crate::earlier::unpack;
-use crate::varve::{Varve, program};
+use testkit::answers::{END_S, differences, read, recorded_form};
+use testkit::command::program;
+use testkit::earlier::unpack;
+use testkit::varve::Varve;
 
 const STORED: &str = "lifecycle.tar.zst";
 const EXPECTED: &str = "lifecycle.json";

@@ -7,8 +7,8 @@ use std::fs;
 use std::path::Path;
 
 use serde::Deserialize;
+use testkit::answers::read;
 
-use crate::answers::read;
 use crate::{archive, files_below};
 
 const EXPECTED: &str = "names.json";

@@ -1,8 +1,8 @@
 //! A single node starts on the data of a released version, replays its log, and converts its chunks to blocks.
 
-use crate::answers::{ask, differences, read};
-use crate::earlier::unpack;
-use crate::varve::Varve;
+use testkit::answers::{ask, differences, read};
+use testkit::earlier::unpack;
+use testkit::varve::Varve;
 
 const STORED: &str = "single.tar.zst";
 const EXPECTED: &str = "single.json";

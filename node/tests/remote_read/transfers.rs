@@ -6,9 +6,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use model::Day;
+use testkit::clock::this_second_ms;
+use testkit::command::program;
+use testkit::ports::free_address;
+use testkit::prometheus::{TIMEOUT, await_ok};
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
-use super::program::{TIMEOUT, await_ok};
-use super::varve::{Varve, await_for, free_address, program, this_second_ms};
 use super::{HISTOGRAMS, NUMBERS, Reader, compare, series, write};
 
 const DAY_MS: i64 = 86_400_000;

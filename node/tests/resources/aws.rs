@@ -5,15 +5,15 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use loadtest::listener::{PageListener, ServedPage, body, header};
-use loadtest::server::free_address;
 use parking_lot::Mutex;
 use serde_json::json;
+use testkit::listener::{PageListener, ServedPage, body, header};
+use testkit::ports::free_socket_address;
+use testkit::varve::Varve;
 
 use crate::await_that;
 use crate::front::{Front, Verdict};
 use crate::stores::await_used;
-use crate::varve::Varve;
 
 const PROFILES: &str = "\u{feff}[profile base]\r\naws_access_key_id = base\r\naws_secret_access_key = s3cret\r\n\
                         [profile team]\r\nrole_arn = team\r\nsource_profile = base\r\n";
@@ -64,7 +64,7 @@ impl MockAws {
     fn start() -> Self {
         let signers = Arc::new(Mutex::new(BTreeSet::new()));
         let seen = Arc::clone(&signers);
-        let address = free_address().expect("a port is free");
+        let address = free_socket_address().expect("a port is free");
         let server = PageListener::start(vec![address], move |_, request| {
             let scope: Vec<_> =
                 header(request, "authorization").unwrap_or_default().split(['=', '/']).collect();

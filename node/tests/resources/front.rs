@@ -7,12 +7,11 @@ use std::sync::{Arc, LazyLock};
 use std::thread;
 
 use parking_lot::Mutex;
+use testkit::installed::InstalledServer;
+use testkit::varve::Varve;
 
-use crate::program::Server;
-use crate::varve::Varve;
-
-static MOTO: LazyLock<Server> =
-    LazyLock::new(|| Server::start("moto_server", &["-H", "127.0.0.1", "-p", "0"]));
+static MOTO: LazyLock<InstalledServer> =
+    LazyLock::new(|| InstalledServer::start("moto_server", &["-H", "127.0.0.1", "-p", "0"]));
 
 /// What happens to a request.
 pub(crate) enum Verdict {

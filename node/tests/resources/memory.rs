@@ -2,19 +2,19 @@
 
 use std::fs;
 
-use loadtest::clock::now_ms;
-use loadtest::listener::{PageListener, ServedPage};
-use loadtest::server::free_address;
 use serde_json::Value as Json;
+use testkit::clock::now_ms;
+use testkit::listener::{PageListener, ServedPage};
+use testkit::ports::free_socket_address;
+use testkit::varve::Varve;
 
-use crate::varve::Varve;
 use crate::{await_that, series, write};
 
 const TEXT: &str = "text/plain; version=0.0.4";
 
 /// Serves each of `pages` at an address of its own, and has `node` scrape them.
 fn scraping(node: Varve, pages: Vec<ServedPage>) -> (Varve, PageListener) {
-    let addresses = pages.iter().map(|_| free_address().expect("a port is free")).collect();
+    let addresses = pages.iter().map(|_| free_socket_address().expect("a port is free")).collect();
     let targets = PageListener::start(addresses, move |at, _| pages[at].clone());
     let targets = targets.expect("nobody else listens there");
     let addresses: Vec<_> = targets.addresses.iter().map(ToString::to_string).collect();
@@ -116,7 +116,7 @@ fn only_the_target_that_lost_series_has_an_error() {
 
 /// A tenant far above its series limit still gets the `up` of a new target, a rule's result over it, and the alert.
 fn check_reserve(node: Varve) {
-    let dead = free_address().expect("a port is free");
+    let dead = free_socket_address().expect("a port is free");
     let config = format!(
         "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: [rules.yml]\n\
          scrape_configs: [{{job_name: dead, static_configs: [{{targets: ['{dead}']}}]}}]"

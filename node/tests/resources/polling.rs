@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 
-use loadtest::clock::now_ms;
-use loadtest::query::seconds;
 use parking_lot::Mutex;
+use testkit::clock::now_ms;
+use testkit::command::{ask, varve};
+use testkit::query::seconds;
+use testkit::trio::form;
 
 use crate::await_that;
 use crate::front::{Front, Verdict, node_with_keys};
 use crate::stores::await_used;
-use crate::trio::{ask, form, varve};
 
 const DAY_MS: i64 = 86_400_000;
 

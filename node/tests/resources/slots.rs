@@ -2,12 +2,12 @@
 
 use std::thread::{self, JoinHandle};
 
-use loadtest::clock::now_ms;
-use loadtest::query::{QueryClient, seconds};
 use serde_json::Value as Json;
+use testkit::clock::now_ms;
+use testkit::query::{QueryClient, seconds};
+use testkit::varve::Varve;
 
 use crate::front::{Front, Verdict, node_with_keys};
-use crate::varve::Varve;
 use crate::{await_that, metric, series, write};
 
 const HOUR_MS: i64 = 3_600_000;

@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use loadtest::listener::{PageListener, ServedPage, header};
-use loadtest::server::free_address;
 use serde_json::Value as Json;
+use testkit::listener::{PageListener, ServedPage, header};
+use testkit::ports::free_socket_address;
+use testkit::varve::Varve;
 
 use crate::await_that;
 use crate::front::{Front, Verdict, node_with_keys};
-use crate::varve::Varve;
 
 /// An address at which nothing listens.
 const CLOSED: &str = "http://127.0.0.1:1";
@@ -59,7 +59,7 @@ fn strict(head: &str) -> Verdict {
 
 /// Answers requests that `is_authorized` with `body`.
 fn credential_service(is_authorized: fn(&str) -> bool, body: &'static str) -> PageListener {
-    let address = free_address().expect("a port is free");
+    let address = free_socket_address().expect("a port is free");
     let service = PageListener::start(vec![address], move |_, request| {
         let status = if is_authorized(request) { "200 OK" } else { "403 Forbidden" };
         ServedPage::new(status, "text/plain", body)

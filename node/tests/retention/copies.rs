@@ -5,8 +5,11 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::thread;
 
-use crate::trio::{form, varve};
-use crate::varve::{Varve, free_address};
+use testkit::command::varve;
+use testkit::ports::free_address;
+use testkit::trio::form;
+use testkit::varve::Varve;
+
 use crate::{Site, archive_status, until, write};
 
 fn room(site: &Site, name: &str) -> PathBuf {

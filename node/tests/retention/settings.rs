@@ -3,14 +3,16 @@
 use std::fs;
 use std::path::PathBuf;
 
-use loadtest::query::seconds;
 use loadtest::shim;
 use model::Day;
 use proto::remote_write::{Histogram, Label, Sample, TimeSeries, histogram};
 use serde_json::{Value as Json, json};
+use testkit::command::{ask, varve};
+use testkit::query::seconds;
+use testkit::trio;
+use testkit::varve::Varve;
 
-use crate::varve::Varve;
-use crate::{HOUR_MS, RETENTION, Site, archive_status, has_sample, send, trio, until, write};
+use crate::{HOUR_MS, RETENTION, Site, archive_status, has_sample, send, until, write};
 
 const NO_ARCHIVE: (&str, &str) = ("VARVE_ARCHIVE_URL", "none");
 const ADMIN_API: (&str, &str) = ("VARVE_WEB_ENABLE_ADMIN_API", "true");
@@ -49,13 +51,13 @@ impl Site {
 
 fn await_status(node: &Varve, text: &str) {
     until(node, text, || {
-        let status = trio::ask(&["cluster", "status", "--url", &node.url()]);
+        let status = ask(&["cluster", "status", "--url", &node.url()]);
         status.unwrap_or_else(|error| error).contains(text)
     });
 }
 
 fn apply(node: &Varve) -> Result<String, String> {
-    trio::ask(&["archive", "retention", "--apply", "--url", &node.url()])
+    ask(&["archive", "retention", "--apply", "--url", &node.url()])
 }
 
 fn shown_retention(node: &Varve) -> Json {
@@ -103,7 +105,7 @@ fn three_nodes_without_an_archive_shorten_their_retention_only_together_and_afte
     (1..3).for_each(|at| restart(&mut nodes, at, "3d"));
     await_status(&nodes[0], "a shorter retention takes effect at");
     let due = |node: &Varve| {
-        let shown = trio::varve(&["archive", "retention", "-o", "json", "--url", &node.url()]);
+        let shown = varve(&["archive", "retention", "-o", "json", "--url", &node.url()]);
         serde_json::from_str::<Json>(&shown).expect("it is JSON")["pending"]["due"].clone()
     };
     until(&nodes[0], "the same time on all nodes", || {
@@ -260,7 +262,7 @@ fn a_partial_imported_day_does_not_expire_the_one_before_it() {
     let lines =
         (0..22 * 60).rev().map(|minute| format!("visits 1 {}\n", newest_ms - minute * 60_000));
     let history = site.file("history.txt", &lines.collect::<Vec<_>>().concat());
-    trio::varve(&["import", "text", &history, "--yes", "--url", &node.url()]);
+    varve(&["import", "text", &history, "--yes", "--url", &node.url()]);
     drop(node);
     let _node = site.start_and_clean_up(&[(RETENTION, "24h")]);
     assert_eq!(site.has_raw([3, 2]), [true; 2]);
@@ -328,10 +330,10 @@ fn writes_of_a_deleted_tenant_are_retried_until_the_delete_is_undone() {
     let site = Site::new();
     let node = site.start(&[NO_ARCHIVE, ADMIN_API]);
     assert_eq!(write(&node, "m0", &[site.now_ms]).0, 204);
-    trio::varve(&["delete", "tenant", "anonymous", "--yes", "--url", &node.url()]);
+    varve(&["delete", "tenant", "anonymous", "--yes", "--url", &node.url()]);
     let (status, text) = write(&node, "m0", &[site.now_ms + 1_000]);
     assert!(status == 503 && text.contains("varve delete undo 1"), "{status} {text}");
-    trio::varve(&["delete", "undo", "1", "--url", &node.url()]);
+    varve(&["delete", "undo", "1", "--url", &node.url()]);
     assert_eq!(write(&node, "m0", &[site.now_ms + 1_000]).0, 204);
 }
 

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use forward::write_request;
-use loadtest::clock::now_ms;
-use loadtest::query::{milliseconds, seconds};
 use model::Labels;
 use model::forwarded::{ForwardedSample, ForwardedValue};
-
-use crate::varve::{Varve, program};
+use testkit::clock::now_ms;
+use testkit::command::program;
+use testkit::query::{milliseconds, seconds};
+use testkit::varve::Varve;
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 

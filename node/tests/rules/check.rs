@@ -5,8 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
-
-use crate::varve::program;
+use testkit::command::program;
 
 const FILES: [(&str, &str); 8] = [
     ("secret", "a"),

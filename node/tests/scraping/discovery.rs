@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::varve::program;
+use testkit::command::program;
 
 const JOB: &str = "scrape_configs: [{job_name: a, file_sd_configs: [{files: ['node?.json']}]}]";
 const NOMAD_JOB: &str = "scrape_configs: [{job_name: a, nomad_sd_configs: [{}]}]";

@@ -4,11 +4,11 @@
 
 use std::fs;
 
-use loadtest::server::free_address;
 use serde_json::{Value, json};
+use testkit::ports::free_socket_address;
+use testkit::terminal::Terminal;
+use testkit::wait::await_for;
 
-use crate::terminal::Terminal;
-use crate::varve::await_for;
 use crate::{AGENT_HASH, SECRET, TIMEOUT};
 
 const VALUES: &str = "
@@ -34,7 +34,7 @@ impl Pod {
         let mut containers = named.filter_map(|it| it.pointer("/spec/template/spec/containers/0"));
         let container = containers.next().expect("the component has a pod").clone();
         let [api_port, cluster_port] =
-            [(); 2].map(|()| free_address().expect("a port is free").port());
+            [(); 2].map(|()| free_socket_address().expect("a port is free").port());
         Self { component, container, api_port, cluster_port, terminal: Terminal::new() }
     }
 

@@ -5,15 +5,15 @@ use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 use std::{fs, thread};
 
-use loadtest::clock::pause;
-use loadtest::process::peak_memory_bytes;
 use serde_json::{Value, json};
+use testkit::api::{eventually, get, write};
+use testkit::clock::pause;
+use testkit::http::send;
+use testkit::process::peak_memory_bytes;
+use testkit::samples::T0_MS;
+use testkit::varve::Varve;
 
-use crate::calls::{eventually, get, write};
-use crate::http::send;
 use crate::requests::{request, respond, rows};
-use crate::samples::T0_MS;
-use crate::varve::Varve;
 
 const ACTIVE: &str = "/api/v1/status/active_queries";
 const CROSS_JOIN: &str = "SELECT max(a.value * b.value) FROM range(1e6) a, range(1e6) b";

@@ -7,12 +7,12 @@ use loadtest::identity::mix;
 use proto::remote_write::histogram::Count;
 use proto::remote_write::{BucketSpan, Histogram, Label, Sample, TimeSeries, WriteRequest};
 use serde_json::{Value, json};
+use testkit::api::{eventually, get};
+use testkit::http::send;
+use testkit::samples::{T0_MS, compressed};
+use testkit::varve::Varve;
 
-use crate::calls::{eventually, get};
-use crate::http::send;
 use crate::requests::post;
-use crate::samples::{T0_MS, compressed};
-use crate::varve::Varve;
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 pub(crate) const DAY_MS: i64 = 24 * HOUR_MS;

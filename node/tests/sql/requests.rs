@@ -4,9 +4,8 @@ use std::fs;
 use std::process::Command;
 
 use serde_json::Value;
-
-use crate::http::{HttpResponse, send};
-use crate::varve::Varve;
+use testkit::http::{HttpResponse, send};
+use testkit::varve::Varve;
 
 const SCRIPTS: [(&str, &str); 3] = [
     ("compare.py", include_str!("compare.py")),

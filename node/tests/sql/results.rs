@@ -2,15 +2,16 @@
 
 use std::fs;
 
-use loadtest::clock::now_ms;
 use serde_json::json;
+use testkit::api::{eventually, get, write};
+use testkit::clock::now_ms;
+use testkit::command::varve;
+use testkit::samples::T0_MS;
+use testkit::trio::form;
+use testkit::varve::Varve;
 
-use crate::calls::{eventually, get, write};
 use crate::dataset::{self, DAY_MS, HOUR_MS};
 use crate::requests::{answer, python, respond, rows};
-use crate::samples::T0_MS;
-use crate::trio::{form, varve};
-use crate::varve::Varve;
 
 fn variable(name: &str, default: &str) -> String {
     std::env::var_os(name).map_or_else(|| default.to_owned(), |it| it.display().to_string())

@@ -4,9 +4,10 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use serde_json::{Value, json};
-
-use crate::trio::{ask, form};
-use crate::varve::{Varve, await_for};
+use testkit::command::ask;
+use testkit::trio::form;
+use testkit::varve::Varve;
+use testkit::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

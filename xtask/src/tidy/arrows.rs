@@ -133,7 +133,8 @@ const ARROWS: &[Row] = &[
         &["tikv-jemallocator"],
     ),
     ("promql-oracle", &["head", "model", "promql"], &[]),
-    ("loadtest", &["archive", "model", "promql-oracle", "tsdb"], &[]),
+    ("testkit", &["model", "proto"], &[]),
+    ("loadtest", &["archive", "model", "promql-oracle", "testkit", "tsdb"], &[]),
     ("xtask", &[], &[]),
     ("workspace-features", &[], &[]),
 ];

@@ -5,7 +5,5 @@ mod contract;
 mod faults;
 mod folder;
 mod gcs;
-mod gcs_server;
-mod program;
 mod proxy;
 mod s3;

@@ -1,6 +1,5 @@
 //! The client against a generated gRPC server.
 
-mod server;
 mod wire;
 
 use axum::Router;
@@ -10,9 +9,9 @@ use cluster::client::node::IndexQueryKind;
 use futures::FutureExt;
 use model::{Histogram, TenantId};
 use promql::source::SampleBlock;
+use testkit::thanos::{ThanosTestStore, series, serve};
 use tonic::Status;
 
-use self::server::{TestStore, series, serve};
 use super::*;
 use crate::Sources;
 
@@ -91,7 +90,8 @@ async fn advance(duration: std::time::Duration) {
 async fn overlapping_chunks_in_several_messages_and_batches_form_one_series() {
     let mut late = floats(UP, 300..900);
     late.chunks.reverse();
-    let store = TestStore::new("receive", "region=eu", vec![late.clone(), floats(UP, 0..400)]);
+    let store =
+        ThanosTestStore::new("receive", "region=eu", vec![late.clone(), floats(UP, 0..400)]);
     let batch =
         vec![late, floats("__name__=up,region=us", 0..90), floats("__name__=z,region=eu", [50])];
     store.0.lock().raw.extend([
@@ -119,14 +119,15 @@ async fn integer_and_float_histograms_are_read() {
     let parts = [(1, 2.0), (2, 2.5)].map(|(t, count)| {
         series(UP, [], &[(t, Histogram { count, zero_count: count, ..Histogram::default() })])
     });
-    let reader = Reader::of(TestStore::new("sidecar", "", parts.to_vec()).router()).await;
+    let reader = Reader::of(ThanosTestStore::new("sidecar", "", parts.to_vec()).router()).await;
     let block = decoded(&reader.fetch("eu", 0, 9).await.unwrap(), 0);
     assert_eq!(block.histograms.values.iter().map(|it| it.count).collect::<Vec<_>>(), [2.0, 2.5]);
 }
 
 #[tokio::test]
 async fn advertised_labels_and_times_prune_requests() {
-    let store = TestStore::new("sidecar", "region=eu", vec![floats("__name__=up,region=us", [5])]);
+    let store =
+        ThanosTestStore::new("sidecar", "region=eu", vec![floats("__name__=up,region=us", [5])]);
     let reader = Reader::of(store.router()).await;
     assert!(reader.fetch("us", 0, 9).await.unwrap().is_empty());
     assert!(reader.fetch("eu", -9, -1).await.unwrap().is_empty());
@@ -147,14 +148,15 @@ async fn advertised_labels_and_times_prune_requests() {
     assert!(reader.endpoint.last_request().is_none(), "it does not count as healthy");
     assert!(reader.error().await.contains("not ready"));
 
-    store.0.lock().info = TestStore::new("sidecar", "region=us", vec![]).0.lock().info.take();
+    store.0.lock().info = ThanosTestStore::new("sidecar", "region=us", vec![]).0.lock().info.take();
     expire_info().await;
     assert_eq!(reader.fetch("us", 0, 9).await.unwrap().len(), 1);
 }
 
 #[tokio::test]
 async fn pruned_selectors_do_not_wait_for_a_store_that_is_known_to_hang() {
-    let store = TestStore::new("sidecar", "region=eu", vec![floats("__name__=up,region=us", [5])]);
+    let store =
+        ThanosTestStore::new("sidecar", "region=eu", vec![floats("__name__=up,region=us", [5])]);
     let reader = Reader::of(store.router()).await;
     assert!(reader.fetch("us", 0, 9).await.unwrap().is_empty());
     store.0.lock().is_hanging = true;
@@ -169,7 +171,7 @@ async fn pruned_selectors_do_not_wait_for_a_store_that_is_known_to_hang() {
     assert!(reader.fetch("us", 0, 9).now_or_never().is_some());
 
     store.0.lock().is_hanging = false;
-    store.0.lock().info = TestStore::new("sidecar", "region=us", vec![]).0.lock().info.take();
+    store.0.lock().info = ThanosTestStore::new("sidecar", "region=us", vec![]).0.lock().info.take();
     expire_info().await;
     assert_eq!(reader.fetch("us", 0, 9).await.unwrap().len(), 1);
 }
@@ -185,7 +187,7 @@ async fn times_with_only_downsampled_data_fail_the_query_but_not_the_store() {
     // One series has lost its raw samples before hour 48. The other has all of them, and ends early.
     let other = "__name__=other,region=eu";
     let raw = vec![floats(other, minutes(0, 60)), floats(UP, minutes(48, 96))];
-    let store = TestStore::new("store", "region=eu", raw);
+    let store = ThanosTestStore::new("store", "region=eu", raw);
     store.0.lock().downsampled = vec![windows(other, 0, 60), windows(UP, 10, 96)];
     let reader = Reader::of(store.router()).await;
     for (start_ms, end_ms) in [(0, 96 * HOUR_MS), (30 * HOUR_MS, 30 * HOUR_MS + 1)] {
@@ -221,7 +223,7 @@ async fn an_invalid_series_or_a_late_error_fails_the_whole_response() {
         series.chunks[0].raw = raw.map(|(r#type, data)| pb::Chunk { r#type, data: data.into() });
         series
     };
-    let store = TestStore::new("sidecar", "region=eu", vec![floats(UP, [1])]);
+    let store = ThanosTestStore::new("sidecar", "region=eu", vec![floats(UP, [1])]);
     let reader = Reader::of(store.router()).await;
     for invalid in [
         floats("region=eu,a=1", [5]),
@@ -244,6 +246,6 @@ async fn an_invalid_series_or_a_late_error_fails_the_whole_response() {
 async fn a_list_of_series_is_read_only_up_to_its_limit() {
     let sent = ["a=1", "a=1", "a=2", "a=3", "unsorted=1"]
         .map(|it| floats(&format!("{it},region=eu"), [5]));
-    let reader = Reader::of(TestStore::new("store", "", sent.to_vec()).router()).await;
+    let reader = Reader::of(ThanosTestStore::new("store", "", sent.to_vec()).router()).await;
     assert_eq!(reader.list(IndexQueryKind::Series).await.answer.series.len(), LIMIT);
 }

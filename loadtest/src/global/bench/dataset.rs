@@ -3,9 +3,9 @@
 use anyhow::{bail, ensure};
 use promql_oracle::promqltest::script::EvalTime;
 use promql_oracle::{LabelSet, Point, QueryRange, QueryValue, SampleValue, Series};
+use testkit::clock::{Stopwatch, now_ms};
 
 use crate::backfill::Backfill;
-use crate::clock::{Stopwatch, now_ms};
 use crate::global::instance::Instance;
 use crate::identity::mix;
 use crate::{answer, served, write_request};

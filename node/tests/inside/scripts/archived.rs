@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Request;
-use loadtest::clock::await_some;
 use model::{Day, TimestampMs};
 use promql_oracle::promqltest::suite::{complaints, run_file};
 use promql_oracle::{Engine, LabelSet, Point, QueryRange, QueryResult, SampleValue, Series};
 use serde_json::Value as Json;
+use testkit::wait::await_some;
 
 use super::paths;
 use crate::scripts::whole::{Setup, Whole};

@@ -6,10 +6,10 @@ use std::sync::LazyLock;
 use object_store::ClientOptions;
 use object_store::azure::{AzureAccessKey, AzureAuthorizer, AzureCredential};
 use object_store::client::{HttpConnector, HttpRequest, HttpRequestBody};
+use testkit::installed::InstalledServer;
 use uuid::Uuid;
 
 use super::contract::{Step, compare, every_step};
-use super::program::Server;
 use super::proxy::{Fault, Proxy};
 use crate::store::http::Connections;
 use crate::store::{ArchiveStore, Config, Error};
@@ -23,8 +23,8 @@ const KEY: &str =
 const TOKEN: &str = "sv=2018-11-09&ss=b&srt=sco&sp=rwdlac&se=2999-01-01T00%3A00%3A00Z&\
                      sig=xDYB2IOEEkT6K94IFO9tt6KbqcJl6ccpekvy8eAoyWg%3D";
 
-pub(super) static AZURITE: LazyLock<Server> = LazyLock::new(|| {
-    Server::start(
+pub(super) static AZURITE: LazyLock<InstalledServer> = LazyLock::new(|| {
+    InstalledServer::start(
         "azurite-blob",
         &[
             "--blobPort",

@@ -6,10 +6,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use object_store::path::Path as ObjectPath;
 use object_store::{ObjectStoreExt, PutMode};
+use testkit::gcs::GcsServer;
 use uuid::Uuid;
 
 use super::contract::{compare, every_step};
-use super::gcs_server::GcsServer;
 use super::proxy::{Fault, Proxy};
 use crate::store::credentials::GOOGLE_KEY;
 use crate::store::{ArchiveStore, Config, Error};

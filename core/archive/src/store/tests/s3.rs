@@ -10,6 +10,7 @@ use object_store::client::{HttpConnector, HttpRequest, HttpRequestBody};
 use object_store::path::Path as ObjectPath;
 use object_store::{ClientOptions, Error as ObjectError, ObjectStoreExt, PutMode};
 use rcgen::generate_simple_self_signed;
+use testkit::installed::InstalledServer;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
@@ -17,7 +18,6 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use uuid::Uuid;
 
 use super::contract::{compare, every_step};
-use super::program::Server;
 use super::proxy::{Fault, Proxy, start_tunnel};
 use crate::inbox::Inbox;
 use crate::merges::Merges;
@@ -25,8 +25,8 @@ use crate::store::http::Connections;
 use crate::store::{ArchiveStore, Config, Error};
 use crate::tables::SampleTables;
 
-pub(super) static MOTO: LazyLock<Server> =
-    LazyLock::new(|| Server::start("moto_server", &["-H", "127.0.0.1", "-p", "0"]));
+pub(super) static MOTO: LazyLock<InstalledServer> =
+    LazyLock::new(|| InstalledServer::start("moto_server", &["-H", "127.0.0.1", "-p", "0"]));
 
 fn variable(name: &str) -> Option<String> {
     let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];

@@ -12,9 +12,6 @@
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Between two looks at something that is waited for.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
 /// Measures elapsed time, monotonically.
 #[derive(Debug, Clone, Copy)]
 pub struct Stopwatch(Instant);
@@ -53,25 +50,12 @@ pub fn now_ms() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Looks again and again until `look` finds something; none after `timeout`.
-///
-/// # Errors
-/// Those of `look`.
-pub fn await_some<T, E>(
-    timeout: Duration,
-    mut look: impl FnMut() -> Result<Option<T>, E>,
-) -> Result<Option<T>, E> {
-    let watch = Stopwatch::start();
-    loop {
-        let found = look()?;
-        if found.is_some() || watch.elapsed() > timeout {
-            return Ok(found);
-        }
-        pause(POLL_INTERVAL);
-    }
-}
-
 /// Blocks this thread: the pause between two looks at another process.
 pub fn pause(duration: Duration) {
     thread::sleep(duration);
+}
+
+/// The present, cut to whole seconds.
+pub fn this_second_ms() -> i64 {
+    now_ms() / 1000 * 1000
 }

@@ -7,29 +7,30 @@ use std::thread;
 use std::time::Duration;
 
 use crate::clock::now_ms;
-use crate::server::free_address;
+use crate::ports::free_socket_address;
 
 /// How long a client may be silent.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A server that runs as long as this process.
 #[derive(Debug)]
-pub(super) struct MailSink {
-    pub(super) address: SocketAddr,
-    mails: Arc<Mutex<Vec<Mail>>>,
+pub struct MailSink {
+    pub address: SocketAddr,
+    mails: Arc<Mutex<Vec<ReceivedMail>>>,
 }
 
 /// A mail that was taken.
 #[derive(Debug, Clone)]
-pub(super) struct Mail {
-    pub(super) at_ms: i64,
-    pub(super) subject: String,
+pub struct ReceivedMail {
+    pub at_ms: i64,
+    pub subject: String,
 }
 
 impl MailSink {
-    pub(super) fn start() -> anyhow::Result<Self> {
-        let address = free_address()?;
-        let (listener, mails) = (TcpListener::bind(address)?, Arc::<Mutex<Vec<Mail>>>::default());
+    pub fn start() -> anyhow::Result<Self> {
+        let address = free_socket_address()?;
+        let (listener, mails) =
+            (TcpListener::bind(address)?, Arc::<Mutex<Vec<ReceivedMail>>>::default());
         let kept = Arc::clone(&mails);
         thread::spawn(move || {
             for connection in listener.incoming() {
@@ -44,12 +45,12 @@ impl MailSink {
     }
 
     /// All that have come so far.
-    pub(super) fn mails(&self) -> Vec<Mail> {
+    pub fn mails(&self) -> Vec<ReceivedMail> {
         self.mails.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-fn serve(connection: TcpStream, mails: &Mutex<Vec<Mail>>) -> io::Result<()> {
+fn serve(connection: TcpStream, mails: &Mutex<Vec<ReceivedMail>>) -> io::Result<()> {
     connection.set_nodelay(true)?;
     connection.set_read_timeout(Some(IDLE_TIMEOUT))?;
     let mut connection = BufReader::new(connection);
@@ -64,7 +65,7 @@ fn serve(connection: TcpStream, mails: &Mutex<Vec<Mail>>) -> io::Result<()> {
             "DATA" => {
                 write!(connection.get_mut(), "354 go on\r\n")?;
                 let subject = read_mail(&mut connection)?;
-                let mail = Mail { at_ms: now_ms(), subject };
+                let mail = ReceivedMail { at_ms: now_ms(), subject };
                 mails.lock().unwrap_or_else(PoisonError::into_inner).push(mail);
                 "250 taken"
             }

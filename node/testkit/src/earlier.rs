@@ -4,22 +4,22 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// `docs/formats/released.md` describes what it holds.
-pub(crate) const FOLDER: &str = "tests/released";
+pub const FOLDER: &str = "tests/released";
 
 /// Feature levels 1 and 2: it predates the archive, scraping and forwarding.
-pub(crate) const V0_1_0: &str = "e3e442c";
+pub const V0_1_0: &str = "e3e442c";
 /// Feature levels up to 9.
-pub(crate) const V0_2_0: &str = "97ff368c";
+pub const V0_2_0: &str = "97ff368c";
 /// Feature levels up to 15.
-pub(crate) const V0_3_0: &str = "20dc5296";
+pub const V0_3_0: &str = "20dc5296";
 
 /// The path of one of a version's files.
-pub(crate) fn file(version: &str, name: &str) -> PathBuf {
+pub fn file(version: &str, name: &str) -> PathBuf {
     Path::new(FOLDER).join(version).join(name)
 }
 
 /// Unpacks one of a version's tar files into `folder`, and returns the data folder of its first node.
-pub(crate) fn unpack(version: &str, name: &str, folder: &Path) -> PathBuf {
+pub fn unpack(version: &str, name: &str, folder: &Path) -> PathBuf {
     let unpacked = Command::new("tar")
         .args(["--use-compress-program=zstd", "--extract", "--file"])
         .arg(file(version, name))

@@ -1,30 +1,18 @@
 //! Three real processes that form a cluster.
 
 use std::path::Path;
-use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use crate::varve::{Varve, await_for, free_address, program};
+use crate::command::varve;
+use crate::ports::free_address;
+use crate::varve::Varve;
+use crate::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs a command that has to succeed, and returns what it prints.
-pub(crate) fn varve(arguments: &[&str]) -> String {
-    ask(arguments).expect("the command succeeds")
-}
-
-/// Runs a command, and returns what it prints; as an error, what was typed and what it says when it fails.
-pub(crate) fn ask(arguments: &[&str]) -> Result<String, String> {
-    let output = Command::new(program()).args(arguments).output().expect("the binary was built");
-    if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
-    }
-    Err(format!("{arguments:?}: {}", String::from_utf8_lossy(&output.stderr)))
-}
-
 /// Nodes that have the same list of peers and the same variables, running.
-pub(crate) fn form(folder: &Path, variables: &[(&str, &str)]) -> Vec<Varve> {
+pub fn form(folder: &Path, variables: &[(&str, &str)]) -> Vec<Varve> {
     let peers: Vec<String> = (0..3).map(|_| free_address()).collect();
     let certificates = folder.join("certificates").display().to_string();
     let made = varve(&["cluster", "certificates", &certificates]);

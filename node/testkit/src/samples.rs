@@ -5,7 +5,7 @@ use proto::remote_write::metric_metadata::MetricType;
 use proto::remote_write::{Exemplar, Label, MetricMetadata, Sample, TimeSeries, WriteRequest};
 
 /// 1 January 2026: the time of the first sample.
-pub(crate) const T0_MS: i64 = 1_767_225_600_000;
+pub const T0_MS: i64 = 1_767_225_600_000;
 /// Between two samples of a series.
 const STEP_MS: i64 = 15_000;
 
@@ -37,7 +37,7 @@ const SERIES: [(Pairs, [f64; 5]); 5] = [
 ];
 
 /// All of it, with an exemplar of each failed request, and metadata.
-pub(crate) fn write_request() -> WriteRequest {
+pub fn write_request() -> WriteRequest {
     let series = |(pairs, values): &(Pairs, [f64; 5])| {
         let sample = |(i, value): (i64, &f64)| {
             let timestamp = T0_MS + i * STEP_MS;
@@ -62,12 +62,12 @@ pub(crate) fn write_request() -> WriteRequest {
 }
 
 /// A request as it travels.
-pub(crate) fn compressed(request: &WriteRequest) -> Vec<u8> {
+pub fn compressed(request: &WriteRequest) -> Vec<u8> {
     snap::raw::Encoder::new().compress_vec(&request.encode_to_vec()).expect("a few bytes")
 }
 
 /// A series that is written as `name=value` of each label, then `value@timestamp` of each sample.
-pub(crate) fn read(text: &str) -> TimeSeries {
+pub fn read(text: &str) -> TimeSeries {
     let mut series = TimeSeries::default();
     for word in text.split(' ') {
         if let Some(pair) = word.split_once('=') {

@@ -10,15 +10,15 @@ const UNTIL_INPUT_ENDS: &str = "command -v \"$0\" >/dev/null || exit 127; exec 3
                                 (read -r _ <&3; kill $server) >/dev/null 2>&1 & wait $server";
 
 /// A server that runs as long as the tests.
-pub(super) struct Server {
-    pub(super) address: SocketAddr,
+pub struct InstalledServer {
+    pub address: SocketAddr,
     _shell: Child,
 }
 
-impl Server {
+impl InstalledServer {
     /// Starts `program`, which `cargo xtask test` installs, and waits until it says that it listens on a port of the
     /// loopback.
-    pub(super) fn start(program: &str, arguments: &[&str]) -> Self {
+    pub fn start(program: &str, arguments: &[&str]) -> Self {
         let variable = format!("VARVE_{}", program.replace('-', "_").to_uppercase());
         let path = std::env::var_os(&variable).unwrap_or_else(|| OsString::from(program));
         let mut shell = Command::new("sh");

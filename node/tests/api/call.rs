@@ -14,9 +14,8 @@
 //! ```
 
 use proto::remote_write::WriteRequest;
-
-use super::http::{HttpResponse, send};
-use super::samples;
+use testkit::http::{HttpResponse, send};
+use testkit::samples;
 
 /// A request, and what must come back.
 #[derive(Debug, Default)]

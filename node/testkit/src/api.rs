@@ -2,22 +2,22 @@
 
 use std::time::Duration;
 
-use loadtest::clock::pause;
-use loadtest::query::QueryClient;
 use proto::remote_write::WriteRequest;
 use serde_json::Value;
 
+use crate::clock::pause;
+use crate::command::ask;
 use crate::http::{HttpResponse, send};
+use crate::query::QueryClient;
 use crate::samples;
-use crate::trio::ask;
-use crate::varve::await_for;
+use crate::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Retries `attempt` until it succeeds. Fails the test with its last error.
 #[track_caller]
-pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
     let mut last = String::new();
     let found = await_for(what, TIMEOUT, || {
         attempt().map_err(|error| last = error).inspect_err(|()| pause(POLL_INTERVAL)).ok()
@@ -26,7 +26,7 @@ pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T, S
 }
 
 /// Writes series in the notation of [`samples::read`], and retries while the server is unavailable.
-pub(crate) fn write(url: &str, series: &[String]) -> HttpResponse {
+pub fn write(url: &str, series: &[String]) -> HttpResponse {
     let timeseries = series.iter().map(|text| samples::read(text)).collect();
     let body = samples::compressed(&WriteRequest { timeseries, ..WriteRequest::default() });
     let head = format!(
@@ -40,12 +40,12 @@ pub(crate) fn write(url: &str, series: &[String]) -> HttpResponse {
 }
 
 /// The data of the first successful response.
-pub(crate) fn get(url: &str, path: &str, params: &[(&str, &str)]) -> Value {
+pub fn get(url: &str, path: &str, params: &[(&str, &str)]) -> Value {
     eventually(path, || QueryClient::new(url).data(path, params).map_err(|it| format!("{it:#}")))
 }
 
 /// Runs `varve delete`, and retries while the cluster is unavailable.
-pub(crate) fn delete(url: &str, arguments: &[&str]) -> Result<String, String> {
+pub fn delete(url: &str, arguments: &[&str]) -> Result<String, String> {
     eventually("varve delete", || match ask(&[&["delete"], arguments, &["--url", url]].concat()) {
         Err(error) if error.contains("returned 503") => Err(error),
         result => Ok(result),
@@ -53,13 +53,13 @@ pub(crate) fn delete(url: &str, arguments: &[&str]) -> Result<String, String> {
 }
 
 /// The same with JSON output. It must succeed.
-pub(crate) fn delete_json(url: &str, arguments: &[&str]) -> Value {
+pub fn delete_json(url: &str, arguments: &[&str]) -> Value {
     let printed = delete(url, &[arguments, &["-o", "json"]].concat()).expect("it succeeds");
     serde_json::from_str(&printed).expect("it is JSON")
 }
 
 /// Waits until each delete that was not undone is in one of `states`.
-pub(crate) fn await_states(url: &str, states: &[&str]) {
+pub fn await_states(url: &str, states: &[&str]) {
     eventually("the deletes to advance", || {
         let receipts = get(url, "/api/v1/admin/tsdb/deletes", &[]);
         let all = receipts.as_array().expect("it is a list");

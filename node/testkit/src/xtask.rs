@@ -13,9 +13,9 @@ use tempfile::TempDir;
 const TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The running command. If the test fails, it is told to stop all the same, and stops its nodes.
-pub(crate) struct Running {
+pub struct Running {
     /// Where its node, or the first one, listens.
-    pub(crate) address: SocketAddr,
+    pub address: SocketAddr,
     child: Child,
     lines: Receiver<String>,
     said: String,
@@ -24,7 +24,7 @@ pub(crate) struct Running {
 
 impl Running {
     /// Starts `cargo xtask` with `command`, on an empty folder and a free port.
-    pub(crate) fn start(command: &[&str]) -> Self {
+    pub fn start(command: &[&str]) -> Self {
         let folder = tempfile::tempdir().expect("there is room");
         let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
         let address = free.expect("a port is free");
@@ -43,7 +43,7 @@ impl Running {
     }
 
     /// Waits until it says `text`.
-    pub(crate) fn await_text(&mut self, text: &str) {
+    pub fn await_text(&mut self, text: &str) {
         while !self.said.contains(text) {
             let line = self.lines.recv_timeout(TIMEOUT).ok();
             assert!(line.is_some(), "it has ended, or takes too long:\n{}", self.said);
@@ -53,7 +53,7 @@ impl Running {
     }
 
     /// Tells it to stop, and waits until it has.
-    pub(crate) fn stop(mut self) {
+    pub fn stop(mut self) {
         assert!(self.terminate(), "it runs");
         let status = self.child.wait().expect("it is ours");
         assert!(status.success(), "{status}:\n{}", self.said);

@@ -1,29 +1,27 @@
 //! Debian's Alertmanager, which listens on this machine alone.
 
-#![expect(clippy::panic, reason = "called by tests only; a missing package fails the test")]
-
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use loadtest::query::QueryClient;
-
-use crate::varve::{await_for, free_address};
+use crate::ports::free_address;
+use crate::query::QueryClient;
+use crate::wait::await_for;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An Alertmanager that runs until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Alertmanager {
+pub struct AlertmanagerProcess {
     /// `127.0.0.1:<port>`
-    pub(crate) address: String,
+    pub address: String,
     child: Child,
 }
 
-impl Alertmanager {
+impl AlertmanagerProcess {
     /// Starts one with this `alertmanager.yml`, and all that it writes below `folder`; waits until it is ready.
-    pub(crate) fn start(folder: &Path, config: &str, external_url: &str) -> Self {
+    pub fn start(folder: &Path, config: &str, external_url: &str) -> Self {
         let folder = folder.join("alertmanager");
         fs::create_dir(&folder).expect("there is room");
         let path = folder.join("alertmanager.yml");
@@ -51,12 +49,12 @@ impl Alertmanager {
     }
 
     /// Its base URL.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 }
 
-impl Drop for Alertmanager {
+impl Drop for AlertmanagerProcess {
     fn drop(&mut self) {
         self.child.kill().expect("the child is ours");
         self.child.wait().expect("the child is ours");

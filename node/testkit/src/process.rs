@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Child, Command};
 
 use anyhow::{Context, ensure};
 
@@ -72,7 +72,7 @@ fn status_bytes(pid: u32, field: &str) -> anyhow::Result<u64> {
 }
 
 /// The number of sockets that `pid` has open.
-pub(crate) fn sockets(pid: u32) -> anyhow::Result<usize> {
+pub fn sockets(pid: u32) -> anyhow::Result<usize> {
     let path = format!("/proc/{pid}/fd");
     let files = fs::read_dir(&path).with_context(|| format!("read {path}"))?;
     // A file may be closed meanwhile.
@@ -88,6 +88,11 @@ pub fn signal(pid: u32, signal: &str) -> anyhow::Result<()> {
     let sent = Command::new("kill").arg(signal).arg(pid.to_string()).status()?;
     ensure!(sent.success(), "process {pid} exited unexpectedly");
     Ok(())
+}
+
+/// Sends SIGTERM.
+pub fn terminate(child: &Child) {
+    signal(child.id(), "-TERM").expect("it runs");
 }
 
 #[cfg(test)]

@@ -2,17 +2,17 @@
 
 use std::path::Path;
 
-use loadtest::blast::{Blast, Pace};
-use loadtest::fleet::{Fleet, Shape};
-use loadtest::identity::Cadence;
-use loadtest::ledger::LoadPlan;
-use loadtest::verify::{VerifyReport, verify};
+use testkit::clock::this_second_ms;
 
-use crate::varve::this_second_ms;
+use crate::blast::{Blast, Pace};
+use crate::fleet::{Fleet, Shape};
+use crate::identity::Cadence;
+use crate::ledger::LoadPlan;
+use crate::verify::{VerifyReport, verify};
 
 /// A load of `hosts` × 1,000 series, one sample a second each, whose last sample is `ticks` after the
 /// first, which is an hour ago.
-pub(crate) fn blast(url: &str, hosts: u32, ticks: u32, ledger: &Path) -> Blast {
+pub fn blast(url: &str, hosts: u32, ticks: u32, ledger: &Path) -> Blast {
     let load = LoadPlan {
         fleet: Fleet { hosts, series_per_host: 1000, run: "a".to_owned(), shape: Shape::Node },
         cadence: Cadence { start_ms: this_second_ms() - 3_600_000, step_ms: 1000 },
@@ -26,7 +26,7 @@ pub(crate) fn blast(url: &str, hosts: u32, ticks: u32, ledger: &Path) -> Blast {
 }
 
 /// Reads everything back; fails on the first broken rule.
-pub(crate) fn assert_all_there(url: &str, ledger: &Path) -> VerifyReport {
+pub fn assert_all_there(url: &str, ledger: &Path) -> VerifyReport {
     let verdict = verify(url, ledger).expect("the node answers queries");
     assert!(verdict.is_clean(), "{verdict:#?}");
     verdict

@@ -5,21 +5,21 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::thread;
 
-use crate::program::Server;
+use crate::installed::InstalledServer;
 
 /// Credentials, which `moto` does not check.
-pub(crate) const VARIABLES: [(&str, &str); 2] =
+pub const VARIABLES: [(&str, &str); 2] =
     [("AWS_ACCESS_KEY_ID", "varve"), ("AWS_SECRET_ACCESS_KEY", "varve")];
 
-static MOTO: LazyLock<Server> =
-    LazyLock::new(|| Server::start("moto_server", &["-H", "127.0.0.1", "-p", "0"]));
+static MOTO: LazyLock<InstalledServer> =
+    LazyLock::new(|| InstalledServer::start("moto_server", &["-H", "127.0.0.1", "-p", "0"]));
 
 const FORBIDDEN: &str = "HTTP/1.1 403 Forbidden\r\nConnection: close\r\n\r\n\
                          <Error><Code>AccessDenied</Code></Error>";
 
 /// What nodes may do with a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Access {
+pub enum Access {
     /// All that there is.
     Whole,
     /// Nothing: it was not created yet.
@@ -33,15 +33,15 @@ pub(crate) enum Access {
 }
 
 /// A bucket.
-pub(crate) struct Bucket {
+pub struct MotoBucket {
     name: &'static str,
     address: SocketAddr,
     access: Arc<Mutex<Access>>,
 }
 
-impl Bucket {
+impl MotoBucket {
     /// Creates it, unless it is to be missing.
-    pub(crate) fn start(name: &'static str, access: Access) -> Self {
+    pub fn start(name: &'static str, access: Access) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
         let address = listener.local_addr().expect("it listens");
         let shared = Arc::new(Mutex::new(access));
@@ -59,12 +59,12 @@ impl Bucket {
     }
 
     /// As `--archive.url` has it.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("s3://{}?endpoint=http://{}", self.name, self.address)
     }
 
     /// Has nodes do more or less with it from now on.
-    pub(crate) fn allow(&self, access: Access) {
+    pub fn allow(&self, access: Access) {
         let mut shared = self.access.lock().expect("nobody panics with it");
         if std::mem::replace(&mut *shared, access) == Access::Missing {
             self.create();

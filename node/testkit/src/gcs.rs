@@ -22,8 +22,8 @@ const PAGE_ENTRIES: usize = 3;
 const PART_BYTES_MIN: usize = 5 << 20;
 
 /// It runs until the test ends.
-pub(crate) struct GcsServer {
-    pub(crate) address: SocketAddr,
+pub struct GcsServer {
+    pub address: SocketAddr,
     bucket: Arc<Mutex<Bucket>>,
 }
 
@@ -61,7 +61,7 @@ struct Response {
 }
 
 impl GcsServer {
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
         let address = listener.local_addr().expect("it listens");
         let bucket = Arc::<Mutex<Bucket>>::default();
@@ -76,23 +76,23 @@ impl GcsServer {
     }
 
     /// The URL of an archive below `prefix`.
-    pub(crate) fn url(&self, prefix: &str) -> String {
+    pub fn url(&self, prefix: &str) -> String {
         format!("gs://{BUCKET}/{prefix}?endpoint=http://{}", self.address)
     }
 
     /// The key file of a service account, with this key ID.
-    pub(crate) fn key(id: &str) -> String {
+    pub fn key(id: &str) -> String {
         let key = serde_json::json!({
             "type": "service_account",
             "client_email": "varve@project.example",
             "private_key_id": id,
-            "private_key": include_str!("../../../../client/src/tests/rsa.pem"),
+            "private_key": include_str!("../../../core/client/src/tests/rsa.pem"),
         });
         format!("{key:#}\n")
     }
 
     /// From now on, exactly the keys with these IDs are denied access.
-    pub(crate) fn deny(&self, ids: &[&str]) {
+    pub fn deny(&self, ids: &[&str]) {
         self.bucket.lock().denied = ids.iter().map(ToString::to_string).collect();
     }
 }

@@ -1,4 +1,4 @@
-//! A Thanos store for tests, generated from the protobuf definitions. The end-to-end tests include this file too.
+//! A Thanos store for tests, generated from the protobuf definitions.
 
 use std::sync::Arc;
 
@@ -19,24 +19,24 @@ type Reply<T> = Result<Response<T>, Status>;
 
 /// Clones are the same store.
 #[derive(Clone)]
-pub(crate) struct TestStore(pub(crate) Arc<Mutex<Contents>>);
+pub struct ThanosTestStore(pub Arc<Mutex<Contents>>);
 
 #[derive(Default)]
-pub(crate) struct Contents {
+pub struct Contents {
     /// `None` while it is not ready.
-    pub(crate) info: Option<ComponentInfo>,
+    pub info: Option<ComponentInfo>,
     /// Whether requests for `info` get no response.
-    pub(crate) is_hanging: bool,
+    pub is_hanging: bool,
     /// The response for raw samples. Only chunks that overlap a request are sent.
-    pub(crate) raw: Vec<SeriesPart>,
-    pub(crate) downsampled: Vec<SeriesPart>,
+    pub raw: Vec<SeriesPart>,
+    pub downsampled: Vec<SeriesPart>,
     /// Follows the series.
-    pub(crate) failure: Option<Status>,
-    pub(crate) requests: Vec<pb::SeriesRequest>,
+    pub failure: Option<Status>,
+    pub requests: Vec<pb::SeriesRequest>,
 }
 
-impl TestStore {
-    pub(crate) fn new(component: &str, external_labels: &str, raw: Vec<pb::Series>) -> Self {
+impl ThanosTestStore {
+    pub fn new(component: &str, external_labels: &str, raw: Vec<pb::Series>) -> Self {
         let info = Some(ComponentInfo {
             label_sets: vec![pb::LabelSet { labels: pairs(external_labels) }],
             component_type: component.to_owned(),
@@ -47,7 +47,7 @@ impl TestStore {
         Self(Arc::new(Mutex::new(Contents { info, raw, ..Contents::default() })))
     }
 
-    pub(crate) fn router(&self) -> Router {
+    pub fn router(&self) -> Router {
         Router::new()
             .route_service("/thanos.info.Info/{method}", InfoServer::new(self.clone()))
             .route_service("/thanos.Store/{method}", StoreServer::new(self.clone()))
@@ -67,7 +67,7 @@ impl TestStore {
 
 /// Serves until the runtime ends, and returns the address.
 #[expect(clippy::disallowed_methods, reason = "the test's runtime ends the task")]
-pub(crate) async fn serve(router: Router) -> String {
+pub async fn serve(router: Router) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let address = listener.local_addr().expect("it is bound").to_string();
     tokio::spawn(axum::serve(listener, router).into_future());
@@ -80,7 +80,7 @@ fn pairs(labels: &str) -> Vec<pb::Label> {
     pairs.map(|(name, value)| pb::Label { name: name.into(), value: value.into() }).collect()
 }
 
-pub(crate) fn series(
+pub fn series(
     labels: &str,
     floats: impl IntoIterator<Item = (TimestampMs, f64)>,
     histograms: &[(TimestampMs, Histogram)],
@@ -99,7 +99,7 @@ pub(crate) fn series(
 }
 
 #[tonic::async_trait]
-impl Info for TestStore {
+impl Info for ThanosTestStore {
     async fn info(&self, _: Request<pb::InfoRequest>) -> Reply<ComponentInfo> {
         let is_hanging = self.0.lock().is_hanging;
         if is_hanging {
@@ -110,7 +110,7 @@ impl Info for TestStore {
 }
 
 #[tonic::async_trait]
-impl Store for TestStore {
+impl Store for ThanosTestStore {
     type SeriesStream = BoxStream<'static, Result<pb::SeriesResponse, Status>>;
 
     async fn info(&self, _: Request<pb::InfoRequest>) -> Reply<pb::InfoResponse> {

@@ -10,15 +10,15 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What came back.
 #[derive(Debug)]
-pub(crate) struct HttpResponse {
-    pub(crate) status: u16,
+pub struct HttpResponse {
+    pub status: u16,
     /// Names in small letters.
-    pub(crate) headers: Vec<(String, String)>,
-    pub(crate) body: Vec<u8>,
+    pub headers: Vec<(String, String)>,
+    pub body: Vec<u8>,
 }
 
 /// Sends a request that ends its connection, and reads until it has ended.
-pub(crate) fn send(address: &str, request: &[u8]) -> HttpResponse {
+pub fn send(address: &str, request: &[u8]) -> HttpResponse {
     let mut stream = TcpStream::connect(address).expect("the node listens");
     stream.set_read_timeout(Some(TIMEOUT)).expect("the time is not zero");
     // Who refuses a large body answers before it is there, and closes the connection.
@@ -49,12 +49,12 @@ impl HttpResponse {
     }
 
     /// The value of a header.
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
     /// The body as text.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 }

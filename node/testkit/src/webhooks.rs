@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::clock::now_ms;
 use crate::listener::{PageListener, ServedPage, body, header};
-use crate::server::free_address;
+use crate::ports::free_socket_address;
 
 /// A notification as it has arrived.
 #[derive(Debug, Clone)]
@@ -70,7 +70,7 @@ impl WebhookSink {
     pub fn start_with(
         answer: impl Fn(&ReceivedNotification) -> &'static str + Send + Sync + 'static,
     ) -> anyhow::Result<Self> {
-        let address = free_address()?;
+        let address = free_socket_address()?;
         let received = Arc::<Mutex<Vec<ReceivedNotification>>>::default();
         let kept = Arc::clone(&received);
         let listener = PageListener::start(vec![address], move |_, request| {

@@ -3,28 +3,28 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use loadtest::query::QueryClient;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 
 use crate::earlier;
+use crate::query::QueryClient;
 
 /// The time of the newest stored sample, in seconds: noon of 2026-12-23.
-pub(crate) const END_S: i64 = 1_798_027_200;
+pub const END_S: i64 = 1_798_027_200;
 /// The relative error of a sum whose partitions are added in another order.
 const TOLERANCE: f64 = 1e-12;
 
 /// Answers by question.
-pub(crate) type Answers = BTreeMap<String, Json>;
+pub type Answers = BTreeMap<String, Json>;
 
 /// Reads one of a version's JSON files.
-pub(crate) fn read<T: DeserializeOwned>(version: &str, name: &str) -> T {
+pub fn read<T: DeserializeOwned>(version: &str, name: &str) -> T {
     let text = fs::read_to_string(earlier::file(version, name)).expect("the file is readable");
     serde_json::from_str(&text).expect("the file has the documented format")
 }
 
 /// Asks a question of `single.json` or `cluster.json`: `instant QUERY`, `range QUERY`, or a path.
-pub(crate) fn ask(client: &QueryClient, question: &str) -> Json {
+pub fn ask(client: &QueryClient, question: &str) -> Json {
     let (start, end) = ((END_S - 10_700).to_string(), END_S.to_string());
     let response = match question.split_once(' ') {
         Some(("instant", query)) => {
@@ -40,7 +40,7 @@ pub(crate) fn ask(client: &QueryClient, question: &str) -> Json {
 }
 
 /// Status and body of a response, as the files record them.
-pub(crate) fn recorded_form((status, text): (u16, String)) -> Json {
+pub fn recorded_form((status, text): (u16, String)) -> Json {
     match status {
         200 => serde_json::from_str(&text).unwrap_or_else(|_| json!({ "text": text })),
         _ => json!({ "status": status, "text": text }),
@@ -48,7 +48,7 @@ pub(crate) fn recorded_form((status, text): (u16, String)) -> Json {
 }
 
 /// Asks every question, and describes each answer that is not the expected one.
-pub(crate) fn differences(expected: &Answers, ask: impl Fn(&str) -> Json) -> Vec<String> {
+pub fn differences(expected: &Answers, ask: impl Fn(&str) -> Json) -> Vec<String> {
     assert!(!expected.is_empty(), "there is nothing to compare");
     let difference = |(question, expected): (&String, &Json)| {
         let found = ask(question);

@@ -12,7 +12,7 @@ use anyhow::Context;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use crate::clock::await_some;
+use crate::wait::await_some;
 
 /// How long an address is tried that others may still use.
 const BIND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -195,8 +195,8 @@ fn read_request(connection: &mut impl BufRead, request: &mut Vec<u8>) -> io::Res
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ports::free_socket_address;
     use crate::query::QueryClient;
-    use crate::server::free_address;
 
     #[test]
     fn a_request_is_read_to_its_end_and_not_beyond() {
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn each_server_is_told_what_it_is_asked() {
-        let addresses = vec![free_address().unwrap(), free_address().unwrap()];
+        let addresses = vec![free_socket_address().unwrap(), free_socket_address().unwrap()];
         let servers = PageListener::start(addresses, |server, head| {
             let page = format!("{server} {}\n", head.lines().next().unwrap());
             let page = ServedPage::new("404 Not Found", "text/plain", &page);

@@ -8,14 +8,24 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::http::Protocol;
-
 /// Without it, Varve and `VictoriaMetrics` answer repetitions from their caches of results.
-pub(crate) const NO_CACHE: (&str, &str) = ("nocache", "1");
+pub const NO_CACHE: (&str, &str) = ("nocache", "1");
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The largest answer that is read.
 const ANSWER_BYTES_MAX: u64 = 1 << 30;
+
+/// A version of remote write.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum Protocol {
+    /// Each series contains its label strings.
+    #[default]
+    #[value(name = "1.0")]
+    V1,
+    /// Series refer to the request's symbol table.
+    #[value(name = "2.0")]
+    V2,
+}
 
 /// A client of one server.
 #[derive(Debug, Clone)]
@@ -69,6 +79,16 @@ struct Envelope<T> {
 #[derive(Debug, Deserialize)]
 struct QueryAnswer<T> {
     result: Vec<T>,
+}
+
+impl Protocol {
+    /// The values of `Content-Type` and `X-Prometheus-Remote-Write-Version`.
+    pub const fn headers(self) -> (&'static str, &'static str) {
+        match self {
+            Self::V1 => ("application/x-protobuf", "0.1.0"),
+            Self::V2 => ("application/x-protobuf;proto=io.prometheus.write.v2.Request", "2.0.0"),
+        }
+    }
 }
 
 impl QueryClient {
@@ -127,11 +147,7 @@ impl QueryClient {
     }
 
     /// Compresses and sends a remote-write request: status and body.
-    pub(crate) fn write(
-        &self,
-        protocol: Protocol,
-        message: &[u8],
-    ) -> anyhow::Result<(u16, String)> {
+    pub fn write(&self, protocol: Protocol, message: &[u8]) -> anyhow::Result<(u16, String)> {
         let (url, (content_type, version)) =
             (format!("{}/api/v1/write", self.url), protocol.headers());
         let mut request = self
@@ -200,7 +216,7 @@ impl QueryClient {
     }
 
     /// The same with further parameters.
-    pub(crate) fn vector_with(
+    pub fn vector_with(
         &self,
         query: &str,
         time_ms: i64,
@@ -215,7 +231,7 @@ impl QueryClient {
 }
 
 /// What an answer holds to a question with these `params`.
-pub(crate) fn unpack<T: DeserializeOwned>(
+pub fn unpack<T: DeserializeOwned>(
     status: u16,
     body: &str,
     params: &[(&str, &str)],

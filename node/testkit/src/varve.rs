@@ -3,44 +3,32 @@
 //! Waiting is polling with a deadline. A process that does not do what is expected of it fails the
 //! test with its whole log.
 
-#![expect(dead_code, reason = "each test program uses a part of it")]
-#![expect(
-    clippy::panic,
-    clippy::print_stderr,
-    reason = "called by tests only; a node that misbehaves fails the test, with its log"
-)]
-
-#[path = "under_test.rs"]
-mod under_test;
-
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use loadtest::clock::{Stopwatch, now_ms, pause};
-use loadtest::process::signal;
-use loadtest::query::QueryClient;
-use loadtest::server;
-
-pub(crate) use self::under_test::program;
+use crate::command::program;
+use crate::ports::free_address;
+use crate::process::terminate;
+use crate::query::QueryClient;
+use crate::wait::await_for;
 
 /// Longest wait for a process to start or to stop.
 const TIMEOUT: Duration = Duration::from_secs(120);
-const POLL_PAUSE: Duration = Duration::from_millis(10);
 
-pub(crate) const PENDING_WINDOWS: &str = "varve_ingester_block_compaction_pending_windows";
-pub(crate) const COMPACTED_SAMPLES: &str = "varve_ingester_block_compaction_samples_total";
+pub const PENDING_WINDOWS: &str = "varve_ingester_block_compaction_pending_windows";
+pub const COMPACTED_SAMPLES: &str = "varve_ingester_block_compaction_samples_total";
 
 /// A node and where it keeps its data.
 #[derive(Debug)]
-pub(crate) struct Varve {
+pub struct Varve {
     /// Where its logs are; its data is below it.
-    pub(crate) folder: PathBuf,
+    pub folder: PathBuf,
     /// Where it stores.
-    pub(crate) data: PathBuf,
+    pub data: PathBuf,
     /// `127.0.0.1:<port>`: the same after every start, so that senders find it again.
-    pub(crate) address: String,
+    pub address: String,
     environment: Vec<(String, String)>,
     /// A shell script that runs the program, `$0`, with its arguments.
     script: Option<&'static str>,
@@ -50,16 +38,16 @@ pub(crate) struct Varve {
 
 /// How a process ended, and what it had said.
 #[derive(Debug)]
-pub(crate) struct Exit {
+pub struct Exit {
     /// Its status.
-    pub(crate) status: ExitStatus,
+    pub status: ExitStatus,
     /// Standard output and standard error.
-    pub(crate) log: String,
+    pub log: String,
 }
 
 impl Varve {
     /// A node on `folder` that does not run yet.
-    pub(crate) fn new(folder: &Path) -> Self {
+    pub fn new(folder: &Path) -> Self {
         Self {
             folder: folder.to_owned(),
             data: folder.join("data"),
@@ -72,61 +60,61 @@ impl Varve {
     }
 
     /// Sets a variable of its environment.
-    pub(crate) fn with_variable(mut self, name: &str, value: &str) -> Self {
+    pub fn with_variable(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));
         self
     }
 
     /// Starts it through a shell script, which ends in `exec "$0" "$@"`.
-    pub(crate) const fn with_script(mut self, script: &'static str) -> Self {
+    pub const fn with_script(mut self, script: &'static str) -> Self {
         self.script = Some(script);
         self
     }
 
     /// Removes a variable from its environment.
-    pub(crate) fn without_variable(mut self, name: &str) -> Self {
+    pub fn without_variable(mut self, name: &str) -> Self {
         self.environment.retain(|(known, _)| known != name);
         self
     }
 
     /// Its base URL.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
     /// Its process, which runs.
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.as_ref().expect("it runs").id()
     }
 
     /// A client for its queries.
-    pub(crate) fn client(&self) -> QueryClient {
+    pub fn client(&self) -> QueryClient {
         QueryClient::new(&self.url())
     }
 
     /// The value of one of its own metrics, named with its labels as `/metrics` shows them.
-    pub(crate) fn own_metric(&self, series: &str) -> u64 {
+    pub fn own_metric(&self, series: &str) -> u64 {
         let (_, page) = self.client().get("/metrics", &[]).expect("the node responds");
         let value = page.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok());
         value.unwrap_or_else(|| panic!("{series} is missing:\n{page}"))
     }
 
     /// Waits until all filled windows are blocks. Returns the samples that it has compacted since its start.
-    pub(crate) fn await_blocks(&self) -> u64 {
+    pub fn await_blocks(&self) -> u64 {
         let is_done = || (self.own_metric(PENDING_WINDOWS) == 0).then_some(());
         assert!(await_for("block compaction", TIMEOUT, is_done).is_some(), "{}", self.log());
         self.own_metric(COMPACTED_SAMPLES)
     }
 
     /// Starts it and waits until it says that it is ready.
-    pub(crate) fn start(&mut self) {
+    pub fn start(&mut self) {
         if let Err(exit) = self.try_start() {
             panic!("the node ended instead of becoming ready: {}\n{}", exit.status, exit.log);
         }
     }
 
     /// Starts it and waits until it is ready, or has ended.
-    pub(crate) fn try_start(&mut self) -> Result<(), Exit> {
+    pub fn try_start(&mut self) -> Result<(), Exit> {
         self.spawn(&[]);
         let outcome = await_for("the node to be ready", TIMEOUT, || {
             if let Some(status) = self.child_mut().try_wait().expect("the child is ours") {
@@ -140,20 +128,20 @@ impl Varve {
     }
 
     /// A process on `folder` with the settings of this node, which plays only the roles of `target`.
-    pub(crate) fn beside(&self, folder: &Path, target: &str) -> Self {
+    pub fn beside(&self, folder: &Path, target: &str) -> Self {
         let mut other = Self::new(folder);
         other.environment.clone_from(&self.environment);
         other.with_variable("VARVE_TARGET", target)
     }
 
     /// The same folder as another node's.
-    pub(crate) fn on_data_of(mut self, other: &Self) -> Self {
+    pub fn on_data_of(mut self, other: &Self) -> Self {
         self.data = other.data.clone();
         self
     }
 
     /// Starts it and expects that it ends by itself.
-    pub(crate) fn start_in_vain(&mut self, arguments: &[&str]) -> Exit {
+    pub fn start_in_vain(&mut self, arguments: &[&str]) -> Exit {
         self.spawn(arguments);
         self.await_exit()
     }
@@ -181,14 +169,14 @@ impl Varve {
     }
 
     /// Kills it with SIGKILL: nothing is flushed, nothing is said.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         let mut child = self.child.take().expect("it runs");
         child.kill().expect("the child is ours");
         child.wait().expect("the child is ours");
     }
 
     /// Stops it with SIGTERM and waits until it has drained.
-    pub(crate) fn stop(&mut self) -> Exit {
+    pub fn stop(&mut self) -> Exit {
         terminate(self.child_mut());
         let exit = self.await_exit();
         assert!(exit.status.success(), "{}\n{}", exit.status, exit.log);
@@ -196,7 +184,7 @@ impl Varve {
     }
 
     /// Waits until it has ended.
-    pub(crate) fn await_exit(&mut self) -> Exit {
+    pub fn await_exit(&mut self) -> Exit {
         let mut child = self.child.take().expect("it runs");
         let status =
             await_for("the node to end", TIMEOUT, || child.try_wait().expect("the child is ours"));
@@ -209,7 +197,7 @@ impl Varve {
     }
 
     /// What it has said since its last start.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
@@ -229,37 +217,4 @@ impl Drop for Varve {
             child.wait().expect("the child is ours");
         }
     }
-}
-
-/// Sends SIGTERM.
-pub(crate) fn terminate(child: &Child) {
-    signal(child.id(), "-TERM").expect("it runs");
-}
-
-/// As [`server::free_address`].
-pub(crate) fn free_address() -> String {
-    server::free_address().expect("a port is free").to_string()
-}
-
-/// Polls until `look` sees something. None after `timeout`.
-pub(crate) fn await_for<T>(
-    what: &str,
-    timeout: Duration,
-    mut look: impl FnMut() -> Option<T>,
-) -> Option<T> {
-    let watch = Stopwatch::start();
-    while watch.elapsed() < timeout {
-        let seen = look();
-        if seen.is_some() {
-            return seen;
-        }
-        pause(POLL_PAUSE);
-    }
-    eprintln!("waited {timeout:?} in vain for {what}");
-    None
-}
-
-/// The present, cut to whole seconds.
-pub(crate) fn this_second_ms() -> i64 {
-    now_ms() / 1000 * 1000
 }

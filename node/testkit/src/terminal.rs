@@ -7,43 +7,46 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::varve::{await_for, free_address, program, terminate};
+use crate::command::program;
+use crate::ports::free_address;
+use crate::process::terminate;
+use crate::wait::await_for;
 
 /// Longest wait for a node to be ready.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A terminal. Its node ends with it.
 #[derive(Debug)]
-pub(crate) struct Terminal {
+pub struct Terminal {
     /// Where commands run.
-    pub(crate) folder: TempDir,
+    pub folder: TempDir,
     /// Where the node serves HTTP, and commands ask unless told otherwise.
-    pub(crate) address: String,
+    pub address: String,
     /// What is set in its environment.
-    pub(crate) variables: Vec<(&'static str, String)>,
+    pub variables: Vec<(&'static str, String)>,
     node: Option<Child>,
 }
 
 impl Terminal {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         let folder = tempfile::tempdir().expect("there is room");
         Self { folder, address: free_address(), variables: Vec::new(), node: None }
     }
 
     /// Where its node is asked.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
     /// Runs a command to its end: its exit code, and what it has said.
-    pub(crate) fn run(&self, command: &str) -> (Option<i32>, String) {
+    pub fn run(&self, command: &str) -> (Option<i32>, String) {
         let output = self.shell(command).output().expect("bash is part of every system");
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         (output.status.code(), said)
     }
 
     /// Runs a command in the background, instead of the one before.
-    pub(crate) fn start(&mut self, command: &str) {
+    pub fn start(&mut self, command: &str) {
         self.stop();
         let log = File::create(self.folder.path().join("log")).expect("the folder is writable");
         let out = log.try_clone().expect("a file can be shared");
@@ -52,14 +55,14 @@ impl Terminal {
     }
 
     /// Waits until the command in the background has said `answer`, as [`lacking`] reads it.
-    pub(crate) fn await_answer(&self, answer: &str) {
+    pub fn await_answer(&self, answer: &str) {
         let is_there = || lacking(&self.log(), answer).is_none().then_some(());
         let there = await_for(answer, TIMEOUT, is_there);
         assert!(there.is_some(), "there is no {answer:?} in\n{}", self.log());
     }
 
     /// Stops the node, if one runs; it has to drain.
-    pub(crate) fn stop(&mut self) {
+    pub fn stop(&mut self) {
         let Some(mut node) = self.node.take() else { return };
         terminate(&node);
         let status = node.wait().expect("the child is ours");
@@ -97,7 +100,7 @@ impl Drop for Terminal {
 }
 
 /// The first part of `answer`, in which `…` stands for anything, that is not in `said` behind those before it.
-pub(crate) fn lacking<'a>(said: &str, answer: &'a str) -> Option<&'a str> {
+pub fn lacking<'a>(said: &str, answer: &'a str) -> Option<&'a str> {
     let mut rest = said;
     answer.split('…').map(str::trim).filter(|part| !part.is_empty()).find(|part| {
         let end = rest.find(part).map(|at| at + part.len());
