@@ -88,7 +88,7 @@ impl AlertsArgs {
 
     fn measure_rules(&self, report: &mut Report) -> anyhow::Result<()> {
         let folder = tempfile::tempdir()?;
-        let sinks = Sinks { webhook: WebhookSink::start()?, mail: MailSink::start()? };
+        let sinks = Sinks { webhook: WebhookSink::start()?, mail: MailSink::start() };
         let flags = self.write_files(folder.path(), &sinks)?;
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
         let site = AlertingSite::start(&self.varve, folder.path(), &flags, self.cluster)?;

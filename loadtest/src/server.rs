@@ -1,23 +1,22 @@
 //! A server under measurement: one process of ours on a free port and a folder of its own.
 
 use std::fmt;
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use serde::Serialize;
 use testkit::clock::{Stopwatch, pause};
 use testkit::ports::free_socket_address;
-use testkit::process;
+use testkit::process::{self, Process};
 use testkit::query::QueryClient;
-use testkit::wait::await_some;
 
 /// Longest wait for a server to become ready, or to shut down.
 const START_DEADLINE: Duration = Duration::from_secs(180);
-const POLL_PAUSE: Duration = Duration::from_millis(5);
+const INSTALLATION: &str = "the peers are Debian packages: apt-get install prometheus prometheus-alertmanager victoria-metrics";
 /// Samples that one query may read: the wide query reads more than the servers' defaults allow.
 const SAMPLES_MAX: u64 = 2_000_000_000;
 
@@ -50,7 +49,7 @@ pub struct ServerProcess {
     environment: Vec<(&'static str, String)>,
     /// The file that Prometheus always gets.
     configuration: String,
-    child: Option<Child>,
+    process: Option<Process>,
 }
 
 impl fmt::Display for Product {
@@ -129,7 +128,7 @@ impl ServerProcess {
             arguments,
             environment: Vec::new(),
             configuration,
-            child: None,
+            process: None,
         })
     }
 
@@ -206,7 +205,7 @@ impl ServerProcess {
     /// It is not installed, or not ready in time.
     pub fn start(&mut self) -> anyhow::Result<Duration> {
         let (client, path) = (QueryClient::new(&self.url), self.product.ready_path());
-        self.start_until(|| client.get(path, &[]).is_ok_and(|(status, _)| status == 200))
+        self.start_until(|| client.is_ok(path))
     }
 
     /// The same for a server that has to be asked in another way whether it `is_ready`.
@@ -216,43 +215,16 @@ impl ServerProcess {
     pub fn start_until(&mut self, is_ready: impl Fn() -> bool) -> anyhow::Result<Duration> {
         fs::create_dir_all(&self.folder)?;
         fs::write(self.configuration_path(), &self.configuration)?;
-        let log = File::options().append(true).create(true).open(self.log_path())?;
-        let watch = Stopwatch::start();
-        let child = Command::new(&self.binary)
+        let mut command = Command::new(&self.binary);
+        command
             .args(&self.base_arguments)
             .args(&self.arguments)
-            .envs(self.environment.iter().cloned())
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .with_context(|| {
-                format!(
-                    "start {}; the peers are Debian packages: apt-get install prometheus prometheus-alertmanager victoria-metrics",
-                    self.binary.display()
-                )
-            })?;
-        self.child = Some(child);
-        self.await_ready(watch, is_ready)
-    }
-
-    fn await_ready(
-        &mut self,
-        watch: Stopwatch,
-        is_ready: impl Fn() -> bool,
-    ) -> anyhow::Result<Duration> {
-        while watch.elapsed() < START_DEADLINE {
-            if is_ready() {
-                return Ok(watch.elapsed());
-            }
-            let exited = self.child.as_mut().map(Child::try_wait).transpose()?.flatten();
-            if let Some(status) = exited {
-                let log = fs::read_to_string(self.log_path()).unwrap_or_default();
-                bail!("{} ended with {status} instead of becoming ready:\n{log}", self.product);
-            }
-            pause(POLL_PAUSE);
-        }
-        bail!("{} was not ready within {START_DEADLINE:?}", self.product)
+            .envs(self.environment.iter().cloned());
+        let watch = Stopwatch::start();
+        let process =
+            Process::start(&mut command, &self.folder.join("log")).context(INSTALLATION)?;
+        self.process.insert(process).await_ready(START_DEADLINE, &is_ready)?;
+        Ok(watch.elapsed())
     }
 
     /// The process id.
@@ -260,7 +232,7 @@ impl ServerProcess {
     /// # Errors
     /// It does not run.
     pub fn pid(&self) -> anyhow::Result<u32> {
-        self.child.as_ref().map(Child::id).with_context(|| format!("{} runs", self.product))
+        self.process.as_ref().map(Process::id).with_context(|| format!("{} runs", self.product))
     }
 
     /// Seconds of CPU that it uses in so much time from now on.
@@ -279,21 +251,14 @@ impl ServerProcess {
     /// # Errors
     /// It does not run.
     pub fn kill(&mut self) -> anyhow::Result<()> {
-        let mut child = self.child.take().with_context(|| format!("{} runs", self.product))?;
-        child.kill()?;
-        child.wait()?;
+        self.process.take().with_context(|| format!("{} runs", self.product))?.kill();
         Ok(())
     }
 
     /// Shuts it down with SIGTERM, so that it saves what it has in memory.
     pub(crate) fn stop(&mut self) -> anyhow::Result<()> {
-        let product = self.product;
-        let child = self.child.as_mut().with_context(|| format!("{product} runs"))?;
-        process::signal(child.id(), "-TERM")?;
-        await_some(START_DEADLINE, || child.try_wait())?
-            .with_context(|| format!("{product} has not shut down within {START_DEADLINE:?}"))?;
-        self.child = None;
-        Ok(())
+        let mut process = self.process.take().with_context(|| format!("{} runs", self.product))?;
+        process.stop(START_DEADLINE).map(drop)
     }
 
     /// Has it stand still, as if it were not there.
@@ -325,26 +290,12 @@ impl ServerProcess {
     /// # Errors
     /// It runs, or the folder cannot be removed.
     pub fn remove(&self) -> anyhow::Result<()> {
-        ensure!(self.child.is_none(), "{} still runs", self.product);
+        ensure!(self.process.is_none(), "{} still runs", self.product);
         Ok(fs::remove_dir_all(&self.folder)?)
     }
 
     pub(crate) fn configuration_path(&self) -> PathBuf {
         self.folder.join("prometheus.yml")
-    }
-
-    fn log_path(&self) -> PathBuf {
-        self.folder.join("log")
-    }
-}
-
-impl Drop for ServerProcess {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // Nothing is left to do about a process that cannot be killed.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
     }
 }
 

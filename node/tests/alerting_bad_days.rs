@@ -1,11 +1,8 @@
 //! Bad days of rules and notifications, with real processes: Varve's own failure resolves no alert and is reported, and a
 //! missing file removes nothing.
 
-#![expect(clippy::panic, reason = "a node that misbehaves fails the test, with its log")]
-
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -17,14 +14,11 @@ use loadtest::shim;
 use model::calendar::rfc3339;
 use serde_json::Value as Json;
 use testkit::clock::{Stopwatch, now_ms};
-use testkit::command::ask;
+use testkit::command::copy_directory;
 use testkit::ports::free_address;
 use testkit::trio;
 use testkit::varve::Varve;
-use testkit::wait::await_for;
 use testkit::webhooks::WebhookSink;
-
-const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// How long a node is down.
 const OUTAGE: Duration = Duration::from_secs(9);
@@ -149,7 +143,7 @@ impl Site {
 
     fn await_count(&self, node: &Varve, alert: &str, status: &str, count: usize) {
         let what = format!("{count} notifications that {alert} is {status}");
-        await_that(node, &what, || self.count(alert, status) >= count);
+        node.await_that(&what, || self.count(alert, status) >= count);
     }
 
     /// Starts a node, and leaves it running with `Down` and `Sent` firing.
@@ -157,7 +151,7 @@ impl Site {
         self.write("rules/a.yml", RULES);
         node.start();
         let mut sent_ms = 0;
-        await_that(&node, "the alerts", || {
+        node.await_that("the alerts", || {
             if now_ms() - sent_ms > 1_000 {
                 sent_ms = now_ms();
                 send_sample(&node);
@@ -176,8 +170,8 @@ impl Site {
 
     /// Waits until the samples are beyond the lookback, which resolves nothing and delays no alert.
     fn assert_kept(&self, node: &Varve) {
-        await_that(node, "the kept alerts", || {
-            let alerts: Json = node.client().data("/api/v1/alerts", &[]).unwrap_or_default();
+        node.await_that("the kept alerts", || {
+            let alerts = node.json("/api/v1/alerts");
             let alerts = alerts["alerts"].as_array().into_iter().flatten();
             alerts.filter(|it| it["keepFiringSince"].is_string()).count() == 2
         });
@@ -186,11 +180,6 @@ impl Site {
         }
         assert_eq!(["Down", "Sent"].map(|alert| self.count(alert, "resolved")), [0; 2]);
     }
-}
-
-fn await_that(node: &Varve, what: &str, mut is_so: impl FnMut() -> bool) {
-    await_for(what, TIMEOUT, || is_so().then_some(()))
-        .unwrap_or_else(|| panic!("waited in vain for {what}:\n{}", node.log()));
 }
 
 fn send_sample(node: &Varve) {
@@ -214,20 +203,14 @@ fn rules(node: &Varve) -> Option<Vec<String>> {
 }
 
 fn await_rules(node: &Varve, expected: &[&str]) {
-    await_that(node, &format!("{expected:?}"), || rules(node).is_some_and(|it| it == expected));
+    node.await_that(&format!("{expected:?}"), || rules(node).is_some_and(|it| it == expected));
 }
 
 fn await_problem(node: &Varve, text: &str) {
     let metrics = || node.client().get("/metrics", &[]).map(|(_, it)| it).unwrap_or_default();
     let problem = "varve_problem{kind=\"notifications_undelivered\"} 1";
-    await_that(node, problem, || metrics().contains(problem));
-    await_status(node, text);
-}
-
-fn await_status(node: &Varve, text: &str) {
-    let url = format!("--url={}", node.url());
-    let status = || ask(&["cluster", "status", &url]).unwrap_or_else(|error| error);
-    await_that(node, text, || status().contains(text));
+    node.await_that(problem, || metrics().contains(problem));
+    node.await_status(text);
 }
 
 #[test]
@@ -256,12 +239,12 @@ fn a_full_disk_resolves_no_alert_in_any_alertmanager_and_is_reported() {
     drop(site.sink.take());
     site.write("low", "");
     site.await_count(&node, "VarveWritesRefused", "firing", 3);
-    await_that(&node, "the built-in alert", || site.renewals(&["VarveWritesRefused"]) >= 3);
+    node.await_that("the built-in alert", || site.renewals(&["VarveWritesRefused"]) >= 3);
     let watchdogs = || (site.count("Watchdog", "firing"), site.renewals(&["Watchdog"]));
     drop(site.external.take());
     let before = watchdogs();
     site.assert_kept(&node);
-    await_that(&node, "renewals", || site.renewals(&["Sent", "Down", "Absent"]) >= 3);
+    node.await_that("renewals", || site.renewals(&["Sent", "Down", "Absent"]) >= 3);
     // They would outlast a stop, too.
     let later = rfc3339(now_ms() + 30 * 60_000);
     assert!([site.ends("Sent"), site.ends("Down")].concat().iter().all(|end| *end > later));
@@ -286,10 +269,10 @@ fn a_node_without_configuration_sends_its_alerts_through_the_others() {
         .without_variable("VARVE_ALERTMANAGER_CONFIG_FILE");
     bare.start();
     let metrics = || bare.client().get("/metrics", &[]).map(|(_, it)| it).unwrap_or_default();
-    await_that(&bare, "groups of its own", || metrics().contains("varve_rule_group_rules{"));
+    bare.await_that("groups of its own", || metrics().contains("varve_rule_group_rules{"));
     drop(site.external.take());
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    await_that(&bare, "all alerts", || site.renewals(&names) >= 3);
+    bare.await_that("all alerts", || site.renewals(&names) >= 3);
 }
 
 #[test]
@@ -398,7 +381,7 @@ fn a_bad_template_costs_only_its_receiver_and_shows_in_the_status() {
 fn a_restart_that_loses_targets_series_or_the_ruler_is_reported() {
     let site = Site::new();
     let mut node = site.start_with_alerts(site.node());
-    await_that(&node, "a survey of the jobs", || site.count("Down", "firing") >= 5);
+    node.await_that("a survey of the jobs", || site.count("Down", "firing") >= 5);
     node.stop();
     let mut node = node.without_variable("VARVE_CONFIG_FILE");
     node.start();
@@ -418,12 +401,12 @@ fn a_restart_that_loses_targets_series_or_the_ruler_is_reported() {
     node.start();
     site.await_count(&node, "VarveDiscoveryFailing", "firing", 1);
     site.await_count(&node, "VarveSeriesRefused", "firing", 1);
-    await_status(&node, "for tenant anonymous: the tenant may have 1 series");
+    node.await_status("for tenant anonymous: the tenant may have 1 series");
     node.stop();
 
     let mut node = node.with_variable("VARVE_TARGET", "gateway,ingester,querier");
     node.start();
-    await_status(&node, "no ruler runs");
+    node.await_status("no ruler runs");
 }
 
 #[test]
@@ -431,22 +414,18 @@ fn a_copy_of_a_node_sends_no_notifications_of_rules_and_the_original_does() {
     let (site, other) = (Site::new(), Site::new());
     site.write_alert("Always");
     fs::create_dir(site.path("archive")).expect("there is room");
-    let start = |node: Varve| {
-        let mut node = node.with_variable("VARVE_ARCHIVE_URL", &site.path("archive"));
-        node.start();
-        node
-    };
+    let start =
+        |node: Varve| node.with_variable("VARVE_ARCHIVE_URL", &site.path("archive")).started();
     let mut original = start(site.node());
     site.await_count(&original, "Always", "firing", 1);
-    await_that(&original, "the lease", || original.data.join("archive-lease.json").exists());
+    original.await_that("the lease", || original.data.join("archive-lease.json").exists());
     original.stop();
-    let copied = Command::new("cp").arg("-a").arg(&original.data).arg(other.root()).status();
-    assert!(copied.expect("cp is installed").success());
+    copy_directory(&original.data, other.root());
     original.start();
 
     // Its own webhook shows what it sends.
     let copy = start(other.node());
-    await_status(&copy, "so it sends no notifications");
+    copy.await_status("so it sends no notifications");
     await_rules(&copy, &["Always"]);
     other.await_count(&copy, "VarveArchiveContested", "firing", 3);
     drop(other.sink.take());

@@ -21,16 +21,18 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use serde_json::Value as Json;
-use testkit::alertmanager::AlertmanagerProcess;
 use testkit::listener::{PageListener, ServedPage};
+use testkit::peer::PeerServer;
 use testkit::ports::free_address;
-use testkit::prometheus::{TIMEOUT, end, start_prometheus};
 use testkit::query::QueryClient;
 use testkit::varve::Varve;
 use testkit::wait::await_for;
 use testkit::webhooks::{ReceivedNotification, WebhookSink};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What both sides are told to be, so that their links are the same.
 const EXTERNAL_URL: &str = "http://alerts.example";
@@ -142,16 +144,15 @@ fn a_prometheus_finds_in_varve_what_an_alertmanager_is() {
     let folder = tempfile::tempdir().expect("there is room");
     let [ours, theirs] = [(); 2].map(|()| WebhookSink::start().expect("a port is free"));
     let node = start_varve(folder.path(), "global: {}\n", Some(&notifications(&ours)));
-    let peer = AlertmanagerProcess::start(folder.path(), &notifications(&theirs), EXTERNAL_URL);
+    let peer = PeerServer::alertmanager(folder.path(), &notifications(&theirs), EXTERNAL_URL);
     let switch = Switch::start();
     let config = switch.config(&[&node.address, &peer.address]);
     for (name, text) in [("prometheus.yml", &*config), ("rules.yml", RULES)] {
         fs::write(folder.path().join(name), text).expect("the folder is writable");
     }
-    let address = free_address();
-    let mut prometheus = start_prometheus(folder.path(), &address);
+    let prometheus = PeerServer::prometheus(folder.path(), &free_address(), &[]);
     // What it sends before it has found anybody is sent again a minute later.
-    let client = QueryClient::new(&format!("http://{address}"));
+    let client = prometheus.client();
     let found = await_for("both to be found", TIMEOUT, || {
         let found: Json = client.data("/api/v1/alertmanagers", &[]).ok()?;
         (found["activeAlertmanagers"].as_array()?.len() == 2).then_some(())
@@ -169,7 +170,6 @@ fn a_prometheus_finds_in_varve_what_an_alertmanager_is() {
     }
     switch.set(false);
     assert_same_message(&[&ours, &theirs].map(|sink| await_told(sink, "resolved")));
-    end(&mut prometheus);
 }
 
 /// Compares all that Alertmanager 0.25 says, field by field.
@@ -185,7 +185,7 @@ fn assert_same_message([ours, theirs]: &[ReceivedNotification; 2]) {
 fn an_alertmanager_keeps_the_alerts_of_varves_rules_until_these_end() {
     let folder = tempfile::tempdir().expect("there is room");
     let sink = WebhookSink::start().expect("a port is free");
-    let peer = AlertmanagerProcess::start(folder.path(), &notifications(&sink), EXTERNAL_URL);
+    let peer = PeerServer::alertmanager(folder.path(), &notifications(&sink), EXTERNAL_URL);
     let switch = Switch::start();
     switch.set(true);
     let node = start_varve(folder.path(), &switch.config(&[&peer.address]), None);
@@ -197,11 +197,10 @@ fn an_alertmanager_keeps_the_alerts_of_varves_rules_until_these_end() {
     }
     let ends_at = |alerts: &[Json]| alerts[0]["endsAt"].as_str().expect("a date").to_owned();
     let first = ends_at(&theirs);
-    let moved = await_for("the end to move on", TIMEOUT, || {
+    node.await_that("the end to move on", || {
         let now = shown(&peer.url());
-        (now.len() == 2 && ends_at(&now) > first).then_some(())
+        now.len() == 2 && ends_at(&now) > first
     });
-    assert!(moved.is_some(), "{}", node.log());
     await_told(&sink, "firing");
     switch.set(false);
     await_told(&sink, "resolved");

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use testkit::alertmanager::AlertmanagerProcess;
+use testkit::peer::PeerServer;
 use testkit::varve::Varve;
 use testkit::wait::await_for;
 use testkit::webhooks::WebhookSink;
@@ -143,17 +143,16 @@ fn amtool_works_as_with_an_alertmanager() {
     );
     let path = folder.path().join("alertmanager.yml");
     fs::write(&path, &config).expect("the folder is writable");
-    let peer = AlertmanagerProcess::start(folder.path(), &config, "http://alerts.example");
+    let peer = PeerServer::alertmanager(folder.path(), &config, "http://alerts.example");
     let node = Varve::new(folder.path());
     let mut node =
         node.with_variable("VARVE_ALERTMANAGER_CONFIG_FILE", &path.display().to_string());
     node.start();
     let target = |url| Target { url, home: folder.path().to_owned(), silence: "none".to_owned() };
     let mut targets = [target(node.url()), target(peer.url())];
-    let shown = await_for("the configuration to hold", TIMEOUT, || {
-        targets[0].amtool("config show").output.contains("name: ops").then_some(())
+    node.await_that("the configuration to hold", || {
+        targets[0].amtool("config show").output.contains("name: ops")
     });
-    assert!(shown.is_some(), "{}", node.log());
 
     ALERTS.iter().for_each(|command| assert_same(&targets, command));
     for target in &mut targets {

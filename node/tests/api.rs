@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use testkit::clock::Stopwatch;
-use testkit::http::send;
 use testkit::process::peak_memory_bytes;
 use testkit::samples::{self, T0_MS};
 use testkit::varve::Varve;
@@ -32,16 +31,9 @@ const MEMORY_BYTES_MAX: u64 = 400 << 20;
 /// A node with some samples, and its folder.
 fn node(variables: &[(&str, &str)]) -> (Varve, TempDir) {
     let folder = tempfile::tempdir().expect("there is room");
-    let node = Varve::new(folder.path());
-    let mut node =
-        variables.iter().fold(node, |node, (name, value)| node.with_variable(name, value));
-    node.start();
+    let node = Varve::new(folder.path()).with_variables(variables).started();
     let body = samples::compressed(&samples::write_request());
-    let head = format!(
-        "POST /api/v1/write HTTP/1.1\r\nHost: varve\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
-    let answer = send(&node.address, &[head.into_bytes(), body].concat());
+    let answer = node.request("POST /api/v1/write", "", &body);
     assert_eq!(answer.status, 204, "{}", answer.text());
     (node, folder)
 }
@@ -71,7 +63,7 @@ fn a_slow_query_is_logged_with_the_panel_that_asks_it() {
     let (node, _folder) = node(&[("VARVE_QUERY_LOG_SLOWER_THAN", "1ms")]);
     let path = "/api/v1/query?time=4&query=quantile_over_time(0.9,vector(1)%5B10m:1ms%5D)";
     let panel = "X-Dashboard-Uid: ad0bc1e\r\nX-Panel-Id: 4 level=error\r\n";
-    assert_eq!(send(&node.address, &get(path, panel)).status, 200);
+    assert_eq!(node.request(&format!("GET {path}"), panel, b"").status, 200);
     let log = node.log();
     let line = log.lines().find(|line| line.contains("\"slow query\"")).expect("it is logged");
     for part in [
@@ -173,12 +165,12 @@ fn old_samples_are_loaded_in_their_order_and_refused_when_they_would_be_deleted(
 fn large_answers_are_compressed_for_those_who_can_read_them() {
     let (node, _folder) = node(&[]);
     let path = format!("/api/v1/query?time=4&query=%22{}%22", "a".repeat(60_000));
-    let plain = send(&node.address, &get(&path, ""));
+    let plain = node.request(&format!("GET {path}"), "", b"");
     assert_eq!((plain.header("content-encoding"), plain.body.len() > 60_000), (None, true));
-    let deflated = send(&node.address, &get(&path, "Accept-Encoding: deflate\r\n"));
+    let deflated = node.request(&format!("GET {path}"), "Accept-Encoding: deflate\r\n", b"");
     assert_eq!(deflated.header("content-encoding"), Some("deflate"));
     assert!(deflated.body.len() < plain.body.len() / 10, "{} bytes", deflated.body.len());
-    let packed = send(&node.address, &get(&path, "Accept-Encoding: deflate, gzip\r\n"));
+    let packed = node.request(&format!("GET {path}"), "Accept-Encoding: deflate, gzip\r\n", b"");
     assert_eq!(packed.header("content-encoding"), Some("gzip"));
     let mut gzip = Command::new("gzip")
         .arg("-dc")
@@ -189,8 +181,4 @@ fn large_answers_are_compressed_for_those_who_can_read_them() {
     gzip.stdin.take().expect("it is piped").write_all(&packed.body).expect("gzip reads");
     let unpacked = gzip.wait_with_output().expect("gzip ends").stdout;
     assert_eq!(unpacked, plain.body);
-}
-
-fn get(path: &str, headers: &str) -> Vec<u8> {
-    format!("GET {path} HTTP/1.1\r\nHost: varve\r\n{headers}Connection: close\r\n\r\n").into_bytes()
 }

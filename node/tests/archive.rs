@@ -1,25 +1,17 @@
 //! What a node says of an archive that it cannot use. `hand_over.rs` and `pages/storage.rs` have those that it can.
 
-#![expect(clippy::panic, reason = "a node that misbehaves fails the test, with its log")]
-
 use std::fs;
-use std::time::Duration;
 
 use loadtest::shim;
 use serde_json::Value;
 use testkit::varve::Varve;
-use testkit::wait::await_for;
-
-/// Longest wait for a node to know; it looks every few seconds.
-const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Waits until what the node says of its archive is as `wanted`.
 fn await_status(node: &Varve, wanted: impl Fn(&Value) -> bool) -> Value {
-    let status = await_for("the archive's status", TIMEOUT, || {
+    node.await_for("the archive's status", || {
         let status: Value = node.client().data("/api/v1/status/archive", &[]).ok()?;
         wanted(&status).then_some(status)
-    });
-    status.unwrap_or_else(|| panic!("{}", node.log()))
+    })
 }
 
 #[test]

@@ -10,22 +10,15 @@ mod losses;
 mod moves;
 
 use std::fmt::Write as _;
-use std::fs;
 use std::ops::Range;
-use std::path::PathBuf;
-use std::time::Duration;
 
 use model::Day;
 use serde_json::Value as Json;
 use tempfile::TempDir;
-use testkit::clock::pause;
-use testkit::command::ask;
 use testkit::ports::free_address;
 use testkit::query::seconds;
 use testkit::varve::Varve;
-use testkit::wait::await_for;
 
-const TIMEOUT: Duration = Duration::from_secs(180);
 const HOUR_MS: i64 = 3_600_000;
 /// Midnight of 1 January 2026. Archiving and retention follow the newest sample, so the clock does not matter.
 const T0_MS: i64 = 1_767_225_600_000;
@@ -46,9 +39,7 @@ impl Site {
     }
 
     fn node(&self, name: &str) -> Varve {
-        let folder = PathBuf::from(self.path(name));
-        fs::create_dir(&folder).expect("there is room");
-        Varve::new(&folder)
+        Varve::new(self.path(name).as_ref())
             .with_variable("VARVE_INGESTER_PARTITIONS", "2")
             .with_variable("VARVE_WEB_ENABLE_ADMIN_API", "true")
     }
@@ -57,27 +48,20 @@ impl Site {
     fn grow(&self, mut first: Varve, count: usize) -> Vec<Varve> {
         let address = free_address();
         first.stop();
-        let first = first
-            .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &address)
-            .with_variable("VARVE_INSECURE_INTERNAL", "true");
-        let mut nodes = vec![started(first)];
+        let first = first.listening(&address);
+        let mut nodes = vec![first.started()];
         for at in 0..count {
             let node = nodes[0].beside(&self.node(&format!("added-{at}")).folder, "all");
             let node = node.with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &free_address());
-            nodes.push(started(node.with_variable("VARVE_CLUSTER_PEERS", &address)));
+            nodes.push(node.with_variable("VARVE_CLUSTER_PEERS", &address).started());
         }
         nodes
     }
 }
 
-fn started(mut node: Varve) -> Varve {
-    node.start();
-    node
-}
-
 /// Starts `node`, and waits until its archive has [`HISTORY`].
 fn with_history(node: Varve) -> Varve {
-    let node = started(node);
+    let node = node.started();
     write_and_archive(&node, HISTORY);
     node
 }
@@ -106,7 +90,7 @@ fn write_series(node: &Varve, name: &str, hours: Range<i64>) -> u16 {
 /// Writes a day at a time, so that no sample is older than a short retention.
 fn write(node: &Varve, hours: Range<i64>) {
     for first in hours.clone().step_by(24) {
-        until(node, "a write", || try_write(node, first..hours.end.min(first + 24)) == 204);
+        node.await_that("a write", || try_write(node, first..hours.end.min(first + 24)) == 204);
     }
 }
 
@@ -114,16 +98,7 @@ fn write(node: &Varve, hours: Range<i64>) {
 fn write_and_archive(node: &Varve, hours: Range<i64>) {
     let left_ms = T0_MS + (hours.end - 48) * HOUR_MS;
     write(node, hours);
-    await_left(node, left_ms);
-}
-
-fn await_left(node: &Varve, left_ms: i64) {
-    until(node, "days to be archived", || {
-        let status = get(node, "/api/v1/status/cluster");
-        status["partitions"]
-            .as_array()
-            .is_some_and(|all| all.iter().all(|it| it["left_ms"] == left_ms))
-    });
+    node.await_left(left_ms);
 }
 
 /// The response to a count of the samples in these hours.
@@ -144,53 +119,27 @@ fn count(node: &Varve, hours: Range<i64>) -> Option<i64> {
 /// Waits until `node` returns all samples of these hours. It must never return only some.
 fn await_all(node: &Varve, hours: Range<i64>) {
     let mut found = None;
-    until(node, "a complete answer", || {
+    node.await_that("a complete answer", || {
         found = count(node, hours.clone());
         found.is_some()
     });
     assert_eq!(found, Some(hours.end - hours.start), "{}", node.log());
 }
 
-fn get(node: &Varve, path: &str) -> Json {
-    node.client().data(path, &[]).unwrap_or_default()
-}
-
-fn await_state(node: &Varve, state: &str) {
-    until(node, state, || get(node, "/api/v1/status/archive")["state"] == state);
-}
-
 /// Waits until `node` archives to `place`.
 fn await_place(node: &Varve, place: &str) {
-    until(node, place, || {
-        let status = get(node, "/api/v1/status/archive");
+    node.await_that(place, || {
+        let status = node.json("/api/v1/status/archive");
         status["state"] == "used" && status["archive"] == place
     });
 }
 
-/// Runs a command against `node`.
-fn command(node: &Varve, arguments: &[&str]) -> Result<String, String> {
-    ask(&[arguments, &["--url", &node.url()]].concat())
-}
-
-fn await_status(node: &Varve, text: &str) {
-    until(node, text, || command(node, &["cluster", "status"]).is_ok_and(|it| it.contains(text)));
-}
-
 fn move_archive(node: &Varve, to: &str) {
-    command(node, &["archive", "move", to, "--no-wait"]).expect("the move begins");
+    node.command(&["archive", "move", to, "--no-wait"]).expect("the move begins");
     await_place(node, to);
 }
 
 /// The day with this number, counted from [`T0_MS`].
 fn day(number: i64) -> String {
     Day::of(T0_MS + 1 + number * 24 * HOUR_MS).to_string()
-}
-
-fn until(node: &Varve, what: &str, mut is_so: impl FnMut() -> bool) {
-    let seen = await_for(what, TIMEOUT, || {
-        // Some checks start a process.
-        pause(Duration::from_millis(200));
-        is_so().then_some(())
-    });
-    assert!(seen.is_some(), "waited in vain for {what}\n{}", node.log());
 }

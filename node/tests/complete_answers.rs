@@ -13,10 +13,11 @@ mod seaweedfs;
 mod stores;
 
 use std::fs;
-use std::process::Command;
+
+use serde_json::json;
+use testkit::command::copy_directory;
 
 use archiving_node::{ArchivingNode, HOUR_MS, day, hours_of, start_ms};
-use serde_json::json;
 
 /// Asserts that queries of the `lost` days fail and name them, and that the other days up to `last` are complete.
 fn check_days(node: &ArchivingNode, lost: &[i64], last: i64) {
@@ -51,8 +52,7 @@ fn an_archive_from_an_older_backup_fails_exactly_the_lost_days_until_the_loss_is
     node.archive_days(&["up"], 0..=2);
     let backup = node.archive.with_file_name("backup");
     node.restart_after(|archive| {
-        let copied = Command::new("cp").arg("-a").args([archive, &*backup]).status();
-        assert!(copied.expect("there is cp").success());
+        copy_directory(archive, &*backup);
     });
     // A late sample for a day that the backup has.
     assert_eq!(node.write(&["late"], &hours_of(0)).0, 204);

@@ -13,7 +13,7 @@ use std::sync::atomic::AtomicBool;
 
 use loadtest::small_load;
 use loadtest::verify::verify;
-use testkit::command::program;
+use testkit::command::{outcome, program};
 use testkit::varve::Varve;
 
 /// What is done to a file.
@@ -116,17 +116,14 @@ fn end_of(data: &Path, file: &Path, blow: Blow, ledger: &Path) -> End {
 /// What a refused node names has to help: after `varve recover --apply` it starts, unless that says that only a
 /// copy does.
 fn assert_repairs(node: &mut Varve, what: &str) {
-    let recovery = Command::new(program())
-        .args(["recover", "--apply", "--storage.path"])
-        .arg(&node.data)
-        .output()
-        .expect("the binary was built");
-    let said = String::from_utf8_lossy(&[recovery.stdout, recovery.stderr].concat()).into_owned();
+    let (code, said) = outcome(
+        Command::new(program()).args(["recover", "--apply", "--storage.path"]).arg(&node.data),
+    );
     if said.contains("restore the directory from a backup") {
         println!("beyond recovery: {what}");
         return;
     }
-    assert!(recovery.status.success(), "{what}: {said}");
+    assert_eq!(code, Some(0), "{what}: {said}");
     let started = node.try_start();
     assert!(started.is_ok(), "{what}: it does not start after\n{said}\n{started:?}");
 }

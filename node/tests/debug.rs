@@ -3,11 +3,11 @@
 //! Needs `promtool` of the package `prometheus`.
 
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use testkit::clock::this_second_ms;
-use testkit::http::send;
+use testkit::command::succeed;
 use testkit::varve::Varve;
 use testkit::wait::await_for;
 
@@ -18,24 +18,18 @@ fn a_component_logs_more_as_soon_as_its_level_is_changed() {
     let folder = tempfile::tempdir().expect("there is room");
     let mut node = Varve::new(folder.path()).with_variable("VARVE_WEB_ENABLE_LIFECYCLE", "true");
     node.start();
-    let change = "PUT /-/log-level?level=openraft=trace HTTP/1.1\r\nHost: varve\r\nConnection: close\r\n\r\n";
-    let answer = send(&node.address, change.as_bytes());
+    let answer = node.request("PUT /-/log-level?level=openraft=trace", "", b"");
     assert_eq!(answer.status, 200, "{}", answer.text());
     assert!(answer.text().contains("openraft=trace,"), "{}", answer.text());
     let is_quiet = answer.text().contains("openraft::raft::raft_inner=off");
     assert!(is_quiet, "calls to a stopped replica are no errors: {}", answer.text());
     // Its timer logs at this level, and by default nothing but errors.
-    let logged = || node.log().contains("level=debug target=openraft").then_some(());
-    assert!(await_for("a line of openraft", TIMEOUT, logged).is_some(), "{}", node.log());
+    node.await_log("level=debug target=openraft");
     node.stop();
 }
 
-fn run(folder: &Path, program: &str, arguments: &[&str]) -> Output {
-    let output = Command::new(program).args(arguments).current_dir(folder).output();
-    let output = output.expect("the program is installed");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{program} {arguments:?}: {}\n{said}", output.status);
-    output
+fn run(folder: &Path, program: &str, arguments: &[&str]) -> String {
+    succeed(Command::new(program).args(arguments).current_dir(folder))
 }
 
 #[test]
@@ -73,7 +67,7 @@ fn promtool_collects_all_that_it_asks_for() {
     ] {
         let text =
             run(folder.path(), "grep", &["--recursive", "--text", "--include", file, name, "."]);
-        assert!(!text.stdout.is_empty(), "{file} lacks {name}");
+        assert!(!text.is_empty(), "{file} lacks {name}");
     }
     node.stop();
 }

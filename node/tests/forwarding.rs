@@ -6,14 +6,11 @@ mod cases;
 mod receiver;
 
 use std::fmt::Write;
-use std::fs;
-use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use loadtest::server;
 use testkit::clock::now_ms;
-use testkit::command::program;
 use testkit::earlier;
 use testkit::listener::{PageListener, ServedPage};
 use testkit::varve::Varve;
@@ -28,19 +25,6 @@ const QUEUE: &str = "queue_config: {batch_send_deadline: 200ms, max_backoff: 200
 const VERSION_2: &str = "protobuf_message: io.prometheus.write.v2.Request";
 /// What a cluster needs that was created before there was forwarding.
 const ENABLE: &str = "varve cluster enable forwarding";
-
-fn with_configuration(node: Varve, text: &str) -> Varve {
-    let path = node.folder.join("prometheus.yml");
-    fs::write(&path, text).expect("the folder is writable");
-    node.with_variable("VARVE_CONFIG_FILE", &path.display().to_string())
-}
-
-/// What a command for a node says, whether it succeeds or not.
-fn order(node: &Varve, arguments: &[&str]) -> String {
-    let output = Command::new(program()).args(arguments).args(["--url", &node.url()]).output();
-    let output = output.expect("the binary was built");
-    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
-}
 
 /// A target that has the page of each case below its name.
 fn suite_target() -> PageListener {
@@ -106,7 +90,8 @@ fn a_storage_gets_what_prometheus_suite_for_senders_asks_for() {
         only("drop"),
         only("keep")
     );
-    let mut node = with_configuration(Varve::new(folder.path()), &text)
+    let mut node = Varve::new(folder.path())
+        .with_configuration(&text)
         .with_variable("VARVE_LIMITS_LABEL_VALUE_BYTES_MAX", "20000");
     node.start();
     let mut failed = Vec::new();
@@ -115,13 +100,12 @@ fn a_storage_gets_what_prometheus_suite_for_senders_asks_for() {
         failed.is_empty().then_some(())
     });
     assert!(passed.is_some(), "{failed:#?}\n{}", node.log());
-    let described = await_for("metadata of 1.0", TIMEOUT, || {
+    node.await_that("metadata of 1.0", || {
         let requests = receiver.requests();
         let mut metadata = requests.iter().flat_map(|it| &it.metadata);
-        metadata.any(|it| it.metric_family_name == "w1_total").then_some(())
+        metadata.any(|it| it.metric_family_name == "w1_total")
     });
-    assert!(described.is_some(), "{}", node.log());
-    let status = order(&node, &["cluster", "status"]);
+    let status = node.command_output(&["cluster", "status"]);
     assert!(status.contains("the remote storage "), "{status}");
     node.stop();
 }
@@ -136,17 +120,16 @@ fn a_storage_that_was_away_gets_every_sample_even_if_the_node_dies_meanwhile() {
          scrape_configs: [{{job_name: pages, static_configs: [{{targets: ['{address}']}}]}}]\n\
          remote_write: [{{name: copy, url: '{url}', {VERSION_2}, {QUEUE}}}]\n"
     );
-    let mut node = with_configuration(Varve::new(folder.path()), &text);
+    let mut node = Varve::new(folder.path()).with_configuration(&text);
     node.start();
-    let first = await_for("pages to arrive", TIMEOUT, || {
+    let first = node.await_for("pages to arrive", || {
         let pages = pages(&receiver);
         (pages.len() >= 3).then(|| pages[0])
     });
-    let first = first.unwrap_or_else(|| panic!("{}", node.log()));
     receiver.set_away(true);
     await_for("a request in vain", TIMEOUT, || receiver.has_refused().then_some(()));
     let waits = await_for("the status to tell it", TIMEOUT, || {
-        let status = order(&node, &["cluster", "status"]);
+        let status = node.command_output(&["cluster", "status"]);
         status.contains("server returned HTTP status 503").then_some(status)
     });
     assert!(waits.is_some_and(|status| status.contains("the remote storage copy is ")));
@@ -172,11 +155,7 @@ fn a_storage_that_was_away_gets_every_sample_even_if_the_node_dies_meanwhile() {
 #[test]
 fn another_cluster_gets_a_copy_and_a_cluster_takes_none_from_itself() {
     let folder = tempfile::tempdir().expect("there is room");
-    let [one, other] = ["one", "other"].map(|name| {
-        let folder = folder.path().join(name);
-        fs::create_dir(&folder).expect("there is room");
-        Varve::new(&folder)
-    });
+    let [one, other] = ["one", "other"].map(|name| Varve::new(&folder.path().join(name)));
     let target = counting_target();
     let address = target.addresses[0];
     let text = format!(
@@ -188,7 +167,7 @@ fn another_cluster_gets_a_copy_and_a_cluster_takes_none_from_itself() {
         other.url(),
         one.url()
     );
-    let (mut one, mut other) = (with_configuration(one, &text), other);
+    let (mut one, mut other) = (one.with_configuration(&text), other);
     other.start();
     one.start();
     let client = other.client();
@@ -196,10 +175,7 @@ fn another_cluster_gets_a_copy_and_a_cluster_takes_none_from_itself() {
         client.vector("page{from=\"one\"}", now_ms()).ok()?.pop()
     });
     assert!(copy.is_some(), "{}\n{}", one.log(), other.log());
-    let refused = await_for("a refusal", TIMEOUT, || {
-        one.log().contains("this cluster has forwarded the request itself").then_some(())
-    });
-    assert!(refused.is_some(), "{}", one.log());
+    one.await_log("this cluster has forwarded the request itself");
     let own = one.client().vector("page{from=\"one\"}", now_ms()).expect("it answers");
     assert!(own.is_empty(), "{own:?}");
     one.stop();
@@ -211,15 +187,14 @@ fn a_node_upgraded_from_0_1_0_forwards_once_that_is_enabled() {
     let folder = tempfile::tempdir().expect("there is room");
     let receiver = Receiver::start();
     let text = format!("remote_write: [{{url: '{}', {VERSION_2}, {QUEUE}}}]\n", receiver.url);
-    let mut node = with_configuration(Varve::new(folder.path()), &text);
+    let mut node = Varve::new(folder.path()).with_configuration(&text);
     node.data = earlier::unpack(earlier::V0_1_0, "single.tar.zst", folder.path());
     node.start();
-    let told = await_for("the status to name the command", TIMEOUT, || {
-        order(&node, &["cluster", "status"]).contains(ENABLE).then_some(())
+    node.await_that("the status to name the command", || {
+        node.command_output(&["cluster", "status"]).contains(ENABLE)
     });
-    assert!(told.is_some(), "{}", node.log());
     assert!(receiver.requests().is_empty(), "nobody has asked for that");
-    let said = order(&node, &["cluster", "enable", "forwarding"]);
+    let said = node.command_output(&["cluster", "enable", "forwarding"]);
     assert!(said.contains("samples are forwarded to "), "{said}");
     node.stop();
 }
@@ -234,12 +209,11 @@ fn a_node_upgraded_from_0_2_0_forwards_at_once() {
          scrape_configs: [{{job_name: pages, static_configs: [{{targets: ['{address}']}}]}}]\n\
          remote_write: [{{name: copy, url: '{url}', {VERSION_2}, {QUEUE}}}]\n"
     );
-    let mut node = with_configuration(Varve::new(folder.path()), &text);
+    let mut node = Varve::new(folder.path()).with_configuration(&text);
     node.data = earlier::unpack(earlier::V0_2_0, "single.tar.zst", folder.path());
     node.start();
-    let arrived = await_for("a page to arrive", TIMEOUT, || pages(&receiver).pop());
-    assert!(arrived.is_some(), "{}", node.log());
-    let status = order(&node, &["cluster", "status"]);
+    node.await_for("a page to arrive", || pages(&receiver).pop());
+    let status = node.command_output(&["cluster", "status"]);
     assert!(status.contains("1 node") && !status.contains(ENABLE), "{status}");
     node.stop();
 }

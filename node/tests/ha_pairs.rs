@@ -12,14 +12,13 @@
 #![expect(clippy::print_stdout, reason = "the figures belong into the test's output")]
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Child;
+use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value as Json;
 use testkit::clock::this_second_ms;
+use testkit::peer::PeerServer;
 use testkit::ports::free_address;
-use testkit::prometheus::{Exporter, end, start_prometheus};
 use testkit::query::{QueryClient, milliseconds};
 use testkit::varve::Varve;
 use testkit::wait::await_for;
@@ -44,9 +43,7 @@ const USUAL: Pace = Pace { update_timeout: "15s", failover_ms: 30_000, calm_s: 1
 /// One of the two.
 struct Replica {
     name: &'static str,
-    folder: PathBuf,
-    address: String,
-    child: Child,
+    server: PeerServer,
 }
 
 impl Replica {
@@ -63,23 +60,7 @@ scrape_configs: [{{job_name: node, static_configs: [{{targets: ['{exporter}']}}]
 "
         );
         fs::write(folder.join("prometheus.yml"), config).expect("the folder is writable");
-        let address = free_address();
-        let child = start_prometheus(&folder, &address);
-        Self { name, folder, address, child }
-    }
-
-    fn kill(&mut self) {
-        end(&mut self.child);
-    }
-
-    fn start_again(&mut self) {
-        self.child = start_prometheus(&self.folder, &self.address);
-    }
-}
-
-impl Drop for Replica {
-    fn drop(&mut self) {
-        self.kill();
+        Self { name, server: PeerServer::prometheus(&folder, &free_address(), &[]) }
     }
 }
 
@@ -119,19 +100,19 @@ fn each_sample_is_stored_once_whichever_server_dies() {
         .with_variable("VARVE_HA_TRACKER_UPDATE_TIMEOUT_MS", update_timeout)
         .with_variable("VARVE_HA_TRACKER_FAILOVER_TIMEOUT_MS", &failover_ms.to_string());
     node.start();
-    let exporter = Exporter::start();
+    let exporter = PeerServer::node_exporter(folder.path());
     let start = |name| Replica::start(name, folder.path(), &exporter.address, &node.url());
     let [mut first, mut second] = ["r1", "r2"].map(start);
     await_samples(&node, calm_s);
     if elected(&node.client()).as_deref() == Some(second.name) {
         std::mem::swap(&mut first, &mut second);
     }
-    first.kill();
+    first.server.process.kill();
     await_election(&node, second.name);
     await_samples(&node, calm_s / 2);
-    first.start_again();
+    first.server.restart();
     await_samples(&node, calm_s);
-    second.kill();
+    second.server.process.kill();
     await_election(&node, first.name);
     await_samples(&node, calm_s / 2);
 

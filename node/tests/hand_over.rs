@@ -69,9 +69,7 @@ fn node(folder: &Path, archive: Option<&ArchivePlace>) -> Varve {
         .with_variable("VARVE_ENABLE_FEATURE", "use-start-timestamps");
     if let Some(ArchivePlace { url, variables }) = archive {
         node = node.with_variable("VARVE_ARCHIVE_URL", url);
-        for (name, value) in variables {
-            node = node.with_variable(name, value);
-        }
+        node = node.with_variables(variables);
     }
     node
 }
@@ -205,7 +203,7 @@ fn samples_wait_for_a_bucket_that_is_not_there() {
     node.start();
     await_state(&node, "used");
     assert_eq!(differences(&sent, &read(&node.url())), [""; 0]);
-    let (_, metrics) = node.client().get("/metrics", &[]).expect("the node answers");
+    let (_, metrics) = node.get("/metrics");
     let name = "varve_archive_cache_requests_total{outcome=\"disk\"} ";
     let blocks = metrics.lines().find_map(|line| line.strip_prefix(name));
     assert!(blocks.is_some_and(|blocks| blocks != "0"), "{blocks:?}\n{}", node.log());

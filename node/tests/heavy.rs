@@ -33,10 +33,7 @@ struct Loaded {
 impl Loaded {
     fn new(hosts: u32, variables: &[(&str, &str)]) -> Self {
         let folder = tempfile::tempdir().expect("there is room");
-        let mut node = Varve::new(folder.path());
-        for (name, value) in variables {
-            node = node.with_variable(name, value);
-        }
+        let mut node = Varve::new(folder.path()).with_variables(variables);
         node.start();
         let ledger = folder.path().join("ledger");
         let mut blast = small_load::blast(&node.url(), hosts, 60, &ledger);
@@ -76,20 +73,15 @@ impl Loaded {
         stream
     }
 
-    fn metric(&self, name: &str) -> u64 {
-        let (_, text) = self.node.client().get("/metrics", &[]).expect("the node answers");
-        let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        line.expect("the metric is there").parse().expect("it is a count")
-    }
-
     fn await_running(&self, queries: u64) {
-        let is_so = || (self.metric("varve_querier_queries_running") == queries).then_some(());
+        let is_so =
+            || (self.node.own_metric("varve_querier_queries_running") == queries).then_some(());
         await_for("queries to run or end", TIMEOUT, is_so).expect("they do");
     }
 
     /// Waits until queries hold no memory any more. What an answer held is given back right after it was sent.
     fn await_release(&self) {
-        let is_so = || (self.metric("varve_querier_memory_bytes") == 0).then_some(());
+        let is_so = || (self.node.own_metric("varve_querier_memory_bytes") == 0).then_some(());
         await_for("queries to give back their memory", TIMEOUT, is_so).expect("they do");
     }
 

@@ -41,7 +41,7 @@ use promql_oracle::{Engine, QueryValue};
 use serde_json::Value;
 use testkit::clock::this_second_ms;
 use testkit::command::program;
-use testkit::prometheus::Exporter;
+use testkit::peer::PeerServer;
 use testkit::query::{LabelMap, QueryClient, milliseconds, seconds};
 use testkit::varve::Varve;
 use testkit::wait::await_for;
@@ -62,7 +62,7 @@ fn range_queries_equal_those_of_prometheus() {
     let folder = tempfile::tempdir().expect("there is room");
     let mut node = Varve::new(folder.path());
     node.start();
-    let mut exporter = Exporter::start();
+    let mut exporter = PeerServer::node_exporter(folder.path());
     let mut prometheus = Prometheus::start(folder.path(), &exporter.address, &node.url());
 
     let client = node.client();

@@ -13,7 +13,8 @@ mod series;
 use prost::Message;
 use proto::remote_write::{Label, Sample, TimeSeries, WriteRequest};
 use testkit::clock::this_second_ms;
-use testkit::http::{HttpResponse, send};
+use testkit::http::HttpResponse;
+use testkit::samples::snappy;
 use testkit::varve::Varve;
 
 use series::{Series, request};
@@ -30,15 +31,7 @@ const VERSION_1: &str = "Content-Encoding: snappy\r\nContent-Type: application/x
 const TICK_MS: i64 = 10;
 
 fn write(node: &Varve, headers: &str, body: &[u8]) -> HttpResponse {
-    let length = body.len();
-    let head = format!(
-        "POST /api/v1/write HTTP/1.1\r\nHost: varve\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n"
-    );
-    send(&node.address, &[head.as_bytes(), body].concat())
-}
-
-fn compressed(message: &[u8]) -> Vec<u8> {
-    snap::raw::Encoder::new().compress_vec(message).expect("a few bytes")
+    node.request("POST /api/v1/write", headers, body)
 }
 
 /// Samples, histograms and exemplars that a sender is told to be written; `None` without the headers.
@@ -63,7 +56,7 @@ fn all_that_a_sender_of_version_2_is_told_is_true() {
         for _ in 0..times {
             requests += 1;
             let now_ms = start_ms + requests * TICK_MS;
-            let answer = write(&node, VERSION_2, &compressed(&request(&case.series, now_ms)));
+            let answer = write(&node, VERSION_2, &snappy(&request(&case.series, now_ms)));
             let expected = case.series.iter().filter(|series| !series.is_refused);
             let expected = expected.fold([0; 3], |[samples, histograms, exemplars], series| {
                 let [sample, histogram] = series.kinds();
@@ -91,7 +84,7 @@ type Told = (u16, Option<[usize; 3]>);
 /// The cases whose requests are odd, whatever they carry: what was seen, and what was expected.
 fn others(node: &Varve) -> Vec<(&'static str, Told, Told)> {
     let now_ms = this_second_ms();
-    let up = compressed(&request(&[Series::float(&[("__name__", "up")], 1.0)], now_ms));
+    let up = snappy(&request(&[Series::float(&[("__name__", "up")], 1.0)], now_ms));
     let corrupt = [&b"0"[..], &up[1..]].concat();
     let label =
         |(name, value): (&str, &str)| Label { name: name.to_owned(), value: value.to_owned() };
@@ -108,7 +101,7 @@ fn others(node: &Varve) -> Vec<(&'static str, Told, Told)> {
         series(&[("__name__", "version_1_total")], 100.0),
     ];
     let version_1 = WriteRequest { timeseries, metadata: vec![] };
-    let version_1 = compressed(&version_1.encode_to_vec());
+    let version_1 = snappy(&version_1.encode_to_vec());
     let damaged = [&[0xff][..], &version_1[1..]].concat();
     let replaced = |old, new| VERSION_2.replace(old, new);
     let media_type = "application/x-protobuf;proto=io.prometheus.write.v2.Request";
@@ -142,7 +135,7 @@ fn a_series_that_no_log_entry_has_room_for_is_refused_by_itself() {
     huge.is_refused = true;
     let now_ms = this_second_ms();
     let series = [Series::float(&[("__name__", "small")], 1.0), huge];
-    let answer = write(&node, VERSION_2, &compressed(&request(&series, now_ms)));
+    let answer = write(&node, VERSION_2, &snappy(&request(&series, now_ms)));
     assert_eq!((answer.status, written(&answer)), (400, Some([1, 0, 0])), "{}", answer.text());
     assert_eq!(answer.header("x-varve-error"), Some("err-varve-series-too-large"));
     assert_eq!(reading::check(&node, &series[0], now_ms), Ok(()));

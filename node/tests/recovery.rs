@@ -5,17 +5,17 @@ mod older_data;
 #[path = "recovery/restores.rs"]
 mod restores;
 
-use std::fmt::Debug;
 use std::ops::Range;
 use std::path::Path;
 
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
-use testkit::api::{eventually, get, write};
+use testkit::api::{get, write};
 use testkit::clock::this_second_ms;
 use testkit::command::ask;
 use testkit::trio;
 use testkit::varve::Varve;
+use testkit::wait::await_eq;
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -39,10 +39,7 @@ impl Site {
 
     /// A node in the directory `name`, which does not run yet.
     fn node(&self, name: &str, variables: &[(&str, &str)]) -> Varve {
-        std::fs::create_dir_all(self.path(name)).expect("there is room");
-        let node = Varve::new(Path::new(&self.path(name)));
-        let all = COMMON.iter().chain(variables);
-        all.fold(node, |node, (name, value)| node.with_variable(name, value))
+        Varve::new(Path::new(&self.path(name))).with_variables(&COMMON).with_variables(variables)
     }
 
     /// Three running nodes below the directory `name`.
@@ -83,14 +80,6 @@ impl Site {
 const COMMON: [(&str, &str); 2] =
     [("VARVE_WEB_ENABLE_ADMIN_API", "true"), ("VARVE_INGESTER_PARTITIONS", "3")];
 
-#[track_caller]
-fn await_eq<T: PartialEq + Debug>(what: &str, expected: &T, mut read: impl FnMut() -> T) {
-    eventually(what, || match read() {
-        found if found == *expected => Ok(()),
-        found => Err(format!("{found:?}")),
-    });
-}
-
 /// The value of a query with one result; 0 without any.
 fn value(node: &Varve, query: &str) -> i64 {
     let data = get(&node.url(), "/api/v1/query", &[("query", query)]);
@@ -102,14 +91,8 @@ fn count(node: &Varve, metric: &str) -> i64 {
 }
 
 fn has_problem(node: &Varve, kind: &str) -> bool {
-    let (_, page) = node.client().get("/metrics", &[]).expect("the node responds");
+    let (_, page) = node.get("/metrics");
     page.contains(&format!("varve_problem{{kind=\"{kind}\"}} 1"))
-}
-
-fn await_archive(node: &Varve, state: &str) {
-    await_eq("the archive", &json!(state), || {
-        get(&node.url(), "/api/v1/status/archive", &[])["state"].clone()
-    });
 }
 
 fn silence(node: &Varve, comment: &str) {
@@ -124,7 +107,7 @@ fn silence(node: &Varve, comment: &str) {
 
 /// The comments of the silences, sorted.
 fn silences(node: &Varve) -> Vec<String> {
-    let (_, text) = node.client().get("/api/v2/silences", &[]).expect("the node responds");
+    let (_, text) = node.get("/api/v2/silences");
     let all: Vec<Json> = serde_json::from_str(&text).unwrap_or_default();
     let mut comments: Vec<_> =
         all.iter().filter_map(|it| Some(it["comment"].as_str()?.to_owned())).collect();

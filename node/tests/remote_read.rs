@@ -15,18 +15,18 @@ mod transfers;
 
 use std::fs;
 use std::path::Path;
-use std::process::Child;
 
 use prost::Message;
 use proto::remote_read::{LabelMatcher, Query, ReadRequest};
 use proto::remote_write::histogram::{Count, ResetHint, ZeroCount};
-use proto::remote_write::{BucketSpan, Histogram, Label, Sample, TimeSeries, WriteRequest};
+use proto::remote_write::{BucketSpan, Histogram, Sample, TimeSeries};
 use testkit::clock::this_second_ms;
+use testkit::peer::PeerServer;
 use testkit::ports::free_address;
-use testkit::prometheus::{TIMEOUT, end, start_prometheus};
 use testkit::query::{HistogramAnswer, LabelMap, QueryClient};
+use testkit::samples;
 use testkit::varve::Varve;
-use testkit::wait::await_for;
+use testkit::wait::{TIMEOUT, await_for};
 
 use block::Block;
 
@@ -51,31 +51,12 @@ const HISTOGRAMS: [Selection; 2] = [
     Selection { selector: r#"latency{kind="counted"}"#, n_samples: 400 },
 ];
 
-/// A Prometheus with a configuration of its own.
-struct Reader {
-    address: String,
-    child: Child,
-}
-
 /// A series, its numbers and its histograms.
 type Raw = (LabelMap, Vec<(f64, String)>, Vec<(f64, HistogramAnswer)>);
 
-impl Reader {
-    fn start(folder: &Path, configuration: &str) -> Self {
-        let address = free_address();
-        fs::write(folder.join("prometheus.yml"), configuration).expect("the folder is writable");
-        Self { child: start_prometheus(folder, &address), address }
-    }
-
-    fn client(&self) -> QueryClient {
-        QueryClient::new(&format!("http://{}", self.address))
-    }
-}
-
-impl Drop for Reader {
-    fn drop(&mut self) {
-        end(&mut self.child);
-    }
+fn start_prometheus(folder: &Path, configuration: &str) -> PeerServer {
+    fs::write(folder.join("prometheus.yml"), configuration).expect("the folder is writable");
+    PeerServer::prometheus(folder, &free_address(), &[])
 }
 
 #[test]
@@ -89,7 +70,7 @@ fn a_prometheus_reads_samples_chunks_and_the_newest() {
 
     let url = node.url();
     let remote_read = format!("remote_read: [{{url: '{url}/api/v1/read', read_recent: true}}]");
-    let by_samples = Reader::start(first, &remote_read);
+    let by_samples = start_prometheus(first, &remote_read);
     compare(&node.client(), &by_samples.client(), NUMBERS, end_ms);
 
     let block = Block::read(&chunks(&node, end_ms));
@@ -107,7 +88,7 @@ fn a_prometheus_reads_samples_chunks_and_the_newest() {
     static_configs: [{{targets: ['{}']}}]",
         node.address
     );
-    let by_chunks = Reader::start(second, &federate);
+    let by_chunks = start_prometheus(second, &federate);
     for selection in HISTOGRAMS.into_iter().chain([NUMBERS]) {
         compare(&node.client(), &by_chunks.client(), selection, end_ms);
     }
@@ -158,7 +139,7 @@ remote_read: [{{url: '{}/api/v1/read', read_recent: true}}]",
         node.url()
     );
     let reader_folder = tempfile::tempdir().expect("there is room");
-    let reader = Reader::start(reader_folder.path(), &remote_read);
+    let reader = start_prometheus(reader_folder.path(), &remote_read);
     let seen = reader.client().vector("count(fresh)", this_second_ms() + 1000);
     assert_eq!(seen.expect("an answer")[0].value.1, "2");
 }
@@ -268,15 +249,11 @@ fn layout(buckets: &[i64]) -> Histogram {
 }
 
 fn named(labels: &[(&str, &str)]) -> TimeSeries {
-    let label =
-        |(name, value): &(&str, &str)| Label { name: (*name).into(), value: (*value).into() };
-    TimeSeries { labels: labels.iter().map(label).collect(), ..TimeSeries::default() }
+    samples::series(labels, [])
 }
 
 fn write(node: &Varve, timeseries: Vec<TimeSeries>) {
-    let request = WriteRequest { timeseries, ..WriteRequest::default() };
-    let answer = post(node, "/api/v1/write", &request.encode_to_vec());
-    assert_eq!(answer, (204, vec![]), "{:?}", String::from_utf8_lossy(&answer.1));
+    assert_eq!(node.write(timeseries), (204, String::new()));
 }
 
 /// Everything as chunks.
@@ -288,19 +265,7 @@ fn chunks(node: &Varve, end_ms: i64) -> Vec<u8> {
     };
     let query = Query { start_timestamp_ms: 0, end_timestamp_ms: end_ms, matchers: vec![matcher] };
     let request = ReadRequest { queries: vec![query], accepted_response_types: vec![1] };
-    let (status, stream) = post(node, "/api/v1/read", &request.encode_to_vec());
-    assert_eq!(status, 200, "{:?}", String::from_utf8_lossy(&stream));
-    stream
-}
-
-/// Posts a compressed message.
-fn post(node: &Varve, path: &str, message: &[u8]) -> (u16, Vec<u8>) {
-    let body = snap::raw::Encoder::new().compress_vec(message).expect("a small message");
-    let config = ureq::Agent::config_builder().http_status_as_error(false).build();
-    let request = ureq::Agent::from(config).post(format!("{}{path}", node.url()));
-    let request =
-        request.content_type("application/x-protobuf").header("Content-Encoding", "snappy");
-    let mut answer = request.send(&body[..]).expect("an answer");
-    let body = answer.body_mut().read_to_vec().expect("all of it");
-    (answer.status().as_u16(), body)
+    let response = node.post_message("/api/v1/read", &request.encode_to_vec());
+    assert_eq!(response.status, 200, "{:?}", response.text());
+    response.body
 }

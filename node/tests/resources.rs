@@ -4,8 +4,6 @@
 
 #[path = "resources/aws.rs"]
 mod aws;
-#[path = "resources/front.rs"]
-mod front;
 #[path = "resources/memory.rs"]
 mod memory;
 #[path = "resources/polling.rs"]
@@ -21,28 +19,21 @@ use std::path::Path;
 use std::time::Duration;
 
 use prost::Message;
-use proto::remote_write::{Label, Sample, TimeSeries, WriteRequest};
+use proto::remote_write::{TimeSeries, WriteRequest};
 use testkit::clock::now_ms;
+use testkit::moto::VARIABLES;
+use testkit::samples::{series, snappy};
 use testkit::varve::Varve;
-use testkit::wait::await_for;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
-
-/// A series with the value 1 at each of `times_ms`.
-fn series(labels: &[(&str, &str)], times_ms: impl IntoIterator<Item = i64>) -> TimeSeries {
-    let label =
-        |(name, value): &(&str, &str)| Label { name: (*name).into(), value: (*value).into() };
-    TimeSeries {
-        labels: labels.iter().map(label).collect(),
-        samples: times_ms.into_iter().map(|timestamp| Sample { value: 1.0, timestamp }).collect(),
-        ..TimeSeries::default()
-    }
+/// A node with an archive at `url`, and keys for it.
+fn node_with_keys(folder: &Path, url: &str) -> Varve {
+    Varve::new(folder).with_variable("VARVE_ARCHIVE_URL", url).with_variables(&VARIABLES)
 }
 
 /// Writes through a connection that `agent` keeps open.
 fn write(agent: &ureq::Agent, node: &Varve, timeseries: Vec<TimeSeries>) {
     let request = WriteRequest { timeseries, metadata: vec![] }.encode_to_vec();
-    let body = snap::raw::Encoder::new().compress_vec(&request).expect("it is small");
+    let body = snappy(&request);
     let request = agent.post(format!("{}/api/v1/write", node.url()));
     let request =
         request.content_type("application/x-protobuf").header("Content-Encoding", "snappy");
@@ -58,12 +49,6 @@ fn metric(agent: &ureq::Agent, node: &Varve, names: &[&str]) -> f64 {
     let lines = page.iter().flat_map(|page| page.lines());
     let lines = lines.filter(|line| names.iter().any(|name| line.starts_with(name)));
     lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
-}
-
-/// Polls until `is_so`, and fails with the node's log if that takes too long.
-fn await_that(what: &str, node: &Varve, mut is_so: impl FnMut() -> bool) {
-    let seen = await_for(what, TIMEOUT, || is_so().then_some(()));
-    assert!(seen.is_some(), "waited in vain for {what}:\n{}", node.log());
 }
 
 /// The highest number of the databases' tables below `folder`. Each checkpoint writes a new one.
@@ -92,7 +77,7 @@ fn idle_connections_leave_files_for_storage() {
     let idle: Vec<_> = (0..300).map_while(connect).collect();
     assert!(idle.len() > 100, "{} connections", idle.len());
     let before = checkpoints();
-    await_that("checkpoints", &node, || checkpoints() > before);
+    node.await_that("checkpoints", || checkpoints() > before);
     let open = fs::read_dir(format!("/proc/{}/fd", node.pid())).expect("it runs").count();
     assert!(open < 200, "{open} files are open");
     assert!(node.log().contains("ulimit -n"), "{}", node.log());

@@ -10,22 +10,18 @@ mod settings;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::Duration;
 
 use loadtest::shim;
 use model::Day;
-use prost::Message;
-use proto::remote_write::{Label, Sample, TimeSeries, WriteRequest};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 use testkit::clock::this_second_ms;
-use testkit::command::{program, varve};
+use testkit::command::{copy_directory, program, varve};
 use testkit::moto::{Access, MotoBucket, VARIABLES};
 use testkit::query::seconds;
+use testkit::samples;
 use testkit::varve::Varve;
-use testkit::wait::await_for;
 
-const TIMEOUT: Duration = Duration::from_secs(180);
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
 const RETENTION: &str = "VARVE_STORAGE_RETENTION_TIME";
@@ -50,14 +46,11 @@ impl Site {
     }
 
     fn start_in(&self, folder: &Path, variables: &[(&str, &str)]) -> Varve {
-        let mut node = Varve::new(folder)
+        Varve::new(folder)
             .with_variable("VARVE_INGESTER_PARTITIONS", "1")
-            .with_variable("VARVE_ARCHIVE_URL", &self.archive().display().to_string());
-        for (name, value) in variables {
-            node = node.with_variable(name, value);
-        }
-        node.start();
-        node
+            .with_variable("VARVE_ARCHIVE_URL", &self.archive().display().to_string())
+            .with_variables(variables)
+            .started()
     }
 
     /// Starts a node that cleans up the archive although that was done in this hour, and waits until it has.
@@ -66,7 +59,7 @@ impl Site {
         fs::remove_dir_all(self.archive().join("claims/upkeep")).expect("a node has cleaned up");
         _ = fs::remove_file(&mark);
         let node = self.start(variables);
-        until(&node, "a clean-up", || mark.exists());
+        node.await_that("a clean-up", || mark.exists());
         node
     }
 
@@ -92,7 +85,7 @@ impl Site {
         let site = Self::new();
         let mut node = site.start(&[(RETENTION, "1y")]);
         site.write_history(&node);
-        until(&node, "days to be archived", || site.has_raw([30, 20, 3]) == [true; 3]);
+        node.await_that("days to be archived", || site.has_raw([30, 20, 3]) == [true; 3]);
         node.stop();
         site
     }
@@ -114,32 +107,8 @@ impl Site {
     }
 }
 
-fn until(node: &Varve, what: &str, mut is_so: impl FnMut() -> bool) {
-    let seen = await_for(what, TIMEOUT, || {
-        // Some checks start a process.
-        testkit::clock::pause(Duration::from_millis(200));
-        is_so().then_some(())
-    });
-    assert!(seen.is_some(), "{what}:\n{}", node.log());
-}
-
 fn write(node: &Varve, name: &str, times_ms: &[i64]) -> (u16, String) {
-    let labels = vec![Label { name: "__name__".to_owned(), value: name.to_owned() }];
-    let samples = times_ms.iter().map(|t| Sample { value: 1.0, timestamp: *t }).collect();
-    send(node, vec![TimeSeries { labels, samples, ..TimeSeries::default() }])
-}
-
-fn send(node: &Varve, timeseries: Vec<TimeSeries>) -> (u16, String) {
-    let request = WriteRequest { timeseries, ..WriteRequest::default() }.encode_to_vec();
-    let body = snap::raw::Encoder::new().compress_vec(&request).expect("a few bytes");
-    let config = ureq::Agent::config_builder().http_status_as_error(false).build();
-    let answer = ureq::Agent::from(config)
-        .post(format!("{}/api/v1/write", node.url()))
-        .content_type("application/x-protobuf")
-        .header("Content-Encoding", "snappy")
-        .send(&body[..]);
-    let mut answer = answer.expect("the node answers");
-    (answer.status().as_u16(), answer.body_mut().read_to_string().unwrap_or_default())
+    node.write(vec![samples::series(&[("__name__", name)], times_ms.iter().copied())])
 }
 
 /// Whether a query finds a sample of `name` at `time_ms`.
@@ -151,7 +120,7 @@ fn has_sample(node: &Varve, name: &str, time_ms: i64) -> bool {
 }
 
 fn metric(node: &Varve, name: &str) -> f64 {
-    let (_, text) = node.client().get("/metrics", &[]).expect("the node answers");
+    let (_, text) = node.get("/metrics");
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
     value.unwrap_or_default()
 }
@@ -171,7 +140,7 @@ fn a_process_without_the_setting_deletes_nothing_by_its_default() {
     let site = Site::with_history();
     let mut node = site.start_and_clean_up(&[]);
     assert_eq!(site.has_raw([30, 20]), [true; 2]);
-    until(&node, "the stored retention", || raw_days(&node) == Some(365));
+    node.await_that("the stored retention", || raw_days(&node) == Some(365));
     node.stop();
 
     // As version 0.2.0 leaves an archive and a data directory.
@@ -179,7 +148,7 @@ fn a_process_without_the_setting_deletes_nothing_by_its_default() {
     fs::remove_file(node.data.join("retention.json")).expect("it is stored");
     let node = site.start_and_clean_up(&[]);
     assert_eq!(site.has_raw([30, 20]), [true; 2]);
-    until(&node, "a warning", || node.log().contains("never expire"));
+    node.await_log("never expire");
 }
 
 #[test]
@@ -187,7 +156,7 @@ fn a_shorter_retention_applies_after_a_day_or_by_a_command() {
     let site = Site::with_history();
     let mut node = site.start_and_clean_up(&[(RETENTION, "25d")]);
     assert_eq!(site.has_raw([30, 20]), [true; 2]);
-    until(&node, "the metric", || metric(&node, "varve_archive_retention_pending_bytes") > 0.0);
+    node.await_that("the metric", || metric(&node, "varve_archive_retention_pending_bytes") > 0.0);
     assert!(node.log().contains("a shorter retention takes effect at"), "{}", node.log());
     node.stop();
 
@@ -195,18 +164,18 @@ fn a_shorter_retention_applies_after_a_day_or_by_a_command() {
     let later =
         |retention| [(RETENTION, retention), (shim::PRELOAD, &*shim), (shim::SKEW_S, &*day_later)];
     let mut node = site.start(&later("25d"));
-    until(&node, "a day to expire", || site.has_raw([30, 20]) == [false, true]);
+    node.await_that("a day to expire", || site.has_raw([30, 20]) == [false, true]);
     node.stop();
 
     let mut node = site.start(&later("10d"));
-    until(&node, "the command", || site.command(&["retention", "--apply"]).status.success());
-    until(&node, "another day to expire", || site.has_raw([20, 3]) == [false, true]);
-    until(&node, "older samples to be refused", || raw_days(&node) == Some(10));
+    node.await_that("the command", || site.command(&["retention", "--apply"]).status.success());
+    node.await_that("another day to expire", || site.has_raw([20, 3]) == [false, true]);
+    node.await_that("older samples to be refused", || raw_days(&node) == Some(10));
     node.stop();
 
     let node = site.start(&later("90d"));
-    until(&node, "an older sample", || write(&node, "older", &[site.days_ago(40)]).0 == 204);
-    until(&node, "the archive", || archive_status(&node)["state"] == "used");
+    node.await_that("an older sample", || write(&node, "older", &[site.days_ago(40)]).0 == 204);
+    node.await_archive("used");
     assert!(has_sample(&node, "older", site.days_ago(40)));
 }
 
@@ -223,36 +192,35 @@ fn a_longer_retention_applies_on_reload() {
     let path = file.display().to_string();
     let mut node =
         site.start(&[("VARVE_CONFIG_FILE", &path), ("VARVE_WEB_ENABLE_LIFECYCLE", "true")]);
-    until(&node, "the first retention", || raw_days(&node) == Some(3));
+    node.await_that("the first retention", || raw_days(&node) == Some(3));
     assert_eq!(write(&node, "new", &[site.now_ms]).0, 204);
     configure("90d");
     assert_eq!(node.client().post("/-/reload").expect("the node answers").0, 200);
-    until(&node, "the longer retention", || raw_days(&node) == Some(90));
-    until(&node, "an older sample", || write(&node, "older", &[site.days_ago(30)]).0 == 204);
+    node.await_that("the longer retention", || raw_days(&node) == Some(90));
+    node.await_that("an older sample", || write(&node, "older", &[site.days_ago(30)]).0 == 204);
     configure("1h");
     assert_ne!(node.client().post("/-/reload").expect("the node answers").0, 200);
     let shown = || String::from_utf8_lossy(&site.command(&["retention"]).stdout).into_owned();
-    until(&node, "it to be stored", || shown().contains("raw ── 90d"));
+    node.await_that("it to be stored", || shown().contains("raw ── 90d"));
     node.stop();
     let node = site.start(&[]);
-    until(&node, "the stored override", || raw_days(&node) == Some(90));
+    node.await_that("the stored override", || raw_days(&node) == Some(90));
 }
 
 #[test]
 fn a_copy_of_a_data_folder_writes_to_the_archive_only_after_a_take_over() {
     let (site, other) = (Site::new(), tempfile::tempdir().expect("there is room"));
     let mut original = site.start(&[]);
-    until(&original, "the archive", || archive_status(&original)["state"] == "used");
+    original.await_archive("used");
     original.stop();
-    let copied = Command::new("cp").arg("-a").arg(&original.data).arg(other.path()).status();
-    assert!(copied.expect("cp is installed").success());
+    copy_directory(&original.data, other.path());
     let mut original = site.start(&[]);
-    until(&original, "the archive", || archive_status(&original)["state"] == "used");
+    original.await_archive("used");
 
     let copy = site.start_in(other.path(), &[]);
     assert_eq!(write(&copy, "of_copy", &[site.days_ago(3), site.now_ms]).0, 204);
     let is_contested = |node| metric(node, "varve_problem{kind=\"archive_contested\"}") > 0.0;
-    until(&copy, "both to notice", || {
+    copy.await_that("both to notice", || {
         assert_eq!(site.has_raw([3]), [false], "the copy writes to the archive");
         is_contested(&copy) && is_contested(&original)
     });
@@ -264,7 +232,7 @@ fn a_copy_of_a_data_folder_writes_to_the_archive_only_after_a_take_over() {
     original.kill();
     let output = site.command(&["take-over"]);
     assert!(output.status.success(), "{output:?}");
-    until(&copy, "its samples to be archived", || site.has_raw([3]) == [true]);
+    copy.await_that("its samples to be archived", || site.has_raw([3]) == [true]);
     assert_eq!(archive_status(&copy)["error_id"], Json::Null);
 }
 
@@ -273,12 +241,12 @@ fn raising_the_retention_lets_older_samples_in_again() {
     let site = Site::new();
     let mut node = site.start(&[("VARVE_ARCHIVE_URL", "none")]);
     assert_eq!(write(&node, "new", &[site.now_ms]).0, 204);
-    until(&node, "retention to run", || node.log().contains("dropping old samples"));
+    node.await_log("dropping old samples");
     let (status, text) = write(&node, "older", &[site.days_ago(30)]);
     assert!(status == 400 && text.contains("raise it"), "{status} {text}");
     node.stop();
     let mut node = site.start(&[("VARVE_ARCHIVE_URL", "none"), (RETENTION, "90d")]);
-    until(&node, "the sample", || write(&node, "older", &[site.days_ago(30)]).0 == 204);
+    node.await_that("the sample", || write(&node, "older", &[site.days_ago(30)]).0 == 204);
     node.kill();
     node.start();
     assert!(has_sample(&node, "older", site.days_ago(30)));
@@ -301,7 +269,7 @@ fn a_sample_from_a_clock_that_jumped_ahead_expires_nothing() {
 
     let mut node = start("15d", &year_later);
     varve(&["archive", "retention", "--apply", "--url", &node.url()]);
-    until(&node, "retention to run", || !has_sample(&node, "history", site.days_ago(20)));
+    node.await_that("retention to run", || !has_sample(&node, "history", site.days_ago(20)));
     assert!(has_sample(&node, "history", site.days_ago(3)), "{}", node.log());
     node.stop();
     let node = start("15d", "0");
@@ -315,7 +283,7 @@ fn without_an_archive_a_start_without_the_flag_keeps_the_longer_retention() {
     let (site, without_archive) = (Site::new(), ("VARVE_ARCHIVE_URL", "none"));
     let mut node = site.start(&[without_archive, (RETENTION, "90d")]);
     site.write_history(&node);
-    until(&node, "retention to run", || node.log().contains("dropping old samples"));
+    node.await_log("dropping old samples");
     node.stop();
     let mut node = site.start(&[without_archive]);
     assert_eq!(write(&node, "older", &[site.days_ago(40)]), (204, String::new()));
@@ -324,7 +292,7 @@ fn without_an_archive_a_start_without_the_flag_keeps_the_longer_retention() {
     // As on a node that has joined later, or that was upgraded from 0.2.0.
     fs::remove_file(node.data.join("retention.json")).expect("it is stored");
     let node = site.start(&[without_archive]);
-    until(&node, "a warning", || node.log().contains("samples are kept as long as before"));
+    node.await_log("samples are kept as long as before");
     assert!(has_sample(&node, "history", site.days_ago(30)));
 }
 
@@ -333,7 +301,7 @@ fn an_archive_that_is_created_by_default_stores_the_earlier_retention() {
     let site = Site::new();
     site.start(&[("VARVE_ARCHIVE_URL", "none"), (RETENTION, "90d")]).stop();
     let node = site.start(&[]);
-    until(&node, "a retention of 90 days", || raw_days(&node) == Some(90));
+    node.await_that("a retention of 90 days", || raw_days(&node) == Some(90));
 }
 
 #[test]
@@ -341,10 +309,10 @@ fn refused_deletes_are_reported_until_they_succeed() {
     let (site, bucket) = (Site::new(), MotoBucket::start("undeletable", Access::NoDeletes));
     let url = bucket.url();
     let node = site.start(&[&[("VARVE_ARCHIVE_URL", &*url)][..], &VARIABLES].concat());
-    until(&node, "a warning", || node.log().contains("expired data cannot be deleted"));
+    node.await_log("expired data cannot be deleted");
     let is_stuck = || metric(&node, "varve_problem{kind=\"retention_stuck\"}") > 0.0;
-    until(&node, "the problem", is_stuck);
+    node.await_that("the problem", is_stuck);
     assert!(node.log().contains("AccessDenied"), "{}", node.log());
     bucket.allow(Access::Whole);
-    until(&node, "the problem to end", || !is_stuck());
+    node.await_that("the problem to end", || !is_stuck());
 }

@@ -14,8 +14,6 @@
 //! | an alert ends and fires again under a silence | `ruler/src/dispatch/tests.rs`, `core/alerting/src/notice/tests.rs` |
 //! | a receiver hangs, or refuses | `ruler/src/send/tests.rs`, `ruler/src/dispatch/tests.rs` |
 
-#![expect(clippy::panic, reason = "a cluster that misbehaves fails the test, with its log")]
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -284,12 +282,11 @@ fn await_alerts(node: &Varve, name: &str, state: &str, count: u32) -> ActiveAler
 fn await_evaluation(node: &Varve, after_ms: i64) -> i64 {
     let client = QueryClient::with_timeout(&node.url(), ANSWER_TIMEOUT * 5);
     let query = "ALERTS_FOR_STATE{alertname=\"Broken\",cpu=\"0\",mode=\"idle\",run=\"first\"}[5m]";
-    let next = await_for("an evaluation", TIMEOUT, || {
+    node.await_for("an evaluation", || {
         let series = client.matrix(query, now_ms()).ok()?.pop()?;
         let instants = series.values.iter().map(|(at_s, _)| milliseconds(*at_s));
         instants.filter(|at_ms| *at_ms > after_ms).min()
-    });
-    next.unwrap_or_else(|| panic!("nobody evaluates the rules:\n{}", node.log()))
+    })
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! What a user sees of rules first, with a real process and a prometheus.yml as people have it.
 
-#![expect(clippy::panic, reason = "a node that misbehaves fails the test, with its log")]
-
 #[path = "rules/backfill.rs"]
 mod backfill;
 #[path = "rules/check.rs"]
@@ -9,14 +7,10 @@ mod check;
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use serde_json::Value as Json;
 use testkit::clock::now_ms;
 use testkit::varve::Varve;
-use testkit::wait::await_for;
-
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 const RULES: &str = "
 groups:
@@ -41,40 +35,27 @@ const MORE: &str = "
 
 fn start(folder: &Path) -> Varve {
     fs::write(folder.join("rules.yml"), RULES).expect("the folder is writable");
-    let path = folder.join("prometheus.yml");
-    fs::write(&path, "rule_files: [rules.yml]\n").expect("the folder is writable");
-    let node = Varve::new(folder);
-    let mut node = node
-        .with_variable("VARVE_CONFIG_FILE", &path.display().to_string())
-        .with_variable("VARVE_WEB_ENABLE_LIFECYCLE", "true");
-    node.start();
-    node
+    let node = Varve::new(folder).with_configuration("rule_files: [rules.yml]\n");
+    node.with_variable("VARVE_WEB_ENABLE_LIFECYCLE", "true").started()
 }
 
 /// The alert, once it is in a state.
 fn await_alert(node: &Varve, state: &str) -> Json {
     let client = node.client();
-    let alert = await_for("the alert", TIMEOUT, || {
+    node.await_for("the alert", || {
         let alerts: Json = client.data("/api/v1/alerts", &[]).ok()?;
         let alert = alerts["alerts"].as_array()?.first()?.clone();
         (alert["state"] == state).then_some(alert)
-    });
-    alert.unwrap_or_else(|| panic!("no alert is {state}:\n{}", node.log()))
+    })
 }
 
 fn await_series(node: &Varve, query: &str) -> String {
     let client = node.client();
-    let series = await_for(query, TIMEOUT, || client.vector(query, now_ms()).ok()?.pop());
-    series.unwrap_or_else(|| panic!("{query} is nothing:\n{}", node.log())).value.1
+    node.await_for(query, || client.vector(query, now_ms()).ok()?.pop()).value.1
 }
 
 fn reload(node: &Varve) -> (u16, String) {
-    let agent: ureq::Agent =
-        ureq::Agent::config_builder().http_status_as_error(false).build().into();
-    let mut answer =
-        agent.post(format!("{}/-/reload", node.url())).send_empty().expect("it answers");
-    let text = answer.body_mut().read_to_string().expect("a text");
-    (answer.status().as_u16(), text)
+    node.client().post("/-/reload").expect("the node responds")
 }
 
 #[test]

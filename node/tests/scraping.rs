@@ -4,9 +4,7 @@
 mod discovery;
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -14,7 +12,6 @@ use std::time::Duration;
 use loadtest::server;
 use serde_json::Value as Json;
 use testkit::clock::now_ms;
-use testkit::command::program;
 use testkit::earlier;
 use testkit::listener::{PageListener, ServedPage};
 use testkit::ports::free_address;
@@ -68,31 +65,16 @@ impl CountingTarget {
     }
 }
 
-fn with_configuration(node: Varve, text: &str) -> Varve {
-    let path = node.folder.join("prometheus.yml");
-    fs::write(&path, text).expect("the folder is writable");
-    node.with_variable("VARVE_CONFIG_FILE", &path.display().to_string())
-}
-
-/// What a command for a node says, whether it succeeds or not.
-fn order(node: &Varve, arguments: &[&str]) -> String {
-    let output = Command::new(program()).args(arguments).args(["--url", &node.url()]).output();
-    let output = output.expect("the binary was built");
-    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
-}
-
 #[test]
 fn a_node_with_the_starter_file_is_its_own_first_target() {
     let folder = tempfile::tempdir().expect("there is room");
     let node = Varve::new(folder.path());
     let text = STARTER.replace(STARTER_ADDRESS, &node.address);
-    let mut node = with_configuration(node, &text);
+    let mut node = node.with_configuration(&text);
     node.start();
     let client = node.client();
-    let up = await_for("the node to have scraped itself", TIMEOUT, || {
-        client.vector("up", now_ms()).ok()?.pop()
-    });
-    let up = up.unwrap_or_else(|| panic!("there is no up:\n{}", node.log()));
+    let up = node
+        .await_for("the node to have scraped itself", || client.vector("up", now_ms()).ok()?.pop());
     let labels = [("__name__", "up"), ("instance", &node.address), ("job", "varve")];
     let labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned()));
     assert_eq!((up.metric, up.value.1.as_str()), (labels.into(), "1"));
@@ -108,20 +90,15 @@ fn a_node_with_the_starter_file_is_its_own_first_target() {
 #[test]
 fn scrapes_wait_for_an_ingester_that_is_away() {
     let folder = tempfile::tempdir().expect("there is room");
-    let [own, front] = ["ingester", "gateway"].map(|name| {
-        let folder = folder.path().join(name);
-        fs::create_dir(&folder).expect("there is room");
-        folder
-    });
+    let [own, front] = ["ingester", "gateway"].map(|name| folder.path().join(name));
     let (target, address) = (CountingTarget::start(), free_address());
     let mut ingester = Varve::new(&own)
         .with_variable("VARVE_TARGET", "ingester,querier")
-        .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &address)
-        .with_variable("VARVE_CLUSTER_PEERS", &address)
-        .with_variable("VARVE_INSECURE_INTERNAL", "true");
+        .listening(&address)
+        .with_variable("VARVE_CLUSTER_PEERS", &address);
     ingester.start();
     let gateway = ingester.beside(&front, "gateway");
-    let mut gateway = with_configuration(gateway, &target.configuration());
+    let mut gateway = gateway.with_configuration(&target.configuration());
     gateway.start();
     target.await_scrapes(2);
     ingester.kill();
@@ -145,7 +122,7 @@ fn scrapes_wait_for_an_ingester_that_is_away() {
 
 /// A node that runs on the data of `version`, with a scrape job for `target`.
 fn upgraded(version: &str, folder: &Path, target: &CountingTarget) -> Varve {
-    let mut node = with_configuration(Varve::new(folder), &target.configuration());
+    let mut node = Varve::new(folder).with_configuration(&target.configuration());
     node.data = earlier::unpack(version, "single.tar.zst", folder);
     node.start();
     node
@@ -164,15 +141,12 @@ fn a_node_upgraded_from_0_1_0_scrapes_once_that_is_enabled() {
     let folder = tempfile::tempdir().expect("there is room");
     let target = CountingTarget::start();
     let mut node = upgraded(earlier::V0_1_0, folder.path(), &target);
-    let logged = await_for("the log to name the command", TIMEOUT, || {
-        node.log().contains(ENABLE).then_some(())
-    });
-    assert!(logged.is_some(), "{}", node.log());
-    let status = order(&node, &["cluster", "status"]);
+    node.await_log(ENABLE);
+    let status = node.command_output(&["cluster", "status"]);
     assert!(status.contains(ENABLE), "{status}");
     assert_eq!(target.served(), 0, "others may scrape these targets");
 
-    let said = order(&node, &["cluster", "enable", "scraping"]);
+    let said = node.command_output(&["cluster", "enable", "scraping"]);
     assert!(is_target_up(&node), "{said}\n{}", node.log());
     node.stop();
 }
@@ -183,7 +157,7 @@ fn a_node_upgraded_from_0_2_0_scrapes_at_once() {
     let target = CountingTarget::start();
     let mut node = upgraded(earlier::V0_2_0, folder.path(), &target);
     assert!(is_target_up(&node), "{}", node.log());
-    let status = order(&node, &["cluster", "status"]);
+    let status = node.command_output(&["cluster", "status"]);
     assert!(status.contains("1 node") && !status.contains(ENABLE), "{status}");
     node.stop();
 }

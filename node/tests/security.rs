@@ -7,11 +7,10 @@
 mod chart;
 
 use std::fs;
-use std::process::Child;
 use std::time::Duration;
 
+use testkit::peer::PeerServer;
 use testkit::ports::free_address;
-use testkit::prometheus::{end, start_prometheus};
 use testkit::terminal::Terminal;
 use testkit::wait::await_for;
 
@@ -25,15 +24,6 @@ const AGENT_HASH: &str = "6e8759a6f0c7430429b339ebf680371f53898a11971a83ed6e07e5
 
 /// Everybody's alerts go to nobody.
 const ALERTMANAGER: &str = "{route: {receiver: nobody}, receivers: [{name: nobody}]}\n";
-
-/// A program that ends with its test.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        end(&mut self.0);
-    }
-}
 
 /// A node with logins in a folder of its own. `NAME` logs in with the password `canary-NAME`.
 struct Site(Terminal);
@@ -158,7 +148,7 @@ fn a_prometheus_sends_with_a_password_and_with_a_token() {
         ),
     ];
     site.write("prometheus.yml", &config.concat());
-    let _prometheus = Running(start_prometheus(site.0.folder.path(), &address));
+    let _prometheus = PeerServer::prometheus(site.0.folder.path(), &address, &[]);
     let mut answer = String::new();
     let stored = await_for("samples of both ways", TIMEOUT, || {
         answer = site.query("count by (way) (up)");

@@ -18,7 +18,7 @@ const SERIES: u32 = 64;
 const DAYS: u32 = 2;
 
 fn shards(node: &Varve, outcome: &str) -> u64 {
-    let (_, page) = node.client().get("/metrics", &[]).expect("the node responds");
+    let (_, page) = node.get("/metrics");
     let series = format!("varve_querier_shards_total{{outcome=\"{outcome}\"}} ");
     let value = page.lines().find_map(|line| line.strip_prefix(&series));
     value.map_or(0, |value| value.parse().expect("it is a counter"))
@@ -102,7 +102,6 @@ fn standalone_queriers_with_a_cluster_port_share_queries() {
     // The second one has the certificate of a node.
     let mut queriers =
         [("a", "querier"), ("b", "certificates"), ("c", "querier")].map(|(name, certificates)| {
-            std::fs::create_dir(path(name)).unwrap();
             let mut querier = nodes[0]
                 .beside(&folder.path().join(name), "querier")
                 .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &free_address())

@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use testkit::command::program;
+use testkit::command::{program, succeed};
 
 /// The exposure that `systemd-analyze security` may find, in tenths, 0 (none) to 100.
 const EXPOSURE_MAX: u32 = 15;
@@ -23,13 +23,7 @@ fn unit(dir: &Path) -> PathBuf {
 
 fn analyze(args: &[&str]) {
     let dir = tempfile::tempdir().expect("there is room for a file");
-    let output = Command::new("systemd-analyze")
-        .args(args)
-        .arg(unit(dir.path()))
-        .output()
-        .expect("systemd-analyze is installed (package systemd)");
-    let said = [output.stdout, output.stderr].concat();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&said));
+    succeed(Command::new("systemd-analyze").args(args).arg(unit(dir.path())));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use cluster::overview::PartitionOverview;
 use loadtest::chaos::ChaosArgs;
 use loadtest::small_load::{assert_all_there, blast};
 use testkit::clock::pause;
-use testkit::command::{ask, program, varve};
+use testkit::command::{program, varve};
 use testkit::trio::form;
 use testkit::varve::Varve;
 use testkit::wait::await_for;
@@ -76,7 +76,7 @@ fn a_killed_node_costs_no_acked_sample() {
     // It sees the cluster as well, and names those who can change it.
     let status = varve(&["cluster", "status", "--wait=1m", "--url", &front.url()]);
     assert!(status.contains("3 nodes"), "{status}");
-    let refusal = ask(&["cluster", "resume", "1", "--url", &front.url()]).expect_err("it cannot");
+    let refusal = front.command(&["cluster", "resume", "1"]).expect_err("it cannot");
     assert!(refusal.contains("this process has no ingester"), "{refusal}");
     assert!(refusal.contains("node 1 on 127.0.0.1"), "{refusal}");
     front.stop();

@@ -154,17 +154,13 @@ fn roles_that_need_other_nodes_are_refused_without_them() {
 #[test]
 fn an_ingester_alone_keeps_what_processes_beside_it_write_and_read() {
     let folder = tempfile::tempdir().expect("there is room");
-    let [own, front, back] = ["ingester", "gateway", "querier"].map(|name| {
-        let folder = folder.path().join(name);
-        std::fs::create_dir(&folder).expect("there is room");
-        folder
-    });
+    let [own, front, back] =
+        ["ingester", "gateway", "querier"].map(|name| folder.path().join(name));
     let address = free_address();
     let mut ingester = Varve::new(&own)
         .with_variable("VARVE_TARGET", "ingester")
-        .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &address)
-        .with_variable("VARVE_CLUSTER_PEERS", &address)
-        .with_variable("VARVE_INSECURE_INTERNAL", "true");
+        .listening(&address)
+        .with_variable("VARVE_CLUSTER_PEERS", &address);
     ingester.start();
     for path in ["/api/v1/write", "/api/v1/query"] {
         let answer = ureq::get(format!("{}{path}", ingester.url())).call();

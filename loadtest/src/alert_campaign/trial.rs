@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use testkit::clock::{now_ms, pause};
 use testkit::ports::free_socket_address;
 use testkit::query::{Protocol, QueryClient};
-use testkit::wait::await_some;
+use testkit::wait::await_true;
 use testkit::webhooks::WebhookSink;
 
 use super::conditions::{Condition, Layout, Step};
@@ -160,7 +160,7 @@ impl Trial {
                 self.start_nodes()
             }
             Step::Reported(alert) => {
-                ensure!(wait(TIMEOUT, || self.has_sent(alert, 0)), "the alert was not sent");
+                ensure!(await_true(TIMEOUT, || self.has_sent(alert, 0)), "the alert was not sent");
                 Ok(())
             }
             Step::Recover(seconds) => self.recover(Duration::from_secs(seconds)),
@@ -215,7 +215,7 @@ impl Trial {
         }
         self.start_nodes()?;
         let clients = self.clients();
-        ensure!(wait(TIMEOUT, || succeed(write(&clients[0])).is_ok()), "writes still fail");
+        ensure!(await_true(TIMEOUT, || succeed(write(&clients[0])).is_ok()), "writes still fail");
         self.reference.start()
     }
 
@@ -226,8 +226,11 @@ impl Trial {
         }
         self.standing.push("Posted");
         let is_sent = || self.reference_timeline().firing().contains("Posted");
-        ensure!(wait(TIMEOUT, is_sent), "Alertmanager has not sent the alert");
-        ensure!(wait(PATIENCE, || self.has_sent("Posted", 0)), "Varve has not sent the alert");
+        ensure!(await_true(TIMEOUT, is_sent), "Alertmanager has not sent the alert");
+        ensure!(
+            await_true(PATIENCE, || self.has_sent("Posted", 0)),
+            "Varve has not sent the alert"
+        );
         Ok(())
     }
 
@@ -272,7 +275,7 @@ impl Trial {
         let names = self.standing.iter().chain(others);
         let expected: BTreeSet<String> = names.map(ToString::to_string).collect();
         let reach = |timeout, timeline: fn(&Self) -> Timeline| {
-            wait(timeout, || timeline(self).firing() == expected);
+            await_true(timeout, || timeline(self).firing() == expected);
             let firing = timeline(self).firing();
             let (missing, extra) = (&expected - &firing, &firing - &expected);
             ensure!(firing == expected, "no page for {missing:?}, no resolution for {extra:?}");
@@ -330,11 +333,6 @@ impl Trial {
     fn path(&self, name: &str) -> PathBuf {
         self.site.folder().join(name)
     }
-}
-
-/// Returns whether `is_true` was true within `timeout`.
-fn wait(timeout: Duration, is_true: impl Fn() -> bool) -> bool {
-    matches!(await_some(timeout, || anyhow::Ok(is_true().then_some(()))), Ok(Some(())))
 }
 
 fn succeed(response: anyhow::Result<(u16, String)>) -> anyhow::Result<()> {

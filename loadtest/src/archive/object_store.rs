@@ -1,13 +1,14 @@
 //! Object stores that run on this machine, each with one bucket. Everything listens on the loopback.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use testkit::ports::free_socket_address;
-use testkit::wait::await_some;
+use testkit::process::Process;
+use testkit::wait::await_true;
 
 /// Longest wait for one to answer.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -47,7 +48,7 @@ pub struct ObjectStore {
     folder: PathBuf,
     /// The first one speaks S3.
     ports: [u16; SEAWEEDFS_PORTS.len()],
-    child: Option<Child>,
+    process: Option<Process>,
 }
 
 impl ObjectStore {
@@ -67,7 +68,7 @@ impl ObjectStore {
         for port in &mut ports {
             *port = free_socket_address()?.port();
         }
-        let store = Self { product, program: program.to_owned(), folder, ports, child: None };
+        let store = Self { product, program: program.to_owned(), folder, ports, process: None };
         fs::write(store.settings(), store.settings_text())?;
         Ok(store)
     }
@@ -156,26 +157,22 @@ impl ObjectStore {
     /// # Errors
     /// When it does not start, or does not respond.
     pub fn start(&mut self) -> anyhow::Result<()> {
-        let log = File::options().append(true).create(true).open(self.folder.join("log"))?;
-        let mut server = self.command();
-        server.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        self.child = Some(server.spawn().with_context(|| {
-            format!("start {}; `cargo xtask` installs it", self.program.display())
-        })?);
+        let started = Process::start(&mut self.command(), &self.folder.join("log"));
+        let process = started.context("`cargo xtask` installs the object stores")?;
         let config = ureq::Agent::config_builder().http_status_as_error(false).build();
         let agent = ureq::Agent::from(config);
         let bucket = format!("{}/{BUCKET}", self.url());
-        let is_there = await_some(TIMEOUT, || {
+        let is_there = await_true(TIMEOUT, || {
             let answer = match self.product {
                 StoreProduct::SeaweedFs => agent.put(&bucket).send_empty(),
                 StoreProduct::Minio | StoreProduct::Garage => agent.get(&bucket).call(),
             };
             // It may be there since an earlier start, and the others only tell those who sign that it is.
             let status = answer.map(|answer| answer.status().as_u16());
-            anyhow::Ok(matches!(status, Ok(200 | 403 | 409)).then_some(()))
-        })?;
-        is_there
-            .with_context(|| format!("{:?} does not answer after {TIMEOUT:?}", self.product))?;
+            matches!(status, Ok(200 | 403 | 409))
+        });
+        self.process = Some(process);
+        ensure!(is_there, "{:?} does not answer after {TIMEOUT:?}", self.product);
         if self.product == StoreProduct::Garage { self.make_bucket_of_garage() } else { Ok(()) }
     }
 
@@ -200,16 +197,7 @@ impl ObjectStore {
 
     /// Kills it. What it has written is with the system.
     pub(crate) fn kill(&mut self) -> anyhow::Result<()> {
-        let mut child = self.child.take().context("the object store does not run")?;
-        child.kill()?;
-        child.wait()?;
+        self.process.take().context("the object store does not run")?.kill();
         Ok(())
-    }
-}
-
-impl Drop for ObjectStore {
-    fn drop(&mut self) {
-        // Nothing is left to do about a process that cannot be killed.
-        self.kill().ok();
     }
 }

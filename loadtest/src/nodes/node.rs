@@ -3,18 +3,18 @@
 //! Whatever happens has happened when the call returns: a killed process is gone, a frozen one silent, a bit
 //! turned. If it has not, the call fails, because a fault that nobody felt proves nothing.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use testkit::ports::free_socket_address;
-use testkit::process;
+use testkit::process::{self, Process};
 use testkit::query::QueryClient;
-use testkit::wait::await_some;
+use testkit::wait::await_true;
 
 use super::damage;
 use crate::overview::Overview;
@@ -55,11 +55,9 @@ pub(crate) struct Node {
     url: String,
     arguments: Vec<String>,
     environment: Vec<(&'static str, String)>,
-    child: Option<Child>,
+    process: Option<Process>,
     /// Whether it may lack some of what it has stored, and refuse to start.
     is_damaged: bool,
-    /// How long its log was when it last started.
-    log_bytes: usize,
 }
 
 impl Recipe {
@@ -95,9 +93,8 @@ impl Recipe {
             url: format!("http://{web}"),
             arguments: own.into_iter().chain(self.flags.iter().cloned()).collect(),
             environment,
-            child: None,
+            process: None,
             is_damaged: false,
-            log_bytes: 0,
         })
     }
 }
@@ -120,7 +117,7 @@ impl Node {
 
     /// Its process, if it runs.
     pub(super) fn process_id(&self) -> Option<u32> {
-        self.child.as_ref().map(Child::id)
+        self.process.as_ref().map(Process::id)
     }
 
     /// Sets a variable of its environment from its next start on.
@@ -134,17 +131,9 @@ impl Node {
     }
 
     pub(super) fn start(&mut self) -> anyhow::Result<()> {
-        let log = File::options().append(true).create(true).open(self.folder.join("log"))?;
-        self.log_bytes = usize::try_from(log.metadata()?.len())?;
         let mut command = Command::new(&self.varve);
-        command
-            .args(&self.arguments)
-            .envs(self.environment.iter().cloned())
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log);
-        let child = command.spawn().with_context(|| format!("start {}", self.varve.display()))?;
-        self.child = Some(child);
+        command.args(&self.arguments).envs(self.environment.iter().cloned());
+        self.process = Some(Process::start(&mut command, &self.folder.join("log"))?);
         Ok(())
     }
 
@@ -174,8 +163,9 @@ impl Node {
     pub(crate) fn freeze(&self) -> anyhow::Result<()> {
         self.signal("-STOP")?;
         // Its threads stop a moment after the signal was sent, and may have answered in between.
-        let silent = await_some(STOP_TIMEOUT, || anyhow::Ok(self.is_silent().then_some(())))?;
-        silent.with_context(|| format!("node {} answers although it is frozen", self.number))
+        let is_silent = await_true(STOP_TIMEOUT, || self.is_silent());
+        ensure!(is_silent, "node {} answers although it is frozen", self.number);
+        Ok(())
     }
 
     /// Has it go on.
@@ -203,13 +193,14 @@ impl Node {
         let client = QueryClient::with_timeout(&self.url, LOOK_TIMEOUT);
         let says_so =
             |(_, metrics): (u16, String)| metrics.contains("\nvarve_ingester_slow_disk 1\n");
-        let noticed = await_some(NOTICE_TIMEOUT, || {
-            anyhow::Ok(client.get("/metrics", &[]).is_ok_and(says_so).then_some(()))
-        })?;
+        let has_noticed =
+            await_true(NOTICE_TIMEOUT, || client.get("/metrics", &[]).is_ok_and(says_so));
         let number = self.number;
-        noticed.with_context(|| {
-            format!("node {number} has not noticed its slow disk after {NOTICE_TIMEOUT:?}")
-        })
+        ensure!(
+            has_noticed,
+            "node {number} has not noticed its slow disk after {NOTICE_TIMEOUT:?}"
+        );
+        Ok(())
     }
 
     /// Repairs its disk.
@@ -233,13 +224,12 @@ impl Node {
     /// Starts it if it does not run. If it refuses to start from what was damaged, or runs and can store no checkpoint
     /// because of that, it gets an empty folder, as its log advises where there are other replicas.
     pub(super) fn revive(&mut self) -> anyhow::Result<()> {
-        let Some(child) = &mut self.child else { return self.start() };
-        let ended = child.try_wait()?;
+        let Some(process) = &mut self.process else { return self.start() };
+        let ended = process.exit_status();
         if ended.is_none() && !self.is_damaged {
             return Ok(());
         }
-        let log = fs::read_to_string(self.folder.join("log"))?;
-        let said = log.get(self.log_bytes..).unwrap_or_default();
+        let said = process.log();
         if let Some(status) = ended {
             let last = said.lines().last().unwrap_or_default();
             let refuses = self.is_damaged && last.contains("cannot start from");
@@ -271,27 +261,15 @@ impl Node {
 
     fn await_end(&mut self) -> anyhow::Result<ExitStatus> {
         let number = self.number;
-        let child = self.child.as_mut();
-        let child = child.with_context(|| format!("node {number} does not run"))?;
-        let ended = await_some(END_TIMEOUT, || child.try_wait())?;
-        let status =
-            ended.with_context(|| format!("node {number} has not ended after {END_TIMEOUT:?}"))?;
-        self.child = None;
+        let process =
+            self.process.as_mut().with_context(|| format!("node {number} does not run"))?;
+        let status = process.await_exit(END_TIMEOUT).with_context(|| format!("node {number}"))?;
+        self.process = None;
         Ok(status)
     }
 
     fn is_silent(&self) -> bool {
         QueryClient::with_timeout(&self.url, ANSWER_TIMEOUT).get("/-/ready", &[]).is_err()
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Some(child) = &mut self.child {
-            // Nothing is left to do about a process that cannot be killed.
-            child.kill().ok();
-            child.wait().ok();
-        }
     }
 }
 

@@ -2,14 +2,14 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use serde::Serialize;
 use testkit::clock::{now_ms, pause};
 use testkit::ports::free_socket_address;
-use testkit::process;
+use testkit::process::{self, Process};
 
 use crate::alerts::rules;
 use crate::backfill::Backfill;
@@ -38,7 +38,7 @@ pub struct RulesFigure {
 /// The process that evaluates rules for `VictoriaMetrics`. It ends with this.
 #[derive(Debug)]
 struct Vmalert {
-    child: Child,
+    process: Process,
     url: String,
 }
 
@@ -85,7 +85,7 @@ fn measure(server: &ServerProcess, vmalert: Option<&Vmalert>) -> anyhow::Result<
     };
     let url = vmalert.map_or(&server.url, |vmalert| &vmalert.url);
     let evaluations = || anyhow::Ok(Counters::read(std::slice::from_ref(url))?.sum(counter));
-    let pids = [Some(server.pid()?), vmalert.map(|vmalert| vmalert.child.id())];
+    let pids = [Some(server.pid()?), vmalert.map(|vmalert| vmalert.process.id())];
     let cpu_s =
         || pids.into_iter().flatten().map(process::cpu_seconds).sum::<anyhow::Result<f64>>();
     let (counted, used_s) = (evaluations()?, cpu_s()?);
@@ -105,16 +105,7 @@ impl Vmalert {
         for flag in ["datasource", "remoteWrite", "notifier"] {
             command.arg(format!("-{flag}.url={}", server.url));
         }
-        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let child = child.with_context(|| format!("start {}", program.display()))?;
-        Ok(Self { child, url: format!("http://{address}") })
-    }
-}
-
-impl Drop for Vmalert {
-    fn drop(&mut self) {
-        // Nothing is left to do about a process that cannot be killed.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        let process = Process::spawn(command.stderr(Stdio::null()))?;
+        Ok(Self { process, url: format!("http://{address}") })
     }
 }

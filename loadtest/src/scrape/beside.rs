@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::io::Write;
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -11,8 +11,8 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use testkit::clock::{now_ms, pause};
 use testkit::ports::free_socket_address;
+use testkit::process::Process;
 use testkit::query::QueryClient;
-use testkit::wait::await_some;
 
 use super::ScrapeArgs;
 use super::compare::{Comparison, Side, compare};
@@ -32,9 +32,6 @@ const VISIT_INTERVAL: Duration = Duration::from_secs(1);
 /// Differences that are shown; the others are counted.
 const SHOWN_MAX: usize = 40;
 
-/// An exporter, until this is dropped.
-struct Exporter(Child);
-
 /// A target, and the job that has it.
 #[derive(Clone, Copy)]
 struct PlannedTarget {
@@ -50,10 +47,10 @@ pub(super) fn run(args: &ScrapeArgs, out: &mut impl Write) -> anyhow::Result<boo
     std::fs::write(&script, SHOP)?;
     let mut shop = Command::new(&args.python);
     shop.arg(script).arg(shop_address.port().to_string());
-    let _shop = Exporter::start(&mut shop, shop_address)?;
+    let _shop = start_exporter(&mut shop, shop_address)?;
     let mut host = Command::new(&args.node_exporter);
     host.arg(format!("--web.listen-address={host_address}"));
-    let _host = Exporter::start(&mut host, host_address)?;
+    let _host = start_exporter(&mut host, host_address)?;
 
     let [varve, prometheus] = SIDES;
     let varve = ServerProcess::new(varve, args.varve.clone(), args.folder.join("varve"))?;
@@ -164,29 +161,12 @@ fn report(
     Ok(count == 0)
 }
 
-impl Exporter {
-    /// Starts it, and waits until it answers.
-    fn start(command: &mut Command, address: SocketAddr) -> anyhow::Result<Self> {
-        let program = command.get_program().to_owned();
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let child = command.spawn().with_context(|| format!("start {}", program.display()))?;
-        let exporter = Self(child);
-        let client = QueryClient::new(&format!("http://{address}"));
-        let answers = await_some(START_TIMEOUT, || {
-            let answer = client.get("/metrics", &[]);
-            anyhow::Ok(answer.is_ok_and(|(status, _)| status == 200).then_some(()))
-        })?;
-        answers.with_context(|| format!("{} has no metrics on {address}", program.display()))?;
-        Ok(exporter)
-    }
-}
-
-impl Drop for Exporter {
-    fn drop(&mut self) {
-        // Nothing is left to do about a process that cannot be killed.
-        self.0.kill().ok();
-        self.0.wait().ok();
-    }
+/// Starts an exporter, and waits until it has metrics.
+fn start_exporter(command: &mut Command, address: SocketAddr) -> anyhow::Result<Process> {
+    let mut exporter = Process::spawn(command.stderr(Stdio::null()))?;
+    let client = QueryClient::new(&format!("http://{address}"));
+    exporter.await_ready(START_TIMEOUT, &|| client.is_ok("/metrics"))?;
+    Ok(exporter)
 }
 
 #[cfg(test)]

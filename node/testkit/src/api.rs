@@ -1,40 +1,21 @@
 //! Requests and commands for the server at a base URL.
 
-use std::time::Duration;
-
 use proto::remote_write::WriteRequest;
 use serde_json::Value;
 
-use crate::clock::pause;
 use crate::command::ask;
-use crate::http::{HttpResponse, send};
+use crate::http::{HttpResponse, request_bytes, send};
 use crate::query::QueryClient;
 use crate::samples;
-use crate::wait::await_for;
-
-const TIMEOUT: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// Retries `attempt` until it succeeds. Fails the test with its last error.
-#[track_caller]
-pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let mut last = String::new();
-    let found = await_for(what, TIMEOUT, || {
-        attempt().map_err(|error| last = error).inspect_err(|()| pause(POLL_INTERVAL)).ok()
-    });
-    found.ok_or(last).expect(what)
-}
+use crate::wait::eventually;
 
 /// Writes series in the notation of [`samples::read`], and retries while the server is unavailable.
 pub fn write(url: &str, series: &[String]) -> HttpResponse {
     let timeseries = series.iter().map(|text| samples::read(text)).collect();
     let body = samples::compressed(&WriteRequest { timeseries, ..WriteRequest::default() });
-    let head = format!(
-        "POST /api/v1/write HTTP/1.1\r\nHost: varve\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
-        body.len()
-    );
+    let request = request_bytes("POST /api/v1/write", "", &body);
     eventually("a response to a write", || {
-        let response = send(url.trim_start_matches("http://"), &[head.as_bytes(), &body].concat());
+        let response = send(url.trim_start_matches("http://"), &request);
         if response.status == 503 { Err(response.text()) } else { Ok(response) }
     })
 }

@@ -1,4 +1,4 @@
-//! Time for the load test: the only file that reads the machine's clocks.
+//! Time for tests of real processes: the only file that reads the machine's clocks.
 //!
 //! The product reads time from `model::Clock` so that simulations can drive it. A load test measures
 //! real machines, has no runtime, and blocks its own threads, so it has its own small clock.

@@ -1,24 +1,56 @@
-//! The program that the tests start.
+//! Commands that run to their end, and the program under test.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The one that was built with the tests, unless `VARVE_UNDER_TEST` names another, as `cargo xtask test --long` does.
+/// The program that was built with the tests, unless `VARVE_UNDER_TEST` names another, as `cargo xtask test --long` does.
+#[must_use]
 pub fn program() -> PathBuf {
     let path = ["VARVE_UNDER_TEST", "CARGO_BIN_EXE_varve"].into_iter().find_map(std::env::var_os);
     path.expect("cargo says where it is").into()
 }
 
-/// Runs a command that has to succeed, and returns what it prints.
-pub fn varve(arguments: &[&str]) -> String {
-    ask(arguments).expect("the command succeeds")
+/// The exit code of `command`, and its standard output followed by its standard error.
+#[track_caller]
+pub fn outcome(command: &mut Command) -> (Option<i32>, String) {
+    let output = command.output().expect("the program is installed");
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
 }
 
-/// Runs a command, and returns what it prints; as an error, what was typed and what it says when it fails.
+/// The standard output of a command that has to succeed.
+#[track_caller]
+pub fn succeed(command: &mut Command) -> String {
+    let output = command.output().expect("the program is installed");
+    let [text, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    assert!(output.status.success(), "{command:?}: {}\n{text}{errors}", output.status);
+    text.into_owned()
+}
+
+/// The [`outcome`] of `varve` with these arguments.
+pub fn run(arguments: &[&str]) -> (Option<i32>, String) {
+    outcome(Command::new(program()).args(arguments))
+}
+
+/// The standard output of `varve` with these arguments. It has to succeed.
+#[track_caller]
+pub fn varve(arguments: &[&str]) -> String {
+    succeed(Command::new(program()).args(arguments))
+}
+
+/// The standard output of `varve` with these arguments.
+///
+/// # Errors
+/// The arguments and the standard error, if it fails.
 pub fn ask(arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(program()).args(arguments).output().expect("the binary was built");
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     Err(format!("{arguments:?}: {}", String::from_utf8_lossy(&output.stderr)))
+}
+
+/// Copies a directory with `cp -a`, as an operator would.
+#[track_caller]
+pub fn copy_directory(from: impl AsRef<Path>, to: impl AsRef<Path>) {
+    succeed(Command::new("cp").arg("-a").args([from.as_ref(), to.as_ref()]));
 }

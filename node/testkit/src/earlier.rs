@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::command::succeed;
+
 /// `docs/formats/released.md` describes what it holds.
 pub const FOLDER: &str = "tests/released";
 
@@ -20,13 +22,8 @@ pub fn file(version: &str, name: &str) -> PathBuf {
 
 /// Unpacks one of a version's tar files into `folder`, and returns the data folder of its first node.
 pub fn unpack(version: &str, name: &str, folder: &Path) -> PathBuf {
-    let unpacked = Command::new("tar")
-        .args(["--use-compress-program=zstd", "--extract", "--file"])
-        .arg(file(version, name))
-        .arg("--directory")
-        .arg(folder)
-        .status();
-    let unpacked = unpacked.expect("tar is part of every system");
-    assert!(unpacked.success(), "cannot unpack {name} of {version}; is zstd installed?");
+    let mut tar = Command::new("tar");
+    tar.args(["--use-compress-program=zstd", "--extract", "--file"]).arg(file(version, name));
+    succeed(tar.arg("--directory").arg(folder));
     folder.join("n0")
 }

@@ -5,13 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use model::Day;
 use parking_lot::Mutex;
 use url::form_urlencoded;
+
+use crate::clock::now_ms;
+use crate::listener::serve_forever;
 
 const BUCKET: &str = "my-metrics";
 
@@ -22,12 +24,14 @@ const PAGE_ENTRIES: usize = 3;
 const PART_BYTES_MIN: usize = 5 << 20;
 
 /// It runs until the test ends.
+#[derive(Debug)]
 pub struct GcsServer {
+    /// Where it listens.
     pub address: SocketAddr,
     bucket: Arc<Mutex<Bucket>>,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Bucket {
     objects: BTreeMap<String, Object>,
     /// The parts of each upload, by their numbers.
@@ -37,6 +41,7 @@ struct Bucket {
     denied: BTreeSet<String>,
 }
 
+#[derive(Debug)]
 struct Object {
     bytes: Vec<u8>,
     generation: u64,
@@ -61,18 +66,11 @@ struct Response {
 }
 
 impl GcsServer {
+    /// Starts it with an empty bucket.
     pub fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-        let address = listener.local_addr().expect("it listens");
         let bucket = Arc::<Mutex<Bucket>>::default();
         let shared = Arc::clone(&bucket);
-        std::thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let bucket = Arc::clone(&shared);
-                std::thread::spawn(move || serve(&stream, &bucket));
-            }
-        });
-        Self { address, bucket }
+        Self { address: serve_forever(move |stream| serve(stream, &shared)), bucket }
     }
 
     /// The URL of an archive below `prefix`.
@@ -198,10 +196,8 @@ impl Bucket {
     }
 
     fn store(&mut self, name: &str, bytes: Vec<u8>) -> Response {
-        #[expect(clippy::disallowed_methods, reason = "a store has its own clock")]
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
         self.generation += 1;
-        let (generation, modified_seconds) = (self.generation, now.as_secs().cast_signed());
+        let (generation, modified_seconds) = (self.generation, now_ms() / 1_000);
         let object = Object { bytes, generation, modified_seconds };
         let headers = object.headers();
         self.objects.insert(name.to_owned(), object);

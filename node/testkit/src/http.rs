@@ -11,10 +11,22 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// What came back.
 #[derive(Debug)]
 pub struct HttpResponse {
+    /// Its status code.
     pub status: u16,
     /// Names in small letters.
     pub headers: Vec<(String, String)>,
+    /// Without the framing of chunks.
     pub body: Vec<u8>,
+}
+
+/// A request that ends its connection. `start` is `METHOD PATH`, and each of `headers` ends with a line break.
+#[must_use]
+pub fn request_bytes(start: &str, headers: &str, body: &[u8]) -> Vec<u8> {
+    let head = format!(
+        "{start} HTTP/1.1\r\nHost: varve\r\nConnection: close\r\n{headers}Content-Length: {}\r\n\r\n",
+        body.len()
+    );
+    [head.as_bytes(), body].concat()
 }
 
 /// Sends a request that ends its connection, and reads until it has ended.

@@ -1,21 +1,43 @@
-//! Servers of others that the tests talk to, on this machine only.
+//! Programs that `cargo xtask test` installs, and names in environment variables.
 
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 /// Ends the program when the tests end, however they do: their end of standard input is closed then.
 const UNTIL_INPUT_ENDS: &str = "command -v \"$0\" >/dev/null || exit 127; exec 3<&0; \"$0\" \"$@\" 2>&1 & server=$!; \
                                 (read -r _ <&3; kill $server) >/dev/null 2>&1 & wait $server";
 
+/// The path in `variable`.
+#[must_use]
+pub fn installed(variable: &str) -> PathBuf {
+    let path = std::env::var_os(variable);
+    path.unwrap_or_else(|| panic!("{variable} is not set; use `cargo xtask test`")).into()
+}
+
+/// Python with the libraries that read the archive's tables.
+#[must_use]
+pub fn python_with_readers() -> Command {
+    Command::new(std::env::var_os("VARVE_PYTHON3").unwrap_or_else(|| "python3".into()))
+}
+
 /// A server that runs as long as the tests.
+#[derive(Debug)]
 pub struct InstalledServer {
+    /// Where it listens.
     pub address: SocketAddr,
     _shell: Child,
 }
 
 impl InstalledServer {
+    /// An S3 server.
+    #[must_use]
+    pub fn moto() -> Self {
+        Self::start("moto_server", &["-H", "127.0.0.1", "-p", "0"])
+    }
+
     /// Starts `program`, which `cargo xtask test` installs, and waits until it says that it listens on a port of the
     /// loopback.
     pub fn start(program: &str, arguments: &[&str]) -> Self {

@@ -7,7 +7,6 @@
 
 #![expect(clippy::panic, clippy::print_stderr, reason = "a failure is reported to the test")]
 
-pub mod alertmanager;
 pub mod answers;
 pub mod api;
 pub mod clock;
@@ -19,9 +18,9 @@ pub mod installed;
 pub mod listener;
 pub mod mail;
 pub mod moto;
+pub mod peer;
 pub mod ports;
 pub mod process;
-pub mod prometheus;
 pub mod query;
 pub mod samples;
 pub mod terminal;

@@ -141,7 +141,7 @@ impl Shared {
         connection.set_read_timeout(Some(IDLE_TIMEOUT))?;
         let mut connection = BufReader::new(connection);
         let mut request = Vec::new();
-        while read_request(&mut connection, &mut request)?
+        while read_request(&mut connection, &mut request)?.is_some()
             && !self.is_stopped.load(Ordering::Relaxed)
         {
             let request = String::from_utf8_lossy(&request);
@@ -171,13 +171,31 @@ pub fn body(request: &str) -> &str {
     request.split_once(HEAD_END).map_or("", |(_, body)| body)
 }
 
-/// Reads a request. False if there is none any more.
-fn read_request(connection: &mut impl BufRead, request: &mut Vec<u8>) -> io::Result<bool> {
+/// Serves each connection on a thread of its own, until this process ends. An error ends only its connection.
+pub(crate) fn serve_forever(
+    serve: impl Fn(&TcpStream) -> io::Result<()> + Clone + Send + 'static,
+) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let address = listener.local_addr().expect("it is bound");
+    thread::spawn(move || {
+        for connection in listener.incoming().flatten() {
+            let serve = serve.clone();
+            thread::spawn(move || serve(&connection));
+        }
+    });
+    address
+}
+
+/// Reads a request, and returns the length of its head. `None` if the connection has ended.
+pub(crate) fn read_request(
+    connection: &mut impl BufRead,
+    request: &mut Vec<u8>,
+) -> io::Result<Option<usize>> {
     request.clear();
     let mut head = connection.by_ref().take(HEAD_BYTES_MAX);
     while !request.ends_with(HEAD_END.as_bytes()) {
         if head.read_until(b'\n', request)? == 0 {
-            return Ok(false);
+            return Ok(None);
         }
     }
     let length = match header(&String::from_utf8_lossy(request), "content-length") {
@@ -189,7 +207,7 @@ fn read_request(connection: &mut impl BufRead, request: &mut Vec<u8>) -> io::Res
     let head_end = request.len();
     request.resize(head_end + length, 0);
     connection.read_exact(&mut request[head_end..])?;
-    Ok(true)
+    Ok(Some(head_end))
 }
 
 #[cfg(test)]
@@ -203,12 +221,12 @@ mod tests {
         let first = "POST /a HTTP/1.1\r\nContent-Length: 3\r\nX-Key:  k \r\n\r\none";
         let mut sent = io::Cursor::new(format!("{first}GET /b HTTP/1.1\r\n\r\n"));
         let mut request = Vec::new();
-        assert!(read_request(&mut sent, &mut request).unwrap());
+        assert!(read_request(&mut sent, &mut request).unwrap().is_some());
         let text = String::from_utf8(request.clone()).unwrap();
         assert_eq!((text.as_str(), body(&text), header(&text, "x-key")), (first, "one", Some("k")));
-        assert!(read_request(&mut sent, &mut request).unwrap());
+        assert!(read_request(&mut sent, &mut request).unwrap().is_some());
         assert_eq!(request, b"GET /b HTTP/1.1\r\n\r\n");
-        assert!(!read_request(&mut sent, &mut request).unwrap());
+        assert_eq!(read_request(&mut sent, &mut request).unwrap(), None);
     }
 
     #[test]

@@ -1,94 +1,74 @@
-//! A mail server on this machine: takes everything, and keeps the subjects and when they came.
+//! An SMTP server that accepts every mail, and keeps its envelope, subject and time of arrival.
 
 use std::io::{self, BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
-use std::time::Duration;
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::clock::now_ms;
-use crate::ports::free_socket_address;
-
-/// How long a client may be silent.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+use crate::listener::serve_forever;
 
 /// A server that runs as long as this process.
 #[derive(Debug)]
 pub struct MailSink {
+    /// Where it listens.
     pub address: SocketAddr,
     mails: Arc<Mutex<Vec<ReceivedMail>>>,
 }
 
-/// A mail that was taken.
-#[derive(Debug, Clone)]
+/// A mail that was accepted.
+#[derive(Debug, Clone, Default)]
 pub struct ReceivedMail {
+    /// When it arrived, in milliseconds since the Unix epoch.
     pub at_ms: i64,
+    /// Its `MAIL` and `RCPT` commands.
+    pub envelope: Vec<String>,
+    /// Its `Subject` header.
     pub subject: String,
 }
 
 impl MailSink {
-    pub fn start() -> anyhow::Result<Self> {
-        let address = free_socket_address()?;
-        let (listener, mails) =
-            (TcpListener::bind(address)?, Arc::<Mutex<Vec<ReceivedMail>>>::default());
-        let kept = Arc::clone(&mails);
-        thread::spawn(move || {
-            for connection in listener.incoming() {
-                let kept = Arc::clone(&kept);
-                // A client that hangs up ends its connection, not the server.
-                thread::spawn(move || {
-                    connection.and_then(|connection| serve(connection, &kept)).ok()
-                });
-            }
-        });
-        Ok(Self { address, mails })
+    /// Starts it on a free port.
+    #[must_use]
+    pub fn start() -> Self {
+        let mails = Arc::<Mutex<Vec<ReceivedMail>>>::default();
+        let shared = Arc::clone(&mails);
+        Self { address: serve_forever(move |connection| serve(connection, &shared)), mails }
     }
 
-    /// All that have come so far.
+    /// All that have arrived, in their order.
+    #[must_use]
     pub fn mails(&self) -> Vec<ReceivedMail> {
-        self.mails.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.mails.lock().clone()
     }
 }
 
-fn serve(connection: TcpStream, mails: &Mutex<Vec<ReceivedMail>>) -> io::Result<()> {
+fn serve(mut connection: &TcpStream, mails: &Mutex<Vec<ReceivedMail>>) -> io::Result<()> {
     connection.set_nodelay(true)?;
-    connection.set_read_timeout(Some(IDLE_TIMEOUT))?;
-    let mut connection = BufReader::new(connection);
-    let mut answer = "220 localhost ESMTP";
-    loop {
-        write!(connection.get_mut(), "{answer}\r\n")?;
-        let mut line = String::new();
-        if connection.read_line(&mut line)? == 0 {
-            return Ok(());
-        }
-        answer = match line.trim_end().to_uppercase().as_str() {
-            "DATA" => {
-                write!(connection.get_mut(), "354 go on\r\n")?;
-                let subject = read_mail(&mut connection)?;
-                let mail = ReceivedMail { at_ms: now_ms(), subject };
-                mails.lock().unwrap_or_else(PoisonError::into_inner).push(mail);
-                "250 taken"
+    connection.write_all(b"220 ready\r\n")?;
+    let (mut mail, mut is_message) = (ReceivedMail::default(), false);
+    for line in BufReader::new(connection).lines() {
+        let line = line?;
+        if is_message && line != "." {
+            if let Some(subject) = line.strip_prefix("Subject: ") {
+                subject.clone_into(&mut mail.subject);
             }
-            "QUIT" => "221 bye",
-            _ => "250 localhost",
-        };
-    }
-}
-
-/// Reads a mail to its end, and returns its subject.
-fn read_mail(connection: &mut impl BufRead) -> io::Result<String> {
-    let (mut subject, mut line) = (String::new(), Vec::new());
-    loop {
-        line.clear();
-        if connection.read_until(b'\n', &mut line)? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            continue;
         }
-        let text = String::from_utf8_lossy(&line);
-        if text.trim_end() == "." {
-            return Ok(subject);
+        if is_message {
+            mails.lock().push(ReceivedMail { at_ms: now_ms(), ..std::mem::take(&mut mail) });
         }
-        if let Some(found) = text.strip_prefix("Subject: ") {
-            found.trim_end().clone_into(&mut subject);
+        is_message = line == "DATA";
+        connection.write_all(match line.split(' ').next() {
+            Some("EHLO") => b"250-server\r\n250-8BITMIME\r\n250 SMTPUTF8\r\n",
+            Some("DATA") => b"354 continue\r\n",
+            Some("QUIT") => return connection.write_all(b"221 bye\r\n"),
+            _ => b"250 ok\r\n",
+        })?;
+        if line.starts_with("MAIL") || line.starts_with("RCPT") {
+            mail.envelope.push(line);
         }
     }
+    Ok(())
 }

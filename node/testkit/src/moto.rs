@@ -1,114 +1,149 @@
-//! A bucket of `moto`, behind a proxy that decides what nodes may do with it.
+//! A bucket of `moto`, behind a server that decides what nodes may do with it. The server is an HTTP proxy, too.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, LazyLock, Mutex};
-use std::thread;
+use std::io::{self, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::{Arc, LazyLock};
+
+use parking_lot::Mutex;
 
 use crate::installed::InstalledServer;
+use crate::listener::{read_request, serve_forever};
 
 /// Credentials, which `moto` does not check.
 pub const VARIABLES: [(&str, &str); 2] =
     [("AWS_ACCESS_KEY_ID", "varve"), ("AWS_SECRET_ACCESS_KEY", "varve")];
 
-static MOTO: LazyLock<InstalledServer> =
-    LazyLock::new(|| InstalledServer::start("moto_server", &["-H", "127.0.0.1", "-p", "0"]));
-
-const FORBIDDEN: &str = "HTTP/1.1 403 Forbidden\r\nConnection: close\r\n\r\n\
-                         <Error><Code>AccessDenied</Code></Error>";
+static MOTO: LazyLock<InstalledServer> = LazyLock::new(InstalledServer::moto);
 
 /// What nodes may do with a bucket.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub enum Access {
-    /// All that there is.
+    /// Everything.
     Whole,
     /// Nothing: it was not created yet.
     Missing,
     /// Read.
     ReadOnly,
-    /// All but delete.
+    /// Everything but delete.
     NoDeletes,
-    /// All, but conditions are ignored: the last of several writers wins.
+    /// Everything, but conditions are ignored: the last of several writers wins.
     Unconditional,
+    /// What a function decides from the head of each request, in lower case.
+    By(fn(&str) -> Verdict),
 }
 
-/// A bucket.
+/// What happens to a request.
+#[derive(Debug)]
+pub enum Verdict {
+    /// It goes to `moto`.
+    Pass,
+    /// It gets this status, code and message.
+    Refuse(u16, &'static str, &'static str),
+    /// It gets no response.
+    Hang,
+}
+
+/// One bucket, and the server in front of it.
+#[derive(Debug)]
 pub struct MotoBucket {
+    /// Where the server listens.
+    pub address: SocketAddr,
     name: &'static str,
-    address: SocketAddr,
-    access: Arc<Mutex<Access>>,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Debug)]
+struct State {
+    access: Access,
+    /// The heads of all requests, in lower case.
+    seen: Vec<String>,
 }
 
 impl MotoBucket {
-    /// Creates it, unless it is to be missing.
+    /// Creates the bucket, unless it is to be missing.
+    #[must_use]
     pub fn start(name: &'static str, access: Access) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-        let address = listener.local_addr().expect("it listens");
-        let shared = Arc::new(Mutex::new(access));
-        let bucket = Self { name, address, access: Arc::clone(&shared) };
-        thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                let access = *shared.lock().expect("nobody panics with it");
-                thread::spawn(move || pass(client, access));
-            }
-        });
-        if access != Access::Missing {
-            bucket.create();
+        let state = Arc::new(Mutex::new(State { access: Access::Missing, seen: Vec::new() }));
+        let shared = Arc::clone(&state);
+        let address = serve_forever(move |client| serve(client, &shared));
+        let bucket = Self { address, name, state };
+        if !matches!(access, Access::Missing) {
+            bucket.allow(access);
         }
         bucket
     }
 
-    /// As `--archive.url` has it.
+    /// The value of `--archive.url`.
+    #[must_use]
     pub fn url(&self) -> String {
         format!("s3://{}?endpoint=http://{}", self.name, self.address)
     }
 
-    /// Has nodes do more or less with it from now on.
+    /// Changes what nodes may do, and creates the bucket if it was missing.
     pub fn allow(&self, access: Access) {
-        let mut shared = self.access.lock().expect("nobody panics with it");
-        if std::mem::replace(&mut *shared, access) == Access::Missing {
-            self.create();
+        let mut state = self.state.lock();
+        if matches!(std::mem::replace(&mut state.access, access), Access::Missing) {
+            let created = ureq::put(format!("http://{}/{}", MOTO.address, self.name)).send_empty();
+            created.expect("moto makes a bucket");
         }
     }
 
-    fn create(&self) {
-        let created = ureq::put(format!("http://{}/{}", MOTO.address, self.name)).send_empty();
-        created.expect("moto makes a bucket");
+    /// The heads of the latest requests, in lower case.
+    #[must_use]
+    pub fn latest(&self, count: usize) -> Vec<String> {
+        self.state.lock().seen.iter().rev().take(count).cloned().collect()
+    }
+
+    /// Whether the head of some request has this text, in lower case.
+    #[must_use]
+    pub fn has_seen(&self, text: &str) -> bool {
+        self.state.lock().seen.iter().any(|head| head.contains(text))
     }
 }
 
-/// Passes one request on, and its answer back. Both sides hang up then.
-fn pass(client: TcpStream, access: Access) -> io::Result<()> {
-    let mut client = BufReader::new(client);
-    let (mut head, mut length) = (String::new(), 0);
-    loop {
-        let mut line = String::new();
-        client.read_line(&mut line)?;
-        let Some((name, value)) = line.split_once(':') else {
-            if line.trim().is_empty() {
-                break;
-            }
-            head += &line;
-            continue;
+impl Access {
+    fn judge(self, head: &str) -> Verdict {
+        let is_denied = match self {
+            Self::By(rule) => return rule(head),
+            Self::ReadOnly => !head.starts_with("get") && !head.starts_with("head"),
+            Self::NoDeletes => head.starts_with("delete") || head.contains("?delete"),
+            Self::Whole | Self::Missing | Self::Unconditional => false,
         };
-        let name = name.to_lowercase();
-        if name == "content-length" {
-            length = value.trim().parse().map_err(io::Error::other)?;
-        }
-        let is_ignored = access == Access::Unconditional && name == "if-none-match";
-        if !is_ignored && name != "connection" {
-            head += &line;
+        if is_denied {
+            Verdict::Refuse(403, "AccessDenied", "Access Denied")
+        } else {
+            Verdict::Pass
         }
     }
-    let mut body = vec![0; length];
-    client.read_exact(&mut body)?;
-    let reads = head.starts_with("GET") || head.starts_with("HEAD");
-    let deletes = head.starts_with("DELETE") || head.contains("?delete");
-    if (access == Access::ReadOnly && !reads) || (access == Access::NoDeletes && deletes) {
-        return client.get_mut().write_all(FORBIDDEN.as_bytes());
+}
+
+/// Serves one request, and closes the connection.
+fn serve(mut client: &TcpStream, state: &Mutex<State>) -> io::Result<()> {
+    let mut request = Vec::new();
+    let Some(head_bytes) = read_request(&mut BufReader::new(client), &mut request)? else {
+        return Ok(());
+    };
+    let (head, body) = request.split_at(head_bytes);
+    let (head, access) = (String::from_utf8_lossy(head), state.lock().access);
+    state.lock().seen.push(head.to_lowercase());
+    match access.judge(&head.to_lowercase()) {
+        Verdict::Hang => client.read_to_end(&mut Vec::new()).map(drop),
+        Verdict::Refuse(status, code, message) => write!(
+            client,
+            "HTTP/1.1 {status} Refused\r\nConnection: close\r\n\r\n\
+             <Error><Code>{code}</Code><Message>{message}</Message></Error>"
+        ),
+        Verdict::Pass => {
+            let is_kept = |line: &&str| match line.to_lowercase().split(':').next() {
+                Some("" | "connection") => false,
+                Some("if-none-match") => !matches!(access, Access::Unconditional),
+                _ => true,
+            };
+            let head = head.lines().filter(is_kept).collect::<Vec<_>>().join("\r\n");
+            let mut server = TcpStream::connect(MOTO.address)?;
+            write!(server, "{head}\r\nConnection: close\r\n\r\n")?;
+            server.write_all(body)?;
+            io::copy(&mut server, &mut client).map(drop)
+        }
     }
-    let mut server = TcpStream::connect(MOTO.address)?;
-    write!(server, "{head}Connection: close\r\n\r\n")?;
-    server.write_all(&body)?;
-    io::copy(&mut server, client.get_mut()).map(drop)
 }

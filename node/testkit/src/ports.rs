@@ -32,7 +32,7 @@ pub fn free_socket_address() -> anyhow::Result<SocketAddr> {
     bail!("no port of {PORTS:?} is free on {}", Ipv4Addr::LOCALHOST)
 }
 
-/// As [`free_socket_address`].
+/// A [`free_socket_address`] as text, for tests.
 pub fn free_address() -> String {
     free_socket_address().expect("a port is free").to_string()
 }

@@ -1,13 +1,133 @@
-//! Other processes: their CPU time and memory, from `/proc`, and signals to them.
+//! Other processes: starting and ending them, and their CPU time and memory from `/proc`.
 
-use std::fs;
-use std::path::Path;
-use std::process::{Child, Command};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 
+use crate::wait::{Interval, SHORT, poll};
+
+/// Short, because benchmarks report the time until a server is ready.
+const READINESS_INTERVAL: Interval = |_| Duration::from_millis(5);
+/// The lines of a log that are printed when a test fails.
+const LOG_TAIL_LINES: usize = 10;
 /// Ticks of `/proc/<pid>/stat` a second: Linux' `USER_HZ`, 100 on every architecture we run on.
 const TICKS_PER_SECOND: f64 = 100.0;
+
+/// A child process, which is killed when this is dropped.
+#[derive(Debug)]
+pub struct Process {
+    child: Child,
+    program: String,
+    /// Its log file, and the length of that at the start.
+    log: Option<(PathBuf, usize)>,
+}
+
+impl Process {
+    /// Starts `command`, and discards its standard output.
+    ///
+    /// # Errors
+    /// The program does not start.
+    pub fn spawn(command: &mut Command) -> anyhow::Result<Self> {
+        Self::new(command.stdout(Stdio::null()), None)
+    }
+
+    /// Starts `command`, and appends all its output to the file `log`.
+    ///
+    /// # Errors
+    /// The file is not writable, or the program does not start.
+    pub fn start(command: &mut Command, log: &Path) -> anyhow::Result<Self> {
+        let file = File::options().append(true).create(true).open(log)?;
+        let length = usize::try_from(file.metadata()?.len())?;
+        Self::new(command.stdout(file.try_clone()?).stderr(file), Some((log.to_owned(), length)))
+    }
+
+    fn new(command: &mut Command, log: Option<(PathBuf, usize)>) -> anyhow::Result<Self> {
+        let program = command.get_program().display().to_string();
+        let child = command.stdin(Stdio::null()).spawn();
+        let child = child.with_context(|| format!("cannot start {program}; is it installed?"))?;
+        Ok(Self { child, program, log })
+    }
+
+    /// Its process ID.
+    #[must_use]
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Its output since the start, if it has a log file.
+    #[must_use]
+    pub fn log(&self) -> String {
+        let Some((path, start)) = &self.log else { return String::new() };
+        let bytes = fs::read(path).unwrap_or_default();
+        String::from_utf8_lossy(bytes.get(*start..).unwrap_or_default()).into_owned()
+    }
+
+    /// `None` while it runs.
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().expect("the child is ours")
+    }
+
+    /// Waits until it `is_ready`.
+    ///
+    /// # Errors
+    /// It exits, or is not ready within `timeout`. The error has its log.
+    pub fn await_ready(
+        &mut self,
+        timeout: Duration,
+        is_ready: &dyn Fn() -> bool,
+    ) -> anyhow::Result<()> {
+        let mut exited = None;
+        let is_over = poll(timeout, READINESS_INTERVAL, &mut || {
+            exited = self.exit_status();
+            exited.is_some() || is_ready()
+        });
+        let program = &self.program;
+        if let Some(status) = exited {
+            bail!("{program} exited with {status} before it was ready:\n{}", self.log());
+        }
+        ensure!(is_over, "{program} is not ready after {timeout:?}:\n{}", self.log());
+        Ok(())
+    }
+
+    /// Waits until it has exited.
+    ///
+    /// # Errors
+    /// It still runs after `timeout`.
+    pub fn await_exit(&mut self, timeout: Duration) -> anyhow::Result<ExitStatus> {
+        poll(timeout, SHORT, &mut || self.exit_status().is_some());
+        self.exit_status().with_context(|| format!("{} still runs after {timeout:?}", self.program))
+    }
+
+    /// Sends SIGTERM, and waits until it has exited.
+    ///
+    /// # Errors
+    /// It had exited before, or still runs after `timeout`.
+    pub fn stop(&mut self, timeout: Duration) -> anyhow::Result<ExitStatus> {
+        signal(self.id(), "-TERM")?;
+        self.await_exit(timeout)
+    }
+
+    /// Sends SIGKILL unless it has exited, and waits until it is gone.
+    pub fn kill(&mut self) {
+        // Nothing can be done about a process that cannot be killed.
+        drop(self.child.kill().and_then(|()| self.child.wait()));
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill();
+        if let Some((path, _)) = self.log.as_ref().filter(|_| std::thread::panicking()) {
+            let log = self.log();
+            let lines: Vec<_> = log.lines().collect();
+            let tail = &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..];
+            eprintln!("{}:\n{}", path.display(), tail.join("\n"));
+        }
+    }
+}
 
 /// CPU seconds (user and system) that `pid` has used since it started.
 ///
@@ -88,11 +208,6 @@ pub fn signal(pid: u32, signal: &str) -> anyhow::Result<()> {
     let sent = Command::new("kill").arg(signal).arg(pid.to_string()).status()?;
     ensure!(sent.success(), "process {pid} exited unexpectedly");
     Ok(())
-}
-
-/// Sends SIGTERM.
-pub fn terminate(child: &Child) {
-    signal(child.id(), "-TERM").expect("it runs");
 }
 
 #[cfg(test)]

@@ -127,6 +127,12 @@ impl QueryClient {
         read(request.call().with_context(|| format!("GET {}{path}", self.url))?)
     }
 
+    /// Whether a GET of `path` returns 200.
+    #[must_use]
+    pub fn is_ok(&self, path: &str) -> bool {
+        self.get(path, &[]).is_ok_and(|(status, _)| status == 200)
+    }
+
     /// POSTs nothing to `path`: status and body.
     ///
     /// # Errors

@@ -63,7 +63,22 @@ pub fn write_request() -> WriteRequest {
 
 /// A request as it travels.
 pub fn compressed(request: &WriteRequest) -> Vec<u8> {
-    snap::raw::Encoder::new().compress_vec(&request.encode_to_vec()).expect("a few bytes")
+    snappy(&request.encode_to_vec())
+}
+
+/// A block of Snappy.
+#[must_use]
+pub fn snappy(message: &[u8]) -> Vec<u8> {
+    snap::raw::Encoder::new().compress_vec(message).expect("it has less than 4 GiB")
+}
+
+/// A series with the value 1 at each of `times_ms`.
+pub fn series(labels: &[(&str, &str)], times_ms: impl IntoIterator<Item = i64>) -> TimeSeries {
+    TimeSeries {
+        labels: labels.iter().copied().map(label).collect(),
+        samples: times_ms.into_iter().map(|timestamp| Sample { value: 1.0, timestamp }).collect(),
+        ..TimeSeries::default()
+    }
 }
 
 /// A series that is written as `name=value` of each label, then `value@timestamp` of each sample.

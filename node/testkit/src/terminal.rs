@@ -2,17 +2,17 @@
 //! stand there, and a node may run in the background.
 
 use std::fs::{self, File};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::command::program;
+use crate::command::{outcome, program};
 use crate::ports::free_address;
-use crate::process::terminate;
+use crate::process::Process;
 use crate::wait::await_for;
 
-/// Longest wait for a node to be ready.
+/// Longest wait for a node to be ready, or to exit.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A terminal. Its node ends with it.
@@ -24,10 +24,17 @@ pub struct Terminal {
     pub address: String,
     /// What is set in its environment.
     pub variables: Vec<(&'static str, String)>,
-    node: Option<Child>,
+    node: Option<Process>,
+}
+
+impl Default for Terminal {
+    fn default() -> Self {
+        Self::new()
+    }
 }
 
 impl Terminal {
+    /// A terminal in an empty folder.
     pub fn new() -> Self {
         let folder = tempfile::tempdir().expect("there is room");
         Self { folder, address: free_address(), variables: Vec::new(), node: None }
@@ -40,17 +47,15 @@ impl Terminal {
 
     /// Runs a command to its end: its exit code, and what it has said.
     pub fn run(&self, command: &str) -> (Option<i32>, String) {
-        let output = self.shell(command).output().expect("bash is part of every system");
-        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        (output.status.code(), said)
+        outcome(&mut self.shell(command))
     }
 
     /// Runs a command in the background, instead of the one before.
     pub fn start(&mut self, command: &str) {
         self.stop();
-        let log = File::create(self.folder.path().join("log")).expect("the folder is writable");
-        let out = log.try_clone().expect("a file can be shared");
-        let node = self.shell(&format!("exec {command}")).stdout(out).stderr(log).spawn();
+        let log = self.folder.path().join("log");
+        File::create(&log).expect("the folder is writable");
+        let node = Process::start(&mut self.shell(&format!("exec {command}")), &log);
         self.node = Some(node.expect("bash is part of every system"));
     }
 
@@ -64,8 +69,7 @@ impl Terminal {
     /// Stops the node, if one runs; it has to drain.
     pub fn stop(&mut self) {
         let Some(mut node) = self.node.take() else { return };
-        terminate(&node);
-        let status = node.wait().expect("the child is ours");
+        let status = node.stop(TIMEOUT).expect("it exits");
         assert!(status.success(), "{status}\n{}", self.log());
     }
 
@@ -87,15 +91,6 @@ impl Terminal {
 
     fn log(&self) -> String {
         fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
-    }
-}
-
-impl Drop for Terminal {
-    fn drop(&mut self) {
-        if let Some(mut node) = self.node.take() {
-            node.kill().expect("the child is ours");
-            node.wait().expect("the child is ours");
-        }
     }
 }
 

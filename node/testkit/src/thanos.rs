@@ -18,10 +18,11 @@ use tonic::{Request, Response, Status};
 type Reply<T> = Result<Response<T>, Status>;
 
 /// Clones are the same store.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub struct ThanosTestStore(pub Arc<Mutex<Contents>>);
 
-#[derive(Default)]
+/// What a store serves, and what it was asked.
+#[derive(Debug, Default)]
 pub struct Contents {
     /// `None` while it is not ready.
     pub info: Option<ComponentInfo>,
@@ -29,13 +30,16 @@ pub struct Contents {
     pub is_hanging: bool,
     /// The response for raw samples. Only chunks that overlap a request are sent.
     pub raw: Vec<SeriesPart>,
+    /// The response to a request that allows a lower resolution, unless it is empty.
     pub downsampled: Vec<SeriesPart>,
     /// Follows the series.
     pub failure: Option<Status>,
+    /// All requests for series.
     pub requests: Vec<pb::SeriesRequest>,
 }
 
 impl ThanosTestStore {
+    /// A ready store of this component type, with raw samples.
     pub fn new(component: &str, external_labels: &str, raw: Vec<pb::Series>) -> Self {
         let info = Some(ComponentInfo {
             label_sets: vec![pb::LabelSet { labels: pairs(external_labels) }],
@@ -47,6 +51,7 @@ impl ThanosTestStore {
         Self(Arc::new(Mutex::new(Contents { info, raw, ..Contents::default() })))
     }
 
+    /// Its two gRPC services.
     pub fn router(&self) -> Router {
         Router::new()
             .route_service("/thanos.info.Info/{method}", InfoServer::new(self.clone()))
@@ -80,6 +85,7 @@ fn pairs(labels: &str) -> Vec<pb::Label> {
     pairs.map(|(name, value)| pb::Label { name: name.into(), value: value.into() }).collect()
 }
 
+/// A series in Prometheus' chunks.
 pub fn series(
     labels: &str,
     floats: impl IntoIterator<Item = (TimestampMs, f64)>,

@@ -18,17 +18,14 @@ pub fn form(folder: &Path, variables: &[(&str, &str)]) -> Vec<Varve> {
     let made = varve(&["cluster", "certificates", &certificates]);
     assert!(made.starts_with("copy ca.pem, node.pem and node.key"), "{made}");
     let node = |(at, address): (usize, &String)| {
-        let folder = folder.join(at.to_string());
-        std::fs::create_dir_all(&folder).expect("there is room");
-        let node = Varve::new(&folder)
+        Varve::new(&folder.join(at.to_string()))
             .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", address)
             .with_variable("VARVE_CLUSTER_PEERS", &peers.join(","))
-            .with_variable("VARVE_CLUSTER_CERTIFICATES", &certificates);
-        variables.iter().fold(node, |node, (name, value)| node.with_variable(name, value))
+            .with_variable("VARVE_CLUSTER_CERTIFICATES", &certificates)
+            .with_variables(variables)
     };
     let mut nodes: Vec<Varve> = peers.iter().enumerate().map(node).collect();
-    // None is ready before all are there.
-    thread::scope(|scope| nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.start()))));
+    start_together(&mut nodes);
     let leads = |node: &Varve| {
         let (_, status) = node.client().get("/api/v1/status/ingester", &[]).ok()?;
         status.contains("\"leads\":true").then_some(())
@@ -36,4 +33,9 @@ pub fn form(folder: &Path, variables: &[(&str, &str)]) -> Vec<Varve> {
     let all_lead = || nodes.iter().map(leads).collect::<Option<Vec<()>>>();
     await_for("every node to lead some partition", TIMEOUT, all_lead).expect("it does");
     nodes
+}
+
+/// Starts nodes in parallel, since none is ready without a quorum.
+pub fn start_together(nodes: &mut [Varve]) {
+    thread::scope(|scope| nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.start()))));
 }

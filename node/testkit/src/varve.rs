@@ -3,21 +3,24 @@
 //! Waiting is polling with a deadline. A process that does not do what is expected of it fails the
 //! test with its whole log.
 
+mod requests;
+
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use crate::command::program;
 use crate::ports::free_address;
-use crate::process::terminate;
-use crate::query::QueryClient;
+use crate::process::{Process, signal};
 use crate::wait::await_for;
 
 /// Longest wait for a process to start or to stop.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The gauge of windows that are not blocks yet.
 pub const PENDING_WINDOWS: &str = "varve_ingester_block_compaction_pending_windows";
+/// The counter of samples that have become blocks.
 pub const COMPACTED_SAMPLES: &str = "varve_ingester_block_compaction_samples_total";
 
 /// A node and where it keeps its data.
@@ -32,7 +35,7 @@ pub struct Varve {
     environment: Vec<(String, String)>,
     /// A shell script that runs the program, `$0`, with its arguments.
     script: Option<&'static str>,
-    child: Option<Child>,
+    process: Option<Process>,
     starts: u32,
 }
 
@@ -46,15 +49,16 @@ pub struct Exit {
 }
 
 impl Varve {
-    /// A node on `folder` that does not run yet.
+    /// A node that does not run yet. Creates `folder`.
     pub fn new(folder: &Path) -> Self {
+        fs::create_dir_all(folder).expect("there is room");
         Self {
             folder: folder.to_owned(),
             data: folder.join("data"),
             address: free_address(),
             environment: Vec::new(),
             script: None,
-            child: None,
+            process: None,
             starts: 0,
         }
     }
@@ -63,6 +67,24 @@ impl Varve {
     pub fn with_variable(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));
         self
+    }
+
+    /// Sets several variables.
+    pub fn with_variables(self, variables: &[(&str, &str)]) -> Self {
+        variables.iter().fold(self, |node, (name, value)| node.with_variable(name, value))
+    }
+
+    /// Writes a `prometheus.yml` into its folder, and uses it.
+    pub fn with_configuration(self, text: &str) -> Self {
+        let path = self.folder.join("prometheus.yml");
+        fs::write(&path, text).expect("the folder is writable");
+        self.with_variable("VARVE_CONFIG_FILE", &path.display().to_string())
+    }
+
+    /// Lets other processes reach it at `address`, without certificates.
+    pub fn listening(self, address: &str) -> Self {
+        self.with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", address)
+            .with_variable("VARVE_INSECURE_INTERNAL", "true")
     }
 
     /// Starts it through a shell script, which ends in `exec "$0" "$@"`.
@@ -84,26 +106,7 @@ impl Varve {
 
     /// Its process, which runs.
     pub fn pid(&self) -> u32 {
-        self.child.as_ref().expect("it runs").id()
-    }
-
-    /// A client for its queries.
-    pub fn client(&self) -> QueryClient {
-        QueryClient::new(&self.url())
-    }
-
-    /// The value of one of its own metrics, named with its labels as `/metrics` shows them.
-    pub fn own_metric(&self, series: &str) -> u64 {
-        let (_, page) = self.client().get("/metrics", &[]).expect("the node responds");
-        let value = page.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok());
-        value.unwrap_or_else(|| panic!("{series} is missing:\n{page}"))
-    }
-
-    /// Waits until all filled windows are blocks. Returns the samples that it has compacted since its start.
-    pub fn await_blocks(&self) -> u64 {
-        let is_done = || (self.own_metric(PENDING_WINDOWS) == 0).then_some(());
-        assert!(await_for("block compaction", TIMEOUT, is_done).is_some(), "{}", self.log());
-        self.own_metric(COMPACTED_SAMPLES)
+        self.process.as_ref().expect("it runs").id()
     }
 
     /// Starts it and waits until it says that it is ready.
@@ -113,12 +116,18 @@ impl Varve {
         }
     }
 
+    /// The same, for a node that is being built.
+    pub fn started(mut self) -> Self {
+        self.start();
+        self
+    }
+
     /// Starts it and waits until it is ready, or has ended.
     pub fn try_start(&mut self) -> Result<(), Exit> {
         self.spawn(&[]);
         let outcome = await_for("the node to be ready", TIMEOUT, || {
-            if let Some(status) = self.child_mut().try_wait().expect("the child is ours") {
-                self.child = None;
+            if let Some(status) = self.process.as_mut().expect("it runs").exit_status() {
+                self.process = None;
                 return Some(Err(Exit { status, log: self.log() }));
             }
             let is_ready = self.log().lines().any(|line| line.contains("msg=ready"));
@@ -147,37 +156,33 @@ impl Varve {
     }
 
     fn spawn(&mut self, arguments: &[&str]) {
-        assert!(self.child.is_none(), "it runs already");
+        assert!(self.process.is_none(), "it runs already");
         self.starts += 1;
-        let log = File::create(self.log_path()).expect("the folder is writable");
+        // Another node may have used this folder before.
+        File::create(self.log_path()).expect("the folder is writable");
         let mut command = Command::new(self.script.map_or_else(program, |_| "sh".into()));
         if let Some(script) = self.script {
             command.args(["-c", script]).arg(program());
         }
-        let child = command
+        command
             .arg("run")
             .arg(format!("--storage.path={}", self.data.display()))
             .arg(format!("--web.listen-address={}", self.address))
             .args(arguments)
             .env("AWS_EC2_METADATA_DISABLED", "true")
-            .envs(self.environment.iter().map(|(name, value)| (name, value)))
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a file can be shared"))
-            .stderr(log)
-            .spawn();
-        self.child = Some(child.expect("the binary was built"));
+            .envs(self.environment.iter().map(|(name, value)| (name, value)));
+        self.process =
+            Some(Process::start(&mut command, &self.log_path()).expect("the binary was built"));
     }
 
     /// Kills it with SIGKILL: nothing is flushed, nothing is said.
     pub fn kill(&mut self) {
-        let mut child = self.child.take().expect("it runs");
-        child.kill().expect("the child is ours");
-        child.wait().expect("the child is ours");
+        self.process.take().expect("it runs").kill();
     }
 
     /// Stops it with SIGTERM and waits until it has drained.
     pub fn stop(&mut self) -> Exit {
-        terminate(self.child_mut());
+        signal(self.pid(), "-TERM").expect("it runs");
         let exit = self.await_exit();
         assert!(exit.status.success(), "{}\n{}", exit.status, exit.log);
         exit
@@ -185,15 +190,9 @@ impl Varve {
 
     /// Waits until it has ended.
     pub fn await_exit(&mut self) -> Exit {
-        let mut child = self.child.take().expect("it runs");
-        let status =
-            await_for("the node to end", TIMEOUT, || child.try_wait().expect("the child is ours"));
+        let status = self.process.take().expect("it runs").await_exit(TIMEOUT);
         let log = self.log();
-        let Some(status) = status else {
-            child.kill().expect("the child is ours");
-            panic!("the node did not end:\n{log}");
-        };
-        Exit { status, log }
+        Exit { status: status.unwrap_or_else(|error| panic!("{error}:\n{log}")), log }
     }
 
     /// What it has said since its last start.
@@ -203,18 +202,5 @@ impl Varve {
 
     fn log_path(&self) -> PathBuf {
         self.folder.join(format!("log-{}", self.starts))
-    }
-
-    fn child_mut(&mut self) -> &mut Child {
-        self.child.as_mut().expect("it runs")
-    }
-}
-
-impl Drop for Varve {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            child.kill().expect("the child is ours");
-            child.wait().expect("the child is ours");
-        }
     }
 }

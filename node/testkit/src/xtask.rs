@@ -9,10 +9,13 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use crate::process::signal;
+
 /// Where nothing was built before, RocksDB is compiled first.
 const TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The running command. If the test fails, it is told to stop all the same, and stops its nodes.
+#[derive(Debug)]
 pub struct Running {
     /// Where its node, or the first one, listens.
     pub address: SocketAddr,
@@ -60,8 +63,7 @@ impl Running {
     }
 
     fn terminate(&self) -> bool {
-        let sent = Command::new("kill").arg("-TERM").arg(self.child.id().to_string()).status();
-        sent.is_ok_and(|status| status.success())
+        signal(self.child.id(), "-TERM").is_ok()
     }
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 
 use testkit::varve::Varve;
 
-use crate::clients::{await_that, post};
+use crate::clients::post;
 
 /// The token of each login is its name.
 const LOGINS: &str = "logins:
@@ -69,7 +69,7 @@ fn without_logins_a_move_needs_a_local_client_or_the_admin_api() {
     }
     assert_eq!(post(&node, "/api/v1/cluster/compare", PROXIED, b"").status, 200);
     assert_ne!(post(&node, &format!("{MOVE}?url=s3://a:canary@b"), "", b"").status, 200);
-    await_that("the archive", &node, || post(&node, &path, "", b"").status == 200);
+    node.await_that("the archive", || post(&node, &path, "", b"").status == 200);
     let log = node.stop().log;
     let line = format!("action=\"POST {MOVE}: to {destination}\" result=success");
     assert!(log.contains(&line) && !log.contains("canary"), "{log}");

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use rcgen::{
@@ -10,11 +9,10 @@ use rcgen::{
     date_time_ymd,
 };
 use testkit::clock::now_ms;
-use testkit::command::program;
 use testkit::ports::free_address;
 use testkit::varve::Varve;
 
-use crate::clients::{await_that, python};
+use crate::clients::python;
 
 const CLUSTER_EXPIRY: &str = r#"varve_certificate_expiry_timestamp_seconds{certificate="cluster"}"#;
 const DAY_S: u64 = 86_400;
@@ -52,7 +50,6 @@ fn write(folder: &Path, name: &str, text: &str) {
 
 /// A process with the certificates in `folder`, of the cluster whose first node listens at `peer`.
 fn process(folder: &Path, name: &str, peer: &str) -> Varve {
-    fs::create_dir(folder.join(name)).expect("the folder is writable");
     Varve::new(&folder.join(name))
         .with_variable("VARVE_CLUSTER_PEERS", peer)
         .with_variable("VARVE_CLUSTER_CERTIFICATES", &folder.display().to_string())
@@ -68,11 +65,8 @@ fn first_node(folder: &Path, authority: &Authority, peer: &str) -> Varve {
 }
 
 fn await_status(node: &Varve, expected: &str) {
-    await_that(expected, node, || {
-        let url = format!("--url={}", node.url());
-        let output = Command::new(program()).args(["cluster", "status", &url]).output();
-        let status = String::from_utf8(output.expect("the binary was built").stdout);
-        let status = status.expect("it prints text");
+    node.await_that(expected, || {
+        let status = node.command_output(&["cluster", "status"]);
         status.contains(expected) && status.contains("all is well") == (expected == "all is well")
     });
 }
@@ -109,7 +103,7 @@ fn certificates_and_their_authority_are_replaced_without_a_restart() {
     write(folder, "ca.pem", &new.0.pem());
     let expiry_s = new.sign(folder, "node", 2 * DAY_S);
     for process in [&node, &querier] {
-        await_that("the renewal", process, || process.own_metric(CLUSTER_EXPIRY) == expiry_s);
+        process.await_that("the renewal", || process.own_metric(CLUSTER_EXPIRY) == expiry_s);
     }
     // This process knows only the new authority.
     let mut gateway = process(folder, "gateway", &peer).with_variable("VARVE_TARGET", "gateway");
@@ -118,7 +112,7 @@ fn certificates_and_their_authority_are_replaced_without_a_restart() {
     // So does the restarted node, to which the querier must reconnect.
     node.stop();
     node.start();
-    await_that("a query", &querier, || {
+    querier.await_that("a query", || {
         querier.client().get("/api/v1/labels", &[]).is_ok_and(|(status, _)| status == 200)
     });
 }
@@ -144,7 +138,7 @@ fn the_status_reports_expired_certificates() {
     authority.sign(folder, "node", 0);
     node.start();
     await_status(&node, "the cluster certificate expired");
-    await_that("the alert", &node, || {
+    node.await_that("the alert", || {
         let alerts = node.client().get("/api/v2/alerts", &[]);
         alerts.is_ok_and(|(_, alerts)| alerts.contains("VarveCertificateExpired"))
     });

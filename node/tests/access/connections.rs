@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use chassis::open_files::OpenFileLimit;
 use testkit::clock::now_ms;
-use testkit::http::send;
 use testkit::ports::free_address;
 use testkit::process::peak_memory_bytes;
 use testkit::varve::Varve;
@@ -50,8 +49,7 @@ fn export(streams: &[TcpStream]) -> usize {
 
 fn assert_probes_respond(node: &Varve) {
     for path in ["/-/healthy", "/-/ready"] {
-        let request = format!("GET {path} HTTP/1.1\r\nHost: varve\r\nConnection: close\r\n\r\n");
-        assert_eq!(send(&node.address, request.as_bytes()).status, 200, "{path}");
+        assert_eq!(node.request(&format!("GET {path}"), "", b"").status, 200, "{path}");
     }
 }
 

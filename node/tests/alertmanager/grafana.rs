@@ -208,13 +208,9 @@ fn assert_accepted(command: &[&str], directory: &Path, text: &str) {
 /// Starts a node with one rule file.
 fn start() -> (TempDir, Varve) {
     let directory = tempfile::tempdir().expect("the disk has space");
-    let config = directory.path().join("prometheus.yml");
-    fs::write(&config, "rule_files: [rules.yml]").expect("the directory is writable");
     let rules = "groups: [{name: g, labels: {a: b}, rules: [{record: a, expr: vector(1)}]}]";
     fs::write(directory.path().join("rules.yml"), rules).expect("the directory is writable");
-    let node = Varve::new(directory.path());
-    let mut node = node.with_variable("VARVE_CONFIG_FILE", &config.display().to_string());
-    node.start();
+    let node = Varve::new(directory.path()).with_configuration("rule_files: [rules.yml]").started();
     (directory, node)
 }
 

@@ -3,12 +3,9 @@
 //! The generator omits what has changed in Go since Debian's build: domain literals, and unquoted punctuation before `<`.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, BufReader, Write};
-use std::net::{TcpListener, TcpStream};
-use std::thread;
 
-use parking_lot::Mutex;
 use serde_json::json;
+use testkit::mail::MailSink;
 
 use super::*;
 
@@ -67,10 +64,10 @@ impl Generator {
 }
 
 /// Starts a mail server that runs until the process ends, and returns an `alertmanager.yml` that uses it.
-fn start_server() -> (String, Arc<Mutex<Envelopes>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+fn start_server() -> (String, MailSink) {
+    let sink = MailSink::start();
     let email = json!({
-        "smarthost": listener.local_addr().expect("it is bound").to_string(),
+        "smarthost": sink.address.to_string(),
         "require_tls": false,
         "from": "{{ .CommonAnnotations.from }}",
         "to": "{{ .CommonAnnotations.to }}",
@@ -81,44 +78,11 @@ fn start_server() -> (String, Arc<Mutex<Envelopes>>) {
         "route": {"receiver": "mail", "group_by": ["alertname"], "group_wait": "0s", "group_interval": "1h"},
         "receivers": [{"name": "mail", "email_configs": [email]}],
     });
-    let envelopes = Arc::<Mutex<Envelopes>>::default();
-    let shared = Arc::clone(&envelopes);
-    thread::spawn(move || {
-        for connection in listener.incoming() {
-            // A client that disconnects ends only its connection.
-            drop(connection.and_then(|connection| serve(&connection, &shared)));
-        }
-    });
-    (config.to_string(), envelopes)
-}
-
-fn serve(mut connection: &TcpStream, envelopes: &Mutex<Envelopes>) -> io::Result<()> {
-    connection.write_all(b"220 ready\r\n")?;
-    let (mut envelope, mut is_message) = (Vec::new(), false);
-    for line in BufReader::new(connection).lines() {
-        let line = line?;
-        if let Some(subject) = line.strip_prefix("Subject: ") {
-            envelopes.lock().entry(subject.to_owned()).or_default().append(&mut envelope);
-        }
-        if is_message && line != "." {
-            continue;
-        }
-        is_message = line == "DATA";
-        connection.write_all(match line.split(' ').next() {
-            Some("EHLO") => b"250-server\r\n250-8BITMIME\r\n250 SMTPUTF8\r\n",
-            Some("DATA") => b"354 continue\r\n",
-            Some("QUIT") => return connection.write_all(b"221 bye\r\n"),
-            _ => b"250 ok\r\n",
-        })?;
-        if line.starts_with("MAIL") || line.starts_with("RCPT") {
-            envelope.push(line);
-        }
-    }
-    Ok(())
+    (config.to_string(), sink)
 }
 
 /// Posts the alerts, and waits until each has been mailed or has failed.
-fn notify(url: &str, alerts: &[Json], envelopes: &Mutex<Envelopes>) -> Envelopes {
+fn notify(url: &str, alerts: &[Json], sink: &MailSink) -> Envelopes {
     let client = QueryClient::new(url);
     let (status, body) = client.post_json("/api/v2/alerts", &json!(alerts)).expect("it responds");
     assert_eq!(status, 200, "{body}");
@@ -127,7 +91,10 @@ fn notify(url: &str, alerts: &[Json], envelopes: &Mutex<Envelopes>) -> Envelopes
         let series = metrics.lines().filter(|line| line.contains("_notifications_failed_total{"));
         let failed: usize =
             series.filter_map(|it| it.rsplit_once(' ')?.1.parse::<usize>().ok()).sum();
-        let envelopes = envelopes.lock().clone();
+        let mut envelopes = Envelopes::new();
+        for mail in sink.mails() {
+            envelopes.entry(mail.subject).or_default().extend(mail.envelope);
+        }
         (failed + envelopes.len() >= alerts.len()).then_some(envelopes)
     });
     finished.expect("every notification ends")
@@ -144,7 +111,7 @@ fn generated_addresses_get_the_envelope_that_alertmanager_sends() {
     let directory = tempfile::tempdir().expect("there is room");
     let [(our_config, ours), (their_config, theirs)] = [start_server(), start_server()];
     let node = start_varve(directory.path(), "global: {}\n", Some(&our_config));
-    let peer = AlertmanagerProcess::start(directory.path(), &their_config, EXTERNAL_URL);
+    let peer = PeerServer::alertmanager(directory.path(), &their_config, EXTERNAL_URL);
     let theirs = notify(&peer.url(), &alerts, &theirs);
     let ours = notify(&node.url(), &alerts, &ours);
     for (case, alert) in alerts.iter().enumerate() {

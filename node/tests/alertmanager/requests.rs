@@ -1,7 +1,7 @@
 //! Unusual requests to the API get the same status from Varve and Alertmanager, and store the same alerts and silences.
 
 use serde_json::{Value, json};
-use testkit::alertmanager::AlertmanagerProcess;
+use testkit::peer::PeerServer;
 use testkit::varve::Varve;
 
 use crate::{EXTERNAL_URL, TIMEOUT};
@@ -108,7 +108,7 @@ fn entries(url: &str) -> Vec<String> {
 fn requests_are_decoded_as_by_alertmanager() {
     let directory = tempfile::tempdir().expect("the disk has space");
     let config = "{route: {receiver: nobody}, receivers: [{name: nobody}]}";
-    let peer = AlertmanagerProcess::start(directory.path(), config, EXTERNAL_URL);
+    let peer = PeerServer::alertmanager(directory.path(), config, EXTERNAL_URL);
     let mut node = Varve::new(directory.path());
     node.start();
     let urls = |path: &str| [node.url(), peer.url()].map(|url| format!("{url}/api/v2/{path}"));

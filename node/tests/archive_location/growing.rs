@@ -1,13 +1,11 @@
 //! One node with a local archive grows into a cluster.
 
-use std::thread;
-
 use testkit::command::ask;
+use testkit::trio::start_together;
 
 use crate::{
-    HISTORY, HOUR_MS, Site, T0_MS, URL, await_all, await_left, await_place, await_state,
-    await_status, command, count, day, move_archive, query, started, until, with_history, write,
-    write_and_archive, write_series,
+    HISTORY, HOUR_MS, Site, T0_MS, URL, await_all, await_place, count, day, move_archive, query,
+    with_history, write, write_and_archive, write_series,
 };
 
 const RETENTION: &str = "VARVE_STORAGE_RETENTION_TIME";
@@ -20,59 +18,58 @@ fn a_given_url_takes_over_the_local_archive() {
     nodes.iter().for_each(|node| await_place(node, &shared));
     write_and_archive(&nodes[1], HISTORY.end..HISTORY.end + 24);
     await_all(&nodes[1], 0..HISTORY.end + 24);
-    await_status(&nodes[1], "all is well");
+    nodes[1].await_status("all is well");
 }
 
 #[test]
 fn a_cluster_gives_up_an_archive_that_has_only_empty_days_and_can_get_another() {
     let site = Site::new();
-    let first = started(site.node("first").with_variable(RETENTION, "6d"));
+    let first = site.node("first").with_variable(RETENTION, "6d").started();
     write(&first, 119..120);
-    await_left(&first, T0_MS + 72 * HOUR_MS);
+    first.await_left(T0_MS + 72 * HOUR_MS);
     // Late samples of the days that have left.
     assert_eq!(write_series(&first, "late", 0..119), 204);
     assert_eq!(count(&first, HISTORY), Some(120));
     let mut nodes = site.grow(first, 2);
-    nodes.iter().for_each(|node| await_state(node, "none"));
-    command(&nodes[1], &["cluster", "status", "--wait=3m"]).expect("the cluster is healthy");
+    nodes.iter().for_each(|node| node.await_archive("none"));
+    nodes[1].command(&["cluster", "status", "--wait=3m"]).expect("the cluster is healthy");
     await_all(&nodes[0], HISTORY);
     let backup = site.path("backup");
-    command(&nodes[0], &["backup", &backup]).expect("the backup is complete");
+    nodes[0].command(&["backup", &backup]).expect("the backup is complete");
 
     nodes[0].stop();
     await_all(&nodes[1], HISTORY);
-    let names =
-        nodes[2].client().get("/api/v1/label/__name__/values", &[]).expect("the node responds");
+    let names = nodes[2].get("/api/v1/label/__name__/values");
     assert_eq!(names.0, 200, "{names:?}");
     nodes[0].start();
     let delete = || nodes[1].client().post("/api/v1/admin/tsdb/delete_series?match[]=other");
-    until(&nodes[1], "a delete", || delete().is_ok_and(|(status, _)| status == 204));
+    nodes[1].await_that("a delete", || delete().is_ok_and(|(status, _)| status == 204));
     write(&nodes[1], 120..168);
-    until(&nodes[1], "the raw retention", || count(&nodes[1], 0..12) == Some(0));
+    nodes[1].await_that("the raw retention", || count(&nodes[1], 0..12) == Some(0));
 
     let shared = site.path("shared");
     nodes.iter_mut().for_each(|node| _ = node.stop());
     let mut nodes: Vec<_> =
         nodes.into_iter().map(|node| node.with_variable(URL, &shared)).collect();
-    thread::scope(|scope| nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.start()))));
-    await_left(&nodes[1], T0_MS + 120 * HOUR_MS);
+    start_together(&mut nodes);
+    nodes[1].await_left(T0_MS + 120 * HOUR_MS);
     await_all(&nodes[1], 24..168);
-    await_status(&nodes[1], "all is well");
+    nodes[1].await_status("all is well");
 
     let restored = site.node("restored").with_variable(RETENTION, "6d");
     let (data, archive) = (site.path("restored/data"), site.path("restored/archive"));
     let places = ["--from", &backup, "--storage.path", &data, "--archive.url", &archive];
     ask(&[&["archive", "restore", "--apply"], &places[..]].concat())
         .expect("the backup is restored");
-    await_all(&started(restored), HISTORY);
+    await_all(&restored.started(), HISTORY);
 }
 
 #[test]
 fn an_archive_that_is_lost_with_its_node_can_be_given_up() {
     let site = Site::new();
     let mut nodes = site.grow(with_history(site.node("first")), 2);
-    until(&nodes[1], "three replicas", || {
-        let waited = command(&nodes[1], &["cluster", "status", "--wait=0s"]);
+    nodes[1].await_that("three replicas", || {
+        let waited = nodes[1].command(&["cluster", "status", "--wait=0s"]);
         waited.is_err_and(|it| it.contains("archiving is paused"))
     });
     nodes[0].kill();
@@ -82,12 +79,12 @@ fn an_archive_that_is_lost_with_its_node_can_be_given_up() {
         .data::<serde_json::Value>("/api/v1/status/cluster", &[])
         .expect("it responds");
     let peer = peer["nodes"][1]["address"].as_str().expect("it has an address");
-    let _replacement = started(nodes.remove(0).with_variable("VARVE_CLUSTER_PEERS", peer));
-    await_status(&nodes[0], "the node that had the archive has left");
+    let _replacement = nodes.remove(0).with_variable("VARVE_CLUSTER_PEERS", peer).started();
+    nodes[0].await_status("the node that had the archive has left");
     assert_eq!(count(&nodes[0], HISTORY), None);
-    until(&nodes[0], "the release", || command(&nodes[0], &["archive", "release"]).is_ok());
-    await_state(&nodes[0], "none");
-    until(&nodes[0], "the remaining days", || count(&nodes[0], HISTORY) == Some(48));
+    nodes[0].await_that("the release", || nodes[0].command(&["archive", "release"]).is_ok());
+    nodes[0].await_archive("none");
+    nodes[0].await_that("the remaining days", || count(&nodes[0], HISTORY) == Some(48));
 }
 
 #[test]
@@ -95,17 +92,19 @@ fn a_paused_archive_holds_samples_until_it_is_released_and_the_gap_is_reported()
     let site = Site::new();
     let nodes = site.grow(with_history(site.node("first").with_variable(RETENTION, "3d")), 2);
     let node = &nodes[1];
-    await_state(node, "read-only");
+    node.await_archive("read-only");
     write(node, 120..240);
-    until(node, "the problem", || node.own_metric(r#"varve_problem{kind="archive_paused"}"#) == 1);
+    node.await_that("the problem", || {
+        node.own_metric(r#"varve_problem{kind="archive_paused"}"#) == 1
+    });
     assert_eq!(count(node, 0..240), Some(240));
-    let waited = command(node, &["cluster", "status", "--wait=1s"]);
+    let waited = node.command(&["cluster", "status", "--wait=1s"]);
     assert!(waited.as_ref().is_err_and(|it| it.contains("archiving is paused")), "{waited:?}");
 
-    command(node, &["archive", "release"]).expect("the archive is paused");
+    node.command(&["archive", "release"]).expect("the archive is paused");
     let lost = format!("{} to {}", day(4), day(6));
-    until(node, "the warning", || query(node, 0..240)["warnings"].to_string().contains(&lost));
-    let status = command(node, &["cluster", "status", "--wait=3m"]).expect("nothing is held");
+    node.await_that("the warning", || query(node, 0..240)["warnings"].to_string().contains(&lost));
+    let status = node.command(&["cluster", "status", "--wait=3m"]).expect("nothing is held");
     assert!(
         status.contains("deleted without rollups") && !status.contains("all is well"),
         "{status}"
@@ -118,12 +117,12 @@ fn a_paused_archive_holds_samples_until_it_is_released_and_the_gap_is_reported()
 
     let shared = site.path("shared");
     move_archive(node, &shared);
-    await_status(node, &format!("the archive lacks samples of {lost}"));
+    node.await_status(&format!("the archive lacks samples of {lost}"));
     assert!(ask(&["archive", "verify", "--archive.url", &shared]).is_err());
-    until(node, "the acceptance", || {
+    node.await_that("the acceptance", || {
         ask(&["archive", "accept-loss", "--archive.url", &shared]).is_ok()
     });
-    await_left(node, T0_MS + 192 * HOUR_MS);
-    await_status(node, "all is well");
+    node.await_left(T0_MS + 192 * HOUR_MS);
+    node.await_status("all is well");
     await_all(node, 0..96);
 }

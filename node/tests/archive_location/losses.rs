@@ -6,12 +6,12 @@ use testkit::command::ask;
 use testkit::varve::Varve;
 
 use crate::{
-    HISTORY, Site, URL, await_all, await_state, await_status, command, count, day, move_archive,
-    query, started, try_write, with_history, write_and_archive,
+    HISTORY, Site, URL, await_all, count, day, move_archive, query, try_write, with_history,
+    write_and_archive,
 };
 
 fn readiness(node: &Varve) -> u16 {
-    node.client().get("/-/ready", &[]).expect("the node responds").0
+    node.get("/-/ready").0
 }
 
 fn empty(folder: &str) {
@@ -31,11 +31,11 @@ fn a_node_on_an_empty_volume_serves_nothing_until_it_is_given_another_archive() 
     assert_eq!((try_write(&node, 120..121), readiness(&node)), (503, 503));
     let response = query(&node, HISTORY);
     assert!(response["error"].to_string().contains("varve archive restore"), "{response}");
-    assert_eq!(node.client().get("/api/v1/labels", &[]).expect("the node responds").0, 503);
-    assert!(command(&node, &["cluster", "status", "--wait=1s"]).is_err());
+    assert_eq!(node.get("/api/v1/labels").0, 503);
+    assert!(node.command(&["cluster", "status", "--wait=1s"]).is_err());
 
     node.stop();
-    let node = started(node.with_variable(URL, &site.path("another")));
+    let node = node.with_variable(URL, &site.path("another")).started();
     assert_eq!((try_write(&node, 120..121), count(&node, 0..121)), (204, Some(1)));
 }
 
@@ -44,15 +44,15 @@ fn an_unreachable_archive_leaves_a_node_ready_but_not_healthy() {
     let site = Site::new();
     let url = format!("s3://bucket?endpoint=http://{}", testkit::ports::free_address());
     let node = site.node("node").with_variable(URL, &url).with_variable("AWS_ACCESS_KEY_ID", "key");
-    let mut node = started(node.with_variable("AWS_SECRET_ACCESS_KEY", "secret"));
-    let waited = command(&node, &["cluster", "status", "--wait=1s"]);
+    let mut node = node.with_variable("AWS_SECRET_ACCESS_KEY", "secret").started();
+    let waited = node.command(&["cluster", "status", "--wait=1s"]);
     assert!(
         waited.as_ref().is_err_and(|it| it.contains("the archive cannot be used")),
         "{waited:?}"
     );
-    await_status(&node, "the cluster is not archiving yet");
+    node.await_status("the cluster is not archiving yet");
     assert_eq!((try_write(&node, 0..2), readiness(&node)), (204, 200));
-    let (_, names) = node.client().get("/api/v1/labels", &[]).expect("the node responds");
+    let (_, names) = node.get("/api/v1/labels");
     let counted = query(&node, 0..2);
     assert_eq!(counted["data"]["result"][0]["value"][1], "2");
     for response in [names, counted.to_string()] {
@@ -64,7 +64,7 @@ fn an_unreachable_archive_leaves_a_node_ready_but_not_healthy() {
     // A restart does not extend the warning to the time in which this cluster has run.
     let ran_at = (testkit::clock::now_ms() / 1_000 + 1).to_string();
     node.stop();
-    let node = started(node);
+    let node = node.started();
     let warns = |start: &str| {
         let response = node.client().get("/api/v1/labels", &[("start", start)]);
         response.expect("the node responds").1.contains("has never reached its --archive.url")
@@ -82,9 +82,9 @@ fn the_loss_of_a_whole_archive_can_be_accepted() {
         ask(&["archive", "accept-loss", "--archive.url", &archive]).expect("the loss is accepted");
     assert!(said.contains(&format!("all days up to {}", day(2))), "{said}");
     write_and_archive(&node, 120..144);
-    await_status(&node, "all is well");
+    node.await_status("all is well");
     assert_eq!(count(&node, 0..144), Some(72));
-    command(&node, &["backup", &site.path("backup")]).expect("the backup is complete");
+    node.command(&["backup", &site.path("backup")]).expect("the backup is complete");
     move_archive(&node, &site.path("another"));
     await_all(&node, 72..144);
 }
@@ -94,13 +94,13 @@ fn an_archive_that_was_refilled_from_a_backup_works_and_can_be_restored() {
     let site = Site::new();
     let (archive, backup) = (site.path("archive"), site.path("backup"));
     let mut node = with_history(site.node("node").with_variable(URL, &archive));
-    command(&node, &["backup", &backup]).expect("the backup is complete");
+    node.command(&["backup", &backup]).expect("the backup is complete");
     assert!(ask(&["backup", "list", &backup]).is_ok_and(|it| it.contains("GENERATION")));
     node.stop();
     empty(&archive);
     node.start();
-    await_status(&node, "is empty, but previously held samples");
-    await_status(&node, "varve archive refill");
+    node.await_status("is empty, but previously held samples");
+    node.await_status("varve archive refill");
     let refill = || ask(&["archive", "refill", "--from", &backup, "--archive.url", &archive]);
     let leave = |directory: &str| {
         let path = format!("{archive}/{directory}/00000000000000000001.json");
@@ -121,7 +121,7 @@ fn an_archive_that_was_refilled_from_a_backup_works_and_can_be_restored() {
     assert!(refill().expect("it is refilled").contains("has the archive of cluster "));
     fs::remove_file(copy).expect("it was kept");
     assert!(refill().is_err_and(|it| it.contains("is not empty")));
-    await_state(&node, "used");
+    node.await_archive("used");
     await_all(&node, HISTORY);
 
     // The same with a plain copy of the backup.
@@ -146,5 +146,5 @@ fn an_archive_that_was_refilled_from_a_backup_works_and_can_be_restored() {
         &data,
     ])
     .expect("the archive is restored");
-    await_all(&started(restored), HISTORY);
+    await_all(&restored.started(), HISTORY);
 }

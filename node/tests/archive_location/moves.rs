@@ -3,30 +3,30 @@
 use std::fs;
 use std::process::Command;
 
-use testkit::command::ask;
+use testkit::command::{ask, copy_directory};
 use testkit::trio::form;
 use testkit::varve::Varve;
 
 use crate::{
-    HISTORY, Site, URL, await_all, await_place, await_state, await_status, command, count,
-    move_archive, started, until, with_history, write_and_archive,
+    HISTORY, Site, URL, await_all, await_place, count, move_archive, with_history,
+    write_and_archive,
 };
 
 #[test]
 fn memory_is_never_an_archive_and_an_archive_does_not_move_into_itself() {
     let site = Site::new();
-    let node = started(site.node("node"));
-    await_state(&node, "used");
+    let node = site.node("node").started();
+    node.await_archive("used");
     let restore =
         ["archive", "restore", "--archive.url=memory:", "--storage.path", &site.path("restored")];
-    for result in [command(&node, &["archive", "move", "memory:", "--no-wait"]), ask(&restore)] {
+    for result in [node.command(&["archive", "move", "memory:", "--no-wait"]), ask(&restore)] {
         assert!(
             result.as_ref().is_err_and(|it| it.contains("must be an absolute path")),
             "{result:?}"
         );
     }
     let own = node.data.join("archive");
-    let nested = command(&node, &["archive", "move", &own.to_string_lossy(), "--no-wait"]);
+    let nested = node.command(&["archive", "move", &own.to_string_lossy(), "--no-wait"]);
     assert!(nested.as_ref().is_err_and(|it| it.contains("they are the same")), "{nested:?}");
     let exit = site
         .node("other")
@@ -49,7 +49,7 @@ fn a_move_returns_to_its_previous_locations() {
         end += 24;
         await_all(&node, 0..end);
     }
-    let said = command(&node, &["archive", "move", &own]).expect("the move ends");
+    let said = node.command(&["archive", "move", &own]).expect("the move ends");
     assert!(said.contains("the archive is at"), "{said}");
     node.stop();
     [first, second].iter().for_each(|place| fs::remove_dir_all(place).expect("it is ours"));
@@ -74,11 +74,11 @@ fn an_archive_that_was_moved_to_memory_returns_to_its_directory() {
         .arg(&node.folder)
         .status();
     assert!(unpacked.expect("tar is installed").success());
-    let node = started(node);
+    let node = node.started();
     await_place(&node, &site.path("node/data/archive"));
     await_all(&node, HISTORY);
     write_and_archive(&node, HISTORY.end..HISTORY.end + 24);
-    await_status(&node, "all is well");
+    node.await_status("all is well");
 }
 
 /// Stops `node`, and gives it a copy of its data directory at the same path. Returns where the original is.
@@ -86,14 +86,13 @@ fn change_disk(node: &mut Varve) -> std::path::PathBuf {
     let original = node.folder.join("original");
     node.stop();
     fs::rename(&node.data, &original).expect("it is ours");
-    let copied = Command::new("cp").arg("-a").arg(&original).arg(&node.data).status();
-    assert!(copied.expect("cp is installed").success());
+    copy_directory(&original, &node.data);
     original
 }
 
 fn assert_archives_uncontested(node: &Varve) {
     let is_contested = || node.log().contains("err-varve-archive-contested");
-    until(node, "the lease", || {
+    node.await_that("the lease", || {
         is_contested() || node.log().contains("using the archive for samples")
     });
     assert!(!is_contested() && !node.log().contains("cluster_copied"), "{}", node.log());
@@ -102,15 +101,15 @@ fn assert_archives_uncontested(node: &Varve) {
 #[test]
 fn a_data_directory_on_another_disk_keeps_its_lease() {
     let site = Site::new();
-    let mut node = started(site.node("node").with_variable(URL, &site.path("archive")));
-    await_state(&node, "used");
+    let mut node = site.node("node").with_variable(URL, &site.path("archive")).started();
+    node.await_archive("used");
     let original = change_disk(&mut node);
     node.start();
     assert_archives_uncontested(&node);
 
     let mut copy = site.node("copy").with_variable(URL, &site.path("archive"));
     copy.data = original;
-    await_state(&started(copy), "read-only");
+    copy.started().await_archive("read-only");
 }
 
 #[test]
@@ -118,19 +117,17 @@ fn a_member_that_its_cluster_accepts_holds_its_lease() {
     let site = Site::new();
     let mut nodes =
         form(site.0.path(), &[(URL, &site.path("archive")), ("VARVE_INGESTER_PARTITIONS", "3")]);
-    nodes.iter().for_each(|node| await_state(node, "used"));
+    nodes.iter().for_each(|node| node.await_archive("used"));
     change_disk(&mut nodes[1]);
     nodes[1].start();
     // At another path, and its original still exists.
     change_disk(&mut nodes[2]);
     nodes[2].data = nodes[2].folder.join("elsewhere");
-    let copied =
-        Command::new("cp").arg("-a").arg(nodes[2].folder.join("data")).arg(&nodes[2].data).status();
-    assert!(copied.expect("cp is installed").success());
+    copy_directory(nodes[2].folder.join("data"), &nodes[2].data);
     nodes[2].start();
     assert_archives_uncontested(&nodes[1]);
-    command(&nodes[0], &["cluster", "status", "--wait=3m"]).expect("all nodes archive");
-    await_state(&nodes[2], "used");
+    nodes[0].command(&["cluster", "status", "--wait=3m"]).expect("all nodes archive");
+    nodes[2].await_archive("used");
     write_and_archive(&nodes[0], HISTORY);
     assert_eq!(count(&nodes[2], HISTORY), Some(HISTORY.end));
 }
@@ -138,11 +135,11 @@ fn a_member_that_its_cluster_accepts_holds_its_lease() {
 #[test]
 fn the_status_says_why_a_local_archive_does_not_move_to_the_given_url() {
     let site = Site::new();
-    let mut node = started(site.node("node"));
-    await_state(&node, "used");
+    let mut node = site.node("node").started();
+    node.await_archive("used");
     node.stop();
     let url = format!("s3://bucket?endpoint=http://{}", testkit::ports::free_address());
     let node = node.with_variable(URL, &url).with_variable("AWS_ACCESS_KEY_ID", "key");
-    let node = started(node.with_variable("AWS_SECRET_ACCESS_KEY", "secret"));
-    await_status(&node, "the archive cannot move to --archive.url: node 1: ");
+    let node = node.with_variable("AWS_SECRET_ACCESS_KEY", "secret").started();
+    node.await_status("the archive cannot move to --archive.url: node 1: ");
 }

@@ -7,9 +7,9 @@ use std::process::Command;
 
 use loadtest::archive::object_store::{ObjectStore, StoreProduct};
 use serde_json::Value;
-use testkit::command::program;
+use testkit::command::{outcome, program, run};
 
-use crate::fixture::{days_ago, import_days, node, outcome, run, started, text};
+use crate::fixture::{days_ago, import_days, node, text};
 
 /// Runs a command to which the permissions of files apply, also if root runs the test.
 fn run_unprivileged(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
@@ -23,7 +23,7 @@ fn run_unprivileged(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) 
 #[test]
 fn lost_and_found_is_skipped_and_other_unreadable_directories_are_named() {
     let folder = tempfile::tempdir().unwrap();
-    let live = started(node(folder.path(), "live"));
+    let live = node(folder.path(), "live").started();
     let [volume, archive] = ["volume", "archive"].map(|name| folder.path().join(name));
     for directory in [&volume, &archive] {
         fs::create_dir(directory).unwrap();
@@ -58,7 +58,7 @@ fn a_bucket_with_a_folder_marker_is_empty_and_expired_objects_are_reported_and_r
         let put = agent.put(format!("{prefix}/{marker}"));
         put.content_type("application/x-directory").send_empty().unwrap();
     }
-    let live = started(node(folder.path(), "live"));
+    let live = node(folder.path(), "live").started();
     import_days(&live, &["level"], &[days_ago(3)]);
     let back_up = || {
         let flags = ["--url", &live.url(), "--backup.credentials-file", credentials];

@@ -3,14 +3,14 @@
 use std::fs;
 use std::ops::Range;
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::Value;
-use testkit::api::{await_states, delete, eventually, get, write};
+use testkit::api::{await_states, delete, get, write};
 use testkit::clock::this_second_ms;
-use testkit::command::{program, varve};
+use testkit::command::{run, varve};
 use testkit::query::seconds;
 use testkit::varve::Varve;
+use testkit::wait::eventually;
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 pub(crate) const DAY_MS: i64 = 24 * HOUR_MS;
@@ -26,13 +26,7 @@ pub(crate) fn text(path: &Path) -> String {
 
 /// A node in a new directory that does not run yet.
 pub(crate) fn node(folder: &Path, name: &str) -> Varve {
-    fs::create_dir_all(folder.join(name)).expect("there is room");
     Varve::new(&folder.join(name)).with_variable("VARVE_WEB_ENABLE_ADMIN_API", "true")
-}
-
-pub(crate) fn started(mut node: Varve) -> Varve {
-    node.start();
-    node
 }
 
 /// A sample a minute. The peaks are neither the first nor the last sample of any rollup.
@@ -68,16 +62,6 @@ pub(crate) fn purge(node: &Varve, selector: &str) {
     await_states(&node.url(), &["ended", "erased"]);
 }
 
-/// The exit code of a command, and all its output.
-pub(crate) fn run(arguments: &[&str]) -> (Option<i32>, String) {
-    outcome(Command::new(program()).args(arguments))
-}
-
-pub(crate) fn outcome(command: &mut Command) -> (Option<i32>, String) {
-    let output = command.output().expect("the program exists");
-    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
-}
-
 /// Takes a backup, which has to be complete.
 pub(crate) fn back_up(node: &Varve, to: &str) -> String {
     let (code, said) = run(&["backup", to, "--url", &node.url()]);
@@ -97,7 +81,7 @@ pub(crate) fn restored(node: Varve, backup: &str, flags: &[&str]) -> Varve {
     let restore =
         ["archive", "restore", "--from", backup, "--storage.path", &text(&node.data), "--apply"];
     varve(&[&restore[..], flags].concat());
-    started(node)
+    node.started()
 }
 
 /// The value of a query with one result.

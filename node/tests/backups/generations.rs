@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use model::Day;
-use testkit::command::varve;
+use testkit::command::{copy_directory, run, varve};
 use testkit::earlier::{V0_3_0, unpack};
 
 use crate::fixture::{
     DAY_MS, HOUR_MS, await_value, back_up, days_ago, generations, import_days, node, purge,
-    restored, run, started, text, value, write_minutes,
+    restored, text, value, write_minutes,
 };
 
 const COUNT: &str = "count_over_time(level[1d])";
@@ -19,7 +19,7 @@ const COUNT: &str = "count_over_time(level[1d])";
 fn the_backup_from_before_a_mistaken_purge_outlives_later_runs_until_it_is_removed() {
     let folder = tempfile::tempdir().unwrap();
     let (backup, start_ms) = (text(&folder.path().join("backup")), days_ago(2));
-    let live = started(node(folder.path(), "live").with_variable("VARVE_ARCHIVE_URL", "none"));
+    let live = node(folder.path(), "live").with_variable("VARVE_ARCHIVE_URL", "none").started();
     write_minutes(&live, &["level"], start_ms..start_ms + 8 * HOUR_MS);
     for _ in 0..3 {
         assert!(!back_up(&live, &backup).contains("warning"));
@@ -51,10 +51,10 @@ fn the_backup_from_before_a_mistaken_purge_outlives_later_runs_until_it_is_remov
 fn a_backup_after_a_rollback_says_so_and_leaves_the_earlier_generation_whole() {
     let folder = tempfile::tempdir().unwrap();
     let (backup, copy) = (text(&folder.path().join("backup")), folder.path().join("copy"));
-    let (mut live, days_ms) = (started(node(folder.path(), "live")), [5, 4, 3, 2].map(days_ago));
+    let (mut live, days_ms) = (node(folder.path(), "live").started(), [5, 4, 3, 2].map(days_ago));
     write_minutes(&live, &["level"], days_ms[3]..days_ms[3] + HOUR_MS);
     live.stop();
-    assert!(Command::new("cp").arg("-a").args([&live.data, &copy]).status().unwrap().success());
+    copy_directory(&live.data, &copy);
     live.start();
     import_days(&live, &["level"], &days_ms[..2]);
     write_minutes(&live, &["level"], days_ms[3] + HOUR_MS..days_ms[3] + 4 * HOUR_MS);
@@ -81,7 +81,7 @@ fn a_backup_after_a_rollback_says_so_and_leaves_the_earlier_generation_whole() {
         .with_variable("VARVE_ARCHIVE_URL", &backup)
         .with_variable("VARVE_ARCHIVE_READ_ONLY", "true")
         .with_variable("VARVE_ARCHIVE_GENERATION", "1");
-    assert_eq!(value(&started(querier), COUNT, days_ms[1]), Some(1_440.0));
+    assert_eq!(value(&querier.started(), COUNT, days_ms[1]), Some(1_440.0));
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn a_backup_of_0_3_0_becomes_the_first_generation() {
     let folder = tempfile::tempdir().unwrap();
     let (mut live, backup) = (node(folder.path(), "live"), text(&folder.path().join("backup")));
     live.data = unpack(V0_3_0, "lifecycle.tar.zst", folder.path());
-    let said = back_up(&started(live), &backup);
+    let said = back_up(&live.started(), &backup);
     assert!(!said.contains("instead of") && !said.contains("damaged"), "{said}");
     assert_eq!(generations(&backup), [1, 2]);
     varve(&["archive", "verify", "--archive.url", &backup, "--generation=1"]);
@@ -115,7 +115,7 @@ fn flip_a_bit(file: &Path) {
 fn damaged_and_missing_table_files_are_named_and_the_rest_is_restored() {
     let folder = tempfile::tempdir().unwrap();
     let [good, partial] = ["good", "partial"].map(|name| text(&folder.path().join(name)));
-    let (live, days_ms) = (started(node(folder.path(), "live")), [4, 3, 2].map(days_ago));
+    let (live, days_ms) = (node(folder.path(), "live").started(), [4, 3, 2].map(days_ago));
     import_days(&live, &["level"], &days_ms);
     back_up(&live, &good);
     let [damaged, missing, _] = days_ms.map(|it| raw_file(&live.data.join("archive"), it));

@@ -3,17 +3,17 @@
 use std::fs;
 use std::path::Path;
 
+use proto::remote_write::Histogram;
 use proto::remote_write::histogram::{Count, ZeroCount};
-use proto::remote_write::{Histogram, WriteRequest};
 use testkit::clock::this_second_ms;
-use testkit::command::varve;
+use testkit::command::{run, varve};
 use testkit::query::seconds;
 use testkit::samples;
 use testkit::varve::Varve;
 
 use crate::fixture::{
-    DAY_MS, HOUR_MS, await_value, back_up, days_ago, import_days, minutes, node, purge, run,
-    started, text, value, write_minutes,
+    DAY_MS, HOUR_MS, await_value, back_up, days_ago, import_days, minutes, node, purge, text,
+    value, write_minutes,
 };
 
 /// Of the day that was 30 days ago, `slo` keeps its raw samples, and the other series only rollups.
@@ -22,7 +22,7 @@ const SELECTOR: &str = "{__name__=~\"level|slo|latency\"}";
 
 /// Imports a day of native histograms through another node, since no text format has them.
 fn import_histograms(folder: &Path, to: &Varve, start_ms: i64) {
-    let from = started(node(folder, "histograms").with_variable("VARVE_ARCHIVE_URL", "none"));
+    let from = node(folder, "histograms").with_variable("VARVE_ARCHIVE_URL", "none").started();
     let mut series = samples::read("__name__=latency");
     for (timestamp, value) in minutes(start_ms..start_ms + DAY_MS) {
         let observations = value.unsigned_abs();
@@ -30,11 +30,7 @@ fn import_histograms(folder: &Path, to: &Varve, start_ms: i64) {
         let zero_count = Some(ZeroCount::ZeroCountInt(observations));
         series.histograms.push(Histogram { count, zero_count, timestamp, ..Histogram::default() });
     }
-    let body = samples::compressed(&WriteRequest { timeseries: vec![series], metadata: vec![] });
-    let request = ureq::post(format!("{}/api/v1/write", from.url()));
-    let request =
-        request.content_type("application/x-protobuf").header("Content-Encoding", "snappy");
-    request.send(&body[..]).expect("the node accepts them");
+    assert_eq!(from.write(vec![series]), (204, String::new()));
     let (code, said) = remote_read(&from, to, start_ms, &["--verify"]);
     assert!(code == Some(0) && !said.contains("thinned"), "{said}");
 }
@@ -67,7 +63,7 @@ fn purged_series_come_back_exactly_from_tables_inbox_and_recovery_copies() {
     let (backup, config) = (text(&folder.path().join("backup")), folder.path().join("config.yml"));
     fs::write(&config, CONFIG).unwrap();
     let live =
-        started(node(folder.path(), "live").with_variable("VARVE_CONFIG_FILE", &text(&config)));
+        node(folder.path(), "live").with_variable("VARVE_CONFIG_FILE", &text(&config)).started();
     // The default retention leaves of the first three: 1d; 1h and 1d; all but raw.
     let (days_ms, metrics) = ([400, 100, 30, 2, 1, 0].map(days_ago), ["level", "slo", "other"]);
     write_minutes(
@@ -99,7 +95,7 @@ fn purged_series_come_back_exactly_from_tables_inbox_and_recovery_copies() {
     assert_eq!(value(&live, "slo", days_ms[2] + 130_000), Some(100.0), "it has raw samples");
 
     let longer = node(folder.path(), "longer").with_variable("VARVE_STORAGE_RETENTION_TIME", "90d");
-    let (longer, end_ms) = (started(longer), days_ms[2] + DAY_MS);
+    let (longer, end_ms) = (longer.started(), days_ms[2] + DAY_MS);
     import_days(&longer, &["other"], &days_ms[2..3]);
     let [start, end] = [days_ms[2] + 1, end_ms].map(seconds);
     let selection = ["--generation=1", "--match=level", "--start", &start, "--end", &end];
@@ -111,7 +107,7 @@ fn purged_series_come_back_exactly_from_tables_inbox_and_recovery_copies() {
 #[test]
 fn remote_read_from_another_varve_reports_thinned_days_and_does_not_verify_them() {
     let folder = tempfile::tempdir().unwrap();
-    let [from, to] = ["from", "to"].map(|name| started(node(folder.path(), name)));
+    let [from, to] = ["from", "to"].map(|name| node(folder.path(), name).started());
     let days_ms = [30, 2].map(days_ago);
     import_days(&from, &["level"], &days_ms);
     let (code, said) = remote_read(&from, &to, days_ms[1], &["--verify"]);

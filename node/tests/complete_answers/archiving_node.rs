@@ -4,24 +4,19 @@ use std::fs;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use model::Day;
-use prost::Message;
-use proto::remote_write::{Label, Sample, TimeSeries, WriteRequest};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 use testkit::command::program;
 use testkit::query::seconds;
+use testkit::samples;
 use testkit::varve::Varve;
-use testkit::wait::await_for;
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 
 /// 1 January 2026.
 const FIRST_DAY: i64 = 20_454;
-
-const TIMEOUT: Duration = Duration::from_secs(240);
 
 pub(crate) struct ArchivingNode {
     pub(crate) node: Varve,
@@ -78,22 +73,12 @@ impl ArchivingNode {
 
     /// Writes samples of series, each given as its metric name followed by `label=value`. Returns status and answer.
     pub(crate) fn write(&self, series: &[&str], times_ms: &[i64]) -> (u16, String) {
-        let label = |word: &str| {
-            let (name, value) = word.split_once('=').unwrap_or(("__name__", word));
-            Label { name: name.to_owned(), value: value.to_owned() }
-        };
-        let series = series.iter().map(|text| TimeSeries {
-            labels: text.split(' ').map(label).collect(),
-            samples: times_ms.iter().map(|t| Sample { value: 1.0, timestamp: *t }).collect(),
-            ..TimeSeries::default()
+        let series = series.iter().map(|text| {
+            let labels =
+                text.split(' ').map(|word| word.split_once('=').unwrap_or(("__name__", word)));
+            samples::series(&labels.collect::<Vec<_>>(), times_ms.iter().copied())
         });
-        let request = WriteRequest { timeseries: series.collect(), metadata: Vec::new() };
-        let body = snap::raw::Encoder::new().compress_vec(&request.encode_to_vec());
-        let config = ureq::Agent::config_builder().http_status_as_error(false).build();
-        let post = ureq::Agent::from(config).post(format!("{}/api/v1/write", self.node.url()));
-        let post = post.content_type("application/x-protobuf").header("Content-Encoding", "snappy");
-        let mut answer = post.send(&body.expect("a few bytes")[..]).expect("the node answers");
-        (answer.status().as_u16(), answer.body_mut().read_to_string().unwrap_or_default())
+        self.node.write(series.collect())
     }
 
     /// Writes these days, and waits until the last one is archived and the day before it has left the node.
@@ -113,17 +98,13 @@ impl ArchivingNode {
         });
     }
 
-    pub(crate) fn await_that(&self, what: &str, mut is_so: impl FnMut() -> bool) {
-        let seen = await_for(what, TIMEOUT, || {
-            testkit::clock::pause(Duration::from_millis(250));
-            is_so().then_some(())
-        });
-        assert!(seen.is_some(), "waited in vain for {what}\n{}", self.node.log());
+    pub(crate) fn await_that(&self, what: &str, is_so: impl FnMut() -> bool) {
+        self.node.await_that(what, is_so);
     }
 
     /// The body of an answer.
     pub(crate) fn get(&self, path: &str) -> String {
-        self.node.client().get(path, &[]).expect("the node answers").1
+        self.node.get(path).1
     }
 
     /// How many samples a selector has on a day, or the error.

@@ -1,12 +1,11 @@
 //! Listings and backups with `SeaweedFS`, which lists directory by directory instead of in the order of whole names.
 
-use std::path::Path;
-
 use archive::backup::Backup;
 use archive::store::remote::ListQuery;
 use archive::store::{ArchiveStore, Config};
 use loadtest::archive::object_store::{ObjectStore, StoreProduct};
 use testkit::command::{ask, varve};
+use testkit::installed::installed;
 
 use crate::archiving_node::ArchivingNode;
 
@@ -37,10 +36,8 @@ async fn names_in(store: &ArchiveStore) -> Vec<String> {
 #[test]
 fn a_bucket_with_several_pages_of_nested_objects_is_listed_and_backed_up_completely() {
     let folder = tempfile::tempdir().unwrap();
-    #[expect(clippy::disallowed_methods, reason = "xtask names the server that it has installed")]
-    let weed = std::env::var("VARVE_WEED").expect("`cargo xtask test` installs SeaweedFS");
     let mut bucket =
-        ObjectStore::new(StoreProduct::SeaweedFs, Path::new(&weed), folder.path()).unwrap();
+        ObjectStore::new(StoreProduct::SeaweedFs, &installed("VARVE_WEED"), folder.path()).unwrap();
     bucket.start().unwrap();
     let flags = bucket.flags();
     let [url, credentials] = flags.each_ref().map(|flag| flag.split_once('=').unwrap().1);

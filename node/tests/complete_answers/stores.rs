@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::json;
-use testkit::command::program;
+use testkit::command::{copy_directory, program, succeed};
 use testkit::gcs::GcsServer;
 use testkit::ports::free_address;
 use testkit::varve::Varve;
@@ -16,31 +16,22 @@ use crate::{check_days, check_reports};
 
 const KEY: &str = "GOOGLE_SERVICE_ACCOUNT_KEY";
 
-/// A process that other processes can reach.
-fn listening(node: Varve, address: &str) -> Varve {
-    node.with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", address)
-        .with_variable("VARVE_INSECURE_INTERNAL", "true")
-}
-
 /// A process in a new folder below `folder`, which joins the node at `peer`.
 fn joining(folder: &Path, name: &str, peer: &str) -> Varve {
-    fs::create_dir(folder.join(name)).expect("there is room");
     Varve::new(&folder.join(name))
         .with_variable("VARVE_CLUSTER_PEERS", peer)
         .with_variable("VARVE_INSECURE_INTERNAL", "true")
 }
 
 fn has(process: &Varve, path: &str, text: &str) -> bool {
-    process.client().get(path, &[]).expect("the process answers").1.contains(text)
+    process.get(path).1.contains(text)
 }
 
 /// Runs `varve archive …` with a key for the server.
 fn archive_command(arguments: &[&str]) -> String {
-    let mut command = Command::new(program());
-    command.arg("archive").args(arguments).env(KEY, GcsServer::key("operator"));
-    let output = command.output().expect("the binary was built");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    succeed(
+        Command::new(program()).arg("archive").args(arguments).env(KEY, GcsServer::key("operator")),
+    )
 }
 
 #[test]
@@ -65,7 +56,7 @@ fn days_are_archived_in_google_cloud_storage_and_moved_there() {
 fn a_store_that_fails_only_for_a_standalone_process_is_its_problem() {
     let (server, address) = (GcsServer::start(), free_address());
     let node = ArchivingNode::start_with("{}", |node| {
-        listening(node, &address)
+        node.listening(&address)
             .with_variable("VARVE_CLUSTER_PEERS", &address)
             .with_variable("VARVE_CLUSTER_REPLICATION_FACTOR", "1")
             .with_variable("VARVE_ARCHIVE_URL", &server.url(""))
@@ -73,11 +64,10 @@ fn a_store_that_fails_only_for_a_standalone_process_is_its_problem() {
     });
     let roles = ["querier", "compactor"];
     let processes = roles.map(|role| {
-        let mut process = joining(&node.node.folder, role, &address)
+        joining(&node.node.folder, role, &address)
             .with_variable("VARVE_TARGET", role)
-            .with_variable(KEY, &GcsServer::key(role));
-        process.start();
-        process
+            .with_variable(KEY, &GcsServer::key(role))
+            .started()
     });
     let all_have = |path: &str, text: &str| processes.iter().all(|it| has(it, path, text));
     let problem = |value: u8| format!("varve_problem{{kind=\"archive_failing\"}} {value}");
@@ -101,14 +91,13 @@ fn the_loss_of_a_read_only_archive_can_be_verified_and_accepted() {
     node.archive_days(&["up"], 0..=1);
     let backup = node.node.folder.join("backup");
     node.restart_after(|archive| {
-        let copied = Command::new("cp").arg("-a").args([archive, &*backup]).status();
-        assert!(copied.expect("there is cp").success());
+        copy_directory(archive, &*backup);
     });
     node.archive_days(&["up"], 2..=3);
     node.node.stop();
-    node.node = listening(node.node, &address);
+    node.node = node.node.listening(&address);
     node.node.start();
-    let mut second = listening(joining(&node.node.folder, "second", &address), &free_address());
+    let mut second = joining(&node.node.folder, "second", &address).listening(&free_address());
     second.start();
     node.await_that("a read-only archive", || {
         node.get("/api/v1/status/archive").contains("\"read-only\"")

@@ -96,7 +96,7 @@ fn a_single_node_names_a_corrupted_block() {
     node.start();
     let error = format!("{:#}", verify(&node.url(), &ledger).expect_err("a block is corrupted"));
     assert!(error.contains("found a damaged file"), "{error}");
-    let (_, metrics) = node.client().get("/metrics", &[]).expect("the node responds");
+    let (_, metrics) = node.get("/metrics");
     assert!(metrics.contains("err-varve-storage"), "the error is counted by its ID:\n{metrics}");
 }
 

@@ -4,11 +4,12 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use testkit::api::{await_states, delete_json, eventually};
+use testkit::api::{await_states, delete_json};
 use testkit::command::{ask, varve};
-use testkit::http::{self, HttpResponse};
+use testkit::http::HttpResponse;
 use testkit::ports::free_address;
 use testkit::varve::Varve;
+use testkit::wait::eventually;
 
 /// Sends `METHOD PATH`. A relative path is one of the TSDB admin API.
 fn send(node: &Varve, tenant: &str, request: &str, body: &str) -> HttpResponse {
@@ -18,12 +19,11 @@ fn send(node: &Varve, tenant: &str, request: &str, body: &str) -> HttpResponse {
         if "[]{}\"+".contains(c) { format!("%{:02X}", u32::from(c)) } else { c.to_string() }
     };
     let path: String = path.chars().map(escape).collect();
-    let request = format!(
-        "{method} {base}{path} HTTP/1.1\r\nHost: varve\r\nConnection: close\r\nX-Scope-OrgID: {tenant}\r\n\
-         Content-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    http::send(&node.address, request.as_bytes())
+    node.request(
+        &format!("{method} {base}{path}"),
+        &format!("X-Scope-OrgID: {tenant}\r\n"),
+        body.as_bytes(),
+    )
 }
 
 /// Checks that status, error id and body contain `expected`.
@@ -109,12 +109,8 @@ fn separate_roles(directory: &Path) -> [Varve; 3] {
         .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &address)
         .with_variable("VARVE_CLUSTER_PEERS", &address)
         .with_variable("VARVE_CLUSTER_CERTIFICATES", &path("certificates"));
-    ["ingester", "querier", "gateway"].map(|role| {
-        fs::create_dir(path(role)).expect("there is room");
-        let mut process = settings.beside(path(role).as_ref(), role);
-        process.start();
-        process
-    })
+    ["ingester", "querier", "gateway"]
+        .map(|role| settings.beside(path(role).as_ref(), role).started())
 }
 
 #[test]

@@ -1,17 +1,18 @@
 //! Deletes across the ingesters, the inbox, recovery copies and all tiers of three nodes, with a kill in every state.
 
+use std::fs;
 use std::path::Path;
-use std::process::Command;
-use std::{fs, thread};
 
 use model::{Day, Tier, TimeRange};
 use serde_json::{Value, json};
-use testkit::api::{await_states, delete, delete_json, eventually, write};
+use testkit::api::{await_states, delete, delete_json, write};
 use testkit::clock::{now_ms, this_second_ms};
-use testkit::command::{ask, varve};
+use testkit::command::{ask, succeed, varve};
+use testkit::installed::python_with_readers;
 use testkit::query::seconds;
-use testkit::trio::form;
+use testkit::trio::{form, start_together};
 use testkit::varve::Varve;
+use testkit::wait::eventually;
 
 use crate::history::{DAY_MS, HOUR_MS, History, Samples};
 
@@ -131,21 +132,13 @@ fn assert_through_kill(
 
 fn crash(nodes: &mut [Varve]) {
     nodes.iter_mut().for_each(Varve::kill);
-    thread::scope(|scope| nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.start()))));
+    start_together(nodes);
 }
 
 /// The files of the archive in which DuckDB finds deleted samples.
 fn traces(archive: &str) -> String {
-    let python = std::env::var_os("VARVE_PYTHON3").unwrap_or_else(|| "python3".into());
     let arguments = ["-c", include_str!("traces.py"), archive, USERS[0], &MARK.to_string()];
-    let output = Command::new(python).args(arguments).output().expect("Python is installed");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
-fn node_in(folder: &Path, variables: &[(&str, &str)]) -> Varve {
-    fs::create_dir_all(folder).expect("there is room");
-    variables.iter().fold(Varve::new(folder), |node, (name, value)| node.with_variable(name, value))
+    succeed(python_with_readers().args(arguments))
 }
 
 fn assert_hidden_from_other_readers(url: &str, folder: &Path, archive: &str) {
@@ -154,7 +147,7 @@ fn assert_hidden_from_other_readers(url: &str, folder: &Path, archive: &str) {
         ("VARVE_ARCHIVE_READ_ONLY", "true"),
         ("VARVE_ARCHIVE_URL", archive),
     ];
-    let mut read_only = node_in(&folder.join("read-only"), &variables);
+    let mut read_only = Varve::new(&folder.join("read-only")).with_variables(&variables);
     read_only.start();
     let start = format!("--start={}", seconds(now_ms() - (WRITTEN_DAYS + 1) * DAY_MS));
     for url in [url, &read_only.url()] {
@@ -234,7 +227,7 @@ fn deleted_samples_are_hidden_undone_and_erased_through_kills_and_a_restore() {
     corrected.samples.extend(times.map(|t| ((USERS[0].to_owned(), t), 2.5)));
     nodes.iter().for_each(|node| corrected.assert_served(&node.url(), "written again"));
     let open = delete_json(&url, &[r#"{user="untouched"}"#, "--yes"])["id"].to_string();
-    let mut restored = node_in(&folder.path().join("restored"), &variables);
+    let mut restored = Varve::new(&folder.path().join("restored")).with_variables(&variables);
     restore(nodes, &mut restored, &archive);
     let mut hidden = corrected.clone();
     hidden.delete(USERS[2], TimeRange::ALL);

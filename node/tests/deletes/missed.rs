@@ -1,20 +1,13 @@
 //! A node that starts from a data directory which is older than some deletes.
 
 use std::fs;
-use std::process::Command;
 
 use serde_json::{Value, json};
-use testkit::api::{await_states, delete, delete_json, eventually, get, write};
+use testkit::api::{await_states, delete, delete_json, get, write};
 use testkit::clock::this_second_ms;
-use testkit::command::ask;
+use testkit::command::{ask, copy_directory};
 use testkit::varve::Varve;
-
-fn await_eq(what: &str, expected: &Value, read: impl Fn() -> Value) {
-    eventually(what, || match read() {
-        found if found == *expected => Ok(()),
-        found => Err(found.to_string()),
-    });
-}
+use testkit::wait::{await_eq, eventually};
 
 #[test]
 fn a_missed_delete_purges_acknowledged_samples_only_on_request() {
@@ -41,7 +34,7 @@ fn a_missed_delete_purges_acknowledged_samples_only_on_request() {
         get(&node.url(), "/api/v1/status/archive", &[])["state"].clone()
     });
     node.stop();
-    assert!(Command::new("cp").arg("-a").arg(&node.data).arg(&backup).status().unwrap().success());
+    copy_directory(&node.data, &backup);
     node.start();
     for selector in [r#"{user="ada"}"#, r#"{user="bob"}"#] {
         delete_json(&node.url(), &[selector, "--yes", "--no-preview"]);

@@ -13,6 +13,7 @@ use proto::remote_write::histogram::Count;
 use serde_json::Value as Json;
 use testkit::clock::pause;
 use testkit::command::program;
+use testkit::samples::snappy;
 use testkit::varve::Varve;
 use testkit::wait::await_for;
 
@@ -76,7 +77,7 @@ impl ArchivePlace {
                 .is_some_and(|ls| ls["archived"] == archived.to_string() && days_of(&ls) == days)
         };
         let seen = await_for("samples to get to the archive", TIMEOUT, || {
-            (has_left(node, left_ms) && is_listed()).then_some(())
+            (node.has_left(left_ms) && is_listed()).then_some(())
         });
         assert!(seen.is_some(), "expected {days:?}, found {:?}\n{}", self.ls(), node.log());
     }
@@ -87,15 +88,6 @@ fn days_of(ls: &Json) -> Vec<(String, u64)> {
     let days = ls["days"].as_array().into_iter().flatten();
     days.filter_map(|day| Some((day["day"].as_str()?.to_owned(), day["samples"].as_u64()?)))
         .collect()
-}
-
-/// Whether no partition has samples up to `left_ms` any more.
-pub(crate) fn has_left(node: &Varve, left_ms: i64) -> bool {
-    let status = node.client().data::<Json>("/api/v1/status/cluster", &[]);
-    let partitions = status.ok().and_then(|status| status["partitions"].as_array().cloned());
-    partitions.is_some_and(|partitions| {
-        !partitions.is_empty() && partitions.iter().all(|one| one["left_ms"] == left_ms)
-    })
 }
 
 /// Reads everything that a node has, by remote read, which leaves no bit out.
@@ -117,11 +109,10 @@ fn read_tenant(url: &str, tenant: &str) -> Vec<TimeSeries> {
     let (start_timestamp_ms, end_timestamp_ms) = (0, i64::MAX / 2);
     let query = Query { start_timestamp_ms, end_timestamp_ms, matchers: vec![matcher] };
     let request = ReadRequest { queries: vec![query], ..ReadRequest::default() };
-    let body = snap::raw::Encoder::new().compress_vec(&request.encode_to_vec());
     let answer = ureq::post(format!("{url}/api/v1/read"))
         .content_type("application/x-protobuf")
         .header("X-Scope-OrgID", tenant)
-        .send(&body.expect("a few bytes")[..]);
+        .send(&snappy(&request.encode_to_vec())[..]);
     let mut answer = answer.expect("the node answers");
     let body = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
     let body = snap::raw::Decoder::new().decompress_vec(&body.expect("an answer has an end"));

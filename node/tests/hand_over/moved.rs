@@ -1,14 +1,12 @@
 //! The archive of a node alone gets readers when other nodes join, and then a place that all of them reach.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use testkit::clock::this_second_ms;
-use testkit::command::program;
+use testkit::command::varve;
 use testkit::moto::{Access, MotoBucket, VARIABLES};
 use testkit::ports::free_address;
 use testkit::query::seconds;
@@ -18,14 +16,6 @@ use testkit::wait::await_for;
 use crate::found::{ArchivePlace, differences, read};
 use crate::sent::{FiveDays, HOUR_MS, Stored};
 use crate::{NOTICE_TIMEOUT, ask, await_state, node};
-
-/// What `varve …` prints when it succeeds.
-fn varve(arguments: &[&str]) -> String {
-    let output = Command::new(program()).args(arguments).output().expect("the binary was built");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{arguments:?}: {said}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
 
 fn place(folder: &Path) -> ArchivePlace {
     ArchivePlace { url: folder.display().to_string(), variables: Vec::new() }
@@ -42,23 +32,10 @@ fn missing(sent: &Stored, mut found: Stored) -> Vec<String> {
     differences(sent, &found)
 }
 
-/// The node, reached by others at `address`.
-fn listening(node: Varve, address: &str) -> Varve {
-    node.with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", address)
-        .with_variable("VARVE_INSECURE_INTERNAL", "true")
-}
-
-/// A folder below `folder` for another process.
-fn room(folder: &Path, name: &str) -> std::path::PathBuf {
-    let room = folder.join(name);
-    fs::create_dir(&room).expect("there is room");
-    room
-}
-
 #[test]
 fn a_nodes_own_archive_is_read_by_others_and_moves_while_samples_come() {
     let folder = tempfile::tempdir().expect("there is room");
-    let mut first = node(&room(folder.path(), "1"), None);
+    let mut first = node(&folder.path().join("1"), None);
     let days = FiveDays::until(this_second_ms());
     first.start();
     await_state(&first, "used");
@@ -68,12 +45,12 @@ fn a_nodes_own_archive_is_read_by_others_and_moves_while_samples_come() {
 
     first.stop();
     let [one, two] = [free_address(), free_address()];
-    let mut first = listening(first, &one);
+    let mut first = first.listening(&one);
     first.start();
-    let second = node(&room(folder.path(), "2"), None).with_variable("VARVE_CLUSTER_PEERS", &one);
-    let mut second = listening(second, &two);
+    let second = node(&folder.path().join("2"), None).with_variable("VARVE_CLUSTER_PEERS", &one);
+    let mut second = second.listening(&two);
     second.start();
-    let mut front = second.beside(&room(folder.path(), "3"), "querier");
+    let mut front = second.beside(&folder.path().join("3"), "querier");
     front.start();
     for process in [&first, &second, &front] {
         let said = await_state(process, "read-only");
@@ -121,16 +98,16 @@ fn a_querier_without_credentials_for_the_archive_says_so_and_leaves_nothing_out(
     let folder = tempfile::tempdir().expect("there is room");
     let bucket = MotoBucket::start("locked", Access::Whole);
     let bucket = ArchivePlace { url: bucket.url(), variables: VARIABLES.to_vec() };
-    let mut first = node(&room(folder.path(), "1"), Some(&bucket));
+    let mut first = node(&folder.path().join("1"), Some(&bucket));
     let days = FiveDays::until(this_second_ms());
     first.start();
     days.send_first(&first.url());
     bucket.await_samples(&first, &days.stored_first());
     first.stop();
     let address = free_address();
-    let mut first = listening(first, &address);
+    let mut first = first.listening(&address);
     first.start();
-    let front = node(&room(folder.path(), "2"), None).with_variable("VARVE_TARGET", "querier");
+    let front = node(&folder.path().join("2"), None).with_variable("VARVE_TARGET", "querier");
     let front = front.with_variable("VARVE_INSECURE_INTERNAL", "true");
     let mut front = front.with_variable("VARVE_CLUSTER_PEERS", &address);
     front.start();
@@ -159,15 +136,15 @@ fn a_querier_without_credentials_for_the_archive_says_so_and_leaves_nothing_out(
 #[test]
 fn an_empty_archive_is_given_up_when_others_join() {
     let folder = tempfile::tempdir().expect("there is room");
-    let mut first = node(&room(folder.path(), "1"), None);
+    let mut first = node(&folder.path().join("1"), None);
     first.start();
     await_state(&first, "used");
     first.stop();
     let [one, two] = [free_address(), free_address()];
-    let mut first = listening(first, &one);
+    let mut first = first.listening(&one);
     first.start();
-    let second = node(&room(folder.path(), "2"), None).with_variable("VARVE_CLUSTER_PEERS", &one);
-    let mut second = listening(second, &two);
+    let second = node(&folder.path().join("2"), None).with_variable("VARVE_CLUSTER_PEERS", &one);
+    let mut second = second.listening(&two);
     second.start();
     for process in [&first, &second] {
         await_state(process, "none");

@@ -1,12 +1,12 @@
 //! The tables of an archive, as other people's programs read them.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::path::Path;
-use std::process::Command;
 
 use model::sample::STALE_NAN_BITS;
 use serde_json::Value as Json;
+use testkit::command::succeed;
+use testkit::installed::python_with_readers;
 
 use crate::sent::{Stored, text_of};
 
@@ -19,17 +19,13 @@ type ShownSample = (BTreeMap<String, String>, i64, Json);
 
 /// What each of the programs finds in the archive in `folder`.
 pub(crate) fn read_outside(folder: &Path) -> BTreeMap<String, Stored> {
-    let python = std::env::var_os("VARVE_PYTHON3").unwrap_or_else(|| OsString::from("python3"));
     let (_, view) = MANUAL.split_once("```sql\n").expect("the manual has a view");
     let (view, _) = view.split_once("```").expect("a block has an end");
     let mut found = BTreeMap::<String, Stored>::new();
     for tenant in ["a", "b"] {
         let tables = folder.join("tenants").join(tenant);
-        let read = Command::new(&python).args(["-c", SCRIPT]).arg(tables).arg(view).output();
-        let read = read.expect("there is Python");
-        let said = String::from_utf8_lossy(&read.stderr);
-        assert!(read.status.success(), "`cargo xtask test` installs what reads tables: {said}");
-        for line in String::from_utf8_lossy(&read.stdout).lines() {
+        let read = succeed(python_with_readers().args(["-c", SCRIPT]).arg(tables).arg(view));
+        for line in read.lines() {
             let (reader, samples): (String, Vec<ShownSample>) =
                 serde_json::from_str(line).expect("the script writes samples");
             let stored = found.entry(reader).or_default();

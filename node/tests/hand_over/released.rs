@@ -3,8 +3,6 @@
 //! The data has three hours of samples up to noon of 2026-12-23. They can move two days later, so the node's clock is set
 //! ahead if necessary.
 
-use std::time::Duration;
-
 use loadtest::shim;
 use model::Day;
 use proto::remote_write_v2::{Request, Sample, TimeSeries};
@@ -12,13 +10,8 @@ use testkit::answers::{END_S, ask, differences, read};
 use testkit::clock::now_ms;
 use testkit::earlier::{V0_1_0, V0_2_0, unpack};
 use testkit::varve::Varve;
-use testkit::wait::await_for;
 
-use crate::found::has_left;
 use crate::sent::{HOUR_MS, post};
-
-/// Longest wait for samples to leave.
-const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The node gets its archive with the upgrade.
 #[test]
@@ -57,8 +50,6 @@ fn check(version: &str) {
     let symbols = ["", "__name__", "time_passes"].map(ToOwned::to_owned).into();
     let (status, text) = post(&node.url(), "", &Request { symbols, timeseries: vec![series] });
     assert_eq!(status, 204, "{text}");
-    let left =
-        await_for("samples to leave", TIMEOUT, || has_left(&node, day.end_ms()).then_some(()));
-    assert!(left.is_some(), "{}", node.log());
+    node.await_that("samples to leave", || node.has_left(day.end_ms()));
     assert_eq!(changed(), [""; 0], "after the move");
 }

@@ -17,9 +17,6 @@ use testkit::earlier::{V0_2_0, unpack};
 use testkit::query::seconds;
 use testkit::trio::form;
 use testkit::varve::Varve;
-use testkit::wait::await_for;
-
-const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The alert depends on samples that only the lost cluster has received.
 const RULES: &str = "name: g\ninterval: 1s\nrules:\n- {alert: Old, for: 1d, expr: 'count(last_over_time({job=~\".+\"}[2h])) > 0'}\n";
@@ -31,24 +28,16 @@ fn restore(data: &Path, flags: &[&str]) -> Result<Json, String> {
     Ok(serde_json::from_str(&printed).expect("it is JSON"))
 }
 
-fn wait(what: &str, node: &Varve, mut is_so: impl FnMut() -> bool) {
-    assert!(await_for(what, TIMEOUT, || is_so().then_some(())).is_some(), "{}", node.log());
-}
-
 fn await_restored(node: &Varve) {
-    wait("the end of the restore", node, || {
+    node.await_that("the end of the restore", || {
         node.own_metric(r#"varve_problem{kind="restore_in_progress"}"#) == 0
     });
-}
-
-fn get(node: &Varve, path: &str) -> String {
-    node.client().get(path, &[]).expect("the node responds").1
 }
 
 /// Stores a rule group, an Alertmanager configuration and a silence.
 fn configure_alerting(node: &Varve) {
     for (path, body) in [("/config/v1/rules/team", RULES), ("/alerting/api/v1/alerts", ROUTES)] {
-        wait(path, node, || ureq::post(format!("{}{path}", node.url())).send(body).is_ok());
+        node.await_that(path, || ureq::post(format!("{}{path}", node.url())).send(body).is_ok());
     }
     let silence = json!({
         "matchers": [{"name": "job", "value": "db", "isRegex": false}],
@@ -61,13 +50,13 @@ fn configure_alerting(node: &Varve) {
 
 /// Rules, routes and silences, once the alert is pending.
 fn alerting_state(node: &Varve) -> Vec<String> {
-    wait("a pending alert", node, || {
-        let alerts: Json = node.client().data("/api/v1/alerts", &[]).unwrap_or_default();
+    node.await_that("a pending alert", || {
+        let alerts = node.json("/api/v1/alerts");
         let mut alerts = alerts["alerts"].as_array().into_iter().flatten();
         alerts.any(|it| it["state"] == "pending")
     });
     let paths = ["/config/v1/rules", "/alerting/api/v1/alerts", "/api/v2/silences"];
-    paths.iter().map(|path| get(node, path)).collect()
+    paths.iter().map(|path| node.get(path).1).collect()
 }
 
 /// A request without an outcome may be stored or not.
@@ -129,7 +118,7 @@ fn three_nodes_that_are_destroyed_under_load_are_restored_from_the_bucket() {
     let sender = thread::spawn(move || load.run(&stopped));
     configure_alerting(&nodes[1]);
     let (before, since_ms) = (alerting_state(&nodes[1]), now_ms());
-    wait("recovery copies", &nodes[0], || {
+    nodes[0].await_that("recovery copies", || {
         let report = restore(&data, &flags).unwrap_or_default();
         let has_state = report["alerts"] == 1 && report["silences"] == 1;
         has_state && report["copied_until_ms"].as_i64() > Some(since_ms)
@@ -196,8 +185,8 @@ fn an_archive_of_0_2_0_is_restored_twice_and_the_replaced_node_is_fenced() {
     second.start();
     varve(&["cluster", "status", "--wait=3m", "--url", &second.url()]);
     assert_eq!(query(&second), expected);
-    wait("the fence", &first, || {
-        get(&first, "/api/v1/status/archive").contains("has transferred the archive")
+    first.await_that("the fence", || {
+        first.get("/api/v1/status/archive").1.contains("has transferred the archive")
     });
     varve(&["archive", "verify", &url]);
 }

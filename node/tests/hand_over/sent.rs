@@ -8,6 +8,7 @@ use model::sample::stale_nan;
 use prost::Message;
 use proto::remote_write_v2::histogram::Count;
 use proto::remote_write_v2::{BucketSpan, Histogram, Request, Sample, TimeSeries};
+use testkit::samples::snappy;
 use testkit::wait::await_for;
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
@@ -307,8 +308,7 @@ fn request<'a>(series: impl Iterator<Item = &'a SentSeries>, from_ms: i64, to_ms
 
 /// Sends a request again until it is settled, as senders do. Returns status and answer.
 pub(crate) fn post(url: &str, tenant: &str, request: &Request) -> (u16, String) {
-    let body = snap::raw::Encoder::new().compress_vec(&request.encode_to_vec());
-    let body = body.expect("a few megabytes");
+    let body = snappy(&request.encode_to_vec());
     let config = ureq::Agent::config_builder().http_status_as_error(false).build();
     let agent = ureq::Agent::from(config);
     let settled = await_for("an answer", ANSWER_TIMEOUT, || {

@@ -7,8 +7,6 @@ use testkit::command::{ask, program};
 use testkit::http::send;
 use testkit::varve::Varve;
 
-use crate::await_text;
-
 /// A login whose token is `abc`, without its tenants.
 const LOGIN: &str = "\
 logins:
@@ -36,12 +34,12 @@ fn a_login_that_loses_its_tenants_reaches_no_others() {
     };
     for (rest, reason) in [("  tenants:\n", "has no tenant"), ("", "no longer has tenants")] {
         write(rest);
-        await_text(reason, &node, || node.log());
+        node.await_text(reason, || node.log());
         assert!(status("a").starts_with("200"), "{}", status("a"));
         assert!(status("b").starts_with("403"), "{}", status("b"));
     }
     write("  all_tenants: true\n");
-    await_text("200 ", &node, || status("b"));
+    node.await_text("200 ", || status("b"));
 }
 
 #[test]
@@ -73,7 +71,7 @@ fn a_forgotten_flag_does_not_lift_restrictions_silently() {
     let mut node = Varve::new(folder.path())
         .with_variable("VARVE_WEB_LOGINS_FILE", &file.display().to_string());
     node.start();
-    await_text("--tenancy.enabled is not set", &node, || node.log());
+    node.await_text("--tenancy.enabled is not set", || node.log());
     node.kill();
     let mut node = node.with_variable("VARVE_WEB_LOGINS_FILE", "");
     let exit = node.try_start().expect_err("anonymous requests would reach all data");
@@ -124,7 +122,7 @@ fn a_mistake_beside_a_password_does_not_show_it() {
     write("usrname");
     let (_, answer) = node.client().post("/-/reload").expect("the node answers");
     let checked = ask(&["check", "config", &file.display().to_string()]).expect_err("it is wrong");
-    let log = await_text("usrname", &node, || node.log());
+    let log = node.await_text("usrname", || node.log());
     for said in [answer, checked, log] {
         assert!(said.contains("did you mean `username`") && !said.contains("canary"), "{said}");
     }

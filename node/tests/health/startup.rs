@@ -6,7 +6,7 @@ use testkit::command::ask;
 use testkit::varve::Varve;
 use testkit::wait::await_for;
 
-use crate::{TIMEOUT, get};
+use crate::TIMEOUT;
 
 #[test]
 fn unknown_variables_are_logged_without_their_values() {
@@ -50,7 +50,7 @@ fn the_log_and_commands_name_the_route_prefix() {
     assert!(log.contains(&format!("url={url}/varve write={url}/varve/api/v1/write")), "{log}");
     let error = ask(&["cluster", "status", "--url", &url]).expect_err("the prefix is missing");
     assert!(error.contains("this node has the route prefix /varve"), "{error}");
-    let (status, text) = get(&node, "/varve/nothing");
+    let (status, text) = node.get("/varve/nothing");
     assert!(status == 404 && !text.contains("prefix"), "{status} {text}");
 }
 

@@ -5,14 +5,16 @@
 
 use std::convert::Infallible;
 use std::fmt::Write;
-use std::io::{Read, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::io::Write as _;
+use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use expect_test::expect_file;
 use node::{Cli, Config, Node};
-use testkit::wait::await_some;
+use testkit::http::{request_bytes, send};
+use testkit::samples::snappy;
+use testkit::wait::{await_some, await_true};
 
 /// Longest wait for the node to use its archive, whose metrics are there then.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -90,20 +92,15 @@ fn metrics_are_documented_and_promtool_finds_no_fault() {
         let node = Node::start(config.expect("the arguments are valid")).await.expect("it starts");
         let address = node.address();
         let text = tokio::task::spawn_blocking(move || {
-            let is_used = || {
-                let status = get(address, "/api/v1/status/archive");
-                Ok::<_, Infallible>(status.contains(r#""state":"used""#).then_some(()))
-            };
-            let used = await_some(ARCHIVE_TIMEOUT, is_used).expect("looking cannot fail");
-            assert!(used.is_some(), "the archive is a folder of its own");
+            let is_used = || get(address, "/api/v1/status/archive").contains(r#""state":"used""#);
+            assert!(await_true(ARCHIVE_TIMEOUT, is_used), "the archive is a folder of its own");
             // Families with labels show once something has happened to them.
             let range = "/api/v1/query_range?query=up&start=0&end=60&step=15";
             for path in ["/-/ready", "/api/v1/query?query=1", range, "/api/v1/labels"] {
                 get(address, path);
             }
-            let unfinished =
-                "GET /api/v1/query?query=( HTTP/1.1\r\nHost: varve\r\nConnection: close\r\n\r\n";
-            assert_eq!(ask(address, unfinished.as_bytes()).0, "400");
+            let unfinished = request_bytes("GET /api/v1/query?query=(", "", b"");
+            assert_eq!(send(&address.to_string(), &unfinished).status, 400);
             // The first one has no name, and the other one a name that is too long.
             post(address, "/api/v1/write", &series("a", "b"));
             post(address, "/api/v1/write", &series("__name__", &"b".repeat(3_000)));
@@ -149,7 +146,7 @@ fn series(name: &str, value: &str) -> Vec<u8> {
     let label = [field(1, name.as_bytes()), field(2, value.as_bytes())].concat();
     let sample = field(2, b"\x10\x01");
     let request = field(1, &[field(1, &label), sample].concat());
-    snap::raw::Encoder::new().compress_vec(&request).expect("a few bytes compress")
+    snappy(&request)
 }
 
 /// A field of protobuf with its length, which takes two bytes.
@@ -160,30 +157,16 @@ fn field(number: u8, contents: &[u8]) -> Vec<u8> {
 }
 
 fn get(address: SocketAddr, path: &str) -> String {
-    let head = format!("GET {path} HTTP/1.1\r\nHost: varve\r\nConnection: close\r\n\r\n");
-    let (status, body) = ask(address, head.as_bytes());
-    assert_eq!(status, "200", "{path}: {body}");
-    body
+    let response = send(&address.to_string(), &request_bytes(&format!("GET {path}"), "", b""));
+    assert_eq!(response.status, 200, "{path}: {}", response.text());
+    response.text()
 }
 
 fn post(address: SocketAddr, path: &str, body: &[u8]) {
-    let head = format!(
-        "POST {path} HTTP/1.1\r\nHost: varve\r\nConnection: close\r\nContent-Encoding: snappy\r\n\
-         Content-Type: application/x-protobuf\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
-    let (status, answer) = ask(address, &[head.as_bytes(), body].concat());
-    assert_eq!(status, "400", "{path}: {answer}");
-}
-
-fn ask(address: SocketAddr, request: &[u8]) -> (String, String) {
-    let mut stream = TcpStream::connect(address).expect("the node listens");
-    stream.write_all(request).expect("the node reads");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("the node answers");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("an answer has a head");
-    let status = head.split(' ').nth(1).expect("a head has a status");
-    (status.to_owned(), body.to_owned())
+    let headers = "Content-Encoding: snappy\r\nContent-Type: application/x-protobuf\r\n";
+    let response =
+        send(&address.to_string(), &request_bytes(&format!("POST {path}"), headers, body));
+    assert_eq!(response.status, 400, "{path}: {}", response.text());
 }
 
 /// One row a metric family, by name.

@@ -5,7 +5,6 @@
 //! which nobody asks for. So wherever the other one's mark appears, something leaks.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::fmt::Write as _;
 use std::io::{Read, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -22,7 +21,8 @@ use proto::remote_read::label_matcher::Type;
 use proto::remote_read::{LabelMatcher, Query, ReadRequest};
 use proto::remote_write::{Exemplar, Label, MetricMetadata, Sample, TimeSeries, WriteRequest};
 use testkit::clock::now_ms;
-use testkit::wait::await_some;
+use testkit::samples::snappy;
+use testkit::wait::await_true;
 
 /// Longest wait for an answer, and for rules, alerts and targets to be there.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -239,8 +239,7 @@ fn pushdown() -> Vec<u8> {
 }
 
 fn compressed(message: &impl Message) -> Vec<u8> {
-    let message = message.encode_to_vec();
-    snap::raw::Encoder::new().compress_vec(&message).expect("a few bytes compress")
+    snappy(&message.encode_to_vec())
 }
 
 /// Series with an exemplar, and what their metric means.
@@ -412,10 +411,10 @@ impl Site {
         let look = || {
             let found = self.telling(Some(caller), &[tenant], tenant);
             missing = TELLING.into_iter().filter(|path| !found.contains(path)).collect();
-            Ok::<_, Infallible>(missing.is_empty().then_some(()))
+            missing.is_empty()
         };
-        let found = await_some(TIMEOUT, look).expect("looking cannot fail");
-        assert!(found.is_some(), "{tenant} does not find its own things at {missing:?}");
+        let is_found = await_true(TIMEOUT, look);
+        assert!(is_found, "{tenant} does not find its own things at {missing:?}");
     }
 }
 

@@ -46,7 +46,7 @@ struct Reader {
 impl Reader {
     /// One who has credentials for the bucket, and knows where the archive will be.
     fn new() -> Self {
-        let moto = InstalledServer::start("moto_server", &["-H", "127.0.0.1", "-p", "0"]);
+        let moto = InstalledServer::moto();
         let bucket = ureq::put(format!("http://{}/metrics", moto.address)).send_empty();
         bucket.expect("moto makes a bucket");
         let start_ms = this_second_ms() - i64::from(TICKS) * HOUR_MS;

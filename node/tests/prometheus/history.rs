@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use testkit::command::program;
+use testkit::command::{outcome, program, succeed};
 use testkit::query::seconds;
 use testkit::varve::Varve;
 
@@ -47,18 +47,11 @@ pub(crate) fn import(node: &Varve, kind: &str, source: &Path) -> Command {
     command
 }
 
-/// The standard output of a command that has to succeed.
-pub(crate) fn succeed(command: &mut Command) -> String {
-    let output = command.output().expect("the program is installed");
-    assert!(output.status.success(), "{command:?}: {output:?}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
 /// All output of a command that has to exit with 1.
 pub(crate) fn fail(command: &mut Command) -> String {
-    let output = command.output().expect("the program is installed");
-    assert_eq!(output.status.code(), Some(1), "{command:?}: {output:?}");
-    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    let (code, text) = outcome(command);
+    assert_eq!(code, Some(1), "{command:?}: {text}");
+    text
 }
 
 /// The result of an import that has to succeed.

@@ -2,19 +2,20 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::thread;
 use std::time::UNIX_EPOCH;
 
 use model::Day;
 use testkit::clock::this_second_ms;
-use testkit::prometheus::end;
+use testkit::command::succeed;
+use testkit::process::Process;
 use testkit::trio;
 use testkit::varve::Varve;
 use testkit::wait::await_for;
 
 use crate::TIMEOUT;
-use crate::history::{DAY_MS, fail, import, result, succeed, write_blocks};
+use crate::history::{DAY_MS, fail, import, result, write_blocks};
 
 const ADMIN_API: &str = "VARVE_WEB_ENABLE_ADMIN_API";
 
@@ -57,11 +58,11 @@ fn a_cluster_stores_each_sample_once_when_imports_are_killed_and_run_twice_at_on
     assert!(plan.contains("  raw 5m 1h 1d\n") && plan.contains("  5m 1h 1d\n"), "{plan}");
     assert_eq!(stored(&nodes[0], end_ms), 0);
     for (path, count) in [("imports", 1), ("merges", 2), ("merges", 6)] {
-        let mut child = command(&nodes[0]).stdout(Stdio::null()).spawn().expect("it was built");
+        let mut child = Process::spawn(&mut command(&nodes[0])).expect("it was built");
         let seen = await_for(path, TIMEOUT, || {
             (entries(&archive.join(path)).len() >= count).then_some(())
         });
-        end(&mut child);
+        child.kill();
         assert!(seen.is_some(), "{}", nodes[0].log());
     }
     thread::scope(|scope| {
@@ -98,12 +99,12 @@ fn an_import_resumes_after_its_node_is_killed_between_the_commits_of_a_day() {
     let was_interrupted = (0..20).any(|_| {
         node.start();
         let mut command = import(&node, "blocks", &blocks);
-        let mut child = command.arg("--again").stdout(Stdio::null()).spawn().expect("it was built");
+        let mut child = Process::spawn(command.arg("--again")).expect("it was built");
         await_for("a partly committed day", TIMEOUT, || {
-            ((0..500).any(|_| is_partial()) || !matches!(child.try_wait(), Ok(None))).then_some(())
+            ((0..500).any(|_| is_partial()) || child.exit_status().is_some()).then_some(())
         });
         node.kill();
-        end(&mut child);
+        child.kill();
         // The claim of the killed process would take a minute to expire.
         for merge in entries(&archive.join("claims/merges")) {
             for claim in entries(&merge.join("anonymous")) {

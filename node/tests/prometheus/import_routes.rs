@@ -4,7 +4,6 @@ use std::fs;
 
 use testkit::clock::this_second_ms;
 use testkit::command::varve;
-use testkit::http;
 use testkit::ports::free_address;
 use testkit::varve::Varve;
 
@@ -12,11 +11,7 @@ use crate::history::{DAY_MS, fail, import, result};
 
 /// The status, error id and body of a response.
 fn call(node: &Varve, tenant: &str, request: &str, body: &str) -> String {
-    let request = format!(
-        "{request} HTTP/1.1\r\nHost: varve\r\nConnection: close\r\nX-Scope-OrgID: {tenant}\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    let response = http::send(&node.address, request.as_bytes());
+    let response = node.request(request, &format!("X-Scope-OrgID: {tenant}\r\n"), body.as_bytes());
     let id = response.header("x-varve-error").unwrap_or_default();
     format!("{} {id} {}", response.status, response.text())
 }
@@ -35,12 +30,9 @@ fn a_querier_accepts_a_tenants_import_for_a_separate_compactor() {
         .with_variable("VARVE_TENANCY_ENABLED", "true");
     let [ingester, compactor, querier, gateway] = ["ingester", "compactor", "querier", "gateway"]
         .map(|role| {
-            fs::create_dir(path(role)).expect("there is room");
             let process = settings.beside(path(role).as_ref(), role);
             let is_enabled = matches!(role, "querier" | "gateway").to_string();
-            let mut process = process.with_variable("VARVE_WEB_ENABLE_ADMIN_API", &is_enabled);
-            process.start();
-            process
+            process.with_variable("VARVE_WEB_ENABLE_ADMIN_API", &is_enabled).started()
         });
     let (file, now_ms) = (directory.path().join("history.txt"), this_second_ms());
     let lines: Vec<_> = (3..15).map(|age| format!("up 1 {}\n", now_ms - age * DAY_MS)).collect();

@@ -2,18 +2,18 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 
 use serde_json::Value;
 use testkit::clock::this_second_ms;
-use testkit::command::program;
+use testkit::command::{program, succeed};
+use testkit::peer::PeerServer;
 use testkit::ports::free_address;
-use testkit::prometheus::{end, start_prometheus_with};
 use testkit::query::{QueryClient, seconds};
 use testkit::varve::Varve;
 
 use crate::expressions::Closeness::{self, Exact, Sum};
-use crate::history::{DAY_MS, HOUR_MS, STEP_MS, fail, import, result, succeed, write_blocks};
+use crate::history::{DAY_MS, HOUR_MS, STEP_MS, fail, import, result, write_blocks};
 use crate::{Points, await_scrapes, compare, labels, points, residues};
 
 const QUERIES: [(&str, Closeness); 12] = [
@@ -35,7 +35,7 @@ const QUERIES: [(&str, Closeness); 12] = [
 struct Sender {
     directory: PathBuf,
     client: QueryClient,
-    child: Child,
+    _server: PeerServer,
 }
 
 impl Sender {
@@ -55,20 +55,13 @@ scrape_configs: [{}, {}]",
         );
         fs::write(directory.join("prometheus.yml"), config).expect("the directory is writable");
         let flags = ["--storage.tsdb.retention.time=60d", "--web.enable-admin-api"];
-        let child = start_prometheus_with(directory, address, &flags);
-        let client = QueryClient::new(&format!("http://{address}"));
-        Self { directory: directory.join("prometheus"), client, child }
+        let server = PeerServer::prometheus(directory, address, &flags);
+        Self { directory: directory.join("prometheus"), client: server.client(), _server: server }
     }
 
     fn snapshot(&self) -> PathBuf {
         let made: Value = self.client.order("/api/v1/admin/tsdb/snapshot").expect("it is enabled");
         self.directory.join("snapshots").join(made["name"].as_str().expect("it has a name"))
-    }
-}
-
-impl Drop for Sender {
-    fn drop(&mut self) {
-        end(&mut self.child);
     }
 }
 

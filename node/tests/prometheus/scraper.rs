@@ -2,22 +2,19 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Child;
 
+use testkit::peer::PeerServer;
 use testkit::ports::free_address;
-use testkit::process::{signal, terminate};
-use testkit::prometheus::{TIMEOUT, end, start_prometheus};
+use testkit::process::signal;
 use testkit::query::QueryClient;
-use testkit::wait::await_for;
 
 /// A `prometheus` that scrapes the exporter and itself every second.
 #[derive(Debug)]
 pub(crate) struct Prometheus {
     folder: PathBuf,
-    address: String,
     exporter: String,
     varve: String,
-    child: Child,
+    server: PeerServer,
 }
 
 impl Prometheus {
@@ -25,47 +22,35 @@ impl Prometheus {
         let address = free_address();
         fs::write(folder.join("prometheus.yml"), config(&address, exporter, varve, true))
             .expect("the folder is writable");
-        let child = start_prometheus(folder, &address);
+        let server = PeerServer::prometheus(folder, &address, &[]);
         Self {
             folder: folder.to_owned(),
-            address,
             exporter: exporter.to_owned(),
             varve: varve.to_owned(),
-            child,
+            server,
         }
     }
 
     pub(crate) fn client(&self) -> QueryClient {
-        QueryClient::new(&format!("http://{}", self.address))
+        self.server.client()
     }
 
     /// Takes its targets away; their series end with stale markers.
     pub(crate) fn drop_targets(&self) {
         self.configure(false);
-        signal(self.child.id(), "-HUP").expect("it runs");
+        signal(self.server.process.id(), "-HUP").expect("it runs");
     }
 
     /// Stopped and started again, with its targets.
     pub(crate) fn restart(&mut self) {
         self.configure(true);
-        terminate(&self.child);
-        let child = &mut self.child;
-        let ended = await_for("Prometheus to end", TIMEOUT, || {
-            child.try_wait().expect("the child is ours")
-        });
-        assert!(ended.expect("Prometheus ends").success());
-        self.child = start_prometheus(&self.folder, &self.address);
+        self.server.stop();
+        self.server.restart();
     }
 
     fn configure(&self, has_targets: bool) {
-        let text = config(&self.address, &self.exporter, &self.varve, has_targets);
+        let text = config(&self.server.address, &self.exporter, &self.varve, has_targets);
         fs::write(self.folder.join("prometheus.yml"), text).expect("the folder is writable");
-    }
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        end(&mut self.child);
     }
 }
 

@@ -5,6 +5,7 @@ use prost::Message;
 use proto::{remote_write as v1, remote_write_v2 as v2};
 use testkit::clock::this_second_ms;
 use testkit::http::HttpResponse;
+use testkit::samples::snappy;
 use testkit::varve::Varve;
 
 use crate::lines::post;
@@ -17,8 +18,7 @@ fn remote_write(node: &Varve, message: &str, request: &impl Message) -> HttpResp
     let headers = format!(
         "Content-Type: application/x-protobuf;proto={message}\r\nContent-Encoding: snappy\r\n"
     );
-    let body = snap::raw::Encoder::new().compress_vec(&request.encode_to_vec());
-    post(node, "/api/v1/write", &headers, &body.expect("it is small"))
+    post(node, "/api/v1/write", &headers, &snappy(&request.encode_to_vec()))
 }
 
 /// Writes one sample through each protocol, and asserts that it is acknowledged.

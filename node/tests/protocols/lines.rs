@@ -29,11 +29,7 @@ pub(crate) fn post(node: &Varve, path: &str, headers: &str, body: &[u8]) -> Http
 }
 
 fn get(node: &Varve, path: &str) -> HttpResponse {
-    let request = format!(
-        "GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\nAuthorization: Token {TOKEN}\r\n\r\n",
-        node.address
-    );
-    send(&node.address, request.as_bytes())
+    node.request(&format!("GET {path}"), &format!("Authorization: Token {TOKEN}\r\n"), b"")
 }
 
 fn json(response: &HttpResponse) -> Value {

@@ -46,10 +46,8 @@ impl OtlpNode {
         let mut varve = Varve::new(directory.path())
             .with_variable("DIRECTORY", &directory.path().to_string_lossy())
             .with_script(r#"cd "$DIRECTORY" && exec "$0" "$@""#)
-            .with_variable("VARVE_OTLP_GRPC_LISTEN_ADDRESS", &grpc_address);
-        for (name, value) in variables {
-            varve = varve.with_variable(name, value);
-        }
+            .with_variable("VARVE_OTLP_GRPC_LISTEN_ADDRESS", &grpc_address)
+            .with_variables(variables);
         varve.start();
         Self { varve, grpc_address, scheme, directory }
     }

@@ -6,7 +6,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
 use testkit::clock::now_ms;
-use testkit::http::{HttpResponse, send};
+use testkit::http::HttpResponse;
 use testkit::varve::Varve;
 
 use crate::otlp_sdks::OtlpNode;
@@ -15,11 +15,7 @@ const JSON: &str = "Content-Type: application/json; charset=utf-8";
 const GZIP: &str = "Content-Type: application/json\r\nContent-Encoding: gzip";
 
 fn post(node: &OtlpNode, path: &str, headers: &str, body: &[u8]) -> HttpResponse {
-    let head = format!(
-        "POST {path} HTTP/1.1\r\nHost: varve\r\nConnection: close\r\n{headers}\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
-    send(&node.varve.address, &[head.as_bytes(), body].concat())
+    node.varve.request(&format!("POST {path}"), &format!("{headers}\r\n"), body)
 }
 
 fn gauges(names: &[&str]) -> Vec<u8> {

@@ -1,12 +1,8 @@
 //! Runs the client libraries that `cargo xtask test` installs, with the snippets of the manual.
 
-use std::ffi::OsString;
 use std::process::Command;
 
-fn installed(variable: &str) -> OsString {
-    std::env::var_os(variable)
-        .expect("run this test with `cargo xtask test`, which installs the senders")
-}
+use testkit::installed::installed;
 
 /// Without the user's environment, whose proxy or exporter settings would send the metrics elsewhere.
 fn isolated(variable: &str) -> Command {

@@ -7,7 +7,7 @@ use testkit::command::ask;
 use testkit::process::signal;
 use testkit::varve::Varve;
 
-use crate::{await_status, await_text, listening_node, standalone, write};
+use crate::{listening_node, standalone, write};
 
 /// Each file with a valid text, and one that is invalid because of the last word.
 const FILES: [(&str, &str, &str, &str); 4] = [
@@ -42,14 +42,14 @@ fn an_invalid_file_of_any_process_is_a_problem_until_it_is_corrected() {
         .with_variable("VARVE_ALERTMANAGER_CONFIG_FILE", &path("alertmanager.yml"))
         .with_variable("VARVE_LIMITS_FILE", &path("limits.yml"));
     front.start();
-    await_status(&node, "did you mean `static_configs`?");
+    node.await_status("did you mean `static_configs`?");
     let reload = |name: &str, text: &str| {
         fs::write(path(name), text).expect("there is room");
         signal(front.pid(), "-HUP").expect("it runs");
     };
     for (name, valid, invalid, word) in FILES {
         reload(name, invalid);
-        let status = await_status(&node, word);
+        let status = node.await_status(word);
         assert!(
             status.contains("the configuration is invalid") && status.contains(name),
             "{status}"
@@ -57,7 +57,7 @@ fn an_invalid_file_of_any_process_is_a_problem_until_it_is_corrected() {
         assert!(!status.contains("all is well"), "{status}");
         reload(name, valid);
     }
-    await_status(&node, "all is well");
+    node.await_status("all is well");
 }
 
 #[test]
@@ -101,6 +101,6 @@ fn a_replica_label_without_a_cluster_label_is_logged_once_and_shown_in_the_statu
     for replica in ["a", "b"] {
         write(&gateway, &format!("__name__=up replica={replica} 1@{now_ms}"));
     }
-    assert_eq!(await_text(warning, &gateway, || gateway.log()).matches(warning).count(), 1);
-    await_status(&node, "--ha-tracker.default-cluster");
+    assert_eq!(gateway.await_text(warning, || gateway.log()).matches(warning).count(), 1);
+    node.await_status("--ha-tracker.default-cluster");
 }

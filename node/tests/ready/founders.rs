@@ -7,7 +7,7 @@ use testkit::clock::this_second_ms;
 use testkit::command::varve;
 use testkit::trio::form;
 
-use crate::{PARTITIONS, await_status, await_text, get, write};
+use crate::{PARTITIONS, get, write};
 
 #[test]
 fn with_one_node_down_a_new_cluster_accepts_its_first_delta_delete_and_import() {
@@ -19,9 +19,9 @@ fn with_one_node_down_a_new_cluster_accepts_its_first_delta_delete_and_import() 
         ("VARVE_WEB_ENABLE_ADMIN_API", "true"),
     ];
     let mut nodes = form(folder.path(), &variables);
-    await_status(&nodes[0], "all is well");
+    nodes[0].await_status("all is well");
     for node in &nodes {
-        await_text(r#""state":"used""#, node, || get(node, "/api/v1/status/archive"));
+        node.await_text(r#""state":"used""#, || get(node, "/api/v1/status/archive"));
     }
     nodes[2].kill();
     let (node, now_ms) = (&nodes[0], this_second_ms());
@@ -34,14 +34,14 @@ fn with_one_node_down_a_new_cluster_accepts_its_first_delta_delete_and_import() 
     };
     let metric = SentMetric { name: "orders", kind: SentKind::Delta, points: vec![point] };
     let delta = encode(&[("service.name", "shop")], &[metric]);
-    await_text(r#","7"]"#, node, || {
+    node.await_text(r#","7"]"#, || {
         let post = ureq::post(format!("{}/v1/metrics", node.url()));
         let sent = post.header("content-type", "application/x-protobuf").send(&delta).map(drop);
         format!("{sent:?} {}", get(node, "/api/v1/query?query=orders_total"))
     });
 
     write(node, &format!("__name__=mistake 1@{now_ms}"));
-    await_text("Ok((204", node, || {
+    node.await_text("Ok((204", || {
         format!(
             "{:?}",
             node.client().post_form("/api/v1/admin/tsdb/delete_series", &[("match[]", "mistake")])
@@ -52,7 +52,5 @@ fn with_one_node_down_a_new_cluster_accepts_its_first_delta_delete_and_import() 
     let (file, old_s) = (folder.path().join("history.om"), now_ms / 1_000 - 3 * 86_400);
     fs::write(&file, format!("history 5 {old_s}\n# EOF\n")).expect("there is room");
     varve(&["import", "openmetrics", &file.display().to_string(), "--url", &node.url(), "-y"]);
-    await_text(r#","5"]"#, node, || {
-        get(node, &format!("/api/v1/query?query=history&time={old_s}"))
-    });
+    node.await_text(r#","5"]"#, || get(node, &format!("/api/v1/query?query=history&time={old_s}")));
 }

@@ -8,7 +8,7 @@ use loadtest::small_load;
 use testkit::trio::form;
 use testkit::varve::Varve;
 
-use crate::{PARTITIONS, await_ready, await_status, get};
+use crate::{PARTITIONS, get};
 
 fn replace_disk(node: &mut Varve) {
     node.kill();
@@ -20,7 +20,7 @@ fn replace_disk(node: &mut Varve) {
 fn all_disks_can_be_replaced_in_turn() {
     let folder = tempfile::tempdir().expect("there is room");
     let mut nodes = form(folder.path(), &[PARTITIONS]);
-    await_status(&nodes[0], "all is well");
+    nodes[0].await_status("all is well");
     let ledger = folder.path().join("ledger");
     let load = small_load::blast(&nodes[0].url(), 24, 3, &ledger);
     load.run(&AtomicBool::new(false)).expect("the cluster accepts the load");
@@ -30,7 +30,7 @@ fn all_disks_can_be_replaced_in_turn() {
             node.kill();
             node.start();
         }
-        await_ready(node);
+        node.await_ready();
         let overview: Overview =
             node.client().data("/api/v1/status/cluster", &[]).expect("it answers");
         let mut replicas = overview.partitions.iter().flat_map(|partition| &partition.replicas);
@@ -40,7 +40,7 @@ fn all_disks_can_be_replaced_in_turn() {
             "{overview:#?}"
         );
     }
-    await_status(&nodes[0], "all is well");
+    nodes[0].await_status("all is well");
     small_load::assert_all_there(&nodes[0].url(), &ledger);
 }
 
@@ -48,9 +48,9 @@ fn all_disks_can_be_replaced_in_turn() {
 fn a_quorum_that_was_on_a_replaced_disk_is_reported_with_its_remedy() {
     let folder = tempfile::tempdir().expect("there is room");
     let mut nodes = form(folder.path(), &[PARTITIONS, ("VARVE_CLUSTER_REPLICATION_FACTOR", "1")]);
-    await_status(&nodes[0], "all is well");
+    nodes[0].await_status("all is well");
     replace_disk(&mut nodes[2]);
-    let status = await_status(&nodes[0], "was on disks that were replaced");
+    let status = nodes[0].await_status("was on disks that were replaced");
     assert!(status.contains("varve cluster recover") && !status.contains("network"), "{status}");
     let readiness = get(&nodes[2], "/-/ready");
     assert!(

@@ -6,12 +6,12 @@ use testkit::clock::this_second_ms;
 use testkit::command::varve;
 use testkit::varve::Varve;
 
-use crate::{await_ready, await_text, get, listening_node, standalone, write};
+use crate::{get, listening_node, standalone, write};
 
 fn await_sum(process: &Varve, at_ms: i64, sum: u32) {
     let (start, end) = (at_ms / 1_000 - 60, at_ms / 1_000);
     let path = format!("/api/v1/query_range?query=sum(x)&start={start}&end={end}&step=15");
-    await_text(&format!(r#"[{end},"{sum}"]"#), process, || get(process, &path));
+    process.await_text(&format!(r#"[{end},"{sum}"]"#), || get(process, &path));
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_standalone_process_follows_only_the_successors_of_its_cluster() {
     node.kill();
     fs::remove_dir_all(&node.data).expect("the directory exists");
     node.start();
-    let readiness = await_text("unrelated cluster", &front, || get(&front, "/-/ready"));
+    let readiness = front.await_text("unrelated cluster", || get(&front, "/-/ready"));
     assert!(readiness.starts_with("503"), "{readiness}");
 
     node.kill();
@@ -44,7 +44,7 @@ fn a_standalone_process_follows_only_the_successors_of_its_cluster() {
     let mut node = node.without_variable("VARVE_ARCHIVE_URL");
     varve(&["archive", "restore", "--from", &backup, "--storage.path", &data, "--apply"]);
     node.start();
-    await_ready(&front);
+    front.await_ready();
     await_sum(&front, at_ms, 1);
     write(&front, &sample("b", 20));
     await_sum(&front, at_ms, 21);
@@ -54,6 +54,6 @@ fn a_standalone_process_follows_only_the_successors_of_its_cluster() {
     node.start();
     write(&front, &sample("c", 100));
     await_sum(&front, at_ms, 121);
-    await_ready(&front);
+    front.await_ready();
     front.stop();
 }

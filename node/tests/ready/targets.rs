@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use testkit::process::{memory_bytes, peak_memory_bytes, signal};
 use testkit::varve::Varve;
 
-use crate::{await_text, get, listening_node, standalone};
+use crate::{get, listening_node, standalone};
 
 const JOBS: usize = 20;
 const PODS: usize = 1_000;
@@ -52,7 +52,7 @@ fn dropped_targets_are_streamed_and_a_silent_gateway_is_reported() {
         .with_variable("VARVE_CONFIG_FILE", &config.display().to_string());
     querier.start();
     gateway.start();
-    await_text(&format!("{JOBS} jobs"), &querier, || {
+    querier.await_text(&format!("{JOBS} jobs"), || {
         let counts = get(&querier, "/api/v1/targets?scrapePool=none");
         format!("{} jobs in {counts}", counts.matches(&format!("\":{}", 2 * PODS)).count())
     });

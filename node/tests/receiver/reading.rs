@@ -5,6 +5,7 @@ use proto::remote_read::{LabelMatcher, Query, ReadRequest, ReadResponse};
 use proto::remote_write::TimeSeries;
 use proto::remote_write::histogram::Count;
 use serde_json::Value as Json;
+use testkit::samples::snappy;
 use testkit::varve::Varve;
 
 use super::series::{Labels, Series, Value};
@@ -76,7 +77,7 @@ fn read(node: &Varve, labels: &Labels, at_ms: i64) -> Option<TimeSeries> {
     }
     let query = Query { start_timestamp_ms: at_ms, end_timestamp_ms: at_ms, matchers };
     let request = ReadRequest { queries: vec![query], ..ReadRequest::default() };
-    let body = super::compressed(&request.encode_to_vec());
+    let body = snappy(&request.encode_to_vec());
     let mut answer = ureq::post(format!("{}/api/v1/read", node.url()))
         .content_type("application/x-protobuf")
         .send(&body[..])

@@ -1,16 +1,17 @@
 //! A cluster that is started from older data gets back what only its archive has.
 
-use std::process::Command;
-use std::{fs, thread};
+use std::fs;
 
-use testkit::api::{await_states, delete_json, eventually};
-use testkit::command::{ask, varve};
+use testkit::api::{await_states, delete_json};
+use testkit::command::{ask, copy_directory, varve};
+use testkit::trio::start_together;
 use testkit::varve::Varve;
+use testkit::wait::{await_eq, eventually};
 
-use crate::{SERIES, Site, await_archive, await_eq, count, has_problem, silence, silences};
+use crate::{SERIES, Site, count, has_problem, silence, silences};
 
 fn rule_groups(node: &Varve) -> [bool; 2] {
-    let (_, text) = node.client().get("/config/v1/rules", &[]).expect("the node responds");
+    let (_, text) = node.get("/config/v1/rules");
     ["earlier", "later"].map(|name| text.contains(name))
 }
 
@@ -38,7 +39,7 @@ fn a_survivor_that_was_behind_gets_the_samples_and_silences_that_it_missed_but_n
     let archive = site.path("archive");
     let mut nodes = site
         .cluster("old", &[("VARVE_ARCHIVE_URL", &archive), ("VARVE_ARCHIVE_COPY_INTERVAL", "1s")]);
-    nodes.iter().for_each(|node| await_archive(node, "used"));
+    nodes.iter().for_each(|node| node.await_archive("used"));
     site.write(&nodes[0], "kept", 8..10);
     silence(&nodes[0], "earlier");
     // The first delete needs all nodes.
@@ -83,9 +84,9 @@ fn a_take_over_merges_copies_shipments_and_edits_and_a_crash_needs_no_recovery()
     site.await_copies(0);
     node.kill();
     let backup = site.path("backup");
-    assert!(Command::new("cp").arg("-a").arg(&node.data).arg(&backup).status().unwrap().success());
+    copy_directory(&node.data, &backup);
     node.start();
-    await_archive(&node, "used");
+    node.await_archive("used");
     assert!(!node.log().contains("older data"), "{}", node.log());
     for hour in (0..20).rev() {
         site.write(&node, "kept", hour..hour + 1);
@@ -104,14 +105,14 @@ fn a_take_over_merges_copies_shipments_and_edits_and_a_crash_needs_no_recovery()
     // By now, the log is longer than the one that was copied.
     (0..100).for_each(|hour| site.write(&node, &format!("other_{hour}"), 0..1));
     silence(&node, "new");
-    await_archive(&node, "read-only");
+    node.await_archive("read-only");
     assert_complete_or_warns(&node, 22 * SERIES);
     // Exports read from a copy, and share this check with federation.
     let (status, text) = node.client().get("/federate", &[("match[]", "other_0")]).unwrap();
     assert_eq!(status, 200, "{text}");
     eventually("the take-over", || ask(&["archive", "take-over", "--archive.url", &archive]));
     assert_complete_or_warns(&node, 22 * SERIES);
-    await_archive(&node, "used");
+    node.await_archive("used");
     varve(&["cluster", "status", "--wait=3m", "--url", &node.url()]);
     assert_eq!(count(&node, "kept"), 22 * SERIES, "{}", node.log());
     let (_, text) = node.client().get("/api/v1/query", &[("query", "kept")]).unwrap();
@@ -126,21 +127,16 @@ fn a_majority_on_older_data_gets_the_lost_samples_and_silences_without_a_take_ov
     let archive = site.path("archive");
     let mut nodes = site
         .cluster("old", &[("VARVE_ARCHIVE_URL", &archive), ("VARVE_ARCHIVE_COPY_INTERVAL", "1s")]);
-    let start = |nodes: &mut [Varve]| {
-        thread::scope(|scope| nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.start()))));
-    };
-    nodes.iter().for_each(|node| await_archive(node, "used"));
+    nodes.iter().for_each(|node| node.await_archive("used"));
     site.write(&nodes[0], "kept", 8..10);
     varve(&["cluster", "status", "--wait=2m", "--url", &nodes[0].url()]);
     for node in &mut nodes[..2] {
         node.stop();
         let older = node.folder.join("older");
-        assert!(
-            Command::new("cp").arg("-a").arg(&node.data).arg(older).status().unwrap().success()
-        );
+        copy_directory(&node.data, older);
     }
-    start(&mut nodes[..2]);
-    nodes.iter().for_each(|node| await_archive(node, "used"));
+    start_together(&mut nodes[..2]);
+    nodes.iter().for_each(|node| node.await_archive("used"));
     site.write(&nodes[0], "kept", 0..8);
     silence(&nodes[0], "lost");
     site.await_copies(1);
@@ -151,7 +147,7 @@ fn a_majority_on_older_data_gets_the_lost_samples_and_silences_without_a_take_ov
         fs::remove_dir_all(&node.data).unwrap();
         fs::rename(node.folder.join("older"), &node.data).unwrap();
     }
-    start(&mut nodes[..2]);
+    start_together(&mut nodes[..2]);
     // The logs become longer than those that were copied.
     (0..50).for_each(|at| site.write(&nodes[0], &format!("other_{at}"), 0..1));
     silence(&nodes[0], "new");

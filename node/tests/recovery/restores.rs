@@ -4,12 +4,13 @@ use std::process::Command;
 use std::{fs, thread};
 
 use loadtest::otlp_request::{SentKind, SentMetric, SentPoint, encode};
-use testkit::api::{eventually, get};
+use testkit::api::get;
 use testkit::command::{ask, program, varve};
 use testkit::varve::Varve;
+use testkit::wait::{await_eq, eventually};
 use testkit::webhooks::WebhookSink;
 
-use crate::{SERIES, Site, await_archive, await_eq, count, has_problem, silence, silences, value};
+use crate::{SERIES, Site, count, has_problem, silence, silences, value};
 
 fn await_restored(node: &Varve) {
     varve(&["cluster", "status", "--wait=3m", "--url", &node.url()]);
@@ -21,7 +22,7 @@ fn move_by_restore(site: &Site, from: &str, stop: impl FnOnce(&mut [Varve])) -> 
     let archive = site.path("archive");
     let mut nodes = site
         .cluster("old", &[("VARVE_ARCHIVE_URL", &archive), ("VARVE_ARCHIVE_COPY_INTERVAL", "1h")]);
-    nodes.iter().for_each(|node| await_archive(node, "used"));
+    nodes.iter().for_each(|node| node.await_archive("used"));
     site.write(&nodes[0], "moved", 2..4);
     silence(&nodes[0], "last");
     stop(&mut nodes);
@@ -63,7 +64,7 @@ fn a_node_that_stops_before_it_has_opened_the_archive_leaves_its_samples_there()
     let archive = site.path("archive");
     let mut old = site.node("old", &[("VARVE_ARCHIVE_URL", &archive)]);
     old.start();
-    await_archive(&old, "used");
+    old.await_archive("used");
     old.stop();
     // The node gets its lease only at its next attempt, some seconds after the leases have returned.
     let leases = site.path("archive/leases");
@@ -162,7 +163,6 @@ fn a_drill_sends_nothing_from_any_process_across_restarts_until_it_is_ended() {
         ("VARVE_RULES_ALERT_RESEND_DELAY", "1s"),
     ];
     let mut nodes = site.cluster("new", &variables);
-    fs::create_dir(site.path("ruler")).unwrap();
     let mut ruler = nodes[0]
         .beside(site.path("ruler").as_ref(), "ruler")
         .without_variable("VARVE_CLUSTER_LISTEN_ADDRESS");
@@ -242,7 +242,7 @@ fn a_node_with_nothing_to_copy_does_not_need_its_archive_to_stop() {
     let mut node = site
         .node("node", &[("VARVE_ARCHIVE_URL", &archive), ("VARVE_ARCHIVE_COPY_INTERVAL", "1h")]);
     node.start();
-    await_archive(&node, "used");
+    node.await_archive("used");
     site.write(&node, "kept", 0..1);
     let data = site.path("drill");
     let drill =

@@ -2,15 +2,14 @@
 //!
 //! The nodes keep their addresses, as in an upgrade.
 
+use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
-use std::{fs, thread};
 
 use testkit::answers::{ask, differences, read};
-use testkit::command::program;
 use testkit::earlier::unpack;
+use testkit::trio::start_together;
 use testkit::varve::Varve;
 use testkit::wait::await_for;
 
@@ -23,17 +22,13 @@ pub(crate) fn check(version: &str) {
     unpack(version, STORED, folder.path());
     let peers = stored_addresses(folder.path());
     let mut nodes = [0, 1, 2].map(|at| {
-        let logs = folder.path().join(format!("logs-{at}"));
-        fs::create_dir(&logs).expect("there is room");
-        let mut node = Varve::new(&logs)
-            .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &peers[at])
-            .with_variable("VARVE_CLUSTER_PEERS", &peers.join(","))
-            .with_variable("VARVE_INSECURE_INTERNAL", "true");
+        let mut node = Varve::new(&folder.path().join(format!("logs-{at}")))
+            .listening(&peers[at])
+            .with_variable("VARVE_CLUSTER_PEERS", &peers.join(","));
         node.data = folder.path().join(format!("n{at}"));
         node
     });
-    // A node needs a quorum to become ready.
-    thread::scope(|scope| nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.start()))));
+    start_together(&mut nodes);
     let expected = read(version, EXPECTED);
     nodes.iter().for_each(await_health);
     for node in &nodes {
@@ -58,9 +53,7 @@ fn stored_addresses(folder: &Path) -> [String; 3] {
 
 /// Waits until the node reaches the two others, and all replicas are complete.
 fn await_health(node: &Varve) {
-    let arguments = ["cluster", "status", "--wait=2m", "--url", &node.url()];
-    let output = Command::new(program()).args(arguments).output().expect("the binary was built");
-    let status = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let status = node.command_output(&["cluster", "status", "--wait=2m"]);
     let is_healthy = status.contains("3 nodes") && status.contains("3 replicas each; all is well");
     assert!(is_healthy, "{status}\n{}", node.log());
 }

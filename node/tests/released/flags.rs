@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
 use testkit::answers::read;
-use testkit::command::program;
+use testkit::command::{program, succeed};
 
 const EXPECTED: &str = "flags.json";
 pub(crate) const FILES: [&str; 1] = [EXPECTED];
@@ -36,11 +36,7 @@ fn missing(expected: &Commands, found: &Commands) -> Vec<String> {
 fn commands() -> Commands {
     let (mut found, mut pending) = (Commands::new(), vec![String::new()]);
     while let Some(command) = pending.pop() {
-        let mut varve = Command::new(program());
-        let output = varve.args(command.split_whitespace()).arg("--help").output();
-        let output = output.expect("the binary was built");
-        assert!(output.status.success(), "varve {command} --help: {output:?}");
-        let help = String::from_utf8_lossy(&output.stdout);
+        let help = succeed(Command::new(program()).args(command.split_whitespace()).arg("--help"));
         let below = subcommands(&help).map(|name| format!("{command} {name}").trim().to_owned());
         pending.extend(below);
         found.insert(command, help.lines().filter_map(flag).collect());

@@ -1,12 +1,10 @@
 //! A node starts on blocks, imported days, OTLP deltas and an open delete. So does one that is restored from its backup.
 
-use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::{Value as Json, json};
 use testkit::answers::{END_S, differences, read, recorded_form};
-use testkit::command::program;
+use testkit::command::varve;
 use testkit::earlier::unpack;
 use testkit::varve::Varve;
 
@@ -24,26 +22,19 @@ pub(crate) fn check(version: &str) {
     let (backup, restored) = (folder.path().join("backup"), folder.path().join("n1"));
     let from = format!("--from={}", backup.display());
     let to = format!("--storage.path={}", restored.display());
-    run(&["archive", "restore", &from, &to, "--apply"]);
+    varve(&["archive", "restore", &from, &to, "--apply"]);
     for data in [original, restored] {
         check_node(version, &data);
     }
 }
 
 fn check_node(version: &str, data: &Path) {
-    let logs = data.with_extension("logs");
-    fs::create_dir(&logs).expect("there is room");
-    let mut node = Varve::new(&logs);
+    let mut node = Varve::new(&data.with_extension("logs"));
     node.data = data.to_owned();
     node.start();
-    run(&["cluster", "status", "--wait=2m", "--url", &node.url()]);
+    varve(&["cluster", "status", "--wait=2m", "--url", &node.url()]);
     let changed = differences(&read(version, EXPECTED), |question| ask(&node, question));
     assert!(changed.is_empty(), "{}: {changed:#?}\n{}", data.display(), node.log());
-}
-
-fn run(arguments: &[&str]) {
-    let output = Command::new(program()).args(arguments).output().expect("the binary was built");
-    assert!(output.status.success(), "{arguments:?}: {output:?}");
 }
 
 /// Asks a question of `lifecycle.json`: `sql`, or else a range query.

@@ -3,17 +3,17 @@
 use std::fmt::Write;
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use model::Day;
 use testkit::clock::this_second_ms;
 use testkit::command::program;
+use testkit::peer::PeerServer;
 use testkit::ports::free_address;
-use testkit::prometheus::{TIMEOUT, await_ok};
 use testkit::varve::Varve;
-use testkit::wait::await_for;
+use testkit::wait::{TIMEOUT, await_for};
 
-use super::{HISTOGRAMS, NUMBERS, Reader, compare, series, write};
+use super::{HISTOGRAMS, NUMBERS, compare, series, start_prometheus, write};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -21,11 +21,10 @@ const DAY_MS: i64 = 86_400_000;
 fn start_node(directory: &Path) -> Varve {
     let file = directory.join("varve.yml");
     fs::write(&file, "global: {external_labels: {node: varve}}").expect("it is writable");
-    let mut node = Varve::new(directory)
+    Varve::new(directory)
         .with_variable("VARVE_CONFIG_FILE", &file.display().to_string())
-        .with_variable("VARVE_WEB_ENABLE_ADMIN_API", "true");
-    node.start();
-    node
+        .with_variable("VARVE_WEB_ENABLE_ADMIN_API", "true")
+        .started()
 }
 
 /// Runs a script in the node's directory, and returns its output.
@@ -169,7 +168,7 @@ fn histograms_and_stale_markers_go_to_prometheus_as_blocks_and_return_by_remote_
         "{text}"
     );
     shell(&first, 0, "varve export blocks prometheus");
-    let prometheus = Reader::start(&first.folder, "");
+    let prometheus = start_prometheus(&first.folder, "");
     let (address, start) = (&prometheus.address, (end_ms - DAY_MS / 12) / 1000);
     let import =
         format!("varve import remote-read -y --verify --start {start} http://{address}/api/v1");
@@ -190,15 +189,10 @@ fn an_export_of_victoria_metrics_is_imported() {
     let node = start_node(directory.path());
     write_files(&node, 3);
     let address = free_address();
-    let child = Command::new("victoria-metrics")
-        .args([
-            format!("-httpListenAddr={address}"),
-            format!("-storageDataPath={}/vm", node.folder.display()),
-        ])
-        .stderr(Stdio::null())
-        .spawn();
-    let peer = Reader { address, child: child.expect("the package victoria-metrics is installed") };
-    await_ok(&peer.client(), "/health");
+    let mut command = Command::new("victoria-metrics");
+    command.arg(format!("-httpListenAddr={address}"));
+    command.arg(format!("-storageDataPath={}/vm", node.folder.display()));
+    let peer = PeerServer::start(command, node.folder.join("vm.log"), &address, "/health");
     let text = fs::read(node.folder.join("in.txt")).expect("it was written");
     ureq::post(format!("http://{}/api/v1/import/prometheus", peer.address))
         .send(&text[..])

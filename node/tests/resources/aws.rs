@@ -8,12 +8,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde_json::json;
 use testkit::listener::{PageListener, ServedPage, body, header};
+use testkit::moto::{Access, MotoBucket};
 use testkit::ports::free_socket_address;
 use testkit::varve::Varve;
-
-use crate::await_that;
-use crate::front::{Front, Verdict};
-use crate::stores::await_used;
 
 const PROFILES: &str = "\u{feff}[profile base]\r\naws_access_key_id = base\r\naws_secret_access_key = s3cret\r\n\
                         [profile team]\r\nrole_arn = team\r\nsource_profile = base\r\n";
@@ -88,7 +85,7 @@ impl MockAws {
     }
 
     fn await_signer(&self, node: &Varve, expected: &str) {
-        await_that(expected, node, || self.signers.lock().contains(expected));
+        node.await_that(expected, || self.signers.lock().contains(expected));
     }
 }
 
@@ -207,7 +204,7 @@ fn the_archive_needs_its_flag_for_the_role_of_the_instance() {
 #[test]
 fn the_archive_assumes_the_role_of_a_profile_at_moto() {
     let directory = tempfile::tempdir().expect("there is room");
-    let front = Front::start("profile", |_| Verdict::Pass);
+    let front = MotoBucket::start("profile", Access::Whole);
     let profiles = format!(
         "{PROFILES}[default]\nrole_arn = arn:aws:iam::123456789012:role/archive\nsource_profile = base\n\
          endpoint_url = http://{}",
@@ -216,6 +213,6 @@ fn the_archive_assumes_the_role_of_a_profile_at_moto() {
     let mut node = node_with_profiles(directory.path(), &profiles)
         .with_variable("VARVE_ARCHIVE_URL", "s3://profile");
     node.start();
-    await_used(&node);
+    node.await_archive("used");
     assert!(front.has_seen("credential=asia") && front.has_seen("x-amz-security-token"));
 }

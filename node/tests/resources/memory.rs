@@ -6,9 +6,11 @@ use serde_json::Value as Json;
 use testkit::clock::now_ms;
 use testkit::listener::{PageListener, ServedPage};
 use testkit::ports::free_socket_address;
+use testkit::process::{memory_bytes, peak_memory_bytes};
+use testkit::samples::series;
 use testkit::varve::Varve;
 
-use crate::{await_that, series, write};
+use crate::write;
 
 const TEXT: &str = "text/plain; version=0.0.4";
 
@@ -21,14 +23,12 @@ fn scraping(node: Varve, pages: Vec<ServedPage>) -> (Varve, PageListener) {
     let text = format!(
         "global: {{scrape_interval: 2s}}\nscrape_configs: [{{job_name: pages, static_configs: [{{targets: {addresses:?}}}]}}]"
     );
-    let path = node.folder.join("prometheus.yml");
-    fs::write(&path, text).expect("the folder is writable");
-    (node.with_variable("VARVE_CONFIG_FILE", &path.display().to_string()), targets)
+    (node.with_configuration(&text), targets)
 }
 
 /// Health and `lastError` of the target with this position.
 fn target_state(node: &Varve, targets: &PageListener, at: usize) -> (String, String) {
-    let all = node.client().data::<Json>("/api/v1/targets", &[]).unwrap_or_default();
+    let all = node.json("/api/v1/targets");
     let instance = targets.addresses[at].to_string();
     let mut active = all["activeTargets"].as_array().into_iter().flatten();
     let target = active.find(|target| target["labels"]["instance"] == *instance);
@@ -36,32 +36,23 @@ fn target_state(node: &Varve, targets: &PageListener, at: usize) -> (String, Str
     (text("health"), text("lastError"))
 }
 
-/// A field of the process' status, such as `VmRSS:`.
-fn status_bytes(node: &Varve, field: &str) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("it runs");
-    let value = status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().next());
-    value.and_then(|kib| kib.parse::<u64>().ok()).expect("Linux has the field") << 10
-}
-
 #[test]
 fn a_page_that_does_not_fit_fails_its_scrape_within_the_memory_limit() {
     let folder = tempfile::tempdir().expect("there is room");
     let mut node = Varve::new(folder.path());
     node.start();
-    let limit_bytes = status_bytes(&node, "VmRSS:") + (160 << 20);
+    let limit_bytes = memory_bytes(node.pid()).expect("it runs") + (160 << 20);
     node.stop();
     let line = format!("m{{l=\"{}\"}} 1\n", "x".repeat(86));
     let page = ServedPage::gzipped("200 OK", TEXT, &line.repeat(1 << 20)).expect("memory takes it");
     let node = node.with_variable("VARVE_INGESTER_MEMORY_LIMIT", &limit_bytes.to_string());
     let (mut node, targets) = scraping(node, vec![page]);
     node.start();
-    await_that("a scrape", &node, || {
-        ["up", "down"].contains(&&*target_state(&node, &targets, 0).0)
-    });
+    node.await_that("a scrape", || ["up", "down"].contains(&&*target_state(&node, &targets, 0).0));
     let (health, error) = target_state(&node, &targets, 0);
     assert!(health == "down" && error.contains("--ingester.memory-limit"), "{health}: {error}");
     write(&ureq::agent(), &node, vec![series(&[("__name__", "other")], [now_ms()])]);
-    let peak_bytes = status_bytes(&node, "VmHWM:");
+    let peak_bytes = peak_memory_bytes(node.pid()).expect("it runs");
     assert!(peak_bytes < limit_bytes, "{peak_bytes} of {limit_bytes} bytes");
 }
 
@@ -105,8 +96,8 @@ fn only_the_target_that_lost_series_has_an_error() {
     node.start();
     let expected = "40 series of the last scrape were not stored: a metric may have 10 series \
                     (max_global_series_per_metric in --limits.file) (err-varve-series-limit)";
-    await_that("the error", &node, || target_state(&node, &targets, 0).1 == expected);
-    await_that("a series beyond the limits of remote write", &node, || {
+    node.await_that("the error", || target_state(&node, &targets, 0).1 == expected);
+    node.await_that("a series beyond the limits of remote write", || {
         node.client().vector("long", now_ms()).is_ok_and(|series| series.len() == 1)
     });
     assert_eq!(target_state(&node, &targets, 1), ("up".to_owned(), String::new()));
@@ -131,6 +122,6 @@ fn check_reserve(node: Varve) {
     let mut node = node.with_variable("VARVE_LIMITS_FILE", &limits);
     node.start();
     let count = |query: &str| node.client().vector(query, now_ms()).map(|series| series.len()).ok();
-    await_that("the alert", &node, || count("ALERTS{alertname=\"Down\"}") == Some(1));
+    node.await_that("the alert", || count("ALERTS{alertname=\"Down\"}") == Some(1));
     assert_eq!(count("scrape_samples_scraped{job=\"dead\"}"), Some(0));
 }

@@ -7,17 +7,16 @@ use std::fs;
 use parking_lot::Mutex;
 use testkit::clock::now_ms;
 use testkit::command::{ask, varve};
+use testkit::moto::{Access, MotoBucket, Verdict};
 use testkit::query::seconds;
 use testkit::trio::form;
 
-use crate::await_that;
-use crate::front::{Front, Verdict, node_with_keys};
-use crate::stores::await_used;
+use crate::node_with_keys;
 
 const DAY_MS: i64 = 86_400_000;
 
 /// Skips the test of conditional writes, which takes `moto` long.
-fn skip_probe(front: &Front, bucket: &str) {
+fn skip_probe(front: &MotoBucket, bucket: &str) {
     ureq::put(format!("http://{}/{bucket}/nodes/probed", front.address))
         .send_empty()
         .expect("moto stores it");
@@ -25,16 +24,16 @@ fn skip_probe(front: &Front, bucket: &str) {
 
 #[test]
 fn one_node_of_an_idle_cluster_polls_the_bucket_and_a_restore_still_finds_all_nodes() {
-    let (folder, front) = (tempfile::tempdir().unwrap(), Front::start("idle", |_| Verdict::Pass));
+    let (folder, front) = (tempfile::tempdir().unwrap(), MotoBucket::start("idle", Access::Whole));
     skip_probe(&front, "idle");
     let (url, keys) = (front.url(), folder.path().join("keys"));
     fs::write(&keys, "AWS_ACCESS_KEY_ID=varve\nAWS_SECRET_ACCESS_KEY=varve\n").unwrap();
     let keys = keys.display().to_string();
     let variables = [("VARVE_ARCHIVE_URL", &*url), ("VARVE_ARCHIVE_CREDENTIALS_FILE", &keys)];
     let nodes = form(folder.path(), &variables);
-    nodes.iter().for_each(await_used);
+    nodes.iter().for_each(|node| node.await_archive("used"));
     // A node that polls for itself sends more than one other request between two of these.
-    await_that("only the leases to be listed", &nodes[0], || {
+    nodes[0].await_that("only the leases to be listed", || {
         let latest = front.latest(4);
         latest.len() == 4 && latest.iter().all(|head| head.contains("prefix=leases"))
     });
@@ -62,12 +61,13 @@ fn conflicting(head: &str) -> Verdict {
 
 #[test]
 fn an_import_completes_although_each_conditional_write_meets_a_conflict() {
-    let (folder, front) = (tempfile::tempdir().unwrap(), Front::start("conflicts", conflicting));
+    let (folder, front) =
+        (tempfile::tempdir().unwrap(), MotoBucket::start("conflicts", Access::By(conflicting)));
     skip_probe(&front, "conflicts");
     let mut node = node_with_keys(folder.path(), &front.url())
         .with_variable("VARVE_WEB_ENABLE_ADMIN_API", "true");
     node.start();
-    await_used(&node);
+    node.await_archive("used");
     let end_ms = (now_ms() / DAY_MS - 3) * DAY_MS;
     let mut text = String::new();
     (0..48)

@@ -4,11 +4,12 @@ use std::thread::{self, JoinHandle};
 
 use serde_json::Value as Json;
 use testkit::clock::now_ms;
+use testkit::moto::{Access, MotoBucket, Verdict};
 use testkit::query::{QueryClient, seconds};
+use testkit::samples::series;
 use testkit::varve::Varve;
 
-use crate::front::{Front, Verdict, node_with_keys};
-use crate::{await_that, metric, series, write};
+use crate::{metric, node_with_keys, write};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -31,7 +32,7 @@ fn begin(
 fn count_beside(node: &Varve, client: &QueryClient, others: &[JoinHandle<()>]) -> Json {
     let names = ["varve_querier_queries_running", "varve_querier_queries_queued"];
     let agent = ureq::agent();
-    await_that("all queries to arrive", node, || {
+    node.await_that("all queries to arrive", || {
         metric(&agent, node, &names) >= others.len() as f64
     });
     let answer = client.data("/api/v1/query", &[("query", "count(up)"), ("timeout", "25s")]);
@@ -43,7 +44,7 @@ fn count_beside(node: &Varve, client: &QueryClient, others: &[JoinHandle<()>]) -
 #[test]
 fn a_store_that_hangs_does_not_block_queries_of_recent_samples() {
     let folder = tempfile::tempdir().expect("there is room");
-    let front = Front::start("hanging", |_| Verdict::Pass);
+    let front = MotoBucket::start("hanging", Access::Whole);
     let mut node =
         node_with_keys(folder.path(), &front.url()).with_variable("VARVE_INGESTER_PARTITIONS", "1");
     node.start();
@@ -53,13 +54,13 @@ fn a_store_that_hangs_does_not_block_queries_of_recent_samples() {
         write(&agent, &node, up(end_ms - hours * HOUR_MS));
     }
     let start_ms = end_ms - 96 * HOUR_MS;
-    await_that("a day to leave the partition", &node, || {
-        let status = node.client().data::<Json>("/api/v1/status/cluster", &[]).unwrap_or_default();
+    node.await_that("a day to leave the partition", || {
+        let status = node.json("/api/v1/status/cluster");
         status["partitions"][0]["left_ms"].as_i64().is_some_and(|left_ms| left_ms >= start_ms)
     });
     write(&agent, &node, up(now_ms()));
 
-    front.set_rule(|_| Verdict::Hang);
+    front.allow(Access::By(|_| Verdict::Hang));
     let range = || vec![("start", seconds(start_ms - HOUR_MS)), ("end", seconds(end_ms))];
     let panels = (0..25).map(|panel| {
         let query = vec![("query", format!("up + {panel}")), ("step", "1h".to_owned())];

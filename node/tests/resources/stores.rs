@@ -3,13 +3,12 @@
 use std::fs;
 use std::path::Path;
 
-use serde_json::Value as Json;
 use testkit::listener::{PageListener, ServedPage, header};
+use testkit::moto::{Access, MotoBucket, Verdict};
 use testkit::ports::free_socket_address;
 use testkit::varve::Varve;
 
-use crate::await_that;
-use crate::front::{Front, Verdict, node_with_keys};
+use crate::node_with_keys;
 
 /// An address at which nothing listens.
 const CLOSED: &str = "http://127.0.0.1:1";
@@ -17,18 +16,10 @@ const CLOSED: &str = "http://127.0.0.1:1";
 /// A version without the flag does not start, so it cannot bypass the proxy.
 const WITH_PROXY: &str = r#"exec "$0" "$@" --archive.proxy-from-environment"#;
 
-fn archive_status(node: &Varve) -> Json {
-    node.client().data("/api/v1/status/archive", &[]).unwrap_or_default()
-}
-
-pub(crate) fn await_used(node: &Varve) {
-    await_that("the archive to be used", node, || archive_status(node)["state"] == "used");
-}
-
 fn await_error(node: &Varve) -> String {
     let mut error = None;
-    await_that("an error of the archive", node, || {
-        error = archive_status(node)["error"].as_str().map(str::to_owned);
+    node.await_that("an error of the archive", || {
+        error = node.json("/api/v1/status/archive")["error"].as_str().map(str::to_owned);
         error.is_some()
     });
     error.unwrap_or_default()
@@ -68,7 +59,7 @@ fn credential_service(is_authorized: fn(&str) -> bool, body: &'static str) -> Pa
 }
 
 /// A node without keys, whose variable `name` is the path of a file with a token.
-fn node_with_token(folder: &Path, front: &Front, name: &str) -> Varve {
+fn node_with_token(folder: &Path, front: &MotoBucket, name: &str) -> Varve {
     let path = folder.join("token");
     fs::write(&path, "pod-token").expect("the folder is writable");
     Varve::new(folder)
@@ -79,13 +70,13 @@ fn node_with_token(folder: &Path, front: &Front, name: &str) -> Varve {
 #[test]
 fn keys_are_trimmed_and_invalid_ones_are_named() {
     let folder = tempfile::tempdir().expect("there is room");
-    let front = Front::start("trimmed", |_| Verdict::Pass);
+    let front = MotoBucket::start("trimmed", Access::Whole);
     let mut node = node_with_keys(folder.path(), &front.url())
         .with_variable("AWS_ACCESS_KEY_ID", "varve\n")
         .with_variable("AWS_SESSION_TOKEN", "")
         .with_variable("AWS_ENDPOINT_URL", "");
     node.start();
-    await_used(&node);
+    node.await_archive("used");
     assert!(front.has_seen("credential=varve/") && !front.has_seen("x-amz-security-token"));
     node.stop();
     let exit = node.with_variable("AWS_ACCESS_KEY_ID", "s3cret\nkey").start_in_vain(&[]);
@@ -97,33 +88,31 @@ fn keys_are_trimmed_and_invalid_ones_are_named() {
 #[test]
 fn a_strict_bucket_says_what_it_needs_and_works_with_that() {
     let folder = tempfile::tempdir().expect("there is room");
-    let front = Front::start("strict", strict);
+    let front = MotoBucket::start("strict", Access::By(strict));
     let started = |parameters: &str| {
-        let mut node = node_with_keys(folder.path(), &format!("{}{parameters}", front.url()));
-        node.start();
-        node
+        node_with_keys(folder.path(), &format!("{}{parameters}", front.url())).started()
     };
     let error = await_error(&started(""));
     assert!(error.contains("add checksum=true") && error.contains("header is required"), "{error}");
     let error = await_error(&started("&checksum=true"));
     assert!(error.contains("kms:Decrypt") && error.contains("on key/7"), "{error}");
     let node = started("&checksum=true&sse-kms-key-id=alias/m");
-    await_used(&node);
-    await_that("a delete", &node, || front.has_seen("delete /strict/"));
+    node.await_archive("used");
+    node.await_that("a delete", || front.has_seen("delete /strict/"));
     assert!(front.has_seen("x-amz-server-side-encryption: aws:kms") && !front.has_seen("?delete"));
 }
 
 #[test]
 fn a_bucket_is_reached_through_a_proxy() {
     let folder = tempfile::tempdir().expect("there is room");
-    let proxy = Front::start("proxied", |_| Verdict::Pass);
+    let proxy = MotoBucket::start("proxied", Access::Whole);
     let mut node = node_with_keys(folder.path(), &format!("s3://proxied?endpoint={CLOSED}"))
         .with_script(WITH_PROXY)
         .with_variable("HTTP_PROXY", &format!("http://me:pw@{}", proxy.address))
         .with_variable("HTTPS_PROXY", CLOSED)
         .with_variable("NO_PROXY", "other.invalid");
     node.start();
-    await_used(&node);
+    node.await_archive("used");
     assert!(proxy.has_seen(&format!("put {CLOSED}/proxied/")));
     assert!(proxy.has_seen(&"proxy-authorization: Basic bWU6cHc=".to_lowercase()));
 }
@@ -131,7 +120,7 @@ fn a_bucket_is_reached_through_a_proxy() {
 #[test]
 fn eks_pod_identity_needs_no_flag() {
     let folder = tempfile::tempdir().expect("there is room");
-    let front = Front::start("pod-identity", |_| Verdict::Pass);
+    let front = MotoBucket::start("pod-identity", Access::Whole);
     let agent = credential_service(
         |request| header(request, "authorization") == Some("pod-token"),
         r#"{"AccessKeyId":"pod","SecretAccessKey":"s","Token":"t","Expiration":"2999-01-01T00:00:00Z"}"#,
@@ -140,14 +129,14 @@ fn eks_pod_identity_needs_no_flag() {
     let mut node = node_with_token(folder.path(), &front, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
         .with_variable("AWS_CONTAINER_CREDENTIALS_FULL_URI", &url);
     node.start();
-    await_used(&node);
+    node.await_archive("used");
     assert!(front.has_seen("credential=pod/"));
 }
 
 #[test]
 fn a_role_is_assumed_at_another_sts_endpoint() {
     let folder = tempfile::tempdir().expect("there is room");
-    let front = Front::start("web-identity", |_| Verdict::Pass);
+    let front = MotoBucket::start("web-identity", Access::Whole);
     let sts = credential_service(
         |request| request.contains("WebIdentityToken=pod-token"),
         "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
@@ -164,6 +153,6 @@ fn a_role_is_assumed_at_another_sts_endpoint() {
         .with_variable("AWS_ROLE_ARN", "arn:aws:iam::1:role/varve")
         .with_variable("AWS_ENDPOINT_URL_STS", &format!("http://{}", sts.addresses[0]));
     node.start();
-    await_used(&node);
+    node.await_archive("used");
     assert!(front.has_seen("credential=role/"));
 }

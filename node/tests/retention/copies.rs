@@ -2,15 +2,13 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
-use std::thread;
 
-use testkit::command::varve;
+use testkit::command::{copy_directory, varve};
 use testkit::ports::free_address;
-use testkit::trio::form;
+use testkit::trio::{form, start_together};
 use testkit::varve::Varve;
 
-use crate::{Site, archive_status, until, write};
+use crate::{Site, archive_status, write};
 
 fn room(site: &Site, name: &str) -> PathBuf {
     let folder = site.folder.path().join(name);
@@ -18,19 +16,10 @@ fn room(site: &Site, name: &str) -> PathBuf {
     folder
 }
 
-fn started(mut process: Varve) -> Varve {
-    process.start();
-    process
-}
-
-fn await_state(process: &Varve, state: &str) {
-    until(process, state, || archive_status(process)["state"] == state);
-}
-
 /// Waits until each of `nodes` writes to the archive, without having reported a copy since its start.
 fn await_uncontested(nodes: &[Varve]) {
     for node in nodes {
-        await_state(node, "used");
+        node.await_archive("used");
         assert!(!node.log().contains("err-varve-archive-contested"), "{}", node.log());
     }
 }
@@ -50,9 +39,9 @@ fn a_cluster_keeps_archiving_through_restarts_and_reboots() {
     let url = site.archive().display().to_string();
     let variables = [("VARVE_ARCHIVE_URL", &*url), ("VARVE_INGESTER_PARTITIONS", "4")];
     let mut nodes = form(site.folder.path(), &variables);
-    let compactor = started(nodes[0].beside(&room(&site, "compactor"), "compactor"));
+    let compactor = nodes[0].beside(&room(&site, "compactor"), "compactor").started();
     await_uncontested(&nodes);
-    await_state(&compactor, "used");
+    compactor.await_archive("used");
 
     // Each one leads a partition, and one of them the meta group.
     for at in 0..nodes.len() {
@@ -62,10 +51,10 @@ fn a_cluster_keeps_archiving_through_restarts_and_reboots() {
     }
     nodes.iter_mut().for_each(Varve::kill);
     nodes[1..].iter().for_each(reboot);
-    thread::scope(|scope| nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.start()))));
+    start_together(&mut nodes);
     let times_ms = [site.days_ago(3), site.now_ms];
-    until(&nodes[0], "a write", || write(&nodes[0], "m", &times_ms).0 == 204);
-    until(&nodes[0], "a day to be archived", || site.has_raw([3]) == [true]);
+    nodes[0].await_that("a write", || write(&nodes[0], "m", &times_ms).0 == 204);
+    nodes[0].await_that("a day to be archived", || site.has_raw([3]) == [true]);
     await_uncontested(&nodes);
     await_uncontested(&[compactor]);
 }
@@ -74,13 +63,12 @@ fn a_cluster_keeps_archiving_through_restarts_and_reboots() {
 fn a_compactor_and_a_new_node_of_a_copy_only_read_the_archive() {
     let (site, address) = (Site::new(), free_address());
     let mut original = site.start(&[]);
-    await_state(&original, "used");
+    original.await_archive("used");
     original.stop();
     let folder = room(&site, "copy");
-    let copied = Command::new("cp").arg("-a").arg(&original.data).arg(&folder).status();
-    assert!(copied.expect("cp is installed").success());
+    copy_directory(&original.data, &folder);
     original.start();
-    await_state(&original, "used");
+    original.await_archive("used");
 
     let certificates = site.folder.path().join("certificates").display().to_string();
     varve(&["cluster", "certificates", &certificates]);
@@ -90,11 +78,11 @@ fn a_compactor_and_a_new_node_of_a_copy_only_read_the_archive() {
         ("VARVE_CLUSTER_CERTIFICATES", &*certificates),
     ];
     let copy = site.start_in(&folder, &variables);
-    let compactor = started(copy.beside(&room(&site, "compactor"), "compactor"));
+    let compactor = copy.beside(&room(&site, "compactor"), "compactor").started();
     let added = copy.beside(&room(&site, "added"), "all");
-    let added = started(added.with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &free_address()));
+    let added = added.with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &free_address()).started();
     for process in [&copy, &compactor, &added] {
-        await_state(process, "read-only");
+        process.await_archive("read-only");
         assert_eq!(archive_status(process)["error_id"], "err-varve-archive-contested");
         assert!(!process.log().contains("using the archive for samples"), "{}", process.log());
     }
@@ -103,6 +91,6 @@ fn a_compactor_and_a_new_node_of_a_copy_only_read_the_archive() {
     let output = site.command(&["take-over"]);
     assert!(output.status.success(), "{output:?}");
     for process in [&copy, &compactor, &added] {
-        await_state(process, "used");
+        process.await_archive("used");
     }
 }

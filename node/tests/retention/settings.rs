@@ -7,12 +7,12 @@ use loadtest::shim;
 use model::Day;
 use proto::remote_write::{Histogram, Label, Sample, TimeSeries, histogram};
 use serde_json::{Value as Json, json};
-use testkit::command::{ask, varve};
+use testkit::command::varve;
 use testkit::query::seconds;
 use testkit::trio;
 use testkit::varve::Varve;
 
-use crate::{HOUR_MS, RETENTION, Site, archive_status, has_sample, send, until, write};
+use crate::{HOUR_MS, RETENTION, Site, has_sample, write};
 
 const NO_ARCHIVE: (&str, &str) = ("VARVE_ARCHIVE_URL", "none");
 const ADMIN_API: (&str, &str) = ("VARVE_WEB_ENABLE_ADMIN_API", "true");
@@ -49,15 +49,8 @@ impl Site {
     }
 }
 
-fn await_status(node: &Varve, text: &str) {
-    until(node, text, || {
-        let status = ask(&["cluster", "status", "--url", &node.url()]);
-        status.unwrap_or_else(|error| error).contains(text)
-    });
-}
-
 fn apply(node: &Varve) -> Result<String, String> {
-    ask(&["archive", "retention", "--apply", "--url", &node.url()])
+    node.command(&["archive", "retention", "--apply"])
 }
 
 fn shown_retention(node: &Varve) -> Json {
@@ -67,7 +60,7 @@ fn shown_retention(node: &Varve) -> Json {
 
 /// The status of a node's only partition.
 fn partition(node: &Varve) -> Json {
-    let (_, text) = node.client().get("/api/v1/status/ingester", &[]).expect("it answers");
+    let (_, text) = node.get("/api/v1/status/ingester");
     serde_json::from_str::<Json>(&text).expect("it is JSON")["partitions"][0].clone()
 }
 
@@ -78,7 +71,7 @@ fn reload(node: &Varve) -> u16 {
 /// Writes a sample as a sender does, which retries only a 5xx.
 fn assert_accepted(node: &Varve, name: &str, time_ms: i64) {
     let mut answer = write(node, name, &[time_ms]);
-    until(node, "an answer that is final", || {
+    node.await_that("an answer that is final", || {
         if answer.0 >= 500 {
             answer = write(node, name, &[time_ms]);
         }
@@ -100,26 +93,26 @@ fn three_nodes_without_an_archive_shorten_their_retention_only_together_and_afte
     let mut nodes = trio::form(site.folder.path(), &[(RETENTION, "30d")]);
     site.write_days(&nodes[0], 12);
     restart(&mut nodes, 0, "3d");
-    await_status(&nodes[1], "its shorter retention of 3d has no effect");
+    nodes[1].await_status("its shorter retention of 3d has no effect");
     assert!(apply(&nodes[0]).expect_err("two nodes keep 30d").contains("no shorter retention"));
     (1..3).for_each(|at| restart(&mut nodes, at, "3d"));
-    await_status(&nodes[0], "a shorter retention takes effect at");
+    nodes[0].await_status("a shorter retention takes effect at");
     let due = |node: &Varve| {
         let shown = varve(&["archive", "retention", "-o", "json", "--url", &node.url()]);
         serde_json::from_str::<Json>(&shown).expect("it is JSON")["pending"]["due"].clone()
     };
-    until(&nodes[0], "the same time on all nodes", || {
+    nodes[0].await_that("the same time on all nodes", || {
         let dues: Vec<Json> = nodes.iter().map(due).collect();
         dues[0].is_string() && dues.iter().all(|it| *it == dues[0])
     });
     let announced = due(&nodes[0]);
     restart(&mut nodes, 0, "3d");
     assert_eq!(due(&nodes[0]), announced);
-    until(&nodes[0], "all samples", || site.series_at(&nodes[0], 11) == 12);
+    nodes[0].await_that("all samples", || site.series_at(&nodes[0], 11) == 12);
 
-    until(&nodes[1], "the command", || apply(&nodes[1]).is_ok());
-    until(&nodes[2], "old samples to expire", || site.series_at(&nodes[2], 11) == 0);
-    until(&nodes[2], "recent samples", || site.series_at(&nodes[2], 2) == 12);
+    nodes[1].await_that("the command", || apply(&nodes[1]).is_ok());
+    nodes[2].await_that("old samples to expire", || site.series_at(&nodes[2], 11) == 0);
+    nodes[2].await_that("recent samples", || site.series_at(&nodes[2], 2) == 12);
 
     restart(&mut nodes, 2, "30d");
     (0..12).for_each(|number| assert_accepted(&nodes[0], &format!("n{number}"), site.days_ago(20)));
@@ -141,21 +134,21 @@ fn the_configuration_file_sets_the_retention_and_a_mistake_in_it_shortens_nothin
         [NO_ARCHIVE, (RETENTION, "3d"), (shim::PRELOAD, &library), (shim::SKEW_S, &day_later)];
     for variables in [[&later[..2], &[(FILE, &*file)]].concat(), later.to_vec()] {
         let mut node = site.start(&variables);
-        await_status(&node, "waits for confirmation");
+        node.await_status("waits for confirmation");
         assert_eq!(site.series_at(&node, 29), 12);
         node.stop();
     }
 
     site.tsdb_retention("time: 1y");
     let mut node = site.start(&[NO_ARCHIVE, LIFECYCLE, (FILE, &file)]);
-    await_status(&node, "all is well");
+    node.await_status("all is well");
     site.tsdb_retention("time: 20d");
     assert_eq!(reload(&node), 200);
-    await_status(&node, "a shorter retention takes effect at");
+    node.await_status("a shorter retention takes effect at");
     assert_eq!(site.series_at(&node, 29), 12);
     node.stop();
     let node = site.start(&[&later[..], &[(FILE, &*file)]].concat());
-    until(&node, "old samples to expire", || site.series_at(&node, 29) == 0);
+    node.await_that("old samples to expire", || site.series_at(&node, 29) == 0);
     assert_eq!(site.series_at(&node, 19), 12);
 }
 
@@ -169,16 +162,16 @@ fn a_key_that_an_earlier_version_ignored_shortens_nothing_until_it_is_confirmed(
     _ = fs::remove_file(node.data.join("retention.json"));
     let file = site.tsdb_retention("time: 3d");
     let mut node = site.start(&[NO_ARCHIVE, (FILE, &file)]);
-    await_status(&node, "waits for confirmation");
+    node.await_status("waits for confirmation");
     node.stop();
 
     // A new archive continues that.
     let node = site.start(&[(FILE, &file)]);
-    until(&node, "days to be archived", || site.has_raw([11, 3]) == [true; 2]);
-    await_status(&node, "waits for confirmation");
+    node.await_that("days to be archived", || site.has_raw([11, 3]) == [true; 2]);
+    node.await_status("waits for confirmation");
     assert!(apply(&node).expect("it is pending").contains("raw ── 3d"));
-    until(&node, "days to expire", || site.has_raw([11, 3]) == [false, true]);
-    await_status(&node, "all is well");
+    node.await_that("days to expire", || site.has_raw([11, 3]) == [false, true]);
+    node.await_status("all is well");
 }
 
 #[test]
@@ -188,15 +181,15 @@ fn a_lower_size_limit_waits_and_an_unchanged_one_does_not() {
     site.write_days(&node, 12);
     node.stop();
     let mut node = site.start(&[NO_ARCHIVE, (SIZE, "1KB")]);
-    await_status(&node, "15d or 1KiB instead of 15d");
+    node.await_status("15d or 1KiB instead of 15d");
     assert_eq!(site.series_at(&node, 11), 12);
     apply(&node).expect("it is pending");
-    until(&node, "old samples to expire", || site.series_at(&node, 11) == 0);
+    node.await_that("old samples to expire", || site.series_at(&node, 11) == 0);
     node.stop();
     let file = site.tsdb_retention("size: 1KB");
     let node = site.start(&[NO_ARCHIVE, (FILE, &file)]);
     assert_eq!(shown_retention(&node), "15d or 1KiB");
-    await_status(&node, "all is well");
+    node.await_status("all is well");
 }
 
 #[test]
@@ -212,12 +205,12 @@ fn one_command_applies_a_shorter_retention_on_a_full_disk() {
         let (library, faults) = (site.shim(), site.folder.path().display().to_string());
         let disk = [(shim::PRELOAD, &*library), (shim::FAULTS, &*faults), (shim::STATFS, "1")];
         let node = site.start(&[archive, &disk[..], &[(RETENTION, "10d")][..]].concat());
-        await_status(&node, "a shorter retention takes effect at");
+        node.await_status("a shorter retention takes effect at");
         // The volume reports no free space, and checkpoints find none.
         for fault in ["low", "cramped"] {
             site.file(fault, "");
         }
-        until(&node, "a rejected write", || {
+        node.await_that("a rejected write", || {
             write(&node, "new", &[site.now_ms]).1.contains("has 0 bytes left")
         });
         // Files count, since only their deletion frees space.
@@ -230,7 +223,7 @@ fn one_command_applies_a_shorter_retention_on_a_full_disk() {
         };
         assert_eq!([20, 3].map(has_day), [true; 2]);
         apply(&node).expect("it is pending");
-        until(&node, "the old day to be deleted", || !has_day(20));
+        node.await_that("the old day to be deleted", || !has_day(20));
         assert!(has_day(3), "{}", node.log());
     }
 }
@@ -242,11 +235,13 @@ fn right_after_a_restart_with_a_longer_retention_no_sample_within_it_is_dropped(
     for days in (0..8).rev() {
         assert_eq!(write(&node, "m0", &[site.days_ago(days) - 3 * HOUR_MS]).0, 204);
     }
-    until(&node, "days to leave", || partition(&node)["left_ms"].as_i64() > Some(site.days_ago(5)));
+    node.await_that("days to leave", || {
+        partition(&node)["left_ms"].as_i64() > Some(site.days_ago(5))
+    });
     // With each new window, the log gets an entry that applies the retention to the days that have left.
     let written = partition(&node)["applied_index"].as_u64().map(|index| index + 1);
     assert_eq!(write(&node, "m0", &[site.now_ms]).0, 204);
-    until(&node, "retention to run", || partition(&node)["applied_index"].as_u64() > written);
+    node.await_that("retention to run", || partition(&node)["applied_index"].as_u64() > written);
     node.stop();
     let node = site.start(&[(RETENTION, "30d")]);
     assert_accepted(&node, "older", site.days_ago(20));
@@ -257,7 +252,7 @@ fn right_after_a_restart_with_a_longer_retention_no_sample_within_it_is_dropped(
 fn a_partial_imported_day_does_not_expire_the_one_before_it() {
     let site = Site::new();
     let node = site.start(&[ADMIN_API, (RETENTION, "24h")]);
-    until(&node, "the archive", || archive_status(&node)["state"] == "used");
+    node.await_archive("used");
     let newest_ms = Day::of(site.days_ago(3)).end_ms() + 2 * HOUR_MS;
     let lines =
         (0..22 * 60).rev().map(|minute| format!("visits 1 {}\n", newest_ms - minute * 60_000));
@@ -275,7 +270,7 @@ fn series_that_are_not_selected_do_not_decide_the_tier() {
         "storage: {archive: {overrides: [{match: '{__name__=~\"slo:.+\"}', raw: 90d}]}}";
     let file = site.file("prometheus.yml", overrides);
     let mut node = site.start(&[(FILE, &file)]);
-    until(&node, "the archive", || archive_status(&node)["state"] == "used");
+    node.await_archive("used");
     let start_ms = Day::of(site.days_ago(30)).end_ms() + HOUR_MS;
     let series = |name: &str, job: &str| TimeSeries {
         labels: [("__name__", name), ("job", job)]
@@ -293,10 +288,12 @@ fn series_that_are_not_selected_do_not_decide_the_tier() {
         TimeSeries { samples, ..series("other", "api") },
         TimeSeries { histograms, ..series("latency", "api") },
     ];
-    assert_eq!(send(&node, old), (204, String::new()));
+    assert_eq!(node.write(old), (204, String::new()));
     let recent: Vec<_> = (0..=48).map(|step| site.days_ago(4) + step * 2 * HOUR_MS).collect();
     assert_eq!(write(&node, "recent", &recent).0, 204);
-    until(&node, "days to leave", || partition(&node)["left_ms"].as_i64() > Some(site.days_ago(4)));
+    node.await_that("days to leave", || {
+        partition(&node)["left_ms"].as_i64() > Some(site.days_ago(4))
+    });
     node.stop();
     let value = |node: &Varve, selector: &str| {
         let params = [("query", selector), ("time", &seconds(start_ms + 2 * 60_000))];
@@ -305,7 +302,7 @@ fn series_that_are_not_selected_do_not_decide_the_tier() {
     };
     let mut node = site.start_and_clean_up(&[(FILE, &file)]);
     let day = Day::of(start_ms).to_string();
-    until(&node, "other series to expire", || {
+    node.await_that("other series to expire", || {
         let files: Json =
             serde_json::from_slice(&site.command(&["show", &day, "-o", "json"]).stdout)
                 .unwrap_or_default();
@@ -343,11 +340,11 @@ fn a_retention_period_in_the_limits_file_keeps_the_samples_of_its_tenant() {
     let limits = "overrides: {anonymous: {compactor_blocks_retention_period: 1y}}";
     let limits = site.file("limits.yml", limits);
     let node = site.start(&[("VARVE_LIMITS_FILE", &limits)]);
-    until(&node, "the archive", || archive_status(&node)["state"] == "used");
+    node.await_archive("used");
     assert_eq!(write(&node, "m0", &[site.now_ms]).0, 204);
     assert_accepted(&node, "older", site.days_ago(100));
     assert!(has_sample(&node, "older", site.days_ago(100)));
-    until(&node, "the stored retention", || crate::raw_days(&node) == Some(365));
+    node.await_that("the stored retention", || crate::raw_days(&node) == Some(365));
 }
 
 #[test]

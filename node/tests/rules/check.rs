@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
-use testkit::command::program;
+use testkit::command::{outcome, program};
 
 const FILES: [(&str, &str); 8] = [
     ("secret", "a"),
@@ -34,9 +34,8 @@ fn check(program: &Path, args: &str, dir: &TempDir) -> (i32, String) {
     let input = File::open(dir.path().join("input")).expect("it was written");
     let mut command = Command::new(program);
     command.arg("check").args(args.split(' ')).current_dir(dir).stdin(input);
-    let output = command.output().expect("the program is installed");
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    (output.status.code().expect("it exits"), text)
+    let (code, text) = outcome(&mut command);
+    (code.expect("it exits"), text)
 }
 
 /// Returns Varve's output, if both programs exit with `code`.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use testkit::command::program;
+use testkit::command::{outcome, program};
 
 const JOB: &str = "scrape_configs: [{job_name: a, file_sd_configs: [{files: ['node?.json']}]}]";
 const NOMAD_JOB: &str = "scrape_configs: [{job_name: a, nomad_sd_configs: [{}]}]";
@@ -19,10 +19,9 @@ fn check(what: &str, configuration: &str) -> (bool, String) {
         fs::write(directory.path().join(name), bytes).expect("there is room for a file");
     }
     let mut command = Command::new(program());
-    let output = command.args(["check", what, "prometheus.yml"]).current_dir(&directory).output();
-    let output = output.expect("the program starts");
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    (output.status.success(), text)
+    let (code, text) =
+        outcome(command.args(["check", what, "prometheus.yml"]).current_dir(&directory));
+    (code == Some(0), text)
 }
 
 #[test]

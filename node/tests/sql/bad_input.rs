@@ -6,12 +6,13 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use serde_json::{Value, json};
-use testkit::api::{eventually, get, write};
+use testkit::api::{get, write};
 use testkit::clock::pause;
 use testkit::http::send;
 use testkit::process::peak_memory_bytes;
 use testkit::samples::T0_MS;
 use testkit::varve::Varve;
+use testkit::wait::eventually;
 
 use crate::requests::{request, respond, rows};
 

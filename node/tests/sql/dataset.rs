@@ -7,10 +7,11 @@ use loadtest::identity::mix;
 use proto::remote_write::histogram::Count;
 use proto::remote_write::{BucketSpan, Histogram, Label, Sample, TimeSeries, WriteRequest};
 use serde_json::{Value, json};
-use testkit::api::{eventually, get};
+use testkit::api::get;
 use testkit::http::send;
 use testkit::samples::{T0_MS, compressed};
 use testkit::varve::Varve;
+use testkit::wait::eventually;
 
 use crate::requests::post;
 

@@ -1,10 +1,10 @@
 //! SQL requests, and the Python programs that send their own.
 
 use std::fs;
-use std::process::Command;
 
 use serde_json::Value;
-use testkit::http::{HttpResponse, send};
+use testkit::http::{HttpResponse, request_bytes, send};
+use testkit::installed::python_with_readers;
 use testkit::varve::Varve;
 
 const SCRIPTS: [(&str, &str); 3] = [
@@ -14,12 +14,7 @@ const SCRIPTS: [(&str, &str); 3] = [
 ];
 
 pub(crate) fn post(path: &str, content_type: &str, body: &[u8]) -> Vec<u8> {
-    let head = format!(
-        "POST {path} HTTP/1.1\r\nHost: varve\r\nContent-Type: {content_type}\r\n\
-         Content-Length: {}\r\nConnection: close\r\n\r\n",
-        body.len()
-    );
-    [head.as_bytes(), body].concat()
+    request_bytes(&format!("POST {path}"), &format!("Content-Type: {content_type}\r\n"), body)
 }
 
 pub(crate) fn request(query: &str, timeout: &str) -> Vec<u8> {
@@ -52,7 +47,6 @@ pub(crate) fn python(script: &str, arguments: &[String]) {
     for (name, text) in SCRIPTS {
         fs::write(directory.path().join(name), text).expect("there is room");
     }
-    let python = std::env::var_os("VARVE_PYTHON3").unwrap_or_else(|| "python3".into());
-    let status = Command::new(python).arg(directory.path().join(script)).args(arguments).status();
+    let status = python_with_readers().arg(directory.path().join(script)).args(arguments).status();
     assert!(status.expect("Python is installed").success(), "{script} failed; see its output");
 }

@@ -3,12 +3,13 @@
 use std::fs;
 
 use serde_json::json;
-use testkit::api::{eventually, get, write};
+use testkit::api::{get, write};
 use testkit::clock::now_ms;
 use testkit::command::varve;
 use testkit::samples::T0_MS;
 use testkit::trio::form;
 use testkit::varve::Varve;
+use testkit::wait::eventually;
 
 use crate::dataset::{self, DAY_MS, HOUR_MS};
 use crate::requests::{answer, python, respond, rows};

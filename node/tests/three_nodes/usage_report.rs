@@ -1,11 +1,11 @@
 //! `varve usage` against a cluster: every node knows the queries of the others and the loaded rules, also after a restart.
 
+use std::fs;
 use std::time::Duration;
-use std::{fs, thread};
 
 use serde_json::{Value, json};
 use testkit::command::ask;
-use testkit::trio::form;
+use testkit::trio::{form, start_together};
 use testkit::varve::Varve;
 use testkit::wait::await_for;
 
@@ -52,6 +52,6 @@ fn all_nodes_report_the_same_usage_across_a_restart() {
     nodes.iter().for_each(await_report);
 
     nodes.iter_mut().for_each(Varve::kill);
-    thread::scope(|scope| nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.start()))));
+    start_together(&mut nodes);
     nodes.iter().for_each(await_report);
 }

@@ -145,7 +145,10 @@ fn check_mentions(files: &[TextFile], breaches: &mut Vec<String>) {
     let Some(page) = files.iter().find(|file| file.path == GENERATED[0]) else { return };
     let mut shown: BTreeSet<&str> = page.text.lines().filter_map(documented_flag).collect();
     shown.extend(page.text.lines().flat_map(prometheus_flags));
-    let is_owner = |path: &str| FLAG_OWNERS.iter().any(|dir| path.starts_with(dir));
+    // The test library passes flags to other programs.
+    let is_owner = |path: &str| {
+        FLAG_OWNERS.iter().any(|dir| path.starts_with(dir)) && !path.starts_with("node/testkit/")
+    };
     let owned = files.iter().filter(|file| is_owner(&file.path));
     let hidden = owned.flat_map(declared_flags).filter(|(_, _, is_hidden)| *is_hidden);
     shown.extend(hidden.map(|(_, flag, _)| flag));

@@ -4,8 +4,9 @@ use std::fs;
 use std::process::Command;
 
 use serde_json::{Value, json};
+use testkit::installed::installed;
 
-use crate::{CHART, helm, installed, list, text, yaml};
+use crate::{CHART, helm, list, text, yaml};
 
 const COMPONENTS: [&str; 4] = ["ingester", "gateway", "querier", "ruler"];
 

@@ -3,7 +3,11 @@
 use std::fs;
 use std::process::Command;
 
-use crate::{Server, free_port, installed, list, output, text, yaml};
+use testkit::command::succeed;
+use testkit::installed::installed;
+use testkit::process::Process;
+
+use crate::{free_port, list, text, yaml};
 
 #[test]
 fn the_bucket_is_created_while_the_server_starts_and_only_once() {
@@ -18,7 +22,7 @@ fn the_bucket_is_created_while_the_server_starts_and_only_once() {
     let shell = |script: &str| {
         let mut shell = Command::new("timeout");
         shell.env("PATH", format!("{}:/usr/bin:/bin", weed.parent().unwrap().display()));
-        output(shell.env("TMPDIR", directory.path()).args(["180", "sh", "-c", &local(script)]))
+        succeed(shell.env("TMPDIR", directory.path()).args(["180", "sh", "-c", &local(script)]))
     };
     let mut server = Command::new(&weed);
     server.args(list(&file["services"]["s3"]["command"]).iter().map(|it| local(text(it))));
@@ -30,7 +34,8 @@ fn the_bucket_is_created_while_the_server_starts_and_only_once() {
         let socket = std::env::temp_dir().join(format!("seaweedfs-{part}-grpc-{grpc}.sock"));
         tempfile::TempPath::try_from_path(socket).unwrap()
     });
-    let _server = Server::start(server.current_dir(&directory), &directory.path().join("log"));
+    let _server =
+        Process::start(server.current_dir(&directory), &directory.path().join("log")).unwrap();
 
     let create = text(&file["services"]["bucket"]["command"][0]);
     shell(create);

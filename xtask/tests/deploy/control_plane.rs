@@ -5,18 +5,21 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::process::Command;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use testkit::command::succeed;
+use testkit::installed::installed;
+use testkit::process::Process;
+use testkit::wait::await_eq;
 
-use crate::{Server, free_port, helm, installed, output};
+use crate::{free_port, helm};
 
 /// The node lifecycle controller is left out, because it would taint nodes without a kubelet.
 const CONTROLLERS: &str = "deployment,replicaset,statefulset,persistentvolume-binder";
 
 pub(crate) struct ControlPlane {
-    servers: Vec<Server>,
+    servers: Vec<Process>,
     url: String,
     token: String,
     directory: TempDir,
@@ -25,7 +28,7 @@ pub(crate) struct ControlPlane {
 impl ControlPlane {
     pub(crate) fn start() -> Self {
         let [etcd, peer, api] = [(); 3].map(|()| SocketAddr::from(([127, 0, 0, 1], free_port())));
-        let token = output(Command::new("openssl").args(["rand", "-hex", "16"])).trim().to_owned();
+        let token = succeed(Command::new("openssl").args(["rand", "-hex", "16"])).trim().to_owned();
         let directory = tempfile::tempdir().unwrap();
         let mut plane =
             Self { servers: Vec::new(), url: format!("https://{api}"), token, directory };
@@ -44,7 +47,9 @@ impl ControlPlane {
                 api.port()
             ),
         );
-        eventually(true, || plane.curl("/readyz").output().unwrap().status.success());
+        await_eq("the control plane", &true, || {
+            plane.curl("/readyz").output().unwrap().status.success()
+        });
         let flags = "--kubeconfig=kubeconfig --leader-elect=false --secure-port=0";
         // Unless an event requeues a pending pod, the scheduler would retry it only after five minutes.
         plane
@@ -55,7 +60,7 @@ impl ControlPlane {
 
     fn write_credentials(&self) {
         let path = self.directory.path();
-        output(Command::new("openssl").args(["genrsa", "-out", "key"]).current_dir(path));
+        succeed(Command::new("openssl").args(["genrsa", "-out", "key"]).current_dir(path));
         fs::write(path.join("tokens"), format!("{},admin,admin,system:masters\n", self.token))
             .unwrap();
         let config = json!({
@@ -73,7 +78,7 @@ impl ControlPlane {
             _ => installed("VARVE_KUBERNETES").join(name),
         });
         command.args(flags.split(' ')).current_dir(&self.directory);
-        self.servers.push(Server::start(&mut command, &self.directory.path().join(name)));
+        self.servers.push(Process::start(&mut command, &self.directory.path().join(name)).unwrap());
     }
 
     /// Installs or upgrades the chart.
@@ -83,12 +88,12 @@ impl ControlPlane {
     }
 
     pub(crate) fn get(&self, path: &str) -> Value {
-        serde_json::from_str(&output(&mut self.curl(path))).unwrap()
+        serde_json::from_str(&succeed(&mut self.curl(path))).unwrap()
     }
 
     pub(crate) fn send(&self, method: &str, path: &str, body: &Value) -> Value {
         let response =
-            output(self.curl(path).args(["--request", method, "--json", &body.to_string()]));
+            succeed(self.curl(path).args(["--request", method, "--json", &body.to_string()]));
         serde_json::from_str(&response).unwrap()
     }
 
@@ -109,17 +114,4 @@ impl ControlPlane {
             .current_dir(&self.directory);
         curl
     }
-}
-
-/// Polls for two minutes, until `observe` returns the expected value.
-#[track_caller]
-#[expect(clippy::disallowed_methods, reason = "polls other processes, outside any runtime")]
-pub(crate) fn eventually<T: PartialEq + std::fmt::Debug>(expected: T, observe: impl Fn() -> T) {
-    for _ in 0..240 {
-        if observe() == expected {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(500));
-    }
-    assert_eq!(observe(), expected);
 }

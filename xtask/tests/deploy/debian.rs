@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::output;
+use testkit::command::succeed;
 
 /// Runs `before`, `postinst` twice, and `after`. Returns all output.
 fn upgrade(before: &str, after: &str) -> String {
@@ -19,7 +19,7 @@ fn upgrade(before: &str, after: &str) -> String {
     shell
         .args(["sh", "-ec", &script])
         .arg(fs::canonicalize("../deploy/debian/scripts/postinst").unwrap());
-    output(
+    succeed(
         shell
             .current_dir(&root)
             .env("DPKG_ROOT", root.path())

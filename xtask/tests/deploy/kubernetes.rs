@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use testkit::wait::await_eq;
 
-use crate::control_plane::{ControlPlane, eventually};
+use crate::control_plane::ControlPlane;
 use crate::{list, text};
 
 const PODS: &str = "/api/v1/namespaces/monitoring/pods";
@@ -47,23 +48,29 @@ fn the_chart_is_installed_scheduled_and_upgraded() {
     add_node(&plane, "b");
 
     plane.deploy("");
-    eventually(Placement { scheduled: 2, nodes: 2, repelled: 1 }, || ingesters(&plane));
+    await_eq("the control plane", &Placement { scheduled: 2, nodes: 2, repelled: 1 }, || {
+        ingesters(&plane)
+    });
     add_node(&plane, "c");
-    eventually(Placement { scheduled: 3, nodes: 3, repelled: 0 }, || ingesters(&plane));
+    await_eq("the control plane", &Placement { scheduled: 3, nodes: 3, repelled: 0 }, || {
+        ingesters(&plane)
+    });
     check_permissions(&plane, "", true);
     assert!(may(&plane, "watch", "", "/nodes") && may(&plane, "watch", "", "/namespaces"));
 
     // The anti-affinity of a running pod also repels new ones, and only a kubelet lets a rolling update proceed.
     plane.deploy(ALL_OPTIONS);
-    eventually(4, || pods(&plane, "ingester").len());
+    await_eq("the control plane", &4, || pods(&plane, "ingester").len());
     plane.send("DELETE", &selecting("ingester"), &json!({"gracePeriodSeconds": 0}));
-    eventually(Placement { scheduled: 4, nodes: 3, repelled: 0 }, || ingesters(&plane));
+    await_eq("the control plane", &Placement { scheduled: 4, nodes: 3, repelled: 0 }, || {
+        ingesters(&plane)
+    });
     check_permissions(&plane, "monitoring", true);
     check_permissions(&plane, "default", false);
 
     // While a new pod is not ready, the old ones stay.
     for (component, old) in [("gateway", 2), ("querier", 2), ("ruler", 2), ("compactor", 0)] {
-        eventually((1, old), || {
+        await_eq("the control plane", &(1, old), || {
             let mut pods = pods(&plane, component);
             pods.retain(|it| it["metadata"]["deletionTimestamp"].is_null());
             let new = pods
