@@ -13,7 +13,7 @@ use config::{
 use head::IDLE_MS_MIN;
 use serde::Deserialize;
 
-use crate::data_path::gate::System;
+use crate::gate::System;
 
 pub use cluster::ClusterConfig;
 

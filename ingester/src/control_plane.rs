@@ -14,20 +14,14 @@
 //! | [`overview`], [`health`], [`admin`] | the cluster's status, the readiness and problems that follow from it, and admin commands |
 
 pub(crate) mod admin;
-pub(crate) mod clock;
 pub(crate) mod cluster_archive;
 pub(crate) mod deletes;
 pub(crate) mod environment;
-pub(crate) mod feature;
-pub(crate) mod health;
 pub(crate) mod host;
-pub(crate) mod level;
 pub(crate) mod lost_writes;
 pub(crate) mod membership;
-pub(crate) mod meta;
+pub(crate) mod observer;
 pub(crate) mod opening;
-pub(crate) mod overview;
-pub(crate) mod placement;
 pub(crate) mod quarantine;
 pub(crate) mod reconciler;
 pub(crate) mod recover;

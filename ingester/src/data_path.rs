@@ -15,22 +15,19 @@
 //! | [`copies`] | copies recent samples, rules and silences to the archive, for a restore |
 //! | [`forwarding`] | sends committed samples to remote storages |
 
-pub(crate) mod append;
 pub(crate) mod block_compaction;
-pub(crate) mod copies;
+pub(crate) mod cleanup;
 pub(crate) mod deletes;
 pub(crate) mod forwarding;
 pub(crate) mod fragments;
-pub(crate) mod gate;
-pub(crate) mod hand_over;
 pub(crate) mod idle_series;
 pub(crate) mod maintenance;
 pub(crate) mod misplaced;
 pub(crate) mod node_service;
 pub(crate) mod out_of_order;
-pub(crate) mod partitions;
 mod read_proof;
 pub(crate) mod readmission;
 pub(crate) mod ref_reuse;
 pub(crate) mod remote_archive;
-pub(crate) mod retention;
+pub(crate) mod retention_agreement;
+pub(crate) mod split_reads;

@@ -2,8 +2,6 @@
 
 pub(crate) mod access;
 pub(crate) mod archive;
-pub(crate) mod meta;
-pub(crate) mod standalone_querier;
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,6 @@
 //! What an ingester tells about itself over HTTP. Samples come in through the gateway.
 
 mod cluster;
-pub(crate) mod observer;
 
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ use model::storage::Column;
 use model::{Day, TimestampMs};
 use serde::Serialize;
 
-use crate::data_path::partitions::ArchiveProgress;
+use crate::partitions::ArchiveProgress;
 use crate::role::Ingester;
 
 /// `GET /api/v1/status/ingester`.

@@ -36,29 +36,39 @@
 // A future holds those that it awaits; the compiler counts how deep that goes.
 #![recursion_limit = "256"]
 
+mod archiving;
 mod config;
 mod control_plane;
 mod coordination;
 mod data_path;
+mod error;
+mod gate;
 mod grpc;
+mod health;
 mod http;
+mod level;
+mod meta;
 mod metrics;
+mod partitions;
 mod planted;
 mod role;
 #[cfg(test)]
 mod simulation;
+mod status;
 
 pub use self::config::{ClusterConfig, Config};
+pub use archiving::hand_over::ShipmentProgress;
 pub use control_plane::cluster_archive::{ArchiveUsers, ProcessArchive};
-pub use control_plane::health::HealthMonitor;
 pub use control_plane::recover::{Recovery, recover, survive};
 pub use control_plane::restore::PreparedRestore;
 pub use control_plane::succession::successor_id;
-pub use data_path::gate::volume_bytes;
-pub use data_path::hand_over::ShipmentProgress;
-pub use data_path::retention::{
-    ClusterRetention, PendingLimits, RawRetention, RetentionLimits, had_retention_in_file,
-};
-pub use grpc::standalone_querier::ShardListener;
-pub use http::observer::Observer;
-pub use role::{Error, Ingester};
+pub use gate::volume_bytes;
+pub use health::HealthMonitor;
+pub use partitions::retention::{RawRetention, RetentionLimits};
+
+pub use control_plane::membership::standalone_querier::ShardListener;
+pub use control_plane::observer::Observer;
+pub use data_path::retention_agreement::{ClusterRetention, PendingLimits, had_retention_in_file};
+pub use error::Error;
+
+pub use role::Ingester;

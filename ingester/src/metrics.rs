@@ -16,7 +16,7 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 
 use crate::data_path::block_compaction::pending_windows;
-use crate::data_path::partitions::LocalPartitionsView;
+use crate::partitions::LocalPartitionsView;
 
 /// Why a message from another node is not taken; each shows before it has happened.
 const REFUSALS: [&str; 14] = [

@@ -1,6 +1,5 @@
 //! The ingester of a node: its partitions opened, written to, read from, and closed.
 
-mod error;
 mod queriers;
 mod shutdown;
 
@@ -23,35 +22,37 @@ use parking_lot::Mutex;
 use tracing::info;
 use uuid::Uuid;
 
+use crate::archiving::copies::last_start;
+use crate::archiving::hand_over::HandOverTask;
 use crate::config::Config;
 use crate::control_plane::admin::AdminCommand;
 use crate::control_plane::cluster_archive::backup::staging::BackupStaging;
 use crate::control_plane::host::Host;
+use crate::control_plane::lost_writes;
 use crate::control_plane::membership::ClusterMembership;
-use crate::control_plane::meta::MetaReply;
-use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::opening::{self, Opened};
 use crate::control_plane::reconciler::{Reconciler, ReconcilerTasks};
 use crate::control_plane::recover::lacks_nothing;
 use crate::control_plane::restore::{self, PreparedRestore};
-use crate::control_plane::{level, lost_writes, overview};
 use crate::coordination::ha_pairs::MetaHaPairs;
 use crate::coordination::records::{self, LocalRecords};
 use crate::coordination::scrapers::{self, MetaScrapers};
-use crate::data_path::copies::last_start;
 use crate::data_path::forwarding::ForwardingTask;
 use crate::data_path::fragments::QueryLimits;
-use crate::data_path::gate::{Ballast, Gate, Measure, System};
-use crate::data_path::hand_over::HandOverTask;
-use crate::data_path::partitions::LocalPartition;
-use crate::data_path::retention::{RawRetention, RetentionAgreement};
+use crate::data_path::retention_agreement::RetentionAgreement;
 use crate::data_path::{
     block_compaction, idle_series, maintenance, misplaced, out_of_order, readmission, ref_reuse,
 };
+use crate::error::{self, Error};
+use crate::gate::{Ballast, Gate, Measure, System};
 use crate::grpc::archive::{ArchiveService, SharedFolder};
+use crate::level;
+use crate::meta::MetaReply;
+use crate::meta::access::MetaAccess;
 use crate::metrics::IngesterMetrics;
-
-pub use error::Error;
+use crate::partitions::LocalPartition;
+use crate::partitions::retention::RawRetention;
+use crate::status::overview;
 
 /// Keeps recent series for one node.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use chassis::address::{parse_listen_address, parse_peer_address};
 use chassis::grpc::{Certificates, Dialer};
 use serde::Deserialize;
 
-use crate::role::Error;
+use crate::error::Error;
 
 /// A node that was silent for so long is not waited for: its replicas are made anew on others.
 const REPLACE_AFTER: Duration = Duration::from_secs(5 * 60);

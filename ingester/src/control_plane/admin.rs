@@ -7,11 +7,11 @@ use std::time::Duration;
 use cluster::overview::{NodeOverview, Overview, PartitionOverview, ReplicaState};
 use model::{Failure, FailureKind, PartitionId};
 
-use crate::control_plane::level;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::meta::scrapers::ClusterFeature;
-use crate::control_plane::meta::table::Duty;
-use crate::control_plane::meta::{MetaCommand, MetaReply};
+use crate::level;
+use crate::meta::access::MetaAccess;
+use crate::meta::scrapers::ClusterFeature;
+use crate::meta::table::Duty;
+use crate::meta::{MetaCommand, MetaReply};
 
 /// How long a node may take to hear of a change that it has asked for.
 const NEWS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -362,7 +362,7 @@ fn listed(ids: impl Iterator<Item = u64>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control_plane::overview::tests::moving;
+    use crate::status::overview::tests::moving;
 
     fn told(name: &str, parameters: &[(&str, &str)]) -> Result<MetaCommand, String> {
         let pairs = parameters.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));

@@ -36,14 +36,14 @@ use parking_lot::Mutex;
 use proto::meta::ArchiveCopy;
 use uuid::Uuid;
 
+use crate::archiving::copies;
+use crate::archiving::hand_over::{self, ShipmentProgress};
 use crate::config::Config;
 use crate::control_plane::admin;
-use crate::control_plane::level::{self, NotRaised};
-use crate::control_plane::meta::{MetaCommand, MetaReply};
-use crate::data_path::copies;
-use crate::data_path::hand_over::{self, ShipmentProgress};
-use crate::data_path::partitions::LocalPartition;
-use crate::data_path::retention::RetentionLimits;
+use crate::level::{self, NotRaised};
+use crate::meta::{MetaCommand, MetaReply};
+use crate::partitions::LocalPartition;
+use crate::partitions::retention::RetentionLimits;
 use crate::role::Ingester;
 
 /// A new cluster is ready a moment before it has agreed on its archive. The command line waits five seconds for a response.

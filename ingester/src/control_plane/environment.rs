@@ -8,9 +8,10 @@ use consensus::{Environment, GroupId};
 use model::PartitionId;
 use tracing::error;
 
-use crate::control_plane::meta::Meta;
-use crate::control_plane::{level, lost_writes};
-use crate::data_path::gate::Gate;
+use crate::control_plane::lost_writes;
+use crate::gate::Gate;
+use crate::level;
+use crate::meta::Meta;
 use crate::metrics::MessageMetrics;
 use crate::planted::{self, Bug};
 

@@ -9,6 +9,8 @@
 
 mod copies;
 pub(crate) mod peers;
+pub(crate) mod service;
+pub(crate) mod standalone_querier;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -30,15 +32,15 @@ use proto::ingester::ingester_server::IngesterServer;
 use proto::raft::raft_server::RaftServer;
 use proto::records::records_server::RecordsServer;
 use proto::scrapers::scrapers_server::ScrapersServer;
+use service::MembershipService;
 use tracing::warn;
 
 use crate::config::ClusterConfig;
-use crate::control_plane::meta::Meta;
+use crate::error::Error;
 use crate::grpc::access::guard;
 use crate::grpc::archive::ArchiveService;
-use crate::grpc::meta::MembershipService;
+use crate::meta::Meta;
 use crate::metrics::MessageMetrics;
-use crate::role::Error;
 use peers::{Formed, Peers};
 
 /// Between two looks around while nobody leads.

@@ -9,10 +9,9 @@ mod cut;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use chassis::blocking;
 use chassis::grpc::Dialer;
 use chassis::readiness::Replay;
-use chassis::{Context, Readiness};
+use chassis::{Context, Readiness, blocking};
 use cluster::{Topology, TopologyWatch};
 use consensus::storage::log::Mark;
 use consensus::{FIRST_NODE, Group, GroupId, Members, NodeIdentity, RaftNode, Storage, repair};
@@ -22,26 +21,26 @@ use model::storage::StorageError;
 use tracing::{error, info};
 
 use crate::config::Config;
-use crate::control_plane::clock::OwnClock;
 use crate::control_plane::cluster_archive::MoveStatus;
 use crate::control_plane::environment::NodeEnvironment;
-use crate::control_plane::health::node::NodeHealth;
-use crate::control_plane::level;
 use crate::control_plane::membership::ClusterMembership;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::meta::table::{META_REPLICA, Partition, Table};
-use crate::control_plane::meta::{Meta, MetaCommand};
 use crate::control_plane::quarantine::{RepairPlan, repair_plan};
 use crate::control_plane::restore::PreparedRestore;
 use crate::coordination::ha_pairs::HeardHaPairs;
 use crate::coordination::records::EnlistedRulers;
 use crate::coordination::scrapers::EnlistedGateways;
 use crate::data_path::forwarding::progress::ForwardingProgress;
-use crate::data_path::gate::Gate;
-use crate::data_path::hand_over::announcement::AnnouncedMerge;
+use crate::error::Error;
+use crate::gate::Gate;
+use crate::level;
+use crate::meta::access::MetaAccess;
+use crate::meta::clock::OwnClock;
+use crate::meta::table::{META_REPLICA, Partition, Table};
+use crate::meta::{Meta, MetaCommand};
 use crate::metrics::MessageMetrics;
 use crate::planted::{self, Bug};
-use crate::role::Error;
+use crate::status::announcement::AnnouncedMerge;
+use crate::status::health::NodeHealth;
 
 /// A node's storage and groups, running.
 #[derive(Debug)]

@@ -20,7 +20,7 @@ use model::PartitionId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::control_plane::meta::table::{Partition, Table};
+use crate::meta::table::{Partition, Table};
 
 /// The delays between attempts at something that keeps failing.
 const BACKOFF: Backoff =

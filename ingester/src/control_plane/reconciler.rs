@@ -42,12 +42,13 @@ use tracing::{info, warn};
 
 use crate::control_plane::host::Host;
 use crate::control_plane::membership::ClusterMembership;
-use crate::control_plane::meta::MetaCommand;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::meta::table::Table;
 use crate::control_plane::split::steps::{self, SplitWaits};
-pub(crate) use meta_group::meta_voter_count;
+use crate::meta::MetaCommand;
+use crate::meta::access::MetaAccess;
+use crate::meta::table::Table;
 use pace::{Outcome, POLL_INTERVAL, Pace, STEP_INTERVAL};
+
+pub(crate) use meta_group::meta_voter_count;
 
 /// How long writes to a part of a partition may wait for the next look while it is split.
 const SPLIT_POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -24,9 +24,10 @@ use head::{Head, HeadError, delete_sealed_after};
 use model::PartitionId;
 use model::storage::{Column, StateStore, StorageError};
 
-use crate::control_plane::meta::read_table;
-use crate::control_plane::meta::table::{Duty, Node};
-use crate::role::Error;
+use crate::error::Error;
+use crate::meta::read_table;
+use crate::meta::table::{Duty, Node};
+
 pub(crate) use gone::lacks_nothing;
 
 /// Cuts of one replica before giving up; each repairs one damage, and there are few kinds.

@@ -29,12 +29,15 @@ use model::records::RecordWrite;
 use model::records::limits::WRITE_BYTES_MAX;
 use tracing::{info, warn};
 
-pub use self::prepared::PreparedRestore;
-use crate::control_plane::meta::MetaCommand;
-use crate::control_plane::meta::scrapers::ClusterFeature;
+use crate::control_plane::admin;
 use crate::control_plane::opening::{Opened, run_blocking};
-use crate::control_plane::{admin, level};
-use crate::role::{Error, Ingester};
+use crate::error::Error;
+use crate::level;
+use crate::meta::MetaCommand;
+use crate::meta::scrapers::ClusterFeature;
+use crate::role::Ingester;
+
+pub use self::prepared::PreparedRestore;
 
 const IN_PROGRESS: &str = "a restore is in progress: until a compactor has merged the lost cluster's recent samples, \
                            queries may lack them and no alert resolves";

@@ -12,9 +12,6 @@
 //! [`head::split`] is what the two partitions do with their series. Why each order of steps is the only one that is
 //! right is told in `docs/decisions/0014-slot-split.md`.
 
-pub(crate) mod cleanup;
 mod fork;
 mod learners;
-pub(crate) mod reads;
 pub(crate) mod steps;
-pub(crate) mod table;

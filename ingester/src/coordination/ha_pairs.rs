@@ -23,10 +23,10 @@ use tokio::time::Instant;
 use tonic::Status;
 use tracing::info;
 
-use crate::control_plane::level;
-use crate::control_plane::meta::MetaCommand;
-use crate::control_plane::meta::ha_pairs::HaElections;
 use crate::coordination::scrapers::live::ClockReading;
+use crate::level;
+use crate::meta::MetaCommand;
+use crate::meta::ha_pairs::HaElections;
 use crate::role::Ingester;
 use live::{HaChanges, LiveHaPairs};
 

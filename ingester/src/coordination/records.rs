@@ -6,7 +6,7 @@
 //!        ── a sign of life ─► leases ─ a ruler or a unit comes or goes ─► owners of units, in the same log
 //! ```
 //!
-//! A cluster that is older than records has some only once a person has enabled them: see [`crate::control_plane::feature`].
+//! A cluster that is older than records has some only once a person has enabled them: see [`crate::status::feature`].
 
 mod leases;
 mod rulers;
@@ -35,12 +35,12 @@ use proto::records as pb;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::data_path::append::no_leader;
+use crate::partitions::append::no_leader;
 use crate::role::Ingester;
-
-pub(crate) use rulers::EnlistedRulers;
 use session::Session;
 use units::CLAIM_KEY;
+
+pub(crate) use rulers::EnlistedRulers;
 
 /// How long a follower hears nothing without news.
 const SIGN_INTERVAL: Duration = Duration::from_secs(1);

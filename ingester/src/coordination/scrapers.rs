@@ -26,12 +26,12 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::control_plane::feature::{self, FeatureError};
-use crate::control_plane::meta::MetaCommand;
-use crate::control_plane::meta::access::AccessError;
-use crate::control_plane::meta::scrapers::ClusterFeature;
 use crate::coordination::questions::Questions;
+use crate::meta::MetaCommand;
+use crate::meta::access::AccessError;
+use crate::meta::scrapers::ClusterFeature;
 use crate::role::Ingester;
+use crate::status::feature::{self, FeatureError};
 use live::{ClockReading, LiveGateways, RETURN_TIME};
 
 pub(crate) use registry::MetaScrapers;

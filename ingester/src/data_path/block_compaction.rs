@@ -22,9 +22,9 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::control_plane::level;
-use crate::data_path::partitions::LocalPartition;
+use crate::level;
 use crate::metrics::CompactionMetrics;
+use crate::partitions::LocalPartition;
 use crate::role::Ingester;
 use progress::ProgressLog;
 

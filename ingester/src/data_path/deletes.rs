@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
-use crate::data_path::partitions::LocalPartition;
+use crate::partitions::LocalPartition;
 use crate::role::Ingester;
 
 /// Between two checks for work. A new list does not wait for it.

@@ -38,9 +38,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
 use crate::control_plane::admin;
-use crate::control_plane::level::{self, NotRaised};
-use crate::control_plane::meta::MetaCommand;
-use crate::control_plane::meta::scrapers::ClusterFeature;
+use crate::level::{self, NotRaised};
+use crate::meta::MetaCommand;
+use crate::meta::scrapers::ClusterFeature;
 use crate::role::Ingester;
 use families::IngesterFamilies;
 use log_reader::LogReader;

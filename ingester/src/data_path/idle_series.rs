@@ -10,8 +10,8 @@ use chassis::{Tasks, Ticker};
 use head::command::encode_seal_pages;
 use tracing::warn;
 
-use crate::control_plane::level::{self, NotRaised};
 use crate::data_path::out_of_order::is_ahead;
+use crate::level::{self, NotRaised};
 use crate::role::Ingester;
 
 /// Between two looks.

@@ -21,14 +21,13 @@ use tracing::{info, warn};
 
 use crate::control_plane::cluster_archive::ArchiveUse;
 use crate::control_plane::host::Host;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::split::cleanup;
-use crate::data_path::append::FUTURE_MS_MAX;
-use crate::data_path::gate::Gate;
-use crate::data_path::partitions::{LocalPartition, LocalPartitions};
-use crate::data_path::retention::{
-    self, CurrentRetention, Held, RetentionAgreement, RetentionLimits,
-};
+use crate::data_path::cleanup;
+use crate::data_path::retention_agreement::RetentionAgreement;
+use crate::gate::Gate;
+use crate::meta::access::MetaAccess;
+use crate::partitions::append::FUTURE_MS_MAX;
+use crate::partitions::retention::{self, CurrentRetention, Held, RetentionLimits};
+use crate::partitions::{LocalPartition, LocalPartitions};
 
 /// Between two looks at how much was logged.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -279,7 +278,7 @@ impl Retention {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data_path::gate::{Disk, Measure};
+    use crate::gate::{Disk, Measure};
 
     #[derive(Debug)]
     struct Resident(u64);

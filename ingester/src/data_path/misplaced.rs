@@ -32,8 +32,8 @@ use promql::op::OpError;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::control_plane::level::{self, NotRaised};
-use crate::data_path::partitions::LocalPartition;
+use crate::level::{self, NotRaised};
+use crate::partitions::LocalPartition;
 use crate::role::Ingester;
 
 /// Until the first look.

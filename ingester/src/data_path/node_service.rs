@@ -26,9 +26,8 @@ use model::{Failure, FailureKind, PartitionId};
 use promql::fragment::Fragment;
 use promql::op::OpError;
 
-use crate::control_plane::split::reads;
-use crate::data_path::fragments;
-use crate::data_path::partitions::LocalPartition;
+use crate::data_path::{fragments, split_reads};
+use crate::partitions::LocalPartition;
 use crate::role::Ingester;
 
 impl Ingester {
@@ -121,7 +120,7 @@ impl IngesterNode for Ingester {
             return Ok(fragments::run(heads, fragment, known, self.limits()));
         }
         let messages = fragments::run(heads.clone(), fragment, known, self.limits());
-        Ok(reads::check_stream(heads, scope, messages))
+        Ok(split_reads::check_stream(heads, scope, messages))
     }
 
     async fn ask(&self, question: IndexQuery, scope: ReadScope) -> Result<IndexAnswer, NodeError> {
@@ -135,7 +134,7 @@ impl IngesterNode for Ingester {
                 answer_on_thread(heads.clone(), question, bytes_max, lease).await?
             }
         };
-        reads::check_not_split(&heads, &scope)?;
+        split_reads::check_not_split(&heads, &scope)?;
         Ok(answer)
     }
 

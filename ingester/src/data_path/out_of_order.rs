@@ -13,8 +13,8 @@ use model::{Failure, FailureKind, TimestampMs};
 use tokio::sync::{Notify, watch};
 use tracing::warn;
 
-use crate::control_plane::level;
-use crate::data_path::append::FUTURE_MS_MAX;
+use crate::level;
+use crate::partitions::append::FUTURE_MS_MAX;
 use crate::role::Ingester;
 
 /// Attempts to raise the level while writes wait. After a start, the meta group may have no leader yet.

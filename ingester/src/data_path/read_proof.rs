@@ -7,8 +7,8 @@ use cluster::client::reads::Consistency;
 use consensus::{Candidate, LeaderClaim};
 use model::{Failure, FailureKind};
 
-use crate::data_path::append::no_leader;
-use crate::data_path::partitions::LocalPartition;
+use crate::partitions::LocalPartition;
+use crate::partitions::append::no_leader;
 use crate::planted::{self, Bug};
 use crate::role::Ingester;
 

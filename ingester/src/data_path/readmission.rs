@@ -12,9 +12,9 @@ use head::{Extent, WINDOW_HOURS};
 use tracing::{info, warn};
 
 use crate::control_plane::cluster_archive::ArchiveUse;
-use crate::control_plane::level::{self, NotRaised};
-use crate::data_path::append::FUTURE_MS_MAX;
-use crate::data_path::retention::{Held, horizon};
+use crate::level::{self, NotRaised};
+use crate::partitions::append::FUTURE_MS_MAX;
+use crate::partitions::retention::{Held, horizon};
 use crate::role::Ingester;
 
 /// Between two checks.

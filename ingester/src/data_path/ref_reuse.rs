@@ -15,9 +15,9 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::control_plane::admin;
-use crate::control_plane::level::{self, NotRaised};
-use crate::control_plane::meta::{MetaCommand, MetaReply};
-use crate::data_path::partitions::LocalPartition;
+use crate::level::{self, NotRaised};
+use crate::meta::{MetaCommand, MetaReply};
+use crate::partitions::LocalPartition;
 use crate::role::Ingester;
 
 /// Between two steps.

@@ -31,7 +31,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::config::{ClusterConfig, Config};
-use crate::control_plane::meta::table::Table;
+use crate::meta::table::Table;
 use crate::role::Ingester;
 
 const SOON: Duration = Duration::from_secs(30);

@@ -9,11 +9,11 @@ use chassis::grpc::Dialer;
 use chassis::{Context, Readiness};
 use tower::util::ServiceExt;
 
-use super::observer::Observer;
 use super::*;
 use crate::config::{ClusterConfig, Config};
-use crate::control_plane::meta::table::Duty;
-use crate::control_plane::meta::{MetaCommand, MetaReply};
+use crate::control_plane::observer::Observer;
+use crate::meta::table::Duty;
+use crate::meta::{MetaCommand, MetaReply};
 
 const SOON: Duration = Duration::from_secs(60);
 

@@ -7,7 +7,8 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tracing::info;
 
-use super::{Error, Ingester};
+use super::Ingester;
+use crate::error::Error;
 
 /// How long calls of other nodes may go on once the groups have stopped. They keep one open for as long as they
 /// live.

@@ -15,8 +15,8 @@ use model::clock::ManualClock;
 use model::{Labels, TenantId, TimeRange};
 
 use super::*;
-use crate::control_plane::level;
-use crate::data_path::gate::Disk;
+use crate::gate::Disk;
+use crate::level;
 
 const NOW_MS: i64 = 1_700_000_000_000;
 const DEADLINE: Duration = Duration::from_secs(30);

@@ -22,7 +22,7 @@ use consensus::{Candidate, EntryId, GroupId};
 
 use super::running::Running;
 use super::site::Platter;
-use crate::control_plane::meta::table::Partition;
+use crate::meta::table::Partition;
 
 /// A partition, from one beginning to the next: its id, and the least id that a replica of it can have.
 type Life = (u32, u64);

@@ -29,7 +29,7 @@ use super::store::{RETENTION, compact};
 use crate::config::{ClusterConfig, Config};
 use crate::control_plane::admin::AdminCommand;
 use crate::control_plane::recover::lacks_nothing;
-use crate::data_path::gate::{Disk, Measure};
+use crate::gate::{Disk, Measure};
 use crate::planted::{self, Bug};
 use crate::role::Ingester;
 

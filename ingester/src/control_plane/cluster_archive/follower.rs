@@ -23,7 +23,7 @@ use super::lease::Standing;
 use super::process_archive::{ArchiveUsers, ProcessArchive};
 use super::status::ArchiveState;
 use super::{audit, cluster_member, older_data};
-use crate::http::observer::Observer;
+use crate::control_plane::observer::Observer;
 use crate::role::Ingester;
 
 /// Between two tries to join the archive.

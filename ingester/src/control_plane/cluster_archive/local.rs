@@ -22,9 +22,10 @@ use tracing::{debug, info, warn};
 
 use super::follower::{Follower, RETRY_PAUSE, Situation};
 use super::status::ArchiveState;
-use crate::control_plane::meta::{ABANDONED, MetaCommand, MetaReply};
-use crate::control_plane::{admin, level};
-use crate::data_path::partitions::LocalPartition;
+use crate::control_plane::admin;
+use crate::level;
+use crate::meta::{ABANDONED, MetaCommand, MetaReply};
+use crate::partitions::LocalPartition;
 use crate::role::Ingester;
 
 /// Between two checks of an archive that has samples. They may expire.

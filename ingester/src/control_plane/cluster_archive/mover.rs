@@ -33,8 +33,9 @@ use model::{Failure, FailureKind};
 use tracing::{info, warn};
 
 use super::MoveProgress;
-use crate::control_plane::meta::{MetaCommand, MetaReply};
-use crate::control_plane::{admin, level};
+use crate::control_plane::admin;
+use crate::level;
+use crate::meta::{MetaCommand, MetaReply};
 use crate::role::Ingester;
 
 /// Between two looks at what is to be done, after a failure, and while a merge is awaited.

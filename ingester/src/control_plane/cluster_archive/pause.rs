@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::ArchiveUse;
 use super::follower::Follower;
-use crate::data_path::hand_over::ArchiveLag;
+use crate::archiving::hand_over::ArchiveLag;
 use crate::role::Ingester;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);

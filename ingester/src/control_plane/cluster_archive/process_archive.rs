@@ -32,8 +32,8 @@ use super::follower::Follower;
 use super::mover::Mover;
 use super::status::{ArchiveState, ArchiveStatus};
 use super::watch;
+use crate::control_plane::observer::Observer;
 use crate::control_plane::restore;
-use crate::http::observer::Observer;
 use crate::role::Ingester;
 
 /// The other roles of this process that use the archive.

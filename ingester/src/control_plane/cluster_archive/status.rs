@@ -18,8 +18,8 @@ use prometheus_client::registry::Registry;
 use serde::Serialize;
 use tokio::time::timeout;
 
-use crate::data_path::copies::status::CopyReport;
-use crate::data_path::hand_over::DamagedWindow;
+use crate::archiving::copies::status::CopyReport;
+use crate::archiving::hand_over::DamagedWindow;
 use crate::role::Ingester;
 
 /// Between two checks of a store that works.

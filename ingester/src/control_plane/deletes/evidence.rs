@@ -13,9 +13,9 @@ use proto::meta::DeleteProgressAnswer;
 
 use super::steps::{DeleteCluster, Survey, serving};
 use super::{rpc, unavailable};
-use crate::control_plane::level::{self, NotRaised};
-use crate::control_plane::meta::table::{Duty, Table};
-use crate::control_plane::meta::{MetaCommand, MetaReply};
+use crate::level::{self, NotRaised};
+use crate::meta::table::{Duty, Table};
+use crate::meta::{MetaCommand, MetaReply};
 use crate::role::Ingester;
 
 /// The time limit of one operation on the archive.

@@ -20,8 +20,8 @@ use tonic::transport::Channel;
 
 use super::requests::{self, PHASE_TIMEOUT, pause};
 use super::{UNAVAILABLE, unavailable};
-use crate::control_plane::meta::access::MetaAccess;
-use crate::http::observer::Observer;
+use crate::control_plane::observer::Observer;
+use crate::meta::access::MetaAccess;
 use crate::role::Ingester;
 
 /// A node that takes longer confirms nothing.

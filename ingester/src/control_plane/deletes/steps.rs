@@ -20,9 +20,9 @@ use tracing::{info, warn};
 
 use super::unavailable;
 use super::undo_window::{UndoWindows, has_begun};
-use crate::control_plane::level;
-use crate::control_plane::meta::MetaCommand;
-use crate::control_plane::meta::table::Table;
+use crate::level;
+use crate::meta::MetaCommand;
+use crate::meta::table::Table;
 
 /// Everything outside the driver's memory. Without an archive, the last three methods report success.
 #[async_trait]

@@ -7,10 +7,10 @@ use proto::meta::{PartitionDeletes, PurgedDelete};
 
 use super::steps::Survey;
 use super::*;
-use crate::control_plane::level;
-use crate::control_plane::meta::change::change;
-use crate::control_plane::meta::table::Table;
-use crate::control_plane::meta::{MetaCommand, MetaReply};
+use crate::level;
+use crate::meta::change::change;
+use crate::meta::table::Table;
+use crate::meta::{MetaCommand, MetaReply};
 
 const GRACE_MS: i64 = 5_000;
 

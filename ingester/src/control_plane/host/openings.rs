@@ -16,7 +16,7 @@ use head::Head;
 use model::PartitionId;
 use tokio::sync::watch;
 
-use crate::role::Error;
+use crate::error::Error;
 
 /// What came of it.
 pub(super) type OpeningResult = Result<Arc<Group<Head>>, Error>;

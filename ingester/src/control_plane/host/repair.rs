@@ -11,14 +11,14 @@ use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use super::Host;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::meta::table::{Partition, Table};
-use crate::control_plane::meta::{MetaCommand, MetaReply};
-use crate::control_plane::overview;
 use crate::control_plane::quarantine::{RepairPlan, repair_plan};
-use crate::data_path::partitions::LocalPartition;
+use crate::error::Error;
+use crate::meta::access::MetaAccess;
+use crate::meta::table::{Partition, Table};
+use crate::meta::{MetaCommand, MetaReply};
 use crate::metrics::Repaired;
-use crate::role::Error;
+use crate::partitions::LocalPartition;
+use crate::status::overview;
 
 /// How long a look waits for a replica that it closes.
 const CLOSING_TIMEOUT: Duration = Duration::from_millis(500);

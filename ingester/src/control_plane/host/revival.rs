@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use tracing::{error, info};
 
 use super::Host;
-use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::quarantine::Cooldown;
-use crate::role::Error;
+use crate::error::Error;
+use crate::meta::access::MetaAccess;
 
 /// What a person is told who asks whether the node is ready.
 const WORRY: &str = "it receives no cluster updates because its replica of the meta group has stopped; see the log \

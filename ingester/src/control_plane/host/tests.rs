@@ -12,8 +12,8 @@ use model::storage::memory::MemoryState;
 use model::storage::{Column, StateStore};
 
 use super::*;
-use crate::control_plane::meta::{MetaCommand, MetaReply};
-use crate::data_path::gate::System;
+use crate::gate::System;
+use crate::meta::{MetaCommand, MetaReply};
 use crate::role::Ingester;
 
 /// Nothing here takes as long, unless it hangs.

@@ -12,10 +12,10 @@ use futures::future::join_all;
 
 use super::ClusterMembership;
 use crate::config::ClusterConfig;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::meta::table::{Duty, Table};
-use crate::control_plane::overview;
-use crate::data_path::partitions::{LocalPartition, LocalPartitions};
+use crate::meta::access::MetaAccess;
+use crate::meta::table::{Duty, Table};
+use crate::partitions::{LocalPartition, LocalPartitions};
+use crate::status::overview;
 
 /// Between two looks.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -73,7 +73,7 @@ async fn others_lack(meta: &MetaAccess, table: &Table) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control_plane::meta::table::Node;
+    use crate::meta::table::Node;
 
     #[test]
     fn most_of_the_replicas_that_there_can_be_have_to_vote() {

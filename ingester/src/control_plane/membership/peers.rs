@@ -21,8 +21,9 @@ use uuid::Uuid;
 
 use super::Advertised;
 use crate::config::ClusterConfig;
-use crate::control_plane::{level, overview};
-use crate::role::Error;
+use crate::error::Error;
+use crate::level;
+use crate::status::overview;
 
 /// Between two looks around.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

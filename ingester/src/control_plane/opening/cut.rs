@@ -12,9 +12,9 @@ use model::PartitionId;
 use tracing::warn;
 
 use super::{Opener, run_blocking};
-use crate::control_plane::meta::MetaCommand;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::role::Error;
+use crate::error::Error;
+use crate::meta::MetaCommand;
+use crate::meta::access::MetaAccess;
 
 impl Opener {
     /// Deletes the chunks that the lost entries have sealed. The replica MUST NOT run yet.

@@ -4,7 +4,7 @@ use model::PartitionId;
 use model::machine::ReplicaLocation;
 
 use super::*;
-use crate::control_plane::split::table::{SplitOrigin, SplitState};
+use crate::meta::splits::{SplitOrigin, SplitState};
 
 const ID: GroupId = GroupId { partition: 0, replica: 1 };
 

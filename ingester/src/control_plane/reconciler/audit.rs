@@ -23,12 +23,12 @@ use tokio::time::Instant;
 use tracing::{error, warn};
 
 use crate::control_plane::host::Host;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::meta::table::Partition;
-use crate::control_plane::meta::{MetaCommand, MetaReply};
-use crate::control_plane::overview;
-use crate::data_path::partitions::LocalPartition;
+use crate::meta::access::MetaAccess;
+use crate::meta::table::Partition;
+use crate::meta::{MetaCommand, MetaReply};
 use crate::metrics::{RepairMetrics, Repaired};
+use crate::partitions::LocalPartition;
+use crate::status::overview;
 
 /// Between two digests of a partition.
 const INTERVAL: Duration = Duration::from_secs(10 * 60);

@@ -10,11 +10,11 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::disk;
-use crate::control_plane::clock::is_wrong;
 use crate::control_plane::host::Host;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::meta::table::Duty;
-use crate::control_plane::overview;
+use crate::meta::access::MetaAccess;
+use crate::meta::clock::is_wrong;
+use crate::meta::table::Duty;
+use crate::status::overview;
 
 /// Between two checks: for so long, a leader may refuse what it should take.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);

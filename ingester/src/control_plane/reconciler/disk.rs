@@ -17,11 +17,11 @@ use model::machine::Machine;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::control_plane::clock::is_wrong;
 use crate::control_plane::host::Host;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::meta::table::Table;
-use crate::control_plane::overview;
+use crate::meta::access::MetaAccess;
+use crate::meta::clock::is_wrong;
+use crate::meta::table::Table;
+use crate::status::overview;
 
 /// Between two looks at the disk.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

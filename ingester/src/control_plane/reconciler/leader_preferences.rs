@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use model::PartitionId;
 
-use crate::control_plane::meta::table::{Partition, Table};
+use crate::meta::table::{Partition, Table};
 
 /// What the meta group's leader has seen since it leads. The next one begins anew: by then, others have mostly changed
 /// their leader in return, and all is even.

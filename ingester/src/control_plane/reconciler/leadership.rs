@@ -7,7 +7,7 @@ use consensus::{GroupId, Members};
 use model::PartitionId;
 use tokio::time::Instant;
 
-use crate::data_path::partitions::{LocalPartition, LocalPartitions};
+use crate::partitions::{LocalPartition, LocalPartitions};
 
 /// How many partitions a node may hand over within a second for the sake of balance. Each takes no writes for a moment,
 /// and who has been away gets back all that it should lead.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::control_plane::meta::table::{Duty, Table};
+use crate::meta::table::{Duty, Table};
 
 /// One node in so many may be given up at a time, and at least one.
 const NODES_A_LOSS: usize = 10;
@@ -71,7 +71,7 @@ mod tests {
     use model::PartitionId;
 
     use super::*;
-    use crate::control_plane::meta::table::Partition;
+    use crate::meta::table::Partition;
     use model::machine::ReplicaLocation;
 
     #[test]

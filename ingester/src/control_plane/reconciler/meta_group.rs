@@ -16,11 +16,11 @@ use super::pace::Outcome;
 use super::sizes::Sizes;
 use super::stragglers::Stragglers;
 use crate::control_plane::host::Host;
-use crate::control_plane::level;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::meta::table::{Duty, Node, Table};
-use crate::control_plane::meta::{Meta, MetaCommand};
-use crate::control_plane::placement::{self, Presence};
+use crate::level;
+use crate::meta::access::MetaAccess;
+use crate::meta::placement::{self, Presence};
+use crate::meta::table::{Duty, Node, Table};
+use crate::meta::{Meta, MetaCommand};
 
 /// The next thing that is missing in the meta group itself.
 #[derive(Debug, PartialEq, Eq)]
@@ -288,7 +288,7 @@ mod tests {
     use model::PartitionId;
 
     use super::*;
-    use crate::control_plane::meta::table::Partition;
+    use crate::meta::table::Partition;
     use model::machine::ReplicaLocation;
 
     fn table(zones: &[&str]) -> Table {

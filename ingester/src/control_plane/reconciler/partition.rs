@@ -14,12 +14,11 @@ use tracing::{debug, info, warn};
 use super::disk;
 use super::leadership::Leadership;
 use super::pace::Outcome;
-use crate::control_plane::meta::MetaCommand;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::meta::table::{Duty, Partition, Table};
-use crate::control_plane::placement;
 use crate::control_plane::split::steps::without_split_learners;
-use crate::data_path::partitions::LocalPartition;
+use crate::meta::access::MetaAccess;
+use crate::meta::table::{Duty, Partition, Table};
+use crate::meta::{MetaCommand, placement};
+use crate::partitions::LocalPartition;
 use crate::planted::{self, Bug};
 
 /// The next thing that is missing.

@@ -9,8 +9,8 @@ use proto::meta::ReplicaReport;
 use tokio::time::Instant;
 
 use crate::control_plane::host::Host;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::overview;
+use crate::meta::access::MetaAccess;
+use crate::status::overview;
 
 /// How long the answers of the nodes are used.
 const VALID_FOR: Duration = Duration::from_secs(2);

@@ -1,7 +1,7 @@
 //! Which replicas have long been behind, by the word of those who lead their partitions.
 //!
 //! The leader of the meta group asks now and then, if there is a node to spare, and has another node take such a
-//! replica, one at a time ([`crate::control_plane::placement`]). It remembers the slow node for a while: having fewer
+//! replica, one at a time ([`crate::meta::placement`]). It remembers the slow node for a while: having fewer
 //! replicas than the others, that one would get the next at once.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,9 +12,9 @@ use tracing::warn;
 
 use super::sizes::reports;
 use crate::control_plane::host::Host;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::meta::table::{Duty, Partition, Table};
-use crate::control_plane::placement::Presence;
+use crate::meta::access::MetaAccess;
+use crate::meta::placement::Presence;
+use crate::meta::table::{Duty, Partition, Table};
 
 /// Between two questions.
 const INTERVAL: Duration = Duration::from_secs(10);

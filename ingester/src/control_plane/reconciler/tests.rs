@@ -30,12 +30,11 @@ use model::clock::ManualClock;
 use model::{Labels, TenantId};
 use tempfile::TempDir;
 
-use crate::config::{ClusterConfig, Config};
-use crate::data_path::gate::{Disk, Measure};
-use crate::data_path::partitions::LocalPartition;
-use crate::role::Ingester;
-
 use super::*;
+use crate::config::{ClusterConfig, Config};
+use crate::gate::{Disk, Measure};
+use crate::partitions::LocalPartition;
+use crate::role::Ingester;
 
 const NOW_MS: i64 = 1_700_000_000_000;
 const SOON: Duration = Duration::from_secs(60);
@@ -286,7 +285,7 @@ async fn an_upgrade_is_pending_only_while_an_older_node_runs() {
     };
     tokio::time::timeout(SOON, reports(|it| it.is_none())).await.unwrap();
     let older = nodes.pop().unwrap();
-    older.ingester.set_level(crate::control_plane::level::EVICTION);
+    older.ingester.set_level(crate::level::EVICTION);
     let waiting = reports(|it| it.is_some_and(|it| it.contains("from feature level 9")));
     tokio::time::timeout(SOON, waiting).await.unwrap();
     older.stop().await;

@@ -15,9 +15,9 @@ use model::PartitionId;
 use model::storage::{StateStore, StorageError};
 
 use super::gone::stored_table;
-use crate::control_plane::level;
-use crate::control_plane::meta::MetaCommand;
 use crate::control_plane::succession::successor_id;
+use crate::level;
+use crate::meta::MetaCommand;
 
 /// Makes every replica of the folder its group's only one, if `apply`. Tells what each of them has.
 pub(super) fn go_on(
@@ -94,7 +94,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::control_plane::meta::Meta;
+    use crate::meta::Meta;
 
     const META: GroupId = GroupId { partition: GroupId::META_PARTITION, replica: 1 };
     const STID: u64 = 1;

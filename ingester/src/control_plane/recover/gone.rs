@@ -6,8 +6,8 @@ use consensus::storage::read_state_id;
 use consensus::{GroupId, NodeIdentity};
 use model::storage::{StateStore, StorageError};
 
-use crate::control_plane::meta::read_table;
-use crate::control_plane::meta::table::{Partition, Table};
+use crate::meta::read_table;
+use crate::meta::table::{Partition, Table};
 
 /// The meta group's table as the node last wrote it down; `None` when that cannot be read.
 pub(super) fn stored_table(
@@ -62,7 +62,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::control_plane::meta::{Meta, MetaCommand};
+    use crate::meta::{Meta, MetaCommand};
 
     const META: GroupId = GroupId { partition: GroupId::META_PARTITION, replica: 1 };
     /// The only partition's only replica.

@@ -9,7 +9,7 @@ use model::storage::{StateStore, StorageError};
 use uuid::Uuid;
 
 use super::gone::stored_table;
-use crate::control_plane::meta::table::{Duty, META_REPLICA};
+use crate::meta::table::{Duty, META_REPLICA};
 
 /// Writes down what `log` lacks of it, for a node without others.
 pub(super) fn restore(log: &dyn LogStore, state: &dyn StateStore) -> Result<(), StorageError> {

@@ -1,11 +1,10 @@
 //! The file by which `varve archive restore` passes a cluster's state to its first node, described in
 //! `docs/formats/archive.md`.
 
-use std::fmt;
 use std::fs::{self, File};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use chassis::atomic_file;
@@ -16,9 +15,9 @@ use model::records::RecordWrite;
 use model::{Day, TimestampMs};
 use uuid::Uuid;
 
-use crate::control_plane::meta::deletes::{put_deletes, take_deletes};
-use crate::control_plane::meta::table::{put_text, take_text};
-use crate::role::Error;
+use crate::error::Error;
+use crate::meta::deletes::{put_deletes, take_deletes};
+use crate::meta::table::{put_text, take_text};
 
 const VERSION: u8 = 1;
 /// With a list of deletes after the features.

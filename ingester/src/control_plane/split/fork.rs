@@ -10,7 +10,7 @@ use model::PartitionId;
 use model::machine::Machine;
 
 use crate::control_plane::opening::{Opener, run_blocking};
-use crate::role::Error;
+use crate::error::Error;
 
 impl Opener {
     /// Opens the replica of a partition that still copies `origin`: as a listener there, or as the first of

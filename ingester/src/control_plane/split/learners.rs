@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tracing::warn;
 
 use crate::control_plane::host::Host;
-use crate::control_plane::meta::table::Table;
-use crate::data_path::partitions::LocalPartition;
+use crate::meta::table::Table;
+use crate::partitions::LocalPartition;
 
 impl Host {
     /// Whether a replica here has come to the entry at which a partition is split, and not yet further.

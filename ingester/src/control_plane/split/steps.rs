@@ -14,11 +14,11 @@ use model::{PartitionId, SlotSet};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::control_plane::meta::MetaCommand;
-use crate::control_plane::meta::access::MetaAccess;
-use crate::control_plane::meta::table::{Partition, Table};
 use crate::data_path::misplaced;
-use crate::data_path::partitions::LocalPartition;
+use crate::meta::MetaCommand;
+use crate::meta::access::MetaAccess;
+use crate::meta::table::{Partition, Table};
+use crate::partitions::LocalPartition;
 use crate::planted::{self, Bug};
 
 /// How long the slots that leave may be without anybody who takes writes for them. It mostly takes a second, and
@@ -268,7 +268,7 @@ mod tests {
     use model::SlotMap;
 
     use super::*;
-    use crate::control_plane::split::table::{SplitOrigin, SplitState};
+    use crate::meta::splits::{SplitOrigin, SplitState};
     use model::machine::ReplicaLocation;
 
     const OLD: PartitionId = PartitionId(0);

@@ -8,9 +8,9 @@ use cluster::ha_pairs::{HaElection, HaPair, HaReport, HaSighting};
 use model::{TenantId, TimestampMs};
 use tokio::time::Instant;
 
-use crate::control_plane::meta::ha_pairs::{HaElections, PAIRS_MAX};
 use crate::coordination::scrapers::live::ClockReading;
-use crate::data_path::append::FUTURE_MS_MAX;
+use crate::meta::ha_pairs::{HaElections, PAIRS_MAX};
+use crate::partitions::append::FUTURE_MS_MAX;
 
 /// How long a pair has to be silent until it makes room for another one.
 const FORGOTTEN_AFTER: Duration = Duration::from_hours(1);

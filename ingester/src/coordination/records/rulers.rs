@@ -21,10 +21,10 @@ use tracing::{debug, info};
 use super::leases::{Leases, NameTaken, RulerSign, WorkList};
 use super::units::{Assignment, CLAIM_KEY, UnitTable};
 use super::{LocalRecords, not_leading, unknown};
-use crate::control_plane::feature;
-use crate::control_plane::meta::scrapers::ClusterFeature;
 use crate::coordination::questions::Questions;
+use crate::meta::scrapers::ClusterFeature;
 use crate::role::Ingester;
+use crate::status::feature;
 
 /// Between two looks for rulers that have fallen silent.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

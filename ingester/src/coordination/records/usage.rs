@@ -8,8 +8,9 @@ use head::Head;
 use model::records::{RecordEvent, RecordMap, RecordSet, RecordWrite, USAGE_PREFIX};
 use model::{Failure, FailureKind};
 
-use crate::control_plane::meta::scrapers::ClusterFeature;
-use crate::control_plane::{admin, level};
+use crate::control_plane::admin;
+use crate::level;
+use crate::meta::scrapers::ClusterFeature;
 use crate::role::Ingester;
 
 /// The share of usage in the cluster's records, so that it cannot displace alerts.

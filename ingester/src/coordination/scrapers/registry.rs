@@ -16,8 +16,8 @@ use tonic::Status;
 
 use super::live::{ClockReading, LiveGateways, SignOfLife};
 use super::{Enlisted, RETURN_TIME};
-use crate::control_plane::meta::access::MetaAccess;
 use crate::coordination::questions::ANSWER_TIMEOUT;
+use crate::meta::access::MetaAccess;
 
 /// The longest name.
 const NAME_BYTES_MAX: usize = 512;

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::{POLL_INTERVAL, RETRY_INTERVAL};
-use crate::data_path::partitions::LocalPartition;
+use crate::partitions::LocalPartition;
 use crate::role::Ingester;
 
 /// The erasure of the deletes that had ended by one version of the list.

@@ -16,7 +16,7 @@ use tracing::warn;
 use super::known_series::KnownSeries;
 use super::progress::StorageProgress;
 use super::shared_logs::{LogError, SharedLogs};
-use crate::data_path::partitions::LocalPartition;
+use crate::partitions::LocalPartition;
 use crate::role::Ingester;
 
 /// Between two looks at logs that have nothing new.

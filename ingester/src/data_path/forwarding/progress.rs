@@ -14,7 +14,7 @@ use proto::meta::ForwardedStorage;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use crate::data_path::partitions::LocalPartition;
+use crate::partitions::LocalPartition;
 
 /// How long partitions know a storage that this node does not: another one may have read its configuration earlier, or
 /// will later.

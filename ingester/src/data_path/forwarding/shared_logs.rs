@@ -17,7 +17,7 @@ use model::storage::StorageError;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::data_path::partitions::LocalPartition;
+use crate::partitions::LocalPartition;
 
 /// How much of a log is read at a time.
 const READ_BYTES: usize = 256 << 10;

@@ -101,7 +101,7 @@ impl Node {
         let (sender, settings) = watch::channel(Arc::new(settings));
         ingester.forward(settings);
         let knows = async {
-            let is_known = |local: &crate::data_path::partitions::LocalPartition| {
+            let is_known = |local: &crate::partitions::LocalPartition| {
                 !local.group.machine().forward_positions().0.is_empty()
             };
             while !ingester.partitions().iter().all(is_known) {

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use rand::SeedableRng;
 
 use super::*;
-use crate::control_plane::clock::is_wrong;
+use crate::meta::clock::is_wrong;
 
 const LENGTH: Duration = Duration::from_secs(60);
 

@@ -7,8 +7,8 @@ use head::testing::{SamplesBySeries, read};
 use model::{Day, TimeRange, TimestampMs};
 
 use super::World;
-use crate::control_plane::level;
 use crate::data_path::block_compaction::pending_windows;
+use crate::level;
 use crate::simulation::reader;
 
 impl World<'_> {

@@ -8,7 +8,7 @@ use rand::seq::IndexedRandom;
 
 use super::{Life, WRITERS, World};
 use crate::control_plane::admin::AdminCommand;
-use crate::control_plane::meta::table::{Duty, Node};
+use crate::meta::table::{Duty, Node};
 use crate::simulation::ambush::Ambush;
 use crate::simulation::clients::Traffic;
 use crate::simulation::promises::Promises;

@@ -14,7 +14,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::probe::{PendingWrite, Probe};
 use super::{CONVERGENCE_TIMEOUT, World};
-use crate::data_path::partitions::LocalPartition;
+use crate::partitions::LocalPartition;
 use crate::simulation::schedule::{Direction, Fault};
 use crate::simulation::shape::Shape;
 

@@ -7,8 +7,8 @@ use head::testing::digest;
 use model::PartitionId;
 
 use super::{Life, World};
-use crate::control_plane::meta::table::{Duty, Partition, Table};
-use crate::data_path::partitions::LocalPartition;
+use crate::meta::table::{Duty, Partition, Table};
+use crate::partitions::LocalPartition;
 use crate::simulation::site::Site;
 
 impl World<'_> {

@@ -7,8 +7,8 @@ use model::Failure;
 use tracing::{info, warn};
 
 use super::{Destination, Mover};
-use crate::control_plane::level;
-use crate::control_plane::meta::ABANDONED;
+use crate::level;
+use crate::meta::ABANDONED;
 
 /// Version 0.3.0 accepted this as a location, so a cluster's table may have it.
 const MEMORY: &str = "memory:";

@@ -2,8 +2,8 @@
 
 use super::eviction::write_at;
 use super::*;
-use crate::control_plane::level;
 use crate::data_path::block_compaction::{BlockCompaction, pending_windows};
+use crate::level;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_node_stores_blocks_until_all_have_the_level() {

@@ -8,7 +8,7 @@ use promql::fragment::{Fragment, Selector, Window};
 use promql::grid::Grid;
 
 use super::*;
-use crate::control_plane::level;
+use crate::level;
 
 /// Seventeen pages and a few more series.
 const SERIES: u32 = 17 * 256 + 10;

@@ -1,7 +1,7 @@
 //! A new cluster uses all its nodes, and what it acknowledges is as safe from its first sample on as it is later.
 
 use super::*;
-use crate::control_plane::overview;
+use crate::status::overview;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_cluster_spreads_its_partitions_over_all_its_nodes() {

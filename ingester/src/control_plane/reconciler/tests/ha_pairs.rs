@@ -4,7 +4,7 @@ use cluster::client::{HaPairsClient, HaPairsError};
 use cluster::ha_pairs::{HaElection, HaPair, HaReplica, HaReport, HaSighting};
 
 use super::*;
-use crate::control_plane::level;
+use crate::level;
 
 /// Longer than any test.
 const NEVER: Duration = Duration::from_hours(1);

@@ -8,10 +8,10 @@ use model::{Day, TimestampMs};
 
 use super::split::{all_agree_on_five, content, order_split, owner, start};
 use super::*;
-use crate::control_plane::level;
-use crate::data_path::hand_over::HandOver;
-use crate::data_path::hand_over::tests::archive::{TestArchive, add, joined};
-use crate::data_path::hand_over::tests::copies::recoverable;
+use crate::archiving::hand_over::HandOver;
+use crate::archiving::hand_over::tests::archive::{TestArchive, add, joined};
+use crate::archiving::hand_over::tests::copies::recoverable;
+use crate::level;
 
 const HOUR_MS: i64 = 3_600_000;
 /// Each brings twelve hours of samples.

@@ -10,13 +10,13 @@ use model::PartitionId;
 use model::machine::Machine;
 use model::storage::memory::MemoryState;
 
-use crate::control_plane::level;
-use crate::control_plane::meta::table::{Duty, Partition, Table};
-use crate::control_plane::meta::{Meta, MetaCommand, MetaReply};
-use crate::control_plane::placement::{self, Presence};
 use crate::control_plane::reconciler::leader_preferences::LeaderPreferences;
 use crate::control_plane::reconciler::meta_group;
 use crate::control_plane::reconciler::partition::{PartitionInputs, PartitionStep, Progress};
+use crate::level;
+use crate::meta::placement::{self, Presence};
+use crate::meta::table::{Duty, Partition, Table};
+use crate::meta::{Meta, MetaCommand, MetaReply};
 
 const PARTITION: PartitionId = PartitionId(0);
 /// More than any cluster here needs.

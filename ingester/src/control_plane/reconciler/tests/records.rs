@@ -7,7 +7,7 @@ use cluster::records::{Fence, RecordEvent, RecordWrite, RecordWriteError, Record
 use futures::StreamExt;
 
 use super::*;
-use crate::control_plane::level;
+use crate::level;
 
 const UNITS: usize = 12;
 

@@ -8,8 +8,8 @@ use model::{PartitionId, SeriesRef, TimeRange};
 
 use super::eviction::write_at;
 use super::*;
-use crate::control_plane::level;
 use crate::data_path::ref_reuse::{RefReuser, ReusePolicy};
+use crate::level;
 
 const HOUR_MS: i64 = 3_600_000;
 

@@ -10,7 +10,7 @@ use model::machine::Machine;
 use tokio::time::Instant;
 
 use super::*;
-use crate::data_path::hand_over::tests::copy;
+use crate::archiving::hand_over::tests::copy;
 use crate::metrics::RepairMetrics;
 use crate::role::tests::open_log;
 

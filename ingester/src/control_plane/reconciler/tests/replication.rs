@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::control_plane::admin::AdminCommand;
-use crate::control_plane::meta::table::{Duty, Node as Listed};
+use crate::meta::table::{Duty, Node as Listed};
 
 fn table(node: &Node) -> Table {
     node.ingester.meta().group.machine().table()

@@ -11,8 +11,8 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::control_plane::admin::AdminCommand;
-use crate::control_plane::level;
-use crate::control_plane::meta::scrapers::ClusterFeature;
+use crate::level;
+use crate::meta::scrapers::ClusterFeature;
 
 /// A gateway that can die by itself.
 struct Gateway {

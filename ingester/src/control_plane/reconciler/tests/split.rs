@@ -17,7 +17,7 @@ use proto::meta::meta_client::MetaClient;
 
 use super::*;
 use crate::control_plane::admin::AdminCommand;
-use crate::control_plane::level;
+use crate::level;
 
 /// Series that get a sample in each round.
 const OLD_SERIES: u32 = 32;

@@ -6,10 +6,10 @@ use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
 use super::*;
-use crate::control_plane::level;
-use crate::control_plane::meta::change::change;
-use crate::control_plane::meta::table::Table;
-use crate::control_plane::meta::{MetaCommand, MetaReply};
+use crate::level;
+use crate::meta::change::change;
+use crate::meta::table::Table;
+use crate::meta::{MetaCommand, MetaReply};
 
 const FAILOVER: Duration = Duration::from_secs(30);
 const NOW_MS: i64 = 1_700_000_000_000;

@@ -1,0 +1,310 @@
+//! Recovery copies: each leader regularly copies its partition's new samples to the archive ([`samples`]), and the leader of
+//! partition 0 copies rules, alerts and silences when they change ([`state`]). [`archive::copies`] has the rules.
+//!
+//! Copying starts and stops together with hand-over, so only a node that holds its lease writes. It proposes nothing to any
+//! log, and no write waits for it. A node runs one incremental and one full copy at a time, so that a long copy of one
+//! partition does not delay the others.
+//!
+//! A node that stops writes a [`last_copy`]. One whose logs have gone back first protects the existing copies ([`recovery`]).
+
+mod last_copy;
+pub(crate) mod last_start;
+mod newer_state;
+mod recovery;
+mod samples;
+mod state;
+pub(crate) mod status;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use archive::copies::{RecoveryCopies, SecretsKey};
+use archive::hand_over::Shipment;
+use archive::inbox::Inbox;
+use archive::store::ArchiveStore;
+use chassis::{Backoff, Context};
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use model::{Failure, FailureKind, PartitionId};
+use parking_lot::Mutex;
+use prometheus_client::registry::Registry;
+use tokio::sync::Mutex as AsyncMutex;
+use tokio::time::Instant;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use self::last_copy::CopyRole;
+use self::recovery::OpenedLogs;
+use self::samples::PreviousCopy;
+use self::status::{CopyStatus, Subject};
+use crate::partitions::LocalPartition;
+use crate::role::Ingester;
+
+/// Between two checks whether a copy is due.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The pauses after failures.
+const BACKOFF: Backoff = Backoff::new(CHECK_INTERVAL, Duration::from_secs(30));
+
+/// The recovery copies of a node.
+#[derive(Debug)]
+pub(crate) struct NodeCopies {
+    pub(crate) status: CopyStatus,
+    pub(crate) secrets_key: Option<SecretsKey>,
+    started_ms: i64,
+    previous_start_ms: AtomicI64,
+    opened: OnceLock<OpenedLogs>,
+    /// Whether the stored state may have edits that the log of partition 0 has lost.
+    may_lack_edits: AtomicBool,
+    /// Whether the node is still trying to get a shared archive, and the lease to write to it.
+    awaits_archive: AtomicBool,
+    running: Mutex<Option<Arc<Copier>>>,
+    /// Dropping it stops the task that follows the merge of orphans.
+    recovering: Mutex<Option<DropGuard>>,
+}
+
+/// Copies to one store.
+#[derive(Debug)]
+pub(crate) struct Copier {
+    store: ArchiveStore,
+    copies: RecoveryCopies,
+    inbox: Inbox,
+    status: CopyStatus,
+    /// Each is locked while its partition is copied.
+    last: Mutex<BTreeMap<PartitionId, Arc<AsyncMutex<Option<PreviousCopy>>>>>,
+    /// The revision of the last copy of the state.
+    state_revision: Mutex<Option<u64>>,
+    /// Locked while a copy is planned, and during an incremental one.
+    incremental: AsyncMutex<()>,
+    /// Locked during a copy that may have hours of samples.
+    pub(crate) full: AsyncMutex<()>,
+    started: Instant,
+    stopped: CancellationToken,
+}
+
+/// Returns the partition, when its copy was due, and the result of [`Copier::copy_samples`].
+type RunningCopy<'a> = BoxFuture<'a, (PartitionId, Instant, Result<bool, Failure>)>;
+
+/// When the next copy is due.
+#[derive(Debug)]
+struct Schedule {
+    due: Instant,
+    backoff: Backoff,
+}
+
+impl NodeCopies {
+    pub(crate) fn register(registry: &mut Registry, context: &Context) -> Self {
+        let status = CopyStatus::new(Arc::clone(&context.clock));
+        registry.register_collector(Box::new(status.clone()));
+        Self {
+            status,
+            secrets_key: None,
+            started_ms: context.clock.now_ms(),
+            previous_start_ms: AtomicI64::new(i64::MIN),
+            opened: OnceLock::new(),
+            may_lack_edits: AtomicBool::new(false),
+            awaits_archive: AtomicBool::new(false),
+            running: Mutex::default(),
+            recovering: Mutex::default(),
+        }
+    }
+
+    /// See [`last_start`].
+    pub(crate) fn set_previous_start(&self, started_ms: i64) {
+        self.previous_start_ms.store(started_ms, Ordering::Relaxed);
+    }
+
+    /// Stops copying to the archive, and abandons a copy that is in progress.
+    pub(crate) fn stop(&self) {
+        if let Some(copier) = self.running.lock().take() {
+            copier.stopped.cancel();
+        }
+        *self.recovering.lock() = None;
+        self.status.pause();
+    }
+}
+
+/// Starts copying to `store`, unless that is disabled or the store would be lost together with the node.
+pub(crate) fn start(ingester: &Arc<Ingester>, store: ArchiveStore) {
+    let (host, node) = (ingester.host(), Arc::downgrade(ingester));
+    host.copies.stop();
+    if store.is_shared() {
+        *host.copies.recovering.lock() = Some(recovery::follow(ingester, store.clone()));
+    }
+    let interval = host.config().archive_copy_interval;
+    if interval.is_zero() || !store.is_shared() {
+        host.copies.status.reset(Duration::ZERO);
+        return;
+    }
+    host.copies.status.reset(interval);
+    let copier = Arc::new(Copier::new(store, host.copies.status.clone()));
+    *host.copies.running.lock() = Some(Arc::clone(&copier));
+    let stopping = host.context().tasks.stopping();
+    host.context().tasks.spawn("recovery copies", async move {
+        tokio::select! {
+            biased;
+            () = stopping => {}
+            () = copier.stopped.cancelled() => {}
+            () = copier.follow_state(&node, interval).boxed() => {}
+            () = copier.follow_samples(&node, interval).boxed() => {}
+        }
+    });
+}
+
+impl Ingester {
+    /// Lets the copy age grow from now on, even if the archive cannot be opened or this node gets no lease.
+    pub(crate) fn expect_copies(&self) {
+        let status = &self.host().copies.status;
+        if status.report().is_none() {
+            status.reset(self.host().config().archive_copy_interval);
+            status.pause();
+        }
+    }
+
+    /// Whether this node regularly copies to the archive.
+    pub(crate) fn copies_continuously(&self) -> bool {
+        self.host().copies.running.lock().is_some()
+    }
+
+    /// Copies the partitions that this node leads, and the state with partition 0, to `target` or else to the archive.
+    /// Returns the partitions that it has copied. `target` gets nothing that the archive's tables already have.
+    ///
+    /// # Errors
+    /// When the store fails, samples cannot be read, or this node does not copy to the archive.
+    pub(crate) async fn copy_now(
+        &self,
+        target: Option<&ArchiveStore>,
+    ) -> Result<Vec<PartitionId>, Failure> {
+        let not_running = || {
+            let text = "this node does not write recovery copies; check --archive.copy-interval and \
+                        /api/v1/status/archive";
+            Failure::new(FailureKind::Unavailable, "err-varve-archive-copy", text)
+        };
+        let copier = match target {
+            Some(store) => {
+                let unpublished = CopyStatus::new(Arc::clone(&self.host().context().clock));
+                Arc::new(Copier::new(store.clone(), unpublished))
+            }
+            None => self.host().copies.running.lock().clone().ok_or_else(not_running)?,
+        };
+        let copying = copier.stopped.run_until_cancelled(copier.copy_all(self).boxed());
+        copying.await.ok_or_else(not_running)?
+    }
+}
+
+impl Copier {
+    pub(crate) fn new(store: ArchiveStore, status: CopyStatus) -> Self {
+        Self {
+            copies: RecoveryCopies::new(store.clone()),
+            inbox: Inbox::new(store.clone()),
+            store,
+            status,
+            last: Mutex::default(),
+            state_revision: Mutex::default(),
+            incremental: AsyncMutex::default(),
+            full: AsyncMutex::default(),
+            started: Instant::now(),
+            stopped: CancellationToken::new(),
+        }
+    }
+
+    /// See [`Ingester::copy_now`].
+    pub(crate) async fn copy_all(&self, ingester: &Ingester) -> Result<Vec<PartitionId>, Failure> {
+        let (inbox, mut copied) = (self.shipments().await?, Vec::new());
+        for local in led(ingester) {
+            if self.copy_samples(ingester, &local, &inbox, CopyRole::Leader).await?
+                && (local.id != state::HOME || self.copy_state(ingester, &local).await?.is_some())
+            {
+                copied.push(local.id);
+            }
+        }
+        Ok(copied)
+    }
+
+    /// Copies each partition as soon as this node leads it, and then once per interval.
+    pub(crate) async fn follow_samples(&self, node: &Weak<Ingester>, interval: Duration) {
+        let mut schedules = BTreeMap::<PartitionId, Schedule>::new();
+        let (mut running, mut busy) =
+            (FuturesUnordered::<RunningCopy<'_>>::new(), BTreeSet::<PartitionId>::new());
+        loop {
+            let ingester = tokio::select! {
+                biased;
+                Some((id, began, copied)) = running.next() => {
+                    busy.remove(&id);
+                    schedules.entry(id).and_modify(|schedule| match copied {
+                        Ok(true) => *schedule = Schedule::at(began + interval),
+                        _ => schedule.postpone(interval),
+                    });
+                    self.status.set_failure(Subject::Samples(id), copied.err());
+                    continue;
+                }
+                ingester = next_check(node) => ingester,
+            };
+            let Some(ingester) = ingester else { return };
+            let (began, led) = (Instant::now(), led(&ingester));
+            let ids: Vec<PartitionId> = led.iter().map(|local| local.id).collect();
+            schedules.retain(|id, _| ids.contains(id));
+            self.last.lock().retain(|id, _| ids.contains(id));
+            self.status.set_led(&ids);
+            // Listed at most once, by the first copy.
+            let inbox = self.shipments().map(Arc::new).boxed().shared();
+            for local in led {
+                let schedule = schedules.entry(local.id).or_insert_with(|| Schedule::at(began));
+                if !schedule.is_due(began) || !busy.insert(local.id) {
+                    continue;
+                }
+                let (ingester, inbox) = (Arc::clone(&ingester), inbox.clone());
+                running.push(Box::pin(async move {
+                    (local.id, began, self.copy_unless_current(&ingester, &local, inbox).await)
+                }));
+            }
+        }
+    }
+
+    async fn copy_unless_current(
+        &self,
+        ingester: &Ingester,
+        local: &LocalPartition,
+        inbox: impl Future<Output = Arc<Result<Vec<Shipment>, Failure>>> + Send,
+    ) -> Result<bool, Failure> {
+        if self.is_current(ingester, local).await {
+            return Ok(true);
+        }
+        match &*inbox.await {
+            Ok(inbox) => self.copy_samples(ingester, local, inbox, CopyRole::Leader).await,
+            Err(failure) => Err(failure.clone()),
+        }
+    }
+
+    async fn shipments(&self) -> Result<Vec<Shipment>, Failure> {
+        Ok(self.inbox.list().await?.into_iter().map(|object| object.shipment).collect())
+    }
+}
+
+impl Schedule {
+    const fn at(due: Instant) -> Self {
+        Self { due, backoff: BACKOFF }
+    }
+
+    /// Rounds to the nearest check.
+    fn is_due(&self, now: Instant) -> bool {
+        self.due <= now + CHECK_INTERVAL / 2
+    }
+
+    fn postpone(&mut self, interval: Duration) {
+        self.due = Instant::now() + self.backoff.next_delay().min(interval);
+    }
+}
+
+/// Waits without keeping the ingester alive; `None` once it is gone.
+async fn next_check(node: &Weak<Ingester>) -> Option<Arc<Ingester>> {
+    let ticker = node.upgrade()?.host().context().tasks.ticker();
+    ticker.next(CHECK_INTERVAL).await;
+    node.upgrade()
+}
+
+fn led(ingester: &Ingester) -> Vec<LocalPartition> {
+    let partitions = ingester.partitions().into_iter();
+    partitions.filter(|local| local.group.leads() && !local.is_copy()).collect()
+}

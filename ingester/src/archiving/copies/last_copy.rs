@@ -1,0 +1,211 @@
+//! The recovery copy that a node writes when it stops, so that a restore after a planned stop lacks nothing.
+//!
+//! Every acknowledged sample was applied by the leader that acknowledged it. So each node copies the partitions that it has led,
+//! once its groups have stopped. That needs no quorum, which the last node of a cluster does not have: applied entries are
+//! committed, and a replica that has fewer than the store copies nothing.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use archive::leases::POLL_INTERVAL;
+use chassis::jitter;
+use cluster::overview::LeaseState;
+use futures::FutureExt as _;
+use futures::future::{join, join_all};
+use model::{Failure, FailureKind, PartitionId, TimestampMs};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::Copier;
+use super::state::HOME;
+use crate::archiving::hand_over::LeaderView;
+use crate::partitions::LocalPartition;
+use crate::role::Ingester;
+
+/// The longest that the last copy delays a stop.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// How long after the first node the others take their leases at the latest, unless they cannot use the archive.
+const PEER_LEASES_TIMEOUT: Duration = POLL_INTERVAL.saturating_mul(2);
+/// Another node may be copying the same partition.
+const ATTEMPTS_MAX: usize = 10;
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// On what authority a replica copies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CopyRole {
+    /// It leads.
+    Leader,
+    /// Its node is stopping. `led_ms` is when that began, if it led with a quorum then.
+    Stopped { led_ms: Option<TimestampMs> },
+}
+
+/// The partitions that a node led when it began to stop, each with its role.
+#[derive(Debug)]
+pub(crate) struct LedPartitions(BTreeMap<PartitionId, CopyRole>);
+
+impl CopyRole {
+    /// What must not change during a copy.
+    pub(super) fn view(self, ingester: &Ingester, local: &LocalPartition) -> Option<LeaderView> {
+        match self {
+            Self::Leader => LeaderView::of(ingester, local),
+            Self::Stopped { .. } => LeaderView::of_replica(ingester, local),
+        }
+    }
+
+    /// A time up to which the replica has all that was acknowledged, given that it has more than the copy of `previous_ms`.
+    /// A leader then also has all entries that the store named before this call. `None` if it no longer leads.
+    pub(super) async fn complete_until_ms(
+        self,
+        ingester: &Ingester,
+        local: &LocalPartition,
+        previous_ms: Option<TimestampMs>,
+    ) -> Option<TimestampMs> {
+        let (host, now_ms) = (ingester.host(), ingester.host().context().clock.now_ms());
+        match self {
+            Self::Leader => local.group.ensure_linearizable().await.ok().map(|()| now_ms),
+            Self::Stopped { led_ms } => {
+                // It has all that preceded its last term. An earlier time would look like a log that has gone back.
+                let elected_ms = local.group.elected_ms(u64::MAX).map(|ms| ms.min(now_ms));
+                led_ms.max(previous_ms).or(Some(host.copies.started_ms)).max(elected_ms)
+            }
+        }
+    }
+}
+
+impl Ingester {
+    pub(crate) fn set_awaits_archive(&self, is_awaited: bool) {
+        self.host().copies.awaits_archive.store(is_awaited, Ordering::Relaxed);
+    }
+
+    /// Waits until this node and the others can write their last copies. Getting a lease needs the cluster, so call it before
+    /// the groups stop. Returns the time that remains for the last copy.
+    pub(crate) async fn await_archive_for_last_copy(&self) -> Duration {
+        let deadline = Instant::now() + TIMEOUT;
+        while Instant::now() < deadline
+            && (self.lacks_archive_for_writes() || self.is_needed_for_leases().boxed().await)
+        {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        if self.lacks_archive_for_writes() {
+            warn_of_no_copy("the node could not use its archive");
+        }
+        deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// Whether this node has acknowledged writes, and cannot copy them to the cluster's archive yet. Right after a move, it
+    /// may still be copying to the previous location.
+    fn lacks_archive_for_writes(&self) -> bool {
+        self.host().copies.awaits_archive.load(Ordering::Relaxed)
+            && !self.host().config().archive_copy_interval.is_zero()
+            && self.partitions().iter().any(|local| local.appender.has_proposed())
+    }
+
+    /// Whether this node has just taken its lease, and others still wait for theirs. In a new location, a node takes its first
+    /// lease only while a holder responds.
+    async fn is_needed_for_leases(&self) -> bool {
+        let started = self.host().copies.running.lock().as_ref().map(|copier| copier.started);
+        let holds_lease = *self.meta().health.lease.lock() == LeaseState::Held;
+        holds_lease
+            && started.is_some_and(|at| at.elapsed() < PEER_LEASES_TIMEOUT)
+            && self.overview().await.archive.is_some_and(|it| !it.waiting_nodes.is_empty())
+    }
+
+    /// Call it before the node gives up its leaderships.
+    pub(crate) fn led_partitions(&self) -> LedPartitions {
+        let now_ms = self.host().context().clock.now_ms();
+        let role = |local: LocalPartition| {
+            (local.id, CopyRole::Stopped { led_ms: local.group.has_quorum().then_some(now_ms) })
+        };
+        LedPartitions(super::led(self).into_iter().map(role).collect())
+    }
+
+    /// Copies what this node has acknowledged since its previous copies. Sends no request if that is nothing.
+    pub(crate) async fn write_last_copy(
+        &self,
+        LedPartitions(led): LedPartitions,
+        timeout: Duration,
+    ) {
+        let Some(copier) = self.host().copies.running.lock().clone() else { return };
+        self.host().copies.stop();
+        let role_of = |id| led.get(&id).copied().unwrap_or(CopyRole::Stopped { led_ms: None });
+        let (mut samples, mut state) = (Vec::new(), None);
+        for local in self.partitions().into_iter().filter(|local| !local.is_copy()) {
+            let (role, has_led) =
+                (role_of(local.id), led.contains_key(&local.id) || local.appender.has_proposed());
+            if local.id == HOME
+                && copier.has_state_changed(&local).unwrap_or(has_led)
+                && !self.host().copies.may_lack_edits.load(Ordering::Relaxed)
+            {
+                state = Some((local.clone(), role));
+            }
+            if has_led && copier.has_new_samples(&local) {
+                samples.push((local, role));
+            }
+        }
+        if samples.is_empty() && state.is_none() {
+            return;
+        }
+        let copying = copier.copy_last(self, samples, state).boxed();
+        let reason = match tokio::time::timeout(timeout, copying).await {
+            Ok(Ok(())) => return info!("wrote a last recovery copy"),
+            Ok(Err(failure)) => failure.to_string(),
+            Err(_) => format!("it did not finish within {TIMEOUT:?}"),
+        };
+        warn_of_no_copy(&reason);
+    }
+}
+
+fn warn_of_no_copy(reason: &str) {
+    warn!(
+        reason,
+        "failed to write a last recovery copy, so the newest data may exist only on the nodes"
+    );
+}
+
+impl Copier {
+    fn has_new_samples(&self, local: &LocalPartition) -> bool {
+        let last = self.last.lock().get(&local.id).cloned();
+        let entry = last.and_then(|last| last.try_lock().ok()?.as_ref().map(|it| it.entry));
+        entry.is_none_or(|entry| !local.group.machine().changed_samples(entry).range().is_empty())
+    }
+
+    /// A failure does not keep the rest from being copied.
+    async fn copy_last(
+        &self,
+        ingester: &Ingester,
+        samples: Vec<(LocalPartition, CopyRole)>,
+        state: Option<(LocalPartition, CopyRole)>,
+    ) -> Result<(), Failure> {
+        let inbox = &self.shipments().await?;
+        let (mut of_samples, mut of_state) = (Vec::new(), Vec::new());
+        for (local, role) in &samples {
+            of_samples.push(
+                retried(local.id, move || self.copy_samples(ingester, local, inbox, *role)).boxed(),
+            );
+        }
+        if let Some((local, role)) = &state {
+            of_state.push(
+                retried(local.id, move || self.copy_last_state(ingester, local, *role)).boxed(),
+            );
+        }
+        let (of_samples, of_state) = join(join_all(of_samples), join_all(of_state)).await;
+        of_samples.into_iter().chain(of_state).collect()
+    }
+}
+
+/// Repeats `copy` while it returns `false`.
+async fn retried<F>(partition: PartitionId, copy: impl Fn() -> F + Send) -> Result<(), Failure>
+where
+    F: Future<Output = Result<bool, Failure>> + Send,
+{
+    for _ in 0..ATTEMPTS_MAX {
+        let attempt = copy();
+        if attempt.await? {
+            return Ok(());
+        }
+        jitter::sleep(RETRY_PAUSE).await;
+    }
+    let text = format!("partition {} is being changed or copied by another node", partition.0);
+    Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-copy", text))
+}

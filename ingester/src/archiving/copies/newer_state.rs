@@ -1,0 +1,171 @@
+//! Brings back the rule groups, silences and Alertmanager configurations that the log of partition 0 has lost, before its copy
+//! replaces the stored state. Alerts and notifications are left to the rulers.
+//!
+//! It is a three-way merge, whose base is the log at the node's start. What was edited since then is newest, and stays.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use archive::copies::StoredState;
+use bytes::Bytes;
+use cluster::client::node::NodeError;
+use cluster::client::records::RecordsNode as _;
+use model::records::limits::{VALUE_BYTES_MAX, WRITE_BYTES_MAX};
+use model::records::{Condition, Record, RecordWrite, UNIT_PREFIX};
+use model::{Failure, FailureKind};
+use tracing::info;
+
+use super::recovery::OpenedLogs;
+use crate::partitions::LocalPartition;
+use crate::role::Ingester;
+
+/// Begin the keys of what users edit.
+const EDITED: [&str; 2] = [UNIT_PREFIX, "silence/"];
+
+const RECORDS_PER_WRITE: usize = WRITE_BYTES_MAX / VALUE_BYTES_MAX / 2;
+
+/// A record with its revision, and its new value; `None` deletes it.
+type LostEdit = (Condition, Option<Bytes>);
+
+/// The stored state, as far as users edit it.
+#[derive(Debug)]
+struct StoredEdits {
+    /// `None` for a secret that was left out, or cannot be decrypted.
+    values: BTreeMap<String, Option<Bytes>>,
+    /// `None` if it cannot be compared with the log, so that it only adds records.
+    revision: Option<u64>,
+}
+
+/// The records that users edit, by key.
+pub(super) fn edited_records(local: &LocalPartition) -> BTreeMap<Arc<str>, Record> {
+    local.group.machine().records(|map, _| {
+        let records = EDITED.into_iter().flat_map(|prefix| map.below(prefix));
+        records.map(|record| (Arc::clone(&record.key), record)).collect()
+    })
+}
+
+impl Ingester {
+    /// Writes the edits that only `stored` has into the log of `local`, which this node leads.
+    ///
+    /// # Errors
+    /// When a write fails. Repeating the call writes the rest.
+    pub(super) async fn adopt_state(
+        &self,
+        local: &LocalPartition,
+        stored: StoredState,
+    ) -> Result<(), Failure> {
+        let copies = &self.host().copies;
+        let (Some(opened), Some(records)) = (copies.opened.get(), self.records.get()) else {
+            return Ok(());
+        };
+        let secrets = copies.secrets_key.as_ref().and_then(|key| stored.secrets(key).ok());
+        let mut values: BTreeMap<_, _> =
+            stored.secret_keys.into_iter().map(|key| (key, None)).collect();
+        let known = stored.state.records.into_iter().chain(secrets.unwrap_or_default());
+        values.extend(known.map(|(key, value)| (key, Some(value))));
+        values.retain(|key, _| EDITED.iter().any(|prefix| key.starts_with(prefix)));
+        // After a second start, the log may already have had edits that are newer than the stored ones.
+        let is_first_start =
+            copies.previous_start_ms.load(Ordering::Relaxed) <= stored.state.taken_ms;
+        // A node that did not go back with the others has opened entries that the log no longer has.
+        let has_base = !self.has_rewritten(local, opened.revision, stored.state.taken_ms);
+        let revision = stored.state.revision.filter(|_| is_first_start && has_base);
+        let empty = OpenedLogs::default();
+        let base = if is_first_start && !has_base { &empty } else { opened };
+        let edits = StoredEdits { values, revision }.lost(base, &edited_records(local));
+        for edits in edits.chunks(RECORDS_PER_WRITE) {
+            let mut write = RecordWrite::default();
+            for (condition, value) in edits {
+                match value {
+                    Some(value) => write.puts.push((condition.key.clone(), value.clone())),
+                    None => write.deletes.push(condition.key.clone()),
+                }
+                write.conditions.push(condition.clone());
+            }
+            records.write(write).await.map_err(NodeError::into_failure)?.map_err(|refusal| {
+                Failure::new(
+                    FailureKind::Unavailable,
+                    "err-varve-archive-copy",
+                    refusal.to_string(),
+                )
+            })?;
+        }
+        if !edits.is_empty() {
+            info!(
+                records = edits.len(),
+                "recovered newer rule groups, silences or Alertmanager configurations"
+            );
+        }
+        Ok(())
+    }
+}
+
+impl StoredEdits {
+    /// What to change in the `current` records of a log that was `opened` so.
+    fn lost(&self, opened: &OpenedLogs, current: &BTreeMap<Arc<str>, Record>) -> Vec<LostEdit> {
+        if self.revision.is_some_and(|revision| revision <= opened.revision) {
+            return Vec::new();
+        }
+        let mut edits = Vec::new();
+        for (key, value) in &self.values {
+            if value.is_some() && !current.contains_key(&**key) && !opened.keys.contains(&**key) {
+                edits.push((Condition { key: key.clone(), revision: 0 }, value.clone()));
+            }
+        }
+        for Record { key, value, revision } in current.values() {
+            if self.revision.is_none() || *revision > opened.revision {
+                continue;
+            }
+            let condition = Condition { key: key.to_string(), revision: *revision };
+            match self.values.get(&**key) {
+                None => edits.push((condition, None)),
+                Some(Some(newer)) if newer != value => edits.push((condition, Some(newer.clone()))),
+                Some(_) => {}
+            }
+        }
+        edits
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_newer_state_changes_only_what_was_not_edited_since_the_start() {
+        let keys = ["changed", "deleted", "deleted here", "edited here", "same", "secret"];
+        let opened = OpenedLogs {
+            revision: 10,
+            keys: keys.map(Arc::<str>::from).into(),
+            ..OpenedLogs::default()
+        };
+        let current = [
+            ("changed", 5),
+            ("created here", 11),
+            ("deleted", 5),
+            ("edited here", 12),
+            ("same", 5),
+            ("secret", 5),
+        ];
+        let current = current.map(|(key, revision)| {
+            (Arc::<str>::from(key), Record { key: key.into(), value: "old".into(), revision })
+        });
+        let values =
+            ["changed", "created", "deleted here", "edited here"].map(|key| (key, Some("new")));
+        let values = values.into_iter().chain([("same", Some("old")), ("secret", None)]);
+        let values: BTreeMap<_, _> =
+            values.map(|(key, value)| (key.to_owned(), value.map(Bytes::from))).collect();
+        let lost = |revision| {
+            let edits = StoredEdits { values: values.clone(), revision }
+                .lost(&opened, &current.clone().into());
+            edits
+                .into_iter()
+                .map(|(it, value)| format!("{} {}", it.key, value.is_some()))
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(lost(Some(20)), ["created true", "changed true", "deleted false"]);
+        assert_eq!(lost(None), ["created true"]);
+        assert_eq!(lost(Some(10)), [""; 0]);
+    }
+}

@@ -1,0 +1,181 @@
+//! What a node does when the cluster's logs have gone back: it has the recovery copies merged before new ones supersede them.
+//!
+//! | the logs have gone back by | the copies are made orphans by |
+//! |---|---|
+//! | `varve cluster recover` | the surviving node, before it becomes the archive's owner |
+//! | a start on copies of the data directories | `varve archive take-over` |
+//! | `varve recover`, or the snapshot of a volume that still has its lease | a node whose log was shorter than the copies at its start, or is so at a copy |
+//! | a majority of the nodes on older data | a node that finds a later election at or before a copy's entry ([`Ingester::has_rewritten`]) |
+//!
+//! [`ProblemKind::RecoveryInProgress`] is set until the orphans are merged and all partitions have the receipt.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use archive::ArchiveError;
+use archive::copies::{CopyManifest, RecoveryCopies, lineage};
+use archive::store::ArchiveStore;
+use chassis::problems::ProblemKind;
+use futures::FutureExt as _;
+use model::{Failure, PartitionId, TimestampMs};
+use tokio::time::Instant;
+use tokio_util::sync::DropGuard;
+use tracing::{debug, info, warn};
+
+use super::newer_state::edited_records;
+use super::next_check;
+use super::state::HOME;
+use crate::partitions::LocalPartition;
+use crate::role::Ingester;
+
+const IN_PROGRESS: &str = "the cluster was started from older data: until a compactor has merged the recovery copies in \
+                           the archive, queries may lack the samples that only these have";
+
+/// The pause between two checks of a recovery grows with its duration, up to this.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// How far a term may be ahead of a leader's clock, after quick elections or by another node's clock. More than that causes a
+/// needless merge.
+const TERM_LEAD_MS_MAX: i64 = 2_000;
+
+/// The logs of a node before it served any request.
+#[derive(Debug, Default)]
+pub(super) struct OpenedLogs {
+    /// The last command of each partition without another voter.
+    pub(super) ends: BTreeMap<PartitionId, u64>,
+    /// The revision of the records.
+    pub(super) revision: u64,
+    /// The keys of [`edited_records`].
+    pub(super) keys: BTreeSet<Arc<str>>,
+}
+
+impl Ingester {
+    /// Call it before anything is proposed to a partition.
+    pub(crate) fn note_opened_logs(&self) {
+        let mut opened = OpenedLogs::default();
+        for local in self.partitions() {
+            let applied = local.group.machine().applied();
+            opened.ends.extend(local.group.may_read().then_some((local.id, applied)));
+            if local.id == HOME {
+                (opened.revision, opened.keys) =
+                    (applied, edited_records(&local).into_keys().collect());
+            }
+        }
+        self.host().copies.opened.get_or_init(|| opened);
+    }
+
+    /// Call it before this node writes to `store`. `is_recovered` says that the store still belongs to the cluster from which this
+    /// one was recovered.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub(crate) async fn protect_copies(
+        &self,
+        store: &ArchiveStore,
+        is_recovered: bool,
+    ) -> Result<(), Failure> {
+        let copies = RecoveryCopies::new(store.clone());
+        let mut inventory = match copies.inventory().await {
+            // This node cannot supersede such copies either, and reports that when it tries.
+            Err(ArchiveError::Newer { .. }) => return Ok(()),
+            read => read?,
+        };
+        if is_recovered || inventory.manifests.iter().any(|it| self.has_lost_entries_of(it)) {
+            Box::pin(copies.orphan_all()).await?;
+            inventory = copies.inventory().await?;
+        }
+        let has_orphans = inventory.orphans().next().is_some();
+        if has_orphans || inventory.has_just_gone_back(self.lineage(), HOME) {
+            self.host().copies.may_lack_edits.store(true, Ordering::Relaxed);
+        }
+        if has_orphans {
+            self.begin_recovery();
+            // So that the compactor finds it at its start. A failure is retried with the next check.
+            _ = Box::pin(copies.recover(self.host().context().clock.now_ms())).await;
+        }
+        Ok(())
+    }
+
+    fn has_lost_entries_of(&self, manifest: &CopyManifest) -> bool {
+        let copies = &self.host().copies;
+        let end = copies.opened.get().and_then(|it| it.ends.get(&manifest.log.partition));
+        let was_shorter =
+            manifest.taken_ms < copies.started_ms && end.is_some_and(|end| manifest.entry > *end);
+        let local = self.host().partitions().get(manifest.log.partition);
+        let is_rewritten =
+            local.is_some_and(|it| self.has_rewritten(&it, manifest.entry, manifest.taken_ms));
+        lineage(manifest.log.generation) == self.lineage() && (was_shorter || is_rewritten)
+    }
+
+    /// Whether the log has lost the `entry` of a copy from `taken_ms`, however long it is now. Every later leader would have
+    /// had that entry, and begun its term after it.
+    pub(super) fn has_rewritten(
+        &self,
+        local: &LocalPartition,
+        entry: u64,
+        taken_ms: TimestampMs,
+    ) -> bool {
+        let (started_ms, now_ms) =
+            (self.host().copies.started_ms, self.host().context().clock.now_ms());
+        // After a clock was ahead, terms stay in the future.
+        local.group.elected_ms(entry).filter(|ms| *ms <= now_ms).is_some_and(|elected_ms| {
+            elected_ms.saturating_sub(taken_ms) > TERM_LEAD_MS_MAX
+                || (taken_ms < started_ms && started_ms <= elected_ms)
+        })
+    }
+
+    /// Call it when the archive has orphans.
+    pub(super) fn begin_recovery(&self) {
+        let problems = &self.host().context().problems;
+        if !problems.has(ProblemKind::RecoveryInProgress) {
+            warn!("{IN_PROGRESS}");
+            problems.set(ProblemKind::RecoveryInProgress, Some(IN_PROGRESS.to_owned()));
+        }
+    }
+
+    /// Returns whether queries find the samples of all orphans.
+    async fn advance_recovery(&self, copies: &RecoveryCopies) -> Result<bool, Failure> {
+        let progress = copies.recover(self.host().context().clock.now_ms()).await?;
+        Ok(self.announce_merge(progress.merge).await? && progress.is_merged)
+    }
+}
+
+/// Advances each recovery that begins, until the result is dropped. Sends no request otherwise.
+pub(super) fn follow(ingester: &Arc<Ingester>, store: ArchiveStore) -> DropGuard {
+    let tasks = &ingester.host().context().tasks;
+    let (stop, following) = (tasks.stop_token(), run(Arc::downgrade(ingester), store).boxed());
+    let guard = stop.clone().drop_guard();
+    tasks.spawn("recovery", async move {
+        stop.run_until_cancelled(following).await;
+    });
+    guard
+}
+
+async fn run(node: Weak<Ingester>, store: ArchiveStore) {
+    let (copies, mut began, mut due) = (RecoveryCopies::new(store), Instant::now(), Instant::now());
+    while let Some(ingester) = next_check(&node).await {
+        let (host, now) = (ingester.host(), Instant::now());
+        if !host.context().problems.has(ProblemKind::RecoveryInProgress) {
+            (began, due) = (now, now);
+            continue;
+        }
+        if now < due {
+            continue;
+        }
+        due = now + (began.elapsed() / 16).min(PAUSE_MAX);
+        match ingester.advance_recovery(&copies).boxed().await {
+            Ok(false) => {}
+            Ok(true) => {
+                if host.partitions().get(HOME).is_none_or(|local| !local.group.leads()) {
+                    // The leader has done that.
+                    host.copies.may_lack_edits.store(false, Ordering::Relaxed);
+                }
+                host.context().problems.set(ProblemKind::RecoveryInProgress, None);
+                info!("the recovery copies are merged");
+            }
+            Err(error) => debug!(%error, "failed to advance the recovery; will retry"),
+        }
+    }
+}

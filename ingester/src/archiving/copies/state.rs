@@ -1,0 +1,218 @@
+//! Copies the records of partition 0, the enabled features and the replication factor soon after they change.
+
+use std::sync::Weak;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use archive::copies::{ClusterState, SECRET_PREFIX, StateVersion, lineage};
+use model::records::{OWNER_PREFIX, Record, RecordEvent, UNIT_PREFIX};
+use model::{Failure, PartitionId};
+use tokio::time::Instant;
+
+use super::last_copy::CopyRole;
+use super::status::{Secrets, Subject};
+use super::{Copier, Schedule, next_check};
+use crate::archiving::hand_over::LeaderView;
+use crate::control_plane::restore::PreparedRestore;
+use crate::partitions::LocalPartition;
+use crate::role::Ingester;
+
+/// The partition that has the records.
+pub(super) const HOME: PartitionId = PartitionId(0);
+
+/// The least time between two copies if only alerts and notifications change, which they may do all the time.
+const ALERTS_PAUSE: Duration = Duration::from_secs(5);
+/// A large state is copied less often, to stay below this rate.
+const ALERTS_BYTES_PER_SECOND: u64 = 256 << 10;
+/// The same while rules, silences or configurations change.
+const EDITS_BYTES_PER_SECOND: u64 = 8 << 20;
+
+/// The last copy of the state, and what has changed since.
+#[derive(Debug)]
+pub(super) struct CopiedState {
+    view: LeaderView,
+    at: Instant,
+    bytes: u64,
+    features: Vec<String>,
+    /// The revision up to which `pause` accounts for changes.
+    revision: u64,
+    /// How long after `at` the next copy is due; `None` while nothing has changed.
+    pause: Option<Duration>,
+}
+
+impl Copier {
+    pub(super) async fn follow_state(&self, node: &Weak<Ingester>, interval: Duration) {
+        let (mut last, mut schedule) = (None::<CopiedState>, Schedule::at(Instant::now()));
+        while let Some(ingester) = next_check(node).await {
+            let Some(local) = ingester.host().partitions().get(HOME) else { continue };
+            let Some(view) = LeaderView::of(&ingester, &local) else { continue };
+            last.take_if(|last| last.view != view || last.features != features(&ingester));
+            if let Some(last) = &mut last {
+                last.note_changes(&local, interval);
+                if last.pause.is_none() {
+                    self.status
+                        .set_copied(Subject::State, ingester.host().context().clock.now_ms());
+                }
+                if last.pause.is_none_or(|pause| last.at.elapsed() < pause) {
+                    continue;
+                }
+            }
+            if !schedule.is_due(Instant::now()) {
+                continue;
+            }
+            let copied = self.copy_state(&ingester, &local).await;
+            self.status.set_failure(Subject::State, copied.as_ref().err().cloned());
+            last = copied.ok().flatten();
+            match last {
+                Some(_) => schedule = Schedule::at(Instant::now()),
+                None => schedule.postpone(interval),
+            }
+        }
+    }
+
+    /// Returns `None` if another node leads.
+    pub(super) async fn copy_state(
+        &self,
+        ingester: &Ingester,
+        local: &LocalPartition,
+    ) -> Result<Option<CopiedState>, Failure> {
+        let Some(view) = LeaderView::of(ingester, local) else { return Ok(None) };
+        let version = self.copies.next_state(lineage(view.log.generation)).await?;
+        let may_lack_edits = &ingester.host().copies.may_lack_edits;
+        let (is_suspect, is_first) =
+            (may_lack_edits.load(Ordering::Relaxed), self.state_revision.lock().is_none());
+        if is_suspect || is_first {
+            // So that the first entry of this term is applied.
+            if local.group.ensure_linearizable().await.is_err() {
+                return Ok(None);
+            }
+            let stored = self.copies.state_before(&version).await?;
+            if let Some(stored) =
+                stored.filter(|it| is_suspect || is_lost(ingester, local, &it.state))
+            {
+                Box::pin(ingester.adopt_state(local, stored)).await?;
+            }
+            may_lack_edits.store(false, Ordering::Relaxed);
+        }
+        let Some(taken_ms) = CopyRole::Leader.complete_until_ms(ingester, local, None).await else {
+            return Ok(None);
+        };
+        self.write_state(ingester, local, view, version, taken_ms).await
+    }
+
+    /// As [`Self::copy_state`], for a replica that has stopped. Returns whether the store has its state or a newer one.
+    pub(super) async fn copy_last_state(
+        &self,
+        ingester: &Ingester,
+        local: &LocalPartition,
+        role: CopyRole,
+    ) -> Result<bool, Failure> {
+        let Some(view) = role.view(ingester, local) else { return Ok(false) };
+        let version = self.copies.next_state(lineage(view.log.generation)).await?;
+        let stored = self.copies.state_before(&version).await?.map(|it| it.state);
+        let applied = local.group.machine().applied();
+        let is_newer = |it: &ClusterState| {
+            it.revision.is_none_or(|revision| revision >= applied) || is_lost(ingester, local, it)
+        };
+        if stored.as_ref().is_some_and(is_newer) {
+            return Ok(true);
+        }
+        let taken_ms = role.complete_until_ms(ingester, local, stored.map(|it| it.taken_ms)).await;
+        let Some(taken_ms) = taken_ms else { return Ok(false) };
+        Ok(self.write_state(ingester, local, view, version, taken_ms).await?.is_some())
+    }
+
+    /// Whether anything but heartbeats and usage has changed since this node has copied the state; `None` if it has not.
+    pub(super) fn has_state_changed(&self, local: &LocalPartition) -> Option<bool> {
+        let revision = (*self.state_revision.lock())?;
+        Some(changes_since(local, revision, 0).0.is_some_and(|pause| pause < Duration::MAX))
+    }
+
+    async fn write_state(
+        &self,
+        ingester: &Ingester,
+        local: &LocalPartition,
+        view: LeaderView,
+        version: StateVersion,
+        taken_ms: i64,
+    ) -> Result<Option<CopiedState>, Failure> {
+        let at = Instant::now();
+        let (mut records, revision): (Vec<Record>, u64) =
+            local.group.machine().records(|map, revision| (map.below("").collect(), revision));
+        records.retain(|record| !record.key.starts_with(OWNER_PREFIX));
+        let key = ingester.host().copies.secrets_key.clone();
+        let secrets = match (records.iter().any(|it| it.key.starts_with(SECRET_PREFIX)), &key) {
+            (false, _) => Secrets::None,
+            (true, Some(_)) => Secrets::Encrypted,
+            (true, None) => Secrets::LeftOut,
+        };
+        let records = records.into_iter().map(|it| (it.key.to_string(), it.value)).collect();
+        let features = features(ingester);
+        let replicas = ingester.meta().group.machine().with_table(|table| {
+            table.partitions.iter().find(|it| it.id == HOME).map(|it| it.replicas.len())
+        });
+        let state = ClusterState {
+            records,
+            features: features.clone(),
+            taken_ms,
+            revision: Some(revision),
+            replicas,
+        };
+        let Some(bytes) = self.copies.write_state(version, state, key).await? else {
+            return Ok(None);
+        };
+        *self.state_revision.lock() = Some(revision);
+        self.status.add_bytes(bytes);
+        self.status.set_secrets(secrets);
+        self.status.set_copied(Subject::State, taken_ms);
+        Ok(Some(CopiedState { view, at, bytes, features, revision, pause: None }))
+    }
+}
+
+impl CopiedState {
+    fn note_changes(&mut self, local: &LocalPartition, interval: Duration) {
+        let (pause, revision) = changes_since(local, self.revision, self.bytes);
+        self.revision = revision;
+        self.pause = self.pause.into_iter().chain(pause).min().map(|pause| pause.min(interval));
+    }
+}
+
+/// The shortest [`pause_for`] the changes after the revision `known`, and the current revision.
+fn changes_since(local: &LocalPartition, known: u64, bytes: u64) -> (Option<Duration>, u64) {
+    let (news, revision) =
+        local.group.machine().records(|map, now| (map.news("", Some(known), now), now));
+    let pause = match news {
+        None => None,
+        Some(RecordEvent::All(_)) => pause_for(UNIT_PREFIX, bytes),
+        Some(RecordEvent::Changed { puts, deletes, .. }) => {
+            let keys = puts.iter().map(|record| &record.key).chain(&deletes);
+            keys.filter_map(|key| pause_for(key, bytes)).min()
+        }
+    };
+    (pause, revision)
+}
+
+/// How long after a copy of `bytes` the change of a record causes the next one, if it does.
+fn pause_for(key: &str, bytes: u64) -> Option<Duration> {
+    match key.split('/').next() {
+        Some("owner") => None,
+        Some("heartbeat" | "usage") => Some(Duration::MAX),
+        Some("unit" | "silence") => Some(Duration::from_secs(bytes / EDITS_BYTES_PER_SECOND)),
+        _ => Some(ALERTS_PAUSE.max(Duration::from_secs(bytes / ALERTS_BYTES_PER_SECOND))),
+    }
+}
+
+/// Whether `stored` includes entries that the log of `local` has lost.
+fn is_lost(ingester: &Ingester, local: &LocalPartition, stored: &ClusterState) -> bool {
+    stored.revision.is_some_and(|entry| ingester.has_rewritten(local, entry, stored.taken_ms))
+}
+
+/// The enabled features and the replication factor, as [`PreparedRestore::features`] has them.
+fn features(ingester: &Ingester) -> Vec<String> {
+    ingester.meta().group.machine().with_table(|table| {
+        // A factor of 1 is also that of a single node, which may be restored as a cluster.
+        let replication = (table.replication > 1)
+            .then(|| format!("{}{}", PreparedRestore::REPLICATION, table.replication));
+        table.enabled.iter().map(|it| it.name().to_owned()).chain(replication).collect()
+    })
+}

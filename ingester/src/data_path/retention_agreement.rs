@@ -1,0 +1,456 @@
+//! Keeps the nodes' retention ([`record`]) the same on all of them, stores it, and reports a pending change.
+//!
+//! A node compares its record with those of the others in a *round*, which counts only if a majority responds. Its report
+//! also travels with each health check. So the others accept older samples before a node with a longer setting is ready,
+//! and begin a round as soon as anything has changed.
+
+mod record;
+mod remembered;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use chassis::Context;
+use chassis::problems::ProblemKind;
+use config::RequestedRetention;
+use futures::future::{join_all, select};
+use model::calendar::rfc3339;
+use model::time::format_duration;
+use model::{Failure, FailureKind, Tier};
+use parking_lot::Mutex;
+use proto::meta::ReportRequest;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::control_plane::cluster_archive::ArchiveUse;
+use crate::control_plane::host::Host;
+use crate::meta::access::MetaAccess;
+use crate::meta::table::{Duty, Table};
+use crate::partitions::LocalPartitionsView;
+use crate::partitions::retention::{
+    CONFIRMATION_MS, CurrentRetention, Held, NodesRetention, RetentionLimits,
+};
+use crate::role::Ingester;
+use crate::status::overview::ask_at;
+use record::{NodesRecord, RetentionReport, Round};
+use remembered::{FILE, Remembered};
+
+pub use record::PendingLimits;
+pub use remembered::had_retention_in_file;
+
+/// Between two checks whether a round is due.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Between two rounds while no node reports a change.
+const ROUND_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a round allows deleting. A node that was paused or cut off for longer may have missed a raise.
+const ROUND_VALIDITY: Duration = Duration::from_secs(60);
+
+/// The retention of the nodes. With an archive, the age follows the archive's, and the size applies only while it is paused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClusterRetention {
+    /// What applies.
+    pub current: RetentionLimits,
+    /// A shorter retention that has been requested, unless the archive makes it irrelevant.
+    pub pending: Option<PendingLimits>,
+    /// Whether `storage.tsdb.retention` may shorten it without a confirmation.
+    pub honors_config_file: bool,
+    /// Whether the node has had samples at its start, or without an archive. A new archive must not expire these earlier.
+    pub has_earlier_samples: bool,
+}
+
+/// This node's part in it.
+#[derive(Debug)]
+pub(crate) struct RetentionAgreement {
+    current: CurrentRetention,
+    archive: ArchiveUse,
+    partitions: LocalPartitionsView,
+    context: Context,
+    folder: Option<PathBuf>,
+    state: Mutex<State>,
+    published: watch::Sender<ClusterRetention>,
+    changed: Notify,
+    /// Held during a round, and while the record is stored.
+    turn: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug)]
+struct State {
+    requested: RequestedRetention,
+    record: NodesRecord,
+    /// What the other nodes have last reported.
+    others: BTreeMap<u64, RetentionReport>,
+    /// When a majority has last responded, and what this node reported then.
+    agreed: Option<(Instant, RetentionReport)>,
+    is_from_file: bool,
+    stored: Option<Remembered>,
+    problem: Option<String>,
+}
+
+impl RetentionAgreement {
+    /// Continues with the record in the data directory. The partitions of `host` are open.
+    pub(crate) fn open(host: &Host, archive: ArchiveUse) -> Self {
+        let (config, context) = (host.config(), host.context().clone());
+        let (folder, requested) = (config.storage_path.clone(), config.requested_retention());
+        let stored = folder.as_deref().and_then(Remembered::read);
+        let partitions = host.partitions().all();
+        let (held, now_ms) = (Held::of(&partitions), context.clock.now_ms());
+        let cuts = partitions.iter().map(|local| local.group.machine().extent().dropped_before_ms);
+        let cut_age_ms = cuts.filter_map(|cut_ms| held.age_at(cut_ms, now_ms)).min();
+        // Beside an archive, partitions drop samples days after their retention.
+        let is_archived = partitions.iter().any(|it| it.group.machine().closed().days.merge() > 0);
+        let cut_age_ms = cut_age_ms.filter(|_| !is_archived);
+        let record = remembered::first_record(stored, &requested, &held, cut_age_ms);
+        let age_ms = record.current.age_ms;
+        if requested.age_ms.is_none()
+            && age_ms > Tier::Raw.retention_default_ms()
+            && !archive.exists()
+        {
+            warn!(
+                retention = format_duration(age_ms),
+                "--storage.retention.time is not set, so samples are kept as long as before; set it on every node"
+            );
+        }
+        let has_location = host.opener.topology.current().archive.location.is_some();
+        let is_inferred = record.number == 0 && (has_location || !record.honors_config_file);
+        host.retention.update_nodes(|nodes| NodesRetention { is_inferred, ..nodes });
+        let is_from_file = stored.is_some_and(|stored| stored.is_from_file);
+        let (others, agreed, problem) = (BTreeMap::new(), None, None);
+        let state = State { requested, record, others, agreed, is_from_file, stored, problem };
+        let published = ClusterRetention {
+            current: record.current,
+            pending: None,
+            honors_config_file: record.honors_config_file,
+            has_earlier_samples: held.newest_ms.is_some(),
+        };
+        let agreement = Self {
+            current: host.retention.clone(),
+            archive,
+            partitions: host.partitions().view(),
+            context,
+            folder,
+            state: Mutex::new(state),
+            published: watch::Sender::new(published),
+            changed: Notify::new(),
+            turn: tokio::sync::Mutex::default(),
+        };
+        agreement.publish(&mut agreement.state.lock());
+        agreement
+    }
+
+    /// Runs the rounds in the background.
+    pub(crate) fn start(self: &Arc<Self>, ingester: &Arc<Ingester>) {
+        let tasks = &self.context.tasks;
+        let (running, stopping) =
+            (Arc::clone(self).run(Arc::downgrade(ingester)), tasks.stopping());
+        tasks.spawn("agree-retention", async move {
+            select(std::pin::pin!(running), std::pin::pin!(stopping)).await;
+        });
+    }
+
+    async fn run(self: Arc<Self>, ingester: Weak<Ingester>) {
+        let (ticker, mut is_due) = (self.context.tasks.ticker(), true);
+        loop {
+            let Some(ingester) = ingester.upgrade() else { return };
+            let turn = self.turn.lock().await;
+            if is_due || self.is_outdated() {
+                self.round(&ingester).await;
+            }
+            self.publish(&mut self.state.lock());
+            self.store();
+            drop((turn, ingester));
+            is_due = tokio::select! {
+                biased;
+                () = self.changed.notified() => true,
+                () = ticker.next(CHECK_INTERVAL) => false,
+            };
+        }
+    }
+
+    fn is_outdated(&self) -> bool {
+        let state = self.state.lock();
+        let own = self.report_of(&state);
+        self.current.nodes().has_archive != self.archive.exists()
+            || state
+                .agreed
+                .is_none_or(|(at, report)| report != own || at.elapsed() >= ROUND_INTERVAL)
+    }
+
+    /// Changes the record by the reports of all nodes that respond. Returns whether they are a majority.
+    async fn round(&self, ingester: &Ingester) -> bool {
+        let meta = ingester.meta();
+        let (count, answers) = ask_others(meta, ingester.node(), self.report()).await;
+        let mut state = self.state.lock();
+        if 2 * (answers.len() + 1) <= count {
+            state.agreed = None;
+            return false;
+        }
+        state.others = answers.iter().filter_map(|(node, it)| Some((*node, (*it)?))).collect();
+        let round = Round {
+            has_silent_node: answers.len() + 1 < count,
+            has_older_node: state.others.len() < answers.len(),
+            // One wrong clock must not end the delay.
+            now_ms: meta.clock.common_ms(),
+            ..self.known_round(&state)
+        };
+        let next = round.next(&self.report_of(&state));
+        self.set_record(&mut state, next);
+        state.agreed = Some((Instant::now(), self.report_of(&state)));
+        self.publish(&mut state);
+        true
+    }
+
+    fn known_round(&self, state: &State) -> Round {
+        let reports = state.others.values().copied().chain([self.report_of(state)]).collect();
+        Round {
+            reports,
+            has_silent_node: true,
+            has_archive: self.archive.exists(),
+            ..Round::default()
+        }
+    }
+
+    fn set_record(&self, state: &mut State, record: NodesRecord) {
+        if record.current != state.record.current && !self.archive.is_on() {
+            info!(retention = %record.current, "the retention has changed");
+        }
+        state.record = record;
+    }
+
+    /// Applies the pending retention now, and returns it.
+    ///
+    /// # Errors
+    /// When no majority of the nodes responds.
+    pub(crate) async fn apply(
+        &self,
+        ingester: &Ingester,
+    ) -> Result<Option<PendingLimits>, Failure> {
+        let _turn = self.turn.lock().await;
+        if !self.round(ingester).await {
+            let text = "the retention cannot be changed, because no majority of the nodes responds; start them, or remove lost \
+                        ones with varve cluster forget";
+            return Err(Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text));
+        }
+        let pending = self.published.borrow().pending;
+        {
+            let mut state = self.state.lock();
+            let Some(applied) = state.record.applied() else { return Ok(None) };
+            self.set_record(&mut state, applied);
+        }
+        // That also passes it on to the others.
+        self.round(ingester).await;
+        self.store();
+        Ok(pending)
+    }
+
+    /// Replaces the settings of this node.
+    pub(crate) fn request(&self, requested: RequestedRetention) {
+        let mut state = self.state.lock();
+        if std::mem::replace(&mut state.requested, requested) != requested {
+            self.publish(&mut state);
+            self.changed.notify_one();
+        }
+    }
+
+    /// Keeps samples for `age_ms`, as a partition has done so far, if no node sets the time and that is clearly longer. Returns
+    /// whether the retention has changed.
+    pub(crate) fn adopt(&self, age_ms: i64) -> bool {
+        let mut state = self.state.lock();
+        // After a shorter gap in samples, a partition has more than its retention for a moment.
+        let is_longer = age_ms > state.record.current.age_ms.saturating_add(CONFIRMATION_MS);
+        let reports = self.known_round(&state).reports;
+        if !is_longer || reports.iter().any(|report| report.requested.age_ms.is_some()) {
+            return false;
+        }
+        state.record = state.record.raised(age_ms);
+        self.publish(&mut state);
+        true
+    }
+
+    /// Whether samples may be deleted by the current retention.
+    pub(crate) fn may_delete(&self) -> bool {
+        self.state.lock().agreed.is_some_and(|(at, _)| at.elapsed() < ROUND_VALIDITY)
+    }
+
+    /// What this node reports to others.
+    pub(crate) fn report(&self) -> Bytes {
+        let report = self.report_of(&self.state.lock());
+        serde_json::to_vec(&report).expect("numbers are always JSON").into()
+    }
+
+    fn report_of(&self, State { requested, record, .. }: &State) -> RetentionReport {
+        let archive_age_ms = self.current.archive_age_ms().filter(|_| self.archive.exists());
+        RetentionReport { requested: *requested, record: *record, archive_age_ms }
+    }
+
+    /// Notes the report with which `node` has called this one.
+    pub(crate) fn hear(&self, node: u64, report: &[u8]) {
+        let Ok(report) = serde_json::from_slice(report) else { return };
+        let mut state = self.state.lock();
+        if state.others.insert(node, report) != Some(report) {
+            self.publish(&mut state);
+            self.changed.notify_one();
+        }
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<ClusterRetention> {
+        self.published.subscribe()
+    }
+
+    /// Passes the state on to writes, maintenance, the node and the cluster status.
+    fn publish(&self, state: &mut State) {
+        let (round, record) = (self.known_round(state), state.record);
+        let requested = round.reports.iter().filter_map(|report| report.requested.age_ms).max();
+        // Until the next round, a longer setting or a newer record only extends what is kept.
+        let newer = state.others.values().filter(|other| other.record.number > record.number);
+        let limits = newer.fold(record.current, |all, other| all.longest(other.record.current));
+        let limits = limits.longest(round.target(limits, |requested| requested));
+        // The archive has these for single tenants, but may not have been read yet.
+        let tenants_ms = round.reports.iter().map(|report| report.requested.tenants_age_ms);
+        let age_ms = tenants_ms.fold(limits.age_ms, i64::max);
+        self.current.update_nodes(|nodes| NodesRetention {
+            limits: RetentionLimits { age_ms, ..limits },
+            requested_age_ms: requested.unwrap_or(0),
+            has_archive: round.has_archive,
+            is_agreed: state.agreed.is_some(),
+            ..nodes
+        });
+        let pending = record.pending.filter(|_| !self.archive.is_on());
+        let has_samples = || self.partitions.extent().newest_ms > i64::MIN;
+        self.published.send_if_modified(|old| {
+            let new = ClusterRetention {
+                current: limits,
+                pending,
+                honors_config_file: record.honors_config_file,
+                has_earlier_samples: old.has_earlier_samples
+                    || (!round.has_archive && has_samples()),
+            };
+            std::mem::replace(old, new) != new
+        });
+        let problem = match pending {
+            Some(pending) => Some(pending.describe(record.current)),
+            None if state.agreed.is_none() || self.archive.is_on() => None,
+            None => overruled(&state.requested, &round, record.current),
+        };
+        self.set_problem(state, problem);
+    }
+
+    /// The archive's retention sets the same problem, so this clears only its own.
+    fn set_problem(&self, state: &mut State, problem: Option<String>) {
+        if let Some(text) = problem.as_ref().filter(|_| problem != state.problem) {
+            warn!("{text}");
+        }
+        if problem.is_some() || state.problem.is_some() {
+            self.context.problems.set(ProblemKind::RetentionShortened, problem.clone());
+        }
+        state.problem = problem;
+    }
+
+    /// On a full disk the record applies all the same, and is stored when there is room.
+    fn store(&self) {
+        let Some(folder) = &self.folder else { return };
+        let new = {
+            let mut state = self.state.lock();
+            let requested = state.requested;
+            state.is_from_file = requested != requested.without_file()
+                || (requested.is_uncertain && state.is_from_file);
+            let new = Remembered::new(state.record, state.is_from_file);
+            if state.stored == Some(new) {
+                return;
+            }
+            new
+        };
+        match new.store(folder) {
+            Ok(()) => self.state.lock().stored = Some(new),
+            Err(error) => tracing::debug!(%error, "failed to write {FILE}; will retry"),
+        }
+    }
+}
+
+impl PendingLimits {
+    /// What happens when, and what an operator can do about it.
+    #[must_use]
+    pub fn describe(&self, current: RetentionLimits) -> String {
+        let when = self.due_ms.map_or_else(
+            || {
+                "waits for confirmation, because an earlier version ignored storage.tsdb.retention or still runs on a node, \
+                 or a configuration file is missing or invalid"
+                    .to_owned()
+            },
+            |due_ms| format!("takes effect at {}", rfc3339(due_ms)),
+        );
+        format!(
+            "a shorter retention {when}: {} instead of {current}; to cancel it, set the current value; to apply it now, run \
+             varve archive retention --apply",
+            self.limits
+        )
+    }
+}
+
+/// Why the shorter setting of this node has no effect, if so.
+fn overruled(own: &RequestedRetention, round: &Round, current: RetentionLimits) -> Option<String> {
+    let all = || round.reports.iter().map(|report| report.requested);
+    let has_longer = |own_ms| all().any(|other| other.age_ms > Some(own_ms));
+    let age_ms = own.age_ms.filter(|own_ms| !round.has_archive && has_longer(*own_ms));
+    // The same percentage of similar volumes differs slightly.
+    let is_smaller = |bytes: u64| current.bytes == 0 || bytes < current.bytes / 10 * 9;
+    let bytes = own.bytes.filter(|bytes| *bytes > 0 && is_smaller(*bytes));
+    let own = RetentionLimits {
+        age_ms: age_ms.unwrap_or(current.age_ms),
+        bytes: bytes.unwrap_or(current.bytes),
+    };
+    (own != current).then(|| {
+        format!(
+            "its shorter retention of {own} has no effect, because another node has a longer one, so {current} applies; set \
+             the same retention on all nodes"
+        )
+    })
+}
+
+/// The number of nodes, and the reports of the others that respond; `None` from one that is too old to have any.
+async fn ask_others(
+    meta: &MetaAccess,
+    node: u64,
+    retention: Bytes,
+) -> (usize, Vec<(u64, Option<RetentionReport>)>) {
+    let members = |table: &Table| -> Vec<u64> {
+        let members = table.nodes.iter().filter(|it| it.duty != Duty::Gone && it.id != node);
+        members.map(|it| it.id).collect()
+    };
+    let others = meta.group.machine().with_table(members);
+    let request =
+        &ReportRequest { is_brief: true, retention, ..meta.health.request(&meta.transport) };
+    let answers = others.iter().map(|other| async move {
+        let answer = ask_at(meta.transport.channel(*other).ok()?, request.clone()).await?;
+        let is_it = answer.health.as_ref().is_none_or(|health| health.node == *other);
+        is_it.then(|| (*other, serde_json::from_slice(&answer.retention).ok()))
+    });
+    let answers = join_all(answers).await.into_iter().flatten().collect();
+    // A node that has joined, but has not received the table yet, is not alone.
+    let is_known = node == consensus::FIRST_NODE || !others.is_empty() || meta.group.leads();
+    (if is_known { others.len() + 1 } else { usize::MAX }, answers)
+}
+
+impl Ingester {
+    /// Replaces the retention that the flags and files of this node request.
+    pub fn request_retention(&self, requested: RequestedRetention) {
+        self.retention.request(requested);
+    }
+
+    /// The retention of the nodes, and its changes.
+    #[must_use]
+    pub fn cluster_retention(&self) -> watch::Receiver<ClusterRetention> {
+        self.retention.subscribe()
+    }
+
+    /// Applies the nodes' pending retention now, and returns it.
+    ///
+    /// # Errors
+    /// When no majority of the nodes responds.
+    pub async fn apply_retention(&self) -> Result<Option<PendingLimits>, Failure> {
+        self.retention.apply(self).await
+    }
+}

@@ -1,0 +1,276 @@
+//! The health of a process: whether it is ready, and the problems that follow from the state of the cluster.
+//!
+//! ```text
+//!  every few seconds:  overview ─► verdict ─┬─► Context.problems ─► metric, built-in alerts
+//!                         ▲                 └─► /-/ready                │
+//!                         └─── node, reported ◄─────────────────────────┘
+//! ```
+//!
+//! Refused writes and a lost quorum are problems of every process, also of one without an ingester: its rules read the same
+//! partitions.
+//!
+//! A process is ready once each partition has had a quorum since its start, and a [`replacement`] once it has its replicas.
+//! It stays ready when a quorum is lost later: all processes would leave their load balancer at once, and clients would get
+//! neither the reason nor stale reads.
+
+mod replacement;
+mod verdict;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::store::Activity;
+use chassis::problems::ProblemKind;
+use chassis::readiness::Phase;
+use chassis::{Context, Readiness, jitter};
+use cluster::overview::Overview;
+use futures::FutureExt;
+use futures::future::select;
+use proto::meta::CallingNode;
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+use crate::control_plane::cluster_archive::{ArchiveStatus, ProcessArchive};
+use crate::control_plane::observer::Observer;
+use crate::control_plane::succession::OtherCluster;
+use crate::coordination::records::lacks_ruler;
+use crate::role::Ingester;
+use crate::status::overview::OverviewWatch;
+use verdict::{Verdict, without_quorum};
+
+/// Between two checks.
+const INTERVAL: Duration = Duration::from_secs(3);
+/// Between two checks while the process waits for a quorum.
+const WAITING_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the start waits for a quorum before it goes on without one. Usually the process is then ready when it says so.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Keeps the readiness and the problems of a process up to date.
+#[derive(Debug)]
+pub struct HealthMonitor {
+    source: Source,
+    archive: ArchiveStatus,
+    activity: Activity,
+    context: Context,
+    readiness: Readiness,
+    verdict: Verdict,
+    overview: OverviewWatch,
+    /// Whether the process has been ready.
+    was_ready: watch::Sender<bool>,
+    /// Whether the log says that it is not.
+    has_warned: bool,
+    /// Why a process without an ingester cannot serve, while its peers belong to another cluster.
+    displaced: Option<String>,
+}
+
+/// Where the process gets its view of the cluster.
+#[derive(Debug, Clone)]
+enum Source {
+    Ingester(Arc<Ingester>),
+    Observer(Box<Observer>),
+}
+
+impl HealthMonitor {
+    /// For a process with this `ingester`.
+    #[must_use]
+    pub fn with_ingester(
+        ingester: Arc<Ingester>,
+        archive: &ProcessArchive,
+        context: &Context,
+        readiness: &Readiness,
+    ) -> Self {
+        Self::new(Source::Ingester(ingester), archive, context, readiness)
+    }
+
+    /// For a process without an ingester.
+    #[must_use]
+    pub fn with_observer(
+        observer: Observer,
+        archive: &ProcessArchive,
+        context: &Context,
+        readiness: &Readiness,
+    ) -> Self {
+        Self::new(Source::Observer(Box::new(observer)), archive, context, readiness)
+    }
+
+    fn new(
+        source: Source,
+        archive: &ProcessArchive,
+        context: &Context,
+        readiness: &Readiness,
+    ) -> Self {
+        Self {
+            source,
+            archive: archive.status.clone(),
+            activity: archive.stores.activity().clone(),
+            context: context.clone(),
+            readiness: readiness.clone(),
+            verdict: Verdict::new(context.problems.clone()),
+            overview: OverviewWatch::default(),
+            was_ready: watch::Sender::new(false),
+            has_warned: false,
+            displaced: None,
+        }
+    }
+
+    /// Checks in the background until the process stops. Returns when the process may be ready, or after a few seconds;
+    /// `/-/ready` is withheld until it may.
+    pub async fn start(self) {
+        self.readiness.withhold(Some("waiting for a quorum".to_owned()));
+        let (tasks, mut was_ready) = (self.context.tasks.clone(), self.was_ready.subscribe());
+        let (run, stopping) = (self.run().boxed(), tasks.stopping());
+        tasks.spawn("health", async move {
+            select(run, pin!(stopping)).await;
+        });
+        let ready = was_ready.wait_for(|was_ready| *was_ready).map(drop);
+        tokio::time::timeout(START_TIMEOUT, ready).await.ok();
+    }
+
+    async fn run(mut self) {
+        // A node that stops gives up its partitions, which is no problem.
+        while self.readiness.phase() != Phase::Stopping {
+            let awaited = match self.source.clone() {
+                Source::Ingester(ingester) => self.check_node(&ingester).await,
+                Source::Observer(observer) => self.check_standalone(&observer).await,
+            };
+            let forgotten = self.forgotten();
+            let awaited = awaited.filter(|_| !*self.was_ready.borrow());
+            let is_waiting = awaited.is_some() || self.verdict.lacks_quorum();
+            let displaced = || self.displaced.clone();
+            self.publish(forgotten.or_else(displaced).or_else(|| self.suspension()).or(awaited));
+            jitter::sleep(if is_waiting { WAITING_INTERVAL } else { INTERVAL }).await;
+        }
+    }
+
+    /// Returns what the node waits for, if it is not ready yet.
+    async fn check_node(&mut self, ingester: &Ingester) -> Option<String> {
+        locate(ingester).await;
+        let (meta, host) = (ingester.meta(), ingester.host());
+        let overview = self.overview.current(meta, host.node(), &ingester.partitions()).await;
+        self.activity.set_idle(overview.is_archive_idle());
+        if let Some(membership) = &ingester.membership
+            && overview.nodes.iter().any(|node| !node.answers)
+        {
+            // The silent ones may have moved. The peers are how this node was told to find them.
+            let answers = membership.peers.reports(&meta.health.request(&meta.transport)).await;
+            meta.health.note_if_forgotten(&meta.group.machine().table(), answers.iter());
+        }
+        let hands_over = ingester.leaving.lock().is_some();
+        let of_hand_over = host.hand_over.store_failure().filter(|_| hands_over);
+        self.verdict.note_archive(self.archive.failure().or(of_hand_over), None);
+        if self.forgotten().is_some() {
+            self.verdict.note_forgotten();
+            return None;
+        }
+        self.verdict.note_rulers(lacks_ruler(ingester));
+        // The overview has no leases of an archive in a linked folder, which only a single node writes to.
+        let own_lease = *meta.health.lease.lock();
+        let leases = if overview.nodes.len() == 1 { own_lease } else { overview.leases() };
+        self.verdict.note_leases(leases, &overview);
+        let lacking_quorum = self.verdict.note_cluster(&overview);
+        if *self.was_ready.borrow() {
+            return None;
+        }
+        lacking_quorum
+            .or_else(|| unknown_address(ingester, &overview))
+            .or_else(|| replacement::awaited(ingester, &overview))
+    }
+
+    /// As [`HealthMonitor::check_node`], for a process without an ingester.
+    async fn check_standalone(&mut self, observer: &Observer) -> Option<String> {
+        // The first node that answers may be the one that is cut off.
+        let overview = observer.gather_until(|overview| without_quorum(overview).is_empty()).await;
+        self.activity.set_idle(overview.as_ref().is_ok_and(Overview::is_archive_idle));
+        // It reads the archive only for some queries, so the nodes notice first. Their problem is its rules' to report.
+        let of_nodes = overview.as_ref().ok().and_then(|overview| {
+            let mut failing =
+                overview.problems.iter().filter(|it| it.is(ProblemKind::ArchiveFailing));
+            failing.find(|it| overview.nodes.iter().any(|node| it.is_of_node(node.node)))
+        });
+        self.verdict.note_archive(self.archive.failure(), of_nodes.map(|it| it.message.clone()));
+        match &overview {
+            Ok(overview) => {
+                self.displaced = None;
+                self.verdict.note_leases(overview.leases(), overview);
+                self.verdict.note_cluster(overview)
+            }
+            Err(failure) => {
+                if let Some(other) = observer.other_cluster().await {
+                    self.note_other_cluster(other);
+                }
+                Some(
+                    self.verdict
+                        .note_silence(self.displaced.as_deref().unwrap_or(&failure.message)),
+                )
+            }
+        }
+    }
+
+    /// Series refs, cached results and the archive belong to the previous cluster, so only a restart can follow another one.
+    fn note_other_cluster(&mut self, other: OtherCluster) {
+        self.displaced = Some(match other {
+            OtherCluster::Successor(id) => {
+                let reason = format!("the cluster was restored or recovered as cluster {id}");
+                self.readiness.request_restart(reason.clone());
+                reason
+            }
+            OtherCluster::Unrelated(id) => format!(
+                "the nodes in --cluster.peers now belong to the unrelated cluster {id}; restore the previous cluster, or \
+                 restart this process to use the new one"
+            ),
+        });
+    }
+
+    /// The message of the problem, if the node was forgotten.
+    fn forgotten(&self) -> Option<String> {
+        self.context.problems.current().remove(&ProblemKind::NodeForgotten)
+    }
+
+    /// Why the node serves no writes or reads, if so.
+    fn suspension(&self) -> Option<String> {
+        let Source::Ingester(ingester) = &self.source else { return None };
+        ingester.host().gate().suspension().map(|failure| failure.to_string())
+    }
+
+    /// Has `/-/ready` give `reason`, or succeed without one.
+    fn publish(&mut self, reason: Option<String>) {
+        // While the process starts, nobody expects it to be ready.
+        let is_serving = self.readiness.phase() == Phase::Ready;
+        match &reason {
+            Some(reason) if is_serving && !self.has_warned => warn!("not ready: {reason}"),
+            None if self.has_warned => info!("the process is ready now"),
+            Some(_) | None => {}
+        }
+        let is_ready = reason.is_none();
+        self.has_warned = is_serving && !is_ready;
+        self.readiness.withhold(reason);
+        if is_ready {
+            self.was_ready.send_replace(true);
+        }
+    }
+}
+
+/// Finds out where other nodes reach this one, unless that is known.
+async fn locate(ingester: &Ingester) {
+    let location = &ingester.meta().health.location;
+    if let Some(membership) = &ingester.membership
+        && location.get().is_none()
+        && let Some(address) = membership.address().await
+    {
+        let zone = membership.config().zone.clone().unwrap_or_default();
+        location.get_or_init(|| CallingNode { node: ingester.host().node(), address, zone });
+    }
+}
+
+/// What a node waits for that has moved: until its own table has the new address, no leader reaches it.
+fn unknown_address(ingester: &Ingester, overview: &Overview) -> Option<String> {
+    let CallingNode { node, address, .. } = ingester.meta().health.location.get()?;
+    let known = &overview.nodes.iter().find(|known| known.node == *node)?.address;
+    (!known.is_empty() && known != address).then(|| {
+        format!(
+            "waiting for the cluster to reach this node at {address} instead of {known}; check \
+             --cluster.advertise-address and --cluster.peers"
+        )
+    })
+}

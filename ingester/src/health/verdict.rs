@@ -1,0 +1,378 @@
+//! What successive views of the cluster mean for one process: whether it is ready, and which problems it has.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chassis::problems::{ProblemKind, Problems};
+use cluster::overview::{LeaseState, Overview, PartitionOverview, ProblemOverview, ReplicaState};
+use model::Failure;
+use model::failure::FailureCause;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+/// How long a quorum may be missing before that is a problem. An election takes a second or two.
+const QUORUM_GRACE: Duration = Duration::from_secs(5);
+/// How long the archive may fail before that is a problem. It has been retried by then.
+const ARCHIVE_GRACE: Duration = Duration::from_secs(10);
+/// How long no ruler may run before that is a problem. It takes a few seconds to start, or to find a new leader.
+const RULER_GRACE: Duration = Duration::from_secs(8);
+/// The most partitions that a message names.
+const NAMED_MAX: usize = 8;
+/// The remedy for a quorum that is permanently lost.
+const RECOVER: &str =
+    "run `varve cluster recover` on the node with the most data, or restore a backup";
+
+/// What is remembered between two views.
+#[derive(Debug)]
+pub(super) struct Verdict {
+    problems: Problems,
+    /// The partitions that have had a quorum since the process started.
+    seen: BTreeSet<u32>,
+    writes: Condition,
+    quorum: Condition,
+    archive: Condition,
+    series: Condition,
+    rulers: Condition,
+    copy: Condition,
+    /// The problems of all processes. Those of a silent node are the last that it reported.
+    reported: Vec<ProblemOverview>,
+}
+
+/// Something that is a problem once it has lasted for a while.
+#[derive(Debug)]
+struct Condition {
+    kind: ProblemKind,
+    grace: Duration,
+    since: Option<Instant>,
+    is_set: bool,
+}
+
+impl Verdict {
+    /// Sets and clears `problems`.
+    pub(super) const fn new(problems: Problems) -> Self {
+        Self {
+            problems,
+            seen: BTreeSet::new(),
+            writes: Condition::new(ProblemKind::WritesRefused, Duration::ZERO),
+            quorum: Condition::new(ProblemKind::QuorumLost, QUORUM_GRACE),
+            archive: Condition::new(ProblemKind::ArchiveFailing, ARCHIVE_GRACE),
+            series: Condition::new(ProblemKind::SeriesRefused, Duration::ZERO),
+            rulers: Condition::new(ProblemKind::RulesUnevaluated, RULER_GRACE),
+            copy: Condition::new(ProblemKind::ClusterCopied, Duration::ZERO),
+            reported: Vec::new(),
+        }
+    }
+
+    /// Takes a view of the cluster. Returns what the process waits for unless each partition has had a quorum.
+    pub(super) fn note_cluster(&mut self, overview: &Overview) -> Option<String> {
+        self.writes.note(refused_writes(overview), &self.problems);
+        self.series.note(self.problems.refused_series().message(), &self.problems);
+        self.note_reported(overview);
+        let lacking = without_quorum(overview);
+        let all = overview.partitions.iter().map(|partition| partition.partition);
+        self.seen.extend(all.filter(|id| !lacking.contains(id)));
+        let lost = if lacking.is_empty() {
+            let effect = "the meta group has no quorum, so the cluster cannot change";
+            overview.lacks_meta_quorum.then(|| format!("{effect}; {}", remedy(overview)))
+        } else {
+            let (partitions, remedy) = (partitions(&lacking), remedy(overview));
+            Some(format!("no quorum for {partitions}, so writes and queries fail; {remedy}"))
+        };
+        self.quorum.note(lost, &self.problems);
+        let unseen: Vec<u32> = lacking.into_iter().filter(|id| !self.seen.contains(id)).collect();
+        (!unseen.is_empty()).then(|| {
+            format!("waiting for a quorum for {}; {}", partitions(&unseen), remedy(overview))
+        })
+    }
+
+    /// Passes on the problems of all processes, except the kinds that this one judges by its own view.
+    fn note_reported(&mut self, overview: &Overview) {
+        let silent = || overview.nodes.iter().filter(|node| !node.answers);
+        self.reported.retain(|problem| silent().any(|node| problem.is_of_node(node.node)));
+        self.reported.extend(overview.problems.iter().cloned());
+        self.reported.sort_by(|a, b| (&a.kind, &a.process).cmp(&(&b.kind, &b.process)));
+        self.reported.dedup_by(|a, b| a.kind == b.kind && a.process == b.process);
+        let judged_here = [self.writes.kind, self.quorum.kind];
+        let kinds = ProblemKind::ALL.iter().filter(|kind| !judged_here.contains(kind));
+        let reported = kinds.filter_map(|kind| {
+            let problem = self.reported.iter().find(|problem| problem.is(*kind))?;
+            Some((*kind, format!("{}: {}", problem.process, problem.message)))
+        });
+        self.problems.set_reported(reported.collect());
+    }
+
+    /// No node answers, for this `reason`. Returns what a process waits for that is not ready yet.
+    pub(super) fn note_silence(&mut self, reason: &str) -> String {
+        let lost = format!("no quorum is reachable, so writes and queries fail: {reason}");
+        self.quorum.note(Some(lost), &self.problems);
+        format!("waiting for a quorum: {reason}")
+    }
+
+    /// The node was forgotten. Its table is out of date, so its view says nothing about the cluster.
+    pub(super) fn note_forgotten(&mut self) {
+        self.writes.note(None, &self.problems);
+        self.quorum.note(None, &self.problems);
+    }
+
+    /// Takes why this process cannot use the archive, if so. The problem `of_node` has outlasted that node's grace period.
+    pub(super) fn note_archive(&mut self, own: Option<Failure>, of_node: Option<String>) {
+        // No retry brings back an archive that is gone.
+        let may_pass = own.as_ref().is_some_and(|failure| !failure.is(FailureCause::ArchiveGone));
+        let is_urgent = !may_pass || of_node.is_some();
+        self.archive.grace = if is_urgent { Duration::ZERO } else { ARCHIVE_GRACE };
+        let effect = "the archive cannot be used, so samples stay in the ingesters and queries of archived days may fail";
+        let own = own.map(|failure| format!("{effect}: {failure}"));
+        self.archive.note(own.or(of_node), &self.problems);
+    }
+
+    /// Takes whether the cluster has rule groups and no ruler.
+    pub(super) fn note_rulers(&mut self, lacks_ruler: bool) {
+        let message = "the cluster has rule groups, but no ruler runs, so no rules are evaluated and no notifications are \
+                       sent; start a process whose --target includes ruler";
+        self.rulers.note(lacks_ruler.then(|| message.to_owned()), &self.problems);
+    }
+
+    /// Takes what the leases in the archive say about the cluster. Without a quorum, they may be those of one restored node.
+    pub(super) fn note_leases(&mut self, leases: LeaseState, overview: &Overview) {
+        let message = "this cluster is a copy or a restored backup, so it sends no notifications except \
+                       VarveArchiveContested while the original is running; to replace the original, stop it and run varve \
+                       archive take-over";
+        match leases {
+            LeaseState::Refused if overview.is_restored() => self.copy.note(None, &self.problems),
+            LeaseState::Held => self.copy.note(None, &self.problems),
+            LeaseState::Refused if without_quorum(overview).is_empty() => {
+                self.copy.note(Some(message.to_owned()), &self.problems);
+            }
+            LeaseState::Refused | LeaseState::Undecided => {}
+        }
+    }
+
+    /// Whether a quorum is missing, however briefly.
+    pub(super) const fn lacks_quorum(&self) -> bool {
+        self.quorum.since.is_some()
+    }
+}
+
+impl Condition {
+    const fn new(kind: ProblemKind, grace: Duration) -> Self {
+        Self { kind, grace, since: None, is_set: false }
+    }
+
+    /// Clears only what it has set itself: other roles may notice the same kind of problem.
+    fn note(&mut self, message: Option<String>, problems: &Problems) {
+        self.since = message.as_ref().map(|_| self.since.unwrap_or_else(Instant::now));
+        let has_lasted = self.since.is_some_and(|since| since.elapsed() >= self.grace);
+        let message = message.filter(|_| has_lasted);
+        let problem = self.kind.name();
+        match (&message, std::mem::replace(&mut self.is_set, has_lasted)) {
+            (None, false) => return,
+            (None, true) => info!(problem, "problem resolved"),
+            (Some(message), false) => warn!(problem, "{message}"),
+            (Some(_), true) => {}
+        }
+        problems.set(self.kind, message);
+    }
+}
+
+/// The partitions that should serve, and have no quorum.
+pub(super) fn without_quorum(overview: &Overview) -> Vec<u32> {
+    let serving = overview.partitions.iter().filter(|partition| partition.made_from.is_none());
+    serving.filter(|partition| !partition.has_quorum()).map(|it| it.partition).collect()
+}
+
+fn refused_writes(overview: &Overview) -> Option<String> {
+    let refused = overview.partitions.iter().filter(|it| it.writes_refused_by.is_some());
+    let ids: Vec<u32> = refused.map(|partition| partition.partition).collect();
+    let node = overview.partitions.iter().find_map(|partition| partition.writes_refused_by)?;
+    let known = overview.nodes.iter().find(|known| known.node == node);
+    let shortage = known.and_then(|known| known.shortage.as_deref());
+    let shortage = shortage.unwrap_or("disk space or memory is low");
+    Some(format!("writes to {} are rejected: on node {node}, {shortage}", partitions(&ids)))
+}
+
+fn remedy(overview: &Overview) -> String {
+    let lost = overview.partitions.iter().filter(|it| has_lost_quorum_permanently(it, overview));
+    let lost: Vec<u32> = lost.map(|it| it.partition).collect();
+    if !lost.is_empty() {
+        return format!(
+            "the quorum of {} was on disks that were replaced or on nodes that were forgotten, and will not return; \
+             replace no further disk, and {RECOVER}",
+            partitions(&lost)
+        );
+    }
+    match silent_nodes(overview) {
+        Some(nodes) => {
+            format!(
+                "start or reconnect {nodes}; if the disks of a majority were lost or replaced, {RECOVER}"
+            )
+        }
+        None => "all nodes respond, so check the network between them, and their logs".to_owned(),
+    }
+}
+
+/// Whether half of the voters have left the cluster. While a member is silent, it is unknown who votes.
+fn has_lost_quorum_permanently(partition: &PartitionOverview, overview: &Overview) -> bool {
+    let voters = || partition.replicas.iter().filter(|it| it.state != ReplicaState::Joins);
+    let silent = || voters().filter(|it| it.state == ReplicaState::Silent);
+    let is_member = |node: u64| overview.nodes.iter().any(|it| it.node == node);
+    partition.made_from.is_none()
+        && !partition.has_quorum()
+        && !silent().any(|it| is_member(it.node))
+        && 2 * silent().count() >= voters().count().max(1)
+}
+
+/// The nodes that do not respond, with their addresses.
+pub(super) fn silent_nodes(overview: &Overview) -> Option<String> {
+    let silent = overview.nodes.iter().filter(|node| !node.answers);
+    let silent: Vec<String> =
+        silent.map(|it| format!("node {} at {}", it.node, it.address)).collect();
+    (!silent.is_empty()).then(|| silent.join(", "))
+}
+
+pub(super) fn partitions(ids: &[u32]) -> String {
+    let named = ids.iter().take(NAMED_MAX).map(u32::to_string).collect::<Vec<_>>().join(", ");
+    match ids.len() {
+        1 => format!("partition {named}"),
+        count if count > NAMED_MAX => format!("partitions {named} and {} more", count - NAMED_MAX),
+        _ => format!("partitions {named}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::overview::tests::moving;
+
+    /// Two partitions, of which these have no quorum. Node 4 is silent.
+    fn without(partitions: &[usize]) -> Overview {
+        let mut overview = moving();
+        partitions.iter().for_each(|at| overview.partitions[*at].is_leader_isolated = true);
+        overview
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_problem_of_another_node_lasts_until_that_node_says_that_it_is_over() {
+        let problems = Problems::default();
+        let (mut verdict, mut overview) = (Verdict::new(problems.clone()), moving());
+        let kind = ProblemKind::RetentionStuck;
+        let (process, message) = (ProblemOverview::node_name(4), "refused".to_owned());
+        overview.problems =
+            vec![ProblemOverview { process, kind: kind.name().to_owned(), message }];
+        verdict.note_cluster(&overview);
+        overview.problems.clear();
+        verdict.note_cluster(&overview);
+        assert_eq!(problems.of_cluster()[&kind], "node 4: refused");
+        assert!(!problems.has(kind));
+        overview.nodes.iter_mut().for_each(|node| node.answers = true);
+        verdict.note_cluster(&overview);
+        assert!(problems.of_cluster().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refused_series_are_a_problem_until_none_was_refused_for_a_while() {
+        let problems = Problems::default();
+        let mut verdict = Verdict::new(problems.clone());
+        problems.refused_series().note("a", "the limit".to_owned());
+        verdict.note_cluster(&moving());
+        assert!(problems.current()[&ProblemKind::SeriesRefused].ends_with("tenant a: the limit"));
+        tokio::time::advance(Duration::from_secs(150)).await;
+        verdict.note_cluster(&moving());
+        assert_eq!(problems.current().len(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cluster_is_a_copy_from_the_refusal_of_its_leases_until_it_holds_them() {
+        let problems = Problems::default();
+        let mut verdict = Verdict::new(problems.clone());
+        for (leases, lacking, expected) in [
+            (LeaseState::Undecided, &[][..], false),
+            (LeaseState::Refused, &[0], false),
+            (LeaseState::Refused, &[], true),
+            (LeaseState::Undecided, &[], true),
+            (LeaseState::Held, &[], false),
+        ] {
+            verdict.note_leases(leases, &without(lacking));
+            assert_eq!(problems.has(ProblemKind::ClusterCopied), expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_copy_notifies_while_all_originals_are_down() {
+        let problems = Problems::default();
+        let (mut verdict, mut overview) = (Verdict::new(problems.clone()), without(&[]));
+        for (restored_nodes, is_muted) in [(vec![], true), (vec![1, 2], false), (vec![1], true)] {
+            let archive = overview.archive.get_or_insert_default();
+            (archive.copied_nodes, archive.restored_nodes) = (vec![1, 2], restored_nodes);
+            verdict.note_leases(LeaseState::Refused, &overview);
+            assert_eq!(problems.has(ProblemKind::ClusterCopied), is_muted);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_process_waits_until_each_partition_has_had_a_quorum() {
+        let mut verdict = Verdict::new(Problems::default());
+        let text = "waiting for a quorum for partitions 0, 1; start or reconnect node 4 at n4:9095";
+        assert!(verdict.note_cluster(&without(&[0, 1])).unwrap().starts_with(text));
+        assert!(verdict.note_cluster(&without(&[1])).unwrap().contains("for partition 1;"));
+        assert_eq!(verdict.note_cluster(&without(&[0])), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_archive_that_is_gone_is_a_problem_at_once() {
+        let problems = Problems::default();
+        let mut verdict = Verdict::new(problems.clone());
+        let (kind, id) = (model::FailureKind::Unavailable, FailureCause::ArchiveAway.id());
+        verdict.note_archive(Some(Failure::new(kind, id, "it does not respond")), None);
+        assert!(!problems.has(ProblemKind::ArchiveFailing));
+        let gone = archive::store::Error::Gone { archive: "memory:".to_owned() };
+        verdict.note_archive(Some(gone.into()), None);
+        assert!(problems.has(ProblemKind::ArchiveFailing));
+    }
+
+    #[test]
+    fn a_quorum_on_replaced_disks_needs_a_recovery() {
+        let mut overview = without(&[0]);
+        overview.nodes.iter_mut().for_each(|node| node.answers = true);
+        let replicas = &mut overview.partitions[0].replicas;
+        replicas.truncate(1);
+        replicas[0].state = ReplicaState::Leads;
+        let mut replaced = replicas[0].clone();
+        (replaced.node, replaced.state) = (8, ReplicaState::Silent);
+        assert!(remedy(&overview).contains("check the network"));
+        overview.partitions[0].replicas.extend([replaced.clone(), replaced]);
+        assert!(
+            remedy(&overview)
+                .starts_with("the quorum of partition 0 was on disks that were replaced")
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_election_is_no_problem_and_a_lasting_loss_of_quorum_is() {
+        let problems = Problems::default();
+        let mut verdict = Verdict::new(problems.clone());
+        for (lacking, expected) in
+            [(&[0][..], false), (&[], false), (&[0], false), (&[0], true), (&[], false)]
+        {
+            verdict.note_cluster(&without(lacking));
+            assert_eq!(problems.current().contains_key(&ProblemKind::QuorumLost), expected);
+            tokio::time::advance(QUORUM_GRACE).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refused_writes_stay_a_problem_until_a_node_says_otherwise() {
+        let problems = Problems::default();
+        let mut verdict = Verdict::new(problems.clone());
+        let mut overview = moving();
+        overview.nodes[1].shortage = Some("the disk is full".to_owned());
+        verdict.note_cluster(&overview);
+        assert!(problems.current().is_empty(), "the other nodes accept the writes");
+        overview.partitions[1].writes_refused_by = Some(2);
+        verdict.note_cluster(&overview);
+        verdict.note_silence("no answer");
+        let text = "writes to partition 1 are rejected: on node 2, the disk is full";
+        assert_eq!(problems.current()[&ProblemKind::WritesRefused], text);
+        verdict.note_cluster(&moving());
+        assert!(problems.current().is_empty());
+    }
+}

@@ -1,0 +1,309 @@
+//! On which nodes the replicas of each partition should live, and who should lead it.
+//!
+//! What is there stays wherever it can: a replica moves only when its node leaves, when it has long been behind,
+//! or when another node has markedly fewer. Replicas of one partition go to different zones as long as there are
+//! enough; among nodes that are as good, the hash ring decides, so that a node that joins takes its share from all.
+//! Nodes lead about as many partitions each. When one leads too many, those partitions change their leader last for
+//! which a person has chosen it.
+//!
+//! A leader sends one message to each node that follows it, for all partitions together. So a new cluster is laid out
+//! with the same followers for all partitions of one leader, and later choices prefer them. No replica moves for that alone.
+//!
+//! Whoever is to leave is listed last, behind as many as there should be, and stays until those have everything
+//! ([`lasting`]). So no copy is given up before others can do without it, and a move can be changed while it lasts:
+//! the node that it goes to may be lost, too.
+//!
+//! A plan is a function of the table and of who is there. Nobody but the meta group's leader makes one, and
+//! nobody makes one from the result.
+
+mod balance;
+mod first;
+mod leaders;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster::ring::PreferenceRing;
+use consensus::FIRST_NODE;
+use model::PartitionId;
+use model::machine::ReplicaLocation;
+
+use crate::meta::table::{Duty, Node, Partition, Table};
+
+/// How many replicas more than another a node may have, or lead, before it gives one up.
+const IMBALANCE_MAX: usize = 1;
+/// Partitions that leave a node at a time: what it sends for them comes on top of all else that it does. A node that
+/// does not answer has nothing to do, and what it had is made anew as fast as others can take it.
+const MOVES_MAX: usize = 2;
+/// So many moves of small partitions count as one.
+const SMALL_MOVES: usize = 16;
+/// One node in so many may be slow, and at least one. More at once have too much to do, and copies are more of it.
+const NODES_A_SLOW_ONE: usize = 10;
+
+/// What the table does not say: who can be counted on, and what a person has chosen. Nodes that neither answer nor
+/// are absent are away for a moment, and keep what they have.
+#[derive(Debug, Default)]
+pub(crate) struct Presence {
+    /// They answer now. Nobody else gets a replica.
+    pub(crate) answering: BTreeSet<u64>,
+    /// They are not waited for any more.
+    pub(crate) absent: BTreeSet<u64>,
+    /// Replicas that have long been behind although their nodes answer.
+    pub(crate) stragglers: BTreeSet<u64>,
+    /// The nodes that have one, or had one lately. They get nothing that could as well be elsewhere.
+    pub(crate) slow: BTreeSet<u64>,
+    /// Partitions for which a person has chosen who leads, the last choice last.
+    pub(crate) chosen: Vec<PartitionId>,
+    /// Partitions that are known to be copied in a moment.
+    pub(crate) small: BTreeSet<PartitionId>,
+}
+
+/// Nodes that can take replicas, and how many each has.
+struct Nodes<'a> {
+    presence: &'a Presence,
+    serving: BTreeMap<u64, &'a Node>,
+    ring: PreferenceRing,
+    replicas: BTreeMap<u64, usize>,
+    leaders: BTreeMap<u64, usize>,
+    /// What is leaving each node, by [`move_cost`].
+    moves: BTreeMap<u64, usize>,
+    /// Each leader with each of its followers, by the table.
+    pairs: BTreeSet<(u64, u64)>,
+}
+
+/// The replicas that a partition ends up with, the one that should lead it first. Any others that it has stay until
+/// these have everything.
+pub(crate) fn lasting(table: &Table, partition: &Partition) -> Vec<ReplicaLocation> {
+    let duty =
+        |replica: &ReplicaLocation| table.node(replica.node).map_or(Duty::Serves, |node| node.duty);
+    let count = replica_count(table);
+    let mut lasting = partition.replicas.clone();
+    lasting.retain(|replica| duty(replica) != Duty::Gone);
+    // A node that drains keeps what nobody else takes.
+    lasting.sort_by_key(|replica| duty(replica) == Duty::Drains);
+    lasting.truncate(count);
+    let mut replicas = partition.replicas.clone();
+    // What leaves is deleted once the group consists of all that are listed; a copy begins with all of them.
+    let needs_all = !partition.leaving.is_empty() || table.copied_by(partition.id).is_some();
+    if !needs_all && lasting.len() == count {
+        replicas.retain(|replica| lasting.contains(replica));
+    }
+    replicas
+}
+
+/// How many replicas each partition can have: as many as wanted, if there are so many nodes. Those that drain count:
+/// however many do at once, no copy is given up for it that others have not got.
+pub(crate) fn replica_count(table: &Table) -> usize {
+    let there = table.nodes.iter().filter(|node| node.duty != Duty::Gone).count();
+    usize::from(table.replication).min(there).max(1)
+}
+
+/// The partitions that should live elsewhere than the table says, each with its nodes: the one that should
+/// lead it first, those that it leaves last. What absent nodes have is made anew on others, if there are any.
+pub(crate) fn plan(table: &Table, presence: &Presence) -> Vec<(PartitionId, Vec<u64>)> {
+    let mut nodes = Nodes::new(table, presence);
+    if nodes.serving.is_empty() {
+        return Vec::new();
+    }
+    let count = replica_count(table);
+    if let Some(plan) = nodes.lay_out(table, count) {
+        return plan;
+    }
+    let mut wanted: Vec<(&Partition, Vec<u64>)> = table
+        .partitions
+        .iter()
+        .map(|partition| (partition, nodes.home(partition, count)))
+        .collect();
+    let is_copy = |id| table.copied_by(id).is_some();
+    let is_settled = wanted.iter().all(|(partition, home)| {
+        !is_copy(partition.id)
+            && partition.leaving.is_empty()
+            && current(partition).collect::<BTreeSet<_>>() == set(home)
+    });
+    // One round of these moves at a time: for a replica that is behind, or else for balance, and for that none while
+    // something is amiss.
+    if is_settled
+        && !nodes.replace_straggler(&mut wanted)
+        && nodes.serving.keys().all(|node| presence.answering.contains(node))
+    {
+        nodes.even_out(&mut wanted);
+    }
+    nodes.choose_leaders(&mut wanted);
+    let mut plan = Vec::new();
+    for (partition, mut home) in wanted {
+        nodes.arrange(&mut home);
+        let rest: Vec<u64> = current(partition).filter(|node| !home.contains(node)).collect();
+        let is_due = if is_copy(partition.id) {
+            // It would begin anew: only for a node that is lost.
+            rest.iter().any(|node| !nodes.serving.contains_key(node))
+        } else {
+            home.extend(&rest);
+            partition.leaving.is_empty()
+                && !current(partition).eq(home.iter().copied())
+                && nodes.may_leave(partition.id, &rest, &lasting(table, partition))
+        };
+        if is_due {
+            plan.push((partition.id, home));
+        }
+    }
+    plan
+}
+
+/// Whether all partitions are still on the founder only, as those of a new cluster are.
+pub(crate) fn is_unplaced(table: &Table) -> bool {
+    table
+        .partitions
+        .iter()
+        .flat_map(Partition::all_replicas)
+        .all(|replica| replica.node == FIRST_NODE)
+}
+
+/// What the move of a partition counts for.
+fn move_cost(presence: &Presence, partition: PartitionId) -> usize {
+    if presence.small.contains(&partition) { 1 } else { SMALL_MOVES }
+}
+
+fn current(partition: &Partition) -> impl Iterator<Item = u64> {
+    partition.replicas.iter().map(|replica| replica.node)
+}
+
+fn set(nodes: &[u64]) -> BTreeSet<u64> {
+    nodes.iter().copied().collect()
+}
+
+impl<'a> Nodes<'a> {
+    fn new(table: &'a Table, presence: &'a Presence) -> Self {
+        let serves =
+            |node: &&Node| node.duty == Duty::Serves && !presence.absent.contains(&node.id);
+        let serving = table.nodes.iter().filter(serves);
+        let serving: BTreeMap<u64, &Node> = serving.map(|node| (node.id, node)).collect();
+        let ids: Vec<u64> = serving.keys().copied().collect();
+        let counts = || ids.iter().map(|id| (*id, 0)).collect();
+        let (ring, replicas, leaders) = (PreferenceRing::new(&ids), counts(), counts());
+        let (mut moves, mut pairs) = (BTreeMap::new(), BTreeSet::new());
+        for partition in &table.partitions {
+            let lasting = lasting(table, partition);
+            for replica in partition.all_replicas().filter(|replica| !lasting.contains(replica)) {
+                *moves.entry(replica.node).or_default() += move_cost(presence, partition.id);
+            }
+            if let Some((leader, followers)) = lasting.split_first() {
+                pairs.extend(followers.iter().map(|follower| (leader.node, follower.node)));
+            }
+        }
+        Self { presence, serving, ring, replicas, leaders, moves, pairs }
+    }
+
+    /// The nodes of a partition: those that it has and may keep, and as many others as it lacks.
+    fn home(&mut self, partition: &Partition, count: usize) -> Vec<u64> {
+        let mut home: Vec<u64> =
+            current(partition).filter(|node| self.serving.contains_key(node)).collect();
+        home.truncate(count);
+        while home.len() < count {
+            let mut order = self.ring.preferred(&key(partition.id), self.serving.len());
+            order.retain(|node| self.presence.answering.contains(node));
+            let Some(node) = self.another(&order, &home) else { break };
+            home.push(node);
+        }
+        let lacking = count - home.len();
+        let is_absent = |node: &u64| self.presence.absent.contains(node);
+        home.extend(current(partition).filter(is_absent).take(lacking));
+        for node in &home {
+            *self.replicas.entry(*node).or_default() += 1;
+        }
+        home
+    }
+
+    /// One more node for a partition that lives on `home`, out of `order`: in a new zone, if there is one.
+    fn another(&self, order: &[u64], home: &[u64]) -> Option<u64> {
+        let free = || order.iter().copied().filter(|node| !home.contains(node));
+        // Those that are not slow first, then fewest replicas, then the leader's followers; then the ring's order.
+        let least = |nodes: &mut dyn Iterator<Item = u64>| {
+            let is_slow = |node: &u64| self.presence.slow.contains(node);
+            let replicas = |node: &u64| self.replicas.get(node).copied();
+            nodes.min_by_key(|node| (is_slow(node), replicas(node), self.is_new_pair(*node, home)))
+        };
+        let elsewhere = least(&mut free().filter(|node| self.is_new_zone(*node, home)));
+        elsewhere.or_else(|| least(&mut free()))
+    }
+
+    /// Whether the leader of a partition on `home` sends nothing to `node` yet.
+    fn is_new_pair(&self, node: u64, home: &[u64]) -> bool {
+        home.first().is_none_or(|leader| !self.pairs.contains(&(*leader, node)))
+    }
+
+    fn zone(&self, node: u64) -> &str {
+        self.serving.get(&node).map_or("", |node| &node.zone)
+    }
+
+    fn is_new_zone(&self, node: u64, home: &[u64]) -> bool {
+        home.iter().all(|other| self.zone(*other) != self.zone(node))
+    }
+
+    /// Has a replica that is behind made anew on another node, and tells whether that can be done for one.
+    fn replace_straggler(&self, wanted: &mut [(&Partition, Vec<u64>)]) -> bool {
+        let Presence { answering, slow, .. } = self.presence;
+        if slow.len() > self.serving.len().div_ceil(NODES_A_SLOW_ONE) {
+            return false;
+        }
+        for (partition, home) in wanted {
+            let is_behind = |node: &u64| self.is_behind(partition, *node);
+            let Some(at) = home.iter().position(is_behind) else { continue };
+            let mut others = home.clone();
+            others.remove(at);
+            let mut order = self.ring.preferred(&key(partition.id), self.serving.len());
+            order.retain(|node| answering.contains(node) && !slow.contains(node));
+            let can_end = self.are_well(partition, &others);
+            if let Some(other) = self.another(&order, &others).filter(|_| can_end) {
+                home[at] = other;
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Whether a partition has a replica on `node` that has long been behind.
+    fn is_behind(&self, partition: &Partition, node: u64) -> bool {
+        let mut replicas = partition.replicas.iter();
+        replicas.any(|it| it.node == node && self.presence.stragglers.contains(&it.id))
+    }
+
+    /// Whether the replicas on these nodes can get all that a partition has. Until they have, nothing leaves it.
+    fn are_well(&self, partition: &Partition, nodes: &[u64]) -> bool {
+        let answers = |node: &u64| self.presence.answering.contains(node);
+        nodes.iter().all(|node| answers(node) && !self.is_behind(partition, *node))
+    }
+
+    /// Puts those last, behind the leader, that would go if there were to be fewer replicas: what is left is in as many
+    /// zones as it can be.
+    fn arrange(&self, home: &mut Vec<u64>) {
+        let mut zones = BTreeSet::new();
+        let (first, rest): (Vec<u64>, Vec<u64>) = home
+            .iter()
+            .partition(|node| self.serving.contains_key(*node) && zones.insert(self.zone(**node)));
+        *home = first.into_iter().chain(rest).collect();
+    }
+
+    /// Whether a partition may leave these nodes now. It is leaving those already that are not among the `lasting`.
+    fn may_leave(&mut self, id: PartitionId, nodes: &[u64], lasting: &[ReplicaLocation]) -> bool {
+        let begins = |node: &&u64| {
+            self.presence.answering.contains(*node)
+                && lasting.iter().any(|replica| replica.node == **node)
+        };
+        let begins: Vec<u64> = nodes.iter().filter(begins).copied().collect();
+        let count = |node: &u64| self.moves.get(node).copied().unwrap_or_default();
+        let cost = move_cost(self.presence, id);
+        if begins.iter().any(|node| count(node) + cost > MOVES_MAX * SMALL_MOVES) {
+            return false;
+        }
+        for node in begins {
+            *self.moves.entry(node).or_default() += cost;
+        }
+        true
+    }
+}
+
+fn key(partition: PartitionId) -> String {
+    format!("partition-{}", partition.0)
+}
+
+#[cfg(test)]
+mod tests;

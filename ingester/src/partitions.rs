@@ -1,0 +1,113 @@
+//! The partitions that have a replica on this node, as requests find them.
+
+pub(crate) mod append;
+pub(crate) mod retention;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use append::Appender;
+use arc_swap::ArcSwap;
+use consensus::Group;
+use head::{Extent, Head};
+use model::{Day, PartitionId, TimestampMs};
+use serde::Serialize;
+
+/// One of them.
+#[derive(Debug, Clone)]
+pub(crate) struct LocalPartition {
+    /// Which.
+    pub(crate) id: PartitionId,
+    /// Its group.
+    pub(crate) group: Arc<Group<Head>>,
+    /// What writes to it.
+    pub(crate) appender: Arc<Appender>,
+}
+
+/// All of them, in order of id. Clones are the same; replicas come and go while requests run.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct LocalPartitions(Arc<ArcSwap<BTreeMap<PartitionId, LocalPartition>>>);
+
+/// How far a partition has handed its samples over to the archive.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct ArchiveProgress {
+    /// Older samples are closed: what comes for them now is archived later, by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) closed_before_ms: Option<TimestampMs>,
+    /// The end of the newest day that has left.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) left_ms: Option<TimestampMs>,
+}
+
+/// Looks at them for as long as somebody else keeps them.
+#[derive(Debug, Clone)]
+pub(crate) struct LocalPartitionsView(Weak<ArcSwap<BTreeMap<PartitionId, LocalPartition>>>);
+
+impl LocalPartition {
+    /// Whether it is a copy of another partition, which has all of it as well.
+    pub(crate) fn is_copy(&self) -> bool {
+        self.group.id().partition != self.id.0 || self.group.machine().is_copy()
+    }
+}
+
+impl ArchiveProgress {
+    /// What the partition's log says.
+    pub(crate) fn of(local: &LocalPartition) -> Self {
+        let closed = local.group.machine().closed().days;
+        let closed_before_ms = closed.last().before_ms;
+        Self {
+            closed_before_ms: (closed_before_ms > TimestampMs::MIN).then_some(closed_before_ms),
+            left_ms: (closed.left() > Day::NONE).then(|| closed.left().end_ms()),
+        }
+    }
+}
+
+impl LocalPartitionsView {
+    /// Those that are here at this moment.
+    pub(crate) fn all(&self) -> Vec<LocalPartition> {
+        self.0.upgrade().map(|partitions| LocalPartitions(partitions).all()).unwrap_or_default()
+    }
+
+    /// The time range of all their samples.
+    pub(crate) fn extent(&self) -> Extent {
+        let Some(partitions) = self.0.upgrade() else { return Extent::NONE };
+        let partitions = partitions.load();
+        let extents = partitions.values().map(|local| local.group.machine().extent());
+        extents.fold(Extent::NONE, Extent::join)
+    }
+}
+
+impl LocalPartitions {
+    /// One partition, if it is here.
+    pub(crate) fn get(&self, id: PartitionId) -> Option<LocalPartition> {
+        self.0.load().get(&id).cloned()
+    }
+
+    /// Those that are here at this moment.
+    pub(crate) fn all(&self) -> Vec<LocalPartition> {
+        self.0.load().values().cloned().collect()
+    }
+
+    /// A view that does not keep them running.
+    pub(crate) fn view(&self) -> LocalPartitionsView {
+        LocalPartitionsView(Arc::downgrade(&self.0))
+    }
+
+    /// Requests find it from now on.
+    pub(crate) fn insert(&self, local: &LocalPartition) {
+        self.change(|partitions| partitions.insert(local.id, local.clone()));
+    }
+
+    /// Requests do not find it any more; those that have are not disturbed.
+    pub(crate) fn remove(&self, id: PartitionId) {
+        self.change(|partitions| partitions.remove(&id));
+    }
+
+    fn change<T>(&self, change: impl Fn(&mut BTreeMap<PartitionId, LocalPartition>) -> T) {
+        self.0.rcu(|partitions| {
+            let mut partitions = BTreeMap::clone(partitions);
+            change(&mut partitions);
+            partitions
+        });
+    }
+}

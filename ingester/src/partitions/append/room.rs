@@ -1,0 +1,122 @@
+//! Which of a frame's new series there is room for: in the node's memory, and under the tenant's limits.
+//!
+//! Series that are on their way at that moment are not counted yet, so many that come at once may go beyond a limit
+//! by as many. What alerts depend on may use a [reserve](super::reserve) beyond the limits.
+
+use chassis::limits::LimitsWatch;
+use chassis::problems::RefusedSeries;
+use cluster::{FrameView, RoutingTableWatch};
+use head::{Head, ReachedLimit, SeriesLimits};
+use model::shard::SLOT_COUNT;
+use model::{PartitionId, TenantId, TimestampMs};
+
+use super::reserve::{SeriesReserve, Writer};
+use crate::gate::Shortage;
+
+/// What decides whether there is room.
+#[derive(Debug)]
+pub(super) struct Room<'a> {
+    /// Memory is so short that the node takes no new series at all.
+    pub(super) shortage: Option<Shortage>,
+    /// How many series each tenant may have, in all partitions.
+    pub(super) limits: &'a LimitsWatch,
+    /// Who owns which slots: each partition has as much of the series as it has of them.
+    pub(super) routes: &'a RoutingTableWatch,
+    /// Records whose series did not fit.
+    pub(super) refused: &'a RefusedSeries,
+    /// The series that were admitted beyond a limit.
+    pub(super) reserve: &'a SeriesReserve,
+    /// As in [`cluster::Destination`].
+    pub(super) uses_reserve: bool,
+}
+
+/// Why there is no room for a new series.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(super) enum NoRoom {
+    /// In the node's memory.
+    #[error(transparent)]
+    Memory(#[from] Shortage),
+    /// Among the series of its tenant.
+    #[error(
+        "the tenant may have {series_max} series (--limits.series-max, or max_global_series_per_user in --limits.file)"
+    )]
+    Tenant { series_max: usize },
+    /// Among those of its metric.
+    #[error(
+        "a metric may have {series_max} series (max_global_series_per_metric in --limits.file)"
+    )]
+    Metric { series_max: usize },
+}
+
+impl Room<'_> {
+    /// Why new series of a frame do not fit, in its order; `None` for one that does, and in place of the list when all
+    /// do.
+    pub(super) fn check(
+        &self,
+        head: &Head,
+        view: &FrameView<'_>,
+        tenant: &TenantId,
+        now_ms: TimestampMs,
+    ) -> Option<Vec<Option<NoRoom>>> {
+        // Most frames have none, and cost nothing here.
+        if view.new_series() == 0 {
+            return None;
+        }
+        self.reserve.sweep(head, now_ms);
+        let mut no_room = self.check_limits(head, view, tenant)?;
+        let writer = if self.uses_reserve { Writer::Varve } else { Writer::Sender };
+        let size = writer.reserve_size(self.limits.of(tenant).max_global_series_per_user);
+        let share = self.share(head, size).unwrap_or_default() as usize;
+        for (position, labels) in writer.candidates(view) {
+            if no_room[position].is_some()
+                && self.reserve.take(tenant, writer, labels, share, now_ms)
+            {
+                no_room[position] = None;
+            }
+        }
+        no_room.iter().any(Option::is_some).then_some(no_room)
+    }
+
+    /// The same without the reserve.
+    fn check_limits(
+        &self,
+        head: &Head,
+        view: &FrameView<'_>,
+        tenant: &TenantId,
+    ) -> Option<Vec<Option<NoRoom>>> {
+        if let Some(shortage) = self.shortage {
+            let known = head.knows(tenant, view)?.into_iter();
+            return Some(known.map(|is_known| (!is_known).then_some(shortage.into())).collect());
+        }
+        let limits = self.limits.of(tenant);
+        let (of_tenant, of_metric) =
+            (limits.max_global_series_per_user, limits.max_global_series_per_metric);
+        if of_tenant == 0 && of_metric == 0 {
+            return None;
+        }
+        let shares = SeriesLimits {
+            of_tenant: self.share(head, of_tenant),
+            of_metric: self.share(head, of_metric),
+        };
+        let reached = head.reached_limits(tenant, view, shares)?.into_iter();
+        let why = |limit| match limit {
+            ReachedLimit::Tenant => NoRoom::Tenant { series_max: of_tenant },
+            ReachedLimit::Metric => NoRoom::Metric { series_max: of_metric },
+        };
+        Some(reached.map(|limit| limit.map(why)).collect())
+    }
+
+    /// How many of `series_max` series the partition of `head` may have; `None` if there is no limit.
+    fn share(&self, head: &Head, series_max: usize) -> Option<u32> {
+        if series_max == 0 {
+            return None;
+        }
+        // Once a partition was split, its log knows its slots, and a node may hear of them later.
+        let own = head.slot_count().unwrap_or_else(|| {
+            let is_own = |owner: &&PartitionId| **owner == head.partition();
+            self.routes.current().slots.owners().iter().filter(is_own).count()
+        });
+        let share = (series_max as u128 * own as u128).div_ceil(SLOT_COUNT as u128);
+        Some(u32::try_from(share).unwrap_or(u32::MAX))
+    }
+}

@@ -1,0 +1,182 @@
+//! What a node reports of its own health, and what it learns from the nodes that ask.
+//!
+//! A node that asks says who and where it is. If the table has another address for it, it has moved, and may be unable to
+//! reach the meta group's leader, which calls the old address. So the node that is asked uses the new address at once, and
+//! passes it on to the leader. If the table says that the caller was forgotten, the answer says so: the caller no longer
+//! gets the table.
+
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use chassis::Context;
+use chassis::grpc::Dialer;
+use chassis::problems::{ProblemKind, Problems};
+use cluster::TopologyWatch;
+use cluster::overview::{LeaseState, ProblemOverview};
+use consensus::Transport;
+use futures::future::select;
+use parking_lot::Mutex;
+use proto::meta::{CallingNode, HealthReport, Problem, ReportAnswer, ReportRequest};
+use tokio::time::Instant;
+use tracing::{debug, error};
+
+use super::reported::{self, ReportedProblems};
+use crate::control_plane::membership::peers::hello;
+use crate::gate::Gate;
+use crate::meta::MetaCommand;
+use crate::meta::access::MetaAccess;
+use crate::meta::table::{Duty, Table};
+
+/// How long a node may take to say who it is.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Clones are the same.
+#[derive(Debug, Clone)]
+pub(crate) struct NodeHealth {
+    node: u64,
+    gate: Gate,
+    topology: TopologyWatch,
+    problems: Problems,
+    /// This node with its address, once that is known.
+    pub(crate) location: Arc<OnceLock<CallingNode>>,
+    /// The problems of processes that are not among the nodes.
+    pub(crate) others: ReportedProblems,
+    /// Of its lease in the archive.
+    pub(crate) lease: Arc<Mutex<LeaseState>>,
+    /// Whether it is about to use a shared archive.
+    pub(crate) awaits_archive: Arc<AtomicBool>,
+    /// If it is a copy: until when its original counts as running. A store that hangs does not extend that.
+    pub(crate) original_alive_until: Arc<Mutex<Option<Instant>>>,
+    /// Whether it polls the archive for the cluster, and finds it idle.
+    pub(crate) is_archive_idle: Arc<AtomicBool>,
+}
+
+impl NodeHealth {
+    /// That of `node`, which runs in `context`.
+    pub(crate) fn new(node: u64, gate: Gate, topology: TopologyWatch, context: &Context) -> Self {
+        let (problems, others) = (context.problems.clone(), ReportedProblems::default());
+        Self {
+            node,
+            gate,
+            topology,
+            problems,
+            location: Arc::default(),
+            others,
+            lease: Arc::default(),
+            awaits_archive: Arc::default(),
+            original_alive_until: Arc::default(),
+            is_archive_idle: Arc::default(),
+        }
+    }
+
+    /// What this node asks others with.
+    pub(crate) fn request(&self, transport: &Transport) -> ReportRequest {
+        let unlocated = || CallingNode { node: self.node, ..CallingNode::default() };
+        let caller = Some(self.location.get().cloned().unwrap_or_else(unlocated));
+        ReportRequest { cluster: transport.cluster().clone(), caller, ..ReportRequest::default() }
+    }
+
+    /// The health of this node now.
+    pub(crate) fn report(&self, meta: &MetaAccess) -> HealthReport {
+        let mut problems = reported::of(&ProblemOverview::node_name(self.node), &self.problems);
+        problems.extend(self.others.current());
+        let lease = *self.lease.lock();
+        HealthReport {
+            node: self.node,
+            shortage: self.gate.refusal().unwrap_or_default(),
+            refuses_writes: self.gate.is_closed(),
+            refuses_log: !self.gate.has_room(usize::MAX),
+            has_meta_quorum: meta.group.has_quorum(),
+            has_forgotten_caller: false,
+            problems,
+            awaits_archive_lease: lease == LeaseState::Undecided,
+            is_copy: lease == LeaseState::Refused,
+            is_original_silent: self
+                .original_alive_until
+                .lock()
+                .is_none_or(|it| it <= Instant::now()),
+            is_archive_idle: self.is_archive_idle.load(Ordering::Relaxed),
+            refused_tenants: self.problems.refused_series().own_tenants(),
+        }
+    }
+
+    /// As [`NodeHealth::report`], for another node, which may have moved or been forgotten.
+    pub(crate) fn answer(
+        &self,
+        meta: &MetaAccess,
+        caller: Option<CallingNode>,
+        dialer: &Dialer,
+    ) -> HealthReport {
+        let caller = caller.filter(|caller| caller.node != self.node);
+        let known = |caller: &CallingNode| {
+            meta.group.machine().with_table(|table| table.node(caller.node).cloned())
+        };
+        let Some((known, caller)) = caller.as_ref().and_then(known).zip(caller) else {
+            return self.report(meta);
+        };
+        let has_forgotten_caller = known.duty == Duty::Gone;
+        if has_forgotten_caller {
+            let (kind, message) = (ProblemKind::NodeForgotten.name().to_owned(), forgotten());
+            let problem = Problem { kind, message, ..Problem::default() };
+            self.others.note(&ProblemOverview::node_name(caller.node), &[problem]);
+        } else if !caller.address.is_empty() && caller.address != known.address {
+            let tasks = dialer.tasks();
+            let relocating = relocate(meta.clone(), dialer.clone(), caller, known.address);
+            let stopping = tasks.stopping();
+            tasks.spawn("relocate-node", async move {
+                select(pin!(relocating), pin!(stopping)).await;
+            });
+        }
+        HealthReport { has_forgotten_caller, ..self.report(meta) }
+    }
+
+    /// Sets the problem if this node's `table`, or any of the `answers` to [`NodeHealth::request`], says that it was
+    /// forgotten. That is permanent.
+    pub(crate) fn note_if_forgotten<'a>(
+        &self,
+        table: &Table,
+        answers: impl Iterator<Item = &'a ReportAnswer>,
+    ) {
+        let mut reports = answers.filter_map(|answer| answer.health.as_ref());
+        let is_forgotten = table.node(self.node).is_some_and(|own| own.duty == Duty::Gone)
+            || reports.any(|health| health.has_forgotten_caller);
+        if is_forgotten && !self.problems.current().contains_key(&ProblemKind::NodeForgotten) {
+            error!(node = self.node, "{}", forgotten());
+            self.problems.set(ProblemKind::NodeForgotten, Some(forgotten()));
+        }
+    }
+}
+
+fn forgotten() -> String {
+    "the node was forgotten by its cluster, and gets no replicas; stop it. To rejoin as a new node, move its data \
+     directory (--storage.path) away and start it again"
+        .to_owned()
+}
+
+/// Has this node and the cluster use the address of `caller`. If that fails, the caller's next request repeats it.
+async fn relocate(meta: MetaAccess, dialer: Dialer, caller: CallingNode, old_address: String) {
+    let CallingNode { node, address, zone } = caller;
+    // If the node still answers at its old address, the caller may run on a copy of its data directory.
+    if answers_at(&old_address, node, &meta, &dialer).await
+        || !answers_at(&address, node, &meta, &dialer).await
+    {
+        return;
+    }
+    // Without this node's vote, there may be no leader to pass it on to.
+    meta.health.topology.update(|topology| {
+        if let Some(location) = topology.nodes.get_mut(&node) {
+            location.address.clone_from(&address);
+        }
+    });
+    if let Err(error) = meta.execute(&MetaCommand::Locate { node, address, zone }).await {
+        debug!(node, %error, "failed to record the new address of a node");
+    }
+}
+
+async fn answers_at(address: &str, node: u64, meta: &MetaAccess, dialer: &Dialer) -> bool {
+    let Ok(channel) = dialer.channel(address) else { return false };
+    let answer = hello(channel, HELLO_TIMEOUT).await;
+    answer.is_some_and(|it| it.node == node && it.cluster == *meta.transport.cluster())
+}

@@ -1,0 +1,175 @@
+//! The cluster at a glance: what it has agreed on, and what each node says of its replicas right now.
+//!
+//! The node that is asked asks all the others. So the picture does not depend on who leads, and shows who
+//! does not answer.
+
+mod reports;
+mod watch;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use cluster::overview::{
+    ArchiveOverview, ForwardingOverview, NodeOverview, Overview, PartitionOverview,
+    ProblemOverview, ReplicaOverview, ReplicaState, RulesOverview, ScrapingOverview, health,
+};
+use model::machine::ReplicaLocation;
+use proto::meta::{ReplicaReport, ReportAnswer};
+
+use crate::level;
+use crate::meta::access::MetaAccess;
+use crate::meta::scrapers::ClusterFeature;
+use crate::meta::table::{Duty, Partition, Table};
+use crate::meta::{clock, placement};
+use crate::partitions::LocalPartition;
+use reports::ask_all;
+
+pub(crate) use reports::{ask, ask_at, ask_briefly, report, report_all};
+pub(crate) use watch::OverviewWatch;
+
+/// Asks every node what it has; `node` is this one, and has `here`.
+pub(crate) async fn gather(meta: &MetaAccess, node: u64, here: &[LocalPartition]) -> Overview {
+    let table = meta.group.machine().table();
+    let awaits_archive =
+        table.archive.location.is_none() && meta.health.awaits_archive.load(Ordering::Relaxed);
+    Overview { awaits_archive, ..assemble(node, &table, &ask_all(meta, node, here, false).await) }
+}
+
+/// What the table and the nodes' reports say together. A node without a report is silent.
+fn assemble(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> Overview {
+    let mut slots = BTreeMap::<_, usize>::new();
+    for run in table.slots.chunk_by(|left, right| left == right) {
+        *slots.entry(run[0]).or_default() += run.len();
+    }
+    let overview = |known: &Partition| {
+        let slots = slots.get(&known.id).copied().unwrap_or_default();
+        assemble_partition(known, slots, table, reports)
+    };
+    let partitions: Vec<PartitionOverview> = table.partitions.iter().map(overview).collect();
+    let count = |node: u64, counts: &dyn Fn(ReplicaState) -> bool| {
+        let replicas = partitions.iter().flat_map(|partition| &partition.replicas);
+        replicas.filter(|replica| replica.node == node && counts(replica.state)).count()
+    };
+    let overview = |id: u64, address: &str, zone: &str, drains: bool| NodeOverview {
+        node: id,
+        address: address.to_owned(),
+        zone: zone.to_owned(),
+        level: reports.get(&id).map_or(table.level, |told| told.level.max(level::FIRST)),
+        answers: reports.contains_key(&id),
+        drains,
+        replicas: count(id, &|state| state != ReplicaState::Leaves),
+        leads: count(id, &|state| state == ReplicaState::Leads),
+        clock_ahead_s: reports
+            .get(&id)
+            .map(|told| told.clock_ahead_ms)
+            .filter(|ahead_ms| clock::is_wrong(*ahead_ms))
+            .map(|ahead_ms| ahead_ms / 1_000),
+        shortage: health::shortage(id, reports),
+    };
+    let there = table.nodes.iter().filter(|known| known.duty != Duty::Gone);
+    let mut nodes: Vec<NodeOverview> = there
+        .map(|known| overview(known.id, &known.address, &known.zone, known.duty == Duty::Drains))
+        .collect();
+    // A node that never had others is not on the list.
+    if table.nodes.is_empty() {
+        nodes.push(overview(node, "", "", false));
+    }
+    let cluster = uuid::Uuid::from_bytes(table.cluster).to_string();
+    let level = nodes.iter().map(|node| node.level).min().unwrap_or(table.level);
+    let archive = ArchiveOverview::new(&table.archive, reports, level::NOTICES);
+    Overview {
+        cluster,
+        node,
+        level,
+        replication_factor: table.replication,
+        nodes,
+        partitions,
+        archive,
+        awaits_archive: false,
+        scraping: ScrapingOverview::new(table.enabled.contains(&ClusterFeature::Scraping), reports),
+        rules: RulesOverview::new(table.enabled.contains(&ClusterFeature::Rules), reports),
+        forwarding: ForwardingOverview::all(reports),
+        lacks_meta_quorum: health::lacks_meta_quorum(reports),
+        refused_tenants: health::refused_tenants(reports),
+        problems: ProblemOverview::all(reports),
+    }
+}
+
+fn assemble_partition(
+    partition: &Partition,
+    slots: usize,
+    table: &Table,
+    reports: &BTreeMap<u64, ReportAnswer>,
+) -> PartitionOverview {
+    let told = partition.all_replicas().filter_map(|replica| reported(replica, reports)?);
+    let leaders: Vec<&ReplicaReport> = told.filter(|report| report.leads).collect();
+    let straggles = |replica| leaders.iter().any(|leader| leader.stragglers.contains(&replica));
+    let lags = |replica| {
+        straggles(replica) || leaders.iter().any(|leader| leader.lagging.contains(&replica))
+    };
+    // One that receives a checkpoint is being reached.
+    let is_unreachable = |report: &ReplicaReport| {
+        report.arrived_bytes.is_none()
+            && leaders.iter().any(|leader| leader.unreachable.contains(&report.replica))
+    };
+    let bytes = leaders.iter().map(|leader| leader.sealed_bytes).max().unwrap_or_default();
+    let overview = |replica: &ReplicaLocation, is_leaving: bool| {
+        let report = reported(replica, reports);
+        let state = match report {
+            None => ReplicaState::Silent,
+            Some(Some(report)) if report.leads => ReplicaState::Leads,
+            Some(_) if is_leaving => ReplicaState::Leaves,
+            Some(Some(report)) if report.votes && is_unreachable(report) => ReplicaState::Silent,
+            Some(Some(report)) if report.votes && lags(replica.id) => ReplicaState::Lags,
+            Some(Some(report)) if report.votes => ReplicaState::Follows,
+            Some(_) => ReplicaState::Joins,
+        };
+        let applied = report.flatten().and_then(|report| report.applied);
+        // Less than all, until it is installed.
+        let percent = |arrived: u64| {
+            let percent = arrived.saturating_mul(100) / bytes.max(1);
+            u8::try_from(percent).map_or(99, |percent| percent.min(99))
+        };
+        let arrived = report.flatten().and_then(|report| report.arrived_bytes);
+        let copied_percent = arrived.map(percent);
+        ReplicaOverview {
+            node: replica.node,
+            state,
+            applied,
+            copied_percent,
+            is_straggler: straggles(replica.id),
+            has_reverted: leaders.iter().any(|leader| leader.reverted.contains(&replica.id)),
+        }
+    };
+    let lasting = placement::lasting(table, partition);
+    let listed =
+        partition.replicas.iter().map(|replica| overview(replica, !lasting.contains(replica)));
+    let leave = partition.leaving.iter().map(|replica| overview(replica, true));
+    let replicas: Vec<ReplicaOverview> = listed.chain(leave).collect();
+    let series = leaders.iter().map(|leader| leader.series).max();
+    let origin = table.splits.get(&partition.id).and_then(|split| split.origin);
+    PartitionOverview {
+        partition: partition.id.0,
+        series: series.unwrap_or_default(),
+        slots,
+        made_from: origin.map(|origin| origin.partition.0),
+        // Nodes that are older than the archive tell nothing.
+        closed_before_ms: leaders.iter().filter_map(|leader| leader.closed_before_ms).max(),
+        left_ms: leaders.iter().filter_map(|leader| leader.left_ms).max(),
+        is_leader_isolated: !leaders.is_empty() && leaders.iter().all(|it| it.lacks_quorum),
+        writes_refused_by: health::refusing_node(&replicas, reports),
+        replicas,
+    }
+}
+
+/// What a replica's node says of it: nothing at all if it is silent, `Some(None)` if it does not have it.
+fn reported<'a>(
+    replica: &ReplicaLocation,
+    reports: &'a BTreeMap<u64, ReportAnswer>,
+) -> Option<Option<&'a ReplicaReport>> {
+    let all = &reports.get(&replica.node)?.replicas;
+    Some(all.iter().find(|report| report.replica == replica.id))
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,114 @@
+//! What nodes report about themselves, and how they are asked for it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use consensus::Transport;
+use futures::future::join_all;
+use proto::meta::meta_client::MetaClient;
+use proto::meta::{Digest, ReplicaReport, ReportAnswer, ReportRequest};
+use tonic::transport::Channel;
+
+use crate::level;
+use crate::meta::access::MetaAccess;
+use crate::meta::table::Table;
+use crate::partitions::{ArchiveProgress, LocalPartition};
+
+/// How long a node may take to say what it has; one that takes longer counts as silent.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What this node says of one of its replicas.
+pub(crate) fn report(local: &LocalPartition) -> ReplicaReport {
+    let replica = local.group.id().replica;
+    let (digest, stats) = (local.group.machine().last_digest(), local.group.machine().stats());
+    let ArchiveProgress { closed_before_ms, left_ms } = ArchiveProgress::of(local);
+    ReplicaReport {
+        partition: local.id.0,
+        replica,
+        leads: local.group.leads(),
+        votes: local.group.is_voter(),
+        applied: local.group.applied_index(),
+        series: stats.series,
+        digest: digest.map(|head::StateDigest { index, hash }| Digest { index, hash }),
+        sealed_bytes: stats.sealed_bytes,
+        arrived_bytes: local.group.received_bytes(),
+        lagging: local.group.lagging(),
+        stragglers: local.group.stragglers(),
+        reverted: local.group.reverted(),
+        closed_before_ms,
+        left_ms,
+        lacks_quorum: local.group.leads() && !local.group.has_quorum(),
+        unreachable: local.group.unreachable_voters(),
+    }
+}
+
+/// What this node says of its `replicas`. A brief report only says which of them lead, and whether they have a quorum.
+pub(crate) fn report_all(replicas: &[LocalPartition], is_brief: bool) -> Vec<ReplicaReport> {
+    if !is_brief {
+        return replicas.iter().map(report).collect();
+    }
+    let brief = |local: &LocalPartition| ReplicaReport {
+        partition: local.id.0,
+        replica: local.group.id().replica,
+        leads: true,
+        lacks_quorum: !local.group.has_quorum(),
+        ..ReplicaReport::default()
+    };
+    replicas.iter().filter(|local| local.group.leads()).map(brief).collect()
+}
+
+/// The reports of all nodes that answer, by node. `node` is this one, and has `here`.
+pub(super) async fn ask_all(
+    meta: &MetaAccess,
+    node: u64,
+    here: &[LocalPartition],
+    is_brief: bool,
+) -> BTreeMap<u64, ReportAnswer> {
+    let machine = meta.group.machine();
+    let ids = |table: &Table| table.nodes.iter().map(|other| other.id).collect::<Vec<_>>();
+    let others = machine.with_table(ids).into_iter().filter(|other| *other != node);
+    let retention = meta.retention.get().map(|it| it.report()).unwrap_or_default();
+    let request = &ReportRequest { is_brief, retention, ..meta.health.request(&meta.transport) };
+    let answers = others.map(|other| async move {
+        let answer = ask_at(meta.transport.channel(other).ok()?, request.clone()).await?;
+        let is_it = answer.health.as_ref().is_none_or(|health| health.node == other);
+        is_it.then_some((other, answer))
+    });
+    let mut reports: BTreeMap<u64, ReportAnswer> =
+        join_all(answers).await.into_iter().flatten().collect();
+    machine.with_table(|table| meta.health.note_if_forgotten(table, reports.values()));
+    let own = ReportAnswer {
+        replicas: report_all(here, is_brief),
+        level: level::NEWEST,
+        clock_ahead_ms: meta.clock.ahead_ms(),
+        archive_copy: meta.archive_move.report(),
+        scrapers: meta.gateways.report(),
+        rules: meta.rulers.report(),
+        forwarding: meta.forwarding.report(),
+        health: Some(meta.health.report(meta)),
+        ..ReportAnswer::default()
+    };
+    reports.insert(node, own);
+    reports
+}
+
+/// What a node says of itself; `None` if it does not answer in time.
+pub(crate) async fn ask(transport: &Transport, node: u64) -> Option<ReportAnswer> {
+    ask_at(transport.channel(node).ok()?, request(transport, false)).await
+}
+
+/// As [`ask`], for a caller that does not need the state of the replicas.
+pub(crate) async fn ask_briefly(transport: &Transport, node: u64) -> Option<ReportAnswer> {
+    ask_at(transport.channel(node).ok()?, request(transport, true)).await
+}
+
+/// As [`ask`], for the node at the other end of `channel`.
+pub(crate) async fn ask_at(channel: Channel, request: ReportRequest) -> Option<ReportAnswer> {
+    let mut client = MetaClient::new(channel);
+    let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.report(request)).await;
+    Some(answer.ok()?.ok()?.into_inner())
+}
+
+fn request(transport: &Transport, is_brief: bool) -> ReportRequest {
+    ReportRequest { cluster: transport.cluster().clone(), is_brief, ..ReportRequest::default() }
+}
