@@ -38,6 +38,7 @@ mod day_sets;
 mod error;
 mod history;
 mod import;
+mod looker;
 mod merge;
 mod metrics;
 mod new_files;

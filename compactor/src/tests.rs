@@ -27,10 +27,10 @@ use model::{Clock, Day, Histogram, Labels, TenantId, TimestampMs};
 use self::fleet::{Partition, Samples, Sent, Value};
 use self::tiers::check_rollups;
 use crate::archive::Archive;
+use crate::looker::Looker;
 use crate::metrics::CompactorMetrics;
 use crate::resources::MergeResources;
 use crate::retention::{Config, Retention};
-use crate::role::Looker;
 use crate::upkeep::Upkeep;
 
 const HOUR_MS: i64 = 3_600_000;

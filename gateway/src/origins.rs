@@ -13,6 +13,7 @@ use cluster::origins::OriginSample;
 use model::TenantId;
 use model::recent_map::RecentMap;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -38,6 +39,8 @@ pub(crate) struct Origins {
     /// By subject.
     pending: [Mutex<Vec<PendingSample>>; 4],
     conflicts: Mutex<HashSet<u64>>,
+    /// Notified at the first pending sample of a subject.
+    pub(crate) sampled: Notify,
 }
 
 /// What the origins of a sample are.
@@ -78,9 +81,9 @@ pub(crate) fn short_origin(hash: u64) -> NonZeroU16 {
 
 impl Origins {
     pub(crate) fn new() -> Self {
-        let (series, pending, conflicts) = Default::default();
+        let (series, pending, conflicts, sampled) = Default::default();
         let gateway = RandomState::new().hash_one(());
-        Self { gateway, started: Instant::now(), series, pending, conflicts }
+        Self { gateway, started: Instant::now(), series, pending, conflicts, sampled }
     }
 
     /// Records the origin of a series that the cache does not know, and returns whether another one has written it before.
@@ -121,6 +124,9 @@ impl Origins {
     pub(crate) fn add(&self, sample: PendingSample) -> bool {
         let has_conflict = self.conflicts.lock().remove(&sample.sender);
         let mut pending = self.pending[sample.subject as usize].lock();
+        if pending.is_empty() {
+            self.sampled.notify_one();
+        }
         if pending.len() < SAMPLES_MAX {
             pending.push(sample);
         }

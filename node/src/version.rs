@@ -28,12 +28,17 @@ struct Version {
 
 impl Build {
     pub(crate) fn of_this_program() -> Self {
-        let flags = [option_env!("CXXFLAGS_x86_64_unknown_linux_gnu"), option_env!("CXXFLAGS")];
+        let of_target = match cfg!(target_arch = "aarch64") {
+            true => option_env!("CXXFLAGS_aarch64_unknown_linux_gnu"),
+            false => option_env!("CXXFLAGS_x86_64_unknown_linux_gnu"),
+        };
+        let flags = [of_target, option_env!("CXXFLAGS")];
         // xtask links the library that it has compiled statically. A shared one is somebody else's.
         let is_shared =
             option_env!("ROCKSDB_LIB_DIR").is_some() && option_env!("ROCKSDB_STATIC").is_none();
-        let has_crc32 = |flags: &str| flags.contains("-msse4.2") || flags.contains("-march=");
-        let has_fast_checksums = !cfg!(target_arch = "x86_64")
+        let has_crc32 =
+            |flags: &str| ["-msse4.2", "-march=", "-mcpu="].iter().any(|it| flags.contains(it));
+        let has_fast_checksums = !cfg!(any(target_arch = "x86_64", target_arch = "aarch64"))
             || (!is_shared && flags.into_iter().flatten().any(has_crc32));
         match (env!("OPT_LEVEL"), has_fast_checksums) {
             ("3", true) => Self::Shipped,
@@ -52,8 +57,8 @@ impl Build {
             ),
             Self::SlowChecksums => Some(
                 "this build computes storage checksums ten times slower than it could; build it \
-                 again with CXXFLAGS='-msse4.2 -mpclmul' and without ROCKSDB_LIB_DIR in the \
-                 environment",
+                 again with CXXFLAGS='-msse4.2 -mpclmul' (on arm64, '-march=armv8-a+crc+crypto') \
+                 and without ROCKSDB_LIB_DIR in the environment",
             ),
         }
     }

@@ -313,7 +313,9 @@ impl<'a> Translator<'a> {
     pub fn origin(&self, sample: usize, batch: &OtlpBatch<'a>) -> u64 {
         let sample = &batch.samples[sample];
         let metric = &batch.metrics[sample.metric];
-        let name = xxh3_64_with_seed(metric.name, metric.scope_name);
+        // The deltas of several scopes add up correctly.
+        let scope = if sample.is_delta { 0 } else { metric.scope_name };
+        let name = xxh3_64_with_seed(metric.name, scope);
         let point = messages::reader(self.body, sample.attributes);
         let attributes =
             attributes::read(point, metric.kind.attributes_field()).unwrap_or_default();

@@ -29,6 +29,8 @@ const SHOWN_FOR: Duration = Duration::from_mins(5);
 /// against the intervals of senders, so that each of them gets a turn.
 const COMPARISON_INTERVAL_MS: i64 = 4_637;
 
+const PAUSE_AFTER_ERROR: Duration = Duration::from_mins(1);
+
 /// Shows the latest warning of each kind as a problem of this process. Clones share their state.
 #[derive(Debug, Clone)]
 pub(super) struct WarningStatus {
@@ -57,6 +59,7 @@ impl WriteApi {
     pub(crate) async fn compare_origins(&self, client: &HaPairsClient, clock: &dyn Clock) {
         let origins = &self.distributor.cache().origins;
         loop {
+            origins.sampled.notified().await;
             let pause_ms =
                 COMPARISON_INTERVAL_MS - clock.now_ms().rem_euclid(COMPARISON_INTERVAL_MS);
             tokio::time::sleep(Duration::from_millis(pause_ms.unsigned_abs())).await;
@@ -65,8 +68,11 @@ impl WriteApi {
                 continue;
             }
             let samples: Vec<OriginSample> = pending.iter().map(|it| it.sample).collect();
-            // Without a leader, or with an older one, the samples are discarded.
-            let conflicts = client.compare(origins.gateway, &samples).await.unwrap_or_default();
+            let Ok(conflicts) = client.compare(origins.gateway, &samples).await else {
+                // Without a leader, or with an older one, the samples are discarded.
+                tokio::time::sleep(PAUSE_AFTER_ERROR).await;
+                continue;
+            };
             let conflicts: HashSet<u64> = conflicts.into_iter().collect();
             for it in pending.into_iter().filter(|it| conflicts.contains(&it.sample.key)) {
                 origins.add_conflict(it.sender);

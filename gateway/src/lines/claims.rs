@@ -63,7 +63,10 @@ impl Claims {
                 continue;
             }
             let series = location.map_or(print.low64(), series_hash);
-            let claimed_ms = self.claim(&mut recent, series, point, request);
+            let claimed_ms = match point.nanoseconds {
+                PointIdentity::NO_TIMESTAMP => assign(&mut recent, print, location, point, request),
+                _ => self.claim(&mut recent, series, point, request),
+            };
             if claimed_ms != Some(point.timestamp_ms) {
                 self.displaced.push((first + i, claimed_ms));
             }
@@ -95,10 +98,6 @@ impl Claims {
             MillisecondClaim::Repeated => {
                 self.merged = self.merged.or(Some(line));
                 Some(timestamp_ms)
-            }
-            MillisecondClaim::Taken if nanoseconds == PointIdentity::NO_TIMESTAMP => {
-                (timestamp_ms + 1..timestamp_ms + ASSIGNED_RANGE_MS)
-                    .find(|time| recent.claim(series, *time, identity) == MillisecondClaim::Granted)
             }
             MillisecondClaim::Taken => None,
         }
@@ -135,6 +134,24 @@ impl Claims {
         );
         Some(Warning { kind: WarningKind::PointsMerged, text })
     }
+}
+
+/// The next free millisecond for a point without a timestamp. It is always claimed by the text too, because a concurrent
+/// request may not know the series yet.
+fn assign(
+    recent: &mut RecentPoints,
+    print: Fingerprint,
+    location: Option<SeriesLocation>,
+    point: Point,
+    request: u32,
+) -> Option<TimestampMs> {
+    let identity = PointIdentity { nanoseconds: point.nanoseconds, request };
+    let keys = [Some(print.low64()), location.map(series_hash)];
+    (point.timestamp_ms..point.timestamp_ms + ASSIGNED_RANGE_MS).find(|time| {
+        keys.iter()
+            .flatten()
+            .all(|key| recent.claim(*key, *time, identity) == MillisecondClaim::Granted)
+    })
 }
 
 #[inline]

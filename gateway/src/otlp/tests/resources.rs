@@ -136,6 +136,11 @@ async fn names_and_scopes_that_share_a_series_get_a_warning_also_in_separate_req
         ("gauge name:a.b\npoint", "gauge name:a_b\npoint", true),
         ("gauge name:m\npoint a.b=1", "gauge name:m\npoint a_b=1", true),
         ("scope name:a\ngauge name:m\npoint", "scope name:b\ngauge name:m\npoint", true),
+        (
+            "scope name:a\ncounter name:m delta\npoint",
+            "scope name:b\ncounter name:m delta\npoint",
+            false,
+        ),
         ("gauge name:m\npoint a=1 b=2", "gauge name:m\npoint b=2 a=1", false),
         ("scope name:a\ngauge name:m\npoint", "scope name:a version:2\ngauge name:m\npoint", false),
         ("resource pid=1\ngauge name:m\npoint", "resource pid=2\ngauge name:m\npoint", false),
