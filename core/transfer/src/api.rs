@@ -141,6 +141,12 @@ impl ApiClient {
         self.state.has_responded.load(Ordering::Relaxed)
     }
 
+    /// The limit for a read of a long-running command. Its first request fails soon, since the user is still waiting.
+    #[must_use]
+    pub fn transfer_retries(&self) -> RetryLimit {
+        if self.has_responded() { RetryLimit::TRANSFER } else { RetryLimit::INTERACTIVE }
+    }
+
     /// The error after which a request is being retried, if any.
     pub(crate) fn retrying(&self) -> Option<String> {
         self.state.retrying.lock().clone()
@@ -220,6 +226,9 @@ impl ApiClient {
             };
             let message = match &error {
                 ApiError::Rejected(it) if it.status == StatusCode::TOO_MANY_REQUESTS => {
+                    if request.retry.waits_while_busy {
+                        retries.restart_time();
+                    }
                     it.message()
                 }
                 _ if request.is_idempotent => error.to_string(),

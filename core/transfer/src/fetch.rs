@@ -5,10 +5,10 @@ use std::time::Duration;
 use http::StatusCode;
 use url::form_urlencoded;
 
-use crate::api::{ApiClient, ApiError, ApiRequest, ApiResponse, RetryLimit};
+use crate::api::{ApiClient, ApiError, ApiRequest, ApiResponse};
 use crate::source::InputError;
 
-/// The longest silence of a server.
+/// For a whole JSON response, and for each part of a stream.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) const HINT: &str = "check the URL and the server's log";
@@ -28,11 +28,6 @@ impl From<ApiError> for InputError {
     }
 }
 
-/// The first request fails soon, since the user is still waiting.
-pub(crate) fn retry_limit(server: &ApiClient) -> RetryLimit {
-    if server.has_responded() { RetryLimit::TRANSFER } else { RetryLimit::INTERACTIVE }
-}
-
 /// Reads from a route of Prometheus' API. A form is sent by POST.
 pub(crate) fn fetch(
     server: &ApiClient,
@@ -44,7 +39,7 @@ pub(crate) fn fetch(
         if form.is_empty() { ApiRequest::get(path) } else { ApiRequest::query(path, body) };
     server.call(&ApiRequest {
         timeout: TIMEOUT,
-        retry: retry_limit(server),
+        retry: server.transfer_retries(),
         response_bytes_max: JSON_BYTES_MAX,
         hint: HINT,
         ..request

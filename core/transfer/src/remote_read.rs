@@ -16,7 +16,7 @@ use remote_read::{
 };
 
 use crate::api::{ApiClient, ApiError, ApiRequest, Retries, RetryLimit};
-use crate::fetch::{HINT, TIMEOUT, retry_limit};
+use crate::fetch::{HINT, TIMEOUT};
 use crate::source::{
     ImportSource, InputError, SeriesSink, SourceFilter, SourceListing, SourceUnit,
 };
@@ -245,7 +245,7 @@ fn read_once(
         body: request_body(&[selector.to_vec()], range).into(),
         is_idempotent: true,
         timeout: RESPONSE_TIMEOUT,
-        retry: retry_limit(server),
+        retry: server.transfer_retries(),
         hint: HINT,
         ..ApiRequest::new(Method::POST, path)
     };

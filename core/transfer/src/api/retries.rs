@@ -13,14 +13,18 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 pub struct RetryLimit {
     /// Since the start of the first attempt. `Retry-After` is followed only within this time.
     pub time: Duration,
-    /// Above 1, a request is also repeated if it fails after a long time.
+    /// Above 1, a request is also repeated if it fails after a long time, and `time` starts at its first failure.
     pub attempts: u32,
+    /// Whether each 429 starts `time` again, so that a busy server is awaited indefinitely.
+    pub waits_while_busy: bool,
 }
 
 /// The remaining attempts of one request.
 #[derive(Debug)]
 pub struct Retries {
-    deadline: Instant,
+    time: Duration,
+    /// `None` if the time starts at the next failure.
+    deadline: Option<Instant>,
     attempts_left: u32,
     backoff: Backoff,
     attempt_start: Instant,
@@ -37,16 +41,21 @@ impl RetryLimit {
     /// A limit on time only.
     #[must_use]
     pub const fn seconds(seconds: u64) -> Self {
-        Self { time: Duration::from_secs(seconds), attempts: 1 }
+        Self { time: Duration::from_secs(seconds), attempts: 1, waits_while_busy: false }
     }
 }
 
 impl Retries {
     /// For a request whose first attempt starts now.
     #[must_use]
-    pub fn new(RetryLimit { time, attempts }: RetryLimit) -> Self {
+    pub fn new(RetryLimit { time, attempts, .. }: RetryLimit) -> Self {
         let now = Instant::now();
-        Self { deadline: now + time, attempts_left: attempts, backoff: BACKOFF, attempt_start: now }
+        let deadline = (attempts <= 1).then_some(now + time);
+        Self { time, deadline, attempts_left: attempts, backoff: BACKOFF, attempt_start: now }
+    }
+
+    pub(super) const fn restart_time(&mut self) {
+        self.deadline = None;
     }
 
     /// After a failed attempt, waits for the next one. Returns `false` at once if none is left.
@@ -58,10 +67,11 @@ impl Retries {
 
     fn next_attempt(&mut self, now: Instant, retry_after: Duration) -> Option<Instant> {
         self.attempts_left = self.attempts_left.saturating_sub(1);
-        if self.attempts_left == 0 && now >= self.deadline {
+        let deadline = *self.deadline.get_or_insert(now + self.time);
+        if self.attempts_left == 0 && now >= deadline {
             return None;
         }
-        let requested = (now + retry_after).min(self.deadline).max(now);
+        let requested = (now + retry_after).min(deadline).max(now);
         let scheduled = self.attempt_start + jitter::spread(self.backoff.next_delay());
         self.attempt_start = scheduled.max(requested);
         Some(self.attempt_start)
@@ -92,6 +102,17 @@ mod tests {
     #[test]
     fn only_transfers_repeat_a_request_that_failed_after_a_long_time() {
         assert!(starts(RetryLimit::INTERACTIVE, 100, 1).is_empty());
-        assert_eq!(starts(RetryLimit::TRANSFER, 100, 1), [100, 200, 300, 400, 500, 600, 700]);
+        assert_eq!(starts(RetryLimit::TRANSFER, 100, 1), [101, 201, 301, 401, 501, 601, 701]);
+    }
+
+    #[test]
+    fn a_restarted_time_counts_from_the_next_failure() {
+        let mut retries = Retries::new(RetryLimit::seconds(600));
+        let first = retries.attempt_start;
+        retries.restart_time();
+        let is_retried = [700, 1_299, 1_300].map(|seconds| {
+            retries.next_attempt(first + Duration::from_secs(seconds), Duration::ZERO).is_some()
+        });
+        assert_eq!(is_retried, [true, true, false]);
     }
 }

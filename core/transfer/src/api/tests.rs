@@ -13,7 +13,7 @@ const TRUNCATED: &str = "200 OK\r\ncontent-length: 9\r\n\r\ndo";
 const SILENT: &str = "";
 
 /// Independent of the speed of the machine.
-const THREE_ATTEMPTS: RetryLimit = RetryLimit { time: Duration::ZERO, attempts: 3 };
+const THREE_ATTEMPTS: RetryLimit = RetryLimit { attempts: 3, ..RetryLimit::NONE };
 
 /// Sends `request` to a server that gives these responses, and then repeats the last one. Returns the number of attempts, and
 /// the body or the error.

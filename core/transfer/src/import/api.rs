@@ -19,10 +19,11 @@ const IMPORTS: &str = "/api/v1/admin/imports";
 /// For one request, which may carry a file of 64 MiB.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-const RETRY: RetryLimit = RetryLimit::seconds(600);
+/// A node is busy during a merge, which can take longer than any limit.
+const RETRY: RetryLimit = RetryLimit { waits_while_busy: true, ..RetryLimit::seconds(600) };
 
 /// For the first request: a node that has just started may not have opened the archive yet.
-const FIRST_RETRY: RetryLimit = RetryLimit::seconds(15);
+const FIRST_RETRY: RetryLimit = RetryLimit { time: Duration::from_secs(15), ..RETRY };
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
@@ -137,12 +138,6 @@ impl ImportApi<'_> {
     fn call(&self, request: ApiRequest) -> Result<ApiResponse, ImportFailure> {
         let retry = if self.varve.has_responded() { RETRY } else { FIRST_RETRY };
         let request = ApiRequest { is_idempotent: true, timeout: TIMEOUT, retry, ..request };
-        loop {
-            match self.varve.call(&request) {
-                // A merge can take longer than any limit.
-                Err(error) if error.status() == Some(StatusCode::TOO_MANY_REQUESTS) => {}
-                result => return Ok(result?),
-            }
-        }
+        Ok(self.varve.call(&request)?)
     }
 }

@@ -26,7 +26,7 @@ use model::calendar::rfc3339;
 use model::{TenantId, TimestampMs};
 use sources::varve::CALLER_HEADER;
 use tokio::time::Instant;
-use transfer::api::{ApiError, ApiRequest, RetryLimit};
+use transfer::api::{ApiClient, ApiError, ApiRequest, RetryLimit};
 use url::form_urlencoded;
 
 use self::results::{Matrix, RecordedSample, StoredSamples, results, selector};
@@ -34,7 +34,7 @@ use crate::commands::check::rules::options;
 use crate::commands::server::{Server, explain, remote_write, runtime, seconds};
 use crate::commands::test::read_rules;
 
-/// For writes, which may reach a rate limit.
+/// Writes may have to wait for a rate limit.
 const RETRY: RetryLimit = RetryLimit { time: Duration::from_secs(60), ..RetryLimit::TRANSFER };
 
 /// How long ago the last instant is at least: rulers may still be at work on those after it.
@@ -72,6 +72,9 @@ pub(crate) struct Backfill {
     server: Server,
 }
 
+/// Evaluates rules on a node, and stores their results there.
+struct RuleFiller(ApiClient);
+
 /// The instants of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Instants {
@@ -106,10 +109,12 @@ impl Backfill {
             let file = read_rules(path, &options(false)).map_err(anyhow::Error::msg)?;
             files.push((path.display().to_string(), file.groups));
         }
+        let runtime = runtime()?;
+        let filler = RuleFiller(self.server.client(None, runtime.handle())?);
         let mut are_all_stored = true;
         for (file, groups) in &files {
             for group in groups {
-                are_all_stored &= self.fill_group(file, group, end_ms, out)?;
+                are_all_stored &= self.fill_group(&filler, file, group, end_ms, out)?;
             }
         }
         ensure!(
@@ -123,6 +128,7 @@ impl Backfill {
     /// Returns whether everything is stored.
     fn fill_group(
         &self,
+        filler: &RuleFiller,
         file: &str,
         group: &RuleGroup,
         end_ms: TimestampMs,
@@ -143,7 +149,7 @@ impl Backfill {
                 continue;
             };
             let name = format!("{id}: {}", rule.name);
-            let filled = self.fill_rule(&name, group, rule, instants.earlier_by(offset_ms), out);
+            let filled = filler.fill_rule(&name, group, rule, instants.earlier_by(offset_ms), out);
             let Filled { stored, known, refusal } = filled.with_context(|| name.clone())?;
             writeln!(out, "{name} has {stored} new samples, and had {known}")?;
             if let Some(refusal) = refusal {
@@ -153,7 +159,9 @@ impl Backfill {
         }
         Ok(are_all_stored)
     }
+}
 
+impl RuleFiller {
     fn fill_rule(
         &self,
         name: &str,
@@ -218,8 +226,7 @@ impl Backfill {
     /// Sends a remote write request. Returns the node's message if it rejects some samples; it stores the others.
     fn write(&self, body: Vec<u8>) -> anyhow::Result<Option<String>> {
         let request = ApiRequest { retry: RETRY, ..remote_write(body) };
-        let runtime = runtime()?;
-        match self.server.client(None, runtime.handle())?.call(&request) {
+        match self.0.call(&request) {
             Ok(_) => Ok(None),
             Err(ApiError::Rejected(response)) if response.status == StatusCode::BAD_REQUEST => {
                 Ok(Some(response.text().trim_end().to_owned()))
@@ -236,11 +243,12 @@ impl Backfill {
         reads_sources: bool,
     ) -> anyhow::Result<Matrix> {
         let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
-        let mut request = ApiRequest::query(path, form);
+        let mut request =
+            ApiRequest { retry: self.0.transfer_retries(), ..ApiRequest::query(path, form) };
         if !reads_sources {
             request = request.with_header(CALLER_HEADER, "command");
         }
-        Ok(self.server.call(&request)?.data()?)
+        Ok(self.0.call(&request).map_err(explain)?.data()?)
     }
 
     /// The values of an expression at all instants of a piece.
