@@ -1,4 +1,4 @@
-# Builds the release artifacts for a version tag, and publishes them as a GitHub release.
+# Tests a version tag, builds its artifacts for x86-64 and arm64, and publishes them as a GitHub release and one image.
 # GitHub runs it only from .github/workflows: copy it there to enable it.
 name: Release
 
@@ -10,11 +10,10 @@ permissions:
   contents: read
 
 jobs:
-  build:
+  test:
     runs-on: ubuntu-24.04
-    # The binary must run with Debian 12's libraries.
     container: rust:1.95-bookworm
-    timeout-minutes: 180
+    timeout-minutes: 300
     steps:
       - uses: actions/checkout@v5
         with:
@@ -26,7 +25,27 @@ jobs:
             echo "The tag $GITHUB_REF_NAME does not match $package" >&2
             exit 1
           fi
-      # `cargo xtask dist` installs Helm with it.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: cargo xtask deny --advisories
+      - run: cargo xtask test
+
+  build:
+    strategy:
+      matrix:
+        include:
+          - {arch: x86_64, runner: ubuntu-24.04}
+          - {arch: aarch64, runner: ubuntu-24.04-arm}
+    runs-on: ${{ matrix.runner }}
+    # The image is made from Debian 12's packages.
+    container: rust:1.95-bookworm
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # `cargo xtask dist` installs the sysroot and Helm with it.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -36,25 +55,65 @@ jobs:
           cargo xtask dist
       - uses: actions/upload-artifact@v4
         with:
-          name: dist
+          name: ${{ matrix.arch }}
           path: target/dist
           if-no-files-found: error
 
-  # A separate job, so that the build scripts of dependencies never see a token with write access.
-  publish:
+  # Fails if the build had no sysroot.
+  smoke:
     needs: build
-    runs-on: ubuntu-24.04
-    permissions:
-      contents: write
+    strategy:
+      matrix:
+        include:
+          - {arch: x86_64, runner: ubuntu-24.04}
+          - {arch: aarch64, runner: ubuntu-24.04-arm}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 10
     steps:
       - uses: actions/download-artifact@v5
         with:
-          name: dist
-      - name: Publish the release
-        env:
-          GH_TOKEN: ${{ github.token }}
-          GH_REPO: ${{ github.repository }}
+          name: ${{ matrix.arch }}
+      - name: Store and query a sample with glibc 2.28
         run: |
-          sha256sum --check SHA256SUMS
+          tar --extract --strip-components=1 --file varve-*.tar.gz
+          docker run --detach --network host --volume "$PWD/varve:/usr/bin/varve:ro" almalinux:8 \
+            varve run --storage.path=/tmp/data --web.listen-address=127.0.0.1:9009
+          curl --fail --retry 30 --retry-delay 1 --retry-all-errors 127.0.0.1:9009/-/ready
+          curl --fail --data 'smoke value=42' 127.0.0.1:9009/write
+          curl --fail '127.0.0.1:9009/api/v1/query?query=smoke' | grep '"42"'
+
+  # A separate job, so that the build scripts of dependencies never see a token with write access.
+  publish:
+    needs: [test, smoke]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+      GH_REPO: ${{ github.repository }}
+    steps:
+      - uses: actions/download-artifact@v5
+      # Both builds have the same chart.
+      - name: Collect the artifacts
+        run: |
+          mkdir release
+          for arch in aarch64 x86_64; do
+            (cd "$arch" && sha256sum --check SHA256SUMS)
+            cp "$arch"/varve* release
+          done
+          cd release
+          sha256sum varve* > SHA256SUMS
+      - name: Push one image for both architectures
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          image=ghcr.io/${GH_REPO,,}:$version
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
+          for arch in aarch64 x86_64; do
+            skopeo copy "oci-archive:release/varve-$version-linux-$arch.oci.tar" "docker://$image-$arch"
+          done
+          docker buildx imagetools create --tag "$image" "$image-aarch64" "$image-x86_64"
+      - name: Publish the release
+        run: |
           gh release create "$GITHUB_REF_NAME" --verify-tag --title "Varve ${GITHUB_REF_NAME#v}" \
-            --notes "See the [changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md)." ./*
+            --notes "See the [changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md)." release/*

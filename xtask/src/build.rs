@@ -6,6 +6,7 @@
 
 mod rocksdb;
 mod sources;
+pub(crate) mod sysroot;
 
 use std::ffi::OsStr;
 use std::fs;
@@ -17,6 +18,7 @@ use serde::Deserialize;
 
 use self::rocksdb::RocksDb;
 use self::sources::Sources;
+use self::sysroot::Sysroot;
 use crate::cache;
 use crate::machine::{self, BUILD};
 use crate::process::{output, succeed};
@@ -55,6 +57,8 @@ pub(crate) struct Build {
     wrapper: PathBuf,
     rocksdb: RocksDb,
     sources: Sources,
+    /// Selects other compilers than the system's.
+    variables: Vec<(String, PathBuf)>,
 }
 
 /// What `cargo metadata` says about the workspace.
@@ -90,7 +94,19 @@ impl Cargo {
     /// When something cannot be installed or compiled.
     pub(crate) fn shipped(&self) -> Result<Build> {
         machine::provide(&[BUILD])?;
-        self.build(SHIPPED_SETTINGS, self.target_dir(), &[], RocksDb::compiled(self)?)
+        self.build(SHIPPED_SETTINGS, self.target_dir(), &[], RocksDb::compiled(self, None)?)
+    }
+
+    /// The shipped build against a sysroot. It has its own build folder, because it shares no output with the others.
+    ///
+    /// # Errors
+    /// When something cannot be installed or compiled.
+    pub(crate) fn portable(&self, sysroot: &Sysroot) -> Result<Build> {
+        machine::provide(&[BUILD])?;
+        let cargo = Self { target_dir: Some(self.target_dir().join("portable")), ..self.clone() };
+        let rocksdb = RocksDb::compiled(&cargo, Some(sysroot))?;
+        let build = cargo.build(SHIPPED_SETTINGS, cargo.target_dir(), &[], rocksdb)?;
+        Ok(Build { variables: sysroot.variables(), ..build })
     }
 
     /// Cargo for another checkout, with the same build folder.
@@ -104,7 +120,8 @@ impl Cargo {
         self.program(Path::new("cargo"), args)
     }
 
-    fn program(&self, program: &Path, args: &[&str]) -> Command {
+    /// The same for a program that calls Cargo.
+    pub(crate) fn program(&self, program: &Path, args: &[&str]) -> Command {
         let mut command = Command::new(program);
         command.current_dir(&self.root).args(args);
         // Cargo has set these for xtask itself. Build scripts of dependencies run again when they change.
@@ -157,7 +174,15 @@ impl Cargo {
         let build_dir = self.workspace()?.build_directory;
         let sources = Sources::claim(&build_dir, &self.root, self.fresh_clone)?;
         let wrapper = wrapper(flags)?;
-        Ok(Build { cargo: self.clone(), settings, target_dir, wrapper, rocksdb, sources })
+        Ok(Build {
+            cargo: self.clone(),
+            settings,
+            target_dir,
+            wrapper,
+            rocksdb,
+            sources,
+            variables: Vec::new(),
+        })
     }
 }
 
@@ -178,6 +203,7 @@ impl Build {
         // Not as a variable: an xtask that a test starts would take that for the user's choice of a build folder.
         command.arg("--target-dir").arg(&self.target_dir);
         command.env("RUSTC_WORKSPACE_WRAPPER", &self.wrapper);
+        command.envs(self.variables.iter().cloned());
         self.rocksdb.select(&mut command);
         command
     }

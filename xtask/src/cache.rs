@@ -34,14 +34,21 @@ pub(crate) fn has(name: &str) -> bool {
 /// # Errors
 /// When it is not there and cannot be installed.
 pub(crate) fn conda_forge(package: &str, version: &str) -> Result<PathBuf> {
-    provide(&format!("{package}-{version}"), |prefix| {
-        // micromamba refuses a folder that is not empty.
-        fs::remove_dir_all(prefix)?;
-        let mut install = Command::new("micromamba");
-        install.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
-        succeed(install.arg(prefix).arg(format!("{package}={version}"))).with_context(|| {
-            format!("cannot install {package} {version} from conda-forge, which needs micromamba")
-        })
+    let install = |prefix: &Path| install_conda(prefix, &[format!("{package}={version}")]);
+    provide(&format!("{package}-{version}"), install)
+}
+
+/// Replaces the folder `prefix` with an installation of packages from conda-forge, each given as `NAME=VERSION`.
+///
+/// # Errors
+/// When they cannot be installed.
+pub(crate) fn install_conda(prefix: &Path, packages: &[String]) -> Result<()> {
+    // micromamba refuses a folder that is not empty.
+    fs::remove_dir_all(prefix)?;
+    let mut install = Command::new("micromamba");
+    install.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
+    succeed(install.arg(prefix).args(packages)).with_context(|| {
+        format!("cannot install {} from conda-forge, which needs micromamba", packages.join(" "))
     })
 }
 

@@ -1,7 +1,9 @@
 //! `dist` builds the release artifacts: a tarball, a Debian package, an OCI image archive, the Helm chart, and checksums.
 //!
 //! The first three contain the same stripped program. Scripts in `deploy` build the package and the image.
+//! The program is built against a [sysroot](Sysroot) if one can be installed.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,6 +11,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
+use crate::build::sysroot::{GLIBC, Sysroot};
 use crate::build::{self, Cargo};
 use crate::machine::{self, DIST};
 use crate::process::{on_path, output, succeed};
@@ -52,7 +55,7 @@ impl Dist {
         let helm = on_path("helm").map_or_else(servers::helm, Ok)?;
         let program = match &self.program {
             Some(program) => std::path::absolute(program)?,
-            None => cargo.shipped()?.program("varve")?,
+            None => build_program(cargo)?,
         };
         let name = artifact_name(&output(Command::new(&program).args(["version", "--json"]))?)
             .with_context(|| format!("cannot package {}", program.display()))?;
@@ -65,6 +68,11 @@ impl Dist {
         // Keeps function names, for profiles and backtraces.
         succeed(Command::new("strip").args(["--strip-debug", "-o"]).args([&stripped, &program]))?;
         succeed(Command::new("cp").current_dir(&root).arg("-R").args(BUNDLED).arg(&unpacked))?;
+        let symbols =
+            output(Command::new("readelf").args(["--version-info", "--wide"]).arg(&stripped))?;
+        let required =
+            format!("The program requires these symbol versions: {}\n", newest_versions(&symbols));
+        fs::write(unpacked.join("REQUIREMENTS"), &required)?;
 
         let mut tar = Command::new("tar");
         tar.args(["--create", "--gzip", "--sort=name", "--owner=0", "--group=0"]);
@@ -85,8 +93,38 @@ impl Dist {
 
         fs::remove_dir_all(&staging)?;
         println!("{}:\n{}", folder.display(), write_checksums(&folder)?.trim_end());
+        print!("{required}");
         Ok(())
     }
+}
+
+fn build_program(cargo: &Cargo) -> Result<PathBuf> {
+    let build = match Sysroot::provide() {
+        Ok(sysroot) => cargo.portable(&sysroot)?,
+        Err(error) => {
+            println!(
+                "{error:#}; building against this machine's libraries instead of glibc {GLIBC}"
+            );
+            cargo.shipped()?
+        }
+    };
+    build.program("varve")
+}
+
+/// The newest symbol version that a program needs of each library, given the output of `readelf --version-info`.
+fn newest_versions(symbols: &str) -> String {
+    let mut newest: BTreeMap<&str, (Vec<u32>, &str)> = BTreeMap::new();
+    let names = symbols.split("Name: ").skip(1).filter_map(|rest| rest.split_whitespace().next());
+    for name in names {
+        let Some((library, version)) = name.split_once('_') else { continue };
+        let numbers = version.split('.').map(str::parse).collect::<Result<Vec<u32>, _>>();
+        let Ok(numbers) = numbers else { continue };
+        let known = newest.entry(library).or_default();
+        if numbers > known.0 {
+            *known = (numbers, name);
+        }
+    }
+    newest.into_values().map(|(_, name)| name).collect::<Vec<_>>().join(", ")
 }
 
 /// The base name of the tarball and the image, given the output of `varve version --json`.
@@ -132,6 +170,21 @@ mod tests {
         assert_eq!(name(VERSION, "shipped"), Ok(format!("varve-{VERSION}-linux-x86_64")));
         assert!(name(VERSION, "quick").unwrap_err().contains("the quick build"));
         assert!(name("0.0.1", "shipped").unwrap_err().contains("its version is 0.0.1"));
+    }
+
+    #[test]
+    fn the_newest_version_of_each_library_is_named() {
+        let names = [
+            "GLIBC_2.9",
+            "GLIBC_2.28",
+            "GLIBC_2.3.4",
+            "GLIBC_PRIVATE",
+            "GLIBCXX_3.4.30",
+            "GCC_3.0",
+        ];
+        let symbols =
+            names.map(|name| format!("  0x0010:   Name: {name}  Flags: none  Version: 2\n"));
+        assert_eq!(newest_versions(&symbols.concat()), "GCC_3.0, GLIBC_2.28, GLIBCXX_3.4.30");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 use crate::process::{succeed, typed};
 
@@ -115,6 +115,7 @@ const fn need(package: &'static str, purpose: &'static str, sign: Sign) -> Need 
 /// # Errors
 /// When something is missing and cannot be installed from here; the text is the command that can.
 pub(crate) fn provide(needs: &[&[Need]]) -> Result<()> {
+    require_linux(std::env::consts::OS)?;
     let missing = missing(needs);
     if missing.is_empty() {
         return Ok(());
@@ -143,6 +144,15 @@ pub(crate) fn provide(needs: &[&[Need]]) -> Result<()> {
 
 fn missing(needs: &[&[Need]]) -> Vec<Need> {
     needs.iter().copied().flatten().copied().filter(|need| !need.sign.is_there()).collect()
+}
+
+fn require_linux(os: &str) -> Result<()> {
+    ensure!(
+        os == "linux",
+        "Varve builds and runs only on Linux, and this is {os}; use a Linux virtual machine, or build the container image:\n  \
+         docker build --file deploy/docker/Dockerfile --tag varve ."
+    );
+    Ok(())
 }
 
 impl Sign {
@@ -190,6 +200,12 @@ fn is_root() -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn macos_is_refused_with_an_alternative() {
+        require_linux("linux").unwrap();
+        assert!(require_linux("macos").unwrap_err().to_string().contains("docker build"));
+    }
 
     #[test]
     fn a_library_is_found_where_debian_puts_it() {

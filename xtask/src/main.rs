@@ -67,7 +67,13 @@ enum Command {
     },
     /// Check the format and the lints, of tests too.
     Lint,
-    /// Check everything and change nothing: format, lints, tests, documentation, house rules.
+    /// Check the licenses, sources and duplicate versions of dependencies.
+    Deny {
+        /// Also check them against the RustSec advisory database, which is downloaded.
+        #[arg(long)]
+        advisories: bool,
+    },
+    /// Check everything and change nothing: dependencies, format, lints, tests, documentation, house rules.
     Verify,
     /// Apply automatic fixes: format, lints, generated documents.
     Fix,
@@ -203,6 +209,7 @@ fn run(Cli { command, cargo }: Cli) -> Result<()> {
         Command::Test(test) => test.run(&cargo),
         Command::Conformance { folder } => suite::conformance(&cargo, folder.as_deref()),
         Command::Lint => verify::lint(&cargo),
+        Command::Deny { advisories } => verify::deny(&cargo, advisories),
         Command::Verify => verify::verify(&cargo),
         Command::Fix => verify::fix(&cargo),
         Command::Bench(bench) => bench.run(&cargo),

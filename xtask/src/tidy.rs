@@ -7,7 +7,6 @@ mod arrows;
 mod cycles;
 mod docs;
 mod errors;
-mod lock;
 mod names;
 mod oracle;
 mod sources;
@@ -49,9 +48,6 @@ pub(crate) fn run(root: &Path) -> Result<()> {
 
 fn check(root: &Path) -> Result<Vec<String>> {
     let files = read_tree(root)?;
-    let text_of = |path: &str| {
-        files.iter().find(|file| file.path == path).map_or("", |file| file.text.as_str())
-    };
     let mut breaches = tree::check(&files);
     breaches.extend(sources::check(&files));
     breaches.extend(cycles::check(&files));
@@ -59,7 +55,6 @@ fn check(root: &Path) -> Result<Vec<String>> {
     breaches.extend(errors::check(&files));
     breaches.extend(names::check(&files));
     breaches.extend(oracle::check(&files));
-    breaches.extend(lock::check(text_of("Cargo.lock")));
     breaches.extend(arrows::check(&arrows::manifests(root)?, &files));
     Ok(breaches)
 }

@@ -6,7 +6,9 @@ use crate::build::{self, Cargo};
 use crate::checks::Checks;
 use crate::process::succeed;
 use crate::suite::Test;
-use crate::{dashboards, tidy};
+use crate::{dashboards, servers, tidy};
+
+const CARGO_DENY: &str = "0.19.0";
 
 /// Everything that is compiled: tests and benches, and with the features (each is called `bench`) what
 /// only benches see.
@@ -19,6 +21,7 @@ const LINTED: [&str; 3] = ["--workspace", "--all-targets", "--all-features"];
 pub(crate) fn verify(cargo: &Cargo) -> Result<()> {
     let mut checks = Checks::default();
     checks.record("tidy", tidy::run(&build::root()));
+    checks.record("deny", deny(cargo, false));
     checks.record("lint", lint(cargo));
     checks.record("doc", doc(cargo));
     checks.record("test", Test::default().run(cargo));
@@ -39,6 +42,17 @@ pub(crate) fn lint(cargo: &Cargo) -> Result<()> {
     clippy.args(LINTED).args(["--keep-going", "--", "-D", "warnings"]);
     checks.record("clippy", build.run(&mut clippy));
     checks.finish()
+}
+
+/// Checks the dependencies by `deny.toml`. Once they are downloaded, only `advisories` need the network.
+///
+/// # Errors
+/// When a rule is broken, or cargo-deny cannot be installed.
+pub(crate) fn deny(cargo: &Cargo, advisories: bool) -> Result<()> {
+    let program = servers::from_conda_forge("cargo-deny", CARGO_DENY, "cargo-deny")
+        .or_else(|_| cargo.install("cargo-deny", CARGO_DENY))?;
+    let mut deny = cargo.program(&program, &["--locked", "check", "licenses", "bans", "sources"]);
+    succeed(deny.args(advisories.then_some("advisories")))
 }
 
 fn doc(cargo: &Cargo) -> Result<()> {

@@ -11,6 +11,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use super::sysroot::Sysroot;
 use super::{Cargo, locked_version};
 use crate::cache;
 use crate::process::on_path;
@@ -37,12 +38,12 @@ impl RocksDb {
                 Err(error) => println!("{error:#}; using a compiled RocksDB instead"),
             }
         }
-        Self::compiled(cargo)
+        Self::compiled(cargo, None)
     }
 
     /// The library that users get. Compiles it the first time.
-    pub(super) fn compiled(cargo: &Cargo) -> Result<Self> {
-        unity::library(cargo).map(Self::Compiled)
+    pub(super) fn compiled(cargo: &Cargo, sysroot: Option<&Sysroot>) -> Result<Self> {
+        unity::library(cargo, sysroot).map(Self::Compiled)
     }
 
     /// Makes the build script of `librocksdb-sys` link this library, whatever the user's shell has set.

@@ -19,6 +19,7 @@ pub(crate) const TOP_LEVEL: &[&str] = &[
     "clippy.toml",
     "compactor",
     "core",
+    "deny.toml",
     "deploy",
     "docs",
     "gateway",

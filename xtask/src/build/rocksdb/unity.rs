@@ -12,6 +12,7 @@ use anyhow::{Context, Result};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::SYS_CRATE;
+use crate::build::sysroot::Sysroot;
 use crate::build::{Cargo, Workspace, locked_version};
 use crate::cache;
 use crate::process::succeed;
@@ -45,9 +46,14 @@ const FLAGS: &[&str] = &[
     "-DROCKSDB_RANGESYNC_PRESENT",
 ];
 
-/// Hardware CRC32, as in `.cargo/config.toml`.
-const CPU_FLAGS: &[&str] =
-    if cfg!(target_arch = "x86_64") { &["-msse4.2", "-mpclmul"] } else { &[] };
+/// Hardware CRC32, as in `.cargo/config.toml`. On arm64, RocksDB checks at run time whether the processor has it.
+const CPU_FLAGS: &[&str] = if cfg!(target_arch = "x86_64") {
+    &["-msse4.2", "-mpclmul"]
+} else if cfg!(target_arch = "aarch64") {
+    &["-march=armv8-a+crc+crypto"]
+} else {
+    &[]
+};
 
 /// Folders of headers, each in a crate. Those of the compression libraries belong to the versions that Cargo links.
 const INCLUDES: &[(&str, &str)] = &[
@@ -60,18 +66,22 @@ const INCLUDES: &[(&str, &str)] = &[
 ];
 
 /// The folder with `librocksdb.a`. Compiles it the first time; an interrupted run keeps its finished units.
-pub(super) fn library(cargo: &Cargo) -> Result<PathBuf> {
+pub(super) fn library(cargo: &Cargo, sysroot: Option<&Sysroot>) -> Result<PathBuf> {
     let version = |name| locked_version(&cargo.root, name);
     let inputs = (version("lz4-sys")?, version("zstd-sys")?, FLAGS, CPU_FLAGS, UNITS);
     let hash = xxh3_64(format!("{inputs:?}").as_bytes());
-    cache::provide(&format!("{SYS_CRATE}-{}-{hash:016x}", version(SYS_CRATE)?), |folder| {
+    let (compiler, suffix) = match sysroot {
+        Some(sysroot) => (sysroot.compiler("g++"), format!("-{}", Sysroot::name())),
+        None => (PathBuf::from("g++"), String::new()),
+    };
+    cache::provide(&format!("{SYS_CRATE}-{}-{hash:016x}{suffix}", version(SYS_CRATE)?), |folder| {
         let dependencies = cargo.metadata("--all-features")?;
         let source = crate_folder(&dependencies, SYS_CRATE)?;
         let includes =
             INCLUDES.iter().map(|(name, dir)| Ok(crate_folder(&dependencies, name)?.join(dir)));
         let includes = includes.collect::<Result<Vec<_>>>()?;
         let list = fs::read_to_string(source.join("rocksdb_lib_sources.txt"))?;
-        let objects = compile_all(&units(&list), &includes, folder)?;
+        let objects = compile_all(&compiler, &units(&list), &includes, folder)?;
         let library = folder.join("librocksdb.a");
         fs::remove_file(&library).ok();
         succeed(Command::new("ar").arg("crs").arg(library).args(&objects))?;
@@ -95,14 +105,19 @@ fn units(list: &str) -> Vec<String> {
 }
 
 /// Compiles the units on all cores that the memory allows, and returns the object files.
-fn compile_all(units: &[String], includes: &[PathBuf], folder: &Path) -> Result<Vec<PathBuf>> {
+fn compile_all(
+    compiler: &Path,
+    units: &[String],
+    includes: &[PathBuf],
+    folder: &Path,
+) -> Result<Vec<PathBuf>> {
     let objects: Vec<_> = (0..units.len()).map(|i| folder.join(format!("unit{i}.o"))).collect();
     let next = AtomicUsize::new(0);
     let work = || loop {
         let i = next.fetch_add(1, Ordering::Relaxed);
         let Some(unit) = units.get(i) else { return Ok(()) };
         println!("compiling RocksDB, part {} of {}", i + 1, units.len());
-        compile(unit, includes, &objects[i])?;
+        compile(compiler, unit, includes, &objects[i])?;
     };
     thread::scope(|scope| {
         let workers: Vec<_> = (0..jobs()).map(|_| scope.spawn(work)).collect();
@@ -113,13 +128,13 @@ fn compile_all(units: &[String], includes: &[PathBuf], folder: &Path) -> Result<
     Ok(objects)
 }
 
-fn compile(unit: &str, includes: &[PathBuf], object: &Path) -> Result<()> {
+fn compile(compiler: &Path, unit: &str, includes: &[PathBuf], object: &Path) -> Result<()> {
     if object.is_file() {
         return Ok(());
     }
     let (source, unfinished) = (object.with_extension("cc"), object.with_extension("part"));
     fs::write(&source, unit).with_context(|| format!("cannot write {}", source.display()))?;
-    let mut compiler = Command::new("g++");
+    let mut compiler = Command::new(compiler);
     compiler.args(FLAGS).args(CPU_FLAGS);
     for include in includes {
         compiler.arg("-I").arg(include);
@@ -149,6 +164,13 @@ mod tests {
     fn the_flags_were_taken_from_the_locked_version() {
         let version = locked_version(&crate::build::root(), SYS_CRATE).unwrap();
         assert_eq!(version, "0.19.0+11.8.1", "compare FLAGS with the new version's build.rs");
+    }
+
+    #[test]
+    fn plain_cargo_gets_the_same_processor_flags() {
+        let settings = fs::read_to_string(crate::build::root().join(".cargo/config.toml")).unwrap();
+        let (arch, flags) = (std::env::consts::ARCH, CPU_FLAGS.join(" "));
+        assert!(settings.contains(&format!("CXXFLAGS_{arch}_unknown_linux_gnu = {flags:?}")));
     }
 
     #[test]
