@@ -77,7 +77,7 @@ jobs:
         run: |
           tar --extract --strip-components=1 --file varve-*.tar.gz
           docker run --detach --network host --volume "$PWD/varve:/usr/bin/varve:ro" almalinux:8 \
-            varve run --storage.path=/tmp/data --web.listen-address=127.0.0.1:9009
+            varve run --web.listen-address=127.0.0.1:9009
           curl --fail --retry 30 --retry-delay 1 --retry-all-errors 127.0.0.1:9009/-/ready
           curl --fail --data 'smoke value=42' 127.0.0.1:9009/write
           curl --fail '127.0.0.1:9009/api/v1/query?query=smoke' | grep '"42"'
