@@ -40,8 +40,8 @@ mod config;
 mod distribute;
 mod exemplar;
 mod exposition;
-#[cfg(test)]
-mod fuzz;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
 mod ha_pairs;
 mod http;
 mod labels;
@@ -56,7 +56,8 @@ mod scrape;
 mod series_cache;
 mod warnings;
 
-#[cfg(test)]
+#[cfg(any(test, feature = "fuzz"))]
+#[cfg_attr(not(test), expect(dead_code, reason = "the fuzz targets use only a part"))]
 #[path = "../tests/support/partitions.rs"]
 mod partitions;
 #[cfg(test)]

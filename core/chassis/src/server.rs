@@ -58,6 +58,8 @@ mod connection;
 mod cors;
 mod exchange;
 mod exposition;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
 mod grpc_port;
 mod head;
 mod log_level;

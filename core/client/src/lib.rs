@@ -21,6 +21,8 @@ mod connect;
 mod credentials;
 mod error;
 mod from_files;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
 pub mod google;
 mod grpc;
 mod http1;

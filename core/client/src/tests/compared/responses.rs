@@ -100,24 +100,8 @@ async fn responses_and_addresses_get_the_verdict_of_prometheus() {
     compare(&targets).await;
 }
 
-/// The body of a response that arrives in pieces of this size.
-async fn receive(response: &[u8], piece_bytes: usize) -> Result<Vec<u8>, String> {
-    let (near, mut far) = tokio::io::duplex(piece_bytes);
-    let served = async move { respond(&mut far, response).await };
-    let received = async {
-        let mut connection = crate::http1::Connection::new(Box::new(near), None, None);
-        connection.send(&Request::default()).await?;
-        let mut body = Vec::new();
-        while let Some(piece) = poll_fn(|cx| connection.poll_body(cx)).await? {
-            body.extend(piece);
-        }
-        Ok(body)
-    };
-    tokio::join!(served, received).1
-}
-
-#[tokio::test]
-async fn a_damaged_response_has_the_same_result_however_it_is_split() {
+#[test]
+fn a_damaged_response_has_the_same_result_however_it_is_split() {
     let mut random = StdRng::seed_from_u64(1);
     for (response, _) in RESPONSES.iter().cycle().take(3_000) {
         let mut response = expand(response).to_vec();
@@ -128,17 +112,16 @@ async fn a_damaged_response_has_the_same_result_however_it_is_split() {
             let replaced = at..at + random.random_range(0..2);
             response.splice(replaced, texts[random.random_range(..texts.len())].to_vec());
         }
-        let split = receive(&response, random.random_range(1..20)).await;
-        assert_eq!(split, receive(&response, 4_096).await, "{}", response.escape_ascii());
+        fuzz::response(&response, random.random_range(1..20));
     }
 }
 
-#[tokio::test]
-async fn a_response_may_arrive_in_pieces_of_any_size() {
+#[test]
+fn a_response_may_arrive_in_pieces_of_any_size() {
     for ((response, verdict), piece_bytes) in
         RESPONSES.iter().flat_map(|case| [1, 2, 7].map(|bytes| (case, bytes)))
     {
-        match (verdict, receive(&expand(response), piece_bytes).await) {
+        match (verdict, fuzz::body(&expand(response), piece_bytes)) {
             (Up, Ok(body)) => assert_eq!(body, PAGE.as_bytes(), "{response}"),
             (Down(text), Err(error)) => assert!(error.contains(text), "{response}: {error}"),
             (_, result) => panic!("{response}: {result:?}"),
