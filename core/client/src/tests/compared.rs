@@ -1,6 +1,7 @@
 //! Prometheus and this client request the same unusual servers with the same settings.
 
 mod certificates;
+mod generated;
 mod openssl;
 mod responses;
 
@@ -47,24 +48,29 @@ async fn compare(targets: &[Target]) {
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
-    // A timeout on a busy machine is not a verdict, so those targets get another round.
-    let mut undecided: Vec<_> = targets.iter().collect();
-    while !undecided.is_empty() {
-        let round = std::mem::take(&mut undecided);
-        for (index, error) in prometheus_errors(&round).await {
-            let Target { name, verdict, .. } = round[index];
-            if error.contains(DEADLINE_EXCEEDED) {
-                undecided.push(round[index]);
-            } else if matches!(
-                (verdict, error.is_empty()),
-                (Verdict::Up, false) | (Verdict::Down(_), true)
-            ) {
-                differences.push(format!("{name}: expected {verdict:?}, Prometheus has {error:?}"));
-            }
+    for (Target { name, verdict, .. }, error) in
+        targets.iter().zip(prometheus_verdicts(targets).await)
+    {
+        if matches!((verdict, error.is_empty()), (Verdict::Up, false) | (Verdict::Down(_), true)) {
+            differences.push(format!("{name}: expected {verdict:?}, Prometheus has {error:?}"));
         }
-        assert!(undecided.len() < round.len(), "Prometheus times out: {}", round[0].name);
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+/// As [`prometheus_errors`]. A timeout on a busy machine is not a verdict, so those targets get another round.
+async fn prometheus_verdicts(targets: &[Target]) -> Vec<String> {
+    let mut errors = vec![DEADLINE_EXCEEDED.to_owned(); targets.len()];
+    let mut undecided: Vec<_> = (0..targets.len()).collect();
+    while !undecided.is_empty() {
+        let round: Vec<_> = undecided.iter().map(|index| &targets[*index]).collect();
+        for (index, error) in prometheus_errors(&round).await {
+            errors[undecided[index]] = error;
+        }
+        undecided.retain(|index| errors[*index].contains(DEADLINE_EXCEEDED));
+        assert!(undecided.len() < round.len(), "Prometheus times out: {}", round[0].name);
+    }
+    errors
 }
 
 /// The scrape error of each target; empty if it is up.
