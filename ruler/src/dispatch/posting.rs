@@ -11,7 +11,7 @@ use bytes::Bytes;
 use chassis::jitter;
 use cluster::records::RecordWriteError;
 use model::{Failure, FailureKind, TenantId, TimestampMs};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::Dispatcher;
 use super::posted::{Change, PostedRecord};
@@ -50,20 +50,33 @@ impl Dispatcher {
     /// # Errors
     /// When there are too many, nobody would be notified of them, or they are not stored although there is a quorum.
     pub(crate) async fn post(&self, id: &TenantId, alerts: &[PostedRecord]) -> Result<(), Failure> {
-        // Before any wait: an alert that expires during it must not be missed, nor hide its resolution.
         let (tenant, now_ms) = (self.store.tenant(id), self.now_ms());
-        let is_unknown_end = |it: &PostedRecord| {
-            it.ends_at_ms <= now_ms && tenant.alerts.read().posted(it.fingerprint()).is_none()
-        };
-        if alerts.iter().any(is_unknown_end) {
-            // The request that starts the alert may still be waiting.
-            drop(tenant.posts.write().await);
+        let known = |alert: &PostedRecord| tenant.alerts.read().posted(alert.fingerprint());
+        let mut ends: Vec<PostedRecord> = alerts
+            .iter()
+            .filter(|it| it.ends_at_ms <= now_ms && known(it).is_none())
+            .cloned()
+            .collect();
+        let in_progress = tenant.posts.subscribe();
+        let outcome = self.accept(id, alerts).await;
+        drop(in_progress);
+        if ends.is_empty() {
+            return outcome;
         }
-        let _in_progress = tenant.posts.read().await;
+        // These resolutions may have overtaken the requests that start their alerts.
+        _ = timeout(RECORD_TIMEOUT + SLOW_RECORD_TIMEOUT, tenant.posts.closed()).await;
+        ends.retain(|end| known(end).is_some_and(|(it, _)| it.updated_at_ms < end.updated_at_ms));
+        if ends.is_empty() { outcome } else { outcome.and(self.accept(id, &ends).await) }
+    }
+
+    /// Records alerts, or else keeps them in memory.
+    async fn accept(&self, id: &TenantId, alerts: &[PostedRecord]) -> Result<(), Failure> {
+        // Before the wait: an alert that expires during it must not be missed, nor hide its resolution.
+        let now_ms = self.now_ms();
         let has_quorum = || self.parts.lease.is_fresh();
         let tries_writing = has_quorum() || !(self.is_isolated() || self.stand_in.is_active(id));
         if tries_writing {
-            let timeout = async {
+            let expiry = async {
                 sleep(RECORD_TIMEOUT).await;
                 if has_quorum() {
                     sleep(SLOW_RECORD_TIMEOUT).await;
@@ -74,7 +87,7 @@ impl Dispatcher {
                     Err(Failure { kind: FailureKind::Unavailable | FailureKind::Timeout, .. }) => {}
                     _ => return outcome,
                 },
-                () = timeout => {}
+                () = expiry => {}
             }
         }
         let known = self.routed(id).await?;

@@ -72,8 +72,8 @@ pub(crate) struct Tenant {
     /// Told after each change.
     pub(super) changed: Notify,
     pub(super) failed: FailedIntegrations,
-    /// Shared by the requests that post alerts, so that one can wait for all earlier ones.
-    pub(super) posts: tokio::sync::RwLock<()>,
+    /// Has a receiver for each request that is posting alerts.
+    pub(super) posts: watch::Sender<()>,
 }
 
 /// The revisions of the records that have arrived, by key.

@@ -154,7 +154,7 @@ async fn with_a_quorum_only_stored_alerts_are_acknowledged_but_all_are_delivered
     let site = Site::start_with(&config(BY_NAME, &[""], ""), &[Flaw::Hangs("posted/")]).await;
     // The second post adds nothing to what this ruler has in memory.
     for _ in 0..2 {
-        let alerts = [site.alert("slow", 0.0, Some(300.0))];
+        let alerts = [site.alert("slow", 0.0, Some(300.0)), site.alert("unknown", 0.0, Some(0.0))];
         let failure = site.dispatcher.post(&TenantId::anonymous(), &alerts).await.unwrap_err();
         assert_eq!(failure.id, "err-varve-alerts-behind");
     }
