@@ -5,31 +5,25 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use alerting::outage::LastOutage;
-use cluster::records::{Condition, RecordWrite};
+use cluster::records::Condition;
 use model::TimestampMs;
 use tracing::debug;
 
 use super::notifier::Notifier;
 use super::store::RecordKind;
 use super::tenant_alerts::{ENDED_KEPT_MS, TenantAlerts};
+use crate::records::split_writes;
 
 /// Renewals are kept for longer than the alerts that they are about.
 const RENEWAL_KEPT_MS: i64 = ENDED_KEPT_MS + 5 * 60_000;
 
-/// The most records that end at once.
-const DELETES_MAX: usize = 5_000;
-
 /// Deletes records that are `over`, unless somebody has changed them since.
 pub(super) async fn tidy_records(notifier: Notifier, over: Vec<Condition>) {
     notifier.write_notices().await;
-    for over in over.chunks(DELETES_MAX) {
-        // An alert may come back at this moment.
-        let changeable = over.iter().filter(|condition| condition.revision > 0);
-        let write = RecordWrite {
-            conditions: changeable.cloned().collect(),
-            deletes: over.iter().map(|condition| condition.key.clone()).collect(),
-            ..RecordWrite::default()
-        };
+    // An alert may come back at this moment.
+    let deletes = over.into_iter().map(|it| (it.key, None, Some(it.revision).filter(|it| *it > 0)));
+    let writes = split_writes(deletes);
+    for write in writes {
         if let Err(error) = notifier.clone().write(write).await {
             debug!(%error, "failed to delete expired records; will retry");
             return;

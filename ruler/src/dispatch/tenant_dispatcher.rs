@@ -19,8 +19,8 @@ use alerting::batch::Batch;
 use bytes::Bytes;
 use chassis::jitter;
 use chassis::problems::ProblemKind;
-use cluster::records::{RecordWrite, RecordWriteError};
-use futures::future::BoxFuture;
+use cluster::records::RecordWriteError;
+use futures::future::{BoxFuture, try_join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use model::TimestampMs;
@@ -35,6 +35,7 @@ use super::store::RecordKind;
 use super::tenant_alerts::GroupId;
 use crate::outages::{Outages, outage_until};
 use crate::records::packed::pack;
+use crate::records::split_writes;
 use crate::routing::Routing;
 
 /// How long an owner that has a lease waits for the silences before it goes on alone.
@@ -48,9 +49,6 @@ const SLEEP_MAX: Duration = Duration::from_secs(10);
 
 /// From one look for records that nobody needs to the next.
 const CLEAN_INTERVAL: Duration = Duration::from_secs(60);
-
-/// The most records of groups that are changed at once.
-const WRITE_RECORDS_MAX: usize = 5_000;
 
 /// The notifications of a tenant in one term.
 #[derive(Debug)]
@@ -267,17 +265,9 @@ impl TenantDispatcher {
     }
 
     /// Writes when groups have begun, and which have ended.
-    fn write_pending(&mut self) -> BoxFuture<'static, Result<u64, RecordWriteError>> {
-        let mut write = RecordWrite::default();
-        while let Some((key, value)) = self.pending.pop_first() {
-            match value {
-                Some(value) => write.puts.push((key.to_string(), value)),
-                None => write.deletes.push(key.to_string()),
-            }
-            if write.puts.len() + write.deletes.len() >= WRITE_RECORDS_MAX {
-                break;
-            }
-        }
-        self.notifier.clone().write(write)
+    fn write_pending(&mut self) -> BoxFuture<'static, Result<Vec<u64>, RecordWriteError>> {
+        let pending = std::mem::take(&mut self.pending).into_iter();
+        let writes = split_writes(pending.map(|(key, value)| (key.to_string(), value, None)));
+        try_join_all(writes.into_iter().map(|write| self.notifier.clone().write(write))).boxed()
     }
 }
