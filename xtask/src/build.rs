@@ -32,6 +32,15 @@ const QUICK_SETTINGS: &str = ".cargo/quick.toml";
 /// Otherwise each would replace the other's.
 const SHIPPED_SETTINGS: &str = "profile.release.package.librocksdb-sys.opt-level=3";
 
+/// The compiler's wrapper for the fuzz targets. It adds libFuzzer's coverage counters to the crates that parse.
+const FUZZ_WRAPPER: &str = r#"#!/bin/sh
+case "$CARGO_CRATE_NAME" in alerting | chassis | client | config | exposition | gateway | model | otlp | varve_fuzz | x509)
+  set -- "$@" -Copt-level=1 -Cdebug-assertions -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4
+  for option in inline-8bit-counters pc-table trace-compares; do set -- "$@" "-Cllvm-args=-sanitizer-coverage-$option"; done
+esac
+exec "$@" -Clto=off
+"#;
+
 /// Cargo, for one checkout.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Cargo {
@@ -107,6 +116,19 @@ impl Cargo {
         let rocksdb = RocksDb::compiled(&cargo, Some(sysroot))?;
         let build = cargo.build(SHIPPED_SETTINGS, cargo.target_dir(), &[], rocksdb)?;
         Ok(Build { variables: sysroot.variables(), ..build })
+    }
+
+    /// Builds the program in `xtask/fuzz`, and returns its path. It shares all dependencies with the quick build. Its own
+    /// wrapper keeps the workspace's crates apart.
+    ///
+    /// # Errors
+    /// When something cannot be installed or compiled.
+    pub(crate) fn fuzz_program(&self) -> Result<PathBuf> {
+        let build =
+            Build { wrapper: cache::script("rustc", FUZZ_WRAPPER)?.join("rustc"), ..self.quick()? };
+        let features = "--features=varve-fuzz/fuzz,libfuzzer-sys/link_libfuzzer";
+        build.run(build.command(&["build"]).args(["--workspace", "--bin=varve-fuzz", features]))?;
+        Ok(build.target_dir.join("release/varve-fuzz"))
     }
 
     /// Cargo for another checkout, with the same build folder.

@@ -169,9 +169,9 @@ enum Command {
         /// Must come first.
         #[arg(long, value_name = "QUERIES")]
         archive: Option<u32>,
-        /// Send this many mutated inputs to each decoder instead. Further arguments select targets: otlp_protobuf, otlp_json,
-        /// influx, pushed_text, tsdb. Must come first.
-        #[arg(long, value_name = "CASES", conflicts_with = "archive")]
+        /// Fuzz each parser for this long instead, guided by coverage. Further arguments select targets by a part of their
+        /// name, such as http or otlp. Must come first.
+        #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "600", conflicts_with = "archive")]
         decoders: Option<u32>,
         /// Arguments for `varve-loadtest fuzz`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -231,7 +231,9 @@ fn run(Cli { command, cargo }: Cli) -> Result<()> {
         Command::Year { args } => up::year(&cargo, &args),
         Command::OldGraphs { args } => tiers::old_graphs(&cargo, &args),
         Command::Fuzz { archive: Some(queries), .. } => tiers::fuzz(&cargo, queries),
-        Command::Fuzz { decoders: Some(cases), args, .. } => decoders::fuzz(&cargo, cases, &args),
+        Command::Fuzz { decoders: Some(seconds), args, .. } => {
+            decoders::fuzz(&cargo, seconds, &args)
+        }
         Command::Fuzz { args, .. } => up::fuzz(&cargo, &args),
         Command::Dev(dev) => dev.run(&cargo),
         Command::Dashboards => dashboards::write(&build::root()),

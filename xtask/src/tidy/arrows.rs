@@ -136,6 +136,7 @@ const ARROWS: &[Row] = &[
     ("testkit", &["model", "proto"], &[]),
     ("loadtest", &["archive", "model", "promql-oracle", "testkit", "tsdb"], &[]),
     ("xtask", &[], &[]),
+    ("varve-fuzz", &["alerting", "chassis", "client", "config", "gateway", "model", "x509"], &[]),
     ("workspace-features", &[], &[]),
 ];
 
