@@ -2,21 +2,18 @@
 //!
 //! | modules | job |
 //! |---|---|
-//! | [`meta`] | the meta group, whose table is the desired state |
-//! | [`membership`], [`clock`] | joining a cluster, finding its nodes, and detecting clock skew |
-//! | [`level`], [`feature`] | what nodes of different versions may use |
-//! | [`placement`], [`reconciler`], [`split`] | where replicas and leaders belong; moving them there; splitting partitions |
+//! | [`membership`], [`founders`] | joining a cluster, and finding its nodes; the feature level of a new one |
+//! | [`reconciler`], [`split`] | moving replicas and leaders to where they belong; splitting partitions |
 //! | [`opening`], [`host`], [`environment`] | the life cycle of this node's replicas, and what Raft needs from the node |
 //! | [`quarantine`], [`recover`], [`lost_writes`] | damaged replicas, and the report of lost writes |
-//! | [`cluster_archive`] | where the cluster's archive is: following that location, and moving the archive |
 //! | [`deletes`] | the states of deletes, from hidden to erased |
 //! | [`restore`], [`succession`] | the first start of a cluster that is restored from an archive; recognizing such a cluster |
-//! | [`overview`], [`health`], [`admin`] | the cluster's status, the readiness and problems that follow from it, and admin commands |
+//! | [`admin`], [`observer`] | admin commands; the view of a process without an ingester |
 
 pub(crate) mod admin;
-pub(crate) mod cluster_archive;
 pub(crate) mod deletes;
 pub(crate) mod environment;
+pub(crate) mod founders;
 pub(crate) mod host;
 pub(crate) mod lost_writes;
 pub(crate) mod membership;

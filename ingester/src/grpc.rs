@@ -1,7 +1,6 @@
-//! What other nodes may ask of this one over gRPC, and how they join its cluster.
+//! What other nodes may ask of this one over gRPC.
 
 pub(crate) mod access;
-pub(crate) mod archive;
 
 #[cfg(test)]
 mod tests;

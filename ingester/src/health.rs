@@ -25,17 +25,19 @@ use chassis::problems::ProblemKind;
 use chassis::readiness::Phase;
 use chassis::{Context, Readiness, jitter};
 use cluster::overview::Overview;
+use cluster_archive::{ArchiveStatus, ProcessArchive};
 use futures::FutureExt;
 use futures::future::select;
 use proto::meta::CallingNode;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use crate::control_plane::cluster_archive::{ArchiveStatus, ProcessArchive};
+use crate::archiving::Archiver;
+use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::observer::Observer;
 use crate::control_plane::succession::OtherCluster;
-use crate::coordination::records::lacks_ruler;
-use crate::role::Ingester;
+use crate::coordination::records::LocalRecords;
+use crate::local_node::LocalNode;
 use crate::status::overview::OverviewWatch;
 use verdict::{Verdict, without_quorum};
 
@@ -64,23 +66,32 @@ pub struct HealthMonitor {
     displaced: Option<String>,
 }
 
+/// What the health of a process with an ingester depends on.
+#[derive(Debug)]
+pub(crate) struct CheckedNode {
+    pub(crate) node: Arc<LocalNode>,
+    pub(crate) membership: Option<Arc<ClusterMembership>>,
+    pub(crate) archiver: Arc<Archiver>,
+    pub(crate) records: LocalRecords,
+}
+
 /// Where the process gets its view of the cluster.
 #[derive(Debug, Clone)]
 enum Source {
-    Ingester(Arc<Ingester>),
+    Ingester(Arc<CheckedNode>),
     Observer(Box<Observer>),
 }
 
 impl HealthMonitor {
     /// For a process with this `ingester`.
     #[must_use]
-    pub fn with_ingester(
-        ingester: Arc<Ingester>,
+    pub(crate) fn with_ingester(
+        ingester: CheckedNode,
         archive: &ProcessArchive,
         context: &Context,
         readiness: &Readiness,
     ) -> Self {
-        Self::new(Source::Ingester(ingester), archive, context, readiness)
+        Self::new(Source::Ingester(Arc::new(ingester)), archive, context, readiness)
     }
 
     /// For a process without an ingester.
@@ -144,28 +155,28 @@ impl HealthMonitor {
     }
 
     /// Returns what the node waits for, if it is not ready yet.
-    async fn check_node(&mut self, ingester: &Ingester) -> Option<String> {
+    async fn check_node(&mut self, ingester: &CheckedNode) -> Option<String> {
         locate(ingester).await;
-        let (meta, host) = (ingester.meta(), ingester.host());
-        let overview = self.overview.current(meta, host.node(), &ingester.partitions()).await;
+        let status = &ingester.node.status;
+        let (meta, health) = (&status.meta, &status.health);
+        let overview = self.overview.current(status).await;
         self.activity.set_idle(overview.is_archive_idle());
         if let Some(membership) = &ingester.membership
             && overview.nodes.iter().any(|node| !node.answers)
         {
             // The silent ones may have moved. The peers are how this node was told to find them.
-            let answers = membership.peers.reports(&meta.health.request(&meta.transport)).await;
-            meta.health.note_if_forgotten(&meta.group.machine().table(), answers.iter());
+            let answers = membership.peers.reports(&health.request(&meta.transport)).await;
+            health.note_if_forgotten(&meta.group.machine().table(), answers.iter());
         }
-        let hands_over = ingester.leaving.lock().is_some();
-        let of_hand_over = host.hand_over.store_failure().filter(|_| hands_over);
+        let of_hand_over = ingester.archiver.store_failure();
         self.verdict.note_archive(self.archive.failure().or(of_hand_over), None);
         if self.forgotten().is_some() {
             self.verdict.note_forgotten();
             return None;
         }
-        self.verdict.note_rulers(lacks_ruler(ingester));
+        self.verdict.note_rulers(ingester.records.lacks_ruler());
         // The overview has no leases of an archive in a linked folder, which only a single node writes to.
-        let own_lease = *meta.health.lease.lock();
+        let own_lease = *health.archive.lease.lock();
         let leases = if overview.nodes.len() == 1 { own_lease } else { overview.leases() };
         self.verdict.note_leases(leases, &overview);
         let lacking_quorum = self.verdict.note_cluster(&overview);
@@ -174,7 +185,7 @@ impl HealthMonitor {
         }
         lacking_quorum
             .or_else(|| unknown_address(ingester, &overview))
-            .or_else(|| replacement::awaited(ingester, &overview))
+            .or_else(|| replacement::awaited(&ingester.node, &overview))
     }
 
     /// As [`HealthMonitor::check_node`], for a process without an ingester.
@@ -230,7 +241,7 @@ impl HealthMonitor {
     /// Why the node serves no writes or reads, if so.
     fn suspension(&self) -> Option<String> {
         let Source::Ingester(ingester) = &self.source else { return None };
-        ingester.host().gate().suspension().map(|failure| failure.to_string())
+        ingester.node.gate.suspension().map(|failure| failure.to_string())
     }
 
     /// Has `/-/ready` give `reason`, or succeed without one.
@@ -252,20 +263,20 @@ impl HealthMonitor {
 }
 
 /// Finds out where other nodes reach this one, unless that is known.
-async fn locate(ingester: &Ingester) {
-    let location = &ingester.meta().health.location;
+async fn locate(ingester: &CheckedNode) {
+    let location = &ingester.node.status.health.location;
     if let Some(membership) = &ingester.membership
         && location.get().is_none()
         && let Some(address) = membership.address().await
     {
         let zone = membership.config().zone.clone().unwrap_or_default();
-        location.get_or_init(|| CallingNode { node: ingester.host().node(), address, zone });
+        location.get_or_init(|| CallingNode { node: ingester.node.id, address, zone });
     }
 }
 
 /// What a node waits for that has moved: until its own table has the new address, no leader reaches it.
-fn unknown_address(ingester: &Ingester, overview: &Overview) -> Option<String> {
-    let CallingNode { node, address, .. } = ingester.meta().health.location.get()?;
+fn unknown_address(ingester: &CheckedNode, overview: &Overview) -> Option<String> {
+    let CallingNode { node, address, .. } = ingester.node.status.health.location.get()?;
     let known = &overview.nodes.iter().find(|known| known.node == *node)?.address;
     (!known.is_empty() && known != address).then(|| {
         format!(

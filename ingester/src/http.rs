@@ -10,12 +10,22 @@ use axum::routing::{get, post};
 use chassis::Routes;
 use chassis::access::Right;
 use chassis::routes::AdminScope;
+use cluster_archive::ArchiveNode;
 use model::storage::Column;
 use model::{Day, TimestampMs};
 use serde::Serialize;
 
+use crate::archiving::hand_over::status::HandOverStatus;
+use crate::local_node::LocalNode;
 use crate::partitions::ArchiveProgress;
-use crate::role::Ingester;
+
+/// What the routes use.
+#[derive(Debug, Clone)]
+pub(crate) struct Api {
+    pub(crate) node: Arc<LocalNode>,
+    pub(crate) hand_over: HandOverStatus,
+    pub(crate) archive: Arc<ArchiveNode>,
+}
 
 /// `GET /api/v1/status/ingester`.
 #[derive(Debug, Serialize)]
@@ -46,7 +56,7 @@ struct PartitionStatus {
 }
 
 /// The ingester's own routes.
-pub(crate) fn router(ingester: &Arc<Ingester>) -> Routes {
+pub(crate) fn router(api: Api) -> Routes {
     Routes::new()
         .route("/api/v1/status/ingester", Right::Cluster, get(status))
         .route("/api/v1/status/cluster", Right::Cluster, get(cluster::overview))
@@ -58,11 +68,11 @@ pub(crate) fn router(ingester: &Arc<Ingester>) -> Routes {
             AdminScope::AllData,
             post(cluster::release_archive),
         )
-        .with_state(Arc::clone(ingester))
+        .with_state(api)
 }
 
-async fn status(State(ingester): State<Arc<Ingester>>) -> Json<Status> {
-    let partitions = ingester.partitions().into_iter().map(|local| {
+async fn status(State(Api { node, hand_over, .. }): State<Api>) -> Json<Status> {
+    let partitions = node.partitions.all().into_iter().map(|local| {
         let stats = local.group.machine().stats();
         PartitionStatus {
             partition: local.id.0,
@@ -75,11 +85,10 @@ async fn status(State(ingester): State<Arc<Ingester>>) -> Json<Status> {
             archive: ArchiveProgress::of(&local),
         }
     });
-    let hand_over = &ingester.host().hand_over;
     let archived = hand_over.archived();
     Json(Status {
-        stored_chunk_bytes: ingester.state().size_bytes(Column::Chunks),
-        meta_group_failure: ingester.meta().group.failure(),
+        stored_chunk_bytes: node.raft.storage().state().size_bytes(Column::Chunks),
+        meta_group_failure: node.meta.group.failure(),
         archived_ms: (archived > Day::NONE).then(|| archived.end_ms()),
         archive_failure: hand_over.failure(),
         partitions: partitions.collect(),

@@ -27,27 +27,13 @@
 //! group's table, where it only rises. From then on no older node is taken in, and none can read the table. The
 //! levels of single nodes are not there: replicas of the first level would lack them, also after their upgrade.
 //!
-//! A new cluster has no downgrade to protect, so it starts at the lowest level of its founders ([`start_at_founders`]).
+//! A new cluster has no downgrade to protect, so it starts at the lowest level of its founders ([`crate::control_plane::founders`]).
 //!
 //! Whoever adds a command to a log, or something to a record that other nodes read, adds a level here.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use chassis::Tasks;
-use consensus::{FIRST_NODE, Group, GroupError};
+use consensus::GroupError;
 use model::Failure;
 use model::codec::{CodecError, FieldReader};
-use tracing::warn;
-
-use crate::control_plane::admin;
-use crate::control_plane::host::Host;
-use crate::control_plane::membership::ClusterMembership;
-use crate::meta::access::MetaAccess;
-use crate::meta::table::{Duty, Table};
-use crate::meta::{Meta, MetaCommand};
-use crate::role::Ingester;
-use crate::status::overview;
 
 /// Everything that is older than levels.
 pub(crate) const FIRST: u32 = 1;
@@ -92,9 +78,6 @@ pub(crate) const NOTICES: u32 = 16;
 /// What this version knows.
 pub(crate) const NEWEST: u32 = FOUNDERS;
 
-/// After a failure to store the level.
-const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
-
 /// A node has no place in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -122,79 +105,4 @@ pub(crate) enum NotRaised {
 /// The level at the end of a record, where versions that are older than levels wrote none.
 pub(crate) fn take(fields: &mut FieldReader<'_>) -> Result<u32, CodecError> {
     if fields.0.is_empty() { Ok(FIRST) } else { fields.u32() }
-}
-
-/// Has the cluster use `level` from now on, once all nodes have it, and puts it on this node's disk, so that no older
-/// version opens what is written next.
-///
-/// # Errors
-/// When some node may not know it, or that cannot be stored.
-pub(crate) async fn begin(level: u32, ingester: &Ingester) -> Result<(), NotRaised> {
-    let group = &ingester.meta().group;
-    if group.machine().table().level < level {
-        admin::raise(level, &ingester.overview().await, ingester.meta()).await?;
-    }
-    if group.machine().stored_epoch() < group.machine().table().epoch {
-        group.checkpoint().await?;
-    }
-    Ok(())
-}
-
-/// Raises a cluster that this node has just created to the lowest level of this node and its peers.
-///
-/// # Errors
-/// When the meta group has stopped.
-pub(crate) async fn start_at_founders(
-    group: &Group<Meta>,
-    membership: Option<&ClusterMembership>,
-) -> Result<(), GroupError> {
-    let peers = match membership {
-        Some(membership) => membership.peers.ask().await,
-        None => Vec::new(),
-    };
-    let level = peers.iter().flatten().map(|peer| peer.level).fold(NEWEST, u32::min);
-    if level > FIRST {
-        group.execute(MetaCommand::Raise { level, nodes: vec![FIRST_NODE] }.encode()).await?;
-    }
-    Ok(())
-}
-
-/// The same before the first placement, for founders older than [`FOUNDERS`]: they report their levels only as members.
-pub(crate) async fn start_at_older_founders(table: &Table, meta: &MetaAccess, host: &Host) {
-    // A recovered cluster is placed again, too.
-    let is_new =
-        table.founder_level >= FOUNDERS && table.nodes.iter().all(|it| it.duty == Duty::Serves);
-    if !is_new || table.level >= FOUNDERS || !host.config().cluster.starts_at_founders_level {
-        return;
-    }
-    let overview = overview::gather(meta, host.node(), &host.partitions().all()).await;
-    if overview.nodes.len() >= host.config().cluster.peers.len()
-        && let Err(error) = admin::raise(overview.level, &overview, meta).await
-    {
-        warn!(%error, "failed to set the feature level of the new cluster; it rises when features are used");
-    }
-}
-
-/// Stores [`BLOCKS`] on this node's disk as soon as any node has raised it. Until then, this node gets no snapshot that may
-/// contain blocks ([`consensus::Environment::snapshot_level`]).
-pub(crate) fn store_when_raised(meta: &Arc<Group<Meta>>, tasks: &Tasks) {
-    let (mut epoch, meta) = (meta.machine().epoch(), Arc::downgrade(meta));
-    let storing = async move {
-        while let Some(group) = meta.upgrade().filter(|it| it.machine().stored_level() < BLOCKS) {
-            if group.machine().with_table(|table| table.level) < BLOCKS {
-                drop(group);
-                epoch.changed().await.ok();
-                continue;
-            }
-            if let Err(error) = group.checkpoint().await {
-                warn!(%error, "failed to store the feature level; will retry");
-            }
-            drop(group);
-            tokio::time::sleep(STORE_RETRY_INTERVAL).await;
-        }
-    };
-    let stopping = tasks.stopping();
-    tasks.spawn("feature level", async move {
-        futures::future::select(std::pin::pin!(storing), std::pin::pin!(stopping)).await;
-    });
 }

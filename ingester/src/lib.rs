@@ -10,20 +10,25 @@
 //! ```
 //!
 //! Each partition is a Raft group ([`consensus`]) whose machine is a [`head`]: series, index and open chunks in memory,
-//! sealed chunks and series that have ended in the state store. The crate has three parts:
+//! sealed chunks and series that have ended in the state store.
 //!
-//! - [`data_path`] appends to the partitions, reads them, and forwards what they have committed to remote storages. With an
-//!   archive, samples leave a day at a time: a partition keeps each until the archive confirms it, and nothing is deleted by
-//!   age or size.
-//! - [`control_plane`] has the meta group, a Raft group too, whose table says which nodes and partitions there are, who owns
-//!   which slot, and where the archive is. It opens this node's replicas, except damaged ones. In a cluster it also moves
-//!   replicas and leaders to where the table wants them, and splits partitions. A process without an ingester sees the
-//!   cluster through an [`Observer`]. Either kind of process follows the archive's location with a [`ProcessArchive`].
-//! - [`coordination`] keeps what gateways and rulers must agree on: who scrapes, which replica of an HA pair is stored, who
-//!   evaluates which rules, and the state of alerts.
+//! **Layers.** A module imports only those below it.
 //!
-//! Beside them are the modules that all roles have (`config`, `role`, `metrics`, `http`, `grpc`), and the `simulation` with
-//! the bugs that it must find (`planted`).
+//! | modules | job |
+//! |---|---|
+//! | [`role`] | builds the parts, and passes calls on to them |
+//! | [`http`], [`health`] | status pages and admin commands; readiness and problems |
+//! | [`archiving`] | samples leave a day at a time, and a partition keeps each until the archive confirms it |
+//! | [`control_plane`] | opens and repairs replicas, moves them to where the table wants them, and splits partitions |
+//! | [`data_path`] | reads and writes, checkpoints, retention and forwarding |
+//! | [`coordination`] | what gateways and rulers must agree on |
+//! | [`local_node`] | the state that these share |
+//! | [`status`], [`grpc`], [`metrics`] | the reports of all nodes, and feature levels; who may call what |
+//! | [`partitions`], [`meta`] | the local replicas, and appends to them; the meta group, whose table has the nodes, partitions and slots |
+//! | [`mod@config`], [`error`], [`gate`], [`level`] | settings, errors, shortage of disk and memory, and what each version knows |
+//!
+//! A process without an ingester sees the cluster through an [`Observer`]. The `simulation` runs whole nodes, and has to find
+//! the bugs that are `planted`.
 //!
 //! **Guarantees.** An ack means: committed, synced by a majority of the partition's replicas, applied, and
 //! visible to every read that starts later. A frame is applied whole or not at all. After a crash the node
@@ -47,6 +52,7 @@ mod grpc;
 mod health;
 mod http;
 mod level;
+mod local_node;
 mod meta;
 mod metrics;
 mod partitions;
@@ -58,7 +64,6 @@ mod status;
 
 pub use self::config::{ClusterConfig, Config};
 pub use archiving::hand_over::ShipmentProgress;
-pub use control_plane::cluster_archive::{ArchiveUsers, ProcessArchive};
 pub use control_plane::recover::{Recovery, recover, survive};
 pub use control_plane::restore::PreparedRestore;
 pub use control_plane::succession::successor_id;

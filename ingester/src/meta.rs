@@ -42,7 +42,6 @@ use ha_pairs::HaElections;
 use scrapers::ClusterFeature;
 use table::{Duty, Node, Table};
 
-pub(crate) use self::archive::ABANDONED;
 pub(crate) use command::MetaCommand;
 
 /// The last byte of the table's key.

@@ -15,8 +15,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 
-use crate::data_path::block_compaction::pending_windows;
-use crate::partitions::LocalPartitionsView;
+use crate::partitions::{LocalPartitionsView, pending_windows};
 
 /// Why a message from another node is not taken; each shows before it has happened.
 const REFUSALS: [&str; 14] = [

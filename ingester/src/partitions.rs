@@ -1,6 +1,7 @@
 //! The partitions that have a replica on this node, as requests find them.
 
 pub(crate) mod append;
+pub(crate) mod permits;
 pub(crate) mod retention;
 
 use std::collections::BTreeMap;
@@ -110,4 +111,10 @@ impl LocalPartitions {
             partitions
         });
     }
+}
+
+/// The filled windows of these replicas that are not compacted yet, for any reason.
+pub(crate) fn pending_windows(partitions: &[LocalPartition]) -> usize {
+    let backlogs = partitions.iter().map(|local| local.group.machine().compaction_backlog());
+    backlogs.map(|backlog| backlog.due + backlog.awaiting_checkpoint).sum()
 }

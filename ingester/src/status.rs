@@ -1,7 +1,85 @@
-//! What this node reports of itself, and what it learns from the reports of others.
+//! What this node reports of itself, what it learns from the reports of others, and the decisions that need all nodes.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`overview`] | asks all nodes, and assembles the status of the cluster |
+//! | [`health`], [`reported`] | the health of this node, and the problems that other processes report to it |
+//! | [`levels`] | raises the feature level |
+//! | [`announcement`] | notifies all leaders of a merge |
 
 pub(crate) mod announcement;
-pub(crate) mod feature;
 pub(crate) mod health;
+pub(crate) mod levels;
 pub(crate) mod overview;
 pub(crate) mod reported;
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use proto::meta::ReportAnswer;
+
+use crate::level;
+use crate::meta::access::MetaAccess;
+use crate::partitions::LocalPartitionsView;
+use announcement::AnnouncedMerge;
+use health::NodeHealth;
+
+/// A part of the ingester that has something to report to other nodes.
+pub(crate) trait ReportSource: Debug + Send + Sync {
+    /// Sets its fields of `report`.
+    fn add_to(&self, report: &mut ReportAnswer);
+
+    /// Notes the retention with which `node` has asked for a report.
+    fn hear_retention(&self, _node: u64, _retention: &[u8]) {}
+}
+
+/// This node among the others. It does not keep the partitions running. Clones are the same.
+#[derive(Debug, Clone)]
+pub(crate) struct NodeStatus {
+    pub(crate) meta: MetaAccess,
+    /// What this node reports of its health, and has heard of other processes.
+    pub(crate) health: NodeHealth,
+    /// Whether the hand-over should read the store now.
+    pub(crate) announced_merge: AnnouncedMerge,
+    partitions: LocalPartitionsView,
+    sources: Arc<Mutex<Vec<Arc<dyn ReportSource>>>>,
+}
+
+impl NodeStatus {
+    pub(crate) fn new(
+        meta: MetaAccess,
+        health: NodeHealth,
+        partitions: LocalPartitionsView,
+    ) -> Self {
+        let (announced_merge, sources) = (AnnouncedMerge::default(), Arc::default());
+        Self { meta, health, announced_merge, partitions, sources }
+    }
+
+    /// Includes `source` in all later reports.
+    pub(crate) fn add_source(&self, source: Arc<dyn ReportSource>) {
+        self.sources.lock().push(source);
+    }
+
+    /// See [`ReportSource::hear_retention`].
+    pub(crate) fn hear_retention(&self, node: u64, retention: &[u8]) {
+        self.sources.lock().iter().for_each(|source| source.hear_retention(node, retention));
+    }
+
+    /// What this node reports, without its health, which depends on who asks.
+    pub(crate) fn report(&self, is_brief: bool) -> ReportAnswer {
+        ReportAnswer {
+            replicas: overview::report_all(&self.partitions.all(), is_brief),
+            level: level::NEWEST,
+            clock_ahead_ms: self.meta.clock.ahead_ms(),
+            archive_copy: self.health.archive.move_progress.lock().clone(),
+            ..self.report_of_sources()
+        }
+    }
+
+    fn report_of_sources(&self) -> ReportAnswer {
+        let mut report = ReportAnswer::default();
+        self.sources.lock().iter().for_each(|source| source.add_to(&mut report));
+        report
+    }
+}

@@ -39,8 +39,8 @@ use self::last_copy::CopyRole;
 use self::recovery::OpenedLogs;
 use self::samples::PreviousCopy;
 use self::status::{CopyStatus, Subject};
+use crate::archiving::Archiver;
 use crate::partitions::LocalPartition;
-use crate::role::Ingester;
 
 /// Between two checks whether a copy is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,15 +51,15 @@ const BACKOFF: Backoff = Backoff::new(CHECK_INTERVAL, Duration::from_secs(30));
 #[derive(Debug)]
 pub(crate) struct NodeCopies {
     pub(crate) status: CopyStatus,
-    pub(crate) secrets_key: Option<SecretsKey>,
+    secrets_key: Option<SecretsKey>,
     started_ms: i64,
     previous_start_ms: AtomicI64,
     opened: OnceLock<OpenedLogs>,
     /// Whether the stored state may have edits that the log of partition 0 has lost.
     may_lack_edits: AtomicBool,
     /// Whether the node is still trying to get a shared archive, and the lease to write to it.
-    awaits_archive: AtomicBool,
-    running: Mutex<Option<Arc<Copier>>>,
+    pub(super) awaits_archive: AtomicBool,
+    pub(super) running: Mutex<Option<Arc<Copier>>>,
     /// Dropping it stops the task that follows the merge of orphans.
     recovering: Mutex<Option<DropGuard>>,
 }
@@ -94,12 +94,16 @@ struct Schedule {
 }
 
 impl NodeCopies {
-    pub(crate) fn register(registry: &mut Registry, context: &Context) -> Self {
+    pub(crate) fn register(
+        registry: &mut Registry,
+        context: &Context,
+        secrets_key: Option<SecretsKey>,
+    ) -> Self {
         let status = CopyStatus::new(Arc::clone(&context.clock));
         registry.register_collector(Box::new(status.clone()));
         Self {
             status,
-            secrets_key: None,
+            secrets_key,
             started_ms: context.clock.now_ms(),
             previous_start_ms: AtomicI64::new(i64::MIN),
             opened: OnceLock::new(),
@@ -126,47 +130,33 @@ impl NodeCopies {
 }
 
 /// Starts copying to `store`, unless that is disabled or the store would be lost together with the node.
-pub(crate) fn start(ingester: &Arc<Ingester>, store: ArchiveStore) {
-    let (host, node) = (ingester.host(), Arc::downgrade(ingester));
-    host.copies.stop();
+pub(crate) fn start(archiver: &Arc<Archiver>, store: ArchiveStore) {
+    let weak = Arc::downgrade(archiver);
+    archiver.copies.stop();
     if store.is_shared() {
-        *host.copies.recovering.lock() = Some(recovery::follow(ingester, store.clone()));
+        *archiver.copies.recovering.lock() = Some(recovery::follow(archiver, store.clone()));
     }
-    let interval = host.config().archive_copy_interval;
+    let interval = archiver.node.config.archive_copy_interval;
     if interval.is_zero() || !store.is_shared() {
-        host.copies.status.reset(Duration::ZERO);
+        archiver.copies.status.reset(Duration::ZERO);
         return;
     }
-    host.copies.status.reset(interval);
-    let copier = Arc::new(Copier::new(store, host.copies.status.clone()));
-    *host.copies.running.lock() = Some(Arc::clone(&copier));
-    let stopping = host.context().tasks.stopping();
-    host.context().tasks.spawn("recovery copies", async move {
+    archiver.copies.status.reset(interval);
+    let copier = Arc::new(Copier::new(store, archiver.copies.status.clone()));
+    *archiver.copies.running.lock() = Some(Arc::clone(&copier));
+    let stopping = archiver.node.context.tasks.stopping();
+    archiver.node.context.tasks.spawn("recovery copies", async move {
         tokio::select! {
             biased;
             () = stopping => {}
             () = copier.stopped.cancelled() => {}
-            () = copier.follow_state(&node, interval).boxed() => {}
-            () = copier.follow_samples(&node, interval).boxed() => {}
+            () = copier.follow_state(&weak, interval).boxed() => {}
+            () = copier.follow_samples(&weak, interval).boxed() => {}
         }
     });
 }
 
-impl Ingester {
-    /// Lets the copy age grow from now on, even if the archive cannot be opened or this node gets no lease.
-    pub(crate) fn expect_copies(&self) {
-        let status = &self.host().copies.status;
-        if status.report().is_none() {
-            status.reset(self.host().config().archive_copy_interval);
-            status.pause();
-        }
-    }
-
-    /// Whether this node regularly copies to the archive.
-    pub(crate) fn copies_continuously(&self) -> bool {
-        self.host().copies.running.lock().is_some()
-    }
-
+impl Archiver {
     /// Copies the partitions that this node leads, and the state with partition 0, to `target` or else to the archive.
     /// Returns the partitions that it has copied. `target` gets nothing that the archive's tables already have.
     ///
@@ -183,10 +173,10 @@ impl Ingester {
         };
         let copier = match target {
             Some(store) => {
-                let unpublished = CopyStatus::new(Arc::clone(&self.host().context().clock));
+                let unpublished = CopyStatus::new(Arc::clone(&self.node.context.clock));
                 Arc::new(Copier::new(store.clone(), unpublished))
             }
-            None => self.host().copies.running.lock().clone().ok_or_else(not_running)?,
+            None => self.copies.running.lock().clone().ok_or_else(not_running)?,
         };
         let copying = copier.stopped.run_until_cancelled(copier.copy_all(self).boxed());
         copying.await.ok_or_else(not_running)?
@@ -209,12 +199,12 @@ impl Copier {
         }
     }
 
-    /// See [`Ingester::copy_now`].
-    pub(crate) async fn copy_all(&self, ingester: &Ingester) -> Result<Vec<PartitionId>, Failure> {
+    /// See [`Archiver::copy_now`].
+    pub(crate) async fn copy_all(&self, archiver: &Archiver) -> Result<Vec<PartitionId>, Failure> {
         let (inbox, mut copied) = (self.shipments().await?, Vec::new());
-        for local in led(ingester) {
-            if self.copy_samples(ingester, &local, &inbox, CopyRole::Leader).await?
-                && (local.id != state::HOME || self.copy_state(ingester, &local).await?.is_some())
+        for local in led(archiver) {
+            if self.copy_samples(archiver, &local, &inbox, CopyRole::Leader).await?
+                && (local.id != state::HOME || self.copy_state(archiver, &local).await?.is_some())
             {
                 copied.push(local.id);
             }
@@ -223,12 +213,12 @@ impl Copier {
     }
 
     /// Copies each partition as soon as this node leads it, and then once per interval.
-    pub(crate) async fn follow_samples(&self, node: &Weak<Ingester>, interval: Duration) {
+    pub(crate) async fn follow_samples(&self, weak: &Weak<Archiver>, interval: Duration) {
         let mut schedules = BTreeMap::<PartitionId, Schedule>::new();
         let (mut running, mut busy) =
             (FuturesUnordered::<RunningCopy<'_>>::new(), BTreeSet::<PartitionId>::new());
         loop {
-            let ingester = tokio::select! {
+            let archiver = tokio::select! {
                 biased;
                 Some((id, began, copied)) = running.next() => {
                     busy.remove(&id);
@@ -239,10 +229,10 @@ impl Copier {
                     self.status.set_failure(Subject::Samples(id), copied.err());
                     continue;
                 }
-                ingester = next_check(node) => ingester,
+                archiver = next_check(weak) => archiver,
             };
-            let Some(ingester) = ingester else { return };
-            let (began, led) = (Instant::now(), led(&ingester));
+            let Some(archiver) = archiver else { return };
+            let (began, led) = (Instant::now(), led(&archiver));
             let ids: Vec<PartitionId> = led.iter().map(|local| local.id).collect();
             schedules.retain(|id, _| ids.contains(id));
             self.last.lock().retain(|id, _| ids.contains(id));
@@ -254,9 +244,9 @@ impl Copier {
                 if !schedule.is_due(began) || !busy.insert(local.id) {
                     continue;
                 }
-                let (ingester, inbox) = (Arc::clone(&ingester), inbox.clone());
+                let (archiver, inbox) = (Arc::clone(&archiver), inbox.clone());
                 running.push(Box::pin(async move {
-                    (local.id, began, self.copy_unless_current(&ingester, &local, inbox).await)
+                    (local.id, began, self.copy_unless_current(&archiver, &local, inbox).await)
                 }));
             }
         }
@@ -264,15 +254,15 @@ impl Copier {
 
     async fn copy_unless_current(
         &self,
-        ingester: &Ingester,
+        archiver: &Archiver,
         local: &LocalPartition,
         inbox: impl Future<Output = Arc<Result<Vec<Shipment>, Failure>>> + Send,
     ) -> Result<bool, Failure> {
-        if self.is_current(ingester, local).await {
+        if self.is_current(archiver, local).await {
             return Ok(true);
         }
         match &*inbox.await {
-            Ok(inbox) => self.copy_samples(ingester, local, inbox, CopyRole::Leader).await,
+            Ok(inbox) => self.copy_samples(archiver, local, inbox, CopyRole::Leader).await,
             Err(failure) => Err(failure.clone()),
         }
     }
@@ -298,13 +288,13 @@ impl Schedule {
 }
 
 /// Waits without keeping the ingester alive; `None` once it is gone.
-async fn next_check(node: &Weak<Ingester>) -> Option<Arc<Ingester>> {
-    let ticker = node.upgrade()?.host().context().tasks.ticker();
+async fn next_check(weak: &Weak<Archiver>) -> Option<Arc<Archiver>> {
+    let ticker = weak.upgrade()?.node.context.tasks.ticker();
     ticker.next(CHECK_INTERVAL).await;
-    node.upgrade()
+    weak.upgrade()
 }
 
-fn led(ingester: &Ingester) -> Vec<LocalPartition> {
-    let partitions = ingester.partitions().into_iter();
+fn led(archiver: &Archiver) -> Vec<LocalPartition> {
+    let partitions = archiver.node.partitions.all().into_iter();
     partitions.filter(|local| local.group.leads() && !local.is_copy()).collect()
 }

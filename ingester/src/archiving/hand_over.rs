@@ -38,6 +38,7 @@ use archive::inbox::Inbox;
 use archive::merges::Merges;
 use archive::store::ArchiveStore;
 use chassis::{Backoff, jitter};
+use cluster_archive::ArchiveWriter as _;
 use head::command::{encode_close, encode_receipt};
 use model::closed_days::{ClosedDays, Closing};
 use model::shard::SLOT_COUNT;
@@ -46,13 +47,12 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
-use crate::level;
+use crate::archiving::Archiver;
 use crate::meta::MetaCommand;
 use crate::partitions::LocalPartition;
 use crate::partitions::append::FUTURE_MS_MAX;
 use crate::partitions::retention::Held;
 use crate::planted::{self, Bug};
-use crate::role::Ingester;
 use crate::status::announcement::AnnouncedMerge;
 use archive_state::ArchiveState;
 use obstacle::{HandOverError, Obstacle};
@@ -60,7 +60,6 @@ use shipping::ship;
 use status::HandOverStatus;
 use steps::{HandOverStep, PartitionInputs};
 
-pub(crate) use damage::DamagedWindow;
 pub(crate) use lag::ArchiveLag;
 pub(crate) use shipping::{LeaderView, has_delete_ended, is_replaceable};
 pub use status::ShipmentProgress;
@@ -84,7 +83,7 @@ const GAP_MS_MAX: i64 = 32 * 24 * 3_600_000;
 
 /// Hands over what the partitions of one node have.
 pub(crate) struct HandOver {
-    ingester: Weak<Ingester>,
+    archiver: Weak<Archiver>,
     store: ArchiveStore,
     inbox: Inbox,
     merges: Merges,
@@ -128,11 +127,11 @@ pub(crate) struct HandOverTask {
 }
 
 /// Starts handing over to `store`.
-pub(crate) fn start(ingester: &Arc<Ingester>, store: ArchiveStore) -> HandOverTask {
+pub(crate) fn start(archiver: &Arc<Archiver>, store: ArchiveStore) -> HandOverTask {
     info!(archive = %store, "archiving samples");
-    let hand_over = HandOver::new(ingester, store);
-    let announced = ingester.meta().announced_merge.clone();
-    let tasks = &ingester.host().context().tasks;
+    let hand_over = HandOver::new(archiver, store);
+    let announced = archiver.node.status.announced_merge.clone();
+    let tasks = &archiver.node.context.tasks;
     let stopping = tasks.stopping();
     let (is_wanted, dropped) = oneshot::channel::<()>();
     tasks.spawn("hand-over", async move {
@@ -147,20 +146,20 @@ pub(crate) fn start(ingester: &Arc<Ingester>, store: ArchiveStore) -> HandOverTa
 
 impl HandOver {
     /// Hands over what the partitions of `ingester` have to `store`.
-    pub(crate) fn new(ingester: &Arc<Ingester>, store: ArchiveStore) -> Self {
+    pub(crate) fn new(archiver: &Arc<Archiver>, store: ArchiveStore) -> Self {
         Self {
-            ingester: Arc::downgrade(ingester),
+            archiver: Arc::downgrade(archiver),
             store: store.clone(),
             inbox: Inbox::new(store.clone()),
-            gaps: ArchiveGaps::new(store.clone(), Arc::clone(&ingester.host().context().clock)),
+            gaps: ArchiveGaps::new(store.clone(), Arc::clone(&archiver.node.context.clock)),
             ships_partial_days: store.is_shared(),
             merges: Merges::new(store),
             state: ArchiveState::default(),
-            late_ms: ingester.host().config().archive_late_ms(),
+            late_ms: archiver.node.config.archive_late_ms(),
             close_before_ms: TimestampMs::MIN,
             closable_ms: TimestampMs::MIN,
             obstacle: Obstacle::default(),
-            status: ingester.host().hand_over.clone(),
+            status: archiver.hand_over.clone(),
         }
     }
 
@@ -174,13 +173,13 @@ impl HandOver {
                 () = announced.notified() => {}
                 () = jitter::sleep(LOOK_INTERVAL) => {}
             }
-            let Some(ingester) = self.ingester.upgrade() else { return };
+            let Some(archiver) = self.archiver.upgrade() else { return };
             let has_news = !self.obstacle.is_there()
-                && (announced.take() || self.newest_closed(&ingester) > self.close_before_ms);
+                && (announced.take() || self.newest_closed(&archiver) > self.close_before_ms);
             if Instant::now() < due && !has_news {
                 continue;
             }
-            let (now, conditions) = (Instant::now(), self.conditions(&ingester));
+            let (now, conditions) = (Instant::now(), self.conditions(&archiver));
             let is_unchanged = |(at, known): &(Instant, Conditions)| {
                 *known == conditions && self.store.is_idle_since(*at)
             };
@@ -188,7 +187,7 @@ impl HandOver {
                 due = now + STORE_INTERVAL;
                 continue;
             }
-            let next = self.turn(&ingester).await;
+            let next = self.turn(&archiver).await;
             finished = (next == Next::Later).then_some((now, conditions));
             let pause = match next {
                 Next::Now => Duration::ZERO,
@@ -203,31 +202,31 @@ impl HandOver {
         }
     }
 
-    fn conditions(&self, ingester: &Ingester) -> Conditions {
-        let views = ingester.partitions().into_iter().filter_map(|local| {
-            Some((LeaderView::of(ingester, &local)?, local.group.machine().closed().days.last()))
+    fn conditions(&self, archiver: &Archiver) -> Conditions {
+        let views = archiver.node.partitions.all().into_iter().filter_map(|local| {
+            Some((LeaderView::of(archiver, &local)?, local.group.machine().closed().days.last()))
         });
-        (views.collect(), self.closable_now_ms(ingester))
+        (views.collect(), self.closable_now_ms(archiver))
     }
 
     /// Up to where the clock allows partitions to close.
-    fn closable_now_ms(&self, ingester: &Ingester) -> TimestampMs {
-        let latest_ms = ingester.host().context().clock.now_ms().saturating_add(FUTURE_MS_MAX);
+    fn closable_now_ms(&self, archiver: &Archiver) -> TimestampMs {
+        let latest_ms = archiver.node.context.clock.now_ms().saturating_add(FUTURE_MS_MAX);
         closed_before(latest_ms, self.late_ms)
     }
 
     /// Looks once at everything, and does what is missing.
-    pub(crate) async fn turn(&mut self, ingester: &Arc<Ingester>) -> Next {
-        let (next, failure) = match self.look(ingester).await {
+    pub(crate) async fn turn(&mut self, archiver: &Arc<Archiver>) -> Next {
+        let (next, failure) = match self.look(archiver).await {
             Ok(looked) => looked,
             Err(error) => (Next::Retry, Some(error)),
         };
-        self.note(ingester, failure);
+        self.note(archiver, failure);
         next
     }
 
     /// Says once what keeps samples here, and once that it does no more.
-    fn note(&mut self, ingester: &Ingester, failure: Option<HandOverError>) {
+    fn note(&mut self, archiver: &Archiver, failure: Option<HandOverError>) {
         let archive = &self.store.to_string();
         if failure.is_some() {
             self.status.failed();
@@ -242,7 +241,7 @@ impl HandOver {
         let reason = self.obstacle.reason();
         self.status.set_failure(reason);
         self.status.set_store_failure(failure.and_then(HandOverError::into_store_failure));
-        ingester.host().gate().set_relief(match reason {
+        archiver.node.gate.set_relief(match reason {
             Some(reason) => {
                 format!("samples are kept until they are in the archive {archive}: {reason}")
             }
@@ -253,10 +252,10 @@ impl HandOver {
     }
 
     /// Up to where partitions could close by what this node has.
-    fn newest_closed(&self, ingester: &Ingester) -> TimestampMs {
+    fn newest_closed(&self, archiver: &Archiver) -> TimestampMs {
         let (partitions, now_ms) =
-            (ingester.partitions(), ingester.host().context().clock.now_ms());
-        let newest_ms = match ingester.host().partitions().view().extent().newest_ms {
+            (archiver.node.partitions.all(), archiver.node.context.clock.now_ms());
+        let newest_ms = match archiver.node.partitions.view().extent().newest_ms {
             TimestampMs::MIN => None,
             // Backfilled, so it was not dated by this clock.
             newest_ms if newest_ms < now_ms.saturating_sub(GAP_MS_MAX) => Some(newest_ms),
@@ -276,12 +275,13 @@ impl HandOver {
     /// keep the others.
     async fn look(
         &mut self,
-        ingester: &Arc<Ingester>,
+        archiver: &Arc<Archiver>,
     ) -> Result<(Next, Option<HandOverError>), HandOverError> {
         let is_led = |local: &LocalPartition| local.group.leads() && !local.is_copy();
-        let led: Vec<LocalPartition> = ingester.partitions().into_iter().filter(is_led).collect();
-        let known = led.iter().filter_map(|local| known_merge(ingester, local)).min();
-        let handed_over = ingester.handed_over();
+        let led: Vec<LocalPartition> =
+            archiver.node.partitions.all().into_iter().filter(is_led).collect();
+        let known = led.iter().filter_map(|local| known_merge(archiver, local)).min();
+        let handed_over = archiver.handed_over();
         self.state.read(&self.inbox, &self.merges, known).await?;
         if handed_over.is_ahead_of(self.state.newest()) {
             // Nothing is shipped before the loss is recorded: later merges would hide it.
@@ -293,19 +293,19 @@ impl HandOver {
             return Ok((Next::Now, None));
         }
         // Days without samples may have left for an archive that the cluster has given up.
-        let left = forgotten_left(ingester).filter(|left| *left > self.state.archived());
+        let left = forgotten_left(archiver).filter(|left| *left > self.state.archived());
         if let Some(left) = left {
             Box::pin(self.gaps.skip_empty_days(left)).await?;
             return Ok((Next::Now, None));
         }
         self.status.set_archived(self.state.archived());
-        self.close_before_ms = self.newest_closed(ingester).max(self.state.closed_before());
+        self.close_before_ms = self.newest_closed(archiver).max(self.state.closed_before());
         let (mut due, mut next, mut failure) = (Vec::new(), Next::Later, None);
-        let closable_ms = self.closable_now_ms(ingester);
+        let closable_ms = self.closable_now_ms(archiver);
         // As often as windows are closed otherwise.
         let again_ms = if closable_ms == self.closable_ms { TimestampMs::MAX } else { closable_ms };
         for local in led {
-            match self.advance(ingester, &local, again_ms).await {
+            match self.advance(archiver, &local, again_ms).await {
                 Ok(when) => next = next.min(when),
                 Err(error) if error.concerns_all() => return Err(error),
                 Err(error) => {
@@ -313,13 +313,13 @@ impl HandOver {
                     continue;
                 }
             }
-            due.extend(self.due(ingester, &local));
+            due.extend(self.due(archiver, &local));
         }
         self.closable_ms = closable_ms;
         if due.is_empty() {
             return Ok((next, failure));
         }
-        let (shipped, unshipped) = self.ship_all(ingester, due).await?;
+        let (shipped, unshipped) = self.ship_all(archiver, due).await?;
         let next = match (shipped, &unshipped) {
             (0, Some(_)) => Next::Retry,
             (0, None) => Next::Soon,
@@ -332,7 +332,7 @@ impl HandOver {
     /// many objects there are, and why others are not.
     async fn ship_all(
         &self,
-        ingester: &Ingester,
+        archiver: &Archiver,
         mut due: Vec<DueShipment>,
     ) -> Result<(usize, Option<HandOverError>), HandOverError> {
         due.sort_by_key(|(_, _, shipment)| shipment.day);
@@ -342,7 +342,7 @@ impl HandOver {
             if left_out.contains(&local.id) {
                 continue;
             }
-            match ship(ingester, &local, view, &self.inbox, shipment).await {
+            match ship(archiver, &local, view, &self.inbox, shipment).await {
                 Ok(Some(object)) => {
                     self.status.shipped(object.bytes);
                     shipped += 1;
@@ -364,13 +364,13 @@ impl HandOver {
     /// Tells the partition's log what is missing in it. Returns when there may be more.
     async fn advance(
         &mut self,
-        ingester: &Arc<Ingester>,
+        archiver: &Arc<Archiver>,
         local: &LocalPartition,
         mut close_again_after_ms: TimestampMs,
     ) -> Result<Next, HandOverError> {
         let mut last = None;
         loop {
-            let Some(log) = log_of(ingester, local) else { return Ok(Next::Soon) };
+            let Some(log) = log_of(archiver, local) else { return Ok(Next::Soon) };
             let head = local.group.machine();
             let closed = head.closed().days;
             let step = PartitionInputs {
@@ -389,7 +389,7 @@ impl HandOver {
             let command = match &step {
                 HandOverStep::Done => return Ok(self.next_merge(log, &closed)),
                 HandOverStep::BeginAnew(entry) => {
-                    begin_anew(ingester, local, *entry).await?;
+                    begin_anew(archiver, local, *entry).await?;
                     return Ok(Next::Now);
                 }
                 HandOverStep::Receive(receipt) => encode_receipt(receipt),
@@ -398,7 +398,7 @@ impl HandOver {
                     encode_close(*before_ms)
                 }
             };
-            level::begin(step.level(), ingester).await?;
+            archiver.node.status.begin_level(step.level()).await?;
             let told = tokio::time::timeout(COMMAND_TIMEOUT, local.group.execute(command.into()));
             told.await.map_err(|_| HandOverError::NoMajority { partition: local.id })??;
             last = Some(step);
@@ -413,10 +413,10 @@ impl HandOver {
     }
 
     /// What the partition has to ship, oldest first.
-    fn due(&self, ingester: &Ingester, local: &LocalPartition) -> Vec<DueShipment> {
+    fn due(&self, archiver: &Archiver, local: &LocalPartition) -> Vec<DueShipment> {
         let head = local.group.machine();
         let closed = head.closed();
-        let Some(view) = LeaderView::of(ingester, local) else { return Vec::new() };
+        let Some(view) = LeaderView::of(archiver, local) else { return Vec::new() };
         let is_known = closed.days.generation() == view.log.generation;
         if !is_known
             || head.ownership().split.is_some()
@@ -424,7 +424,7 @@ impl HandOver {
         {
             return Vec::new();
         }
-        let routes = ingester.routes().current();
+        let routes = archiver.node.routes.current();
         let table = SlotSet::owned(routes.slots.owners(), local.id);
         if table.count() == 0 {
             // It has just been split off, and the table does not know it yet.
@@ -442,20 +442,21 @@ impl HandOver {
 }
 
 /// The newest day that has left a partition of this node which has no receipt, or has forgotten its receipts.
-fn forgotten_left(ingester: &Ingester) -> Option<Day> {
-    let closed = ingester.partitions().into_iter().map(|local| local.group.machine().closed().days);
+fn forgotten_left(archiver: &Archiver) -> Option<Day> {
+    let closed =
+        archiver.node.partitions.all().into_iter().map(|local| local.group.machine().closed().days);
     closed.filter(|closed| closed.merge() == 0).map(|closed| closed.ever_left()).max()
 }
 
 /// The merges that a partition's log knows, if it knows its generation.
-fn known_merge(ingester: &Ingester, local: &LocalPartition) -> Option<u64> {
-    let (log, closed) = (log_of(ingester, local)?, local.group.machine().closed().days);
+fn known_merge(archiver: &Archiver, local: &LocalPartition) -> Option<u64> {
+    let (log, closed) = (log_of(archiver, local)?, local.group.machine().closed().days);
     (closed.generation() == log.generation).then(|| closed.merge())
 }
 
 /// The partition's log: its generation is in the table.
-fn log_of(ingester: &Ingester, local: &LocalPartition) -> Option<PartitionLog> {
-    let routes = ingester.routes().current();
+fn log_of(archiver: &Archiver, local: &LocalPartition) -> Option<PartitionLog> {
+    let routes = archiver.node.routes.current();
     let route = routes.partitions.iter().find(|route| route.id == local.id)?;
     Some(PartitionLog { partition: route.id, generation: route.generation })
 }
@@ -463,7 +464,7 @@ fn log_of(ingester: &Ingester, local: &LocalPartition) -> Option<PartitionLog> {
 /// The archive has samples of a `close` at `entry`, which is not in the log: the node runs on an older copy of its folder,
 /// and has given such entries to other samples since. With the next generation they are told apart.
 async fn begin_anew(
-    ingester: &Ingester,
+    archiver: &Archiver,
     local: &LocalPartition,
     entry: u64,
 ) -> Result<(), HandOverError> {
@@ -478,7 +479,7 @@ async fn begin_anew(
          the partition with its current data"
     );
     let command = MetaCommand::RaiseGeneration { partition: local.id };
-    let reply = crate::control_plane::admin::propose(ingester.meta(), &command).await?;
+    let reply = archiver.node.meta.propose(&command).await?;
     info!(partition = local.id.0, ?reply, "previously issued series refs are invalid");
     Ok(())
 }

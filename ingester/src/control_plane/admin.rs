@@ -2,22 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::time::Duration;
 
 use cluster::overview::{NodeOverview, Overview, PartitionOverview, ReplicaState};
 use model::{Failure, FailureKind, PartitionId};
+use tracing::info;
 
 use crate::level;
-use crate::meta::access::MetaAccess;
 use crate::meta::scrapers::ClusterFeature;
 use crate::meta::table::Duty;
 use crate::meta::{MetaCommand, MetaReply};
-
-/// How long a node may take to hear of a change that it has asked for.
-const NEWS_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How long a node waits to apply a committed feature level.
-const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::status::NodeStatus;
+use crate::status::levels::{demand, refused};
 
 /// One thing to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,27 +86,29 @@ impl AdminCommand {
         }))
     }
 
-    /// Has the cluster do it, which is as it is `now`. With the first split, nodes that cannot be split with have no
-    /// place in it any more.
+    /// Has the cluster do it, and returns whether anything is different now. With the first split, nodes that cannot be
+    /// split with have no place in it any more.
     ///
     /// # Errors
     /// When that cannot be, or the meta group has no leader.
-    pub(crate) async fn give(
-        self,
-        now: &Overview,
-        meta: &MetaAccess,
-    ) -> Result<MetaReply, Failure> {
-        let command = self.command(now)?;
+    pub(crate) async fn execute(self, status: &NodeStatus) -> Result<bool, Failure> {
+        let reply = self.give(&status.overview().await, status).await?;
+        info!(order = ?self, ?reply, "admin command");
+        Ok(reply == MetaReply::Changed)
+    }
+
+    async fn give(self, now: &Overview, status: &NodeStatus) -> Result<MetaReply, Failure> {
+        let (command, meta) = (self.command(now)?, &status.meta);
         match self {
-            Self::Split(_) => raise(level::SPLITS, now, meta).await?,
-            Self::Enable(feature) => raise(feature.level(), now, meta).await?,
+            Self::Split(_) => status.raise(level::SPLITS, now).await?,
+            Self::Enable(feature) => status.raise(feature.level(), now).await?,
             // Only in a drill are all nodes known to understand the command.
             Self::EndDrill if !meta.group.machine().with_table(|table| table.archive.is_drill) => {
                 return Ok(MetaReply::Unchanged);
             }
             _ => {}
         }
-        propose(meta, &command).await
+        meta.propose(&command).await
     }
 
     /// What the meta group has to be told, as the cluster is now.
@@ -202,68 +199,6 @@ fn feature(parameters: &BTreeMap<String, String>) -> Result<ClusterFeature, Fail
     })
 }
 
-/// Has the cluster, which is as it is `now`, begin to use what belongs to a feature level.
-///
-/// # Errors
-/// When some node may not know it, or the meta group has no leader.
-pub(crate) async fn raise(level: u32, now: &Overview, meta: &MetaAccess) -> Result<(), Failure> {
-    let is_raised = || meta.group.machine().table().level >= level;
-    if is_raised() {
-        return Ok(());
-    }
-    demand(now, level)?;
-    let nodes = now.nodes.iter().map(|node| node.node).collect();
-    let reply = propose(meta, &MetaCommand::Raise { level, nodes }).await?;
-    // Only one of several concurrent requests changes the level, and a follower can get its reply before it applies that change.
-    let mut epoch = meta.group.machine().epoch();
-    let applied = async { while !is_raised() && epoch.changed().await.is_ok() {} };
-    tokio::time::timeout(LEVEL_TIMEOUT, applied).await.ok();
-    if reply == MetaReply::Changed || is_raised() {
-        return Ok(());
-    }
-    Err(refused("the cluster was changed concurrently; please retry".to_owned()))
-}
-
-/// Has the meta group change something, and waits a moment until this node has heard of it.
-///
-/// # Errors
-/// When it has no leader.
-pub(crate) async fn propose(
-    meta: &MetaAccess,
-    command: &MetaCommand,
-) -> Result<MetaReply, Failure> {
-    let mut epoch = meta.group.machine().epoch();
-    let reply = meta.execute(command).await.map_err(|error| {
-        let text = format!("{error}; please retry");
-        Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text)
-    })?;
-    if reply == MetaReply::Changed {
-        // Whoever gave the order looks here next, at what became of it. The leader may have heard of it first.
-        tokio::time::timeout(NEWS_TIMEOUT, epoch.changed()).await.ok();
-    }
-    Ok(reply)
-}
-
-/// Refuses what some node may not know.
-pub(crate) fn demand(now: &Overview, level: u32) -> Result<(), Failure> {
-    let why = |NodeOverview { node, level, answers, .. }: &NodeOverview| {
-        if *answers {
-            format!("node {node} has level {level}")
-        } else {
-            format!("node {node} does not respond")
-        }
-    };
-    let old = now.nodes.iter().filter(|node| node.level < level);
-    let old = old.map(why).collect::<Vec<_>>().join(", ");
-    if old.is_empty() {
-        return Ok(());
-    }
-    Err(refused(format!(
-        "all nodes need feature level {level} for that, but {old}; upgrade and start them first, or remove a lost \
-         node with `varve cluster forget`"
-    )))
-}
-
 /// The node that it leaves is listed last, and has it until the other one does.
 fn relocate(now: &Overview, id: u32, from: u64, to: u64) -> Result<MetaCommand, Failure> {
     let target = find(now, to)?;
@@ -349,10 +284,6 @@ fn no_partition(id: u64) -> Failure {
 fn lacks(node: u64, partition: u32, nodes: &[u64]) -> Failure {
     let nodes = listed(nodes.iter().copied());
     refused(format!("node {node} has no replica of partition {partition}; nodes {nodes} do"))
-}
-
-fn refused(text: String) -> Failure {
-    Failure::new(FailureKind::Invalid, "err-varve-order-refused", text)
 }
 
 fn listed(ids: impl Iterator<Item = u64>) -> String {

@@ -21,7 +21,7 @@ mod usage;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use archive::deletes::ArchiveDeletes;
@@ -39,7 +39,8 @@ use tracing::warn;
 
 use self::metrics::DeleteMetrics;
 use self::steps::{DeleteCluster, Driver};
-use crate::role::Ingester;
+use crate::data_path::node_service::NodeService;
+use crate::local_node::LocalNode;
 
 /// Between two checks for work, which read only memory.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -50,9 +51,11 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const REPUBLISH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What the task and the requests of one node share.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct DeleteControl {
-    ingester: OnceLock<Weak<Ingester>>,
+    pub(crate) node: Arc<LocalNode>,
+    /// Reaches the records, which have the usage of tenants.
+    service: Arc<NodeService>,
     /// The store that this node may write to.
     archive: Mutex<Option<(ArchiveLocation, ArchiveDeletes)>>,
     /// Whether the list of that store has yet to be compared with the table's.
@@ -65,6 +68,31 @@ pub(crate) struct DeleteControl {
 }
 
 impl DeleteControl {
+    pub(crate) fn new(service: &Arc<NodeService>) -> Self {
+        Self {
+            node: Arc::clone(&service.node),
+            service: Arc::clone(service),
+            archive: Mutex::default(),
+            has_new_archive: AtomicBool::default(),
+            archive_version: AtomicU64::default(),
+            driver: Driver::default(),
+            waiting_for: Mutex::default(),
+        }
+    }
+
+    /// Uses `store`, to which the current list has been published.
+    pub(crate) async fn open_archive(
+        &self,
+        location: &ArchiveLocation,
+        store: &ArchiveStore,
+    ) -> Result<(), Failure> {
+        let stored = Box::pin(ArchiveDeletes::new(store.clone()).newest()).await?;
+        self.archive_version.store(stored.version, Ordering::Relaxed);
+        *self.archive.lock() = Some((location.clone(), ArchiveDeletes::new(store.clone())));
+        self.has_new_archive.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
     /// This node may no longer write to the archive.
     pub(crate) fn close_archive(&self) {
         *self.archive.lock() = None;
@@ -78,38 +106,11 @@ impl DeleteControl {
     }
 }
 
-impl Ingester {
-    /// Uses `store` for deletes. Call it before samples leave for the store, which may be newer than some deletes.
-    pub(crate) async fn open_delete_archive(
-        &self,
-        location: &ArchiveLocation,
-        store: &ArchiveStore,
-    ) -> Result<(), Failure> {
-        self.publish_deletes(store).await?;
-        let control = &self.meta().deletes;
-        let stored = Box::pin(ArchiveDeletes::new(store.clone()).newest()).await?;
-        control.archive_version.store(stored.version, Ordering::Relaxed);
-        *control.archive.lock() = Some((location.clone(), ArchiveDeletes::new(store.clone())));
-        control.has_new_archive.store(true, Ordering::Relaxed);
-        Ok(())
-    }
-
-    /// Writes the list of deletes to `store`, unless that has it or a newer one.
-    pub(crate) async fn publish_deletes(&self, store: &ArchiveStore) -> Result<(), Failure> {
-        let list = self.meta().group.machine().deletes();
-        if list.version == 0 {
-            return Ok(());
-        }
-        Box::pin(ArchiveDeletes::new(store.clone()).publish(&list)).await
-    }
-}
-
-/// Starts the task, and accepts requests from other nodes.
-pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
-    let weak = Arc::downgrade(ingester);
-    ingester.meta().deletes.ingester.set(Weak::clone(&weak)).ok();
-    let metrics = DeleteMetrics::register(&mut ingester.host().context().metrics.lock());
-    let driving = run(weak, ingester.meta().group.machine().epoch(), metrics, tasks.ticker());
+/// Starts the task.
+pub(crate) fn start(control: &Arc<DeleteControl>, tasks: &Tasks) {
+    let weak = Arc::downgrade(control);
+    let metrics = DeleteMetrics::register(&mut control.node.context.metrics.lock());
+    let driving = run(weak, control.node.meta.group.machine().epoch(), metrics, tasks.ticker());
     let stopping = tasks.stopping();
     tasks.spawn("drive-deletes", async move {
         select(pin!(driving), pin!(stopping)).await;
@@ -117,7 +118,7 @@ pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
 }
 
 async fn run(
-    ingester: Weak<Ingester>,
+    control: Weak<DeleteControl>,
     mut epoch: watch::Receiver<u64>,
     metrics: DeleteMetrics,
     ticker: Ticker,
@@ -130,28 +131,28 @@ async fn run(
             Ok(()) = epoch.changed() => {}
             () = ticker.next(POLL_INTERVAL) => {}
         }
-        let Some(ingester) = ingester.upgrade() else { return };
-        let (group, now) = (&ingester.meta().group, Instant::now());
+        let Some(control) = control.upgrade() else { return };
+        let (group, now) = (&control.node.meta.group, Instant::now());
         let (list, leads) = (group.machine().deletes(), group.leads());
-        let erase_delay = ingester.host().config().delete_erase_delay;
+        let erase_delay = control.node.config.delete_erase_delay;
         metrics.set(
             if leads { list.deletes.as_slice() } else { &[] },
-            ingester.now_ms(),
+            control.now_ms(),
             erase_delay,
         );
-        report_held(&ingester, held_problem(&list).filter(|_| leads));
+        report_held(&control, held_problem(&list).filter(|_| leads));
         if leads && list.version > 0 && now >= republished + REPUBLISH_INTERVAL {
             republished = now;
             // The hand-over reports a store that fails.
-            Box::pin(evidence::republish(&ingester)).await.ok();
+            Box::pin(evidence::republish(&control)).await.ok();
         }
-        let is_busy = leads && has_work(&ingester);
+        let is_busy = leads && has_work(&control);
         if !is_busy || version != list.version {
             (version, busy_since, next_pass) = (list.version, now, now);
-            ingester.meta().deletes.waiting_for.lock().clear();
+            control.waiting_for.lock().clear();
         }
         if is_busy && now >= next_pass {
-            pass(&ingester).await;
+            pass(&control).await;
             next_pass = Instant::now() + (busy_since.elapsed() / 8).min(PAUSE_MAX);
         }
     }
@@ -168,31 +169,35 @@ fn held_problem(list: &DeleteList) -> Option<String> {
     ))
 }
 
-fn report_held(ingester: &Ingester, message: Option<String>) {
-    let problems = &ingester.host().context().problems;
+fn report_held(control: &DeleteControl, message: Option<String>) {
+    let problems = &control.node.context.problems;
     if let Some(message) = message.as_ref().filter(|_| !problems.has(ProblemKind::DeleteHeld)) {
         warn!("{message}");
     }
     problems.set(ProblemKind::DeleteHeld, message);
 }
 
-fn has_work(ingester: &Ingester) -> bool {
-    let (control, list) = (&ingester.meta().deletes, ingester.meta().group.machine().deletes());
+fn has_work(control: &DeleteControl) -> bool {
+    let list = control.node.meta.group.machine().deletes();
     // After `varve cluster recover`, the surviving table can be older than the surviving partitions.
     let is_behind = || {
-        ingester.partitions().iter().any(|it| it.group.machine().deletes().version > list.version)
+        control
+            .node
+            .partitions
+            .all()
+            .iter()
+            .any(|it| it.group.machine().deletes().version > list.version)
     };
     control.has_new_archive.load(Ordering::Relaxed)
-        || control.driver.has_work(&list, ingester.now_ms())
+        || control.driver.has_work(&list, control.now_ms())
         || is_behind()
 }
 
-async fn pass(ingester: &Ingester) {
-    let control = &ingester.meta().deletes;
+async fn pass(control: &DeleteControl) {
     let had_new_archive = control.has_new_archive.swap(false, Ordering::Relaxed);
-    let waiting_for = control.driver.pass(ingester).await.unwrap_or_else(|failure| {
+    let waiting_for = control.driver.pass(control).await.unwrap_or_else(|failure| {
         control.has_new_archive.fetch_or(had_new_archive, Ordering::Relaxed);
-        let list = ingester.meta().group.machine().deletes();
+        let list = control.node.meta.group.machine().deletes();
         let unfinished = list.deletes.iter().filter(|delete| !delete.state.is_final());
         unfinished.map(|delete| (delete.id, failure.to_string())).collect()
     });

@@ -7,7 +7,6 @@ mod repair;
 mod revival;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use chassis::{Context, Readiness};
@@ -21,22 +20,22 @@ use model::storage::StorageError;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::archiving::copies::NodeCopies;
-use crate::archiving::hand_over::status::HandOverStatus;
 use crate::config::Config;
-use crate::control_plane::cluster_archive::ArchiveUse;
 use crate::control_plane::opening::Opener;
 use crate::control_plane::quarantine::Quarantine;
-use crate::data_path::out_of_order::OutOfOrderPermits;
+use crate::data_path::forwarding::progress::ForwardingProgress;
 use crate::error::Error;
 use crate::gate::Gate;
+use crate::local_node::LocalNode;
 use crate::meta::access::MetaAccess;
 use crate::meta::table::Table;
 use crate::metrics::RepairMetrics;
-use crate::partitions::append::{Appender, AppenderParts, ArchiveLookup, Proposer};
+use crate::partitions::append::{Appender, AppenderParts, ArchiveLookup};
+use crate::partitions::permits::OutOfOrderPermits;
 use crate::partitions::retention::CurrentRetention;
 use crate::partitions::{LocalPartition, LocalPartitions};
 use crate::planted::{self, Bug};
+use crate::status::NodeStatus;
 use closing::Closing;
 use openings::Openings;
 use revival::Revival;
@@ -59,51 +58,33 @@ pub(crate) struct Host {
     revival: Revival,
     /// Replicas that were made anew.
     pub(crate) metrics: RepairMetrics,
-    /// What has left for the archive.
-    pub(crate) hand_over: HandOverStatus,
-    /// What is copied there for a restore.
-    pub(crate) copies: NodeCopies,
-    /// How long samples are kept.
-    pub(crate) retention: CurrentRetention,
+    /// Asks the other nodes.
+    pub(crate) status: NodeStatus,
+    /// A leader records it before it transfers its partition.
+    pub(crate) forwarding: ForwardingProgress,
+    retention: CurrentRetention,
     /// Finds samples of days that have left.
     pub(crate) archived: ArchiveLookup,
     /// Whether frames may have a wider out-of-order window.
     pub(crate) out_of_order: OutOfOrderPermits,
-    /// The version of the list of deletes up to which its files are erased.
-    pub(crate) erased_deletes: AtomicU64,
-    /// Appends frames to the replicas.
-    pub(crate) proposer: Arc<Proposer>,
 }
 
 impl Host {
     /// Has no replicas yet.
-    pub(crate) fn new(
-        opener: Opener,
-        routes: RoutingTableWatch,
-        gate: Gate,
-        config: &Config,
-        context: &Context,
-        progress: Readiness,
-    ) -> Self {
-        let partitions = LocalPartitions::default();
-        let archive = ArchiveUse::new(config, opener.topology.clone());
-        let late_ms = config.archive_late_ms();
-        let mut registry = context.metrics.lock();
+    pub(crate) fn new(opener: Opener, node: &LocalNode, progress: Readiness) -> Self {
         Self {
             opener,
-            hand_over: HandOverStatus::register(&mut registry, partitions.view(), archive, late_ms),
-            copies: NodeCopies::register(&mut registry, context),
-            metrics: RepairMetrics::register(&mut registry),
-            retention: CurrentRetention::of(config),
-            archived: ArchiveLookup::of(config),
+            metrics: RepairMetrics::register(&mut node.context.metrics.lock()),
+            status: node.status.clone(),
+            forwarding: ForwardingProgress::default(),
+            retention: node.retention.clone(),
+            archived: ArchiveLookup::of(&node.config),
             out_of_order: OutOfOrderPermits::default(),
-            erased_deletes: AtomicU64::new(0),
-            proposer: Proposer::start(&context.tasks),
-            partitions,
-            routes,
-            gate,
-            config: config.clone(),
-            context: context.clone(),
+            partitions: node.partitions.clone(),
+            routes: node.routes.clone(),
+            gate: node.gate.clone(),
+            config: node.config.clone(),
+            context: node.context.clone(),
             openings: Openings::default(),
             closing: Closing::default(),
             quarantine: Quarantine::default(),

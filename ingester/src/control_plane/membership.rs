@@ -23,6 +23,7 @@ use chassis::{Context, Readiness, Ticker, jitter};
 use cluster::service::{HaPairsService, IngesterService, RecordsService, ScrapersService};
 use cluster::shards::QuerierService;
 use cluster::{NodeLocation, TopologyWatch};
+use cluster_archive::ArchiveService;
 use consensus::{Group, GroupId, NodeIdentity, RaftService, Storage};
 use model::storage::StorageError;
 use parking_lot::Mutex;
@@ -32,16 +33,15 @@ use proto::ingester::ingester_server::IngesterServer;
 use proto::raft::raft_server::RaftServer;
 use proto::records::records_server::RecordsServer;
 use proto::scrapers::scrapers_server::ScrapersServer;
-use service::MembershipService;
 use tracing::warn;
 
 use crate::config::ClusterConfig;
 use crate::error::Error;
 use crate::grpc::access::guard;
-use crate::grpc::archive::ArchiveService;
 use crate::meta::Meta;
 use crate::metrics::MessageMetrics;
 use peers::{Formed, Peers};
+use service::MembershipService;
 
 /// Between two looks around while nobody leads.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

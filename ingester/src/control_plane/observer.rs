@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use archive::store::ArchiveStore;
+use async_trait::async_trait;
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing::{get, post};
@@ -15,17 +15,17 @@ use chassis::access::Right;
 use chassis::grpc::{self, Dialer};
 use chassis::problems::Problems;
 use chassis::{Routes, status};
-use cluster::overview::{Overview, Task};
+use cluster::overview::{LeaseState, Overview, Task};
 use cluster::{Topology, TopologyWatch};
+use cluster_archive::ClusterObserver;
 use model::{Failure, FailureKind};
 use proto::meta::meta_client::MetaClient;
 use proto::meta::{AnnounceMergeRequest, OverviewRequest};
 use tonic::transport::Channel;
 
-use crate::control_plane::admin;
 use crate::control_plane::succession::{self, OtherCluster};
-use crate::data_path::remote_archive;
 use crate::level;
+use crate::status::levels::demand;
 use crate::status::reported;
 
 /// How long one node may take. It waits for a second for those that are silent.
@@ -78,11 +78,6 @@ impl Observer {
             .with_state(self)
     }
 
-    /// Where the cluster is, and its archive.
-    pub(crate) const fn topology(&self) -> &TopologyWatch {
-        &self.topology
-    }
-
     /// Channels to the nodes that are most likely to respond.
     pub(crate) fn channels(&self) -> Vec<Channel> {
         let topology = self.topology.current();
@@ -90,11 +85,6 @@ impl Observer {
             .into_iter()
             .filter_map(|(_, address)| self.dialer.channel(address).ok())
             .collect()
-    }
-
-    /// The archive in the folder of a node.
-    pub(crate) fn archive_on(&self, node: u64) -> ArchiveStore {
-        remote_archive::archive_of(node, self.topology.clone(), self.dialer.clone())
     }
 
     /// What takes a while in the cluster.
@@ -112,7 +102,7 @@ impl Observer {
     pub async fn check_import_level(&self) -> Result<(), Failure> {
         let mut overview = self.gather().await?;
         overview.nodes.retain(|node| node.answers);
-        admin::demand(&overview, level::REACH)
+        demand(&overview, level::REACH)
     }
 
     /// As [`crate::Ingester::announce_merge`], through the first node that responds.
@@ -202,6 +192,22 @@ impl Observer {
         let answer = answer.map_err(|_| format!("no response within {ANSWER_TIMEOUT:?}"))?;
         let answer = answer.map_err(|status| status.message().to_owned())?.into_inner();
         serde_json::from_slice(&answer.json).map_err(|error| error.to_string())
+    }
+}
+
+#[async_trait]
+impl ClusterObserver for Observer {
+    fn topology(&self) -> &TopologyWatch {
+        &self.topology
+    }
+
+    fn dialer(&self) -> &Dialer {
+        &self.dialer
+    }
+
+    async fn leases(&self) -> LeaseState {
+        let overview = self.gather_until(|it| it.leases() != LeaseState::Undecided).await;
+        overview.map(|it| it.leases()).unwrap_or_default()
     }
 }
 

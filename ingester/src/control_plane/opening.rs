@@ -21,15 +21,11 @@ use model::storage::StorageError;
 use tracing::{error, info};
 
 use crate::config::Config;
-use crate::control_plane::cluster_archive::MoveStatus;
 use crate::control_plane::environment::NodeEnvironment;
+use crate::control_plane::founders;
 use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::quarantine::{RepairPlan, repair_plan};
 use crate::control_plane::restore::PreparedRestore;
-use crate::coordination::ha_pairs::HeardHaPairs;
-use crate::coordination::records::EnlistedRulers;
-use crate::coordination::scrapers::EnlistedGateways;
-use crate::data_path::forwarding::progress::ForwardingProgress;
 use crate::error::Error;
 use crate::gate::Gate;
 use crate::level;
@@ -39,8 +35,6 @@ use crate::meta::table::{META_REPLICA, Partition, Table};
 use crate::meta::{Meta, MetaCommand};
 use crate::metrics::MessageMetrics;
 use crate::planted::{self, Bug};
-use crate::status::announcement::AnnouncedMerge;
-use crate::status::health::NodeHealth;
 
 /// A node's storage and groups, running.
 #[derive(Debug)]
@@ -132,20 +126,7 @@ async fn open_groups(
     }
     let clock = OwnClock::new(Arc::clone(&context.clock));
     let transport = opener.raft.transport().clone();
-    let meta = MetaAccess {
-        group,
-        transport,
-        clock,
-        archive_move: MoveStatus::default(),
-        announced_merge: AnnouncedMerge::default(),
-        deletes: Arc::default(),
-        gateways: EnlistedGateways::default(),
-        rulers: EnlistedRulers::default(),
-        forwarding: ForwardingProgress::default(),
-        ha_pairs: HeardHaPairs::default(),
-        retention: Arc::default(),
-        health: NodeHealth::new(identity.node, gate.clone(), opener.topology.clone(), context),
-    };
+    let meta = MetaAccess { group, transport, clock };
     let partitions = match opener.open_partitions(&meta, progress).await {
         Ok(partitions) => partitions,
         Err(error) => {
@@ -196,7 +177,7 @@ impl Opener {
             };
             group.execute(command.encode()).await?;
             if config.cluster.starts_at_founders_level {
-                Box::pin(level::start_at_founders(&group, membership)).await?;
+                Box::pin(founders::start_at_founders(&group, membership)).await?;
             }
         }
         let cluster = group.machine().table().cluster;

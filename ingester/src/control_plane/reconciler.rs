@@ -213,13 +213,15 @@ impl Reconciler {
         let is_complete = self.address.is_some() && self.host.has_opened_all(&table);
         let mut outcome =
             Outcome::waiting_if(!is_complete || self.meta.group.machine().is_splitting());
-        let (meta, leadership) = (&self.meta, &mut self.leadership);
+        let (meta, leadership, forwarding) =
+            (&self.meta, &mut self.leadership, &self.host.forwarding);
         leadership.update(self.host.partitions());
         for local in self.host.partitions().all() {
             local.group.watch_followers(replace_after);
             if local.group.leads() {
                 let of_members =
-                    partition::lead(&local, &table, meta, replace_after, leadership).await;
+                    partition::lead(&local, &table, meta, replace_after, leadership, forwarding)
+                        .await;
                 let is_splitting = steps::lead(&local, &table, meta, &mut self.waits).await;
                 outcome = outcome.max(of_members).max(Outcome::waiting_if(is_splitting));
             }

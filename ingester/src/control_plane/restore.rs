@@ -9,41 +9,26 @@
 
 mod prepared;
 
-use std::pin::pin;
 use std::sync::Arc;
 
-use archive::copies::lineage;
-use archive::merges::Merges;
 use archive::restore::first_generation;
-use archive::store::ArchiveStore;
 use bytes::Bytes;
-use chassis::Context;
-use chassis::problems::ProblemKind;
+use cluster::ArchiveLocation;
 use cluster::client::records::RECORDS_PARTITION;
-use cluster::{ArchiveLocation, ClusterArchive, TopologyWatch};
 use consensus::{FIRST_NODE, NodeIdentity, Storage};
 use head::command::{encode_deletes, encode_receipt, encode_record_write};
-use model::Failure;
 use model::closed_days::Receipt;
 use model::records::RecordWrite;
 use model::records::limits::WRITE_BYTES_MAX;
-use tracing::{info, warn};
+use tracing::info;
 
-use crate::control_plane::admin;
 use crate::control_plane::opening::{Opened, run_blocking};
 use crate::error::Error;
 use crate::level;
 use crate::meta::MetaCommand;
 use crate::meta::scrapers::ClusterFeature;
-use crate::role::Ingester;
 
 pub use self::prepared::PreparedRestore;
-
-const IN_PROGRESS: &str = "a restore is in progress: until a compactor has merged the lost cluster's recent samples, \
-                           queries may lack them and no alert resolves";
-
-const DRILL: &str = "this cluster was restored as a drill, so it sends no notifications and forwards no samples; if it \
-                     replaces the original cluster, run `varve cluster end-drill`";
 
 impl PreparedRestore {
     /// Gives an empty node the id that the archive expects.
@@ -134,51 +119,6 @@ fn writes_of(records: &[(String, Bytes)]) -> Vec<RecordWrite> {
         }
     }
     writes
-}
-
-/// Keeps [`ProblemKind::RestoreInProgress`] and [`ProblemKind::Drill`] equal to the table, from this call on.
-pub(crate) fn report(topology: &TopologyWatch, context: &Context) {
-    let (mut topology, problems) = (topology.subscribe(), context.problems.clone());
-    let set = move |&ClusterArchive { is_restoring, is_drill, .. }: &ClusterArchive| {
-        match (problems.has(ProblemKind::Drill), is_drill) {
-            (false, true) => warn!("{DRILL}"),
-            (true, false) => info!("the drill has ended"),
-            _ => {}
-        }
-        problems.set(ProblemKind::Drill, is_drill.then(|| DRILL.to_owned()));
-        problems.set(ProblemKind::RestoreInProgress, is_restoring.then(|| IN_PROGRESS.to_owned()));
-    };
-    set(&topology.borrow_and_update().archive);
-    let following = async move {
-        while topology.changed().await.is_ok() {
-            set(&topology.borrow_and_update().archive);
-        }
-    };
-    let stopping = context.tasks.stopping();
-    context.tasks.spawn("report-restore", async move {
-        futures::future::select(pin!(following), pin!(stopping)).await;
-    });
-}
-
-impl Ingester {
-    /// The lineage of all generations of this cluster; 0 unless it was restored.
-    pub(crate) fn lineage(&self) -> u32 {
-        self.routes().current().partitions.first().map_or(0, |route| lineage(route.generation))
-    }
-
-    /// Whether this node is the one to notice the end of a restore.
-    pub(crate) fn awaits_restore(&self) -> bool {
-        self.topology.current().archive.is_restoring && self.meta().group.leads()
-    }
-
-    /// Ends the restore in the table if `store` says that everything is merged.
-    pub(crate) async fn end_restore(&self, store: &ArchiveStore) -> Result<(), Failure> {
-        let newest = Merges::new(store.clone()).newest().await?;
-        if newest.is_some_and(|merge| !merge.is_restoring && merge.lineage == self.lineage()) {
-            admin::propose(self.meta(), &MetaCommand::EndRestore).await?;
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]

@@ -25,21 +25,24 @@ use tracing::info;
 
 use crate::coordination::scrapers::live::ClockReading;
 use crate::level;
+use crate::local_node::LocalNode;
 use crate::meta::MetaCommand;
 use crate::meta::ha_pairs::HaElections;
-use crate::role::Ingester;
 use live::{HaChanges, LiveHaPairs};
 
 /// The pairs that gateways have told this node of since it came to lead. Clones are the same.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct HeardHaPairs {
+struct HeardHaPairs {
     live: Arc<Mutex<Option<(Candidate, LiveHaPairs)>>>,
     origins: Arc<Mutex<OriginTable>>,
 }
 
 /// Takes gateways' calls where the meta group is led.
 #[derive(Debug, Clone)]
-pub(crate) struct MetaHaPairs(Weak<Ingester>);
+pub(crate) struct MetaHaPairs {
+    node: Weak<LocalNode>,
+    heard: HeardHaPairs,
+}
 
 impl HeardHaPairs {
     /// Notes whom a gateway has heard. `leader` is this node, in the term in which it leads.
@@ -70,36 +73,36 @@ impl HeardHaPairs {
 }
 
 impl MetaHaPairs {
-    pub(crate) fn new(ingester: &Arc<Ingester>) -> Self {
-        Self(Arc::downgrade(ingester))
+    pub(crate) fn new(node: &Arc<LocalNode>) -> Self {
+        Self { node: Arc::downgrade(node), heard: HeardHaPairs::default() }
     }
 
     /// This node, if it leads the meta group and knows all of its elections.
-    async fn leading(&self) -> Result<Arc<Ingester>, Status> {
-        let ingester = self.0.upgrade();
-        let ingester = ingester.ok_or_else(|| Status::unavailable("this node is stopping"))?;
-        let group = &ingester.meta().group;
+    async fn leading(&self) -> Result<Arc<LocalNode>, Status> {
+        let node = self.node.upgrade();
+        let node = node.ok_or_else(|| Status::unavailable("this node is stopping"))?;
+        let group = &node.meta.group;
         if !group.leads() {
             return Err(not_leader(group.leader_node()));
         }
         // Others may have elected a new leader already.
         group.ensure_linearizable().await.map_err(|_| not_leader(None))?;
-        Ok(ingester)
+        Ok(node)
     }
 }
 
 #[async_trait]
 impl HaPairsNode for MetaHaPairs {
     async fn report(&self, report: HaReport) -> Result<Vec<Option<HaPairStatus>>, Status> {
-        let ingester = self.leading().await?;
-        let (meta, machine) = (ingester.meta(), ingester.meta().group.machine());
+        let node = self.leading().await?;
+        let (meta, machine) = (&node.meta, node.meta.group.machine());
         let (leader, elections) = (meta.group.status().vote, machine.ha_elections());
         let now = ClockReading { instant: Instant::now(), ms: meta.clock.now_ms() };
-        let changes = meta.ha_pairs.hear(leader, &report, &elections, now);
+        let changes = self.heard.hear(leader, &report, &elections, now);
         if !changes.is_empty() {
             // Whoever has elected somebody before has seen to the level.
             if elections.is_empty() {
-                let raised = level::begin(level::HA_PAIRS, &ingester).await;
+                let raised = node.status.begin_level(level::HA_PAIRS).await;
                 raised.map_err(|error| Status::failed_precondition(error.to_string()))?;
             }
             for (HaPair { tenant, cluster }, election) in &changes.elections {
@@ -112,25 +115,25 @@ impl HaPairsNode for MetaHaPairs {
         }
         let elections = machine.ha_elections();
         let pairs = report.sightings.iter().map(|sighting| &sighting.pair);
-        Ok(pairs.map(|pair| meta.ha_pairs.status(pair, &elections)).collect())
+        Ok(pairs.map(|pair| self.heard.status(pair, &elections)).collect())
     }
 
     async fn list(&self) -> Result<Vec<(HaPair, HaPairStatus)>, Status> {
-        let ingester = self.leading().await?;
-        let meta = ingester.meta();
+        let node = self.leading().await?;
+        let meta = &node.meta;
         let elections = meta.group.machine().ha_elections();
-        let status = |pair: &HaPair| Some((pair.clone(), meta.ha_pairs.status(pair, &elections)?));
+        let status = |pair: &HaPair| Some((pair.clone(), self.heard.status(pair, &elections)?));
         Ok(elections.keys().filter_map(status).collect())
     }
 
     /// Takes no read barrier: a deposed leader can only miss a conflict.
     async fn compare(&self, gateway: u64, samples: &[OriginSample]) -> Result<Vec<u64>, Status> {
-        let ingester = self.0.upgrade();
-        let ingester = ingester.ok_or_else(|| Status::unavailable("this node is stopping"))?;
-        let meta = ingester.meta();
+        let node = self.node.upgrade();
+        let node = node.ok_or_else(|| Status::unavailable("this node is stopping"))?;
+        let meta = &node.meta;
         if !meta.group.leads() {
             return Err(not_leader(meta.group.leader_node()));
         }
-        Ok(meta.ha_pairs.origins.lock().compare(gateway, samples))
+        Ok(self.heard.origins.lock().compare(gateway, samples))
     }
 }

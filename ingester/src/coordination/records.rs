@@ -6,7 +6,7 @@
 //!        ── a sign of life ─► leases ─ a ruler or a unit comes or goes ─► owners of units, in the same log
 //! ```
 //!
-//! A cluster that is older than records has some only once a person has enabled them: see [`crate::status::feature`].
+//! A cluster that is older than records has some only once a person has enabled them: see [`crate::status::levels`].
 
 mod leases;
 mod rulers;
@@ -35,12 +35,11 @@ use proto::records as pb;
 use tokio::sync::watch;
 use tonic::Status;
 
+use crate::local_node::LocalNode;
 use crate::partitions::append::no_leader;
-use crate::role::Ingester;
+use rulers::EnlistedRulers;
 use session::Session;
 use units::CLAIM_KEY;
-
-pub(crate) use rulers::EnlistedRulers;
 
 /// How long a follower hears nothing without news.
 const SIGN_INTERVAL: Duration = Duration::from_secs(1);
@@ -48,7 +47,7 @@ const SIGN_INTERVAL: Duration = Duration::from_secs(1);
 /// This node's side of the records. Clones are the same.
 #[derive(Debug, Clone)]
 pub(crate) struct LocalRecords {
-    ingester: Weak<Ingester>,
+    node: Weak<LocalNode>,
     rulers: EnlistedRulers,
     /// How long rulers may take to come back to a new leader.
     return_time: Duration,
@@ -65,14 +64,15 @@ struct Follower {
 }
 
 /// Takes reads and writes of records from now on, and has each unit have an owner.
-pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) -> LocalRecords {
+pub(crate) fn start(node: &Arc<LocalNode>, tasks: &Tasks) -> LocalRecords {
     let records = LocalRecords {
-        ingester: Arc::downgrade(ingester),
-        rulers: ingester.meta().rulers.clone(),
+        node: Arc::downgrade(node),
+        rulers: EnlistedRulers::default(),
         // Alone, the process before this one has ended, and there is no other.
-        return_time: if ingester.membership.is_some() { LEASE_TIME } else { Duration::ZERO },
+        return_time: if node.dialer.is_some() { LEASE_TIME } else { Duration::ZERO },
         news: watch::Sender::new(()),
     };
+    node.status.add_source(Arc::new(records.rulers.clone()));
     let (assigning, stopping) = (records.clone(), tasks.stopping());
     tasks.spawn("assign-units", async move {
         let assigning = std::pin::pin!(assigning.assign_units());
@@ -81,23 +81,22 @@ pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) -> LocalRecords {
     records
 }
 
-/// Whether this node leads the records, these have rule groups, and no ruler is enlisted.
-pub(crate) fn lacks_ruler(ingester: &Ingester) -> bool {
-    let Ok(partition) = ingester.partition(RECORDS_PARTITION) else { return false };
-    let (group, prefix) = (partition.group, format!("{UNIT_PREFIX}rules/"));
-    group.leads()
-        && ingester.meta().rulers.is_empty()
-        && group.machine().records(|records, _| records.below(&prefix).next().is_some())
-}
-
 impl LocalRecords {
-    fn ingester(&self) -> Result<Arc<Ingester>, NodeError> {
-        self.ingester.upgrade().ok_or_else(not_leading)
+    /// Whether this node leads the records, these have rule groups, and no ruler is enlisted.
+    pub(crate) fn lacks_ruler(&self) -> bool {
+        let Ok(group) = self.led_group() else { return false };
+        let prefix = format!("{UNIT_PREFIX}rules/");
+        self.rulers.is_empty()
+            && group.machine().records(|records, _| records.below(&prefix).next().is_some())
+    }
+
+    fn node(&self) -> Result<Arc<LocalNode>, NodeError> {
+        self.node.upgrade().ok_or_else(not_leading)
     }
 
     /// The group of the partition that has the records, if it is led here.
     fn led_group(&self) -> Result<Arc<Group<Head>>, NodeError> {
-        let partition = self.ingester()?.partition(RECORDS_PARTITION);
+        let partition = self.node()?.partition(RECORDS_PARTITION);
         let group = partition.map_err(|_| not_leading())?.group;
         if group.leads() { Ok(group) } else { Err(not_leading()) }
     }
@@ -158,15 +157,15 @@ impl RecordsNode for LocalRecords {
             let failure = Failure::new(FailureKind::Invalid, "err-varve-malformed-call", text);
             return Err(NodeError::Final(failure));
         }
-        let (ingester, group) = (self.ingester()?, self.led_group()?);
+        let (node, group) = (self.node()?, self.led_group()?);
         if write.is_usage() {
-            usage::admit(&write, &ingester, &group).await.map_err(NodeError::Final)?;
+            usage::admit(&write, &node, &group).await.map_err(NodeError::Final)?;
         } else {
-            self.rulers.enable(&ingester).await.map_err(NodeError::Final)?;
+            self.rulers.enable(&node).await.map_err(NodeError::Final)?;
         }
         let has_room = group.machine().records(|records, _| records.check_room(&write));
         has_room.map_err(|limit| NodeError::Final(beyond_limit(&limit)))?;
-        let timeout = Duration::from_millis(ingester.host().config().write_timeout_ms);
+        let timeout = Duration::from_millis(node.config.write_timeout_ms);
         let written = tokio::time::timeout(timeout, self.propose(&group, &write)).await;
         let written = written.map_err(|_| {
             unknown(&format!("no quorum acknowledged the write within {timeout:?}"))

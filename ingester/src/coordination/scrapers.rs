@@ -21,18 +21,19 @@ use cluster::scrapers::{ScraperList, ScraperSchedule};
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use proto::meta::ScrapingGateway;
+use proto::meta::{ReportAnswer, ScrapingGateway};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::coordination::questions::Questions;
+use crate::local_node::LocalNode;
 use crate::meta::MetaCommand;
 use crate::meta::access::AccessError;
 use crate::meta::scrapers::ClusterFeature;
-use crate::role::Ingester;
-use crate::status::feature::{self, FeatureError};
-use live::{ClockReading, LiveGateways, RETURN_TIME};
+use crate::status::ReportSource;
+use crate::status::levels::FeatureError;
+use live::{ClockReading, LiveGateways};
 
 pub(crate) use registry::MetaScrapers;
 
@@ -61,17 +62,18 @@ struct Enlisted {
 
 /// Has the meta group's lists follow who is there.
 struct Scheduler {
-    ingester: Weak<Ingester>,
+    node: Weak<LocalNode>,
     gateways: EnlistedGateways,
     /// Until then, some node does not know scraping.
     waits_until: Instant,
 }
 
 /// Starts to follow who is there.
-pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
-    let gateways = ingester.meta().gateways.clone();
-    let ingester = Arc::downgrade(ingester);
-    let scheduler = Scheduler { ingester, gateways, waits_until: Instant::now() };
+pub(crate) fn start(node: &Arc<LocalNode>, gateways: EnlistedGateways, tasks: &Tasks) {
+    gateways.register(&mut node.context.metrics.lock());
+    node.status.add_source(Arc::new(gateways.clone()));
+    let node = Arc::downgrade(node);
+    let scheduler = Scheduler { node, gateways, waits_until: Instant::now() };
     let stopping = tasks.stopping();
     tasks.spawn("schedule-scrapers", async move {
         futures::future::select(std::pin::pin!(scheduler.run()), std::pin::pin!(stopping)).await;
@@ -80,7 +82,7 @@ pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
 
 impl EnlistedGateways {
     /// Registers the metric.
-    pub(crate) fn register(&self, registry: &mut Registry) {
+    fn register(&self, registry: &mut Registry) {
         registry.sub_registry_with_prefix("varve_ingester").register(
             "scrape_job_sets",
             "Number of distinct sets of scrape jobs among the cluster's gateways: 1 if all have the same. 0 on \
@@ -148,8 +150,8 @@ impl Scheduler {
     async fn run(mut self) {
         loop {
             self.gateways.news().await;
-            let Some(ingester) = self.ingester.upgrade() else { return };
-            if !ingester.meta().group.leads() {
+            let Some(node) = self.node.upgrade() else { return };
+            if !node.meta.group.leads() {
                 self.gateways.dismiss();
                 continue;
             }
@@ -157,7 +159,7 @@ impl Scheduler {
             if Instant::now() < self.waits_until {
                 continue;
             }
-            match self.follow(&ingester).await {
+            match self.follow(&node).await {
                 Ok(()) => self.gateways.set_obstacle(String::new()),
                 Err(FeatureError::Access(error)) => {
                     warn!(%error, "failed to update the list of scraping gateways");
@@ -172,9 +174,9 @@ impl Scheduler {
         }
     }
 
-    async fn follow(&self, ingester: &Arc<Ingester>) -> Result<(), FeatureError> {
-        let (meta, topology) = (ingester.meta(), ingester.topology());
-        feature::begin(ClusterFeature::Scraping, ingester).await?;
+    async fn follow(&self, node: &LocalNode) -> Result<(), FeatureError> {
+        let (meta, topology) = (&node.meta, &node.topology);
+        node.status.begin_feature(ClusterFeature::Scraping).await?;
         let now = || ClockReading { instant: Instant::now(), ms: meta.clock.now_ms() };
         if self.gateways.next(&topology.current().scrapers, now()).is_empty() {
             return Ok(());
@@ -188,5 +190,11 @@ impl Scheduler {
             meta.execute(&MetaCommand::ScheduleScrapers { lists }).await?;
         }
         Ok(())
+    }
+}
+
+impl ReportSource for EnlistedGateways {
+    fn add_to(&self, report: &mut ReportAnswer) {
+        report.scrapers = self.report();
     }
 }

@@ -23,9 +23,9 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::level;
+use crate::local_node::LocalNode;
 use crate::metrics::CompactionMetrics;
-use crate::partitions::LocalPartition;
-use crate::role::Ingester;
+use crate::partitions::{LocalPartition, pending_windows};
 use progress::ProgressLog;
 
 /// Between two checks while there is nothing to compact.
@@ -66,66 +66,60 @@ struct ReplicaSchedule {
 struct Retry(Option<(Instant, Backoff)>);
 
 /// Starts block compaction, unless it is disabled.
-pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
-    let metrics = CompactionMetrics::register(&mut ingester.host().context().metrics.lock());
-    if ingester.host().config().disable_block_compaction {
+pub(crate) fn start(node: &Arc<LocalNode>, tasks: &Tasks) {
+    let metrics = CompactionMetrics::register(&mut node.context.metrics.lock());
+    if node.config.disable_block_compaction {
         return;
     }
     let mut compaction = BlockCompaction { metrics, ..BlockCompaction::default() };
-    let ingester = Arc::downgrade(ingester);
+    let node = Arc::downgrade(node);
     let (ticker, stopping) = (tasks.ticker(), tasks.stopping());
     tasks.spawn("block compaction", async move {
         tokio::select! {
             biased;
             () = stopping => {}
-            () = compaction.run(ingester, ticker) => {}
+            () = compaction.run(node, ticker) => {}
         }
         // The state store stays open until the last step ends.
         drop(compaction.step.lock().await);
     });
 }
 
-/// The filled windows of these replicas that are not compacted yet, for any reason.
-pub(crate) fn pending_windows(partitions: &[LocalPartition]) -> usize {
-    let backlogs = partitions.iter().map(|local| local.group.machine().compaction_backlog());
-    backlogs.map(|backlog| backlog.due + backlog.awaiting_checkpoint).sum()
-}
-
 impl BlockCompaction {
-    async fn run(&mut self, ingester: Weak<Ingester>, ticker: Ticker) {
+    async fn run(&mut self, node: Weak<LocalNode>, ticker: Ticker) {
         loop {
             ticker.next(POLL_INTERVAL).await;
-            let Some(ingester) = ingester.upgrade() else { return };
-            while self.round(&ingester).await {}
+            let Some(node) = node.upgrade() else { return };
+            while self.round(&node).await {}
         }
     }
 
     /// Gives each replica one turn. Returns whether any made progress.
-    pub(crate) async fn round(&mut self, ingester: &Ingester) -> bool {
-        let pending = pending_windows(&ingester.partitions());
+    pub(crate) async fn round(&mut self, node: &LocalNode) -> bool {
+        let pending = pending_windows(&node.partitions.all());
         self.progress.report(pending);
-        if pending == 0 || !self.ensure_level(ingester).await {
+        if pending == 0 || !self.ensure_level(node).await {
             return false;
         }
-        let ids: Vec<PartitionId> = ingester.partitions().iter().map(|local| local.id).collect();
+        let ids: Vec<PartitionId> = node.partitions.all().iter().map(|local| local.id).collect();
         self.replicas.retain(|id, _| ids.binary_search(id).is_ok());
         let mut has_progress = false;
         for id in ids {
             // Blocks need space before that of their chunks is free.
-            if ingester.host().gate().is_disk_full() {
+            if node.gate.is_disk_full() {
                 return false;
             }
-            has_progress |= self.turn(ingester, id).await;
+            has_progress |= self.turn(node, id).await;
         }
         has_progress
     }
 
     /// Returns whether this node may store blocks, and tries to raise the feature level if not.
-    async fn ensure_level(&mut self, ingester: &Ingester) -> bool {
-        let is_stored = || ingester.meta().group.machine().stored_level() >= level::BLOCKS;
+    async fn ensure_level(&mut self, node: &LocalNode) -> bool {
+        let is_stored = || node.meta.group.machine().stored_level() >= level::BLOCKS;
         if !is_stored()
             && self.level_retry.is_over(Instant::now())
-            && let Err(reason) = level::begin(level::BLOCKS, ingester).await
+            && let Err(reason) = node.status.begin_level(level::BLOCKS).await
             && self.level_retry.fail(Instant::now())
         {
             info!(%reason, "block compaction is waiting for its feature level");
@@ -134,8 +128,8 @@ impl BlockCompaction {
     }
 
     /// Takes a replica's next step, or the checkpoint that it waits for. Returns whether it did.
-    async fn turn(&mut self, ingester: &Ingester, id: PartitionId) -> bool {
-        let partitions = ingester.host().partitions();
+    async fn turn(&mut self, node: &LocalNode, id: PartitionId) -> bool {
+        let partitions = &node.partitions;
         let Some(LocalPartition { group, .. }) = partitions.get(id) else { return false };
         let head = Arc::clone(group.machine());
         let (backlog, replica) = (head.compaction_backlog(), self.replicas.entry(id).or_default());
@@ -150,7 +144,7 @@ impl BlockCompaction {
         }
         // When memory is short, regular checkpoints are frequent. They also report failures.
         backlog.awaiting_checkpoint > 0
-            && !ingester.host().gate().lacks_memory_for(0)
+            && !node.gate.lacks_memory_for(0)
             && replica.begin_checkpoint(head.applied(), Instant::now())
             && group.checkpoint().await.is_ok()
     }

@@ -19,8 +19,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
+use crate::local_node::LocalNode;
 use crate::partitions::LocalPartition;
-use crate::role::Ingester;
 
 /// Between two checks for work. A new list does not wait for it.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -32,8 +32,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const PAUSE_FACTOR: u32 = 2;
 
 /// Starts the task.
-pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
-    let (node, changes) = (Arc::downgrade(ingester), ingester.meta().group.machine().epoch());
+pub(crate) fn start(node: &Arc<LocalNode>, tasks: &Tasks) {
+    let (node, changes) = (Arc::downgrade(node), node.meta.group.machine().epoch());
     let (ticker, stopping) = (tasks.ticker(), tasks.stopping());
     tasks.spawn("partition deletes", async move {
         tokio::select! {
@@ -77,12 +77,12 @@ pub(crate) fn check_current(list: &DeleteList, local: &LocalPartition) -> Result
 }
 
 /// The partitions that this node leads; none before the first delete.
-fn led(ingester: &Ingester) -> Vec<LocalPartition> {
-    if ingester.meta().group.machine().deletes().version == 0 {
+fn led(node: &LocalNode) -> Vec<LocalPartition> {
+    if node.meta.group.machine().deletes().version == 0 {
         return Vec::new();
     }
-    ingester
-        .partitions()
+    node.partitions
+        .all()
         .into_iter()
         .filter(|local| local.group.leads() && !local.is_copy())
         .collect()
@@ -93,17 +93,17 @@ async fn execute(local: &LocalPartition, command: Vec<u8>) -> bool {
     matches!(timeout(COMMAND_TIMEOUT, local.group.execute(command.into())).await, Ok(Ok(_)))
 }
 
-async fn copy_lists(node: &Weak<Ingester>, mut changes: watch::Receiver<u64>, ticker: Ticker) {
+async fn copy_lists(node: &Weak<LocalNode>, mut changes: watch::Receiver<u64>, ticker: Ticker) {
     let mut running = FuturesUnordered::<BoxFuture<'_, PartitionId>>::new();
     let mut busy = BTreeSet::new();
-    while let Some(ingester) = node.upgrade() {
-        let list = ingester.meta().group.machine().deletes();
-        for local in led(&ingester) {
+    while let Some(node) = node.upgrade() {
+        let list = node.meta.group.machine().deletes();
+        for local in led(&node) {
             if local.group.machine().deletes().version < list.version && busy.insert(local.id) {
                 running.push(copy_list(local, Arc::clone(&list)).boxed());
             }
         }
-        drop(ingester);
+        drop(node);
         tokio::select! {
             biased;
             Some(id) = running.next() => {
@@ -125,11 +125,11 @@ async fn copy_list(local: LocalPartition, list: Arc<DeleteList>) -> PartitionId 
 }
 
 /// Purges one partition at a time.
-async fn purge(node: &Weak<Ingester>, ticker: Ticker) {
+async fn purge(node: &Weak<LocalNode>, ticker: Ticker) {
     let mut retry_at = BTreeMap::<PartitionId, Instant>::new();
     loop {
         ticker.next(POLL_INTERVAL).await;
-        let Some(mut due) = node.upgrade().map(|ingester| led(&ingester)) else { return };
+        let Some(mut due) = node.upgrade().map(|node| led(&node)) else { return };
         retry_at.retain(|_, at| *at > Instant::now());
         due.retain(|it| {
             !retry_at.contains_key(&it.id) && it.group.machine().purge_position().is_some()

@@ -37,14 +37,14 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
-use crate::control_plane::admin;
-use crate::level::{self, NotRaised};
+use crate::data_path::node_service::NodeService;
+use crate::level::NotRaised;
+use crate::local_node::LocalNode;
 use crate::meta::MetaCommand;
 use crate::meta::scrapers::ClusterFeature;
-use crate::role::Ingester;
 use families::IngesterFamilies;
 use log_reader::LogReader;
-use progress::StorageProgress;
+use progress::{ForwardingProgress, StorageProgress};
 use shared_logs::SharedLogs;
 
 /// Between two looks at how far the storages have got. The partitions hear what is new.
@@ -59,7 +59,8 @@ pub(crate) struct ForwardingTask {
 
 /// Starts and ends the storages of a node.
 struct Forwarding {
-    ingester: Weak<Ingester>,
+    node: Weak<LocalNode>,
+    progress: ForwardingProgress,
     parts: ForwardParts,
     logs: SharedLogs,
     /// Counts what storages have missed.
@@ -94,44 +95,39 @@ enum Obstacle {
     Failure(#[from] Failure),
 }
 
-impl Ingester {
-    /// Has what this node's partitions store forwarded as `settings` say, also when these change. Once a process.
-    pub fn forward(self: &Arc<Self>, settings: watch::Receiver<Arc<ForwardSettings>>) {
-        let context = self.host().context();
-        let skipped = Counter::default();
-        let metrics = {
-            let mut registry = context.metrics.lock();
-            registry.sub_registry_with_prefix("varve_remote_storage").register(
-                "skipped_entries",
-                "Log entries that were not forwarded because the remote storage lagged for too long",
-                skipped.clone(),
-            );
-            ForwardMetrics::register(&mut registry)
-        };
-        let parts = ForwardParts {
-            cluster: self.cluster_id().to_string(),
-            families: Arc::new(IngesterFamilies(Arc::downgrade(self))),
-            metrics,
-            context: context.clone(),
-        };
-        let (ingester, logs, running) = (Arc::downgrade(self), SharedLogs::default(), Vec::new());
-        let forwarding = Forwarding { ingester, parts, logs, skipped, settings, running };
-        let stop = context.tasks.stop_token();
-        let task = context.tasks.spawn("forwarding", forwarding.run(stop.clone()));
-        *self.forwarding.lock() = Some(ForwardingTask { stop, task: Mutex::new(Some(task)) });
-    }
-
-    /// Has all storages end, and the partitions know how far they have got.
-    pub(crate) async fn end_forwarding(&self) {
-        let task = self.forwarding.lock().take();
-        if let Some(task) = task {
-            task.end().await;
-        }
-    }
+/// Forwards what this node's partitions store as `settings` say, also when these change.
+pub(crate) fn start(
+    service: &Arc<NodeService>,
+    progress: ForwardingProgress,
+    settings: watch::Receiver<Arc<ForwardSettings>>,
+) -> ForwardingTask {
+    let (node, context) = (&service.node, &service.node.context);
+    let skipped = Counter::default();
+    let metrics = {
+        let mut registry = context.metrics.lock();
+        registry.sub_registry_with_prefix("varve_remote_storage").register(
+            "skipped_entries",
+            "Log entries that were not forwarded because the remote storage lagged for too long",
+            skipped.clone(),
+        );
+        ForwardMetrics::register(&mut registry)
+    };
+    let parts = ForwardParts {
+        cluster: node.cluster_id().to_string(),
+        families: Arc::new(IngesterFamilies(Arc::downgrade(service))),
+        metrics,
+        context: context.clone(),
+    };
+    let (node, logs, running) = (Arc::downgrade(node), SharedLogs::default(), Vec::new());
+    let forwarding = Forwarding { node, progress, parts, logs, skipped, settings, running };
+    let stop = context.tasks.stop_token();
+    let task = context.tasks.spawn("forwarding", forwarding.run(stop.clone()));
+    ForwardingTask { stop, task: Mutex::new(Some(task)) }
 }
 
 impl ForwardingTask {
-    async fn end(&self) {
+    /// Ends all storages, and records in the partitions how far they have got.
+    pub(crate) async fn end(&self) {
         self.stop.cancel();
         let task = self.task.lock().take();
         if let Some(task) = task {
@@ -150,13 +146,13 @@ impl Forwarding {
     async fn run(mut self, stop: CancellationToken) {
         let mut has_changed = true;
         loop {
-            let Some(ingester) = self.ingester.upgrade() else { break };
+            let Some(node) = self.node.upgrade() else { break };
             if has_changed {
                 let settings = Arc::clone(&self.settings.borrow_and_update());
-                self.follow(&ingester, &settings).await;
+                self.follow(&node, &settings).await;
             }
-            self.look(&ingester).await;
-            drop(ingester);
+            self.look(&node).await;
+            drop(node);
             has_changed = tokio::select! {
                 changed = self.settings.changed() => match changed {
                     Ok(()) => true,
@@ -168,19 +164,19 @@ impl Forwarding {
             };
         }
         self.end(|_| true).await;
-        if let Some(ingester) = self.ingester.upgrade() {
-            commit(&ingester).await;
+        if let Some(node) = self.node.upgrade() {
+            commit(&node, &self.progress).await;
         }
     }
 
     /// Ends the storages that have changed or are gone, and starts those that are new.
-    async fn follow(&mut self, ingester: &Arc<Ingester>, settings: &ForwardSettings) {
+    async fn follow(&mut self, node: &LocalNode, settings: &ForwardSettings) {
         let is_wanted = |storage: &RemoteStorageSettings| {
             settings.storages.iter().any(|wanted| wanted.is_same(storage))
         };
         self.end(|storage| !is_wanted(storage)).await;
         // Whoever comes after them goes on from there.
-        commit(ingester).await;
+        commit(node, &self.progress).await;
         self.running.retain(|running| is_wanted(running.progress.remote.settings()));
         for wanted in &settings.storages {
             let is_running = |it: &RunningStorage| it.progress.remote.settings().is_same(wanted);
@@ -189,7 +185,7 @@ impl Forwarding {
             }
         }
         let storages = self.running.iter().map(|running| Arc::clone(&running.progress));
-        ingester.meta().forwarding.set_storages(storages.collect());
+        self.progress.set_storages(storages.collect());
     }
 
     fn start(&mut self, settings: &Arc<RemoteStorageSettings>) {
@@ -205,7 +201,7 @@ impl Forwarding {
         let tasks = &self.parts.context.tasks;
         let (progress, stop) = (Arc::new(StorageProgress::new(remote)), tasks.stop_token());
         let reader = LogReader {
-            ingester: Weak::clone(&self.ingester),
+            node: Weak::clone(&self.node),
             storage: Arc::clone(&progress),
             logs: self.logs.clone(),
             skipped: self.skipped.clone(),
@@ -231,43 +227,42 @@ impl Forwarding {
     }
 
     /// Has the partitions know how far the storages have got, and keep what these lack.
-    async fn look(&self, ingester: &Arc<Ingester>) {
-        let partitions = ingester.partitions();
-        let share = ingester.host().config().forward_log_bytes / partitions.len().max(1) as u64;
+    async fn look(&self, node: &LocalNode) {
+        let partitions = node.partitions.all();
+        let share = node.config.forward_log_bytes / partitions.len().max(1) as u64;
         for local in &partitions {
             local.group.machine().limit_kept_bytes(share);
         }
         let is_enabled = match self.running.is_empty() {
             true => None,
-            false => Some(enable(ingester).await.map_err(|obstacle| obstacle.to_string())),
+            false => Some(enable(node).await.map_err(|obstacle| obstacle.to_string())),
         };
-        ingester.meta().forwarding.set_enabled(is_enabled);
-        commit(ingester).await;
+        self.progress.set_enabled(is_enabled);
+        commit(node, &self.progress).await;
     }
 }
 
 /// Tells all partitions that are led here.
-async fn commit(ingester: &Ingester) {
-    let partitions = ingester.partitions();
-    let progress = &ingester.meta().forwarding;
+async fn commit(node: &LocalNode, progress: &ForwardingProgress) {
+    let partitions = node.partitions.all();
     join_all(partitions.iter().map(|local| progress.commit(local))).await;
 }
 
 /// Has the cluster forward if it was founded to do so.
-async fn enable(ingester: &Ingester) -> Result<(), Obstacle> {
-    if ingester.topology.current().archive.is_drill {
+async fn enable(node: &LocalNode) -> Result<(), Obstacle> {
+    if node.topology.current().archive.is_drill {
         return Err(Obstacle::Drill);
     }
     let feature = ClusterFeature::Forwarding;
-    let (is_enabled, is_founded_with) = ingester.meta().group.machine().has_feature(feature);
+    let (is_enabled, is_founded_with) = node.meta.group.machine().has_feature(feature);
     if is_enabled {
         return Ok(());
     }
     if !is_founded_with {
         return Err(Obstacle::NotEnabled);
     }
-    level::begin(feature.level(), ingester).await?;
-    admin::propose(ingester.meta(), &MetaCommand::Enable { feature }).await?;
+    node.status.begin_level(feature.level()).await?;
+    node.meta.propose(&MetaCommand::Enable { feature }).await?;
     Ok(())
 }
 

@@ -10,9 +10,9 @@ use chassis::{Tasks, Ticker};
 use head::command::encode_seal_pages;
 use tracing::warn;
 
-use crate::data_path::out_of_order::is_ahead;
 use crate::level::{self, NotRaised};
-use crate::role::Ingester;
+use crate::local_node::LocalNode;
+use crate::partitions::permits::is_ahead;
 
 /// Between two looks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,24 +24,24 @@ const PAGES_MIN: usize = 16;
 const PAGES_AT_ONCE: usize = 64;
 
 /// Starts sealing series that have had no sample for `timeout`, unless that is zero.
-pub(crate) fn start(ingester: &Arc<Ingester>, timeout: Duration, tasks: &Tasks) {
+pub(crate) fn start(node: &Arc<LocalNode>, timeout: Duration, tasks: &Tasks) {
     if timeout.is_zero() {
         return;
     }
     let idle_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
     let (sealing, stopping) =
-        (run(Arc::downgrade(ingester), idle_ms, tasks.ticker()), tasks.stopping());
+        (run(Arc::downgrade(node), idle_ms, tasks.ticker()), tasks.stopping());
     tasks.spawn("idle series", async move {
         futures::future::select(std::pin::pin!(sealing), std::pin::pin!(stopping)).await;
     });
 }
 
-async fn run(ingester: Weak<Ingester>, idle_ms: i64, ticker: Ticker) {
+async fn run(node: Weak<LocalNode>, idle_ms: i64, ticker: Ticker) {
     let mut pause = POLL_INTERVAL;
     loop {
         ticker.next(pause).await;
-        let Some(ingester) = ingester.upgrade() else { return };
-        pause = match seal(&ingester, idle_ms).await {
+        let Some(node) = node.upgrade() else { return };
+        pause = match seal(&node, idle_ms).await {
             Ok(()) => POLL_INTERVAL,
             Err(reason) => {
                 warn!(%reason, "failed to evict inactive series from memory; will retry");
@@ -52,17 +52,17 @@ async fn run(ingester: Weak<Ingester>, idle_ms: i64, ticker: Ticker) {
 }
 
 /// Seals the idle pages of the partitions that this node leads.
-async fn seal(ingester: &Ingester, idle_ms: i64) -> Result<(), NotRaised> {
-    for local in ingester.partitions().iter().filter(|local| local.group.leads()) {
+async fn seal(node: &LocalNode, idle_ms: i64) -> Result<(), NotRaised> {
+    for local in node.partitions.all().iter().filter(|local| local.group.leads()) {
         // Measured from a sample in the future, all series would be idle.
-        if is_ahead(local.group.machine(), ingester.host().context().clock.now_ms()) {
+        if is_ahead(local.group.machine(), node.context.clock.now_ms()) {
             continue;
         }
         let pages = local.group.machine().idle_pages(idle_ms);
         if pages.len() < PAGES_MIN {
             continue;
         }
-        level::begin(level::EVICTION, ingester).await?;
+        node.status.begin_level(level::EVICTION).await?;
         for part in pages.chunks(PAGES_AT_ONCE) {
             // Then another node leads, and finds the same pages.
             if local.group.execute(encode_seal_pages(part).into()).await.is_err() {

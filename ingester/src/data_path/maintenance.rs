@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::Ticker;
+use cluster_archive::ArchiveUse;
 use consensus::GroupError;
 use head::command::encode_retention;
 use model::time::format_duration;
@@ -19,12 +20,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::control_plane::cluster_archive::ArchiveUse;
-use crate::control_plane::host::Host;
 use crate::data_path::cleanup;
 use crate::data_path::retention_agreement::RetentionAgreement;
 use crate::gate::Gate;
-use crate::meta::access::MetaAccess;
+use crate::local_node::LocalNode;
 use crate::partitions::append::FUTURE_MS_MAX;
 use crate::partitions::retention::{self, CurrentRetention, Held, RetentionLimits};
 use crate::partitions::{LocalPartition, LocalPartitions};
@@ -45,14 +44,13 @@ const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
 /// samples: a partition may not have heard of it, or is led here only now.
 const RETENTION_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// Starts the maintenance of the partitions of `host`. Checkpoints hurry when its gate is near to closing. Returns the
+/// Starts the maintenance of the partitions of `node`. Checkpoints hurry when its gate is near to closing. Returns the
 /// retention that it applies.
-pub(crate) fn start(host: &Host, meta: &MetaAccess) -> Arc<RetentionAgreement> {
-    let archive = ArchiveUse::new(host.config(), host.opener.topology.clone());
-    let open = || Arc::new(RetentionAgreement::open(host, archive.clone()));
-    let opened = meta.retention.get_or_init(open);
-    let (partitions, gate) = (host.partitions().clone(), host.gate().clone());
-    let (config, tasks) = (host.config(), &host.context().tasks);
+pub(crate) fn start(node: &LocalNode) -> Arc<RetentionAgreement> {
+    let (archive, opened) = (node.archive.clone(), Arc::new(RetentionAgreement::open(node)));
+    node.status.add_source(Arc::<RetentionAgreement>::clone(&opened));
+    let (partitions, gate) = (node.partitions.clone(), node.gate.clone());
+    let (config, tasks) = (&node.config, &node.context.tasks);
     let ticker = tasks.ticker();
     let interval = Duration::from_millis(config.checkpoint_interval_ms);
     let checkpoints = Checkpointing {
@@ -70,8 +68,8 @@ pub(crate) fn start(host: &Host, meta: &MetaAccess) -> Arc<RetentionAgreement> {
     tasks.spawn("sweep", async move {
         futures::future::select(std::pin::pin!(cleanup), std::pin::pin!(stopping)).await;
     });
-    let (current, clock) = (host.retention.clone(), Arc::clone(&host.context().clock));
-    let agreement = Arc::clone(opened);
+    let (current, clock) = (node.retention.clone(), Arc::clone(&node.context.clock));
+    let agreement = Arc::clone(&opened);
     let retention =
         Retention { partitions, current, agreement, clock, archive, led: Mutex::default() };
     let stopping = tasks.stopping();
@@ -79,7 +77,7 @@ pub(crate) fn start(host: &Host, meta: &MetaAccess) -> Arc<RetentionAgreement> {
         futures::future::select(std::pin::pin!(retention.run(ticker)), std::pin::pin!(stopping))
             .await;
     });
-    Arc::clone(opened)
+    opened
 }
 
 struct Checkpointing {
@@ -217,7 +215,9 @@ impl Retention {
         }
         let (mut held, limits) = (Held::of(&self.partitions.all()), self.limits());
         held.newest_ms = held.confirmed_ms(self.clock.now_ms(), limits.gap_ms());
-        retention::cut(&held, self.archive.hold(limits)).unwrap_or(i64::MIN)
+        // While archiving is paused, only the size limit applies.
+        let age_ms = if self.archive.is_holding() { 0 } else { limits.age_ms };
+        retention::cut(&held, RetentionLimits { age_ms, ..limits }).unwrap_or(i64::MIN)
     }
 
     /// Has the partition forget what is older than `cut_ms`, and seal what idle series hold open. Followers hear it from

@@ -32,9 +32,9 @@ use promql::op::OpError;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::data_path::node_service::NodeService;
 use crate::level::{self, NotRaised};
 use crate::partitions::LocalPartition;
-use crate::role::Ingester;
 
 /// Until the first look.
 const FIRST: Duration = Duration::from_secs(1);
@@ -56,7 +56,7 @@ const PAUSE_FACTOR: u32 = 3;
 
 /// Moves the misplaced series of the partitions that this node leads.
 struct Mover {
-    ingester: Weak<Ingester>,
+    service: Weak<NodeService>,
     /// The pages before this one have no misplaced series.
     looked_at: BTreeMap<PartitionId, u32>,
     /// Why some could not be moved the last time.
@@ -102,10 +102,10 @@ pub(crate) enum MoveError {
 }
 
 /// Starts looking for misplaced series.
-pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
-    let ingester = Arc::downgrade(ingester);
+pub(crate) fn start(service: &Arc<NodeService>, tasks: &Tasks) {
+    let service = Arc::downgrade(service);
     let slots = OwnedSlots::default();
-    let mover = Mover { ingester, looked_at: BTreeMap::new(), obstacle: None, slots };
+    let mover = Mover { service, looked_at: BTreeMap::new(), obstacle: None, slots };
     let stopping = tasks.stopping();
     tasks.spawn("misplaced", async move {
         futures::future::select(std::pin::pin!(mover.run()), std::pin::pin!(stopping)).await;
@@ -141,22 +141,22 @@ impl Mover {
         let mut pause = FIRST;
         loop {
             jitter::sleep(pause).await;
-            let Some(ingester) = self.ingester.upgrade() else { return };
-            pause = if self.move_all(&ingester).await { LATER } else { SOON };
+            let Some(service) = self.service.upgrade() else { return };
+            pause = if self.move_all(&service).await { LATER } else { SOON };
         }
     }
 
     /// Moves the misplaced series of all partitions that this node leads; returns whether none is left.
-    async fn move_all(&mut self, ingester: &Arc<Ingester>) -> bool {
+    async fn move_all(&mut self, service: &Arc<NodeService>) -> bool {
         let mut obstacle = None;
-        for local in ingester.partitions() {
-            let routes = ingester.routes().current();
+        for local in service.node.partitions.all() {
+            let routes = service.node.routes.current();
             let own = may_have_misplaced(&local).then(|| self.slots.of(&routes.slots, local.id));
             let Some(own) = own.filter(|own| own.count() > 0) else {
                 self.looked_at.remove(&local.id);
                 continue;
             };
-            if let Err(error) = self.move_from(ingester, &local, &own).await {
+            if let Err(error) = self.move_from(service, &local, &own).await {
                 obstacle = Some(error.to_string());
             }
         }
@@ -169,7 +169,7 @@ impl Mover {
 
     async fn move_from(
         &mut self,
-        ingester: &Arc<Ingester>,
+        service: &Arc<NodeService>,
         local: &LocalPartition,
         own: &Arc<SlotSet>,
     ) -> Result<(), MoveError> {
@@ -178,11 +178,11 @@ impl Mover {
         loop {
             let found = find(local, own, page).await?;
             if !found.series.is_empty() {
-                level::begin(level::MISPLACED, ingester).await?;
+                service.node.status.begin_level(level::MISPLACED).await?;
                 if !is_whole(local).await? {
                     return Ok(());
                 }
-                let client = ingester.client();
+                let client = service.client();
                 for misplaced in found.series.chunks(RELEASED_AT_ONCE) {
                     let began = Instant::now();
                     match move_series(&*client, local, misplaced).await {

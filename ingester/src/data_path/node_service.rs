@@ -1,7 +1,7 @@
 //! What a node's ingester does for its callers: appends to its partitions, and reads of them.
 //!
 //! ```text
-//!  gateway, querier ─► cluster::ClusterClient ───────────────────────► IngesterNode for Ingester
+//!  gateway, querier ─► cluster::ClusterClient ───────────────────────► NodeService
 //!                                │ on another node                              ▲
 //!                                └─── gRPC ─► cluster::service::IngesterService ┘
 //! ```
@@ -15,25 +15,64 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use chassis::blocking;
 use chassis::memory::{MemoryExhausted, MemoryLease};
-use cluster::AppendAck;
 use cluster::client::node::{
     AppendOutcome, IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope,
 };
 use cluster::client::records::RecordsNode;
-use cluster::client::{CachedSteps, Destination, FragmentStream, LABEL_PAIRS_MAX};
+use cluster::client::{CachedSteps, Destination, FragmentStream, LABEL_PAIRS_MAX, RecordsClient};
+use cluster::{AppendAck, ClusterClient, IngesterClient};
 use head::{Head, select};
 use model::{Failure, FailureKind, PartitionId};
 use promql::fragment::Fragment;
 use promql::op::OpError;
 
-use crate::data_path::{fragments, split_reads};
+use crate::coordination::records::LocalRecords;
+use crate::data_path::fragments::{self, QueryLimits};
+use crate::data_path::read_proof::prepare_read;
+use crate::data_path::split_reads;
+use crate::local_node::LocalNode;
 use crate::partitions::LocalPartition;
-use crate::role::Ingester;
+use crate::partitions::append::Proposer;
 
-impl Ingester {
+/// The reads and writes of one node.
+#[derive(Debug)]
+pub(crate) struct NodeService {
+    pub(crate) node: Arc<LocalNode>,
+    /// Appends frames to the replicas.
+    pub(crate) proposer: Arc<Proposer>,
+    /// What a query may use here.
+    pub(crate) limits: QueryLimits,
+    /// What is kept beside samples.
+    pub(crate) records: LocalRecords,
+}
+
+impl NodeService {
+    /// Reaches all partitions: those that are led here by a method call.
+    pub(crate) fn client(self: &Arc<Self>) -> Arc<dyn IngesterClient> {
+        Arc::new(self.cluster_client())
+    }
+
+    /// The same for the records.
+    pub(crate) fn records_client(self: &Arc<Self>) -> RecordsClient {
+        self.cluster_client().records()
+    }
+
+    fn cluster_client(self: &Arc<Self>) -> ClusterClient {
+        let (node, local) = (&self.node, Arc::<Self>::clone(self));
+        match node.dialer.clone() {
+            None => ClusterClient::of_one(node.routes.clone(), local),
+            Some(dialer) => ClusterClient::new(
+                node.routes.clone(),
+                node.topology.clone(),
+                Some((node.id, local)),
+                dialer,
+            ),
+        }
+    }
+
     /// A caller with older routes may lack a partition that has taken over some of the series.
     fn check_epoch(&self, epoch: u64) -> Result<(), NodeError> {
-        let newest = self.routes().current().slots.epoch();
+        let newest = self.node.routes.current().slots.epoch();
         if epoch >= newest {
             return Ok(());
         }
@@ -45,27 +84,26 @@ impl Ingester {
 
     /// A partition that is not here is elsewhere: the caller only has to look again.
     fn local_partition(&self, id: PartitionId) -> Result<LocalPartition, NodeError> {
-        self.partition(id).map_err(|failure| NodeError::NotLeader { failure, leader: None })
+        self.node.partition(id).map_err(|failure| NodeError::NotLeader { failure, leader: None })
     }
 
     /// The heads of the partitions that `scope` names, each as fresh as it wants.
     async fn heads_in(&self, scope: &ReadScope) -> Result<Vec<Arc<Head>>, NodeError> {
         self.check_epoch(scope.epoch)?;
         // Without partitions, the caller wants only the node's votes.
-        if let Some(failure) =
-            self.host().gate().suspension().filter(|_| !scope.partitions.is_empty())
+        if let Some(failure) = self.node.gate.suspension().filter(|_| !scope.partitions.is_empty())
         {
             return Err(failure.into());
         }
         let local = scope.partitions.iter().map(|id| self.local_partition(*id));
         let local = local.collect::<Result<Vec<LocalPartition>, NodeError>>()?;
-        self.prepare_read(&local, scope).await?;
+        prepare_read(&self.node.partitions, &local, scope).await?;
         Ok(local.iter().map(|local| Arc::clone(local.group.machine())).collect())
     }
 }
 
 #[async_trait]
-impl IngesterNode for Ingester {
+impl IngesterNode for NodeService {
     async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, NodeError> {
         let outcome = self.append_all(vec![(to, frame)]).await.pop();
         outcome.expect("there is one outcome per frame")
@@ -74,7 +112,7 @@ impl IngesterNode for Ingester {
     async fn append_all(&self, frames: Vec<(Destination, Bytes)>) -> Vec<AppendOutcome> {
         let (mut local, mut epochs) =
             (Vec::with_capacity(frames.len()), Vec::with_capacity(frames.len()));
-        let deletes = self.meta().group.machine().deletes();
+        let deletes = self.node.meta.group.machine().deletes();
         if deletes.version > 0 {
             let is_current = || {
                 let mut found =
@@ -92,7 +130,7 @@ impl IngesterNode for Ingester {
                 Ok(to.epoch)
             }));
         }
-        let mut appended = self.host().proposer.append_all(local).await.into_iter();
+        let mut appended = self.proposer.append_all(local).await.into_iter();
         let outcome = |epoch: Result<u64, NodeError>| {
             let epoch = epoch?;
             let appended = appended.next().expect("there is one outcome per frame");
@@ -114,23 +152,23 @@ impl IngesterNode for Ingester {
         scope: ReadScope,
     ) -> Result<FragmentStream, NodeError> {
         let heads = self.heads_in(&scope).await?;
-        self.await_split_end(&heads, &scope).await?;
-        if !self.has_reconciler() {
+        split_reads::await_split_end(self.node.meta.group.machine(), &heads, &scope).await?;
+        if self.node.dialer.is_none() {
             // Nobody splits a partition while the query runs.
-            return Ok(fragments::run(heads, fragment, known, self.limits()));
+            return Ok(fragments::run(heads, fragment, known, self.limits.clone()));
         }
-        let messages = fragments::run(heads.clone(), fragment, known, self.limits());
+        let messages = fragments::run(heads.clone(), fragment, known, self.limits.clone());
         Ok(split_reads::check_stream(heads, scope, messages))
     }
 
     async fn ask(&self, question: IndexQuery, scope: ReadScope) -> Result<IndexAnswer, NodeError> {
         let heads = self.heads_in(&scope).await?;
-        self.await_split_end(&heads, &scope).await?;
-        let bytes_max = self.limits().bytes_max;
+        split_reads::await_split_end(self.node.meta.group.machine(), &heads, &scope).await?;
+        let bytes_max = self.limits.bytes_max;
         let answer = match fragments::at_once(|| answer_at_once(&heads, &question, bytes_max)) {
             Some(answer) => answer,
             None => {
-                let lease = self.host().context().memory.lease();
+                let lease = self.node.context.memory.lease();
                 answer_on_thread(heads.clone(), question, bytes_max, lease).await?
             }
         };
@@ -139,7 +177,7 @@ impl IngesterNode for Ingester {
     }
 
     fn records(&self) -> Option<Arc<dyn RecordsNode>> {
-        self.records.get().map(|records| Arc::new(records.clone()) as _)
+        Some(Arc::new(self.records.clone()))
     }
 }
 

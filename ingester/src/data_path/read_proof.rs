@@ -7,38 +7,35 @@ use cluster::client::reads::Consistency;
 use consensus::{Candidate, LeaderClaim};
 use model::{Failure, FailureKind};
 
-use crate::partitions::LocalPartition;
 use crate::partitions::append::no_leader;
+use crate::partitions::{LocalPartition, LocalPartitions};
 use crate::planted::{self, Bug};
-use crate::role::Ingester;
 
-impl Ingester {
-    /// Waits until reads of `partitions` are as fresh as `scope` wants, provided that the caller confirms the claims in
-    /// the scope's proof.
-    ///
-    /// # Errors
-    /// When the node would have to lead one of them, and does not.
-    pub(super) async fn prepare_read(
-        &self,
-        partitions: &[LocalPartition],
-        scope: &ReadScope,
-    ) -> Result<(), Failure> {
-        let mut claims = Vec::new();
-        // Mostly on a single node: nobody has to be asked, so nothing is awaited.
-        if !partitions.iter().all(|local| local.group.may_read()) {
-            let current = partitions.iter().map(|local| make_current(local, scope));
-            let current = futures::future::try_join_all(current).await?;
-            claims.extend(current.into_iter().flatten());
-        }
-        let Some(slot) = &scope.proof else { return Ok(()) };
-        let vote_of = |local: &LocalPartition| {
-            local.group.saved_vote().map(|vote| (local.group.id(), reported(vote)))
-        };
-        let votes = self.partitions().iter().filter_map(vote_of).collect();
-        slot.set(ReadProof { votes, claims }).map_err(|_| {
-            Failure::new(FailureKind::Internal, "err-varve-internal", "a read has two proofs")
-        })
+/// Waits until reads of `partitions` are as fresh as `scope` wants, provided that the caller confirms the claims in
+/// the scope's proof.
+///
+/// # Errors
+/// When the node would have to lead one of them, and does not.
+pub(super) async fn prepare_read(
+    here: &LocalPartitions,
+    partitions: &[LocalPartition],
+    scope: &ReadScope,
+) -> Result<(), Failure> {
+    let mut claims = Vec::new();
+    // Mostly on a single node: nobody has to be asked, so nothing is awaited.
+    if !partitions.iter().all(|local| local.group.may_read()) {
+        let current = partitions.iter().map(|local| make_current(local, scope));
+        let current = futures::future::try_join_all(current).await?;
+        claims.extend(current.into_iter().flatten());
     }
+    let Some(slot) = &scope.proof else { return Ok(()) };
+    let vote_of = |local: &LocalPartition| {
+        local.group.saved_vote().map(|vote| (local.group.id(), reported(vote)))
+    };
+    let votes = here.all().iter().filter_map(vote_of).collect();
+    slot.set(ReadProof { votes, claims }).map_err(|_| {
+        Failure::new(FailureKind::Internal, "err-varve-internal", "a read has two proofs")
+    })
 }
 
 /// Waits until a read of one partition is as fresh as `scope` wants. Returns what the caller still has to confirm.

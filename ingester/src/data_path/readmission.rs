@@ -11,11 +11,10 @@ use head::command::encode_readmit;
 use head::{Extent, WINDOW_HOURS};
 use tracing::{info, warn};
 
-use crate::control_plane::cluster_archive::ArchiveUse;
 use crate::level::{self, NotRaised};
+use crate::local_node::LocalNode;
 use crate::partitions::append::FUTURE_MS_MAX;
 use crate::partitions::retention::{Held, horizon};
-use crate::role::Ingester;
 
 /// Between two checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,23 +27,23 @@ const SETTLING_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const TOLERANCE_MS: i64 = WINDOW_HOURS as i64 * 3_600_000;
 
 /// Starts following the retention.
-pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
-    let (following, stopping) = (run(Arc::downgrade(ingester), tasks.ticker()), tasks.stopping());
+pub(crate) fn start(node: &Arc<LocalNode>, tasks: &Tasks) {
+    let (following, stopping) = (run(Arc::downgrade(node), tasks.ticker()), tasks.stopping());
     tasks.spawn("readmission", async move {
         futures::future::select(std::pin::pin!(following), std::pin::pin!(stopping)).await;
     });
 }
 
-async fn run(ingester: Weak<Ingester>, ticker: Ticker) {
+async fn run(node: Weak<LocalNode>, ticker: Ticker) {
     let mut pause = POLL_INTERVAL;
     loop {
         ticker.next(pause).await;
-        let Some(ingester) = ingester.upgrade() else { return };
-        pause = match readmit(&ingester).await {
+        let Some(node) = node.upgrade() else { return };
+        pause = match readmit(&node).await {
             Ok(()) => POLL_INTERVAL,
             Err(reason) => {
                 warn!(%reason, "the retention was raised, but older samples are still rejected");
-                let is_settling = ingester.host().retention.is_settling();
+                let is_settling = node.retention.is_settling();
                 if is_settling { SETTLING_RETRY_INTERVAL } else { RETRY_INTERVAL }
             }
         };
@@ -52,34 +51,32 @@ async fn run(ingester: Weak<Ingester>, ticker: Ticker) {
 }
 
 /// Moves the bound back in the partitions that this node leads.
-async fn readmit(ingester: &Ingester) -> Result<(), NotRaised> {
-    let host = ingester.host();
-    let (limits, archive) =
-        (host.retention.longest(), ArchiveUse::new(host.config(), ingester.topology()));
-    let is_stored = !archive.exists() || host.retention.is_final();
-    if !is_stored && host.retention.nodes().requested_age_ms == 0 {
+async fn readmit(node: &LocalNode) -> Result<(), NotRaised> {
+    let (limits, archive) = (node.retention.longest(), &node.archive);
+    let is_stored = !archive.exists() || node.retention.is_final();
+    if !is_stored && node.retention.nodes().requested_age_ms == 0 {
         // The default may be longer than the archive's retention.
         return Ok(());
     }
     // The size limit may have set the bound, and would delete older samples at once.
     let is_full = limits.bytes > 0
         && !archive.is_on()
-        && Held::of(&ingester.partitions()).fills(limits.bytes);
-    host.retention.set_full(is_full);
+        && Held::of(&node.partitions.all()).fills(limits.bytes);
+    node.retention.set_full(is_full);
     if is_full {
         return Ok(());
     }
     // A partition that has dropped nothing has its bound one millisecond after the earliest time.
-    let tolerance_ms = if host.retention.is_settling() { 1 } else { TOLERANCE_MS };
-    let latest_ms = host.context().clock.now_ms().saturating_add(FUTURE_MS_MAX);
-    let newest_ms = host.partitions().view().extent().newest_ms.min(latest_ms);
+    let tolerance_ms = if node.retention.is_settling() { 1 } else { TOLERANCE_MS };
+    let latest_ms = node.context.clock.now_ms().saturating_add(FUTURE_MS_MAX);
+    let newest_ms = node.partitions.view().extent().newest_ms.min(latest_ms);
     let from_ms = horizon(Extent { newest_ms, ..Extent::NONE }, limits).oldest_ms;
-    for local in ingester.partitions().iter().filter(|it| it.group.leads() && !it.is_copy()) {
+    for local in node.partitions.all().iter().filter(|it| it.group.leads() && !it.is_copy()) {
         let dropped_before_ms = local.group.machine().extent().dropped_before_ms;
         if dropped_before_ms <= from_ms.saturating_add(tolerance_ms) {
             continue;
         }
-        level::begin(level::READMISSION, ingester).await?;
+        node.status.begin_level(level::READMISSION).await?;
         // So that no replay needs the dropped chunks, which the command deletes.
         local.group.checkpoint().await?;
         // Otherwise another node leads, and finds the same bound.

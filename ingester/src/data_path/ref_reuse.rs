@@ -14,11 +14,10 @@ use model::{PartitionId, SeriesRef};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::control_plane::admin;
 use crate::level::{self, NotRaised};
+use crate::local_node::LocalNode;
 use crate::meta::{MetaCommand, MetaReply};
 use crate::partitions::LocalPartition;
-use crate::role::Ingester;
 
 /// Between two steps.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
@@ -43,9 +42,9 @@ pub(crate) struct RefReuser {
 }
 
 /// Starts reusing refs.
-pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
+pub(crate) fn start(node: &Arc<LocalNode>, tasks: &Tasks) {
     let reuser = RefReuser::new(ReusePolicy::DEFAULT);
-    let (reusing, stopping) = (reuser.run(Arc::downgrade(ingester)), tasks.stopping());
+    let (reusing, stopping) = (reuser.run(Arc::downgrade(node)), tasks.stopping());
     tasks.spawn("ref reuse", async move {
         futures::future::select(std::pin::pin!(reusing), std::pin::pin!(stopping)).await;
     });
@@ -69,28 +68,24 @@ impl RefReuser {
         Self { policy, retired: BTreeMap::new() }
     }
 
-    async fn run(mut self, ingester: Weak<Ingester>) {
+    async fn run(mut self, node: Weak<LocalNode>) {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            let Some(ingester) = ingester.upgrade() else { return };
-            self.advance_all(&ingester).await;
+            let Some(node) = node.upgrade() else { return };
+            self.advance_all(&node).await;
         }
     }
 
     /// Takes the next step in each partition in which one is due.
-    pub(crate) async fn advance_all(&mut self, ingester: &Ingester) {
-        for local in ingester.partitions() {
-            if let Err(reason) = self.advance(ingester, &local).await {
+    pub(crate) async fn advance_all(&mut self, node: &LocalNode) {
+        for local in node.partitions.all() {
+            if let Err(reason) = self.advance(node, &local).await {
                 warn!(partition = local.id.0, %reason, "series refs cannot be reused yet");
             }
         }
     }
 
-    async fn advance(
-        &mut self,
-        ingester: &Ingester,
-        local: &LocalPartition,
-    ) -> Result<(), NotRaised> {
+    async fn advance(&mut self, node: &LocalNode, local: &LocalPartition) -> Result<(), NotRaised> {
         let (head, partition) = (local.group.machine(), local.id.0);
         let usage = head.ref_usage();
         // Followers keep the time too, so that a new leader does not wait again.
@@ -98,18 +93,18 @@ impl RefReuser {
         if !local.group.leads() || local.is_copy() || head.ownership().split.is_some() {
             return Ok(());
         }
-        let routes = ingester.routes().current();
+        let routes = node.routes.current();
         let Some(route) = routes.partitions.iter().find(|route| route.id == local.id) else {
             return Ok(());
         };
         if route.generation < usage.generation_min {
             // `varve cluster recover` has gone on with an older table. Until this is done, all frames are refused.
-            return raise(ingester, local.id, route.generation).await.map(drop);
+            return raise(node, local.id, route.generation).await.map(drop);
         }
         let step = match usage.retired {
             None if self.policy.is_due(usage, || head.empty_refs()) => ReuseStep::Retire,
             Some((retired_at, ReuseStage::Fence)) => {
-                match raise(ingester, local.id, route.generation).await? {
+                match raise(node, local.id, route.generation).await? {
                     Some(generation) => ReuseStep::Fence { retired_at, generation },
                     None => return Ok(()),
                 }
@@ -121,7 +116,7 @@ impl RefReuser {
             }
             _ => return Ok(()),
         };
-        propose(ingester, local, step).await
+        propose(node, local, step).await
     }
 
     /// Whether the grace period of the pages that `entry` has retired is over.
@@ -135,11 +130,11 @@ impl RefReuser {
 }
 
 async fn propose(
-    ingester: &Ingester,
+    node: &LocalNode,
     local: &LocalPartition,
     step: ReuseStep,
 ) -> Result<(), NotRaised> {
-    level::begin(level::REF_REUSE, ingester).await?;
+    node.status.begin_level(level::REF_REUSE).await?;
     local.group.execute(encode_reuse_step(step).into()).await?;
     let left = local.group.machine().ref_usage().left();
     info!(partition = local.id.0, ?step, left, "reusing series refs");
@@ -149,13 +144,13 @@ async fn propose(
 /// Has the meta group begin the generation after `from`, and returns it. `None` if this node's table is behind: a generation
 /// that it has yet to learn of may have begun before the pages were retired.
 async fn raise(
-    ingester: &Ingester,
+    node: &LocalNode,
     partition: PartitionId,
     from: u64,
 ) -> Result<Option<Generation>, NotRaised> {
-    level::begin(level::REF_REUSE, ingester).await?;
+    node.status.begin_level(level::REF_REUSE).await?;
     let command = MetaCommand::RaiseGenerationFrom { partition, from };
-    let reply = admin::propose(ingester.meta(), &command).await?;
+    let reply = node.meta.propose(&command).await?;
     Ok((reply == MetaReply::Changed).then_some(Generation { partition, number: from + 1 }))
 }
 

@@ -15,27 +15,26 @@ use std::time::Duration;
 use bytes::Bytes;
 use chassis::Context;
 use chassis::problems::ProblemKind;
+use cluster_archive::ArchiveUse;
 use config::RequestedRetention;
 use futures::future::{join_all, select};
 use model::calendar::rfc3339;
 use model::time::format_duration;
 use model::{Failure, FailureKind, Tier};
 use parking_lot::Mutex;
-use proto::meta::ReportRequest;
+use proto::meta::{ReportAnswer, ReportRequest};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::control_plane::cluster_archive::ArchiveUse;
-use crate::control_plane::host::Host;
-use crate::meta::access::MetaAccess;
+use crate::local_node::LocalNode;
 use crate::meta::table::{Duty, Table};
 use crate::partitions::LocalPartitionsView;
 use crate::partitions::retention::{
     CONFIRMATION_MS, CurrentRetention, Held, NodesRetention, RetentionLimits,
 };
-use crate::role::Ingester;
 use crate::status::overview::ask_at;
+use crate::status::{NodeStatus, ReportSource};
 use record::{NodesRecord, RetentionReport, Round};
 use remembered::{FILE, Remembered};
 
@@ -91,12 +90,13 @@ struct State {
 }
 
 impl RetentionAgreement {
-    /// Continues with the record in the data directory. The partitions of `host` are open.
-    pub(crate) fn open(host: &Host, archive: ArchiveUse) -> Self {
-        let (config, context) = (host.config(), host.context().clone());
+    /// Continues with the record in the data directory. The partitions of `node` are open.
+    pub(crate) fn open(node: &LocalNode) -> Self {
+        let (config, context) = (&node.config, node.context.clone());
+        let archive = node.archive.clone();
         let (folder, requested) = (config.storage_path.clone(), config.requested_retention());
         let stored = folder.as_deref().and_then(Remembered::read);
-        let partitions = host.partitions().all();
+        let partitions = node.partitions.all();
         let (held, now_ms) = (Held::of(&partitions), context.clock.now_ms());
         let cuts = partitions.iter().map(|local| local.group.machine().extent().dropped_before_ms);
         let cut_age_ms = cuts.filter_map(|cut_ms| held.age_at(cut_ms, now_ms)).min();
@@ -114,9 +114,9 @@ impl RetentionAgreement {
                 "--storage.retention.time is not set, so samples are kept as long as before; set it on every node"
             );
         }
-        let has_location = host.opener.topology.current().archive.location.is_some();
+        let has_location = node.topology.current().archive.location.is_some();
         let is_inferred = record.number == 0 && (has_location || !record.honors_config_file);
-        host.retention.update_nodes(|nodes| NodesRetention { is_inferred, ..nodes });
+        node.retention.update_nodes(|nodes| NodesRetention { is_inferred, ..nodes });
         let is_from_file = stored.is_some_and(|stored| stored.is_from_file);
         let (others, agreed, problem) = (BTreeMap::new(), None, None);
         let state = State { requested, record, others, agreed, is_from_file, stored, problem };
@@ -127,9 +127,9 @@ impl RetentionAgreement {
             has_earlier_samples: held.newest_ms.is_some(),
         };
         let agreement = Self {
-            current: host.retention.clone(),
+            current: node.retention.clone(),
             archive,
-            partitions: host.partitions().view(),
+            partitions: node.partitions.view(),
             context,
             folder,
             state: Mutex::new(state),
@@ -142,26 +142,25 @@ impl RetentionAgreement {
     }
 
     /// Runs the rounds in the background.
-    pub(crate) fn start(self: &Arc<Self>, ingester: &Arc<Ingester>) {
+    pub(crate) fn start(self: &Arc<Self>, node: &Arc<LocalNode>) {
         let tasks = &self.context.tasks;
-        let (running, stopping) =
-            (Arc::clone(self).run(Arc::downgrade(ingester)), tasks.stopping());
+        let (running, stopping) = (Arc::clone(self).run(Arc::downgrade(node)), tasks.stopping());
         tasks.spawn("agree-retention", async move {
             select(std::pin::pin!(running), std::pin::pin!(stopping)).await;
         });
     }
 
-    async fn run(self: Arc<Self>, ingester: Weak<Ingester>) {
+    async fn run(self: Arc<Self>, node: Weak<LocalNode>) {
         let (ticker, mut is_due) = (self.context.tasks.ticker(), true);
         loop {
-            let Some(ingester) = ingester.upgrade() else { return };
+            let Some(node) = node.upgrade() else { return };
             let turn = self.turn.lock().await;
             if is_due || self.is_outdated() {
-                self.round(&ingester).await;
+                self.round(&node).await;
             }
             self.publish(&mut self.state.lock());
             self.store();
-            drop((turn, ingester));
+            drop((turn, node));
             is_due = tokio::select! {
                 biased;
                 () = self.changed.notified() => true,
@@ -180,9 +179,9 @@ impl RetentionAgreement {
     }
 
     /// Changes the record by the reports of all nodes that respond. Returns whether they are a majority.
-    async fn round(&self, ingester: &Ingester) -> bool {
-        let meta = ingester.meta();
-        let (count, answers) = ask_others(meta, ingester.node(), self.report()).await;
+    async fn round(&self, node: &LocalNode) -> bool {
+        let meta = &node.meta;
+        let (count, answers) = ask_others(&node.status, node.id, self.report()).await;
         let mut state = self.state.lock();
         if 2 * (answers.len() + 1) <= count {
             state.agreed = None;
@@ -224,12 +223,9 @@ impl RetentionAgreement {
     ///
     /// # Errors
     /// When no majority of the nodes responds.
-    pub(crate) async fn apply(
-        &self,
-        ingester: &Ingester,
-    ) -> Result<Option<PendingLimits>, Failure> {
+    pub(crate) async fn apply(&self, node: &LocalNode) -> Result<Option<PendingLimits>, Failure> {
         let _turn = self.turn.lock().await;
-        if !self.round(ingester).await {
+        if !self.round(node).await {
             let text = "the retention cannot be changed, because no majority of the nodes responds; start them, or remove lost \
                         ones with varve cluster forget";
             return Err(Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text));
@@ -241,7 +237,7 @@ impl RetentionAgreement {
             self.set_record(&mut state, applied);
         }
         // That also passes it on to the others.
-        self.round(ingester).await;
+        self.round(node).await;
         self.store();
         Ok(pending)
     }
@@ -276,7 +272,7 @@ impl RetentionAgreement {
     }
 
     /// What this node reports to others.
-    pub(crate) fn report(&self) -> Bytes {
+    fn report(&self) -> Bytes {
         let report = self.report_of(&self.state.lock());
         serde_json::to_vec(&report).expect("numbers are always JSON").into()
     }
@@ -284,16 +280,6 @@ impl RetentionAgreement {
     fn report_of(&self, State { requested, record, .. }: &State) -> RetentionReport {
         let archive_age_ms = self.current.archive_age_ms().filter(|_| self.archive.exists());
         RetentionReport { requested: *requested, record: *record, archive_age_ms }
-    }
-
-    /// Notes the report with which `node` has called this one.
-    pub(crate) fn hear(&self, node: u64, report: &[u8]) {
-        let Ok(report) = serde_json::from_slice(report) else { return };
-        let mut state = self.state.lock();
-        if state.others.insert(node, report) != Some(report) {
-            self.publish(&mut state);
-            self.changed.notify_one();
-        }
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<ClusterRetention> {
@@ -370,6 +356,21 @@ impl RetentionAgreement {
     }
 }
 
+impl ReportSource for RetentionAgreement {
+    fn add_to(&self, report: &mut ReportAnswer) {
+        report.retention = self.report();
+    }
+
+    fn hear_retention(&self, node: u64, report: &[u8]) {
+        let Ok(report) = serde_json::from_slice(report) else { return };
+        let mut state = self.state.lock();
+        if state.others.insert(node, report) != Some(report) {
+            self.publish(&mut state);
+            self.changed.notify_one();
+        }
+    }
+}
+
 impl PendingLimits {
     /// What happens when, and what an operator can do about it.
     #[must_use]
@@ -412,17 +413,18 @@ fn overruled(own: &RequestedRetention, round: &Round, current: RetentionLimits) 
 
 /// The number of nodes, and the reports of the others that respond; `None` from one that is too old to have any.
 async fn ask_others(
-    meta: &MetaAccess,
+    status: &NodeStatus,
     node: u64,
     retention: Bytes,
 ) -> (usize, Vec<(u64, Option<RetentionReport>)>) {
+    let meta = &status.meta;
     let members = |table: &Table| -> Vec<u64> {
         let members = table.nodes.iter().filter(|it| it.duty != Duty::Gone && it.id != node);
         members.map(|it| it.id).collect()
     };
     let others = meta.group.machine().with_table(members);
     let request =
-        &ReportRequest { is_brief: true, retention, ..meta.health.request(&meta.transport) };
+        &ReportRequest { is_brief: true, retention, ..status.health.request(&meta.transport) };
     let answers = others.iter().map(|other| async move {
         let answer = ask_at(meta.transport.channel(*other).ok()?, request.clone()).await?;
         let is_it = answer.health.as_ref().is_none_or(|health| health.node == *other);
@@ -432,25 +434,4 @@ async fn ask_others(
     // A node that has joined, but has not received the table yet, is not alone.
     let is_known = node == consensus::FIRST_NODE || !others.is_empty() || meta.group.leads();
     (if is_known { others.len() + 1 } else { usize::MAX }, answers)
-}
-
-impl Ingester {
-    /// Replaces the retention that the flags and files of this node request.
-    pub fn request_retention(&self, requested: RequestedRetention) {
-        self.retention.request(requested);
-    }
-
-    /// The retention of the nodes, and its changes.
-    #[must_use]
-    pub fn cluster_retention(&self) -> watch::Receiver<ClusterRetention> {
-        self.retention.subscribe()
-    }
-
-    /// Applies the nodes' pending retention now, and returns it.
-    ///
-    /// # Errors
-    /// When no majority of the nodes responds.
-    pub async fn apply_retention(&self) -> Result<Option<PendingLimits>, Failure> {
-        self.retention.apply(self).await
-    }
 }

@@ -15,36 +15,33 @@ use head::Head;
 use model::{Failure, FailureKind};
 use tokio::time::Instant;
 
-use crate::role::Ingester;
+use crate::meta::Meta;
 
 /// How long a read waits for a partition to let go of series. Those who ask look for another replica then.
 const SPLIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two looks.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-impl Ingester {
-    /// Waits until `heads` have nothing that callers by the routes of `scope` find elsewhere.
-    pub(crate) async fn await_split_end(
-        &self,
-        heads: &[Arc<Head>],
-        scope: &ReadScope,
-    ) -> Result<(), NodeError> {
-        let meta = self.meta().group.machine();
-        if meta.is_unsplit(scope.epoch) {
-            return Ok(());
-        }
-        let give_up = Instant::now() + SPLIT_TIMEOUT;
-        for head in heads {
-            while !meta.has_ended_split(head.partition(), scope.epoch, head.ownership_epoch()) {
-                if Instant::now() >= give_up {
-                    let failure = crate::partitions::append::no_leader(head.partition());
-                    return Err(NodeError::NotLeader { failure, leader: None });
-                }
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        }
-        Ok(())
+/// Waits until `heads` have nothing that callers by the routes of `scope` find elsewhere.
+pub(crate) async fn await_split_end(
+    meta: &Meta,
+    heads: &[Arc<Head>],
+    scope: &ReadScope,
+) -> Result<(), NodeError> {
+    if meta.is_unsplit(scope.epoch) {
+        return Ok(());
     }
+    let give_up = Instant::now() + SPLIT_TIMEOUT;
+    for head in heads {
+        while !meta.has_ended_split(head.partition(), scope.epoch, head.ownership_epoch()) {
+            if Instant::now() >= give_up {
+                let failure = crate::partitions::append::no_leader(head.partition());
+                return Err(NodeError::NotLeader { failure, leader: None });
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+    Ok(())
 }
 
 /// Whether `heads` still have all that callers by the routes of `scope` look for in them.

@@ -1,7 +1,6 @@
 //! What a cluster looks like, and how a person has it change: `varve cluster` asks here.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use archive::store::check_url;
 use axum::extract::{Path, Query, State};
@@ -13,9 +12,9 @@ use chassis::status;
 use model::{Failure, FailureKind};
 use serde::Serialize;
 
+use super::Api;
 use crate::control_plane::admin::AdminCommand;
 use crate::control_plane::reconciler::audit;
-use crate::role::Ingester;
 
 /// What there is at `/api/v1/cluster/{order}`; [`AdminCommand`] says what each does.
 const ORDERS: [&str; 10] = [
@@ -42,21 +41,21 @@ struct Executed {
 }
 
 /// `GET /api/v1/status/cluster`.
-pub(super) async fn overview(State(ingester): State<Arc<Ingester>>) -> Response {
-    status::api(Ok(ingester.overview().await))
+pub(super) async fn overview(State(api): State<Api>) -> Response {
+    status::api(Ok(api.node.status.overview().await))
 }
 
 /// `POST /api/v1/cluster/compare`: what the replicas have of the partitions that this node leads.
-pub(super) async fn compare(State(ingester): State<Arc<Ingester>>, headers: HeaderMap) -> Response {
+pub(super) async fn compare(State(api): State<Api>, headers: HeaderMap) -> Response {
     if let Err(failure) = refuse_pages(&headers) {
         return status::api_error(&failure);
     }
-    status::api(Ok(audit::compare_all(&ingester.partitions(), ingester.meta()).await))
+    status::api(Ok(audit::compare_all(&api.node.partitions.all(), &api.node.meta).await))
 }
 
 /// `POST /api/v1/cluster/{order}`.
 pub(super) async fn order(
-    State(ingester): State<Arc<Ingester>>,
+    State(api): State<Api>,
     headers: HeaderMap,
     Path(name): Path<String>,
     Query(parameters): Query<BTreeMap<String, String>>,
@@ -69,14 +68,14 @@ pub(super) async fn order(
         Ok(order) => order,
         Err(failure) => return status::api_error(&failure),
     };
-    let executed = ingester.execute(order).await;
+    let executed = order.execute(&api.node.status).await;
     let response = status::api(executed.map(|has_changed| Executed { has_changed }));
     AuditDetail::of(order.to_string(), response)
 }
 
 /// `POST /api/v1/cluster/move-archive?url=…`; without a URL, the archive stays where it is.
 pub(super) async fn move_archive(
-    State(ingester): State<Arc<Ingester>>,
+    State(api): State<Api>,
     headers: HeaderMap,
     Query(mut parameters): Query<BTreeMap<String, String>>,
 ) -> Response {
@@ -90,19 +89,16 @@ pub(super) async fn move_archive(
         Some(_) => "to an invalid URL".to_owned(),
         None => "cancel".to_owned(),
     };
-    let moved = ingester.move_archive(url).await;
+    let moved = api.archive.move_archive(url).await;
     AuditDetail::of(detail, status::api(moved.map(|has_changed| Executed { has_changed })))
 }
 
 /// `POST /api/v1/cluster/release-archive`.
-pub(super) async fn release_archive(
-    State(ingester): State<Arc<Ingester>>,
-    headers: HeaderMap,
-) -> Response {
+pub(super) async fn release_archive(State(api): State<Api>, headers: HeaderMap) -> Response {
     if let Err(failure) = refuse_pages(&headers) {
         return status::api_error(&failure);
     }
-    status::api(ingester.release_archive().await.map(|has_changed| Executed { has_changed }))
+    status::api(api.archive.release_archive().await.map(|has_changed| Executed { has_changed }))
 }
 
 /// Refuses an order from a page of another site, and most orders from any page.

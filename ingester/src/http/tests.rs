@@ -14,6 +14,7 @@ use crate::config::{ClusterConfig, Config};
 use crate::control_plane::observer::Observer;
 use crate::meta::table::Duty;
 use crate::meta::{MetaCommand, MetaReply};
+use crate::role::Ingester;
 
 const SOON: Duration = Duration::from_secs(60);
 

@@ -1,27 +1,22 @@
 //! How a node has the meta group change something: by itself if it leads, else through whoever does.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{Group, GroupError, Transport, TransportError};
+use model::{Failure, FailureKind};
 use proto::meta::execute_answer::Outcome;
 use proto::meta::meta_client::MetaClient;
 use proto::meta::{Enrolled, ExecuteAnswer, ExecuteRequest};
 
 use super::{Meta, MetaCommand, MetaReply};
-use crate::control_plane::cluster_archive::MoveStatus;
-use crate::control_plane::deletes::DeleteControl;
-use crate::coordination::ha_pairs::HeardHaPairs;
-use crate::coordination::records::EnlistedRulers;
-use crate::coordination::scrapers::EnlistedGateways;
-use crate::data_path::forwarding::progress::ForwardingProgress;
-use crate::data_path::retention_agreement::RetentionAgreement;
 use crate::meta::clock::OwnClock;
-use crate::status::announcement::AnnouncedMerge;
-use crate::status::health::NodeHealth;
 
 /// How long the leader may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a node may take to hear of a change that it has asked for.
+const NEWS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The meta group, wherever its leader is. Clones are the same.
 #[derive(Debug, Clone)]
@@ -32,24 +27,6 @@ pub(crate) struct MetaAccess {
     pub(crate) transport: Transport,
     /// What this node tells others about the time.
     pub(crate) clock: OwnClock,
-    /// How far the archive's move is that this node does.
-    pub(crate) archive_move: MoveStatus,
-    /// Whether the hand-over should read the store now.
-    pub(crate) announced_merge: AnnouncedMerge,
-    /// What drives deletes, if this node leads.
-    pub(crate) deletes: Arc<DeleteControl>,
-    /// The gateways that scrape, if this node leads.
-    pub(crate) gateways: EnlistedGateways,
-    /// The rulers, if this node leads the partition of the records.
-    pub(crate) rulers: EnlistedRulers,
-    /// How far remote storages have got with what this node leads.
-    pub(crate) forwarding: ForwardingProgress,
-    /// The HA pairs that gateways have heard, if this node leads.
-    pub(crate) ha_pairs: HeardHaPairs,
-    /// The retention that this node reports, once its partitions are open.
-    pub(crate) retention: Arc<OnceLock<Arc<RetentionAgreement>>>,
-    /// What this node reports of its health, and has heard of other processes.
-    pub(crate) health: NodeHealth,
 }
 
 /// Why it is unknown whether a command took effect.
@@ -93,6 +70,23 @@ impl MetaAccess {
         let answer = answer.map_err(|_| failed("timed out".to_owned()))?;
         let answer = answer.map_err(|status| failed(status.message().to_owned()))?;
         Ok(MetaReply::from(answer.into_inner()))
+    }
+
+    /// Has the meta group change something, and waits a moment until this node has heard of it.
+    ///
+    /// # Errors
+    /// When it has no leader.
+    pub(crate) async fn propose(&self, command: &MetaCommand) -> Result<MetaReply, Failure> {
+        let mut epoch = self.group.machine().epoch();
+        let reply = self.execute(command).await.map_err(|error| {
+            let text = format!("{error}; please retry");
+            Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text)
+        })?;
+        if reply == MetaReply::Changed {
+            // Whoever gave the order looks here next, at what became of it. The leader may have heard of it first.
+            tokio::time::timeout(NEWS_TIMEOUT, epoch.changed()).await.ok();
+        }
+        Ok(reply)
     }
 }
 

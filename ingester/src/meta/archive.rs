@@ -6,6 +6,7 @@
 
 use archive::restore::first_generation;
 use cluster::{ArchiveLocation, ClusterArchive};
+use cluster_archive::ABANDONED;
 use model::codec::{CodecError, FieldReader};
 
 use super::change::Change;
@@ -14,9 +15,6 @@ use crate::level;
 
 /// Recoveries that are remembered. The store has heard of the last one but a few.
 const FORMER_CLUSTERS_MAX: usize = 16;
-
-/// The location of an archive that was lost with its node, until the cluster has given it up. No node has this id.
-pub(crate) const ABANDONED: ArchiveLocation = ArchiveLocation::Node(0);
 
 const NOWHERE: u8 = 0;
 const AT_URL: u8 = 1;

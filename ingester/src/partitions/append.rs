@@ -44,9 +44,9 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::data_path::out_of_order::{self, OutOfOrderPermits};
 use crate::gate::Gate;
 use crate::partitions::LocalPartitionsView;
+use crate::partitions::permits::{self, OutOfOrderPermits};
 use crate::partitions::retention::CurrentRetention;
 use crate::planted::{self, Bug};
 use admission::{Admitted, Terms};
@@ -359,7 +359,7 @@ impl AdmittedFrame {
     }
 
     fn is_clock_behind(&self) -> bool {
-        out_of_order::is_ahead(self.appender.group.machine(), self.moment.now_ms)
+        permits::is_ahead(self.appender.group.machine(), self.moment.now_ms)
     }
 
     /// The steps of admission that wait.

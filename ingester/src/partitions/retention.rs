@@ -11,11 +11,12 @@ mod current;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use config::{RequestedRetention, larger_size_limit};
 use head::{Extent, WINDOW_HOURS, window_start_ms};
-use model::TimestampMs;
 use model::closed_days::ClosedDays;
 use model::size::format_size;
 use model::time::format_duration;
+use model::{Tier, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use crate::partitions::LocalPartition;
@@ -104,6 +105,18 @@ fn by_size(windows: &BTreeMap<i32, u64>, bytes: u64) -> Option<TimestampMs> {
 }
 
 impl RetentionLimits {
+    /// Keeps what either keeps.
+    pub(crate) fn longest(self, other: Self) -> Self {
+        let bytes = larger_size_limit(self.bytes, other.bytes);
+        Self { age_ms: self.age_ms.max(other.age_ms), bytes }
+    }
+
+    /// What applies to a node without any data.
+    pub(crate) fn of_new_node(requested: &RequestedRetention) -> Self {
+        let age_ms = requested.age_ms.unwrap_or(Tier::Raw.retention_default_ms());
+        Self { age_ms, bytes: requested.bytes.unwrap_or(0) }
+    }
+
     /// The longest gap in samples that retention does not wait after.
     pub(crate) fn gap_ms(self) -> i64 {
         self.age_ms.min(CONFIRMATION_MS)

@@ -11,14 +11,14 @@ impl Ingester {
     #[must_use]
     pub fn querier_peers(&self) -> QuerierPeers {
         let own = QuerierId::Node(self.node_id());
-        QuerierPeers::new(self.topology.clone(), Some(&own), self.dialer())
+        QuerierPeers::new(self.topology(), Some(&own), self.node.any_dialer())
     }
 
     /// Registers the querier, and passes the shards that others send to `runner` from now on.
     pub fn serve_shards(&self, runner: Weak<dyn ShardRunner>) {
         if let Some(membership) = &self.membership {
             membership.querier.serve(runner);
-            let registry = RegistryClient::new(self.topology.clone(), self.dialer());
+            let registry = RegistryClient::new(self.topology(), self.node.any_dialer());
             registry.keep_registered(QuerierId::Node(self.node_id()));
         }
     }

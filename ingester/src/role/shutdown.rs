@@ -25,44 +25,47 @@ impl Ingester {
     // Boxed for the reason that `start` is.
     pub fn drain(&self) -> BoxFuture<'_, Result<(), Error>> {
         let draining = async {
-            let timeout = self.await_archive_for_last_copy().await;
-            let led = self.led_partitions();
+            let timeout = self.archiver.await_archive_for_last_copy().await;
+            let led = self.archiver.led_partitions();
             let stopped = self.stop().await;
-            self.write_last_copy(led, timeout).await;
+            self.archiver.write_last_copy(led, timeout).await;
             stopped
         };
         draining.boxed()
     }
 
     async fn stop(&self) -> Result<(), Error> {
-        self.end_forwarding().await;
+        let forwarding = self.forwarding.lock().take();
+        if let Some(forwarding) = forwarding {
+            forwarding.end().await;
+        }
         if let Some(reconciler_tasks) = &self.reconciler_tasks {
             // It would open again what is closed here.
             reconciler_tasks.end().await;
         }
         self.host.await_revival().await;
-        self.host.await_openings(&self.meta.group.machine().table()).await;
-        let partitions = self.partitions();
+        self.host.await_openings(&self.node.meta.group.machine().table()).await;
+        let partitions = self.node.partitions.all();
         if self.membership.is_some() {
             // Others take over at once, instead of finding out, and do not give it back.
             self.host.storage().disk_latency().avoid_leading_until(Instant::now() + SHUTDOWN_MAX);
             let groups = partitions.iter().filter(|local| local.group.leads());
             futures::future::join_all(groups.map(|local| local.group.transfer_leadership())).await;
-            if self.meta.group.leads() {
-                self.meta.group.transfer_leadership().await;
+            if self.node.meta.group.leads() {
+                self.node.meta.group.transfer_leadership().await;
             }
         }
         for local in &partitions {
             local.group.machine().stop_compaction();
             local.group.checkpoint().await?;
         }
-        self.meta.group.checkpoint().await?;
+        self.node.meta.group.checkpoint().await?;
         for local in &partitions {
             local.group.stop().await;
             // Otherwise a periodic checkpoint would be tried, and fail, during the last recovery copy.
             _ = local.group.take_logged_bytes();
         }
-        self.meta.group.stop().await;
+        self.node.meta.group.stop().await;
         self.host.storage().close();
         if let Some(membership) = &self.membership {
             membership.leave(CALLS_DEADLINE).await;

@@ -2,6 +2,7 @@
 
 mod recovery;
 
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,10 +13,12 @@ use consensus::storage::LOG_FOLDER;
 use consensus::storage::log::{LogOp, LogStore, Mark};
 use head::testing::{SamplesBySeries, digest, metric_of, read};
 use model::clock::ManualClock;
-use model::{Labels, TenantId, TimeRange};
+use model::{FailureKind, Labels, PartitionId, TenantId, TimeRange};
 
 use super::*;
-use crate::gate::Disk;
+use crate::config::Config;
+use crate::error::Error;
+use crate::gate::{Disk, Measure};
 use crate::level;
 
 const NOW_MS: i64 = 1_700_000_000_000;

@@ -14,13 +14,11 @@ use proto::meta::AnnounceMergeRequest;
 use proto::meta::meta_client::MetaClient;
 use tokio::sync::Notify;
 
-use crate::control_plane::admin;
+use super::NodeStatus;
+use super::levels::demand;
 use crate::level;
 use crate::meta::access::MetaAccess;
 use crate::meta::table::Duty;
-use crate::partitions::LocalPartition;
-use crate::role::Ingester;
-use crate::status::overview;
 
 /// A node that takes longer confirms nothing.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,20 +31,6 @@ pub(crate) struct AnnouncedMerge {
 }
 
 impl AnnouncedMerge {
-    /// Announces `merge` to the leaders among `here`, and returns the partitions that already have its receipt.
-    pub(crate) fn announce(&self, merge: u64, here: &[LocalPartition]) -> Vec<u32> {
-        let mut received = Vec::new();
-        for local in here.iter().filter(|local| local.group.leads() && !local.is_copy()) {
-            if local.group.machine().closed().days.merge() >= merge {
-                received.push(local.id.0);
-            } else {
-                self.is_missing.store(true, Ordering::Relaxed);
-                self.wake_up.notify_one();
-            }
-        }
-        received
-    }
-
     /// Whether a merge was found missing since the last call.
     pub(crate) fn take(&self) -> bool {
         self.is_missing.swap(false, Ordering::Relaxed)
@@ -58,16 +42,16 @@ impl AnnouncedMerge {
     }
 }
 
-impl Ingester {
+impl NodeStatus {
     /// Checks that the feature level of imports can be raised, without raising it.
     ///
     /// # Errors
     /// When a node may lack the level.
-    pub async fn check_import_level(&self) -> Result<(), Failure> {
-        if self.meta().group.machine().with_table(|table| table.level) >= level::REACH {
+    pub(crate) async fn check_import_level(&self) -> Result<(), Failure> {
+        if self.meta.group.machine().with_table(|table| table.level) >= level::REACH {
             return Ok(());
         }
-        admin::demand(&self.overview().await, level::REACH)
+        demand(&self.overview().await, level::REACH)
     }
 
     /// Raises the feature level that imports need, and announces `merge` to all leaders, unless it is 0. Returns whether
@@ -75,34 +59,42 @@ impl Ingester {
     ///
     /// # Errors
     /// When a node may lack the level, or the meta group has no leader to raise it.
-    pub async fn announce_merge(&self, merge: u64) -> Result<bool, Failure> {
-        announce_to_all(merge, self.meta(), self.host().node(), &self.partitions()).await
+    pub(crate) async fn announce_merge(&self, merge: u64) -> Result<bool, Failure> {
+        let (meta, node) = (&self.meta, self.health.node);
+        if meta.group.machine().with_table(|table| table.level) < level::REACH {
+            self.raise(level::REACH, &self.overview().await).await?;
+        }
+        if merge == 0 {
+            return Ok(true);
+        }
+        let others: Vec<u64> = meta.group.machine().with_table(|table| {
+            let others = table.nodes.iter().filter(|it| it.id != node && it.duty != Duty::Gone);
+            others.map(|other| other.id).collect()
+        });
+        let responses = join_all(others.into_iter().map(|other| relay(merge, meta, other))).await;
+        let mut received: BTreeSet<u32> = responses.into_iter().flatten().flatten().collect();
+        received.extend(self.announce_here(merge));
+        // Read last, to include a partition that a split has copied before the receipt.
+        let machine = meta.group.machine();
+        Ok(machine
+            .with_table(|table| table.partitions.iter().all(|it| received.contains(&it.id.0))))
     }
-}
 
-/// As [`Ingester::announce_merge`]; `node` is this one, and has `here`.
-pub(crate) async fn announce_to_all(
-    merge: u64,
-    meta: &MetaAccess,
-    node: u64,
-    here: &[LocalPartition],
-) -> Result<bool, Failure> {
-    if meta.group.machine().with_table(|table| table.level) < level::REACH {
-        admin::raise(level::REACH, &overview::gather(meta, node, here).await, meta).await?;
+    /// Announces `merge` to the leaders on this node, and returns the partitions that already have its receipt.
+    pub(crate) fn announce_here(&self, merge: u64) -> Vec<u32> {
+        let mut received = Vec::new();
+        for local in
+            self.partitions.all().iter().filter(|local| local.group.leads() && !local.is_copy())
+        {
+            if local.group.machine().closed().days.merge() >= merge {
+                received.push(local.id.0);
+            } else {
+                self.announced_merge.is_missing.store(true, Ordering::Relaxed);
+                self.announced_merge.wake_up.notify_one();
+            }
+        }
+        received
     }
-    if merge == 0 {
-        return Ok(true);
-    }
-    let others: Vec<u64> = meta.group.machine().with_table(|table| {
-        let others = table.nodes.iter().filter(|it| it.id != node && it.duty != Duty::Gone);
-        others.map(|other| other.id).collect()
-    });
-    let responses = join_all(others.into_iter().map(|other| relay(merge, meta, other))).await;
-    let mut received: BTreeSet<u32> = responses.into_iter().flatten().flatten().collect();
-    received.extend(meta.announced_merge.announce(merge, here));
-    // Read last, to include a partition that a split has copied before the receipt.
-    let machine = meta.group.machine();
-    Ok(machine.with_table(|table| table.partitions.iter().all(|it| received.contains(&it.id.0))))
 }
 
 async fn relay(merge: u64, meta: &MetaAccess, node: u64) -> Option<Vec<u32>> {

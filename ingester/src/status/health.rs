@@ -6,7 +6,7 @@
 //! gets the table.
 
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -15,15 +15,18 @@ use chassis::grpc::Dialer;
 use chassis::problems::{ProblemKind, Problems};
 use cluster::TopologyWatch;
 use cluster::overview::{LeaseState, ProblemOverview};
+use cluster_archive::ArchiveReport;
 use consensus::Transport;
 use futures::future::select;
-use parking_lot::Mutex;
-use proto::meta::{CallingNode, HealthReport, Problem, ReportAnswer, ReportRequest};
+use proto::meta::meta_client::MetaClient;
+use proto::meta::{
+    CallingNode, HealthReport, HelloAnswer, HelloRequest, Problem, ReportAnswer, ReportRequest,
+};
 use tokio::time::Instant;
+use tonic::transport::Channel;
 use tracing::{debug, error};
 
 use super::reported::{self, ReportedProblems};
-use crate::control_plane::membership::peers::hello;
 use crate::gate::Gate;
 use crate::meta::MetaCommand;
 use crate::meta::access::MetaAccess;
@@ -35,7 +38,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 /// Clones are the same.
 #[derive(Debug, Clone)]
 pub(crate) struct NodeHealth {
-    node: u64,
+    pub(super) node: u64,
     gate: Gate,
     topology: TopologyWatch,
     problems: Problems,
@@ -43,14 +46,8 @@ pub(crate) struct NodeHealth {
     pub(crate) location: Arc<OnceLock<CallingNode>>,
     /// The problems of processes that are not among the nodes.
     pub(crate) others: ReportedProblems,
-    /// Of its lease in the archive.
-    pub(crate) lease: Arc<Mutex<LeaseState>>,
-    /// Whether it is about to use a shared archive.
-    pub(crate) awaits_archive: Arc<AtomicBool>,
-    /// If it is a copy: until when its original counts as running. A store that hangs does not extend that.
-    pub(crate) original_alive_until: Arc<Mutex<Option<Instant>>>,
-    /// Whether it polls the archive for the cluster, and finds it idle.
-    pub(crate) is_archive_idle: Arc<AtomicBool>,
+    /// Its lease in the archive, and its part in a move.
+    pub(crate) archive: ArchiveReport,
 }
 
 impl NodeHealth {
@@ -64,10 +61,7 @@ impl NodeHealth {
             problems,
             location: Arc::default(),
             others,
-            lease: Arc::default(),
-            awaits_archive: Arc::default(),
-            original_alive_until: Arc::default(),
-            is_archive_idle: Arc::default(),
+            archive: ArchiveReport::default(),
         }
     }
 
@@ -82,7 +76,7 @@ impl NodeHealth {
     pub(crate) fn report(&self, meta: &MetaAccess) -> HealthReport {
         let mut problems = reported::of(&ProblemOverview::node_name(self.node), &self.problems);
         problems.extend(self.others.current());
-        let lease = *self.lease.lock();
+        let lease = *self.archive.lease.lock();
         HealthReport {
             node: self.node,
             shortage: self.gate.refusal().unwrap_or_default(),
@@ -94,10 +88,11 @@ impl NodeHealth {
             awaits_archive_lease: lease == LeaseState::Undecided,
             is_copy: lease == LeaseState::Refused,
             is_original_silent: self
+                .archive
                 .original_alive_until
                 .lock()
                 .is_none_or(|it| it <= Instant::now()),
-            is_archive_idle: self.is_archive_idle.load(Ordering::Relaxed),
+            is_archive_idle: self.archive.is_archive_idle.load(Ordering::Relaxed),
             refused_tenants: self.problems.refused_series().own_tenants(),
         }
     }
@@ -123,7 +118,8 @@ impl NodeHealth {
             self.others.note(&ProblemOverview::node_name(caller.node), &[problem]);
         } else if !caller.address.is_empty() && caller.address != known.address {
             let tasks = dialer.tasks();
-            let relocating = relocate(meta.clone(), dialer.clone(), caller, known.address);
+            let (meta, topology) = (meta.clone(), self.topology.clone());
+            let relocating = relocate(meta, topology, dialer.clone(), caller, known.address);
             let stopping = tasks.stopping();
             tasks.spawn("relocate-node", async move {
                 select(pin!(relocating), pin!(stopping)).await;
@@ -156,7 +152,13 @@ fn forgotten() -> String {
 }
 
 /// Has this node and the cluster use the address of `caller`. If that fails, the caller's next request repeats it.
-async fn relocate(meta: MetaAccess, dialer: Dialer, caller: CallingNode, old_address: String) {
+async fn relocate(
+    meta: MetaAccess,
+    topology: TopologyWatch,
+    dialer: Dialer,
+    caller: CallingNode,
+    old_address: String,
+) {
     let CallingNode { node, address, zone } = caller;
     // If the node still answers at its old address, the caller may run on a copy of its data directory.
     if answers_at(&old_address, node, &meta, &dialer).await
@@ -165,7 +167,7 @@ async fn relocate(meta: MetaAccess, dialer: Dialer, caller: CallingNode, old_add
         return;
     }
     // Without this node's vote, there may be no leader to pass it on to.
-    meta.health.topology.update(|topology| {
+    topology.update(|topology| {
         if let Some(location) = topology.nodes.get_mut(&node) {
             location.address.clone_from(&address);
         }
@@ -179,4 +181,11 @@ async fn answers_at(address: &str, node: u64, meta: &MetaAccess, dialer: &Dialer
     let Ok(channel) = dialer.channel(address) else { return false };
     let answer = hello(channel, HELLO_TIMEOUT).await;
     answer.is_some_and(|it| it.node == node && it.cluster == *meta.transport.cluster())
+}
+
+/// What the node at the other end of `channel` says of itself; `None` if that takes longer than `timeout`.
+pub(crate) async fn hello(channel: Channel, timeout: Duration) -> Option<HelloAnswer> {
+    let mut client = MetaClient::new(channel);
+    let answer = tokio::time::timeout(timeout, client.hello(HelloRequest {})).await;
+    answer.ok()?.ok().map(tonic::Response::into_inner)
 }

@@ -16,23 +16,27 @@ use cluster::overview::{
 use model::machine::ReplicaLocation;
 use proto::meta::{ReplicaReport, ReportAnswer};
 
+use super::NodeStatus;
 use crate::level;
-use crate::meta::access::MetaAccess;
 use crate::meta::scrapers::ClusterFeature;
 use crate::meta::table::{Duty, Partition, Table};
 use crate::meta::{clock, placement};
-use crate::partitions::LocalPartition;
 use reports::ask_all;
 
 pub(crate) use reports::{ask, ask_at, ask_briefly, report, report_all};
 pub(crate) use watch::OverviewWatch;
 
-/// Asks every node what it has; `node` is this one, and has `here`.
-pub(crate) async fn gather(meta: &MetaAccess, node: u64, here: &[LocalPartition]) -> Overview {
-    let table = meta.group.machine().table();
-    let awaits_archive =
-        table.archive.location.is_none() && meta.health.awaits_archive.load(Ordering::Relaxed);
-    Overview { awaits_archive, ..assemble(node, &table, &ask_all(meta, node, here, false).await) }
+impl NodeStatus {
+    /// The cluster, as far as its nodes answer within a moment.
+    pub(crate) async fn overview(&self) -> Overview {
+        let table = self.meta.group.machine().table();
+        let awaits_archive = table.archive.location.is_none()
+            && self.health.archive.awaits_archive.load(Ordering::Relaxed);
+        Overview {
+            awaits_archive,
+            ..assemble(self.health.node, &table, &ask_all(self, false).await)
+        }
+    }
 }
 
 /// What the table and the nodes' reports say together. A node without a report is silent.

@@ -189,8 +189,8 @@ impl Node {
         let own = tasks::router(ingesters.clone(), compactor.clone(), tenancy_enabled);
         let own = own.merge(status.router()).merge(lifecycle.router());
         let routes = ingesters.router().merge(others).merge(own);
-        let routes =
-            routes.merge(archive.process.router(ingester.clone(), config.web.web_enable_admin_api));
+        let own = ingester.as_ref().map(|ingester| Arc::clone(ingester.archive()));
+        let routes = routes.merge(archive.process.router(own, config.web.web_enable_admin_api));
         if target.is_only(Role::Gateway) {
             // Its certificate is good for writing alone.
             archive.disable();

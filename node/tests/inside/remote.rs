@@ -100,8 +100,7 @@ impl Bench {
             let address = "127.0.0.1:0".parse().expect("an address");
             let server =
                 grpc::GrpcServer::bind(address, None, &context).await.expect("a free port");
-            let own: Arc<Ingester> = Arc::clone(&node);
-            let service = IngesterService::server(own, routes.clone(), topology.clone());
+            let service = IngesterService::server(node.service(), routes.clone(), topology.clone());
             server.install(grpc::mount(Router::new(), service));
             let place =
                 NodeLocation { address: server.local_address().to_string(), zone: String::new() };

@@ -19,9 +19,9 @@ use tracing::{info, warn};
 
 use super::Copier;
 use super::state::HOME;
+use crate::archiving::Archiver;
 use crate::archiving::hand_over::LeaderView;
 use crate::partitions::LocalPartition;
-use crate::role::Ingester;
 
 /// The longest that the last copy delays a stop.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -46,10 +46,10 @@ pub(crate) struct LedPartitions(BTreeMap<PartitionId, CopyRole>);
 
 impl CopyRole {
     /// What must not change during a copy.
-    pub(super) fn view(self, ingester: &Ingester, local: &LocalPartition) -> Option<LeaderView> {
+    pub(super) fn view(self, archiver: &Archiver, local: &LocalPartition) -> Option<LeaderView> {
         match self {
-            Self::Leader => LeaderView::of(ingester, local),
-            Self::Stopped { .. } => LeaderView::of_replica(ingester, local),
+            Self::Leader => LeaderView::of(archiver, local),
+            Self::Stopped { .. } => LeaderView::of_replica(archiver, local),
         }
     }
 
@@ -57,27 +57,23 @@ impl CopyRole {
     /// A leader then also has all entries that the store named before this call. `None` if it no longer leads.
     pub(super) async fn complete_until_ms(
         self,
-        ingester: &Ingester,
+        archiver: &Archiver,
         local: &LocalPartition,
         previous_ms: Option<TimestampMs>,
     ) -> Option<TimestampMs> {
-        let (host, now_ms) = (ingester.host(), ingester.host().context().clock.now_ms());
+        let now_ms = archiver.node.context.clock.now_ms();
         match self {
             Self::Leader => local.group.ensure_linearizable().await.ok().map(|()| now_ms),
             Self::Stopped { led_ms } => {
                 // It has all that preceded its last term. An earlier time would look like a log that has gone back.
                 let elected_ms = local.group.elected_ms(u64::MAX).map(|ms| ms.min(now_ms));
-                led_ms.max(previous_ms).or(Some(host.copies.started_ms)).max(elected_ms)
+                led_ms.max(previous_ms).or(Some(archiver.copies.started_ms)).max(elected_ms)
             }
         }
     }
 }
 
-impl Ingester {
-    pub(crate) fn set_awaits_archive(&self, is_awaited: bool) {
-        self.host().copies.awaits_archive.store(is_awaited, Ordering::Relaxed);
-    }
-
+impl Archiver {
     /// Waits until this node and the others can write their last copies. Getting a lease needs the cluster, so call it before
     /// the groups stop. Returns the time that remains for the last copy.
     pub(crate) async fn await_archive_for_last_copy(&self) -> Duration {
@@ -96,24 +92,30 @@ impl Ingester {
     /// Whether this node has acknowledged writes, and cannot copy them to the cluster's archive yet. Right after a move, it
     /// may still be copying to the previous location.
     fn lacks_archive_for_writes(&self) -> bool {
-        self.host().copies.awaits_archive.load(Ordering::Relaxed)
-            && !self.host().config().archive_copy_interval.is_zero()
-            && self.partitions().iter().any(|local| local.appender.has_proposed())
+        self.copies.awaits_archive.load(Ordering::Relaxed)
+            && !self.node.config.archive_copy_interval.is_zero()
+            && self.node.partitions.all().iter().any(|local| local.appender.has_proposed())
     }
 
     /// Whether this node has just taken its lease, and others still wait for theirs. In a new location, a node takes its first
     /// lease only while a holder responds.
     async fn is_needed_for_leases(&self) -> bool {
-        let started = self.host().copies.running.lock().as_ref().map(|copier| copier.started);
-        let holds_lease = *self.meta().health.lease.lock() == LeaseState::Held;
+        let started = self.copies.running.lock().as_ref().map(|copier| copier.started);
+        let holds_lease = *self.node.status.health.archive.lease.lock() == LeaseState::Held;
         holds_lease
             && started.is_some_and(|at| at.elapsed() < PEER_LEASES_TIMEOUT)
-            && self.overview().await.archive.is_some_and(|it| !it.waiting_nodes.is_empty())
+            && self
+                .node
+                .status
+                .overview()
+                .await
+                .archive
+                .is_some_and(|it| !it.waiting_nodes.is_empty())
     }
 
     /// Call it before the node gives up its leaderships.
     pub(crate) fn led_partitions(&self) -> LedPartitions {
-        let now_ms = self.host().context().clock.now_ms();
+        let now_ms = self.node.context.clock.now_ms();
         let role = |local: LocalPartition| {
             (local.id, CopyRole::Stopped { led_ms: local.group.has_quorum().then_some(now_ms) })
         };
@@ -126,16 +128,16 @@ impl Ingester {
         LedPartitions(led): LedPartitions,
         timeout: Duration,
     ) {
-        let Some(copier) = self.host().copies.running.lock().clone() else { return };
-        self.host().copies.stop();
+        let Some(copier) = self.copies.running.lock().clone() else { return };
+        self.copies.stop();
         let role_of = |id| led.get(&id).copied().unwrap_or(CopyRole::Stopped { led_ms: None });
         let (mut samples, mut state) = (Vec::new(), None);
-        for local in self.partitions().into_iter().filter(|local| !local.is_copy()) {
+        for local in self.node.partitions.all().into_iter().filter(|local| !local.is_copy()) {
             let (role, has_led) =
                 (role_of(local.id), led.contains_key(&local.id) || local.appender.has_proposed());
             if local.id == HOME
                 && copier.has_state_changed(&local).unwrap_or(has_led)
-                && !self.host().copies.may_lack_edits.load(Ordering::Relaxed)
+                && !self.copies.may_lack_edits.load(Ordering::Relaxed)
             {
                 state = Some((local.clone(), role));
             }
@@ -173,7 +175,7 @@ impl Copier {
     /// A failure does not keep the rest from being copied.
     async fn copy_last(
         &self,
-        ingester: &Ingester,
+        archiver: &Archiver,
         samples: Vec<(LocalPartition, CopyRole)>,
         state: Option<(LocalPartition, CopyRole)>,
     ) -> Result<(), Failure> {
@@ -181,12 +183,12 @@ impl Copier {
         let (mut of_samples, mut of_state) = (Vec::new(), Vec::new());
         for (local, role) in &samples {
             of_samples.push(
-                retried(local.id, move || self.copy_samples(ingester, local, inbox, *role)).boxed(),
+                retried(local.id, move || self.copy_samples(archiver, local, inbox, *role)).boxed(),
             );
         }
         if let Some((local, role)) = &state {
             of_state.push(
-                retried(local.id, move || self.copy_last_state(ingester, local, *role)).boxed(),
+                retried(local.id, move || self.copy_last_state(archiver, local, *role)).boxed(),
             );
         }
         let (of_samples, of_state) = join(join_all(of_samples), join_all(of_state)).await;

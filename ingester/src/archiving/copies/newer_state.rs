@@ -17,8 +17,8 @@ use model::{Failure, FailureKind};
 use tracing::info;
 
 use super::recovery::OpenedLogs;
+use crate::archiving::Archiver;
 use crate::partitions::LocalPartition;
-use crate::role::Ingester;
 
 /// Begin the keys of what users edit.
 const EDITED: [&str; 2] = [UNIT_PREFIX, "silence/"];
@@ -45,7 +45,7 @@ pub(super) fn edited_records(local: &LocalPartition) -> BTreeMap<Arc<str>, Recor
     })
 }
 
-impl Ingester {
+impl Archiver {
     /// Writes the edits that only `stored` has into the log of `local`, which this node leads.
     ///
     /// # Errors
@@ -55,8 +55,8 @@ impl Ingester {
         local: &LocalPartition,
         stored: StoredState,
     ) -> Result<(), Failure> {
-        let copies = &self.host().copies;
-        let (Some(opened), Some(records)) = (copies.opened.get(), self.records.get()) else {
+        let copies = &self.copies;
+        let Some(opened) = copies.opened.get() else {
             return Ok(());
         };
         let secrets = copies.secrets_key.as_ref().and_then(|key| stored.secrets(key).ok());
@@ -83,13 +83,15 @@ impl Ingester {
                 }
                 write.conditions.push(condition.clone());
             }
-            records.write(write).await.map_err(NodeError::into_failure)?.map_err(|refusal| {
-                Failure::new(
-                    FailureKind::Unavailable,
-                    "err-varve-archive-copy",
-                    refusal.to_string(),
-                )
-            })?;
+            self.records.write(write).await.map_err(NodeError::into_failure)?.map_err(
+                |refusal| {
+                    Failure::new(
+                        FailureKind::Unavailable,
+                        "err-varve-archive-copy",
+                        refusal.to_string(),
+                    )
+                },
+            )?;
         }
         if !edits.is_empty() {
             info!(

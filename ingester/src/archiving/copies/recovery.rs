@@ -5,7 +5,7 @@
 //! | `varve cluster recover` | the surviving node, before it becomes the archive's owner |
 //! | a start on copies of the data directories | `varve archive take-over` |
 //! | `varve recover`, or the snapshot of a volume that still has its lease | a node whose log was shorter than the copies at its start, or is so at a copy |
-//! | a majority of the nodes on older data | a node that finds a later election at or before a copy's entry ([`Ingester::has_rewritten`]) |
+//! | a majority of the nodes on older data | a node that finds a later election at or before a copy's entry ([`Archiver::has_rewritten`]) |
 //!
 //! [`ProblemKind::RecoveryInProgress`] is set until the orphans are merged and all partitions have the receipt.
 
@@ -27,8 +27,8 @@ use tracing::{debug, info, warn};
 use super::newer_state::edited_records;
 use super::next_check;
 use super::state::HOME;
+use crate::archiving::Archiver;
 use crate::partitions::LocalPartition;
-use crate::role::Ingester;
 
 const IN_PROGRESS: &str = "the cluster was started from older data: until a compactor has merged the recovery copies in \
                            the archive, queries may lack the samples that only these have";
@@ -51,11 +51,11 @@ pub(super) struct OpenedLogs {
     pub(super) keys: BTreeSet<Arc<str>>,
 }
 
-impl Ingester {
+impl Archiver {
     /// Call it before anything is proposed to a partition.
     pub(crate) fn note_opened_logs(&self) {
         let mut opened = OpenedLogs::default();
-        for local in self.partitions() {
+        for local in self.node.partitions.all() {
             let applied = local.group.machine().applied();
             opened.ends.extend(local.group.may_read().then_some((local.id, applied)));
             if local.id == HOME {
@@ -63,7 +63,7 @@ impl Ingester {
                     (applied, edited_records(&local).into_keys().collect());
             }
         }
-        self.host().copies.opened.get_or_init(|| opened);
+        self.copies.opened.get_or_init(|| opened);
     }
 
     /// Call it before this node writes to `store`. `is_recovered` says that the store still belongs to the cluster from which this
@@ -87,26 +87,26 @@ impl Ingester {
             inventory = copies.inventory().await?;
         }
         let has_orphans = inventory.orphans().next().is_some();
-        if has_orphans || inventory.has_just_gone_back(self.lineage(), HOME) {
-            self.host().copies.may_lack_edits.store(true, Ordering::Relaxed);
+        if has_orphans || inventory.has_just_gone_back(self.node.lineage(), HOME) {
+            self.copies.may_lack_edits.store(true, Ordering::Relaxed);
         }
         if has_orphans {
             self.begin_recovery();
             // So that the compactor finds it at its start. A failure is retried with the next check.
-            _ = Box::pin(copies.recover(self.host().context().clock.now_ms())).await;
+            _ = Box::pin(copies.recover(self.node.context.clock.now_ms())).await;
         }
         Ok(())
     }
 
     fn has_lost_entries_of(&self, manifest: &CopyManifest) -> bool {
-        let copies = &self.host().copies;
+        let copies = &self.copies;
         let end = copies.opened.get().and_then(|it| it.ends.get(&manifest.log.partition));
         let was_shorter =
             manifest.taken_ms < copies.started_ms && end.is_some_and(|end| manifest.entry > *end);
-        let local = self.host().partitions().get(manifest.log.partition);
+        let local = self.node.partitions.get(manifest.log.partition);
         let is_rewritten =
             local.is_some_and(|it| self.has_rewritten(&it, manifest.entry, manifest.taken_ms));
-        lineage(manifest.log.generation) == self.lineage() && (was_shorter || is_rewritten)
+        lineage(manifest.log.generation) == self.node.lineage() && (was_shorter || is_rewritten)
     }
 
     /// Whether the log has lost the `entry` of a copy from `taken_ms`, however long it is now. Every later leader would have
@@ -117,8 +117,7 @@ impl Ingester {
         entry: u64,
         taken_ms: TimestampMs,
     ) -> bool {
-        let (started_ms, now_ms) =
-            (self.host().copies.started_ms, self.host().context().clock.now_ms());
+        let (started_ms, now_ms) = (self.copies.started_ms, self.node.context.clock.now_ms());
         // After a clock was ahead, terms stay in the future.
         local.group.elected_ms(entry).filter(|ms| *ms <= now_ms).is_some_and(|elected_ms| {
             elected_ms.saturating_sub(taken_ms) > TERM_LEAD_MS_MAX
@@ -128,7 +127,7 @@ impl Ingester {
 
     /// Call it when the archive has orphans.
     pub(super) fn begin_recovery(&self) {
-        let problems = &self.host().context().problems;
+        let problems = &self.node.context.problems;
         if !problems.has(ProblemKind::RecoveryInProgress) {
             warn!("{IN_PROGRESS}");
             problems.set(ProblemKind::RecoveryInProgress, Some(IN_PROGRESS.to_owned()));
@@ -137,15 +136,15 @@ impl Ingester {
 
     /// Returns whether queries find the samples of all orphans.
     async fn advance_recovery(&self, copies: &RecoveryCopies) -> Result<bool, Failure> {
-        let progress = copies.recover(self.host().context().clock.now_ms()).await?;
-        Ok(self.announce_merge(progress.merge).await? && progress.is_merged)
+        let progress = copies.recover(self.node.context.clock.now_ms()).await?;
+        Ok(self.node.status.announce_merge(progress.merge).await? && progress.is_merged)
     }
 }
 
 /// Advances each recovery that begins, until the result is dropped. Sends no request otherwise.
-pub(super) fn follow(ingester: &Arc<Ingester>, store: ArchiveStore) -> DropGuard {
-    let tasks = &ingester.host().context().tasks;
-    let (stop, following) = (tasks.stop_token(), run(Arc::downgrade(ingester), store).boxed());
+pub(super) fn follow(archiver: &Arc<Archiver>, store: ArchiveStore) -> DropGuard {
+    let tasks = &archiver.node.context.tasks;
+    let (stop, following) = (tasks.stop_token(), run(Arc::downgrade(archiver), store).boxed());
     let guard = stop.clone().drop_guard();
     tasks.spawn("recovery", async move {
         stop.run_until_cancelled(following).await;
@@ -153,11 +152,11 @@ pub(super) fn follow(ingester: &Arc<Ingester>, store: ArchiveStore) -> DropGuard
     guard
 }
 
-async fn run(node: Weak<Ingester>, store: ArchiveStore) {
+async fn run(weak: Weak<Archiver>, store: ArchiveStore) {
     let (copies, mut began, mut due) = (RecoveryCopies::new(store), Instant::now(), Instant::now());
-    while let Some(ingester) = next_check(&node).await {
-        let (host, now) = (ingester.host(), Instant::now());
-        if !host.context().problems.has(ProblemKind::RecoveryInProgress) {
+    while let Some(archiver) = next_check(&weak).await {
+        let now = Instant::now();
+        if !archiver.node.context.problems.has(ProblemKind::RecoveryInProgress) {
             (began, due) = (now, now);
             continue;
         }
@@ -165,14 +164,14 @@ async fn run(node: Weak<Ingester>, store: ArchiveStore) {
             continue;
         }
         due = now + (began.elapsed() / 16).min(PAUSE_MAX);
-        match ingester.advance_recovery(&copies).boxed().await {
+        match archiver.advance_recovery(&copies).boxed().await {
             Ok(false) => {}
             Ok(true) => {
-                if host.partitions().get(HOME).is_none_or(|local| !local.group.leads()) {
+                if archiver.node.partitions.get(HOME).is_none_or(|local| !local.group.leads()) {
                     // The leader has done that.
-                    host.copies.may_lack_edits.store(false, Ordering::Relaxed);
+                    archiver.copies.may_lack_edits.store(false, Ordering::Relaxed);
                 }
-                host.context().problems.set(ProblemKind::RecoveryInProgress, None);
+                archiver.node.context.problems.set(ProblemKind::RecoveryInProgress, None);
                 info!("the recovery copies are merged");
             }
             Err(error) => debug!(%error, "failed to advance the recovery; will retry"),

@@ -16,9 +16,9 @@ use tokio::time::Instant;
 use super::Copier;
 use super::last_copy::CopyRole;
 use super::status::Subject;
+use crate::archiving::Archiver;
 use crate::archiving::hand_over::{LeaderView, has_delete_ended, is_replaceable};
 use crate::partitions::LocalPartition;
-use crate::role::Ingester;
 
 /// Series that are read under one lock of the head.
 const SERIES_AT_A_TIME: usize = 256;
@@ -59,16 +59,16 @@ struct Pass {
 
 impl Copier {
     /// Whether the last copy has everything, so that an idle archive needs no other.
-    pub(super) async fn is_current(&self, ingester: &Ingester, local: &LocalPartition) -> bool {
+    pub(super) async fn is_current(&self, archiver: &Archiver, local: &LocalPartition) -> bool {
         let last = Arc::clone(self.last.lock().entry(local.id).or_default());
         let last = last.lock().await.as_ref().map(|it| (it.view, it.entry, it.began));
         let Some((view, entry, _)) = last.filter(|(.., began)| self.store.is_idle_since(*began))
         else {
             return false;
         };
-        let now_ms = ingester.host().context().clock.now_ms();
+        let now_ms = archiver.node.context.clock.now_ms();
         let is_current = local.group.ensure_linearizable().await.is_ok()
-            && LeaderView::of(ingester, local) == Some(view)
+            && LeaderView::of(archiver, local) == Some(view)
             && local.group.machine().changed_samples(entry).to == entry;
         if is_current {
             self.status.set_copied(Subject::Samples(local.id), now_ms);
@@ -79,7 +79,7 @@ impl Copier {
     /// Returns `false` if the partition's leader, generation or slots have changed meanwhile, or a delete has ended.
     pub(super) async fn copy_samples(
         &self,
-        ingester: &Ingester,
+        archiver: &Archiver,
         local: &LocalPartition,
         inbox: &[Shipment],
         role: CopyRole,
@@ -87,8 +87,8 @@ impl Copier {
         let last = Arc::clone(self.last.lock().entry(local.id).or_default());
         let mut last = last.lock().await;
         let (turn, began) = (self.incremental.lock().await, Instant::now());
-        let Some(view) = role.view(ingester, local) else { return Ok(false) };
-        let (plan, archived) = match self.plan(ingester, local, view, inbox, role).await? {
+        let Some(view) = role.view(archiver, local) else { return Ok(false) };
+        let (plan, archived) = match self.plan(archiver, local, view, inbox, role).await? {
             ControlFlow::Continue(planned) => planned,
             ControlFlow::Break(is_copied) => return Ok(is_copied),
         };
@@ -102,7 +102,7 @@ impl Copier {
         };
         let (number, taken_ms) = (plan.manifest.number, plan.manifest.taken_ms);
         let previous = last.take().filter(|it| (it.view, it.number + 1) == (view, number));
-        let mut pass = self.begin_pass(ingester, local, plan, archived, previous);
+        let mut pass = self.begin_pass(archiver, local, plan, archived, previous);
         let deletes_version = pass.deletes_version;
         let cache = loop {
             let stepped = blocking::run(move || pass.step().map(|writers| (pass, writers))).await;
@@ -110,7 +110,7 @@ impl Copier {
             (pass, writers) = stepped.map_err(|error| {
                 Failure::new(FailureKind::Unavailable, "err-varve-archive-copy", error.to_string())
             })??;
-            if role.view(ingester, local) != Some(view) || has_delete_ended(local, deletes_version)
+            if role.view(archiver, local) != Some(view) || has_delete_ended(local, deletes_version)
             {
                 return Ok(false);
             }
@@ -128,7 +128,7 @@ impl Copier {
         if is_committed {
             *last = Some(PreviousCopy { view, number, entry, began, deletes_version, cache });
             if has_orphans {
-                ingester.begin_recovery();
+                archiver.begin_recovery();
             }
             self.status.set_copied(Subject::Samples(local.id), taken_ms);
         }
@@ -138,33 +138,33 @@ impl Copier {
     /// Breaks with whether the store already has all that this replica could copy.
     async fn plan(
         &self,
-        ingester: &Ingester,
+        archiver: &Archiver,
         local: &LocalPartition,
         view: LeaderView,
         inbox: &[Shipment],
         role: CopyRole,
     ) -> Result<ControlFlow<bool, (CopyPlan, ArchivedClosings)>, Failure> {
-        let (host, head) = (ingester.host(), local.group.machine());
+        let head = local.group.machine();
         let directory = self.copies.prepare(view.log).await?;
         if let Some(taken_ms) = directory.taken_ms() {
             self.status.set_uncopied(Subject::Samples(local.id), taken_ms);
         }
-        let Some(taken_ms) = role.complete_until_ms(ingester, local, directory.taken_ms()).await
+        let Some(taken_ms) = role.complete_until_ms(archiver, local, directory.taken_ms()).await
         else {
             return Ok(ControlFlow::Break(false));
         };
         let copied = directory.entry().zip(directory.taken_ms());
-        if copied.is_some_and(|(entry, copied_ms)| ingester.has_rewritten(local, entry, copied_ms))
+        if copied.is_some_and(|(entry, copied_ms)| archiver.has_rewritten(local, entry, copied_ms))
         {
             // The node got its lease before it had this log.
             Box::pin(self.copies.orphan_all()).await?;
-            ingester.begin_recovery();
+            archiver.begin_recovery();
             return Ok(ControlFlow::Break(false));
         }
         if role != CopyRole::Leader && directory.entry() >= Some(head.applied()) {
             return Ok(ControlFlow::Break(true));
         }
-        let (routes, ownership) = (ingester.routes().current(), head.ownership());
+        let (routes, ownership) = (archiver.node.routes.current(), head.ownership());
         let routed = SlotSet::owned(routes.slots.owners(), local.id);
         if routed.count() == 0 {
             // It is being split off, which can still be canceled.
@@ -182,10 +182,10 @@ impl Copier {
         let archived =
             ArchivedClosings::new(view.log, &head.closed().days, inbox, now.dropped_before_ms);
         let mut plan = directory.plan(view.log, now.to, slots, &split_off, &archived);
-        if plan.manifest.taken_ms < host.copies.started_ms {
+        if plan.manifest.taken_ms < archiver.copies.started_ms {
             // On an older copy of the data directory, new samples get entries that count as copied.
             let is_second_start =
-                plan.manifest.taken_ms < host.copies.previous_start_ms.load(Ordering::Relaxed);
+                plan.manifest.taken_ms < archiver.copies.previous_start_ms.load(Ordering::Relaxed);
             plan.from = if is_second_start { 0 } else { plan.from.min(head.restored_at()) };
         }
         if plan.lacks_older {
@@ -195,14 +195,14 @@ impl Copier {
             );
         }
         plan.manifest.taken_ms = taken_ms;
-        let interval_ms = host.config().archive_copy_interval.as_millis();
+        let interval_ms = archiver.node.config.archive_copy_interval.as_millis();
         plan.manifest.interval_ms = u64::try_from(interval_ms).unwrap_or(u64::MAX);
         Ok(ControlFlow::Continue((plan, archived)))
     }
 
     fn begin_pass(
         &self,
-        ingester: &Ingester,
+        archiver: &Archiver,
         local: &LocalPartition,
         mut plan: CopyPlan,
         archived: ArchivedClosings,
@@ -227,7 +227,7 @@ impl Copier {
             plan,
             changed,
             archived,
-            is_replaceable: is_replaceable(ingester, local),
+            is_replaceable: is_replaceable(archiver, local),
             series: Vec::new(),
             read: 0,
             batch_series: (WINDOWS_AT_A_TIME / windows).clamp(1, SERIES_AT_A_TIME),

@@ -12,10 +12,10 @@ use tokio::time::Instant;
 use super::last_copy::CopyRole;
 use super::status::{Secrets, Subject};
 use super::{Copier, Schedule, next_check};
+use crate::archiving::Archiver;
 use crate::archiving::hand_over::LeaderView;
 use crate::control_plane::restore::PreparedRestore;
 use crate::partitions::LocalPartition;
-use crate::role::Ingester;
 
 /// The partition that has the records.
 pub(super) const HOME: PartitionId = PartitionId(0);
@@ -41,17 +41,16 @@ pub(super) struct CopiedState {
 }
 
 impl Copier {
-    pub(super) async fn follow_state(&self, node: &Weak<Ingester>, interval: Duration) {
+    pub(super) async fn follow_state(&self, weak: &Weak<Archiver>, interval: Duration) {
         let (mut last, mut schedule) = (None::<CopiedState>, Schedule::at(Instant::now()));
-        while let Some(ingester) = next_check(node).await {
-            let Some(local) = ingester.host().partitions().get(HOME) else { continue };
-            let Some(view) = LeaderView::of(&ingester, &local) else { continue };
-            last.take_if(|last| last.view != view || last.features != features(&ingester));
+        while let Some(archiver) = next_check(weak).await {
+            let Some(local) = archiver.node.partitions.get(HOME) else { continue };
+            let Some(view) = LeaderView::of(&archiver, &local) else { continue };
+            last.take_if(|last| last.view != view || last.features != features(&archiver));
             if let Some(last) = &mut last {
                 last.note_changes(&local, interval);
                 if last.pause.is_none() {
-                    self.status
-                        .set_copied(Subject::State, ingester.host().context().clock.now_ms());
+                    self.status.set_copied(Subject::State, archiver.node.context.clock.now_ms());
                 }
                 if last.pause.is_none_or(|pause| last.at.elapsed() < pause) {
                     continue;
@@ -60,7 +59,7 @@ impl Copier {
             if !schedule.is_due(Instant::now()) {
                 continue;
             }
-            let copied = self.copy_state(&ingester, &local).await;
+            let copied = self.copy_state(&archiver, &local).await;
             self.status.set_failure(Subject::State, copied.as_ref().err().cloned());
             last = copied.ok().flatten();
             match last {
@@ -73,12 +72,12 @@ impl Copier {
     /// Returns `None` if another node leads.
     pub(super) async fn copy_state(
         &self,
-        ingester: &Ingester,
+        archiver: &Archiver,
         local: &LocalPartition,
     ) -> Result<Option<CopiedState>, Failure> {
-        let Some(view) = LeaderView::of(ingester, local) else { return Ok(None) };
+        let Some(view) = LeaderView::of(archiver, local) else { return Ok(None) };
         let version = self.copies.next_state(lineage(view.log.generation)).await?;
-        let may_lack_edits = &ingester.host().copies.may_lack_edits;
+        let may_lack_edits = &archiver.copies.may_lack_edits;
         let (is_suspect, is_first) =
             (may_lack_edits.load(Ordering::Relaxed), self.state_revision.lock().is_none());
         if is_suspect || is_first {
@@ -88,38 +87,38 @@ impl Copier {
             }
             let stored = self.copies.state_before(&version).await?;
             if let Some(stored) =
-                stored.filter(|it| is_suspect || is_lost(ingester, local, &it.state))
+                stored.filter(|it| is_suspect || is_lost(archiver, local, &it.state))
             {
-                Box::pin(ingester.adopt_state(local, stored)).await?;
+                Box::pin(archiver.adopt_state(local, stored)).await?;
             }
             may_lack_edits.store(false, Ordering::Relaxed);
         }
-        let Some(taken_ms) = CopyRole::Leader.complete_until_ms(ingester, local, None).await else {
+        let Some(taken_ms) = CopyRole::Leader.complete_until_ms(archiver, local, None).await else {
             return Ok(None);
         };
-        self.write_state(ingester, local, view, version, taken_ms).await
+        self.write_state(archiver, local, view, version, taken_ms).await
     }
 
     /// As [`Self::copy_state`], for a replica that has stopped. Returns whether the store has its state or a newer one.
     pub(super) async fn copy_last_state(
         &self,
-        ingester: &Ingester,
+        archiver: &Archiver,
         local: &LocalPartition,
         role: CopyRole,
     ) -> Result<bool, Failure> {
-        let Some(view) = role.view(ingester, local) else { return Ok(false) };
+        let Some(view) = role.view(archiver, local) else { return Ok(false) };
         let version = self.copies.next_state(lineage(view.log.generation)).await?;
         let stored = self.copies.state_before(&version).await?.map(|it| it.state);
         let applied = local.group.machine().applied();
         let is_newer = |it: &ClusterState| {
-            it.revision.is_none_or(|revision| revision >= applied) || is_lost(ingester, local, it)
+            it.revision.is_none_or(|revision| revision >= applied) || is_lost(archiver, local, it)
         };
         if stored.as_ref().is_some_and(is_newer) {
             return Ok(true);
         }
-        let taken_ms = role.complete_until_ms(ingester, local, stored.map(|it| it.taken_ms)).await;
+        let taken_ms = role.complete_until_ms(archiver, local, stored.map(|it| it.taken_ms)).await;
         let Some(taken_ms) = taken_ms else { return Ok(false) };
-        Ok(self.write_state(ingester, local, view, version, taken_ms).await?.is_some())
+        Ok(self.write_state(archiver, local, view, version, taken_ms).await?.is_some())
     }
 
     /// Whether anything but heartbeats and usage has changed since this node has copied the state; `None` if it has not.
@@ -130,7 +129,7 @@ impl Copier {
 
     async fn write_state(
         &self,
-        ingester: &Ingester,
+        archiver: &Archiver,
         local: &LocalPartition,
         view: LeaderView,
         version: StateVersion,
@@ -140,15 +139,15 @@ impl Copier {
         let (mut records, revision): (Vec<Record>, u64) =
             local.group.machine().records(|map, revision| (map.below("").collect(), revision));
         records.retain(|record| !record.key.starts_with(OWNER_PREFIX));
-        let key = ingester.host().copies.secrets_key.clone();
+        let key = archiver.copies.secrets_key.clone();
         let secrets = match (records.iter().any(|it| it.key.starts_with(SECRET_PREFIX)), &key) {
             (false, _) => Secrets::None,
             (true, Some(_)) => Secrets::Encrypted,
             (true, None) => Secrets::LeftOut,
         };
         let records = records.into_iter().map(|it| (it.key.to_string(), it.value)).collect();
-        let features = features(ingester);
-        let replicas = ingester.meta().group.machine().with_table(|table| {
+        let features = features(archiver);
+        let replicas = archiver.node.meta.group.machine().with_table(|table| {
             table.partitions.iter().find(|it| it.id == HOME).map(|it| it.replicas.len())
         });
         let state = ClusterState {
@@ -203,13 +202,13 @@ fn pause_for(key: &str, bytes: u64) -> Option<Duration> {
 }
 
 /// Whether `stored` includes entries that the log of `local` has lost.
-fn is_lost(ingester: &Ingester, local: &LocalPartition, stored: &ClusterState) -> bool {
-    stored.revision.is_some_and(|entry| ingester.has_rewritten(local, entry, stored.taken_ms))
+fn is_lost(archiver: &Archiver, local: &LocalPartition, stored: &ClusterState) -> bool {
+    stored.revision.is_some_and(|entry| archiver.has_rewritten(local, entry, stored.taken_ms))
 }
 
 /// The enabled features and the replication factor, as [`PreparedRestore::features`] has them.
-fn features(ingester: &Ingester) -> Vec<String> {
-    ingester.meta().group.machine().with_table(|table| {
+fn features(archiver: &Archiver) -> Vec<String> {
+    archiver.node.meta.group.machine().with_table(|table| {
         // A factor of 1 is also that of a single node, which may be restored as a cluster.
         let replication = (table.replication > 1)
             .then(|| format!("{}{}", PreparedRestore::REPLICATION, table.replication));

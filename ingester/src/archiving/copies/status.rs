@@ -88,13 +88,13 @@ impl CopyStatus {
         })
     }
 
-    pub(super) fn reset(&self, interval: Duration) {
+    pub(crate) fn reset(&self, interval: Duration) {
         let mut progress = self.progress.lock();
         *progress = Progress { interval, bytes: progress.bytes, ..Progress::default() };
     }
 
     /// Lets the age grow until the next [`Self::reset`].
-    pub(super) fn pause(&self) {
+    pub(crate) fn pause(&self) {
         let (now_ms, mut progress) = (self.clock.now_ms(), self.progress.lock());
         progress.paused_ms = Some(progress.oldest_ms(now_ms));
     }

@@ -4,7 +4,7 @@ use head::WINDOW_HOURS;
 use model::TimestampMs;
 use serde::Serialize;
 
-use crate::role::Ingester;
+use crate::archiving::Archiver;
 
 /// A window that stays in its partition because of them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -23,11 +23,11 @@ pub(crate) struct DamagedWindow {
     pub(crate) error: &'static str,
 }
 
-impl Ingester {
+impl Archiver {
     /// All of them, by partition and time.
     pub(crate) fn damaged_windows(&self) -> Vec<DamagedWindow> {
         let mut all = Vec::new();
-        for local in self.partitions() {
+        for local in self.node.partitions.all() {
             let head = local.group.machine();
             for (start_ms, series) in head.closed().days.kept() {
                 let labels = series.iter().filter_map(|series| head.labels(*series));

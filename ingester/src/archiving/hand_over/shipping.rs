@@ -24,10 +24,10 @@ use tracing::{debug, error};
 use super::log_of;
 use super::obstacle::HandOverError;
 use super::sorted_series::SortedSeries;
+use crate::archiving::Archiver;
 use crate::control_plane::quarantine::{RepairPlan, repair_plan};
 use crate::partitions::LocalPartition;
 use crate::planted::{self, Bug};
-use crate::role::Ingester;
 
 /// Series whose chunks are in memory at a time: some megabytes.
 const SERIES_AT_A_TIME: usize = 256;
@@ -47,17 +47,17 @@ pub(crate) struct LeaderView {
 
 impl LeaderView {
     /// How it is at this moment; `None` if another node leads, or the partition lacks deletes that the archive has.
-    pub(crate) fn of(ingester: &Ingester, local: &LocalPartition) -> Option<Self> {
-        Self::of_replica(ingester, local).filter(|_| local.group.leads())
+    pub(crate) fn of(archiver: &Archiver, local: &LocalPartition) -> Option<Self> {
+        Self::of_replica(archiver, local).filter(|_| local.group.leads())
     }
 
     /// The view of this replica, whether or not it is the leader.
-    pub(crate) fn of_replica(ingester: &Ingester, local: &LocalPartition) -> Option<Self> {
-        if ingester.meta().deletes.is_behind_archive(&local.group.machine().deletes()) {
+    pub(crate) fn of_replica(archiver: &Archiver, local: &LocalPartition) -> Option<Self> {
+        if archiver.deletes.is_behind_archive(&local.group.machine().deletes()) {
             return None;
         }
         Some(Self {
-            log: log_of(ingester, local)?,
+            log: log_of(archiver, local)?,
             term: local.group.status().vote.term,
             ownership_epoch: local.group.machine().ownership_epoch(),
         })
@@ -77,7 +77,7 @@ pub(crate) fn has_delete_ended(local: &LocalPartition, deletes_version: u64) -> 
 /// # Errors
 /// When samples cannot be read, or the store does not take them. The object may be there all the same.
 pub(super) async fn ship(
-    ingester: &Ingester,
+    archiver: &Archiver,
     local: &LocalPartition,
     view: LeaderView,
     inbox: &Inbox,
@@ -85,9 +85,9 @@ pub(super) async fn ship(
 ) -> Result<Option<ShipmentObject>, HandOverError> {
     let (partition, day) = (local.id.0, shipment.day.0);
     let deletes_version = local.group.machine().deletes_version();
-    let mut samples = ClosedSamples::new(ingester, local, &shipment);
-    let (host, now_ms) = (ingester.host(), ingester.host().context().clock.now_ms());
-    let mut shown = host.hand_over.begin_shipment(local.id, shipment.day, now_ms);
+    let mut samples = ClosedSamples::new(archiver, local, &shipment);
+    let now_ms = archiver.node.context.clock.now_ms();
+    let mut shown = archiver.hand_over.begin_shipment(local.id, shipment.day, now_ms);
     let mut writer = inbox.write(shipment)?.with_deletes_version(deletes_version);
     loop {
         let began = Instant::now();
@@ -103,7 +103,7 @@ pub(super) async fn ship(
             Ok(is_all) => writer.upload().await.map(|()| is_all).map_err(HandOverError::from),
             failed => failed,
         };
-        if sent.is_err() || LeaderView::of(ingester, local) != Some(view) {
+        if sent.is_err() || LeaderView::of(archiver, local) != Some(view) {
             writer.abandon().await;
             return sent.map(|_| None);
         }
@@ -116,7 +116,7 @@ pub(super) async fn ship(
     let is_led = local.group.ensure_linearizable().await.is_ok();
     if !is_led
         || has_delete_ended(local, deletes_version)
-        || LeaderView::of(ingester, local) != Some(view)
+        || LeaderView::of(archiver, local) != Some(view)
     {
         debug!(partition, day, "the partition has changed while a shipment was written");
         writer.abandon().await;
@@ -158,8 +158,8 @@ async fn keep_unreadable(
 }
 
 /// Whether another replica takes the place of this one if it is damaged.
-pub(crate) fn is_replaceable(ingester: &Ingester, local: &LocalPartition) -> bool {
-    let table = ingester.meta().group.machine().table();
+pub(crate) fn is_replaceable(archiver: &Archiver, local: &LocalPartition) -> bool {
+    let table = archiver.node.meta.group.machine().table();
     let partition = table.partitions.iter().find(|partition| partition.id == local.id);
     let plan = partition
         .map(|partition| repair_plan(&table, partition, local.group.id(), &local.group.members()));
@@ -192,11 +192,11 @@ struct ClosedSamples {
 }
 
 impl ClosedSamples {
-    fn new(ingester: &Ingester, local: &LocalPartition, shipment: &Shipment) -> Self {
+    fn new(archiver: &Archiver, local: &LocalPartition, shipment: &Shipment) -> Self {
         let Shipment { day, span, .. } = *shipment;
         Self {
             head: Arc::clone(local.group.machine()),
-            is_replaceable: is_replaceable(ingester, local),
+            is_replaceable: is_replaceable(archiver, local),
             unreadable: BTreeMap::new(),
             day,
             span,

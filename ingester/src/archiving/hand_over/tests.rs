@@ -21,8 +21,9 @@ use parking_lot::Mutex;
 use self::archive::{TestArchive, add, joined};
 use super::*;
 use crate::config::Config;
-use crate::data_path::block_compaction::pending_windows;
 use crate::gate::{Disk, Measure};
+use crate::partitions::pending_windows;
+use crate::role::Ingester;
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
@@ -87,7 +88,7 @@ impl Node {
         let measure = Box::new(volume.clone());
         let started = Ingester::start_measured(config, &context, folder, measure, progress);
         let ingester = started.await.unwrap();
-        let hand_over = HandOver::new(&ingester, archive.store.clone());
+        let hand_over = HandOver::new(ingester.archiver(), archive.store.clone());
         Self { ingester, context, clock, volume, hand_over }
     }
 
@@ -135,8 +136,8 @@ impl Node {
     async fn settle(&mut self, archive: &mut TestArchive, written: &SamplesBySeries) {
         let settling = async {
             loop {
-                let next = self.hand_over.turn(&self.ingester).await;
-                assert_eq!(self.ingester.host().hand_over.failure(), None);
+                let next = self.hand_over.turn(self.ingester.archiver()).await;
+                assert_eq!(self.ingester.archiver().hand_over.failure(), None);
                 assert_eq!(&joined(&archive.samples, self.held()), written);
                 let merge = archive.merge().await;
                 assert_eq!(&joined(&archive.samples, self.held()), written);
@@ -174,7 +175,7 @@ async fn days_leave_once_the_archive_has_the_next_one_and_latecomers_follow_them
     // Midnight belongs to the day that it ends.
     node.write(2, day(-72).end_ms(), &mut written).await;
     node.settle(&mut archive, &written).await;
-    let status = &node.ingester.host().hand_over;
+    let status = &node.ingester.archiver().hand_over;
     assert_eq!(status.archived(), day(-24), "today is not over");
     assert_eq!(oldest(&node.held()), Some(day(-24)), "the newest archived day stays");
     // A series that nobody has sent yet may begin long ago.
@@ -203,7 +204,7 @@ async fn an_archive_in_the_data_directory_gets_only_complete_days() {
         node.write_hours(-50, 0, &mut written).await;
         until("all windows are blocks", async || pending_windows(&node.ingester.partitions()) == 0)
             .await;
-        while node.hand_over.turn(&node.ingester).await == Next::Now {}
+        while node.hand_over.turn(node.ingester.archiver()).await == Next::Now {}
         let inbox = Inbox::new(archive.store.clone()).list().await.unwrap();
         assert_eq!(inbox.last().unwrap().shipment.day, newest_shipped);
         node.settle(&mut archive, &written).await;
@@ -234,10 +235,10 @@ async fn a_node_on_an_older_copy_of_its_folder_begins_anew_and_the_archive_keeps
     let mut node = Node::start(older.path(), &archive).await;
     // What the archive had not got yet is lost, so it is sent again; some more is new to this log only.
     node.write_hours(-48, 0, &mut written).await;
-    let next = node.hand_over.turn(&node.ingester).await;
+    let next = node.hand_over.turn(node.ingester.archiver()).await;
     assert_eq!((next, generations(&node)), (Next::Now, vec![2; 4]));
     node.settle(&mut archive, &written).await;
-    assert_eq!(node.ingester.host().hand_over.archived(), day(-24));
+    assert_eq!(node.ingester.archiver().hand_over.archived(), day(-24));
     node.stop().await;
 }
 
@@ -251,10 +252,10 @@ async fn while_the_store_fails_nothing_leaves_and_a_full_disk_is_blamed_on_it() 
     let inbox = store.path().join("inbox");
     std::fs::write(&inbox, "in the way").unwrap();
     for _ in 0..3 {
-        assert_eq!(node.hand_over.turn(&node.ingester).await, Next::Retry);
+        assert_eq!(node.hand_over.turn(node.ingester.archiver()).await, Next::Retry);
     }
     assert_eq!(node.held(), written);
-    let reason = node.ingester.host().hand_over.failure().unwrap();
+    let reason = node.ingester.archiver().hand_over.failure().unwrap();
     node.volume.0.store(true, Ordering::Relaxed);
     let gate = node.ingester.host().gate();
     gate.measure();
@@ -265,7 +266,7 @@ async fn while_the_store_fails_nothing_leaves_and_a_full_disk_is_blamed_on_it() 
     gate.measure();
     std::fs::remove_file(&inbox).unwrap();
     node.settle(&mut archive, &written).await;
-    assert_eq!(node.ingester.host().hand_over.archived(), day(-24));
+    assert_eq!(node.ingester.archiver().hand_over.archived(), day(-24));
     node.stop().await;
 }
 
@@ -290,7 +291,7 @@ async fn people_see_what_is_being_shipped() {
     let mut archive = TestArchive { store: simulated(conditions), samples: SamplesBySeries::new() };
     let (mut node, mut written) =
         (Node::start(folder.path(), &archive).await, SamplesBySeries::new());
-    witness.status.set(node.ingester.host().hand_over.clone()).unwrap();
+    witness.status.set(node.ingester.archiver().hand_over.clone()).unwrap();
     node.write_hours(-50, 0, &mut written).await;
     node.write(1, NOW_MS - 24 * HOUR_MS, &mut written).await;
     node.settle(&mut archive, &written).await;

@@ -1,6 +1,6 @@
 //! How the driver reaches the meta group, the partitions and the archive.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use archive::deletes::ArchiveDeletes;
@@ -12,40 +12,39 @@ use model::{Failure, TimestampMs};
 use proto::meta::DeleteProgressAnswer;
 
 use super::steps::{DeleteCluster, Survey, serving};
-use super::{rpc, unavailable};
+use super::{DeleteControl, rpc, unavailable};
 use crate::level::{self, NotRaised};
 use crate::meta::table::{Duty, Table};
 use crate::meta::{MetaCommand, MetaReply};
-use crate::role::Ingester;
 
 /// The time limit of one operation on the archive.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[async_trait]
-impl DeleteCluster for Ingester {
+impl DeleteCluster for DeleteControl {
     fn table(&self) -> Table {
-        self.meta().group.machine().table()
+        self.node.meta.group.machine().table()
     }
 
     /// The time of most nodes, so that one wrong clock does not end a grace period.
     fn now_ms(&self) -> TimestampMs {
-        self.meta().clock.common_ms()
+        self.node.meta.clock.common_ms()
     }
 
     async fn has_quorum(&self) -> bool {
-        self.meta().group.ensure_linearizable().await.is_ok()
+        self.node.meta.group.ensure_linearizable().await.is_ok()
     }
 
     async fn propose(&self, command: MetaCommand) -> Result<bool, Failure> {
         begin_level(self).await?;
-        let reply = self.meta().group.execute(command.encode()).await;
+        let reply = self.node.meta.group.execute(command.encode()).await;
         Ok(reply.map_err(|error| unavailable(error.to_string()))? == MetaReply::Changed)
     }
 
     async fn survey(&self, table: &Table) -> Survey {
         let (mut survey, version) = (Survey::default(), table.deletes.version);
-        survey.add(rpc::progress(self.meta(), version));
-        let call = |node| rpc::progress_of(self.meta(), node, version);
+        survey.add(rpc::progress(&self.node, version));
+        let call = |node| rpc::progress_of(&self.node.meta, node, version);
         let mut calls: FuturesUnordered<_> =
             other_nodes(self, table).into_iter().map(call).collect();
         // A node that is down leads nothing, and must not delay the result.
@@ -58,11 +57,11 @@ impl DeleteCluster for Ingester {
 
     async fn erased_versions(&self, table: &Table) -> Vec<(u64, Option<u64>)> {
         let calls = other_nodes(self, table).into_iter().map(|node| async move {
-            let response = rpc::progress_of(self.meta(), node, table.deletes.version).await;
+            let response = rpc::progress_of(&self.node.meta, node, table.deletes.version).await;
             (node, response.map(|it| it.erased_version))
         });
         let mut versions = futures::future::join_all(calls).await;
-        versions.push((self.node(), Some(self.erased_deletes_version())));
+        versions.push((self.node.id, Some(self.node.erased_deletes_version())));
         versions
     }
 
@@ -77,8 +76,7 @@ impl DeleteCluster for Ingester {
 
     async fn purged_tables(&self, table: &Table, id: u64) -> Result<Option<ArchivePurge>, Failure> {
         if let Some(delete) = table.deletes.get(id) {
-            let shared = self.meta().deletes.ingester.get().and_then(Weak::upgrade);
-            let records = shared.ok_or_else(|| unavailable("this node is starting"))?.records();
+            let records = self.service.records_client();
             super::usage::purge(&records, delete).await?;
         }
         let Some(archive) = archive_of(self, table)? else {
@@ -90,7 +88,7 @@ impl DeleteCluster for Ingester {
 
     async fn erase(&self, table: &Table, id: u64) -> Result<bool, Failure> {
         let Some(archive) = archive_of(self, table)? else { return Ok(true) };
-        limited(archive.erase(id, self.host().config().delete_erase_delay)).await
+        limited(archive.erase(id, self.node.config.delete_erase_delay)).await
     }
 }
 
@@ -112,42 +110,42 @@ impl Survey {
 }
 
 /// Empty before the feature level: older nodes do not know the call.
-fn other_nodes(ingester: &Ingester, table: &Table) -> Vec<u64> {
-    let others = table.nodes.iter().filter(|it| it.id != ingester.node() && it.duty != Duty::Gone);
+fn other_nodes(control: &DeleteControl, table: &Table) -> Vec<u64> {
+    let others = table.nodes.iter().filter(|it| it.id != control.node.id && it.duty != Duty::Gone);
     others.filter(|_| table.level >= level::DELETES).map(|it| it.id).collect()
 }
 
 /// Publishes the list regardless of what this process has read from the archive before.
-pub(super) async fn republish(ingester: &Ingester) -> Result<(), Failure> {
-    let table = ingester.table();
-    let Some(archive) = archive_of(ingester, &table)? else { return Ok(()) };
+pub(super) async fn republish(control: &DeleteControl) -> Result<(), Failure> {
+    let table = control.table();
+    let Some(archive) = archive_of(control, &table)? else { return Ok(()) };
     limited(archive.publish(&table.deletes)).await
 }
 
 /// Raises the feature level, unless this node has already stored it.
-pub(super) async fn begin_level(ingester: &Ingester) -> Result<(), Failure> {
-    if ingester.meta().group.machine().stored_level() >= level::DELETES {
+pub(super) async fn begin_level(control: &DeleteControl) -> Result<(), Failure> {
+    if control.node.meta.group.machine().stored_level() >= level::DELETES {
         return Ok(());
     }
-    Box::pin(level::begin(level::DELETES, ingester)).await.map_err(|error| match error {
+    Box::pin(control.node.status.begin_level(level::DELETES)).await.map_err(|error| match error {
         NotRaised::Refused(failure) if !failure.is_retryable() => failure,
         error => unavailable(error.to_string()),
     })
 }
 
 /// The store at the table's location; `None` if the cluster has no archive.
-fn archive_of(ingester: &Ingester, table: &Table) -> Result<Option<ArchiveDeletes>, Failure> {
-    let open = ingester.meta().deletes.archive.lock().clone();
+fn archive_of(control: &DeleteControl, table: &Table) -> Result<Option<ArchiveDeletes>, Failure> {
+    let open = control.archive.lock().clone();
     match (&table.archive.location, open) {
-        (None, _) if !ingester.host().config().has_archive => Ok(None),
+        (None, _) if !control.node.config.has_archive => Ok(None),
         (Some(location), Some((at, archive))) if *location == at => Ok(Some(archive)),
-        _ if ingester.topology.current().lone_archive_node().is_some() => Err(unavailable(
+        _ if control.node.topology.current().lone_archive_node().is_some() => Err(unavailable(
             "archiving is paused, because the archive is in the directory of one of several nodes; move it to a \
              store that all nodes can reach: varve archive move URL",
         )),
         _ => Err(unavailable(format!(
             "node {} cannot write to the archive; its /api/v1/status/archive shows the reason",
-            ingester.node()
+            control.node.id
         ))),
     }
 }

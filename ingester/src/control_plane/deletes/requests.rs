@@ -10,8 +10,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::evidence::begin_level;
 use super::steps::DeleteCluster as _;
-use super::unavailable;
-use crate::role::Ingester;
+use super::{DeleteControl, unavailable};
 
 /// The time limit for recording a change, and again for confirming it.
 pub(super) const PHASE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -21,16 +20,16 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 
 pub(super) async fn perform(
-    ingester: &Ingester,
+    control: &DeleteControl,
     tenant: &TenantId,
     action: &DeleteAction,
 ) -> Result<DeleteReceipts, Failure> {
-    let recorded = timeout(PHASE_TIMEOUT, Box::pin(record(ingester, tenant, action))).await;
+    let recorded = timeout(PHASE_TIMEOUT, Box::pin(record(control, tenant, action))).await;
     let (list, ids) =
         recorded.map_err(|_| unavailable("the archive or the meta group does not respond"))??;
     match (action, ids.first()) {
         (DeleteAction::Add(_) | DeleteAction::Undo(_), Some(id)) => {
-            confirm(ingester, list.version, PHASE_TIMEOUT).await.map_err(|reason| {
+            confirm(control, list.version, PHASE_TIMEOUT).await.map_err(|reason| {
                 let undo = if matches!(action, DeleteAction::Undo(_)) { "the undo of " } else { "" };
                 let text = format!(
                     "{undo}delete {id} is recorded and continues without a retry, but is not in effect everywhere \
@@ -39,10 +38,9 @@ pub(super) async fn perform(
                 Failure::new(FailureKind::Unavailable, "err-varve-delete-pending", text)
             })?;
         }
-        (DeleteAction::List, Some(_)) => drop(confirm(ingester, list.version, LIST_TIMEOUT).await),
+        (DeleteAction::List, Some(_)) => drop(confirm(control, list.version, LIST_TIMEOUT).await),
         _ => {}
     }
-    let control = &ingester.meta().deletes;
     let mut waiting_for = control.waiting_for.lock().clone();
     waiting_for.retain(|id, _| ids.contains(id));
     let deletes = ids.iter().filter_map(|id| list.get(*id));
@@ -52,26 +50,26 @@ pub(super) async fn perform(
 
 /// Returns the list after `action`, and the ids that it is about.
 async fn record(
-    ingester: &Ingester,
+    control: &DeleteControl,
     tenant: &TenantId,
     action: &DeleteAction,
 ) -> Result<(Arc<DeleteList>, Vec<u64>), Failure> {
-    let meta = ingester.meta();
+    let meta = &control.node.meta;
     meta.group.ensure_linearizable().await.map_err(|error| unavailable(error.to_string()))?;
     if matches!(action, DeleteAction::Add(_)) {
-        begin_level(ingester).await?;
+        begin_level(control).await?;
     }
-    let table = ingester.table();
+    let table = control.table();
     let own: Vec<_> = table.deletes.deletes.iter().filter(|it| it.tenant == *tenant).collect();
     let changes = match action {
         DeleteAction::List => {
             return Ok((Arc::clone(&table.deletes), own.iter().map(|it| it.id).collect()));
         }
         DeleteAction::Add(new) => {
-            let grace = ingester.host().config().delete_grace;
+            let grace = control.node.config.delete_grace;
             let mut delete = Delete::new(tenant.clone(), new.selectors.clone(), new.range);
             (delete.user, delete.requested_range) = (new.user.clone(), new.requested_range);
-            delete.requested_ms = ingester.now_ms();
+            delete.requested_ms = control.now_ms();
             delete.purge_at_ms = delete.requested_ms.saturating_add(millis(grace));
             vec![DeleteChange::Add(Arc::new(delete))]
         }
@@ -85,16 +83,16 @@ async fn record(
             hidden.map(|it| DeleteChange::Purge(it.id)).collect()
         }
     };
-    meta.deletes.driver.change(ingester, &table, &changes).await
+    control.driver.change(control, &table, &changes).await
 }
 
 /// Waits until all partitions and the archive have `version` of the list.
-async fn confirm(ingester: &Ingester, version: u64, limit: Duration) -> Result<(), Failure> {
-    let (driver, began) = (&ingester.meta().deletes.driver, Instant::now());
+async fn confirm(control: &DeleteControl, version: u64, limit: Duration) -> Result<(), Failure> {
+    let (driver, began) = (&control.driver, Instant::now());
     let mut reason = unavailable("the archive does not respond");
     while driver.confirmed() < version {
-        let table = ingester.table();
-        match timeout_at(began + limit, driver.confirm(ingester, &table)).await {
+        let table = control.table();
+        match timeout_at(began + limit, driver.confirm(control, &table)).await {
             Ok(Ok(_)) => break,
             Ok(Err(failure)) => reason = failure,
             Err(_) => {}

@@ -1,12 +1,13 @@
 //! Both sides of the calls `Deletes` and `DeleteProgress`.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use chassis::grpc;
 use cluster::deletes::{DeleteAction, DeleteReceipts, DeleteRegistry};
+use cluster_archive::ClusterObserver as _;
 use model::deletes::{Delete, DeleteList, DeleteState, PurgeCounts};
 use model::{Failure, FailureKind, TenantId};
 use proto::meta::deletes_request::Action;
@@ -19,10 +20,10 @@ use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 
 use super::requests::{self, PHASE_TIMEOUT, pause};
-use super::{UNAVAILABLE, unavailable};
+use super::{DeleteControl, UNAVAILABLE, unavailable};
 use crate::control_plane::observer::Observer;
+use crate::local_node::LocalNode;
 use crate::meta::access::MetaAccess;
-use crate::role::Ingester;
 
 /// A node that takes longer confirms nothing.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -32,7 +33,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2 * PHASE_TIMEOUT.as_secs() +
 const PROGRESS_BYTES_MAX: usize = 64 << 20;
 
 #[async_trait]
-impl DeleteRegistry for Ingester {
+impl DeleteRegistry for DeleteControl {
     async fn perform(
         &self,
         tenant: &TenantId,
@@ -74,13 +75,13 @@ fn is_unavailable(result: &Result<DeleteReceipts, Failure>) -> bool {
 
 /// One attempt, on whichever node leads the meta group.
 async fn on_leader(
-    ingester: &Ingester,
+    control: &DeleteControl,
     tenant: &TenantId,
     action: &DeleteAction,
 ) -> Result<DeleteReceipts, Failure> {
-    let meta = ingester.meta();
+    let meta = &control.node.meta;
     if meta.group.leads() {
-        return requests::perform(ingester, tenant, action).await;
+        return requests::perform(control, tenant, action).await;
     }
     let leader = meta.group.leader_node().ok_or_else(no_leader)?;
     let channel = meta.transport.channel(leader).map_err(|error| unavailable(error.to_string()))?;
@@ -114,9 +115,9 @@ async fn call(channel: Channel, request: DeletesRequest) -> Result<DeleteReceipt
     Ok(DeleteReceipts { deletes: decode(&list)?, waiting_for: waiting_for.into_iter().collect() })
 }
 
-/// Serves `Deletes`.
+/// Serves `Deletes`. A node that is starting has no `control` yet.
 pub(crate) async fn serve(
-    meta: &MetaAccess,
+    control: Option<&DeleteControl>,
     request: DeletesRequest,
 ) -> Result<DeletesAnswer, Failure> {
     let tenant = TenantId::new(&request.tenant).map_err(|_| malformed())?;
@@ -127,22 +128,19 @@ pub(crate) async fn serve(
         Action::Purge(id) => DeleteAction::Purge(id),
         Action::PurgeAll(_) => DeleteAction::PurgeAll,
     };
-    let ingester = meta.deletes.ingester.get().and_then(Weak::upgrade);
-    let ingester =
-        ingester.filter(|_| !request.is_relayed || meta.group.leads()).ok_or_else(no_leader)?;
-    let DeleteReceipts { deletes, waiting_for } = on_leader(&ingester, &tenant, &action).await?;
+    let control = control
+        .filter(|it| !request.is_relayed || it.node.meta.group.leads())
+        .ok_or_else(no_leader)?;
+    let DeleteReceipts { deletes, waiting_for } = on_leader(control, &tenant, &action).await?;
     Ok(DeletesAnswer { list: encode(deletes), waiting_for: waiting_for.into_iter().collect() })
 }
 
 /// Serves `DeleteProgress` for a caller whose list has `version`.
-pub(crate) fn progress(meta: &MetaAccess, version: u64) -> DeleteProgressAnswer {
+pub(crate) fn progress(node: &LocalNode, version: u64) -> DeleteProgressAnswer {
     let (mut response, mut newest) = (DeleteProgressAnswer::default(), version);
-    let Some(ingester) = meta.deletes.ingester.get().and_then(Weak::upgrade) else {
-        return response;
-    };
-    response.erased_version = ingester.erased_deletes_version();
+    response.erased_version = node.erased_deletes_version();
     for local in
-        ingester.partitions().iter().filter(|local| local.group.leads() && !local.is_copy())
+        node.partitions.all().iter().filter(|local| local.group.leads() && !local.is_copy())
     {
         let head = local.group.machine();
         let list = head.deletes();

@@ -12,9 +12,7 @@ use chassis::{Readiness, jitter};
 use consensus::NodeIdentity;
 use futures::future::join_all;
 use proto::meta::meta_client::MetaClient;
-use proto::meta::{
-    HelloAnswer, HelloRequest, JoinAnswer, JoinRequest, ReportAnswer, ReportRequest,
-};
+use proto::meta::{HelloAnswer, JoinAnswer, JoinRequest, ReportAnswer, ReportRequest};
 use tonic::transport::Channel;
 use tracing::info;
 use uuid::Uuid;
@@ -23,6 +21,7 @@ use super::Advertised;
 use crate::config::ClusterConfig;
 use crate::error::Error;
 use crate::level;
+use crate::status::health::hello;
 use crate::status::overview;
 
 /// Between two looks around.
@@ -210,13 +209,6 @@ impl Peers {
             )),
         }
     }
-}
-
-/// What the node at the other end of `channel` says of itself; `None` if that takes longer than `timeout`.
-pub(crate) async fn hello(channel: Channel, timeout: Duration) -> Option<HelloAnswer> {
-    let mut client = MetaClient::new(channel);
-    let answer = tokio::time::timeout(timeout, client.hello(HelloRequest {})).await;
-    answer.ok()?.ok().map(tonic::Response::into_inner)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! group's table when it leads it.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,14 +20,11 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use crate::control_plane::deletes;
-use crate::control_plane::membership::peers::hello;
+use crate::control_plane::deletes::{self, DeleteControl};
 use crate::level::{self, TooOld};
-use crate::meta::access::MetaAccess;
 use crate::meta::{MetaCommand, MetaReply};
-use crate::partitions::LocalPartitionsView;
-use crate::status::announcement::announce_to_all;
-use crate::status::overview;
+use crate::status::NodeStatus;
+use crate::status::health::hello;
 
 /// The largest message; addresses and zones are short.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
@@ -48,8 +45,9 @@ pub(crate) struct MembershipService {
 /// What a node of a cluster can be asked for.
 #[derive(Debug)]
 struct Membership {
-    meta: MetaAccess,
-    partitions: LocalPartitionsView,
+    status: NodeStatus,
+    /// Set once the node serves reads and writes.
+    deletes: OnceLock<Weak<DeleteControl>>,
     disk_latency: DiskLatency,
     /// The feature level that it tells. A test can have it tell an old one.
     level: AtomicU32,
@@ -69,15 +67,18 @@ impl MembershipService {
     }
 
     /// The node takes others in from now on, and tells what it has.
-    pub(crate) fn accept_nodes(
-        &self,
-        meta: MetaAccess,
-        partitions: LocalPartitionsView,
-        disk_latency: DiskLatency,
-    ) {
+    pub(crate) fn accept_nodes(&self, status: NodeStatus, disk_latency: DiskLatency) {
         let (level, lacks_copies) = (AtomicU32::new(level::NEWEST), AtomicBool::new(true));
-        let membership = Membership { meta, partitions, disk_latency, level, lacks_copies };
+        let membership =
+            Membership { status, deletes: OnceLock::new(), disk_latency, level, lacks_copies };
         self.membership.set(membership).ok();
+    }
+
+    /// The node answers calls about deletes from now on.
+    pub(crate) fn accept_deletes(&self, deletes: &Arc<DeleteControl>) {
+        if let Some(membership) = self.membership.get() {
+            membership.deletes.set(Arc::downgrade(deletes)).ok();
+        }
     }
 
     /// The node tells whether it lacks copies of what it leads, and takes no writes therefore.
@@ -148,7 +149,7 @@ impl Meta for MembershipService {
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinAnswer>, Status> {
-        let (identity, Membership { meta, .. }) = self.membership()?;
+        let (identity, Membership { status: NodeStatus { meta, .. }, .. }) = self.membership()?;
         let JoinRequest { ident, address, zone, level, boot } = request.into_inner();
         let ident = (*ident).try_into();
         let ident = ident.map_err(|_| malformed("the ident is not 16 bytes".to_owned()))?;
@@ -179,7 +180,7 @@ impl Meta for MembershipService {
         request: Request<ExecuteRequest>,
     ) -> Result<Response<ExecuteAnswer>, Status> {
         let ExecuteRequest { cluster, command } = request.into_inner();
-        let Membership { meta, .. } = self.membership_in(&cluster)?;
+        let meta = &self.membership_in(&cluster)?.status.meta;
         if !meta.group.leads() {
             return Err(Status::unavailable("this node no longer leads the meta group"));
         }
@@ -197,35 +198,23 @@ impl Meta for MembershipService {
     ) -> Result<Response<ReportAnswer>, Status> {
         let ReportRequest { cluster, caller, is_brief, retention } = request.into_inner();
         let membership = self.membership_in(&cluster)?;
-        let (agreement, node) =
-            (membership.meta.retention.get(), caller.as_ref().map(|it| it.node));
-        let health = membership.meta.health.answer(&membership.meta, caller, &self.dialer);
-        if let Some((agreement, node)) =
-            agreement.zip(node).filter(|_| !health.has_forgotten_caller)
-        {
-            agreement.hear(node, &retention);
+        let (status, node) = (&membership.status, caller.as_ref().map(|it| it.node));
+        let health = status.health.answer(&status.meta, caller, &self.dialer);
+        if let Some(node) = node.filter(|_| !health.has_forgotten_caller) {
+            status.hear_retention(node, &retention);
         }
-        let replicas = overview::report_all(&membership.partitions.all(), is_brief);
         let (latency, now) = (&membership.disk_latency, Instant::now());
         let slow_sync_ms = latency.is_only_slow(now).then(|| latency.sync_time().as_millis());
         let level = membership.level.load(Ordering::Relaxed);
         let lacks_copies = membership.lacks_copies.load(Ordering::Relaxed);
-        let clock = &membership.meta.clock;
-        let (clock_ms, clock_ahead_ms) = (clock.now_ms(), clock.ahead_ms());
         Ok(Response::new(ReportAnswer {
-            replicas,
             has_slow_disk: latency.should_not_lead(now),
             slow_sync_ms: slow_sync_ms.map_or(0, |ms| u32::try_from(ms).unwrap_or(u32::MAX).max(1)),
             level,
             lacks_copies,
-            clock_ms,
-            clock_ahead_ms,
-            archive_copy: membership.meta.archive_move.report(),
-            scrapers: membership.meta.gateways.report(),
-            rules: membership.meta.rulers.report(),
-            forwarding: membership.meta.forwarding.report(),
+            clock_ms: status.meta.clock.now_ms(),
             health: Some(health),
-            retention: agreement.map(|it| it.report()).unwrap_or_default(),
+            ..status.report(is_brief)
         }))
     }
 
@@ -234,10 +223,9 @@ impl Meta for MembershipService {
         request: Request<OverviewRequest>,
     ) -> Result<Response<OverviewAnswer>, Status> {
         let OverviewRequest { cluster, process, problems } = request.into_inner();
-        let Membership { meta, partitions, .. } = self.membership_in(&cluster)?;
-        meta.health.others.note(&process, &problems);
-        let (NodeIdentity { node, .. }, _) = self.membership()?;
-        let overview = overview::gather(meta, *node, &partitions.all()).await;
+        let Membership { status, .. } = self.membership_in(&cluster)?;
+        status.health.others.note(&process, &problems);
+        let overview = status.overview().await;
         let json = serde_json::to_vec(&overview).expect("numbers and texts are always JSON");
         Ok(Response::new(OverviewAnswer { json: json.into() }))
     }
@@ -247,13 +235,12 @@ impl Meta for MembershipService {
         request: Request<AnnounceMergeRequest>,
     ) -> Result<Response<AnnounceMergeAnswer>, Status> {
         let AnnounceMergeRequest { cluster, merge, is_relayed } = request.into_inner();
-        let Membership { meta, partitions, .. } = self.membership_in(&cluster)?;
-        let (NodeIdentity { node, .. }, _) = self.membership()?;
-        let (here, mut answer) = (partitions.all(), AnnounceMergeAnswer::default());
+        let Membership { status, .. } = self.membership_in(&cluster)?;
+        let mut answer = AnnounceMergeAnswer::default();
         if is_relayed {
-            answer.partitions = meta.announced_merge.announce(merge, &here);
+            answer.partitions = status.announce_here(merge);
         } else {
-            let announced = announce_to_all(merge, meta, *node, &here).await;
+            let announced = status.announce_merge(merge).await;
             answer.is_received = announced.map_err(|failure| grpc::status(&failure))?;
         }
         Ok(Response::new(answer))
@@ -264,8 +251,8 @@ impl Meta for MembershipService {
         request: Request<DeletesRequest>,
     ) -> Result<Response<DeletesAnswer>, Status> {
         let request = request.into_inner();
-        let Membership { meta, .. } = self.membership_in(&request.cluster)?;
-        let response = deletes::rpc::serve(meta, request).await;
+        let control = self.membership_in(&request.cluster)?.deletes.get().and_then(Weak::upgrade);
+        let response = deletes::rpc::serve(control.as_deref(), request).await;
         response.map(Response::new).map_err(|failure| grpc::status(&failure))
     }
 
@@ -274,8 +261,9 @@ impl Meta for MembershipService {
         request: Request<DeleteProgressRequest>,
     ) -> Result<Response<DeleteProgressAnswer>, Status> {
         let DeleteProgressRequest { cluster, version } = request.into_inner();
-        let Membership { meta, .. } = self.membership_in(&cluster)?;
-        Ok(Response::new(deletes::rpc::progress(meta, version)))
+        let control = self.membership_in(&cluster)?.deletes.get().and_then(Weak::upgrade);
+        let progress = control.map(|control| deletes::rpc::progress(&control.node, version));
+        Ok(Response::new(progress.unwrap_or_default()))
     }
 }
 

@@ -4,8 +4,8 @@ use chassis::grpc::authority::{Authority, Signed};
 use chassis::grpc::certificates::{AUTHORITY_FILE, CERTIFICATE_FILE, KEY_FILE};
 use uuid::Uuid;
 
-use super::peers::hello;
 use super::*;
+use crate::status::health::hello;
 
 const SOON: Duration = Duration::from_secs(20);
 

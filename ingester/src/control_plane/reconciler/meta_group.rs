@@ -15,8 +15,8 @@ use super::losses::{Losses, losses_max};
 use super::pace::Outcome;
 use super::sizes::Sizes;
 use super::stragglers::Stragglers;
+use crate::control_plane::founders;
 use crate::control_plane::host::Host;
-use crate::level;
 use crate::meta::access::MetaAccess;
 use crate::meta::placement::{self, Presence};
 use crate::meta::table::{Duty, Node, Table};
@@ -131,7 +131,7 @@ impl MetaLeader {
             if self.arrivals.are_awaited(ready, expected, Instant::now()) {
                 return Outcome::Waiting;
             }
-            Box::pin(level::start_at_older_founders(table, meta, host)).await;
+            Box::pin(founders::start_at_older_founders(table, host)).await;
         }
         let group = &meta.group;
         for (partition, nodes) in plan {

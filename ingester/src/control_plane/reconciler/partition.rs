@@ -15,6 +15,7 @@ use super::disk;
 use super::leadership::Leadership;
 use super::pace::Outcome;
 use crate::control_plane::split::steps::without_split_learners;
+use crate::data_path::forwarding::progress::ForwardingProgress;
 use crate::meta::access::MetaAccess;
 use crate::meta::table::{Duty, Partition, Table};
 use crate::meta::{MetaCommand, placement};
@@ -74,6 +75,7 @@ pub(super) async fn lead(
     meta: &MetaAccess,
     replace_after: Duration,
     leadership: &mut Leadership,
+    forwarding: &ForwardingProgress,
 ) -> Outcome {
     let Some(partition) = table.partitions.iter().find(|partition| partition.id == local.id) else {
         return Outcome::Waiting;
@@ -99,7 +101,7 @@ pub(super) async fn lead(
     if step == PartitionStep::Wait {
         debug!(partition = local.id.0, ?members, ?silent, "partition is waiting for its replicas");
     }
-    take_step(step, local, lasting, meta, leadership).await
+    take_step(step, local, lasting, meta, leadership, forwarding).await
 }
 
 async fn take_step(
@@ -108,6 +110,7 @@ async fn take_step(
     lasting: &[ReplicaLocation],
     meta: &MetaAccess,
     leadership: &mut Leadership,
+    forwarding: &ForwardingProgress,
 ) -> Outcome {
     let (group, id, own) = (&local.group, local.id.0, local.group.id().replica);
     let done = match step {
@@ -133,7 +136,7 @@ async fn take_step(
             if stays && !(is_time && disk::may_lead(&meta.transport, node).await) {
                 return Outcome::Waiting;
             }
-            meta.forwarding.commit(local).await;
+            forwarding.commit(local).await;
             if group.transfer_leadership_to(replica).await {
                 leadership.has_handed_over(Instant::now());
                 info!(partition = id, replica, "transferred leadership to another replica");

@@ -23,7 +23,6 @@ use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 
 use bytes::Bytes;
 use chassis::{Context, Readiness};
-use cluster::client::node::IngesterNode;
 use cluster::{FrameBuilder, FrameRef};
 use head::testing::{digest, metric_of};
 use model::clock::ManualClock;
@@ -156,7 +155,7 @@ impl Node {
         let routes = self.ingester.routes().current();
         let route = &routes.partitions[partition as usize];
         let frame = frame(&metric_of(&routes.slots, route.id, series));
-        IngesterNode::append(&*self.ingester, routes.destination(route), frame).await.is_ok()
+        self.ingester.service().append(routes.destination(route), frame).await.is_ok()
     }
 
     async fn stop(self) {

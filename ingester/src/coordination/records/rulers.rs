@@ -12,7 +12,7 @@ use head::Head;
 use model::records::{RecordRefusal, RecordWrite};
 use model::{Failure, FailureKind};
 use parking_lot::Mutex;
-use proto::meta::{RulerReport, RulesReport};
+use proto::meta::{ReportAnswer, RulerReport, RulesReport};
 use serde_json::json;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -22,9 +22,9 @@ use super::leases::{Leases, NameTaken, RulerSign, WorkList};
 use super::units::{Assignment, CLAIM_KEY, UnitTable};
 use super::{LocalRecords, not_leading, unknown};
 use crate::coordination::questions::Questions;
+use crate::local_node::LocalNode;
 use crate::meta::scrapers::ClusterFeature;
-use crate::role::Ingester;
-use crate::status::feature;
+use crate::status::ReportSource;
 
 /// Between two looks for rulers that have fallen silent.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -118,9 +118,9 @@ impl EnlistedRulers {
     ///
     /// # Errors
     /// Says what a person can do about it.
-    pub(super) async fn enable(&self, ingester: &Ingester) -> Result<(), Failure> {
+    pub(super) async fn enable(&self, node: &LocalNode) -> Result<(), Failure> {
         let feature = ClusterFeature::Rules;
-        if ingester.meta().group.machine().has_feature(feature).0 {
+        if node.meta.group.machine().has_feature(feature).0 {
             return Ok(());
         }
         self.0.is_wanted.store(true, Ordering::Relaxed);
@@ -130,7 +130,7 @@ impl EnlistedRulers {
         {
             return Err(failure.clone());
         }
-        let begun = feature::begin(feature, ingester).await;
+        let begun = node.status.begin_feature(feature).await;
         *refusal = begun.err().map(|error| {
             let (kind, text) = (FailureKind::Unavailable, error.to_string());
             (Instant::now(), Failure::new(kind, "err-varve-rules-not-enabled", text))
@@ -209,11 +209,11 @@ impl LocalRecords {
         if self.rulers.has_claimed(term) {
             return Ok(());
         }
-        let ingester = self.ingester()?;
+        let node = self.node()?;
         let mut claim = 0;
-        if ingester.meta().group.machine().has_feature(ClusterFeature::Rules).0 {
+        if node.meta.group.machine().has_feature(ClusterFeature::Rules).0 {
             // Another value each time, so that the record has another revision.
-            let (node, nonce) = (ingester.host().node(), jitter::number());
+            let (node, nonce) = (node.id, jitter::number());
             let value = json!({ "node": node, "term": term, "nonce": nonce }).to_string();
             let puts = vec![(CLAIM_KEY.to_owned(), value.into())];
             let claimed =
@@ -296,5 +296,11 @@ impl Leadership {
             to: assignments.iter().map(|assignment| assignment.to.ruler.clone()).collect(),
         };
         assignments.chunks(ASSIGNMENTS_MAX).map(handover).collect()
+    }
+}
+
+impl ReportSource for EnlistedRulers {
+    fn add_to(&self, report: &mut ReportAnswer) {
+        report.rules = self.report();
     }
 }

@@ -8,10 +8,10 @@ use head::Head;
 use model::records::{RecordEvent, RecordMap, RecordSet, RecordWrite, USAGE_PREFIX};
 use model::{Failure, FailureKind};
 
-use crate::control_plane::admin;
 use crate::level;
+use crate::local_node::LocalNode;
 use crate::meta::scrapers::ClusterFeature;
-use crate::role::Ingester;
+use crate::status::levels::demand;
 
 /// The share of usage in the cluster's records, so that it cannot displace alerts.
 const BYTES_MAX: usize = 64 << 20;
@@ -23,11 +23,11 @@ const STATE_KEY: &str = "usage/state/00";
 /// Checks that the cluster can store a `write` of usage.
 pub(super) async fn admit(
     write: &RecordWrite,
-    ingester: &Ingester,
+    node: &LocalNode,
     group: &Group<Head>,
 ) -> Result<(), Failure> {
     if group.machine().records(|records, _| records.get(STATE_KEY).is_none()) {
-        begin(ingester).await?;
+        begin(node).await?;
     }
     group.machine().records(|records, _| check_room(records, write))
 }
@@ -41,17 +41,17 @@ pub(super) fn omit(mut event: RecordEvent) -> RecordEvent {
 }
 
 /// Prepares the first write. Recording begins once all nodes record, or reports would miss the queries of older ones.
-async fn begin(ingester: &Ingester) -> Result<(), Failure> {
-    let demanded = admin::demand(&ingester.overview().await, level::USAGE);
+async fn begin(node: &LocalNode) -> Result<(), Failure> {
+    let demanded = demand(&node.status.overview().await, level::USAGE);
     demanded.map_err(|failure| unavailable(failure.to_string()))?;
-    let meta = &ingester.meta().group;
+    let meta = &node.meta.group;
     let (_, is_founded_with_records) = meta.machine().has_feature(ClusterFeature::Rules);
     if !is_founded_with_records && meta.machine().with_table(|table| table.level) < level::RECORDS {
         let text = "storing it would prevent a downgrade to 0.1.0; it begins with block compaction, or after \
                     `varve cluster enable rules`";
         return Err(unavailable(text.to_owned()));
     }
-    level::begin(level::RECORDS, ingester).await.map_err(|error| unavailable(error.to_string()))
+    node.status.begin_level(level::RECORDS).await.map_err(|error| unavailable(error.to_string()))
 }
 
 /// Rejects a write after which usage would exceed its share.

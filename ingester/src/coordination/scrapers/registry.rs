@@ -14,8 +14,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::live::{ClockReading, LiveGateways, SignOfLife};
-use super::{Enlisted, RETURN_TIME};
+use super::live::{ClockReading, LiveGateways, RETURN_TIME, SignOfLife};
+use super::{Enlisted, EnlistedGateways};
 use crate::coordination::questions::ANSWER_TIMEOUT;
 use crate::meta::access::MetaAccess;
 
@@ -26,6 +26,7 @@ const NAME_BYTES_MAX: usize = 512;
 #[derive(Debug, Clone)]
 pub(crate) struct MetaScrapers {
     meta: MetaAccess,
+    gateways: EnlistedGateways,
     /// How long gateways may take to come back to a new leader.
     return_time: Duration,
 }
@@ -42,9 +43,13 @@ struct Session {
 
 impl MetaScrapers {
     /// `has_others` tells whether there may be other gateways than that of this process.
-    pub(crate) const fn new(meta: MetaAccess, has_others: bool) -> Self {
+    pub(crate) const fn new(
+        meta: MetaAccess,
+        gateways: EnlistedGateways,
+        has_others: bool,
+    ) -> Self {
         let return_time = if has_others { RETURN_TIME } else { Duration::ZERO };
-        Self { meta, return_time }
+        Self { meta, gateways, return_time }
     }
 
     /// Refuses callers of another cluster, and all while another node leads.
@@ -69,7 +74,7 @@ impl MetaScrapers {
         self.check(&request.cluster)?;
         let now = self.now();
         let schedule = self.meta.group.machine().scrapers();
-        let mut enlisted = self.meta.gateways.enlisted.lock();
+        let mut enlisted = self.gateways.enlisted.lock();
         let Enlisted { live, obstacle } = &mut *enlisted;
         let sign = SignOfLife {
             name: request.name.into(),
@@ -79,12 +84,12 @@ impl MetaScrapers {
             leaves: request.leaves,
         };
         if let Some(answer) = request.answer {
-            self.meta.gateways.questions.answer(&sign.name, answer);
+            self.gateways.questions.answer(&sign.name, answer);
         }
         let name = Arc::clone(&sign.name);
         let live = live.get_or_insert_with(|| LiveGateways::new(now.instant, self.return_time));
         if live.hear(sign, now) {
-            self.meta.gateways.news.notify_one();
+            self.gateways.news.notify_one();
         }
         let (known_version, known_ms) = live.known();
         let is_released = live.is_released(&name, &schedule, now);
@@ -94,8 +99,7 @@ impl MetaScrapers {
 
     /// Takes a gateway in, unless another one has its name.
     fn open(&self, name: &Arc<str>) -> Result<mpsc::Receiver<Question>, Status> {
-        let (enlisted, questions) =
-            (self.meta.gateways.enlisted.lock(), &self.meta.gateways.questions);
+        let (enlisted, questions) = (self.gateways.enlisted.lock(), &self.gateways.questions);
         let is_speaking = |live: &LiveGateways| live.is_speaking(name, Instant::now());
         if questions.has_session(name) && enlisted.live.as_ref().is_some_and(is_speaking) {
             return Err(Status::already_exists(format!(
@@ -131,7 +135,7 @@ impl ScraperRegistry for MetaScrapers {
         request: AskRequest,
     ) -> Result<BoxStream<'static, Result<AskReply, Status>>, Status> {
         self.check(&request.cluster)?;
-        self.meta.gateways.questions.ask(&request)
+        self.gateways.questions.ask(&request)
     }
 }
 

@@ -18,8 +18,8 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::{POLL_INTERVAL, RETRY_INTERVAL};
+use crate::local_node::LocalNode;
 use crate::partitions::LocalPartition;
-use crate::role::Ingester;
 
 /// The erasure of the deletes that had ended by one version of the list.
 struct Erasure {
@@ -28,24 +28,17 @@ struct Erasure {
     entries: BTreeMap<GroupId, u64>,
 }
 
-impl Ingester {
-    /// No file of this node has samples of the deletes that had ended by this version of the list.
-    pub(crate) fn erased_deletes_version(&self) -> u64 {
-        self.host().erased_deletes.load(Ordering::Relaxed)
-    }
-}
-
-pub(super) async fn run(node: &Weak<Ingester>, ticker: Ticker) {
+pub(super) async fn run(node: &Weak<LocalNode>, ticker: Ticker) {
     let (mut current, mut pause) = (None, POLL_INTERVAL);
     loop {
         ticker.next(std::mem::replace(&mut pause, POLL_INTERVAL)).await;
-        let Some(ingester) = node.upgrade() else { return };
-        let Some(mut erasure) = current.take().or_else(|| Erasure::due(&ingester)) else {
+        let Some(node) = node.upgrade() else { return };
+        let Some(mut erasure) = current.take().or_else(|| Erasure::due(&node)) else {
             continue;
         };
-        match erasure.advance(&ingester).await {
+        match erasure.advance(&node).await {
             Ok(true) => {
-                ingester.host().erased_deletes.store(erasure.version, Ordering::Relaxed);
+                node.erased_deletes.store(erasure.version, Ordering::Relaxed);
                 info!("erased deleted samples from the files of this node");
             }
             Ok(false) => current = Some(erasure),
@@ -58,22 +51,22 @@ pub(super) async fn run(node: &Weak<Ingester>, ticker: Ticker) {
 }
 
 impl Erasure {
-    fn due(ingester: &Ingester) -> Option<Self> {
-        let list = ingester.meta().group.machine().deletes();
+    fn due(node: &LocalNode) -> Option<Self> {
+        let list = node.meta.group.machine().deletes();
         if list.version == 0 {
             return None;
         }
-        let partitions = ingester.partitions();
+        let partitions = node.partitions.all();
         let missed = partitions.iter().filter_map(|it| it.group.machine().missed_deletes_version());
         let ended = list.deletes.iter().filter(|delete| delete.state == DeleteState::Ended);
         let version = ended.filter_map(|delete| delete.ended_version).chain(missed).max()?;
-        (version > ingester.erased_deletes_version())
+        (version > node.erased_deletes_version())
             .then(|| Self { version, entries: BTreeMap::new() })
     }
 
     /// Returns whether it is complete.
-    async fn advance(&mut self, ingester: &Ingester) -> Result<bool, GroupError> {
-        let (storage, partitions) = (ingester.host().storage().clone(), ingester.partitions());
+    async fn advance(&mut self, node: &LocalNode) -> Result<bool, GroupError> {
+        let (storage, partitions) = (node.raft.storage().clone(), node.partitions.all());
         // A replica that is being opened, repaired or removed has files too.
         let is_running = |id: &GroupId| {
             id.partition == GroupId::META_PARTITION

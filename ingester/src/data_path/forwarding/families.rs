@@ -8,17 +8,17 @@ use head::select;
 use model::TenantId;
 use model::metadata::FamilyMetadata;
 
-use crate::role::Ingester;
+use crate::data_path::node_service::NodeService;
 
 /// The families that this node's partitions have, or all of the cluster.
 #[derive(Debug)]
-pub(super) struct IngesterFamilies(pub(super) Weak<Ingester>);
+pub(super) struct IngesterFamilies(pub(super) Weak<NodeService>);
 
 #[async_trait]
 impl FamilySource for IngesterFamilies {
     fn own(&self) -> Vec<(TenantId, Vec<FamilyMetadata>)> {
-        let Some(ingester) = self.0.upgrade() else { return Vec::new() };
-        let led = ingester.partitions().into_iter();
+        let Some(service) = self.0.upgrade() else { return Vec::new() };
+        let led = service.node.partitions.all().into_iter();
         let led = led.filter(|local| local.group.leads() && !local.is_copy());
         let heads: Vec<_> = led.map(|local| Arc::clone(local.group.machine())).collect();
         let mut tenants: Vec<TenantId> = heads.iter().flat_map(|head| head.tenants()).collect();

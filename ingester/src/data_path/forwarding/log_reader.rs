@@ -16,8 +16,8 @@ use tracing::warn;
 use super::known_series::KnownSeries;
 use super::progress::StorageProgress;
 use super::shared_logs::{LogError, SharedLogs};
+use crate::local_node::LocalNode;
 use crate::partitions::LocalPartition;
-use crate::role::Ingester;
 
 /// Between two looks at logs that have nothing new.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -26,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Reads for one storage.
 pub(super) struct LogReader {
-    pub(super) ingester: Weak<Ingester>,
+    pub(super) node: Weak<LocalNode>,
     pub(super) storage: Arc<StorageProgress>,
     pub(super) logs: SharedLogs,
     pub(super) skipped: Counter,
@@ -89,7 +89,7 @@ impl LogReader {
 
     /// The partitions that are led here; `None` once the node is gone.
     fn led(&self) -> Option<Vec<PartitionId>> {
-        let partitions = self.ingester.upgrade()?.partitions().into_iter();
+        let partitions = self.node.upgrade()?.partitions.all().into_iter();
         let led = partitions.filter(|local| local.group.leads() && !local.is_copy());
         let seen = led.inspect(|local| {
             self.storage.remote.note_stored(local.group.machine().extent().newest_ms);
@@ -112,7 +112,7 @@ impl LogReader {
     async fn read(&mut self, partition: PartitionId) -> Result<bool, ReadError> {
         let samples = {
             // It is not kept here while the queue is full.
-            let local = self.ingester.upgrade().and_then(|it| it.partition(partition).ok());
+            let local = self.node.upgrade().and_then(|it| it.partition(partition).ok());
             let Some(local) = local else { return Ok(false) };
             self.read_log(&local).await?
         };

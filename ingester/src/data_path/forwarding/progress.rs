@@ -10,11 +10,12 @@ use head::command::encode_forwarded;
 use head::forwarding::ForwardPositions;
 use model::PartitionId;
 use parking_lot::Mutex;
-use proto::meta::ForwardedStorage;
+use proto::meta::{ForwardedStorage, ReportAnswer};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use crate::partitions::LocalPartition;
+use crate::status::ReportSource;
 
 /// How long partitions know a storage that this node does not: another one may have read its configuration earlier, or
 /// will later.
@@ -163,5 +164,11 @@ impl ForwardingProgress {
             }
         }
         ForwardPositions(now)
+    }
+}
+
+impl ReportSource for ForwardingProgress {
+    fn add_to(&self, report: &mut ReportAnswer) {
+        report.forwarding = self.report();
     }
 }

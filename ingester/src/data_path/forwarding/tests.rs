@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::config::Config;
+use crate::role::Ingester;
 
 const NOW_MS: i64 = 1_700_000_000_000;
 const DEADLINE: Duration = Duration::from_secs(60);

@@ -56,12 +56,6 @@ pub(crate) struct Round {
 }
 
 impl RetentionLimits {
-    /// Keeps what either keeps.
-    pub(crate) fn longest(self, other: Self) -> Self {
-        let bytes = larger_size_limit(self.bytes, other.bytes);
-        Self { age_ms: self.age_ms.max(other.age_ms), bytes }
-    }
-
     /// Keeps what both keep.
     fn shortest(self, other: Self) -> Self {
         let is_larger = larger_size_limit(self.bytes, other.bytes) == self.bytes;
@@ -71,12 +65,6 @@ impl RetentionLimits {
 
     fn covers(self, other: Self) -> bool {
         self.longest(other) == self
-    }
-
-    /// What applies to a node without any data.
-    pub(crate) fn of_new_node(requested: &RequestedRetention) -> Self {
-        let age_ms = requested.age_ms.unwrap_or(Tier::Raw.retention_default_ms());
-        Self { age_ms, bytes: requested.bytes.unwrap_or(0) }
     }
 }
 

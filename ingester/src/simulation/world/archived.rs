@@ -7,8 +7,8 @@ use head::testing::{SamplesBySeries, read};
 use model::{Day, TimeRange, TimestampMs};
 
 use super::World;
-use crate::data_path::block_compaction::pending_windows;
 use crate::level;
+use crate::partitions::pending_windows;
 use crate::simulation::reader;
 
 impl World<'_> {

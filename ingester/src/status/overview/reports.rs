@@ -9,10 +9,9 @@ use proto::meta::meta_client::MetaClient;
 use proto::meta::{Digest, ReplicaReport, ReportAnswer, ReportRequest};
 use tonic::transport::Channel;
 
-use crate::level;
-use crate::meta::access::MetaAccess;
 use crate::meta::table::Table;
 use crate::partitions::{ArchiveProgress, LocalPartition};
+use crate::status::NodeStatus;
 
 /// How long a node may take to say what it has; one that takes longer counts as silent.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -57,18 +56,14 @@ pub(crate) fn report_all(replicas: &[LocalPartition], is_brief: bool) -> Vec<Rep
     replicas.iter().filter(|local| local.group.leads()).map(brief).collect()
 }
 
-/// The reports of all nodes that answer, by node. `node` is this one, and has `here`.
-pub(super) async fn ask_all(
-    meta: &MetaAccess,
-    node: u64,
-    here: &[LocalPartition],
-    is_brief: bool,
-) -> BTreeMap<u64, ReportAnswer> {
+/// The reports of all nodes that answer, by node.
+pub(super) async fn ask_all(status: &NodeStatus, is_brief: bool) -> BTreeMap<u64, ReportAnswer> {
+    let (meta, node) = (&status.meta, status.health.node);
     let machine = meta.group.machine();
     let ids = |table: &Table| table.nodes.iter().map(|other| other.id).collect::<Vec<_>>();
     let others = machine.with_table(ids).into_iter().filter(|other| *other != node);
-    let retention = meta.retention.get().map(|it| it.report()).unwrap_or_default();
-    let request = &ReportRequest { is_brief, retention, ..meta.health.request(&meta.transport) };
+    let retention = status.report_of_sources().retention;
+    let request = &ReportRequest { is_brief, retention, ..status.health.request(&meta.transport) };
     let answers = others.map(|other| async move {
         let answer = ask_at(meta.transport.channel(other).ok()?, request.clone()).await?;
         let is_it = answer.health.as_ref().is_none_or(|health| health.node == other);
@@ -76,18 +71,8 @@ pub(super) async fn ask_all(
     });
     let mut reports: BTreeMap<u64, ReportAnswer> =
         join_all(answers).await.into_iter().flatten().collect();
-    machine.with_table(|table| meta.health.note_if_forgotten(table, reports.values()));
-    let own = ReportAnswer {
-        replicas: report_all(here, is_brief),
-        level: level::NEWEST,
-        clock_ahead_ms: meta.clock.ahead_ms(),
-        archive_copy: meta.archive_move.report(),
-        scrapers: meta.gateways.report(),
-        rules: meta.rulers.report(),
-        forwarding: meta.forwarding.report(),
-        health: Some(meta.health.report(meta)),
-        ..ReportAnswer::default()
-    };
+    machine.with_table(|table| status.health.note_if_forgotten(table, reports.values()));
+    let own = ReportAnswer { health: Some(status.health.report(meta)), ..status.report(is_brief) };
     reports.insert(node, own);
     reports
 }

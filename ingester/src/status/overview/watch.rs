@@ -12,8 +12,7 @@ use proto::meta::{HealthReport, ReportAnswer};
 
 use super::assemble;
 use super::reports::ask_all;
-use crate::meta::access::MetaAccess;
-use crate::partitions::LocalPartition;
+use crate::status::NodeStatus;
 
 /// How long brief reports may take. A node that hangs is waited for again by the full ones.
 const BRIEF_TIMEOUT: Duration = Duration::from_millis(250);
@@ -32,24 +31,18 @@ struct Signs {
 }
 
 impl OverviewWatch {
-    /// As [`super::gather`].
-    pub(crate) async fn current(
-        &mut self,
-        meta: &MetaAccess,
-        node: u64,
-        here: &[LocalPartition],
-    ) -> Arc<Overview> {
-        let machine = meta.group.machine();
+    /// As [`NodeStatus::overview`].
+    pub(crate) async fn current(&mut self, status: &NodeStatus) -> Arc<Overview> {
+        let machine = status.meta.group.machine();
         if let Some((signs, overview)) = &self.0
-            && let Ok(brief) =
-                tokio::time::timeout(BRIEF_TIMEOUT, ask_all(meta, node, here, true)).await
+            && let Ok(brief) = tokio::time::timeout(BRIEF_TIMEOUT, ask_all(status, true)).await
             && Signs::of(machine.with_table(|table| table.epoch), brief) == *signs
         {
             return Arc::clone(overview);
         }
         let table = machine.table();
-        let reports = ask_all(meta, node, here, false).await;
-        let overview = Arc::new(assemble(node, &table, &reports));
+        let reports = ask_all(status, false).await;
+        let overview = Arc::new(assemble(status.health.node, &table, &reports));
         let is_healthy = overview.nodes.iter().all(|node| node.answers && node.shortage.is_none())
             && overview
                 .partitions

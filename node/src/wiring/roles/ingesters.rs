@@ -10,7 +10,8 @@ use cluster::deletes::DeleteRegistry;
 use cluster::overview::Task;
 use cluster::shards::QuerierPeers;
 use cluster::{ClusterClient, IngesterClient, TopologyWatch};
-use ingester::{ClusterConfig, HealthMonitor, Ingester, Observer, ProcessArchive, ShardListener};
+use cluster_archive::ProcessArchive;
+use ingester::{ClusterConfig, HealthMonitor, Ingester, Observer, ShardListener};
 use model::Failure;
 use querier::Querier;
 use tracing::warn;
@@ -106,9 +107,7 @@ impl Ingesters {
         readiness: &Readiness,
     ) -> HealthMonitor {
         match self {
-            Self::Here(ingester) => {
-                HealthMonitor::with_ingester(Arc::clone(ingester), archive, context, readiness)
-            }
+            Self::Here(ingester) => ingester.health_monitor(archive, context, readiness),
             Self::Elsewhere { observer, .. } => {
                 HealthMonitor::with_observer(Observer::clone(observer), archive, context, readiness)
             }
@@ -171,7 +170,7 @@ impl Ingesters {
     /// The cluster's list of deletes.
     pub(super) fn deletes(&self) -> Arc<dyn DeleteRegistry> {
         match self {
-            Self::Here(ingester) => Arc::<Ingester>::clone(ingester),
+            Self::Here(ingester) => ingester.deletes(),
             Self::Elsewhere { observer, .. } => Arc::<Observer>::clone(observer),
         }
     }

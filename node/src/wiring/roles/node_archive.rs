@@ -6,11 +6,12 @@ use archive::incomplete::IncompleteReason;
 use archive::select::ArchiveReader;
 use archive::store::ArchiveStore;
 use chassis::{Context, Routes};
+use cluster_archive::{ArchiveUsers, ProcessArchive};
 use compactor::{Compactor, ImportService, StoredRetention};
 use config::ConfigFile;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use ingester::{ArchiveUsers, Ingester, ProcessArchive};
+use ingester::Ingester;
 use model::{Clock, Failure};
 use querier::ArchiveCache;
 
@@ -90,14 +91,14 @@ impl NodeArchive {
 
     /// Checks the store against the data of this node, before it serves its first request.
     pub(super) async fn check_store(&self, ingester: Option<&Ingester>, context: &Context) {
-        let Some(ingester) = ingester else { return };
+        let Some(ingester) = ingester.map(Ingester::archive) else { return };
         if self.process.check_owner(ingester).await {
             let (first_start_ms, now_ms) =
-                (self.process.first_start_ms().await, context.clock.now_ms());
+                (self.process.first_start_ms(ingester).await, context.clock.now_ms());
             let reason = Some(IncompleteReason::ArchiveUnreached);
             return self.queries.set_incomplete(reason, first_start_ms.unwrap_or(now_ms));
         }
-        let reason = Box::pin(self.process.check_older_data(ingester)).await;
+        let reason = self.process.check_older_data(ingester).await;
         self.queries.set_incomplete(reason, context.clock.now_ms());
     }
 
@@ -147,9 +148,11 @@ impl NodeArchive {
         let users =
             Box::new(Users { queries, cache, clock, ingester, compactor, imports, retention });
         match ingesters {
-            Ingesters::Here(ingester) => process.follow_with_ingester(ingester, users, context),
+            Ingesters::Here(ingester) => {
+                process.follow_with_ingester(Arc::clone(ingester.archive()), users, context);
+            }
             Ingesters::Elsewhere { observer, .. } => {
-                process.follow_with_observer(Arc::unwrap_or_clone(observer), users, context);
+                process.follow_with_observer(observer, users, context);
             }
         }
     }

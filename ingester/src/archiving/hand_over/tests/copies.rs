@@ -55,7 +55,7 @@ pub(crate) async fn recoverable(archive: &TestArchive) -> SamplesBySeries {
 }
 
 fn copier(node: &Node, archive: &TestArchive) -> Copier {
-    Copier::new(archive.store.clone(), node.ingester.host().copies.status.clone())
+    Copier::new(archive.store.clone(), node.ingester.archiver().copies.status.clone())
 }
 
 async fn run(steps: Vec<Step>) {
@@ -75,15 +75,15 @@ async fn run(steps: Vec<Step>) {
                 node.write(series, newest_ms - hours * HOUR_MS, &mut written).await;
                 node.write(series, newest_ms - hours * HOUR_MS - 1, &mut written).await;
             }
-            Step::HandOver => _ = node.hand_over.turn(&node.ingester).await,
+            Step::HandOver => _ = node.hand_over.turn(node.ingester.archiver()).await,
             Step::Merge => _ = archive.merge().await,
             Step::Copy => {
-                assert_eq!(copying.copy_all(&node.ingester).await.unwrap().len(), 4);
+                assert_eq!(copying.copy_all(node.ingester.archiver()).await.unwrap().len(), 4);
                 copied.clone_from(&written);
             }
             Step::FailedCopy(requests) => {
                 store.cut_off_after(requests);
-                _ = copying.copy_all(&node.ingester).await;
+                _ = copying.copy_all(node.ingester.archiver()).await;
                 store.reconnect();
             }
             Step::RaiseGeneration => {
@@ -120,11 +120,11 @@ async fn only_copies_of_samples_that_are_not_shipped_remain() {
     let copier = copier(&node, &archive);
     for (from, to) in [(-70, -20), (-18, 0)] {
         node.write_hours(from, to, &mut written).await;
-        copier.copy_all(&node.ingester).await.unwrap();
+        copier.copy_all(node.ingester.archiver()).await.unwrap();
     }
     node.settle(&mut archive, &written).await;
     for _ in 0..2 {
-        copier.copy_all(&node.ingester).await.unwrap();
+        copier.copy_all(node.ingester.archiver()).await.unwrap();
     }
     let inventory = RecoveryCopies::new(archive.store.clone()).inventory().await.unwrap();
     let newest: Vec<i64> = inventory.objects.iter().map(|it| it.copy.newest_ms).collect();
@@ -145,7 +145,7 @@ async fn a_node_on_an_older_data_directory_copies_samples_whose_entries_count_as
         // The copy is older than the next start.
         node.clock.advance(-1);
         node.write_hours(from, to, &mut written).await;
-        node.ingester.copy_now(Some(&archive.store)).await.unwrap();
+        node.ingester.archiver().copy_now(Some(&archive.store)).await.unwrap();
         node.stop().await;
     }
     assert_eq!(recoverable(&archive).await, written);
@@ -161,13 +161,13 @@ async fn a_second_restart_on_an_older_data_directory_hides_no_samples() {
     let node = Node::start(folder.path(), &archive).await;
     node.clock.advance(-1);
     node.write_hours(-10, 0, &mut written).await;
-    node.ingester.copy_now(Some(&archive.store)).await.unwrap();
+    node.ingester.archiver().copy_now(Some(&archive.store)).await.unwrap();
     node.stop().await;
     let node = Node::start(older.path(), &archive).await;
     node.write_hours(-30, -12, &mut written).await;
     node.stop().await;
     let node = Node::start(older.path(), &archive).await;
-    node.ingester.copy_now(Some(&archive.store)).await.unwrap();
+    node.ingester.archiver().copy_now(Some(&archive.store)).await.unwrap();
     node.stop().await;
     assert_eq!(recoverable(&archive).await, written);
 }
@@ -179,13 +179,13 @@ async fn the_samples_of_a_damaged_shipment_are_copied_again() {
         (Node::start(folder.path(), &archive).await, SamplesBySeries::new());
     let (copier, inbox) = (copier(&node, &archive), Inbox::new(archive.store.clone()));
     node.write_hours(-20, 0, &mut written).await;
-    while node.hand_over.turn(&node.ingester).await == Next::Now {}
-    copier.copy_all(&node.ingester).await.unwrap();
+    while node.hand_over.turn(node.ingester.archiver()).await == Next::Now {}
+    copier.copy_all(node.ingester.archiver()).await.unwrap();
     for object in inbox.list().await.unwrap() {
         inbox.put_aside(&object).await.unwrap();
     }
     assert_ne!(recoverable(&archive).await, written);
-    copier.copy_all(&node.ingester).await.unwrap();
+    copier.copy_all(node.ingester.archiver()).await.unwrap();
     assert_eq!(recoverable(&archive).await, written);
     node.stop().await;
 }
@@ -196,14 +196,14 @@ async fn a_long_first_copy_shows_in_the_age_and_does_not_delay_other_partitions(
     let archive = TestArchive { store: store.open(), samples: SamplesBySeries::new() };
     let node = Node::start(folder.path(), &archive).await;
     let (copier, copies) = (copier(&node, &archive), RecoveryCopies::new(store.open()));
-    let age = || node.ingester.host().copies.status.report().unwrap().age_seconds;
+    let age = || node.ingester.archiver().copies.status.report().unwrap().age_seconds;
     node.write_hours(-10, 0, &mut SamplesBySeries::new()).await;
-    copier.copy_all(&node.ingester).await.unwrap();
+    copier.copy_all(node.ingester.archiver()).await.unwrap();
     store.delete(&format!("copies/samples/0_0/{:020}.json", 1).into()).await;
-    node.ingester.expect_copies();
+    node.ingester.archiver().expect_copies();
     node.clock.advance(1_000);
     assert_eq!(age(), 1, "it grows before the node has begun to copy");
-    let (weak, blocked) = (Arc::downgrade(&node.ingester), copier.full.lock().await);
+    let (weak, blocked) = (Arc::downgrade(node.ingester.archiver()), copier.full.lock().await);
     let has_copied = async |partitions: usize| {
         let manifests = copies.inventory().await.unwrap().manifests;
         manifests.iter().filter(|it| it.taken_ms > NOW_MS).count() == partitions
@@ -227,7 +227,7 @@ async fn a_node_copies_changed_records_without_waiting_for_the_interval_while_it
     let (node, copies) =
         (Node::start(folder.path(), &archive).await, RecoveryCopies::new(archive.store.clone()));
     node.ingester.hand_over(archive.store.clone().into_own());
-    assert!(!node.ingester.copies_continuously());
+    assert!(!node.ingester.archiver().copies_continuously());
     node.ingester.hand_over(archive.store.clone());
     until("all is copied", async || {
         copies.newest_state().await.unwrap().is_some()
@@ -237,16 +237,19 @@ async fn a_node_copies_changed_records_without_waiting_for_the_interval_while_it
     let puts = ["silence/a/1", "unit/notify/a"].map(|key| (key.to_owned(), "x".into())).to_vec();
     let write = RecordWrite { puts, ..RecordWrite::default() };
     node.ingester.partitions()[0].group.execute(encode_record_write(&write).into()).await.unwrap();
-    let report = || node.ingester.host().copies.status.report();
+    let report = || node.ingester.archiver().copies.status.report();
     until("the change is copied", async || report().unwrap().secrets == Some(Secrets::LeftOut))
         .await;
     assert_eq!(copies.newest_state().await.unwrap().unwrap().state.records, write.puts[..1]);
     node.clock.advance(90_000);
     assert_eq!(report().unwrap().age_seconds, 90);
-    node.ingester.keep_samples();
+    node.ingester.archiver().stop();
     node.clock.advance(10_000);
     assert_eq!(report().unwrap().age_seconds, 100, "it keeps growing without the lease");
-    assert_eq!(node.ingester.copy_now(None).await.unwrap_err().id, "err-varve-archive-copy");
+    assert_eq!(
+        node.ingester.archiver().copy_now(None).await.unwrap_err().id,
+        "err-varve-archive-copy"
+    );
     node.stop().await;
 }
 
@@ -269,17 +272,20 @@ async fn a_stop_gives_up_on_an_unavailable_or_stalled_archive_after_20_seconds()
     let (folder, archive) = (tempfile::tempdir().unwrap(), TestArchive::new("memory:"));
     let node = Node::start(folder.path(), &archive).await;
     node.write_hours(0, 0, &mut SamplesBySeries::new()).await;
-    let (ingester, led) = (&node.ingester, node.ingester.led_partitions());
+    let (ingester, led) = (&node.ingester, node.ingester.archiver().led_partitions());
     tokio::time::pause();
     let began = Instant::now();
-    ingester.set_awaits_archive(true);
-    let remaining = ingester.await_archive_for_last_copy().await;
+    ingester.archiver().set_awaits_archive(true);
+    let remaining = ingester.archiver().await_archive_for_last_copy().await;
     assert_eq!((began.elapsed().as_secs(), remaining), (20, Duration::ZERO));
 
-    ingester.set_awaits_archive(false);
+    ingester.archiver().set_awaits_archive(false);
     crate::archiving::copies::start(ingester, simulated(Arc::new(Stalled)));
     let began = Instant::now();
-    ingester.write_last_copy(led, ingester.await_archive_for_last_copy().await).await;
+    ingester
+        .archiver()
+        .write_last_copy(led, ingester.archiver().await_archive_for_last_copy().await)
+        .await;
     assert_eq!(began.elapsed().as_secs(), 20);
     tokio::time::resume();
     node.stop().await;

@@ -77,16 +77,16 @@ async fn the_archive_gets_all_days_but_what_is_damaged_and_that_is_told() {
     let mut node = Node::start_with(folder.path(), &archive, config).await;
     let settling = async {
         loop {
-            let next = node.hand_over.turn(&node.ingester).await;
-            assert_eq!(node.ingester.host().hand_over.failure(), None);
+            let next = node.hand_over.turn(node.ingester.archiver()).await;
+            assert_eq!(node.ingester.archiver().hand_over.failure(), None);
             if archive.merge().await.is_none() && next == Next::Later {
                 return;
             }
         }
     };
     tokio::time::timeout(DEADLINE, settling).await.expect("there is an end to it");
-    assert_eq!(node.ingester.host().hand_over.archived(), day(-24));
-    let damaged = node.ingester.damaged_windows();
+    assert_eq!(node.ingester.archiver().hand_over.archived(), day(-24));
+    let damaged = node.ingester.archiver().damaged_windows();
     assert!(!damaged.is_empty() && damaged.iter().all(|window| !window.series.is_empty()));
     let mut lacking = 0;
     for (labels, samples) in &written {

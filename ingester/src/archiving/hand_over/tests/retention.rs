@@ -122,12 +122,12 @@ async fn a_sample_from_a_clock_that_jumped_ahead_closes_no_window() {
     node.clock.advance(year_hours * HOUR_MS);
     node.write_hours(year_hours, year_hours, &mut written).await;
     node.settle(&mut archive, &written).await;
-    assert_eq!(node.ingester.host().hand_over.archived(), day(-24));
+    assert_eq!(node.ingester.archiver().hand_over.archived(), day(-24));
     // The node was in fact down for a year.
     node.clock.advance(48 * HOUR_MS);
     node.write_hours(year_hours + 2, year_hours + 48, &mut written).await;
     node.settle(&mut archive, &written).await;
-    assert_eq!(node.ingester.host().hand_over.archived(), day(year_hours + 24));
+    assert_eq!(node.ingester.archiver().hand_over.archived(), day(year_hours + 24));
     node.stop().await;
 }
 

@@ -2,8 +2,9 @@
 
 use super::eviction::write_at;
 use super::*;
-use crate::data_path::block_compaction::{BlockCompaction, pending_windows};
+use crate::data_path::block_compaction::BlockCompaction;
 use crate::level;
+use crate::partitions::pending_windows;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_node_stores_blocks_until_all_have_the_level() {
@@ -24,7 +25,7 @@ async fn no_node_stores_blocks_until_all_have_the_level() {
     };
     for node in &nodes {
         node.ingester.partitions()[0].group.checkpoint().await.unwrap();
-        assert!(!BlockCompaction::default().round(&node.ingester).await);
+        assert!(!BlockCompaction::default().round(node.ingester.node()).await);
         assert_eq!(state(node), (false, 2));
     }
     nodes.iter().for_each(|node| node.ingester.set_level(level::NEWEST));

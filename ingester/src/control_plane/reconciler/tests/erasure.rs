@@ -1,6 +1,6 @@
 //! A delete in three replicas, until no file has its series.
 
-use cluster::deletes::{DeleteAction, DeleteRegistry as _};
+use cluster::deletes::DeleteAction;
 use model::deletes::Delete;
 use model::{MatchOp, Matcher, TimeRange};
 
@@ -31,10 +31,15 @@ async fn a_replica_that_was_down_during_the_purge_erases_its_files_too() {
     until("the series on disk", || directories.iter().all(|it| has_secret(it.path()))).await;
     let selector = vec![Matcher::new("__name__", MatchOp::Regex, "metric_9.*").unwrap()];
     let delete = Delete::new(tenant.clone(), vec![selector], TimeRange::new(0, NOW_MS));
-    nodes[0].ingester.perform(&tenant, DeleteAction::Add(Arc::new(delete))).await.unwrap();
+    nodes[0]
+        .ingester
+        .deletes()
+        .perform(&tenant, DeleteAction::Add(Arc::new(delete)))
+        .await
+        .unwrap();
 
     nodes.pop().unwrap().stop().await;
-    nodes[0].ingester.perform(&tenant, DeleteAction::PurgeAll).await.unwrap();
+    nodes[0].ingester.deletes().perform(&tenant, DeleteAction::PurgeAll).await.unwrap();
     let head = |node: &Node| Arc::clone(node.ingester.partitions()[0].group.machine());
     until("the end", || {
         nodes.iter().all(|node| head(node).deletes().get(1).is_some_and(|it| !it.state.is_open()))
@@ -42,7 +47,8 @@ async fn a_replica_that_was_down_during_the_purge_erases_its_files_too() {
     .await;
     write_at(&nodes[0], 9..10, NOW_MS).await;
     nodes.push(start(2).await);
-    until("erasure", || nodes.iter().all(|node| node.ingester.erased_deletes_version() > 0)).await;
+    until("erasure", || nodes.iter().all(|node| node.ingester.node().erased_deletes_version() > 0))
+        .await;
     all_agree(&nodes).await;
     assert_eq!(head::testing::read(&head(&nodes[2]), &[], TimeRange::ALL).len(), 3);
     futures::future::join_all(nodes.into_iter().map(Node::stop)).await;

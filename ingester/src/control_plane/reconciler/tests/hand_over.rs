@@ -35,7 +35,8 @@ impl Cluster {
         let starts = (0..3).map(|at| start(&folders, &peers, at));
         let nodes = futures::future::join_all(starts).await;
         until("three replicas of everything", || nodes.iter().all(Node::is_whole)).await;
-        let hand_over = |node: &Node| HandOver::new(&node.ingester, archive.store.clone());
+        let hand_over =
+            |node: &Node| HandOver::new(node.ingester.archiver(), archive.store.clone());
         let hand_overs = nodes.iter().map(hand_over).collect();
         Self { folders, peers, nodes, hand_overs, archive, written: SamplesBySeries::new() }
     }
@@ -43,7 +44,7 @@ impl Cluster {
     /// All nodes look once, at the same time.
     async fn turn(&mut self) {
         let turns = self.nodes.iter().zip(&mut self.hand_overs);
-        let turns = turns.map(|(node, hand_over)| hand_over.turn(&node.ingester));
+        let turns = turns.map(|(node, hand_over)| hand_over.turn(node.ingester.archiver()));
         futures::future::join_all(turns).await;
     }
 
@@ -56,7 +57,7 @@ impl Cluster {
             }
         };
         let turns = self.nodes.iter().zip(&mut self.hand_overs);
-        let turns = turns.map(|(node, hand_over)| hand_over.turn(&node.ingester));
+        let turns = turns.map(|(node, hand_over)| hand_over.turn(node.ingester.archiver()));
         tokio::join!(futures::future::join_all(turns), another);
     }
 
@@ -89,14 +90,15 @@ impl Cluster {
 
     /// All leaders write recovery copies. Returns how many partitions they have copied.
     async fn copy(&self) -> usize {
-        let copies = self.nodes.iter().map(|it| it.ingester.copy_now(Some(&self.archive.store)));
+        let copies =
+            self.nodes.iter().map(|it| it.ingester.archiver().copy_now(Some(&self.archive.store)));
         futures::future::try_join_all(copies).await.unwrap().concat().len()
     }
 
     async fn restart(&mut self, at: usize) {
         self.nodes.remove(at).stop().await;
         let node = start(&self.folders, &self.peers, at).await;
-        self.hand_overs[at] = HandOver::new(&node.ingester, self.archive.store.clone());
+        self.hand_overs[at] = HandOver::new(node.ingester.archiver(), self.archive.store.clone());
         self.nodes.insert(at, node);
     }
 
@@ -173,13 +175,13 @@ async fn nothing_is_closed_before_the_last_node_is_upgraded() {
     let expected = format!("but node {old} has level 3; upgrade and start them first");
     let (new, hand_overs) = (&cluster.nodes[..2], &mut cluster.hand_overs);
     let names_it = |node: &Node| {
-        let failure = node.ingester.host().hand_over.failure();
+        let failure = node.ingester.archiver().hand_over.failure();
         failure.is_some_and(|reason| reason.contains(&expected))
     };
     let refused = async {
         while !new.iter().any(names_it) {
             for (node, hand_over) in new.iter().zip(&mut *hand_overs) {
-                hand_over.turn(&node.ingester).await;
+                hand_over.turn(node.ingester.archiver()).await;
             }
         }
     };
@@ -216,9 +218,11 @@ async fn an_empty_cluster_confirms_an_import_once_all_nodes_are_upgraded_and_hav
     let confirmed = async {
         while first.announce_merge(1).await != Ok(true) {
             let all = cluster.nodes.iter().zip(&mut cluster.hand_overs);
-            for (node, hand_over) in all.filter(|it| it.0.ingester.meta().announced_merge.take()) {
-                node.ingester.meta().announced_merge.notified().await;
-                hand_over.turn(&node.ingester).await;
+            for (node, hand_over) in
+                all.filter(|it| it.0.ingester.node().status.announced_merge.take())
+            {
+                node.ingester.node().status.announced_merge.notified().await;
+                hand_over.turn(node.ingester.archiver()).await;
             }
         }
     };

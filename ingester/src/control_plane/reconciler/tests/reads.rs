@@ -19,7 +19,7 @@ async fn proof_of(node: &Node) -> ReadProof {
     let question = IndexQuery { subject: IndexQueryKind::Series, request };
     let scope = ReadScope { partitions, epoch, consistency, proof };
     // A leader may change meanwhile.
-    IngesterNode::ask(&*node.ingester, question, scope).await.ok();
+    node.ingester.service().ask(question, scope).await.ok();
     slot.get().cloned().unwrap_or_default()
 }
 

@@ -66,7 +66,7 @@ async fn gateways_share_the_targets_and_others_take_over_from_those_that_go() {
     until("three replicas of everything", || nodes.iter().all(Node::is_whole)).await;
     nodes.iter().for_each(|node| node.ingester.set_level(level::ARCHIVE));
     let mut gateways = vec![Gateway::start("a", &nodes[0])];
-    let obstacles = || nodes.iter().map(|node| node.ingester.meta().gateways.obstacle());
+    let obstacles = || nodes.iter().map(|node| node.ingester.gateways().obstacle());
     until("the others are too old", || obstacles().any(|it| it.contains("has level 4"))).await;
     assert_eq!(gateways[0].listed(), "");
     nodes.iter().for_each(|node| node.ingester.set_level(level::NEWEST));
@@ -84,7 +84,7 @@ async fn gateways_share_the_targets_and_others_take_over_from_those_that_go() {
     assert_eq!((overview.is_enabled, overview.gateways.len(), overview.agrees()), (true, 3, true));
     gateways[2].settings.send_replace(Arc::new(jobs("[{job_name: b}]")));
     until("their jobs differ", || {
-        nodes.iter().any(|node| node.ingester.meta().gateways.job_sets() == 2)
+        nodes.iter().any(|node| node.ingester.gateways().job_sets() == 2)
     })
     .await;
     // The list without it holds from some later instant on.

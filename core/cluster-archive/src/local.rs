@@ -4,7 +4,7 @@
 //! |---|---|
 //! | has a destination in `--archive.url` | moves it there ([`super::mover`]) |
 //! | is empty, or was released after its node had left | gives it up: first each partition forgets its receipts, and then the table its location |
-//! | has samples | keeps those that it lacks ([`super::ArchiveUse::hold`]), and reports that ([`super::pause`]) |
+//! | has samples | keeps those that it lacks ([`super::ArchiveUse::is_holding`]), and reports that ([`super::pause`]) |
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,26 +16,21 @@ use archive::relocation::ArchiveSite;
 use archive::store::ArchiveStore;
 use chassis::jitter;
 use cluster::overview::PartitionOverview;
-use head::command::encode_forget_archive;
 use model::{Day, Failure, FailureKind};
 use tracing::{debug, info, warn};
 
-use super::follower::{Follower, RETRY_PAUSE, Situation};
-use super::status::ArchiveState;
-use crate::control_plane::admin;
-use crate::level;
-use crate::meta::{ABANDONED, MetaCommand, MetaReply};
-use crate::partitions::LocalPartition;
-use crate::role::Ingester;
+use crate::follower::{Follower, RETRY_PAUSE, Situation};
+use crate::status::ArchiveState;
+use crate::{ABANDONED, ArchiveCommand, ArchiveNode};
 
 /// Between two checks of an archive that has samples. They may expire.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Follower {
     /// Stops archiving to `store`.
-    pub(super) fn pause(&self, store: &ArchiveStore) {
+    pub(crate) fn pause(&self, store: &ArchiveStore) {
         if let Some(ingester) = self.ingester.as_ref() {
-            ingester.keep_samples();
+            ingester.writer.stop();
         }
         let text = format!(
             "the archive {store} is in the directory of one of several nodes, so its data has only one copy and \
@@ -47,7 +42,7 @@ impl Follower {
     }
 
     /// Does this node's part in giving up a paused archive, whenever that is empty. It never ends.
-    pub(super) async fn give_up_if_empty(&self, now: &Situation) {
+    pub(crate) async fn give_up_if_empty(&self, now: &Situation) {
         let paused = now.location.as_ref().filter(|_| now.has_one_copy);
         let Some((ingester, location)) = self.ingester.as_ref().zip(paused) else {
             return std::future::pending().await;
@@ -70,10 +65,13 @@ impl Follower {
                     pause = RECHECK_INTERVAL;
                     return Ok(());
                 }
-                ingester.forget_receipts().await?;
+                ingester.writer.forget_receipts().await?;
                 let is_duty = is_abandoned || now.location == self.own_location();
                 if is_duty && ingester.lacks_receipts().await {
-                    ingester.give_up_archive(archive.version).await?;
+                    ingester
+                        .meta
+                        .propose(ArchiveCommand::GiveUp { version: archive.version })
+                        .await?;
                     info!("the local archive has no samples, so the cluster no longer uses it");
                 }
                 Ok::<_, Failure>(())
@@ -85,38 +83,26 @@ impl Follower {
     }
 }
 
-impl Ingester {
-    pub(super) fn archive_site(&self, store: ArchiveStore) -> ArchiveSite {
-        ArchiveSite::new(store, Arc::clone(&self.host().context().clock))
+impl ArchiveNode {
+    pub(crate) fn archive_site(&self, store: ArchiveStore) -> ArchiveSite {
+        ArchiveSite::new(store, Arc::clone(&self.context.clock))
     }
 
-    pub(super) fn archive_gaps(&self, store: ArchiveStore) -> ArchiveGaps {
-        ArchiveGaps::new(store, Arc::clone(&self.host().context().clock))
+    pub(crate) fn archive_gaps(&self, store: ArchiveStore) -> ArchiveGaps {
+        ArchiveGaps::new(store, Arc::clone(&self.context.clock))
     }
 
     async fn is_archive_empty(&self, store: ArchiveStore) -> Result<bool, Failure> {
-        let handed_over = self.handed_over();
+        let handed_over = self.writer.handed_over();
         let newest = Merges::new(store.clone()).newest().await?;
         Ok(!handed_over.is_ahead_of(newest.as_ref()) && self.archive_site(store).is_empty().await?)
-    }
-
-    /// Makes the partitions that this node leads independent of the archive. If it stays, their next receipt undoes that.
-    async fn forget_receipts(&self) -> Result<(), Failure> {
-        for local in self.partitions() {
-            if local.group.leads() && local.group.machine().closed().days.merge() > 0 {
-                self.begin_level(level::LOCAL_ARCHIVE).await?;
-                local.group.execute(encode_forget_archive().into()).await.map_err(|error| {
-                    Failure::new(FailureKind::Unavailable, "err-varve-no-leader", error.to_string())
-                })?;
-            }
-        }
-        Ok(())
     }
 
     /// Whether no partition of the cluster depends on the archive.
     async fn lacks_receipts(&self) -> bool {
         let is_complete = |it: &PartitionOverview| it.has_quorum() && it.left_ms.is_none();
-        !self.member().has_handed_over && self.overview().await.partitions.iter().all(is_complete)
+        !self.member().has_handed_over
+            && self.meta.overview().await.partitions.iter().all(is_complete)
     }
 
     /// Lets the nodes delete expired samples that the paused archive lacks, or gives it up if its node has left. Returns
@@ -124,26 +110,25 @@ impl Ingester {
     ///
     /// # Errors
     /// When the archive is not paused, some node is too old, or the meta group has no leader.
-    pub(crate) async fn release_archive(&self) -> Result<bool, Failure> {
+    #[chassis::boxed]
+    pub async fn release_archive(&self) -> Result<bool, Failure> {
         if self.topology.current().lone_archive_node().is_none() {
             let text = "there is nothing to release: the archive is not in the directory of one of several nodes";
             return Err(Failure::new(FailureKind::Invalid, "err-varve-order-refused", text));
         }
-        self.begin_level(level::LOCAL_ARCHIVE).await?;
-        Ok(admin::propose(self.meta(), &MetaCommand::ReleaseArchive).await? == MetaReply::Changed)
+        self.meta.propose(ArchiveCommand::Release).await
     }
 
     /// The days after `archived` of which retention has deleted samples. That happens only while archiving is paused.
-    pub(super) fn dropped_days(&self, archived: Day) -> Option<ArchiveGap> {
-        let dropped = |local: &LocalPartition| local.group.machine().extent().dropped_before_ms;
-        let before_ms = self.partitions().iter().map(dropped).max()?;
+    pub(crate) fn dropped_days(&self, archived: Day) -> Option<ArchiveGap> {
+        let before_ms = self.writer.dropped_before_ms()?;
         let last = Day::of(before_ms.saturating_sub(1));
         ArchiveGap::between(archived, last).filter(|_| archived > Day::NONE)
     }
 
     /// Records these days in the archive before archiving resumes, since later days would hide the gap.
-    pub(super) async fn record_dropped_days(&self, store: &ArchiveStore) -> Result<(), Failure> {
-        let known = self.handed_over();
+    pub(crate) async fn record_dropped_days(&self, store: &ArchiveStore) -> Result<(), Failure> {
+        let known = self.writer.handed_over();
         if self.dropped_days(known.left.max(Day::of_newest(known.reach_ms))).is_none() {
             return Ok(());
         }

@@ -30,13 +30,10 @@ use archive::store::{self, ArchiveStore, Member, Stores, is_nested_place, is_sam
 use chassis::{Backoff, jitter};
 use cluster::{ArchiveLocation, ClusterArchive};
 use model::{Failure, FailureKind};
+use proto::meta::ArchiveCopy as MoveProgress;
 use tracing::{info, warn};
 
-use super::MoveProgress;
-use crate::control_plane::admin;
-use crate::level;
-use crate::meta::{MetaCommand, MetaReply};
-use crate::role::Ingester;
+use crate::{ArchiveCommand, ArchiveNode};
 
 /// Between two looks at what is to be done, after a failure, and while a merge is awaited.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -51,8 +48,8 @@ const ROUNDS_MAX: usize = 16;
 
 /// Moves the archive, if that is this node's business.
 #[derive(Debug)]
-pub(super) struct Mover {
-    ingester: Arc<Ingester>,
+pub(crate) struct Mover {
+    ingester: Arc<ArchiveNode>,
     stores: Stores,
     may_move: Arc<AtomicBool>,
 }
@@ -78,16 +75,16 @@ struct Done {
 }
 
 impl Mover {
-    pub(super) const fn new(
-        ingester: Arc<Ingester>,
+    pub(crate) const fn new(
+        ingester: Arc<ArchiveNode>,
         stores: Stores,
         may_move: Arc<AtomicBool>,
     ) -> Self {
         Self { ingester, stores, may_move }
     }
 
-    pub(super) async fn run(self) {
-        let (mut topology, mut done) = (self.ingester.topology().subscribe(), Done::default());
+    pub(crate) async fn run(self) {
+        let (mut topology, mut done) = (self.ingester.topology.subscribe(), Done::default());
         loop {
             let archive = topology.borrow_and_update().archive.clone();
             let changed = async {
@@ -99,8 +96,13 @@ impl Mover {
                 () = changed => {}
                 () = self.attend(&archive, &mut done) => {}
             }
-            self.ingester.set_move_progress(None);
+            self.set_progress(None);
         }
+    }
+
+    /// Reports how far the move is that this node performs; `None` if it performs none.
+    fn set_progress(&self, progress: Option<MoveProgress>) {
+        *self.ingester.report.move_progress.lock() = progress;
     }
 
     /// Does what is to be done, again and again. Dropped as soon as the cluster wants something else.
@@ -117,9 +119,9 @@ impl Mover {
             {
                 warn!(error_id = failure.id, "failed to move the archive, will retry: {failure}");
             }
-            self.ingester.set_move_progress(failure.map(|failure| {
-                let failure = Some(failure.message.into_owned());
-                MoveProgress { failure, ..MoveProgress::default() }
+            self.set_progress(failure.map(|failure| MoveProgress {
+                failure: failure.message.into_owned(),
+                ..MoveProgress::default()
             }));
             backoff.sleep().await;
         }
@@ -235,8 +237,8 @@ impl Mover {
             loop {
                 let progress = copy.progress();
                 let (done_bytes, total_bytes) = (progress.done_bytes, progress.total_bytes);
-                let progress = MoveProgress { done_bytes, total_bytes, failure: None };
-                self.ingester.set_move_progress(Some(progress));
+                let progress = MoveProgress { done_bytes, total_bytes, failure: String::new() };
+                self.set_progress(Some(progress));
                 tokio::time::sleep(REPORT_INTERVAL).await;
             }
         };
@@ -249,7 +251,7 @@ impl Mover {
     /// Returns when no merge runs or can begin in `from`.
     async fn hold(&self, from: &ArchiveStore, to: &Destination) -> Result<HeldMerge, Failure> {
         loop {
-            if let Some(owner) = from.restored_after(self.ingester.lineage()).await? {
+            if let Some(owner) = from.restored_after(self.ingester.writer.lineage()).await? {
                 return Err(refusal(format!(
                     "a restore has transferred the archive to cluster {owner}"
                 )));
@@ -263,12 +265,12 @@ impl Mover {
 
     /// Makes the destination the archive's location. Returns `false` if the move was canceled or redirected meanwhile.
     async fn switch(&self, to: &Destination) -> Result<bool, Failure> {
-        let (version, node) = (to.version, self.ingester.node());
+        let version = to.version;
         let command = match to.is_own {
-            true => MetaCommand::ReturnArchive { version, node },
-            false => MetaCommand::SwitchArchive { version },
+            true => ArchiveCommand::Return { version },
+            false => ArchiveCommand::Switch { version },
         };
-        Ok(admin::propose(self.ingester.meta(), &command).await? == MetaReply::Changed)
+        self.ingester.meta.propose(command).await
     }
 
     /// Refuses a move to `url`, this node's own directory, unless the archive would work and stay there.
@@ -284,7 +286,7 @@ impl Mover {
                 "the node would move the archive from {url} to its --archive.url again; restart it without that flag"
             )));
         }
-        self.ingester.begin_level(level::LOCAL_ARCHIVE).await
+        self.ingester.meta.allow_return().await
     }
 
     /// Lets merges go on that a move has held which was called off.
@@ -305,10 +307,10 @@ impl Mover {
     async fn own_duty(&self, location: &ArchiveLocation) -> Result<Option<ArchiveStore>, Failure> {
         Ok(match location {
             _ if !self.may_move.load(Ordering::Relaxed) => None,
-            ArchiveLocation::Node(node) if *node == self.ingester.node() => {
+            ArchiveLocation::Node(node) if *node == self.ingester.id => {
                 Some(self.stores.own_folder()?)
             }
-            ArchiveLocation::Url(url) if self.ingester.ensure_leads().await? => {
+            ArchiveLocation::Url(url) if self.ingester.meta.ensure_leads().await? => {
                 Some(self.stores.at(url)?)
             }
             _ => None,
@@ -316,10 +318,10 @@ impl Mover {
     }
 }
 
-impl Ingester {
+impl ArchiveNode {
     /// Refuses a destination that is the archive's `location`, inside it or around it. `own_place` is this node's directory
     /// for a local archive.
-    pub(super) fn check_move(
+    pub(crate) fn check_move(
         &self,
         location: &ArchiveLocation,
         own_place: Option<String>,
@@ -327,7 +329,7 @@ impl Ingester {
     ) -> Result<(), Failure> {
         let now = match location {
             ArchiveLocation::Url(there) => Some(there.clone()),
-            ArchiveLocation::Node(node) => own_place.filter(|_| *node == self.node()),
+            ArchiveLocation::Node(node) => own_place.filter(|_| *node == self.id),
         };
         if let Some(now) = now.filter(|now| is_nested_place(now, url)) {
             return Err(refusal(format!(

@@ -12,15 +12,15 @@ use model::Failure;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::follower::{Follower, RETRY_PAUSE, Situation};
-use crate::role::Ingester;
+use crate::ArchiveNode;
+use crate::follower::{Follower, RETRY_PAUSE, Situation};
 
 /// Between two checks of a bucket that seems to work. Only the leader of the meta group makes them.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Follower {
     /// Looks for the consent. It never ends.
-    pub(super) async fn await_accepted_loss(&self, now: &Situation) {
+    pub(crate) async fn await_accepted_loss(&self, now: &Situation) {
         let is_writable = |location: &&ArchiveLocation| {
             matches!(location, ArchiveLocation::Url(_)) || now.location == self.own_location()
         };
@@ -33,8 +33,8 @@ impl Follower {
             jitter::sleep(RETRY_PAUSE).await;
             let is_due = store.is_folder()
                 || self.archive.status.failure().is_some()
-                || ingester.host().hand_over.store_failure().is_some()
-                || (checked.elapsed() >= IDLE_INTERVAL && ingester.meta().group.leads());
+                || ingester.writer.has_store_failure()
+                || (checked.elapsed() >= IDLE_INTERVAL && ingester.meta.leads());
             if !is_due {
                 continue;
             }
@@ -46,10 +46,10 @@ impl Follower {
     }
 }
 
-impl Ingester {
+impl ArchiveNode {
     /// If `store` has the consent: claims it, and records all days that have left the partitions as lost. The command then
     /// accepts these. Returns whether it had.
-    pub(super) async fn begin_new_archive(&self, store: &ArchiveStore) -> Result<bool, Failure> {
+    pub(crate) async fn begin_new_archive(&self, store: &ArchiveStore) -> Result<bool, Failure> {
         if !store.is_loss_accepted().await? {
             return Ok(false);
         }
@@ -57,7 +57,7 @@ impl Ingester {
         let member = Member { has_handed_over: false, nodes: BTreeSet::new(), ..self.member() };
         store.join(&member).await?;
         self.publish_deletes(store).await?;
-        Box::pin(self.archive_gaps(store.clone()).catch_up(&self.handed_over())).await?;
+        Box::pin(self.archive_gaps(store.clone()).catch_up(&self.writer.handed_over())).await?;
         store.set_loss_accepted(false).await?;
         warn!(archive = %store, "the loss of the archive was accepted, and a new one begins");
         Ok(true)

@@ -13,16 +13,14 @@ use archive::store::{self, ArchiveStore};
 use chassis::blocking;
 use chassis::problems::ProblemKind;
 use cluster::ArchiveLocation;
-use consensus::storage::STATE_FOLDER;
 use model::{Failure, FailureKind, TimestampMs};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::ProcessArchive;
-use super::follower::{Follower, Refusal};
-use super::lease::created_ns;
-use super::status::ArchiveState;
-use crate::role::Ingester;
+use crate::follower::{Follower, Refusal};
+use crate::lease::created_ns;
+use crate::status::ArchiveState;
+use crate::{ArchiveCommand, ArchiveNode, ProcessArchive};
 
 /// How long the start waits to learn whose archive it is.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,12 +28,13 @@ const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
 impl ProcessArchive {
     /// Checks the archive that a cluster without one would get, before `ingester` accepts its first write. Returns whether
     /// it may have the history of an earlier cluster.
-    pub async fn check_owner(&self, ingester: &Ingester) -> bool {
+    #[chassis::boxed]
+    pub async fn check_owner(&self, ingester: &ArchiveNode) -> bool {
         let known = ingester.topology.current().archive.clone();
         let (None, Ok(Some((_, store)))) = (known.location, self.proposal(ingester)) else {
             return false;
         };
-        let (archive, expected) = (store.to_string(), ingester.cluster_id());
+        let (archive, expected) = (store.to_string(), ingester.meta.cluster_id());
         let error = match owner(&store).await {
             Ok(Some(found)) if found != expected => {
                 store::Error::OtherOwner { archive, found, expected }
@@ -53,8 +52,9 @@ impl ProcessArchive {
 
     /// When this node first started on its data folder, if the file system records that. An earlier cluster has no later
     /// samples.
-    pub async fn first_start_ms(&self) -> Option<TimestampMs> {
-        let state = Path::new(&self.stores.own_place()).with_file_name(STATE_FOLDER);
+    #[chassis::boxed]
+    pub async fn first_start_ms(&self, ingester: &ArchiveNode) -> Option<TimestampMs> {
+        let state = Path::new(&self.stores.own_place()).with_file_name(ingester.state_folder);
         let created_ns = blocking::run(move || created_ns(&state)).await.ok()??;
         TimestampMs::try_from(created_ns / 1_000_000).ok()
     }
@@ -62,12 +62,12 @@ impl ProcessArchive {
     /// The archive that this node proposes to a cluster without one.
     fn proposal(
         &self,
-        ingester: &Ingester,
+        ingester: &ArchiveNode,
     ) -> Result<Option<(ArchiveLocation, ArchiveStore)>, store::Error> {
         Ok(match self.stores.configured() {
             Some(known) => Some((ArchiveLocation::Url(known.url.clone()), known.store.clone())),
             None if self.has_own_folder => {
-                Some((ArchiveLocation::Node(ingester.node()), self.stores.own_folder()?))
+                Some((ArchiveLocation::Node(ingester.id), self.stores.own_folder()?))
             }
             None => None,
         })
@@ -76,10 +76,10 @@ impl ProcessArchive {
 
 impl Follower {
     /// Proposes this node's archive to a cluster that has none. All processes learn the result from the topology.
-    pub(super) async fn found(&self) -> Result<(), Refusal> {
+    pub(crate) async fn found(&self) -> Result<(), Refusal> {
         let own = self.ingester.as_ref();
         if let Some(ingester) = own {
-            ingester.keep_samples();
+            ingester.writer.stop();
         }
         self.users.compact(None);
         // A replica that lags may still have receipts of an archive that was given up.
@@ -99,7 +99,7 @@ impl Follower {
         // The cluster's decision cannot be undone, so the store is verified first.
         let visited = store.visit(&ingester.member()).await;
         visited.inspect_err(|error| suspend_if_foreign(ingester, error))?;
-        Ok(ingester.found_archive(location).await?)
+        Ok(ingester.meta.propose(ArchiveCommand::Found(location)).await.map(drop)?)
     }
 
     /// Only ingesters propose an archive. Fails, and has queries warn, while the configured store may have an earlier
@@ -121,8 +121,8 @@ impl Follower {
     }
 
     /// The cluster has an archive, so what was wrong with this node's proposal no longer matters.
-    pub(super) fn end_founding(&self) {
-        self.ingester.iter().for_each(|ingester| ingester.host().gate().suspend(None));
+    pub(crate) fn end_founding(&self) {
+        self.ingester.iter().for_each(|ingester| ingester.writer.suspend(None));
         if self.archive.has_failed_at_start.swap(false, Ordering::Relaxed) {
             self.archive.problems.set(ProblemKind::ArchiveFailing, None);
         }
@@ -144,7 +144,7 @@ fn may_hide_history(error: &store::Error) -> bool {
 }
 
 /// Suspends the node if `error` shows that its proposal is an existing archive, and its cluster has never had one.
-fn suspend_if_foreign(ingester: &Ingester, error: &store::Error) {
+fn suspend_if_foreign(ingester: &ArchiveNode, error: &store::Error) {
     let is_foreign = error.is_final() && !matches!(error, store::Error::NotAtomic { .. });
     if !is_foreign || ingester.topology.current().archive.version > 0 {
         return;
@@ -154,7 +154,7 @@ fn suspend_if_foreign(ingester: &Ingester, error: &store::Error) {
          discard its samples; to run without that history, restart it with another --archive.url, or with none: {error}"
     );
     let failure = Failure::new(FailureKind::Unavailable, "err-varve-archive-foreign", text);
-    ingester.host().gate().suspend(Some(failure));
+    ingester.writer.suspend(Some(failure));
 }
 
 /// Days have left the partitions, and the cluster's table has no archive.

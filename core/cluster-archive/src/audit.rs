@@ -7,17 +7,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::gaps::{ArchiveGap, ArchiveGaps, HandedOver};
+use archive::gaps::{ArchiveGap, ArchiveGaps};
 use archive::merges::Merges;
 use archive::restore::RestoreLosses;
 use archive::store::{ArchiveStore, IDLE_PAUSE_MAX};
 use chassis::jitter;
 use chassis::problems::ProblemKind;
-use model::{Day, Failure, FailureKind, TimestampMs};
+use model::{Failure, FailureKind, TimestampMs};
 use tokio::time::Instant;
 use tracing::{debug, error, info};
 
-use crate::role::Ingester;
+use crate::ArchiveNode;
 
 /// Between two lists of the recorded gaps.
 const LIST_INTERVAL: Duration = Duration::from_secs(15);
@@ -37,7 +37,7 @@ const REPAIR_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// Compares one archive with what it should have.
 struct Audit<'a> {
-    ingester: &'a Ingester,
+    ingester: &'a ArchiveNode,
     store: ArchiveStore,
     gaps: ArchiveGaps,
     recorded: BTreeSet<ArchiveGap>,
@@ -46,46 +46,22 @@ struct Audit<'a> {
     tables_due: Instant,
 }
 
-impl Ingester {
-    /// What the archive has had, according to the receipts of this node's partitions.
-    pub(crate) fn handed_over(&self) -> HandedOver {
-        let mut known = HandedOver {
-            merge: 0,
-            left: Day::NONE,
-            reach_ms: TimestampMs::MIN,
-            late_merges: <_>::default(),
-        };
-        for local in self.partitions() {
-            let head = local.group.machine();
-            let closed = head.closed().days;
-            known.merge = known.merge.max(closed.merge());
-            known.left = known.left.max(closed.left());
-            known.reach_ms = known.reach_ms.max(closed.reach_ms());
-            for (day, merge) in head.late_merges() {
-                let newest = known.late_merges.entry(day).or_default();
-                *newest = merge.max(*newest);
-            }
-        }
-        known
-    }
-}
-
 /// Keeps the problem up to date for the archive in `store`. It never ends.
 ///
 /// While it `records_gaps`, it also stores which merges the archive has lost. `varve archive` sees only the store, and not the
 /// receipts of the partitions.
-pub(super) async fn run(
-    ingester: &Ingester,
+pub(crate) async fn run(
+    ingester: &ArchiveNode,
     store: ArchiveStore,
     records_gaps: impl Fn() -> bool + Send + Sync,
 ) {
-    let context = ingester.host().context();
+    let context = &ingester.context;
     let gaps = ArchiveGaps::new(store.clone(), Arc::clone(&context.clock));
     let (recorded, tables_due) = (BTreeSet::new(), Instant::now());
     let mut audit = Audit { ingester, store, gaps, recorded, of_tables: None, tables_due };
     loop {
         if records_gaps() {
-            let handed_over = ingester.handed_over();
+            let handed_over = ingester.writer.handed_over();
             if let Err(error) = Box::pin(audit.gaps.catch_up(&handed_over)).await {
                 debug!(%error, "failed to record lost merges of the archive");
             }
@@ -113,7 +89,7 @@ pub(super) async fn run(
         } else if context.problems.has(ProblemKind::ArchiveIncomplete) {
             // A repair with other tools writes no notice.
             (LIST_INTERVAL, Duration::ZERO)
-        } else if ingester.meta().group.leads() {
+        } else if ingester.meta.leads() {
             (LIST_INTERVAL, LEADER_IDLE_INTERVAL)
         } else {
             (LIST_INTERVAL, IDLE_PAUSE_MAX)
@@ -130,7 +106,7 @@ impl Audit<'_> {
             self.store.check_is_there().await?;
             (self.recorded, self.tables_due) = (recorded, Instant::now());
         }
-        if !self.ingester.meta().group.leads() {
+        if !self.ingester.meta.leads() {
             self.of_tables = None;
         } else if Instant::now() >= self.tables_due {
             let began = Instant::now();
@@ -144,8 +120,8 @@ impl Audit<'_> {
         }
         let of_recorded = || ArchiveGap::failure(&self.recorded).map(|it| it.to_string());
         let problem = self.of_tables.clone().or_else(of_recorded);
-        let may_be_restored =
-            self.ingester.lineage() > 0 || self.ingester.handed_over().reach_ms > TimestampMs::MIN;
+        let may_be_restored = self.ingester.writer.lineage() > 0
+            || self.ingester.writer.handed_over().reach_ms > TimestampMs::MIN;
         if problem.is_some() || !may_be_restored {
             return Ok(problem);
         }
@@ -154,7 +130,7 @@ impl Audit<'_> {
 
     async fn check_tables(&self) -> Result<Option<String>, Failure> {
         // These may not be recorded: a node on an outdated copy of its data folder writes nothing to the archive.
-        let handed_over = self.ingester.handed_over();
+        let handed_over = self.ingester.writer.handed_over();
         let mut gaps = handed_over.gaps(Merges::new(self.store.clone()).newest().await?.as_ref());
         gaps.extend(self.gaps.find().await?);
         if let Some(failure) = ArchiveGap::failure(&gaps) {

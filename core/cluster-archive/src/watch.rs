@@ -11,13 +11,13 @@ use archive::store::{ActivityWatch, Stores};
 use cluster::ArchiveLocation;
 use tokio::time::{sleep, timeout};
 
-use crate::role::Ingester;
+use crate::ArchiveNode;
 
-pub(super) async fn run(ingester: &Ingester, stores: &Stores) -> Infallible {
+pub(crate) async fn run(ingester: &ArchiveNode, stores: &Stores) -> Infallible {
     let mut watched: Option<(String, ActivityWatch)> = None;
     loop {
         let url = match ingester.topology.current().archive.location.clone() {
-            Some(ArchiveLocation::Url(url)) if ingester.meta().group.leads() => Some(url),
+            Some(ArchiveLocation::Url(url)) if ingester.meta.leads() => Some(url),
             _ => None,
         };
         if watched.as_ref().map(|(url, _)| url) != url.as_ref() {
@@ -31,7 +31,7 @@ pub(super) async fn run(ingester: &Ingester, stores: &Stores) -> Infallible {
             Some((_, watch)) => matches!(timeout(POLL_INTERVAL, watch.poll()).await, Ok(Ok(true))),
             None => false,
         };
-        ingester.meta().health.is_archive_idle.store(is_idle, Ordering::Relaxed);
+        ingester.report.is_archive_idle.store(is_idle, Ordering::Relaxed);
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -21,7 +21,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 use uuid::Uuid;
 
-use crate::grpc::archive::MESSAGE_BYTES_MAX;
+use crate::service::MESSAGE_BYTES_MAX;
 
 /// How long an answer may take; it has a part of an object at most.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,11 +35,6 @@ pub(crate) struct NodeFolder {
     dialer: Dialer,
     /// The last connection, and the address that it leads to.
     last: Mutex<Option<(String, ArchiveClient<Channel>)>>,
-}
-
-/// The archive that `node` has in its folder.
-pub(crate) fn archive_of(node: u64, topology: TopologyWatch, dialer: Dialer) -> ArchiveStore {
-    NodeFolder::new(node, None, topology, dialer).into_store()
 }
 
 impl NodeFolder {

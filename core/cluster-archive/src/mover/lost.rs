@@ -25,7 +25,7 @@ impl Mover {
         let (store, is_own) = match location {
             ArchiveLocation::Url(_) if is_in_memory(location) => return Some(Loss::InMemory),
             ArchiveLocation::Url(url) => (self.stores.at(url), false),
-            ArchiveLocation::Node(node) if *node == self.ingester.node() => {
+            ArchiveLocation::Node(node) if *node == self.ingester.id => {
                 (self.stores.own_folder(), true)
             }
             ArchiveLocation::Node(node) => {
@@ -41,8 +41,8 @@ impl Mover {
     /// Uses the destination as it is.
     pub(super) async fn replace(&self, loss: Loss, to: &Destination) -> Result<(), Failure> {
         let is_duty =
-            loss == Loss::Emptied { is_own: true } || self.ingester.ensure_leads().await?;
-        let known = self.ingester.handed_over();
+            loss == Loss::Emptied { is_own: true } || self.ingester.meta.ensure_leads().await?;
+        let known = self.ingester.writer.handed_over();
         // An empty destination stays unclaimed, so that `varve archive accept-loss` recognizes it.
         if to.store.owner().await?.is_none() {
             if !is_duty {

@@ -16,11 +16,10 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use serde::Serialize;
+use serde_json::{Map, Value};
 use tokio::time::timeout;
 
-use crate::archiving::copies::status::CopyReport;
-use crate::archiving::hand_over::DamagedWindow;
-use crate::role::Ingester;
+use crate::ArchiveNode;
 
 /// Between two checks of a store that works.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -31,9 +30,9 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Requests to a bucket end by themselves, but those to a mounted folder may not.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Clones are the same.
+/// Whether a process uses its archive. Clones are the same.
 #[derive(Debug, Clone)]
-pub(crate) struct ArchiveStatus {
+pub struct ArchiveStatus {
     shown: Arc<Mutex<Shown>>,
     up: Family<Reason, Gauge>,
     /// Why the store fails since it was opened, in a process without an ingester.
@@ -45,10 +44,8 @@ pub(crate) struct ArchiveStatus {
 struct Answer {
     #[serde(flatten)]
     shown: Shown,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    damaged: Vec<DamagedWindow>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    copies: Option<CopyReport>,
+    #[serde(flatten)]
+    of_ingester: Map<String, Value>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -64,7 +61,7 @@ struct Shown {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum ArchiveState {
+pub(crate) enum ArchiveState {
     /// The cluster has none.
     None,
     /// The store has not answered yet.
@@ -85,7 +82,7 @@ struct Reason {
 }
 
 impl ArchiveStatus {
-    pub(super) fn register(registry: &mut Registry) -> Self {
+    pub(crate) fn register(registry: &mut Registry) -> Self {
         let up = Family::<Reason, Gauge>::default();
         registry.sub_registry_with_prefix("varve_archive").register(
             "up",
@@ -97,18 +94,18 @@ impl ArchiveStatus {
         Self { shown: Arc::new(Mutex::new(shown)), up, store_failure: Arc::default() }
     }
 
-    pub(super) fn router(&self, ingester: Option<Arc<Ingester>>) -> Routes {
+    pub(crate) fn router(&self, ingester: Option<Arc<ArchiveNode>>) -> Routes {
         let shown = Arc::clone(&self.shown);
         let show = async move || -> Response {
-            let damaged = ingester.as_deref().map(Ingester::damaged_windows).unwrap_or_default();
-            let copies = ingester.as_ref().and_then(|it| it.host().copies.status.report());
-            status::api(Ok(Answer { shown: shown.lock().clone(), damaged, copies }))
+            let of_ingester = ingester.as_ref().map(|it| it.writer.status()).unwrap_or_default();
+            status::api(Ok(Answer { shown: shown.lock().clone(), of_ingester }))
         };
         Routes::new().route("/api/v1/status/archive", Right::Cluster, get(show))
     }
 
     /// Why this process cannot use the archive, if so.
-    pub(crate) fn failure(&self) -> Option<Failure> {
+    #[must_use]
+    pub fn failure(&self) -> Option<Failure> {
         let shown = self.shown.lock();
         let is_unused = matches!(shown.state, ArchiveState::Joining | ArchiveState::Refused);
         let own = shown.error_id.zip(shown.error.clone()).filter(|_| is_unused);
@@ -120,7 +117,7 @@ impl ArchiveStatus {
     ///
     /// Hand-over does that in an ingester. Other processes have their own credentials and network, and may not send a
     /// request for days.
-    pub(super) async fn watch(&self, store: &ArchiveStore) {
+    pub(crate) async fn watch(&self, store: &ArchiveStore) {
         loop {
             let failure = match timeout(CHECK_TIMEOUT, store.check_is_there()).await {
                 Ok(checked) => checked.err().map(Failure::from),
@@ -140,7 +137,7 @@ impl ArchiveStatus {
     }
 
     /// Notes how the archive is, and where.
-    pub(super) fn note(&self, archive: &str, state: ArchiveState, failure: Option<Failure>) {
+    pub(crate) fn note(&self, archive: &str, state: ArchiveState, failure: Option<Failure>) {
         let reason = failure.as_ref().map_or("", |failure| failure.id);
         *self.store_failure.lock() = None;
         self.up.clear();

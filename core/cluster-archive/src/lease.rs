@@ -39,7 +39,7 @@ const ALIVE_TIME: Duration = POLL_INTERVAL.saturating_mul(RESPONSE_POLLS + 1);
 
 /// What this process may do with the archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(crate) enum Standing {
     /// It may write. `contender` is a running copy, which may not.
     Holds { contender: Option<String> },
     /// It waits for a response of the previous holder, or for the nodes of its cluster.
@@ -67,7 +67,7 @@ struct SavedLease {
 /// Takes and renews the lease of this node.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
-pub(super) struct LeaseKeeper {
+pub(crate) struct LeaseKeeper {
     node: NodeLease,
     folder: PathBuf,
     identity: Option<String>,
@@ -76,7 +76,7 @@ pub(super) struct LeaseKeeper {
     /// Whether the folder in which the saved lease was taken is gone, or this one is in its place.
     has_replaced_original: bool,
     /// Whether the cluster treats this process as its node. Set by the caller before a poll.
-    pub(super) is_accepted: bool,
+    pub(crate) is_accepted: bool,
     /// What this run writes as a contender.
     own: Lease,
     saved: Option<SavedLease>,
@@ -97,7 +97,7 @@ pub(super) struct LeaseKeeper {
 
 impl LeaseKeeper {
     /// Reads what `folder` has. A file that cannot be read is no lease.
-    pub(super) async fn open(node: NodeLease, folder: &Path) -> Self {
+    pub(crate) async fn open(node: NodeLease, folder: &Path) -> Self {
         let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
         let process = format!("{}:{}", process::hostname(), folder.display());
         let (path, own) = (folder.clone(), process.clone());
@@ -136,7 +136,7 @@ impl LeaseKeeper {
     ///
     /// # Errors
     /// When the store fails. The standing is unchanged then.
-    pub(super) async fn poll(
+    pub(crate) async fn poll(
         &mut self,
         cluster: impl Future<Output = LeaseState> + Send,
     ) -> Result<Standing, Failure> {
@@ -191,7 +191,7 @@ impl LeaseKeeper {
     }
 
     /// Whether the stored lease shows that this folder is a copy, or older than another one. Call it before the first poll.
-    pub(super) async fn is_outdated(&self) -> bool {
+    pub(crate) async fn is_outdated(&self) -> bool {
         let stored = self.node.read(LeaseRole::Holder).await.ok().flatten();
         stored.is_some_and(|stored| self.latest(&stored).is_none_or(|it| self.is_copy(it)))
     }
@@ -212,13 +212,13 @@ impl LeaseKeeper {
     }
 
     /// How long the next poll may wait while the archive is idle: until a holder has to renew its lease.
-    pub(super) fn idle_pause(&self) -> Duration {
+    pub(crate) fn idle_pause(&self) -> Duration {
         self.renewed.map_or(Duration::ZERO, |at| RENEWAL_INTERVAL.saturating_sub(at.elapsed()))
     }
 
     /// Until when this copy has evidence that its original is running. Meaningful while the standing is
     /// [`Standing::Outdated`].
-    pub(super) const fn holder_alive_until(&self) -> Option<Instant> {
+    pub(crate) const fn holder_alive_until(&self) -> Option<Instant> {
         self.holder_alive_until
     }
 
@@ -288,7 +288,7 @@ impl LeaseKeeper {
 impl Standing {
     /// That of a process without an ingester, which has no lease and follows its cluster. While that is undecided, as during
     /// a restart of the nodes, it stays as it was `before`.
-    pub(super) fn of_standalone(leases: LeaseState, before: Option<&Self>) -> Self {
+    pub(crate) fn of_standalone(leases: LeaseState, before: Option<&Self>) -> Self {
         match leases {
             LeaseState::Held => Self::Holds { contender: None },
             LeaseState::Refused => Self::Unconfirmed,
@@ -297,7 +297,7 @@ impl Standing {
     }
 
     /// What the node reports to others. A new node is no evidence that its cluster is a copy.
-    pub(super) const fn state(&self) -> LeaseState {
+    pub(crate) const fn state(&self) -> LeaseState {
         match self {
             Self::Holds { .. } => LeaseState::Held,
             Self::Waits | Self::Unconfirmed => LeaseState::Undecided,
@@ -306,7 +306,7 @@ impl Standing {
     }
 
     /// What an operator has to know, if anything.
-    pub(super) fn problem(&self, archive: &str) -> Option<Failure> {
+    pub(crate) fn problem(&self, archive: &str) -> Option<Failure> {
         let text = match self {
             Self::Holds { contender: None } | Self::Waits => return None,
             Self::Holds { contender: Some(contender) } => format!(
@@ -350,7 +350,7 @@ fn identity(folder: &Path) -> Option<String> {
 }
 
 /// `None` if the file system does not record it.
-pub(super) fn created_ns(folder: &Path) -> Option<u64> {
+pub(crate) fn created_ns(folder: &Path) -> Option<u64> {
     let created = fs::metadata(folder).ok()?.created().ok()?.duration_since(UNIX_EPOCH).ok()?;
     u64::try_from(created.as_nanos()).ok().filter(|ns| *ns > 0)
 }

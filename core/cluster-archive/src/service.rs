@@ -16,8 +16,7 @@ use proto::archive::{
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use crate::control_plane::cluster_archive::backup::staging::BackupStaging;
-use crate::role::Ingester;
+use crate::backup::staging::BackupStaging;
 
 /// The largest message: a part of an object, and its name.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 4 << 20;
@@ -27,11 +26,11 @@ const _: () = assert!(PART_BYTES_MAX < MESSAGE_BYTES_MAX as u64);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SharedFolder(Arc<OnceLock<ArchiveStore>>);
 
-/// Answers other processes of the cluster.
+/// Answers other processes of the cluster. Clones are the same.
 #[derive(Debug, Clone)]
-pub(crate) struct ArchiveService {
-    folder: SharedFolder,
-    staging: BackupStaging,
+pub struct ArchiveService {
+    pub(crate) folder: SharedFolder,
+    pub(crate) staging: BackupStaging,
     topology: TopologyWatch,
 }
 
@@ -49,10 +48,16 @@ impl SharedFolder {
 }
 
 impl ArchiveService {
+    /// That of a node that has no archive in its directory yet.
+    #[must_use]
+    pub fn new(topology: TopologyWatch) -> Self {
+        Self { folder: SharedFolder::default(), staging: BackupStaging::default(), topology }
+    }
+
     /// The service, ready to be mounted.
-    pub(crate) fn server(ingester: &Ingester) -> ArchiveServer<Self> {
-        let (folder, staging) = (ingester.shared_folder.clone(), ingester.backup_staging.clone());
-        ArchiveServer::new(Self { folder, staging, topology: ingester.topology() })
+    #[must_use]
+    pub fn server(&self) -> ArchiveServer<Self> {
+        ArchiveServer::new(self.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }

@@ -87,7 +87,7 @@ async fn snapshot(State(api): State<Api>, request: Request) -> Response {
             }
         };
         // In a task, so that a client that disconnects leaves no partial snapshot.
-        let tasks = backups.ingester.host().context().tasks.clone();
+        let tasks = backups.ingester.context.tasks.clone();
         let stop = tasks.stop_token();
         let taking = async move { stop.run_until_cancelled(backups.snapshot(skips_head)).await };
         let name = tasks.spawn("snapshot", Box::pin(taking)).await.ok().flatten();

@@ -7,8 +7,7 @@ use model::Failure;
 use tracing::{info, warn};
 
 use super::{Destination, Mover};
-use crate::level;
-use crate::meta::ABANDONED;
+use crate::ABANDONED;
 
 /// Version 0.3.0 accepted this as a location, so a cluster's table may have it.
 const MEMORY: &str = "memory:";
@@ -67,7 +66,7 @@ impl Mover {
         if !is_previous {
             return Ok(false);
         }
-        self.ingester.begin_level(level::LOCAL_ARCHIVE).await?;
+        self.ingester.meta.allow_return().await?;
         site.reopen(None).await?;
         self.ingester.publish_deletes(&store).await?;
         warn!(archive = url, "the archive was moved to memory, and returns to its directory");

@@ -26,9 +26,8 @@ use parking_lot::Mutex;
 use proto::archive::StageReply;
 use uuid::Uuid;
 
-use super::ProcessArchive;
-use crate::data_path::remote_archive::NodeFolder;
-use crate::role::Ingester;
+use crate::node_folder::NodeFolder;
+use crate::{ArchiveNode, ProcessArchive};
 
 /// Below the storage path.
 const SNAPSHOTS: &str = "snapshots";
@@ -36,7 +35,7 @@ const SNAPSHOTS: &str = "snapshots";
 /// Serves backups through one ingester.
 #[derive(Debug)]
 struct Backups {
-    ingester: Arc<Ingester>,
+    ingester: Arc<ArchiveNode>,
     stores: Stores,
     storage_path: PathBuf,
     /// The archive that was last opened, whose connections are reused.
@@ -45,15 +44,15 @@ struct Backups {
 
 impl ProcessArchive {
     /// The routes of backups and snapshots. They reject requests unless the admin API `is_enabled`.
-    pub(super) fn backup_router(
+    pub(crate) fn backup_router(
         &self,
-        ingester: Option<Arc<Ingester>>,
+        ingester: Option<Arc<ArchiveNode>>,
         is_enabled: bool,
     ) -> Routes {
         let backups = ingester.map(|ingester| {
             let mut storage_path = PathBuf::from(self.stores.own_place());
             storage_path.pop();
-            ingester.backup_staging.open(&ingester, &self.stores, &storage_path);
+            ingester.service.staging.open(&ingester, &self.stores, &storage_path);
             let stores = self.stores.clone();
             Arc::new(Backups { ingester, stores, storage_path, archive: Mutex::default() })
         });
@@ -65,7 +64,7 @@ impl Backups {
     /// Starts the recovery copies of backup `id` on all nodes, and waits a few seconds for them.
     async fn prepare(&self, id: Uuid) -> Result<BackupPreparation, Failure> {
         let replies = self.stage(id, false).await;
-        let routes = self.ingester.routes().current();
+        let routes = self.ingester.routes.current();
         let mut missing: BTreeSet<u32> = routes.partitions.iter().map(|it| it.id.0).collect();
         let (mut staged, mut reasons, mut is_running) = (Vec::new(), String::new(), false);
         for (node, reply) in replies {
@@ -81,7 +80,7 @@ impl Backups {
         }
         if missing.is_empty() && !routes.partitions.is_empty() {
             let archive = self.archive()?.map(|store| store.to_string());
-            let cluster = self.ingester.cluster_id().to_string();
+            let cluster = self.ingester.meta.cluster_id().to_string();
             return Ok(BackupPreparation { ready: true, cluster, archive, staged });
         }
         if is_running {
@@ -98,13 +97,13 @@ impl Backups {
     }
 
     async fn stage(&self, id: Uuid, is_release: bool) -> Vec<(u64, Result<StageReply, Failure>)> {
-        let own = self.ingester.node();
+        let own = self.ingester.id;
         let mut nodes: BTreeSet<u64> =
             self.ingester.topology.current().nodes.keys().copied().collect();
         nodes.insert(own);
         let calls = nodes.into_iter().map(|node| async move {
             let reply = if node == own {
-                self.ingester.backup_staging.stage(id, is_release).await
+                self.ingester.service.staging.stage(id, is_release).await
             } else {
                 self.folder_on(node, Some(id)).stage(is_release).await
             };
@@ -114,13 +113,13 @@ impl Backups {
     }
 
     fn folder_on(&self, node: u64, backup: Option<Uuid>) -> NodeFolder {
-        NodeFolder::new(node, backup, self.ingester.topology(), self.ingester.dialer())
+        NodeFolder::new(node, backup, self.ingester.topology.clone(), self.ingester.dialer.clone())
     }
 
     /// The temporary directory of backup `id` on a node.
     fn staged(&self, id: Uuid, node: u64) -> Result<ArchiveStore, Failure> {
-        if node == self.ingester.node() {
-            return self.ingester.backup_staging.store(id);
+        if node == self.ingester.id {
+            return self.ingester.service.staging.store(id);
         }
         Ok(self.folder_on(node, Some(id)).into_store())
     }
@@ -139,7 +138,7 @@ impl Backups {
         let store = match (&*last, &location) {
             (Some((known, store)), _) if *known == location => store.clone(),
             (_, ArchiveLocation::Url(url)) => self.stores.at(url)?,
-            (_, ArchiveLocation::Node(node)) if *node == self.ingester.node() => {
+            (_, ArchiveLocation::Node(node)) if *node == self.ingester.id => {
                 self.stores.own_folder()?
             }
             (_, ArchiveLocation::Node(node)) => self.folder_on(*node, None).into_store(),
@@ -155,7 +154,7 @@ impl Backups {
                 "a snapshot needs the archive in a local directory, but it is {archive}; use varve backup URL"
             )));
         }
-        let (id, clock) = (Uuid::new_v4(), &self.ingester.host().context().clock);
+        let (id, clock) = (Uuid::new_v4(), &self.ingester.context.clock);
         // As Prometheus names them: 20261227T094100Z-2be650b6d019eb54.
         let time: String =
             rfc3339(clock.now_ms()).replace(['-', ':'], "").chars().take(15).collect();
@@ -171,7 +170,7 @@ impl Backups {
             }
             let staged: Result<Vec<_>, _> =
                 prepared.staged.iter().map(|node| self.staged(id, *node)).collect();
-            let (cluster, archive) = (self.ingester.cluster_id(), self.archive()?);
+            let (cluster, archive) = (self.ingester.meta.cluster_id(), self.archive()?);
             let source =
                 BackupSource { cluster, archive, staged: staged?, skips_head, ..<_>::default() };
             match run.take(&source).await?.missing.first() {

@@ -19,48 +19,48 @@ use futures::future::{join3, select};
 use model::Failure;
 use tracing::{error, info, warn};
 
-use super::lease::Standing;
-use super::process_archive::{ArchiveUsers, ProcessArchive};
-use super::status::ArchiveState;
-use super::{audit, cluster_member, older_data};
-use crate::control_plane::observer::Observer;
-use crate::role::Ingester;
+use crate::lease::Standing;
+use crate::node::cluster_member;
+use crate::node_folder::NodeFolder;
+use crate::process_archive::{ArchiveUsers, ProcessArchive};
+use crate::status::ArchiveState;
+use crate::{ArchiveNode, ClusterObserver, audit, older_data};
 
 /// Between two tries to join the archive.
-pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(5);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Follows the archive for one process.
 #[derive(Debug)]
-pub(super) struct Follower {
-    pub(super) archive: ProcessArchive,
+pub(crate) struct Follower {
+    pub(crate) archive: ProcessArchive,
     /// That of this process, if it has one.
-    pub(super) ingester: Option<Arc<Ingester>>,
+    pub(crate) ingester: Option<Arc<ArchiveNode>>,
     /// Has the topology, and reaches the folders of other nodes.
-    pub(super) observer: Observer,
-    pub(super) users: Box<dyn ArchiveUsers>,
+    pub(crate) observer: Arc<dyn ClusterObserver>,
+    pub(crate) users: Box<dyn ArchiveUsers>,
     /// Whether it holds its lease, or did in the archive's previous location.
-    pub(super) has_held_lease: AtomicBool,
+    pub(crate) has_held_lease: AtomicBool,
 }
 
 /// What there is to know of the cluster: when it changes, the roles may need something else.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Situation {
-    pub(super) location: Option<ArchiveLocation>,
+pub(crate) struct Situation {
+    pub(crate) location: Option<ArchiveLocation>,
     former_clusters: Vec<[u8; 16]>,
     /// Whether it is in the folder of one of several nodes.
-    pub(super) has_one_copy: bool,
+    pub(crate) has_one_copy: bool,
 }
 
 /// Why the archive cannot be used.
 #[derive(Debug)]
-pub(super) struct Refusal {
-    pub(super) failure: Failure,
+pub(crate) struct Refusal {
+    pub(crate) failure: Failure,
     /// Whether it is so however often the store is asked.
-    pub(super) is_final: bool,
+    pub(crate) is_final: bool,
 }
 
 impl Follower {
-    pub(super) fn start(self, tasks: &Tasks) {
+    pub(crate) fn start(self, tasks: &Tasks) {
         let stopping = tasks.stopping();
         tasks.spawn("follow-archive", async move {
             select(pin!(self.run()), pin!(stopping)).await;
@@ -161,10 +161,10 @@ impl Follower {
         let own = self.ingester.as_ref();
         if let Some(ingester) = own {
             if matches!(location, ArchiveLocation::Url(_)) {
-                ingester.expect_copies();
+                ingester.writer.expect_copies();
             }
             // Before the store hears of this node: then no sample leaves before every node knows for good where to.
-            ingester.remember_archive().await?;
+            ingester.meta.store_table().await?;
         }
         let store = self.store(location)?;
         let mut member = self.member();
@@ -187,7 +187,7 @@ impl Follower {
                 member.nodes = [*node].into();
                 store.join(&member).await?;
                 if let Some(ingester) = own {
-                    ingester.share_archive(store.clone());
+                    ingester.service.folder.set(store.clone());
                 }
             }
             // The node that has it takes care of it. Without an owner it is not there, and queries would find nothing.
@@ -231,7 +231,7 @@ impl Follower {
     /// Writes to the archive whenever this data folder holds its lease. Returns only with an error.
     async fn follow_lease(
         &self,
-        ingester: &Ingester,
+        ingester: &ArchiveNode,
         store: &ArchiveStore,
         now: &Situation,
         is_recovered: bool,
@@ -240,7 +240,7 @@ impl Follower {
         let mut keeper = self.archive.lease_keeper(ingester, store).await;
         let mut last: Option<Standing> = None;
         loop {
-            if let Ok(Some(owner)) = store.restored_after(ingester.lineage()).await {
+            if let Ok(Some(owner)) = store.restored_after(ingester.writer.lineage()).await {
                 return Err(Refusal {
                     failure: self.fence(ingester, &archive, owner),
                     is_final: true,
@@ -249,7 +249,7 @@ impl Follower {
             let holds = matches!(last, Some(Standing::Holds { .. }));
             keeper.is_accepted = !holds && ingester.is_accepted().boxed().await;
             let polled = keeper.poll(self.cluster_leases(ingester).boxed()).await;
-            *ingester.meta().health.original_alive_until.lock() = keeper.holder_alive_until();
+            *ingester.report.original_alive_until.lock() = keeper.holder_alive_until();
             match polled {
                 Ok(standing) if last.as_ref() == Some(&standing) => {}
                 Ok(standing) => {
@@ -258,10 +258,10 @@ impl Follower {
                     }
                     if !matches!(standing, Standing::Holds { .. }) {
                         self.archive.may_move.store(false, Ordering::Relaxed);
-                        ingester.keep_samples();
+                        ingester.writer.stop();
                         self.users.compact(None);
                     } else if !holds {
-                        ingester.protect_copies(store, is_recovered).boxed().await?;
+                        ingester.writer.prepare(store, is_recovered).await?;
                         // If there is anything to merge, the recovery has begun, and queries warn of that.
                         self.users.warn_queries(None);
                         self.take_over(store, now, is_recovered).await?;
@@ -281,19 +281,18 @@ impl Follower {
     }
 
     /// Whether this node's cluster is the original. After a move, the node knows that even if the first new holder has died.
-    async fn cluster_leases(&self, ingester: &Ingester) -> LeaseState {
+    async fn cluster_leases(&self, ingester: &ArchiveNode) -> LeaseState {
         if self.has_held_lease.load(Ordering::Relaxed) {
             return LeaseState::Held;
         }
-        ingester.overview().await.leases()
+        ingester.leases().await
     }
 
     /// Has a compactor without an ingester write whenever the nodes of its cluster hold their leases.
     async fn follow_nodes(&self, store: &ArchiveStore, now: &Situation) -> Result<(), Refusal> {
         let mut last = None;
         loop {
-            let overview = self.observer.gather_until(|it| it.leases() != LeaseState::Undecided);
-            let leases = overview.boxed().await.map(|it| it.leases()).unwrap_or_default();
+            let leases = self.observer.leases().await;
             let standing = Standing::of_standalone(leases, last.as_ref());
             if last.as_ref() != Some(&standing) {
                 match standing {
@@ -310,15 +309,15 @@ impl Follower {
     /// Lets the other processes of the cluster know about this node's lease.
     fn report_lease(&self, state: LeaseState) {
         if let Some(ingester) = &self.ingester {
-            *ingester.meta().health.lease.lock() = state;
+            *ingester.report.lease.lock() = state;
         }
     }
 
     /// Lets `cluster status --wait` wait for the archive, and a stop, to write a last copy.
     fn report_awaited(&self, is_awaited: bool) {
         if let Some(ingester) = &self.ingester {
-            ingester.meta().health.awaits_archive.store(is_awaited, Ordering::Relaxed);
-            ingester.set_awaits_archive(is_awaited);
+            ingester.report.awaits_archive.store(is_awaited, Ordering::Relaxed);
+            ingester.writer.set_awaits_archive(is_awaited);
         }
     }
 
@@ -369,7 +368,8 @@ impl Follower {
             && now.location != self.own_location();
         self.archive.may_move.store(true, Ordering::Relaxed);
         if let Some((ingester, location)) = own.zip(now.location.as_ref()).filter(|_| !is_remote) {
-            ingester.open_delete_archive(location, store).await?;
+            ingester.publish_deletes(store).await?;
+            ingester.writer.open_deletes(location, store).await?;
         }
         self.users.compact((!is_remote).then(|| store.clone()));
         if now.has_one_copy {
@@ -380,23 +380,27 @@ impl Follower {
             if now.location == self.own_location() {
                 ingester.record_dropped_days(store).await?;
             }
-            ingester.hand_over(store.clone());
+            Arc::clone(&ingester.writer).start(store.clone());
         }
         info!(archive = %store, "using the archive for samples and queries");
         self.archive.status.note(&store.to_string(), ArchiveState::Used, None);
         Ok(())
     }
 
-    pub(super) fn store(&self, location: &ArchiveLocation) -> Result<ArchiveStore, store::Error> {
+    pub(crate) fn store(&self, location: &ArchiveLocation) -> Result<ArchiveStore, store::Error> {
         match location {
             ArchiveLocation::Url(url) => self.archive.stores.at(url),
             _ if Some(location) == self.own_location().as_ref() => self.archive.stores.own_folder(),
-            ArchiveLocation::Node(node) => Ok(self.observer.archive_on(*node)),
+            ArchiveLocation::Node(node) => {
+                let (topology, dialer) =
+                    (self.observer.topology().clone(), self.observer.dialer().clone());
+                Ok(NodeFolder::new(*node, None, topology, dialer).into_store())
+            }
         }
     }
 
     /// Whether days have left this node, so that it needs an archive.
-    pub(super) fn has_handed_over(&self) -> bool {
+    pub(crate) fn has_handed_over(&self) -> bool {
         self.ingester.as_ref().is_some_and(|ingester| ingester.member().has_handed_over)
     }
 
@@ -408,8 +412,8 @@ impl Follower {
         }
     }
 
-    pub(super) fn own_location(&self) -> Option<ArchiveLocation> {
-        self.ingester.as_ref().map(|ingester| ArchiveLocation::Node(ingester.node()))
+    pub(crate) fn own_location(&self) -> Option<ArchiveLocation> {
+        self.ingester.as_ref().map(|ingester| ArchiveLocation::Node(ingester.id))
     }
 
     /// Where the archive is, or should be.

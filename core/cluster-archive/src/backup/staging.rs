@@ -9,8 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use archive::deletes::ArchiveDeletes;
-use archive::retention::RetentionRecord;
 use archive::store::{ArchiveStore, Stores};
 use chassis::blocking;
 use model::Failure;
@@ -21,7 +19,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::incomplete;
-use crate::role::Ingester;
+use crate::ArchiveNode;
 
 /// Below the storage path.
 const DIRECTORY: &str = "backup-staging";
@@ -38,7 +36,7 @@ pub(crate) struct BackupStaging(Arc<OnceLock<Opened>>);
 
 #[derive(Debug)]
 struct Opened {
-    ingester: Weak<Ingester>,
+    ingester: Weak<ArchiveNode>,
     stores: Stores,
     directory: PathBuf,
     /// Oldest first.
@@ -58,7 +56,7 @@ struct StagedBackup {
 
 impl BackupStaging {
     /// Deletes what an earlier process has left, and accepts backups from now on.
-    pub(super) fn open(&self, ingester: &Arc<Ingester>, stores: &Stores, storage_path: &Path) {
+    pub(super) fn open(&self, ingester: &Arc<ArchiveNode>, stores: &Stores, storage_path: &Path) {
         self.0.get_or_init(|| {
             let directory = storage_path.join(DIRECTORY);
             _ = fs::remove_dir_all(&directory);
@@ -105,13 +103,13 @@ impl Opened {
         let ingester = self.ingester.upgrade().ok_or_else(not_running)?;
         // Not named by `id`: the directory of a backup that has ended may still be being deleted.
         let directory = self.directory.join(Uuid::new_v4().to_string());
-        let store = match ingester.copies_continuously() {
+        let store = match ingester.writer.copies_continuously() {
             true => None,
             false => Some(self.stores.at(&directory.display().to_string())?),
         };
         let ((report, outcome), (activity, mut requests)) =
             (watch::channel(None), watch::channel(()));
-        let (tasks, target) = (ingester.host().context().tasks.clone(), store.clone());
+        let (tasks, target) = (ingester.context.tasks.clone(), store.clone());
         let serving = async move {
             let copied = Box::pin(copy(&ingester, target.as_ref())).await;
             drop(ingester);
@@ -133,23 +131,11 @@ impl Opened {
     }
 }
 
-async fn copy(
-    ingester: &Arc<Ingester>,
-    target: Option<&ArchiveStore>,
-) -> Result<Vec<u32>, Failure> {
+async fn copy(ingester: &ArchiveNode, target: Option<&ArchiveStore>) -> Result<Vec<u32>, Failure> {
     if let Some(store) = target {
-        store.claim(ingester.cluster_id()).await?;
+        store.claim(ingester.meta.cluster_id()).await?;
     }
-    let copied = ingester.copy_now(target).await?;
-    let has_archive = ingester.topology.current().archive.location.is_some();
-    if let Some(store) = target.filter(|_| !has_archive) {
-        // A restored node has an archive, whose default retention may be shorter than this node's.
-        let age_ms = Some(ingester.host().retention.longest().age_ms).filter(|age_ms| *age_ms > 0);
-        RetentionRecord::of_raw(age_ms).create(store).await?;
-        let lists = ingester.partitions().into_iter().map(|local| local.group.machine().deletes());
-        let newest = lists.max_by_key(|list| list.version).unwrap_or_default();
-        ArchiveDeletes::new(store.clone()).publish(&newest).await?;
-    }
+    let copied = ingester.writer.copy_for_backup(target).await?;
     Ok(copied.into_iter().map(|partition| partition.0).collect())
 }
 

@@ -12,16 +12,16 @@ use archive::store::{self, ArchiveStore, Member};
 use cluster::ArchiveLocation;
 use tokio::time::timeout;
 
-use super::ProcessArchive;
-use super::lease::LeaseKeeper;
-use crate::role::Ingester;
+use crate::lease::LeaseKeeper;
+use crate::{ArchiveNode, ProcessArchive};
 
 /// How long an unreachable store delays the start. The follower repeats the check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ProcessArchive {
     /// Returns a reason only if the store shows that `ingester` may lack samples. Writes nothing.
-    pub async fn check_older_data(&self, ingester: &Ingester) -> Option<IncompleteReason> {
+    #[chassis::boxed]
+    pub async fn check_older_data(&self, ingester: &ArchiveNode) -> Option<IncompleteReason> {
         let location = ingester.topology.current().archive.location.clone();
         let Some(ArchiveLocation::Url(url)) = location else { return None };
         let store = self.stores.at(&url).ok()?;
@@ -37,19 +37,20 @@ impl ProcessArchive {
     }
 
     /// Reads the lease in the data folder of `ingester`.
-    pub(super) async fn lease_keeper(
+    pub(crate) async fn lease_keeper(
         &self,
-        ingester: &Ingester,
+        ingester: &ArchiveNode,
         store: &ArchiveStore,
     ) -> LeaseKeeper {
         let folder: PathBuf = self.stores.own_place().into();
-        let lease = NodeLease::new(store.clone(), ingester.node()).in_lineage(ingester.lineage());
+        let lease =
+            NodeLease::new(store.clone(), ingester.id).in_lineage(ingester.writer.lineage());
         LeaseKeeper::open(lease, folder.parent().unwrap_or(&folder)).await
     }
 }
 
 /// Whether `store` still belongs to a cluster from which that of `member` was recovered.
-pub(super) async fn is_recovered(
+pub(crate) async fn is_recovered(
     store: &ArchiveStore,
     member: &Member,
 ) -> Result<bool, store::Error> {

@@ -8,19 +8,19 @@ use cluster::overview::LeaseState;
 use model::{Failure, FailureKind};
 use uuid::Uuid;
 
-use super::follower::Follower;
-use crate::role::Ingester;
+use crate::ArchiveNode;
+use crate::follower::Follower;
 
 impl Follower {
     /// Stops all writers of this node, and returns the reason.
-    pub(super) fn fence(&self, ingester: &Ingester, archive: &str, owner: Uuid) -> Failure {
-        ingester.keep_samples();
+    pub(crate) fn fence(&self, ingester: &ArchiveNode, archive: &str, owner: Uuid) -> Failure {
+        ingester.writer.stop();
         self.users.compact(None);
-        let health = &ingester.meta().health;
+        let report = &ingester.report;
         // Notifications continue, since the new cluster may not have started.
-        *health.original_alive_until.lock() = None;
+        *report.original_alive_until.lock() = None;
         // Standalone compactors follow this.
-        *health.lease.lock() = LeaseState::Refused;
+        *report.lease.lock() = LeaseState::Refused;
         let text = format!(
             "`varve archive restore` has transferred the archive {archive} to cluster {owner}, so this cluster no longer \
              uses it; send samples to the new cluster, and stop this one"

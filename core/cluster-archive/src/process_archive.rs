@@ -12,7 +12,7 @@
 //! the node keeps all samples, and queries that need the archive get 503. Another task moves the archive on request
 //! ([`super::mover`]).
 //!
-//! A process without an ingester follows the table through its [`Observer`]. Querier and compactor are reached through
+//! A process without an ingester follows the table through its [`ClusterObserver`]. Querier and compactor are reached through
 //! [`ArchiveUsers`], since no role depends on another.
 
 use std::fmt::Debug;
@@ -28,13 +28,10 @@ use chassis::{Context, Routes};
 use futures::future::{BoxFuture, select};
 use model::Failure;
 
-use super::follower::Follower;
-use super::mover::Mover;
-use super::status::{ArchiveState, ArchiveStatus};
-use super::watch;
-use crate::control_plane::observer::Observer;
-use crate::control_plane::restore;
-use crate::role::Ingester;
+use crate::follower::Follower;
+use crate::mover::Mover;
+use crate::status::{ArchiveState, ArchiveStatus};
+use crate::{ArchiveNode, ClusterObserver, report_restore, watch};
 
 /// The other roles of this process that use the archive.
 pub trait ArchiveUsers: Debug + Send + Sync {
@@ -60,15 +57,17 @@ pub trait ArchiveUsers: Debug + Send + Sync {
 /// The archive as this process knows it.
 #[derive(Debug)]
 pub struct ProcessArchive {
-    pub(crate) stores: Stores,
+    /// Opens the store at each location.
+    pub stores: Stores,
     /// Whether the node proposes its own folder if there is no archive.
-    pub(super) has_own_folder: bool,
+    pub(crate) has_own_folder: bool,
     /// False while this process may be a copy of another one.
-    pub(super) may_move: Arc<AtomicBool>,
+    pub(crate) may_move: Arc<AtomicBool>,
     /// Whether [`Self::check_owner`] has set a problem that is not cleared yet.
-    pub(super) has_failed_at_start: AtomicBool,
-    pub(super) problems: Problems,
-    pub(crate) status: ArchiveStatus,
+    pub(crate) has_failed_at_start: AtomicBool,
+    pub(crate) problems: Problems,
+    /// Whether the archive is in use, or why not.
+    pub status: ArchiveStatus,
 }
 
 impl ProcessArchive {
@@ -108,7 +107,7 @@ impl ProcessArchive {
 
     /// The route that shows the archive's state, and what the `ingester` of this process cannot hand over; and the
     /// routes of backups, which need the admin API.
-    pub fn router(&self, ingester: Option<Arc<Ingester>>, has_admin_api: bool) -> Routes {
+    pub fn router(&self, ingester: Option<Arc<ArchiveNode>>, has_admin_api: bool) -> Routes {
         self.status.router(ingester.clone()).merge(self.backup_router(ingester, has_admin_api))
     }
 
@@ -120,7 +119,7 @@ impl ProcessArchive {
     /// Follows the cluster's archive in the background, and moves it when that falls to `ingester`.
     pub fn follow_with_ingester(
         self,
-        ingester: Arc<Ingester>,
+        ingester: Arc<ArchiveNode>,
         users: Box<dyn ArchiveUsers>,
         context: &Context,
     ) {
@@ -135,7 +134,7 @@ impl ProcessArchive {
         context.tasks.spawn("watch-archive", async move {
             select(pin!(watch::run(&watcher, &stores)), pin!(stopping)).await;
         });
-        let observer = Observer::new(ingester.topology(), ingester.dialer());
+        let observer = Arc::<ArchiveNode>::clone(&ingester);
         let (ingester, has_held_lease) = (Some(ingester), AtomicBool::new(false));
         Follower { archive: self, ingester, observer, users, has_held_lease }.start(&context.tasks);
     }
@@ -143,11 +142,11 @@ impl ProcessArchive {
     /// Follows the cluster's archive in the background, in a process without an ingester.
     pub fn follow_with_observer(
         self,
-        observer: Observer,
+        observer: Arc<dyn ClusterObserver>,
         users: Box<dyn ArchiveUsers>,
         context: &Context,
     ) {
-        restore::report(observer.topology(), context);
+        report_restore(observer.topology(), context);
         let (ingester, has_held_lease) = (None, AtomicBool::new(false));
         Follower { archive: self, ingester, observer, users, has_held_lease }.start(&context.tasks);
     }

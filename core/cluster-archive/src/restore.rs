@@ -1,0 +1,61 @@
+//! Reports that a restore is in progress or a drill, as the meta group's table says, and ends it once everything is merged.
+
+use std::pin::pin;
+
+use archive::merges::Merges;
+use archive::store::ArchiveStore;
+use chassis::Context;
+use chassis::problems::ProblemKind;
+use cluster::{ClusterArchive, TopologyWatch};
+use model::Failure;
+use tracing::{info, warn};
+
+use crate::ArchiveCommand;
+use crate::ArchiveNode;
+
+const IN_PROGRESS: &str = "a restore is in progress: until a compactor has merged the lost cluster's recent samples, \
+                           queries may lack them and no alert resolves";
+
+const DRILL: &str = "this cluster was restored as a drill, so it sends no notifications and forwards no samples; if it \
+                     replaces the original cluster, run `varve cluster end-drill`";
+
+/// Keeps [`ProblemKind::RestoreInProgress`] and [`ProblemKind::Drill`] equal to the table, from this call on.
+pub fn report_restore(topology: &TopologyWatch, context: &Context) {
+    let (mut topology, problems) = (topology.subscribe(), context.problems.clone());
+    let set = move |&ClusterArchive { is_restoring, is_drill, .. }: &ClusterArchive| {
+        match (problems.has(ProblemKind::Drill), is_drill) {
+            (false, true) => warn!("{DRILL}"),
+            (true, false) => info!("the drill has ended"),
+            _ => {}
+        }
+        problems.set(ProblemKind::Drill, is_drill.then(|| DRILL.to_owned()));
+        problems.set(ProblemKind::RestoreInProgress, is_restoring.then(|| IN_PROGRESS.to_owned()));
+    };
+    set(&topology.borrow_and_update().archive);
+    let following = async move {
+        while topology.changed().await.is_ok() {
+            set(&topology.borrow_and_update().archive);
+        }
+    };
+    let stopping = context.tasks.stopping();
+    context.tasks.spawn("report-restore", async move {
+        futures::future::select(pin!(following), pin!(stopping)).await;
+    });
+}
+
+impl ArchiveNode {
+    /// Whether this node is the one to notice the end of a restore.
+    pub(crate) fn awaits_restore(&self) -> bool {
+        self.topology.current().archive.is_restoring && self.meta.leads()
+    }
+
+    /// Ends the restore in the table if `store` says that everything is merged.
+    pub(crate) async fn end_restore(&self, store: &ArchiveStore) -> Result<(), Failure> {
+        let newest = Merges::new(store.clone()).newest().await?;
+        if newest.is_some_and(|merge| !merge.is_restoring && merge.lineage == self.writer.lineage())
+        {
+            self.meta.propose(ArchiveCommand::EndRestore).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! The state that the parts of an ingester share. It has no behavior of any part, and no part's own state.
+//!
+//! Background tasks hold it weakly, so that they end, and release the storage, when the ingester is dropped.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use archive::copies::lineage;
+use chassis::Context;
+use chassis::grpc::Dialer;
+use cluster::{RoutingTableWatch, TopologyWatch};
+use cluster_archive::ArchiveUse;
+use consensus::RaftNode;
+use model::{Failure, FailureKind, PartitionId};
+use uuid::Uuid;
+
+use crate::config::Config;
+use crate::gate::Gate;
+use crate::meta::access::MetaAccess;
+use crate::partitions::retention::CurrentRetention;
+use crate::partitions::{LocalPartition, LocalPartitions};
+use crate::status::NodeStatus;
+use crate::status::health::NodeHealth;
+
+/// This node: its settings, its replicas, and its view of the cluster.
+#[derive(Debug)]
+pub(crate) struct LocalNode {
+    pub(crate) id: u64,
+    pub(crate) config: Config,
+    pub(crate) context: Context,
+    /// Has the storage.
+    pub(crate) raft: RaftNode,
+    pub(crate) meta: MetaAccess,
+    pub(crate) partitions: LocalPartitions,
+    /// Which partition owns which slots.
+    pub(crate) routes: RoutingTableWatch,
+    /// Where the nodes, the replicas and the archive are.
+    pub(crate) topology: TopologyWatch,
+    /// Reaches other nodes. `None` if this one does not listen for any.
+    pub(crate) dialer: Option<Dialer>,
+    pub(crate) status: NodeStatus,
+    /// Rejects writes when disk or memory run short.
+    pub(crate) gate: Gate,
+    pub(crate) retention: CurrentRetention,
+    pub(crate) archive: ArchiveUse,
+    /// The version of the list of deletes up to which its files are erased.
+    pub(crate) erased_deletes: AtomicU64,
+}
+
+impl LocalNode {
+    /// It has no partitions yet.
+    pub(crate) fn new(
+        config: Config,
+        context: &Context,
+        (raft, topology): (RaftNode, TopologyWatch),
+        meta: MetaAccess,
+        dialer: Option<Dialer>,
+        gate: Gate,
+    ) -> Self {
+        let (id, partitions) = (raft.id(), LocalPartitions::default());
+        let health = NodeHealth::new(id, gate.clone(), topology.clone(), context);
+        Self {
+            routes: meta.group.machine().routes(),
+            status: NodeStatus::new(meta.clone(), health, partitions.view()),
+            retention: CurrentRetention::of(&config),
+            archive: ArchiveUse::new(config.has_archive, topology.clone()),
+            erased_deletes: AtomicU64::new(0),
+            context: context.clone(),
+            id,
+            config,
+            raft,
+            meta,
+            partitions,
+            topology,
+            dialer,
+            gate,
+        }
+    }
+
+    /// The cluster's id, which an archive is claimed for. Only `varve cluster recover` changes it.
+    pub(crate) fn cluster_id(&self) -> Uuid {
+        Uuid::from_bytes(self.meta.group.machine().table().cluster)
+    }
+
+    /// The lineage of all generations of this cluster; 0 unless it was restored.
+    pub(crate) fn lineage(&self) -> u32 {
+        self.routes.current().partitions.first().map_or(0, |route| lineage(route.generation))
+    }
+
+    /// A dialer, also on a single node.
+    pub(crate) fn any_dialer(&self) -> Dialer {
+        self.dialer.clone().unwrap_or_else(|| Dialer::new(self.context.tasks.clone(), None))
+    }
+
+    /// No file of this node has samples of the deletes that had ended by this version of the list.
+    pub(crate) fn erased_deletes_version(&self) -> u64 {
+        self.erased_deletes.load(Ordering::Relaxed)
+    }
+
+    /// One of the partitions.
+    ///
+    /// # Errors
+    /// When it is not on this node.
+    pub(crate) fn partition(&self, id: PartitionId) -> Result<LocalPartition, Failure> {
+        self.partitions.get(id).ok_or_else(|| {
+            Failure::new(
+                FailureKind::Unavailable,
+                "err-varve-stale-routes",
+                format!("partition {} is not on this node; retry with fresh routes", id.0),
+            )
+        })
+    }
+}
