@@ -44,6 +44,19 @@ fn issue(
     params.signed_by(&KeyPair::generate().unwrap(), issuer).unwrap().into()
 }
 
+/// A certificate with the extension 2.5.29.`number`.
+fn extended(
+    issuer: &CertifiedIssuer<'_, KeyPair>,
+    number: u64,
+    value: &[u8],
+) -> CertificateDer<'static> {
+    let mut params = named("leaf");
+    params.is_ca = IsCa::NoCa;
+    params.custom_extensions =
+        vec![CustomExtension::from_oid_content(&[2, 5, 29, number], value.to_vec())];
+    issue(&params, issuer)
+}
+
 /// At the start of 2030.
 fn verify(roots: &str, chain: &[CertificateDer<'_>]) -> Result<(), String> {
     let now = UnixTime::since_unix_epoch(std::time::Duration::from_hours(525_960));
@@ -178,11 +191,34 @@ fn a_malformed_constraint_is_not_left_out() {
         (19, b"\x30\x03\x01\x01\xff", true),
         (19, b"\x30\x03\x41\x01\xff", false),
     ] {
-        let mut params = named("leaf");
-        params.is_ca = IsCa::NoCa;
-        let extension = CustomExtension::from_oid_content(&[2, 5, 29, number], value.to_vec());
-        params.custom_extensions.push(extension);
-        assert_eq!(verify(&root.pem(), &[issue(&params, &root)]).is_ok(), is_valid, "{value:x?}");
+        assert_eq!(
+            verify(&root.pem(), &[extended(&root, number, value)]).is_ok(),
+            is_valid,
+            "{value:x?}"
+        );
+    }
+}
+
+/// Go accepts these too.
+#[test]
+fn unusual_encodings_of_extensions_are_accepted() {
+    let root = authority("root");
+    for (number, value) in [
+        (14, &b"\x04\x00"[..]),
+        (15, b"\x03\x02\x00\xa0"),
+        (15, b"\x03\x03\x07\xa0\x00"),
+        (15, b"\x03\x01\x00"),
+        (18, b"not DER"),
+        (19, b"\x30\x06\x01\x01\x00\x02\x01\x00"),
+        (19, b"\x30\x09\x01\x01\xff\x02\x04\x7f\xff\xff\xff"),
+        (31, b"\x30\x00"),
+        (31, b"\x30\x06\x30\x04\xa0\x02\xa0\x00"),
+        (32, b"\x30\x0e\x30\x0c\x06\x08\x69\xff\xff\xff\xff\xff\xff\x7f\x30\x00"),
+        (35, b"\x30\x00"),
+        (35, b"\x30\x06\x80\x00\x82\x02\x00\x01"),
+        (37, b"\x30\x00"),
+    ] {
+        assert_eq!(verify(&root.pem(), &[extended(&root, number, value)]), Ok(()), "{value:x?}");
     }
 }
 
