@@ -16,7 +16,6 @@
 mod replacement;
 mod verdict;
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +26,6 @@ use chassis::{Context, Readiness, jitter};
 use cluster::overview::Overview;
 use cluster_archive::{ArchiveStatus, ProcessArchive};
 use futures::FutureExt;
-use futures::future::select;
 use proto::meta::CallingNode;
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -130,10 +128,7 @@ impl HealthMonitor {
     pub async fn start(self) {
         self.readiness.withhold(Some("waiting for a quorum".to_owned()));
         let (tasks, mut was_ready) = (self.context.tasks.clone(), self.was_ready.subscribe());
-        let (run, stopping) = (self.run().boxed(), tasks.stopping());
-        tasks.spawn("health", async move {
-            select(run, pin!(stopping)).await;
-        });
+        tasks.spawn_until_stopping("health", self.run());
         let ready = was_ready.wait_for(|was_ready| *was_ready).map(drop);
         tokio::time::timeout(START_TIMEOUT, ready).await.ok();
     }

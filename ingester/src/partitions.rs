@@ -89,6 +89,16 @@ impl LocalPartitions {
         self.0.load().values().cloned().collect()
     }
 
+    /// Those that this node leads, without the copies that a split is still filling.
+    pub(crate) fn led(&self) -> Vec<LocalPartition> {
+        self.0
+            .load()
+            .values()
+            .filter(|local| local.group.leads() && !local.is_copy())
+            .cloned()
+            .collect()
+    }
+
     /// A view that does not keep them running.
     pub(crate) fn view(&self) -> LocalPartitionsView {
         LocalPartitionsView(Arc::downgrade(&self.0))

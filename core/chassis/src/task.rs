@@ -102,6 +102,14 @@ impl Tasks {
         tokio::spawn(self.inner.tracker.track_future(supervised))
     }
 
+    /// Runs `future` in the background, and drops it when [`Tasks::stopping`] completes.
+    pub fn spawn_until_stopping(&self, name: &'static str, future: impl Future + Send + 'static) {
+        let stopping = self.stopping();
+        self.spawn(name, async move {
+            select(pin!(future), pin!(stopping)).await;
+        });
+    }
+
     /// Runs `work` on a thread of its own, for work that blocks for as long as the node runs.
     ///
     /// # Errors

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -61,10 +60,7 @@ pub(crate) struct Refusal {
 
 impl Follower {
     pub(crate) fn start(self, tasks: &Tasks) {
-        let stopping = tasks.stopping();
-        tasks.spawn("follow-archive", async move {
-            select(pin!(self.run()), pin!(stopping)).await;
-        });
+        tasks.spawn_until_stopping("follow-archive", self.run());
     }
 
     async fn run(self) {

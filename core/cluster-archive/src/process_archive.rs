@@ -17,7 +17,6 @@
 
 use std::fmt::Debug;
 use std::path::Path;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -25,7 +24,7 @@ use archive::incomplete::IncompleteReason;
 use archive::store::{self, ArchiveStore, Stores};
 use chassis::problems::Problems;
 use chassis::{Context, Routes};
-use futures::future::{BoxFuture, select};
+use futures::future::BoxFuture;
 use model::Failure;
 
 use crate::follower::Follower;
@@ -125,14 +124,10 @@ impl ProcessArchive {
     ) {
         let mover =
             Mover::new(Arc::clone(&ingester), self.stores.clone(), Arc::clone(&self.may_move));
-        let stopping = context.tasks.stopping();
-        context.tasks.spawn("move-archive", async move {
-            select(pin!(mover.run()), pin!(stopping)).await;
-        });
+        context.tasks.spawn_until_stopping("move-archive", mover.run());
         let (watcher, stores) = (Arc::clone(&ingester), self.stores.clone());
-        let stopping = context.tasks.stopping();
-        context.tasks.spawn("watch-archive", async move {
-            select(pin!(watch::run(&watcher, &stores)), pin!(stopping)).await;
+        context.tasks.spawn_until_stopping("watch-archive", async move {
+            watch::run(&watcher, &stores).await
         });
         let observer = Arc::<ArchiveNode>::clone(&ingester);
         let (ingester, has_held_lease) = (Some(ingester), AtomicBool::new(false));

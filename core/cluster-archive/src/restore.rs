@@ -1,7 +1,5 @@
 //! Reports that a restore is in progress or a drill, as the meta group's table says, and ends it once everything is merged.
 
-use std::pin::pin;
-
 use archive::merges::Merges;
 use archive::store::ArchiveStore;
 use chassis::Context;
@@ -10,8 +8,7 @@ use cluster::{ClusterArchive, TopologyWatch};
 use model::Failure;
 use tracing::{info, warn};
 
-use crate::ArchiveCommand;
-use crate::ArchiveNode;
+use crate::{ArchiveCommand, ArchiveNode};
 
 const IN_PROGRESS: &str = "a restore is in progress: until a compactor has merged the lost cluster's recent samples, \
                            queries may lack them and no alert resolves";
@@ -37,10 +34,7 @@ pub fn report_restore(topology: &TopologyWatch, context: &Context) {
             set(&topology.borrow_and_update().archive);
         }
     };
-    let stopping = context.tasks.stopping();
-    context.tasks.spawn("report-restore", async move {
-        futures::future::select(pin!(following), pin!(stopping)).await;
-    });
+    context.tasks.spawn_until_stopping("report-restore", following);
 }
 
 impl ArchiveNode {

@@ -202,7 +202,7 @@ impl Copier {
     /// See [`Archiver::copy_now`].
     pub(crate) async fn copy_all(&self, archiver: &Archiver) -> Result<Vec<PartitionId>, Failure> {
         let (inbox, mut copied) = (self.shipments().await?, Vec::new());
-        for local in led(archiver) {
+        for local in archiver.node.partitions.led() {
             if self.copy_samples(archiver, &local, &inbox, CopyRole::Leader).await?
                 && (local.id != state::HOME || self.copy_state(archiver, &local).await?.is_some())
             {
@@ -232,7 +232,7 @@ impl Copier {
                 archiver = next_check(weak) => archiver,
             };
             let Some(archiver) = archiver else { return };
-            let (began, led) = (Instant::now(), led(&archiver));
+            let (began, led) = (Instant::now(), archiver.node.partitions.led());
             let ids: Vec<PartitionId> = led.iter().map(|local| local.id).collect();
             schedules.retain(|id, _| ids.contains(id));
             self.last.lock().retain(|id, _| ids.contains(id));
@@ -292,9 +292,4 @@ async fn next_check(weak: &Weak<Archiver>) -> Option<Arc<Archiver>> {
     let ticker = weak.upgrade()?.node.context.tasks.ticker();
     ticker.next(CHECK_INTERVAL).await;
     weak.upgrade()
-}
-
-fn led(archiver: &Archiver) -> Vec<LocalPartition> {
-    let partitions = archiver.node.partitions.all().into_iter();
-    partitions.filter(|local| local.group.leads() && !local.is_copy()).collect()
 }

@@ -277,9 +277,7 @@ impl HandOver {
         &mut self,
         archiver: &Arc<Archiver>,
     ) -> Result<(Next, Option<HandOverError>), HandOverError> {
-        let is_led = |local: &LocalPartition| local.group.leads() && !local.is_copy();
-        let led: Vec<LocalPartition> =
-            archiver.node.partitions.all().into_iter().filter(is_led).collect();
+        let led = archiver.node.partitions.led();
         let known = led.iter().filter_map(|local| known_merge(archiver, local)).min();
         let handed_over = archiver.handed_over();
         self.state.read(&self.inbox, &self.merges, known).await?;

@@ -19,7 +19,6 @@ mod undo_window;
 mod usage;
 
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -29,7 +28,6 @@ use archive::store::ArchiveStore;
 use chassis::problems::ProblemKind;
 use chassis::{Tasks, Ticker};
 use cluster::ArchiveLocation;
-use futures::future::select;
 use model::deletes::DeleteList;
 use model::{Failure, FailureKind};
 use parking_lot::Mutex;
@@ -111,10 +109,7 @@ pub(crate) fn start(control: &Arc<DeleteControl>, tasks: &Tasks) {
     let weak = Arc::downgrade(control);
     let metrics = DeleteMetrics::register(&mut control.node.context.metrics.lock());
     let driving = run(weak, control.node.meta.group.machine().epoch(), metrics, tasks.ticker());
-    let stopping = tasks.stopping();
-    tasks.spawn("drive-deletes", async move {
-        select(pin!(driving), pin!(stopping)).await;
-    });
+    tasks.spawn_until_stopping("drive-deletes", driving);
 }
 
 async fn run(

@@ -206,10 +206,7 @@ impl ClusterMembership {
             topology.clone(),
             context.tasks.ticker(),
         );
-        let stopping = context.tasks.stopping();
-        context.tasks.spawn("look-around", async move {
-            futures::future::select(std::pin::pin!(looking), std::pin::pin!(stopping)).await;
-        });
+        context.tasks.spawn_until_stopping("look-around", looking);
         let mut epoch = meta.machine().epoch();
         if *epoch.borrow() == 0 {
             progress.starting("waiting for the leader of the meta group", 0, 0);

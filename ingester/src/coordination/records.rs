@@ -73,11 +73,8 @@ pub(crate) fn start(node: &Arc<LocalNode>, tasks: &Tasks) -> LocalRecords {
         news: watch::Sender::new(()),
     };
     node.status.add_source(Arc::new(records.rulers.clone()));
-    let (assigning, stopping) = (records.clone(), tasks.stopping());
-    tasks.spawn("assign-units", async move {
-        let assigning = std::pin::pin!(assigning.assign_units());
-        futures::future::select(assigning, std::pin::pin!(stopping)).await;
-    });
+    let assigning = records.clone();
+    tasks.spawn_until_stopping("assign-units", async move { assigning.assign_units().await });
     records
 }
 

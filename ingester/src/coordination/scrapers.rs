@@ -74,10 +74,7 @@ pub(crate) fn start(node: &Arc<LocalNode>, gateways: EnlistedGateways, tasks: &T
     node.status.add_source(Arc::new(gateways.clone()));
     let node = Arc::downgrade(node);
     let scheduler = Scheduler { node, gateways, waits_until: Instant::now() };
-    let stopping = tasks.stopping();
-    tasks.spawn("schedule-scrapers", async move {
-        futures::future::select(std::pin::pin!(scheduler.run()), std::pin::pin!(stopping)).await;
-    });
+    tasks.spawn_until_stopping("schedule-scrapers", scheduler.run());
 }
 
 impl EnlistedGateways {

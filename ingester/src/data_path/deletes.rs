@@ -81,11 +81,7 @@ fn led(node: &LocalNode) -> Vec<LocalPartition> {
     if node.meta.group.machine().deletes().version == 0 {
         return Vec::new();
     }
-    node.partitions
-        .all()
-        .into_iter()
-        .filter(|local| local.group.leads() && !local.is_copy())
-        .collect()
+    node.partitions.led()
 }
 
 /// Whether the command was applied. If not, this or another leader finds the same work again.

@@ -29,11 +29,7 @@ pub(crate) fn start(node: &Arc<LocalNode>, timeout: Duration, tasks: &Tasks) {
         return;
     }
     let idle_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
-    let (sealing, stopping) =
-        (run(Arc::downgrade(node), idle_ms, tasks.ticker()), tasks.stopping());
-    tasks.spawn("idle series", async move {
-        futures::future::select(std::pin::pin!(sealing), std::pin::pin!(stopping)).await;
-    });
+    tasks.spawn_until_stopping("idle series", run(Arc::downgrade(node), idle_ms, tasks.ticker()));
 }
 
 async fn run(node: Weak<LocalNode>, idle_ms: i64, ticker: Ticker) {

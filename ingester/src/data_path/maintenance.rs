@@ -59,24 +59,13 @@ pub(crate) fn start(node: &LocalNode) -> Arc<RetentionAgreement> {
         interval,
         log_bytes: config.checkpoint_log_bytes,
     };
-    let stopping = tasks.stopping();
-    tasks.spawn("checkpoint", async move {
-        futures::future::select(std::pin::pin!(checkpoints.run(ticker)), std::pin::pin!(stopping))
-            .await;
-    });
-    let (cleanup, stopping) = (cleanup::run(partitions.clone(), ticker), tasks.stopping());
-    tasks.spawn("sweep", async move {
-        futures::future::select(std::pin::pin!(cleanup), std::pin::pin!(stopping)).await;
-    });
+    tasks.spawn_until_stopping("checkpoint", checkpoints.run(ticker));
+    tasks.spawn_until_stopping("sweep", cleanup::run(partitions.clone(), ticker));
     let (current, clock) = (node.retention.clone(), Arc::clone(&node.context.clock));
     let agreement = Arc::clone(&opened);
     let retention =
         Retention { partitions, current, agreement, clock, archive, led: Mutex::default() };
-    let stopping = tasks.stopping();
-    tasks.spawn("retention", async move {
-        futures::future::select(std::pin::pin!(retention.run(ticker)), std::pin::pin!(stopping))
-            .await;
-    });
+    tasks.spawn_until_stopping("retention", retention.run(ticker));
     opened
 }
 

@@ -106,10 +106,7 @@ pub(crate) fn start(service: &Arc<NodeService>, tasks: &Tasks) {
     let service = Arc::downgrade(service);
     let slots = OwnedSlots::default();
     let mover = Mover { service, looked_at: BTreeMap::new(), obstacle: None, slots };
-    let stopping = tasks.stopping();
-    tasks.spawn("misplaced", async move {
-        futures::future::select(std::pin::pin!(mover.run()), std::pin::pin!(stopping)).await;
-    });
+    tasks.spawn_until_stopping("misplaced", mover.run());
 }
 
 /// Whether a partition has any series of other slots than `own`.

@@ -43,10 +43,7 @@ pub(crate) fn start(node: &Arc<LocalNode>, permits: OutOfOrderPermits, tasks: &T
         };
         futures::future::join3(after_clock_jump, by_setting, for_deltas).await;
     };
-    let stopping = tasks.stopping();
-    tasks.spawn("out-of-order", async move {
-        futures::future::select(std::pin::pin!(granting), std::pin::pin!(stopping)).await;
-    });
+    tasks.spawn_until_stopping("out-of-order", granting);
 }
 
 async fn grant(permit: &FramePermit, level: u32, node: &Weak<LocalNode>) {

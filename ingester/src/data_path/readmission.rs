@@ -28,10 +28,7 @@ const TOLERANCE_MS: i64 = WINDOW_HOURS as i64 * 3_600_000;
 
 /// Starts following the retention.
 pub(crate) fn start(node: &Arc<LocalNode>, tasks: &Tasks) {
-    let (following, stopping) = (run(Arc::downgrade(node), tasks.ticker()), tasks.stopping());
-    tasks.spawn("readmission", async move {
-        futures::future::select(std::pin::pin!(following), std::pin::pin!(stopping)).await;
-    });
+    tasks.spawn_until_stopping("readmission", run(Arc::downgrade(node), tasks.ticker()));
 }
 
 async fn run(node: Weak<LocalNode>, ticker: Ticker) {

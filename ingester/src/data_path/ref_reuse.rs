@@ -44,10 +44,7 @@ pub(crate) struct RefReuser {
 /// Starts reusing refs.
 pub(crate) fn start(node: &Arc<LocalNode>, tasks: &Tasks) {
     let reuser = RefReuser::new(ReusePolicy::DEFAULT);
-    let (reusing, stopping) = (reuser.run(Arc::downgrade(node)), tasks.stopping());
-    tasks.spawn("ref reuse", async move {
-        futures::future::select(std::pin::pin!(reusing), std::pin::pin!(stopping)).await;
-    });
+    tasks.spawn_until_stopping("ref reuse", reuser.run(Arc::downgrade(node)));
 }
 
 impl ReusePolicy {

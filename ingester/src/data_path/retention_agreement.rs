@@ -17,7 +17,7 @@ use chassis::Context;
 use chassis::problems::ProblemKind;
 use cluster_archive::ArchiveUse;
 use config::RequestedRetention;
-use futures::future::{join_all, select};
+use futures::future::join_all;
 use model::calendar::rfc3339;
 use model::time::format_duration;
 use model::{Failure, FailureKind, Tier};
@@ -144,10 +144,7 @@ impl RetentionAgreement {
     /// Runs the rounds in the background.
     pub(crate) fn start(self: &Arc<Self>, node: &Arc<LocalNode>) {
         let tasks = &self.context.tasks;
-        let (running, stopping) = (Arc::clone(self).run(Arc::downgrade(node)), tasks.stopping());
-        tasks.spawn("agree-retention", async move {
-            select(std::pin::pin!(running), std::pin::pin!(stopping)).await;
-        });
+        tasks.spawn_until_stopping("agree-retention", Arc::clone(self).run(Arc::downgrade(node)));
     }
 
     async fn run(self: Arc<Self>, node: Weak<LocalNode>) {

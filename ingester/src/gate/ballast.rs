@@ -77,10 +77,7 @@ impl Ballast {
                 ticker.next(POLL_INTERVAL).await;
             }
         };
-        let stopping = tasks.stopping();
-        tasks.spawn("ballast", async move {
-            futures::future::select(std::pin::pin!(keeping), std::pin::pin!(stopping)).await;
-        });
+        tasks.spawn_until_stopping("ballast", keeping);
     }
 
     /// Creates or extends it if the disk has plenty of room, and gives it up if there is next to none.

@@ -5,7 +5,6 @@
 //! passes it on to the leader. If the table says that the caller was forgotten, the answer says so: the caller no longer
 //! gets the table.
 
-use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,7 +16,6 @@ use cluster::TopologyWatch;
 use cluster::overview::{LeaseState, ProblemOverview};
 use cluster_archive::ArchiveReport;
 use consensus::Transport;
-use futures::future::select;
 use proto::meta::meta_client::MetaClient;
 use proto::meta::{
     CallingNode, HealthReport, HelloAnswer, HelloRequest, Problem, ReportAnswer, ReportRequest,
@@ -120,10 +118,7 @@ impl NodeHealth {
             let tasks = dialer.tasks();
             let (meta, topology) = (meta.clone(), self.topology.clone());
             let relocating = relocate(meta, topology, dialer.clone(), caller, known.address);
-            let stopping = tasks.stopping();
-            tasks.spawn("relocate-node", async move {
-                select(pin!(relocating), pin!(stopping)).await;
-            });
+            tasks.spawn_until_stopping("relocate-node", relocating);
         }
         HealthReport { has_forgotten_caller, ..self.report(meta) }
     }

@@ -137,10 +137,7 @@ pub(crate) fn store_when_raised(meta: &Arc<Group<Meta>>, tasks: &Tasks) {
             tokio::time::sleep(STORE_RETRY_INTERVAL).await;
         }
     };
-    let stopping = tasks.stopping();
-    tasks.spawn("feature level", async move {
-        futures::future::select(std::pin::pin!(storing), std::pin::pin!(stopping)).await;
-    });
+    tasks.spawn_until_stopping("feature level", storing);
 }
 
 /// An admin command cannot be carried out.

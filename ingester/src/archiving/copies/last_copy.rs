@@ -119,7 +119,7 @@ impl Archiver {
         let role = |local: LocalPartition| {
             (local.id, CopyRole::Stopped { led_ms: local.group.has_quorum().then_some(now_ms) })
         };
-        LedPartitions(super::led(self).into_iter().map(role).collect())
+        LedPartitions(self.node.partitions.led().into_iter().map(role).collect())
     }
 
     /// Copies what this node has acknowledged since its previous copies. Sends no request if that is nothing.

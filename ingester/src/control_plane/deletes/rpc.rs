@@ -139,9 +139,7 @@ pub(crate) async fn serve(
 pub(crate) fn progress(node: &LocalNode, version: u64) -> DeleteProgressAnswer {
     let (mut response, mut newest) = (DeleteProgressAnswer::default(), version);
     response.erased_version = node.erased_deletes_version();
-    for local in
-        node.partitions.all().iter().filter(|local| local.group.leads() && !local.is_copy())
-    {
+    for local in node.partitions.led() {
         let head = local.group.machine();
         let list = head.deletes();
         // A new partition copies this one only up to the start of the split, so it may lack the list.

@@ -8,7 +8,6 @@
 use std::sync::Arc;
 
 use chassis::Readiness;
-use futures::future::select;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tracing::{error, info};
@@ -70,10 +69,7 @@ impl Host {
             }
             drop(rest);
         };
-        let stopping = self.context.tasks.stopping();
-        self.context.tasks.spawn("revive", async move {
-            select(std::pin::pin!(reviving), std::pin::pin!(stopping)).await;
-        });
+        self.context.tasks.spawn_until_stopping("revive", reviving);
     }
 
     /// Waits for an attempt that is under way.

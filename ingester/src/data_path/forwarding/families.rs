@@ -18,8 +18,7 @@ pub(super) struct IngesterFamilies(pub(super) Weak<NodeService>);
 impl FamilySource for IngesterFamilies {
     fn own(&self) -> Vec<(TenantId, Vec<FamilyMetadata>)> {
         let Some(service) = self.0.upgrade() else { return Vec::new() };
-        let led = service.node.partitions.all().into_iter();
-        let led = led.filter(|local| local.group.leads() && !local.is_copy());
+        let led = service.node.partitions.led().into_iter();
         let heads: Vec<_> = led.map(|local| Arc::clone(local.group.machine())).collect();
         let mut tenants: Vec<TenantId> = heads.iter().flat_map(|head| head.tenants()).collect();
         tenants.sort();

@@ -89,8 +89,7 @@ impl LogReader {
 
     /// The partitions that are led here; `None` once the node is gone.
     fn led(&self) -> Option<Vec<PartitionId>> {
-        let partitions = self.node.upgrade()?.partitions.all().into_iter();
-        let led = partitions.filter(|local| local.group.leads() && !local.is_copy());
+        let led = self.node.upgrade()?.partitions.led().into_iter();
         let seen = led.inspect(|local| {
             self.storage.remote.note_stored(local.group.machine().extent().newest_ms);
         });
