@@ -107,7 +107,7 @@ impl fmt::Debug for SmtpLogin {
     }
 }
 
-/// RFC 2104. The HMAC of `ring` does not support MD5.
+/// RFC 2104. The HMAC of `aws-lc-rs` does not support MD5.
 fn hmac_md5(key: &[u8], text: &[u8]) -> u128 {
     let mut block =
         if key.len() > MD5_BLOCK_BYTES { Md5::digest(key).to_vec() } else { key.to_vec() };
