@@ -1,6 +1,6 @@
 //! The state that the parts of an ingester share. It has no behavior of any part, and no part's own state.
 //!
-//! Background tasks hold it weakly, so that they end, and release the storage, when the ingester is dropped.
+//! Background tasks hold it weakly, so that they end, and release the storage, when the ingester and its clients are dropped.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -149,6 +149,7 @@ impl Ingester {
             copies,
             leaving: Mutex::default(),
         });
+        // No request is served yet, so no part has proposed anything to a partition for one.
         archiver.note_opened_logs();
         let ingester = Arc::new(Self {
             deletes: Arc::clone(&archiver.deletes),

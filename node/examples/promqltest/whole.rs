@@ -66,6 +66,7 @@ pub(crate) struct Whole {
     /// Whose series there are. To forget them all, another one begins.
     tenant: TenantId,
     tenants: u32,
+    _ingester: Arc<Ingester>,
     _folder: TempDir,
 }
 
@@ -111,7 +112,17 @@ impl Whole {
         let api = querier.router().merge(ingester.router());
         let tenant = TenantId::new("scripts-0")?;
         let continued = 0;
-        Ok(Self { setup, continued, runtime, client, api, tenant, tenants: 1, _folder: folder })
+        Ok(Self {
+            setup,
+            continued,
+            runtime,
+            client,
+            api,
+            tenant,
+            tenants: 1,
+            _ingester: ingester,
+            _folder: folder,
+        })
     }
 
     async fn append(&self, series: &[&Series], runs: &[&[Point]]) -> Result<(), String> {

@@ -35,7 +35,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// Passes everything on and counts.
 #[derive(Debug)]
 struct Counting {
-    ingester: Arc<Ingester>,
+    ingester: Arc<dyn IngesterNode>,
     tile_rows: Arc<AtomicUsize>,
     roster_rows: Arc<AtomicUsize>,
 }
@@ -125,7 +125,7 @@ async fn an_aggregation_moves_at_most_groups_times_partitions() {
     assert!(partitions >= 2, "one partition would prove nothing");
     let (tile_rows, roster_rows) = (Arc::default(), Arc::default());
     let counting = Counting {
-        ingester: Arc::clone(&ingester),
+        ingester: ingester.service(),
         tile_rows: Arc::clone(&tile_rows),
         roster_rows: Arc::clone(&roster_rows),
     };

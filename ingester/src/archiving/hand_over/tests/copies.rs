@@ -280,7 +280,7 @@ async fn a_stop_gives_up_on_an_unavailable_or_stalled_archive_after_20_seconds()
     assert_eq!((began.elapsed().as_secs(), remaining), (20, Duration::ZERO));
 
     ingester.archiver().set_awaits_archive(false);
-    crate::archiving::copies::start(ingester, simulated(Arc::new(Stalled)));
+    crate::archiving::copies::start(ingester.archiver(), simulated(Arc::new(Stalled)));
     let began = Instant::now();
     ingester
         .archiver()
