@@ -117,8 +117,8 @@ impl Verdict {
     /// Takes why this process cannot use the archive, if so. The problem `of_node` has outlasted that node's grace period.
     pub(super) fn note_archive(&mut self, own: Option<Failure>, of_node: Option<String>) {
         // No retry brings back an archive that is gone.
-        let may_pass = own.as_ref().is_some_and(|failure| !failure.is(FailureCause::ArchiveGone));
-        let is_urgent = !may_pass || of_node.is_some();
+        let is_gone = own.as_ref().is_some_and(|failure| failure.is(FailureCause::ArchiveGone));
+        let is_urgent = is_gone || of_node.is_some();
         self.archive.grace = if is_urgent { Duration::ZERO } else { ARCHIVE_GRACE };
         let effect = "the archive cannot be used, so samples stay in the ingesters and queries of archived days may fail";
         let own = own.map(|failure| format!("{effect}: {failure}"));
