@@ -78,10 +78,6 @@ impl Tasks {
     /// Runs `future` in the background. It should end soon after [`Tasks::stopping`] completes.
     ///
     /// Dropping the handle does not stop the task.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the one place that spawns, so that all is named"
-    )]
     pub fn spawn<F>(&self, name: &'static str, future: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
@@ -91,6 +87,10 @@ impl Tasks {
         self.spawn_boxed(name, future.boxed())
     }
 
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the one place that spawns, so that all is named"
+    )]
     fn spawn_boxed<T: Send + 'static>(
         &self,
         name: &'static str,
