@@ -82,10 +82,11 @@ impl CredentialsFile {
         )
     }
 
-    /// Requests a token for `scope`.
+    /// Requests a token for `scope`. `local` gets the token of an external account from its `credential_source`.
     pub async fn token(
         &self,
         client: &HttpClient,
+        local: &HttpClient,
         clock: &dyn Clock,
         scope: &str,
     ) -> Result<Token, String> {
@@ -95,7 +96,7 @@ impl CredentialsFile {
         let source = accounts.last().copied().unwrap_or(self);
         accounts.retain(|account| !account.service_account_impersonation_url.is_empty());
         let scope = |left: usize| if left == 0 { scope } else { PLATFORM_SCOPE };
-        let request = source.token_request(client, clock, scope(accounts.len())).await?;
+        let request = source.token_request(local, clock, scope(accounts.len())).await?;
         let mut token = Token::request(client, request).await?;
         while let Some(account) = accounts.pop() {
             let mut request = account.impersonation_request(scope(accounts.len()));
@@ -107,7 +108,7 @@ impl CredentialsFile {
 
     async fn token_request(
         &self,
-        client: &HttpClient,
+        local: &HttpClient,
         clock: &dyn Clock,
         scope: &str,
     ) -> Result<ClientRequest, String> {
@@ -129,7 +130,7 @@ impl CredentialsFile {
                 Ok(post_form(url, &[refresh, client].concat()))
             }
             "external_account" => {
-                let subject = self.credential_source.token(client).await?;
+                let subject = self.credential_source.token(local).await?;
                 let options = json!({"userProject": self.workforce_pool_user_project}).to_string();
                 let mut form = vec![
                     ("grant_type", "urn:ietf:params:oauth:grant-type:token-exchange"),

@@ -345,8 +345,9 @@ impl Inner {
             headers.insert(name, login);
         }
         headers.remove(TRANSFER_ENCODING);
-        headers.remove(CONTENT_LENGTH);
-        if !request.body.is_empty()
+        // Object stores require a length of 0 in some requests without a body.
+        if headers.remove(CONTENT_LENGTH).is_some_and(|length| length == "0")
+            || !request.body.is_empty()
             || matches!(request.method, Method::POST | Method::PUT | Method::PATCH)
         {
             headers.insert(CONTENT_LENGTH, request.body.len().into());

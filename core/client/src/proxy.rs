@@ -191,6 +191,23 @@ mod tests {
     }
 
     #[test]
+    fn a_password_is_decoded_and_never_shown() {
+        let read = |url: &str| {
+            Proxies::from_variables(&NOTHING, |name| {
+                (name == "HTTPS_PROXY").then(|| url.to_owned())
+            })
+        };
+        let proxies = read("http://me:s3cret+%40&@proxy").unwrap().including_loopback();
+        let proxy = proxies.on_way_to(&Address::read("https://127.0.0.1/").unwrap()).unwrap();
+        let (_, login) = proxy.login().unwrap();
+        assert!(login.is_sensitive() && login == basic("me", "s3cret+@&"));
+        for invalid in ["ftp://me:s3cret@proxy", "me:s3cret@proxy:port", "me:s3cret@a b"] {
+            let why = read(invalid).err().unwrap();
+            assert!(why.starts_with("HTTPS_PROXY: ") && !why.contains("s3cret"), "{why}");
+        }
+    }
+
+    #[test]
     fn a_proxy_of_another_kind_is_refused() {
         let url: Url = "ftp://a".parse().unwrap();
         let settings = ProxySettings { url: Some(&url), is_from_environment: false, ..NOTHING };

@@ -26,6 +26,9 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 /// Assumed for a token without `expires_in`. The services that cache tokens renew them five minutes before they expire.
 const TOKEN_LIFETIME_SECONDS: u64 = 300;
 
+/// Between two attempts to renew a token that is still valid.
+const RENEWAL_PAUSE: Duration = Duration::from_secs(60);
+
 /// An access token.
 #[derive(Debug)]
 pub struct Token {
@@ -33,6 +36,7 @@ pub struct Token {
     pub(crate) header: HeaderValue,
     issued_at: Instant,
     lifetime: Duration,
+    renewal_age: Duration,
 }
 
 /// The token responses of OAuth 2.0, metadata servers and command-line tools.
@@ -45,7 +49,7 @@ struct TokenResponse {
     expires_in: Value,
 }
 
-/// Keeps a token for half of its lifetime.
+/// Renews a token after half of its lifetime, and keeps it for the other half while that fails.
 #[derive(Debug, Default)]
 pub struct TokenCache(Mutex<Option<Token>>);
 
@@ -64,11 +68,17 @@ impl Token {
             return Err("the response is not JSON with an access token".to_owned());
         }
         let seconds = expires_in.as_u64().or_else(|| expires_in.as_str()?.parse().ok());
+        let lifetime = Duration::from_secs(seconds.unwrap_or(TOKEN_LIFETIME_SECONDS));
         Ok(Self {
             header: secret_header(&format!("Bearer {access_token}"))?,
             issued_at: Instant::now(),
-            lifetime: Duration::from_secs(seconds.unwrap_or(TOKEN_LIFETIME_SECONDS)),
+            lifetime,
+            renewal_age: lifetime / 2,
         })
+    }
+
+    fn age(&self) -> Duration {
+        self.issued_at.elapsed()
     }
 }
 
@@ -79,13 +89,17 @@ impl TokenCache {
         request: BoxFuture<'_, Result<Token, String>>,
     ) -> Result<HeaderValue, String> {
         let mut cached = self.0.lock().await;
-        let token = match cached.take().filter(|it| it.issued_at.elapsed() < it.lifetime / 2) {
-            Some(token) => token,
-            None => {
-                request.await.map_err(|reason| format!("cannot get an access token: {reason}"))?
+        if let Some(token) = cached.as_ref().filter(|token| token.age() < token.renewal_age) {
+            return Ok(token.header.clone());
+        }
+        match (request.await, cached.as_mut().filter(|token| token.age() < token.lifetime)) {
+            (Ok(token), _) => Ok(cached.insert(token).header.clone()),
+            (Err(_), Some(valid)) => {
+                valid.renewal_age = valid.lifetime.min(valid.age() + RENEWAL_PAUSE);
+                Ok(valid.header.clone())
             }
-        };
-        Ok(cached.insert(token).header.clone())
+            (Err(reason), None) => Err(format!("cannot get an access token: {reason}")),
+        }
     }
 
     /// Discards the token.
@@ -136,4 +150,28 @@ pub async fn read_secret(path: &str) -> Result<String, String> {
     let read = chassis::blocking::run(move || config::read_text(path.as_ref())).await;
     let text = read.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_valid_token_outlasts_failed_renewals() {
+        let cache = TokenCache::default();
+        let header = async |response: &'static str| {
+            cache.header(Box::pin(async move { Token::read(response.as_bytes()) })).await.ok()
+        };
+        let (first, second) = (r#"{"token":"1","expires_in":600}"#, r#"{"token":"2"}"#);
+        for (seconds, response, expected) in [
+            (0, first, Some("Bearer 1")),
+            (400, "", Some("Bearer 1")),
+            (30, second, Some("Bearer 1")),
+            (170, "", None),
+            (0, second, Some("Bearer 2")),
+        ] {
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+            assert_eq!(header(response).await, expected.map(HeaderValue::from_static));
+        }
+    }
 }

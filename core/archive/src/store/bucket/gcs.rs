@@ -64,6 +64,7 @@ enum Identity {
 struct Tokens {
     identity: Provider<Identity>,
     connections: Connections,
+    direct: Connections,
 }
 
 impl Access<'_> {
@@ -97,7 +98,8 @@ impl Access<'_> {
             }
         };
         let identity = identity.map_err(|reason| self.lacking(reason))?;
-        Ok(Arc::new(Tokens { identity, connections: self.connections.clone() }))
+        let (connections, direct) = (self.connections.clone(), self.direct.clone());
+        Ok(Arc::new(Tokens { identity, connections, direct }))
     }
 
     /// The first source that is configured. It reads no file and sends no request.
@@ -120,7 +122,8 @@ impl CredentialProvider for Tokens {
             Identity::Key(key) => return key.get_credential().await,
             Identity::Keyless(file, cache) => (file, cache),
         };
-        let request = Box::pin(file.token(&self.connections.0, &SystemClock, PLATFORM_SCOPE));
+        let request =
+            Box::pin(file.token(&self.connections.0, &self.direct.0, &SystemClock, PLATFORM_SCOPE));
         let header = cache.header(request).await.map_err(|reason| {
             object_store::Error::Generic { store: "credentials", source: reason.into() }
         })?;

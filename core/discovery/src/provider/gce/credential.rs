@@ -36,7 +36,8 @@ impl Credential for GoogleCredential {
         // The decoder's message could quote a secret.
         let file: CredentialsFile = config::json::read(read_secret(&path).await?.as_bytes())
             .map_err(|_| format!("{path} is not a Google credentials file in JSON format"))?;
-        let token = file.token(&self.client, &*self.environment.context.clock, COMPUTE_SCOPE).await;
+        let clock = &*self.environment.context.clock;
+        let token = file.token(&self.client, &self.client, clock, COMPUTE_SCOPE).await;
         token.map_err(|reason| format!("{path}: {reason}"))
     }
 }
