@@ -183,7 +183,6 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// When the store does not answer, or a log or a record is damaged.
-    #[chassis::boxed]
     pub async fn of_tables(
         &self,
         tenant: &TenantId,

@@ -61,7 +61,6 @@ impl ArchiveSite {
     ///
     /// # Errors
     /// When the archive is not there, the store fails, or a log is damaged.
-    #[chassis::boxed]
     pub async fn has_samples(&self) -> Result<bool, Failure> {
         self.store.check_is_there().await?;
         // Samples move from these to the tables, so they are read first.

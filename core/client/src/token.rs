@@ -33,7 +33,7 @@ const RENEWAL_PAUSE: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub struct Token {
     /// The value of `Authorization`.
-    pub(crate) header: HeaderValue,
+    pub header: HeaderValue,
     issued_at: Instant,
     lifetime: Duration,
     renewal_age: Duration,

@@ -18,7 +18,6 @@ impl DeltaTable {
     ///
     /// # Errors
     /// For the first file that is not there or not whole, or when the store fails.
-    #[chassis::boxed]
     pub async fn check(&self, table: &TableSnapshot) -> Result<(), DeltaError> {
         self.check_files(table.files().map(Arc::as_ref), None).await
     }

@@ -52,7 +52,6 @@ impl DeltaTable {
     /// # Errors
     /// When the change does not fit to what the table has by now, or the store fails for too long. In the last case it
     /// may have been made: [`TableChange::transaction`] keeps it from being made twice.
-    #[chassis::boxed]
     pub async fn commit(&self, change: &TableChange) -> Result<Arc<TableSnapshot>, DeltaError> {
         let id = random_id();
         let mut progress = Progress::default();

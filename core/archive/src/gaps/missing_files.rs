@@ -26,7 +26,6 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// When the store does not answer, or a log is damaged.
-    #[chassis::boxed]
     pub async fn of_missing_files(&self) -> Result<BTreeSet<ArchiveGap>, Failure> {
         let mut gaps = BTreeSet::new();
         for tenant in self.tables.tenants().await? {

@@ -46,7 +46,6 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// As [`Self::select`].
-    #[chassis::boxed]
     pub async fn preview_delete(
         &self,
         tenant: &TenantId,
@@ -96,7 +95,6 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// As [`Self::select`].
-    #[chassis::boxed]
     pub async fn widened_delete(
         &self,
         tenant: &TenantId,

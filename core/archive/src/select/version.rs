@@ -34,7 +34,6 @@ impl ArchiveSnapshot {
     ///
     /// # Errors
     /// When a table cannot be read, or a day in `range` was set aside.
-    #[chassis::boxed]
     pub async fn version(
         &self,
         tenant: &TenantId,

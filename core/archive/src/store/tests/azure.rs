@@ -51,8 +51,10 @@ fn open_with(container: &str, address: SocketAddr, secret: (&str, &str)) -> Arch
 
 /// A new container `name`.
 pub(super) async fn make(name: &str) {
-    let client =
-        Connections::new(None).connect(&ClientOptions::new().with_allow_http(true)).unwrap();
+    let client = Connections::new(None, &|_| None)
+        .unwrap()
+        .connect(&ClientOptions::new().with_allow_http(true))
+        .unwrap();
     let mut request = HttpRequest::new(HttpRequestBody::empty());
     *request.method_mut() = http::Method::PUT;
     let uri = format!("http://{}/{ACCOUNT}/{name}?restype=container", AZURITE.address);

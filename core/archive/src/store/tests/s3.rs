@@ -41,8 +41,10 @@ pub(super) fn open(name: &str, address: SocketAddr) -> ArchiveStore {
 
 /// A new bucket `name`.
 pub(super) async fn make(name: &str) {
-    let client =
-        Connections::new(None).connect(&ClientOptions::new().with_allow_http(true)).unwrap();
+    let client = Connections::new(None, &|_| None)
+        .unwrap()
+        .connect(&ClientOptions::new().with_allow_http(true))
+        .unwrap();
     let mut request = HttpRequest::new(HttpRequestBody::empty());
     *request.method_mut() = http::Method::PUT;
     *request.uri_mut() = format!("http://{}/{name}", MOTO.address).parse().unwrap();

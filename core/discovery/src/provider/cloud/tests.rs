@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use http::{HeaderMap, Uri};
+use http::header::RETRY_AFTER;
+use http::{HeaderMap, Method, Uri};
 use serde_json::{Value, json};
 use url::form_urlencoded;
 
