@@ -146,7 +146,7 @@ fn yaml(text: &str) {
     }
     _ = ConfigFile::from_text("prometheus.yml", text);
     _ = AlertmanagerConfig::read("alertmanager.yml", text);
-    _ = RuleFile::read(text, &RuleFileOptions::default());
+    _ = RuleFile::read("rules.yml", text, &RuleFileOptions::default());
 }
 
 fn template(text: &str) {
