@@ -87,7 +87,6 @@ impl DeltaTable {
     ///
     /// # Errors
     /// When the store fails, or the log is damaged.
-    #[chassis::boxed]
     pub async fn erase(&self, before_ms: i64) -> Result<(), DeltaError> {
         let listed = self.store.list(Some(&self.path)).try_collect::<Vec<_>>().await;
         let mut garbage = listed.map_err(DeltaError::store("list", &self.path))?;

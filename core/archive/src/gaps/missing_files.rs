@@ -43,7 +43,6 @@ impl ArchiveGaps {
     ///
     /// # Errors
     /// When the store does not answer, a log is damaged, or a compactor has replaced the files meanwhile.
-    #[chassis::boxed]
     pub async fn accept_missing_files(&self) -> Result<BTreeSet<ArchiveGap>, Failure> {
         let mut gaps = BTreeSet::new();
         for tenant in self.tables.tenants().await? {
