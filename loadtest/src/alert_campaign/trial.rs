@@ -81,7 +81,7 @@ impl Trial {
                 flags.push("--target=gateway,ingester,querier,compactor".to_owned());
             }
             Layout::DeadSource => {
-                own_sections = files::write_global_rules(folder, free_socket_address()?)?
+                own_sections = files::write_global_rules(folder, free_socket_address()?)?;
             }
         }
         let archive = if condition.needs_archive() {
