@@ -120,8 +120,8 @@ async fn the_oldest_sample_is_found_in_partitions_and_in_the_archive() {
     let empty = ArchiveClient::of_partitions(Arc::new(MemoryIngesters::new(1, [])));
     assert_eq!(empty.oldest_ms(&tenant, None).await.unwrap(), None);
     let mut sides = Sides::new(&history, &history, 3, features(false));
-    let client =
-        ArchiveClient::new(Arc::<MemoryIngesters>::clone(&sides.ingesters), sides.opened.clone());
+    let ingesters: Arc<dyn IngesterReader> = Arc::<MemoryIngesters>::clone(&sides.ingesters);
+    let client = ArchiveClient::new(Some(ingesters), sides.opened.clone());
     sides.opened.set_absent();
     let first_ms = history.series[0].numbers[0].0;
     for earlier_ms in [None, Some(first_ms), Some(0), Some(i64::MAX)] {
