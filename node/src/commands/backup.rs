@@ -142,7 +142,6 @@ impl DestinationFlags {
             ca_file: self.ca_file.clone(),
             instance_credentials: self.instance_credentials,
             proxy_from_environment: self.proxy_from_environment,
-            ..Config::default()
         })
     }
 }
