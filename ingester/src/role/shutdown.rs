@@ -34,11 +34,15 @@ impl Ingester {
         draining.boxed()
     }
 
-    async fn stop(&self) -> Result<(), Error> {
+    async fn end_forwarding(&self) {
         let forwarding = self.forwarding.lock().take();
         if let Some(forwarding) = forwarding {
             forwarding.end().await;
         }
+    }
+
+    async fn stop(&self) -> Result<(), Error> {
+        self.end_forwarding().await;
         if let Some(reconciler_tasks) = &self.reconciler_tasks {
             // It would open again what is closed here.
             reconciler_tasks.end().await;
