@@ -9,10 +9,10 @@ use std::fmt::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use loadtest::server;
 use testkit::clock::now_ms;
 use testkit::earlier;
 use testkit::listener::{PageListener, ServedPage};
+use testkit::ports::free_socket_address;
 use testkit::varve::Varve;
 use testkit::wait::await_for;
 
@@ -28,7 +28,7 @@ const ENABLE: &str = "varve cluster enable forwarding";
 
 /// A target that has the page of each case below its name.
 fn suite_target() -> PageListener {
-    let (address, now_ms) = (server::free_address().expect("a port is free"), now_ms());
+    let (address, now_ms) = (free_socket_address().expect("a port is free"), now_ms());
     let pages = cases().map(|(name, page, _)| {
         let media_type = match page.ends_with("# EOF") {
             true => "application/openmetrics-text; version=1.0.0; charset=utf-8",
@@ -47,7 +47,7 @@ fn suite_target() -> PageListener {
 
 /// A target whose nth page says `page n`.
 fn counting_target() -> PageListener {
-    let (address, served) = (server::free_address().expect("a port is free"), AtomicUsize::new(0));
+    let (address, served) = (free_socket_address().expect("a port is free"), AtomicUsize::new(0));
     let listener = PageListener::start(vec![address], move |_, _| {
         let number = served.fetch_add(1, Ordering::Relaxed);
         ServedPage::new("200 OK", "text/plain; version=0.0.4", &format!("page {number}\n"))

@@ -9,12 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use loadtest::server;
 use serde_json::Value as Json;
 use testkit::clock::now_ms;
 use testkit::earlier;
 use testkit::listener::{PageListener, ServedPage};
-use testkit::ports::free_address;
+use testkit::ports::{free_address, free_socket_address};
 use testkit::varve::Varve;
 use testkit::wait::await_for;
 
@@ -36,7 +35,7 @@ impl CountingTarget {
     fn start() -> Self {
         let served = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&served);
-        let address = server::free_address().expect("a port is free");
+        let address = free_socket_address().expect("a port is free");
         let listener = PageListener::start(vec![address], move |_, _| {
             let number = counted.fetch_add(1, Ordering::Relaxed);
             ServedPage::new("200 OK", "text/plain; version=0.0.4", &format!("page {number}\n"))
