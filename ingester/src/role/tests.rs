@@ -99,7 +99,7 @@ impl Running {
         for local in &ingester.partitions() {
             local.group.stop().await;
         }
-        ingester.meta.group.stop().await;
+        ingester.meta().group.stop().await;
         drop(ingester);
         context.tasks.drain(DEADLINE).await.unwrap();
     }
@@ -136,7 +136,7 @@ async fn a_restart_finds_what_was_acknowledged() {
 async fn a_node_alone_moves_series_to_their_own_partition_and_an_older_version_does_not_start() {
     let folder = tempfile::tempdir().unwrap();
     let node = try_start(folder.path()).await.unwrap();
-    assert_eq!(node.ingester.meta.group.machine().table().level, level::FIRST);
+    assert_eq!(node.ingester.meta().group.machine().table().level, level::FIRST);
     let slots = node.ingester.routes().current().slots.clone();
     let series: Vec<Labels> = (0..20).map(|i| metric_of(&slots, PartitionId(2), i)).collect();
     for labels in &series {
@@ -166,7 +166,7 @@ async fn a_node_alone_moves_series_to_their_own_partition_and_an_older_version_d
     let expected =
         vec![SamplesBySeries::new(), SamplesBySeries::new(), own, SamplesBySeries::new()];
     assert_eq!(content(&node), expected);
-    let meta = node.ingester.meta.group.machine();
+    let meta = node.ingester.meta().group.machine();
     assert!(meta.stored_level() >= level::MISPLACED, "an older version reads it at its start");
     node.crash().await;
     let node = try_start(folder.path()).await.unwrap();

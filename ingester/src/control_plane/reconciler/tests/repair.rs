@@ -281,7 +281,8 @@ async fn a_node_with_a_slow_disk_gives_away_what_it_leads_and_is_not_given_it_ba
     let leader = trio.nodes.iter().find(|node| node.is_leader()).expect("one does");
     let (meta, replace_after) = (leader.ingester.meta(), ClusterConfig::default().replace_after);
     let mut leadership = leadership::Leadership::default();
-    partition::lead(&leader.partition(), &table, meta, replace_after, &mut leadership).await;
+    let (local, forwarding) = (leader.partition(), &leader.ingester.host().forwarding);
+    partition::lead(&local, &table, meta, replace_after, &mut leadership, forwarding).await;
     assert!(leader.is_leader(), "it would have been handed back");
     write(&trio.nodes, 2).await;
     trio.stop().await;
