@@ -18,13 +18,14 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// A terminal. Its node ends with it.
 #[derive(Debug)]
 pub struct Terminal {
+    /// First, so that it ends before its folder is deleted.
+    node: Option<Process>,
     /// Where commands run.
     pub folder: TempDir,
     /// Where the node serves HTTP, and commands ask unless told otherwise.
     pub address: String,
     /// What is set in its environment.
     pub variables: Vec<(&'static str, String)>,
-    node: Option<Process>,
 }
 
 impl Default for Terminal {
