@@ -1,17 +1,22 @@
-//! What `docs/operations/cluster.md` has people type on several machines. This one plays them all.
+//! What `cluster.md`, `scaling.md` and `production.md` of `docs/operations` have people type on several machines. This one
+//! plays them all.
 //!
 //! Each block marked `sh` begins with where it is typed: `# on a, b and c`. A machine is a folder and two ports
 //! here, so `/var/lib`, `/etc`, `a:9095` and `:9009` are read as those, and `systemctl` is the test itself. Nodes
 //! start on all machines at once; everything else is done on one after the other. What needs one machine only is
-//! typed by `pages.rs`.
+//! typed by `pages.rs`. A block marked `yaml` is a file, which its first line names.
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
 use std::sync::atomic::AtomicBool;
 
 use loadtest::small_load::{assert_all_there, blast};
+use testkit::installed::InstalledServer;
 use testkit::ports::free_address;
 use testkit::terminal::Terminal;
+use testkit::wait::{TIMEOUT, await_for, eventually};
 
 /// What a node logs once it serves.
 const READY: &str = "msg=ready";
@@ -61,7 +66,9 @@ impl Room {
             .replace("=:9009", &format!("={}", machine.terminal.address))
             .replace("=:9095", &format!("={}", machine.internal));
         self.0.iter().fold(command, |command, (name, other)| {
-            command.replace(&format!("{name}:9095"), &other.internal)
+            command
+                .replace(&format!("{name}:9095"), &other.internal)
+                .replace(&format!("{name}:9009"), &other.terminal.address)
         })
     }
 
@@ -102,14 +109,34 @@ impl Room {
         }
     }
 
+    /// Writes the files that `page` shows, on the first machine.
+    fn write_files(&self, page: &str) {
+        for text in fenced(page, "yaml") {
+            let text = self.translate('a', text);
+            let name = text.lines().next().and_then(|line| line.strip_prefix("# "));
+            let name = name.expect("the first line names the file");
+            let path = self.0[&'a'].terminal.folder.path().join(name);
+            fs::write(path, &text).expect("the folder is writable");
+        }
+    }
+
     fn machine(&mut self, place: char) -> &mut Machine {
         self.0.get_mut(&place).expect("it is in the room")
     }
 }
 
+fn read(name: &str) -> String {
+    fs::read_to_string(format!("../docs/operations/{name}")).expect("a page is text")
+}
+
+/// The contents of the code blocks that are marked with `language`.
+fn fenced<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
+    let fence = format!("```{language}\n");
+    page.split(fence.as_str()).skip(1).filter_map(|rest| rest.split("\n```").next()).collect()
+}
+
 /// The blocks of a page that are for several machines.
 fn blocks(page: &str) -> Vec<Block> {
-    let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("\n```").next());
     let block = |text: &str| {
         let (remark, commands) = text.split_once('\n').expect("a remark and commands");
         let places = remark.strip_prefix("# on ").expect("the first line says where");
@@ -121,12 +148,12 @@ fn blocks(page: &str) -> Vec<Block> {
             commands: commands.lines().map(str::to_owned).collect(),
         }
     };
-    blocks.map(block).collect()
+    fenced(page, "sh").into_iter().map(block).collect()
 }
 
 /// Machines on which nothing has been typed yet, and what the page has people type there.
 fn open() -> (Room, Vec<Block>) {
-    let page = fs::read_to_string("../docs/operations/cluster.md").expect("a page is text");
+    let page = [read("cluster.md"), read("scaling.md")].concat();
     let blocks = blocks(&page);
     assert!(blocks.len() >= 8, "the page has {} blocks; has their form changed?", blocks.len());
     (Room::new(&page), blocks)
@@ -157,6 +184,53 @@ fn what_is_typed_on_several_machines_does_what_the_page_says() {
     let last = last.expect("nodes are started").places[0];
     room.take(last, "curl -sSf $VARVE_URL/api/v1/query -d query=up");
     room.0.values_mut().rev().for_each(|machine| machine.terminal.stop());
+}
+
+/// `moto` stands in for S3, and a listener for Slack and the dead man's switch.
+#[test]
+fn the_production_example_archives_notifies_and_backs_up() {
+    let moto = InstalledServer::moto();
+    for bucket in ["metrics", "backups"] {
+        let made = ureq::put(format!("http://{}/{bucket}", moto.address)).send_empty();
+        made.expect("moto makes a bucket");
+    }
+    let receiver = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    receiver.set_nonblocking(true).expect("the socket is open");
+    let address = receiver.local_addr().expect("the socket is bound");
+    let deploy = fs::canonicalize("../deploy").expect("the folder is there");
+    let page = read("production.md")
+        .replace("region=eu-west-1", &format!("endpoint=http://{}", moto.address))
+        .replace("DNS:a,DNS:b,DNS:c", "IP:127.0.0.1")
+        .replace("cp -r deploy/", &format!("cp -r {}/", deploy.display()));
+    let (mut room, _) = open();
+    room.machine('a').terminal.variables = vec![
+        ("AWS_ACCESS_KEY_ID", "varve".to_owned()),
+        ("AWS_SECRET_ACCESS_KEY", "varve".to_owned()),
+        ("SLACK_URL", format!("http://{address}/slack")),
+        ("WATCHDOG_URL", format!("http://{address}/watchdog")),
+    ];
+    room.write_files(&page);
+    let mut blocks = blocks(&page);
+    let Block { commands, .. } = blocks.pop().expect("the page ends with checks");
+    blocks.iter().for_each(|block| room.play(block));
+
+    for command in &commands {
+        if command.ends_with("/status/archive") {
+            let command = room.translate('a', command);
+            eventually("the archive is used", || {
+                let (_, said) = room.0[&'a'].terminal.run(&command);
+                if said.contains(r#""state":"used""#) { Ok(()) } else { Err(said) }
+            });
+        } else {
+            room.take('a', command);
+        }
+    }
+    let notified = await_for("a notification", TIMEOUT, || {
+        let (stream, _) = receiver.accept().ok()?;
+        let request = BufReader::new(stream).lines().next()?.ok()?;
+        request.starts_with("POST /slack ").then_some(())
+    });
+    assert!(notified.is_some(), "the alert has not reached Slack");
 }
 
 #[test]

@@ -5,6 +5,7 @@
 //! goes to the background until the page starts another or shows `^C`, and `127.0.0.1:9009` is a
 //! free port. A command `# exits with 1` must do so; one that ends in `--watch` must answer twice
 //! before its `^C`. The page about archives needs samples that are days old, and is typed by [`storage`].
+//! Each page starts in an empty folder, unless it continues another one.
 
 #![expect(clippy::print_stdout, reason = "the commands belong into the test's output")]
 
@@ -27,6 +28,10 @@ const INTERRUPT: &str = "^C";
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How a command ends that shows something anew until it is interrupted.
 const WATCH: &str = " --watch";
+/// The pages for operators.
+const OPERATIONS: &str = "../docs/operations";
+/// Pages that use one cluster, in this order.
+const CLUSTER_PAGES: [&str; 3] = ["cluster.md", "scaling.md", "failures.md"];
 
 /// One command of a page, and what must come of it.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -132,13 +137,22 @@ fn without_remark(step: Step) -> Step {
     }
 }
 
+/// The text of pages for operators, one after the other.
+fn joined(names: &[&str]) -> String {
+    let read = |name: &&str| fs::read_to_string(Path::new(OPERATIONS).join(name));
+    names.iter().map(|name| read(name).expect("a page is text")).collect()
+}
+
 fn pages() -> BTreeMap<PathBuf, String> {
     let root = Path::new("..");
-    let operations = fs::read_dir(root.join("docs/operations")).expect("the folder is there");
+    let operations = fs::read_dir(OPERATIONS).expect("the folder is there");
     let pages = operations.map(|entry| entry.expect("the folder is readable").path());
-    let pages = pages.filter(|path| !path.ends_with("storage.md"));
+    let is_joined =
+        |path: &Path| storage::PAGES.iter().chain(&CLUSTER_PAGES).any(|name| path.ends_with(name));
+    let pages = pages.filter(|path| !is_joined(path));
     let pages = pages.chain([root.join("README.md"), root.join("docs/sql.md")]);
-    pages.map(|path| (path.clone(), fs::read_to_string(path).expect("a page is text"))).collect()
+    let pages = pages.map(|path| (path.clone(), fs::read_to_string(path).expect("a page is text")));
+    pages.chain([(Path::new(OPERATIONS).join(CLUSTER_PAGES[0]), joined(&CLUSTER_PAGES))]).collect()
 }
 
 #[test]

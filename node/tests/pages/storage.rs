@@ -1,4 +1,4 @@
-//! `docs/operations/storage.md`, typed at a node that has taken five days of samples.
+//! `docs/operations/storage.md` and `archive.md`, typed at a node that has taken five days of samples.
 //!
 //! The bucket of the page is one of `moto` here, its newest archived day is that of the samples, and its sizes are those of
 //! a larger fleet.
@@ -19,9 +19,10 @@ use testkit::query::QueryClient;
 use testkit::terminal::{Terminal, lacking};
 use testkit::wait::await_for;
 
-use super::{Step, is_start, start, steps, without_remark};
+use super::{Step, is_start, joined, start, steps, without_remark};
 
-const PAGE: &str = "../docs/operations/storage.md";
+/// The second page continues the first.
+pub(super) const PAGES: [&str; 2] = ["storage.md", "archive.md"];
 /// The newest archived day on the page.
 const PAGE_DAY: &str = "2026-06-09";
 /// The new place of the archive, but for where its server is.
@@ -125,12 +126,12 @@ fn plain_lines(text: &str) -> Vec<String> {
 
 #[test]
 fn what_the_page_about_archives_shows_happens_to_five_days_of_samples() {
-    let page = fs::read_to_string(PAGE).expect("a page is text");
+    let page = joined(&PAGES);
     let mut reader = Reader::new();
     let ledger = reader.terminal.folder.path().join("ledger");
     let mut commands = 0;
     for step in steps(&page).into_iter().map(without_remark) {
-        println!("{PAGE}: {}", step.command);
+        println!("{PAGES:?}: {}", step.command);
         commands += 1;
         if is_start(&step.command) {
             start(&mut reader.terminal, &step.command);
