@@ -202,6 +202,8 @@ fn the_production_example_archives_notifies_and_backs_up() {
         .replace("region=eu-west-1", &format!("endpoint=http://{}", moto.address))
         .replace("DNS:a,DNS:b,DNS:c", "IP:127.0.0.1")
         .replace("cp -r deploy/", &format!("cp -r {}/", deploy.display()));
+    let count = |text| page.matches(text).count();
+    assert_eq!(count("s3://"), count("?endpoint=http://127.0.0.1:"), "no bucket is a real one");
     let (mut room, _) = open();
     room.machine('a').terminal.variables = vec![
         ("AWS_ACCESS_KEY_ID", "varve".to_owned()),
