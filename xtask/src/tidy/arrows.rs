@@ -21,7 +21,7 @@ const ARROWS: &[Row] = &[
     ("tsdb", &["model"], &[]),
     ("proto", &[], &["tonic-prost-build"]),
     ("aws", &["model"], &[]),
-    ("archive", &["aws", "model", "x509"], &["parquet", "object_store"]),
+    ("archive", &["aws", "chassis", "client", "model"], &["parquet", "object_store"]),
     ("config", &["model"], &[]),
     ("exposition", &["model"], &[]),
     ("otlp", &["config", "exposition", "model"], &[]),
