@@ -66,3 +66,33 @@ impl HttpClient {
         self.send_once(&request, &address, false).await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_ca_file_that_becomes_invalid_has_no_effect() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let authority = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap();
+        fs::write(&file, authority.cert.pem()).unwrap();
+        let client = HttpClient::for_buckets(Some(file.path()), &|_| None, &Context::system());
+        let client = client.unwrap();
+        for _ in 0..4 {
+            client.check_tls().unwrap();
+            fs::write(&file, "").unwrap();
+            tokio::time::advance(Duration::from_secs(2)).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_failure_names_the_proxy() {
+        let value_of = |name: &str| (name == "HTTP_PROXY").then(|| "127.0.0.1:1".to_owned());
+        let client = HttpClient::for_buckets(None, &value_of, &Context::system()).unwrap();
+        let request = Request::get("http://127.0.0.1:2/").body(Bytes::new()).unwrap();
+        let why = client.send_signed(request).await.unwrap_err().to_string();
+        assert!(why.starts_with("proxy 127.0.0.1:1: "), "{why}");
+    }
+}

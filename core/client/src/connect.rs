@@ -126,6 +126,11 @@ impl Connector {
             }
             (Some(path), _) => Err(format!("dial unix {path}: {REFUSAL}")),
             (None, None) => self.dial(address.host(), address.port()).await,
+            // Go's messages do not name the proxy, so they would seem to be about the store.
+            (None, Some(proxy)) if self.is_for_storage => {
+                let dialed = self.dial_through(proxy, route).await;
+                dialed.map_err(|why| format!("proxy {}: {why}", proxy.address.server()))
+            }
             (None, Some(proxy)) => self.dial_through(proxy, route).await,
         };
         let (stream, ends) = dialed.map_err(SendFailure::Unprocessed)?;

@@ -49,22 +49,23 @@ struct Parts {
 
 impl Tls {
     pub(super) fn new(settings: Option<&Settings>) -> Result<Self, String> {
-        settings.map_or_else(|| Ok(Parts::default()), Parts::new).map(Self::from_parts)
+        let parts = settings.map_or_else(|| Ok(Parts::default()), Parts::new)?;
+        let reloaded = [&parts.authorities, &parts.certificate, &parts.key].map(Clone::clone);
+        Ok(Self::from_parts(parts, &reloaded))
     }
 
-    /// Trusts the CAs in `ca_file`, or else the system's.
+    /// Trusts the CAs in `ca_file`, or else the system's. They are read once, so a later fault in the file has no effect.
     pub(super) fn trusting(ca_file: Option<&Path>, ca_setting: &'static str) -> Self {
         let authorities = ca_file.map(|path| Source::File(path.to_owned()));
-        Self::from_parts(Parts { authorities, ca_setting, ..Parts::default() })
+        Self::from_parts(Parts { authorities, ca_setting, ..Parts::default() }, &[])
     }
 
-    fn from_parts(parts: Parts) -> Self {
-        let sources = [&parts.authorities, &parts.certificate, &parts.key].map(Clone::clone);
+    fn from_parts(parts: Parts, reloaded: &[Option<Source>]) -> Self {
         Self {
             ca_setting: parts.ca_setting,
             server_name: parts.server_name.clone(),
             verifies_host: parts.server_name.is_none() && !parts.trusts_anybody,
-            client: FromFiles::new(sources.iter().flatten(), move || parts.client()),
+            client: FromFiles::new(reloaded.iter().flatten(), move || parts.client()),
         }
     }
 

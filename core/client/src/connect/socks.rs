@@ -72,9 +72,9 @@ async fn authenticate(stream: &mut Stream, login: Option<(String, String)>) -> R
             }
         }
         ([VERSION, _], _) => Err(Error::other(
-            "no acceptable authentication methods; check the username and password in proxy_url",
+            "no acceptable authentication methods; check the username and password in the proxy's URL",
         )),
-        _ => Err(Error::other("the proxy does not support SOCKS5; check the scheme of proxy_url")),
+        _ => Err(Error::other("the proxy does not support SOCKS5; check the scheme of its URL")),
     }
 }
 
