@@ -18,9 +18,10 @@ use config::values::HttpUrl;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 pub use self::response::{ApiError, ApiResponse};
+use self::retries::RetryEnd;
 pub use self::retries::{Retries, RetryLimit};
 
 /// A request in progress. It is boxed, so that the client is compiled once.
@@ -33,6 +34,8 @@ pub struct ApiClient {
     pub(crate) url: HttpUrl,
     /// Sent with each request, such as the tenant.
     pub headers: HeaderMap,
+    /// Tells the user about a long wait, or about one that is refused. Does nothing by default.
+    pub notify: fn(&str),
     client: HttpClient,
     pub(crate) runtime: Handle,
     state: Arc<ServerState>,
@@ -42,7 +45,8 @@ pub struct ApiClient {
 #[derive(Debug, Default)]
 struct ServerState {
     has_responded: AtomicBool,
-    retrying: Mutex<Option<String>>,
+    /// Concurrent and successive requests often wait for the same reason.
+    last_notice: Mutex<String>,
 }
 
 /// A request, and its limits.
@@ -122,7 +126,7 @@ impl ApiClient {
     /// `runtime` needs worker threads, because [`ApiClient::call`] blocks on it.
     #[must_use]
     pub fn new(url: HttpUrl, headers: HeaderMap, client: HttpClient, runtime: Handle) -> Self {
-        Self { url, headers, client, runtime, state: Arc::default() }
+        Self { url, headers, notify: |_| {}, client, runtime, state: Arc::default() }
     }
 
     /// The URL of `path` for messages, without a password.
@@ -139,17 +143,6 @@ impl ApiClient {
     /// Until the server has responded, a failure is more likely a mistake than an outage.
     pub(crate) fn has_responded(&self) -> bool {
         self.state.has_responded.load(Ordering::Relaxed)
-    }
-
-    /// The limit for a read of a long-running command. Its first request fails soon, since the user is still waiting.
-    #[must_use]
-    pub fn transfer_retries(&self) -> RetryLimit {
-        if self.has_responded() { RetryLimit::TRANSFER } else { RetryLimit::INTERACTIVE }
-    }
-
-    /// The error after which a request is being retried, if any.
-    pub(crate) fn retrying(&self) -> Option<String> {
-        self.state.retrying.lock().clone()
     }
 
     /// As [`ApiClient::send`], from a thread outside the runtime.
@@ -193,6 +186,46 @@ impl ApiClient {
         Box::pin(ApiResponse::read(url, response, request.response_bytes_max))
     }
 
+    /// After an attempt that has failed with `error`, waits for the next one. Returns `false` at once if there is none.
+    pub async fn wait_to_retry(&self, retries: &mut Retries, error: &ApiError) -> bool {
+        let retry_after = error.retry_after();
+        let asked = format!("the server asks to wait {:.0}s", retry_after.as_secs_f64());
+        let start = match retries.next_attempt(Instant::now(), retry_after) {
+            Ok(start) => start,
+            Err(RetryEnd::LimitReached) => return false,
+            Err(RetryEnd::DelayTooLong) => {
+                self.notify_once(format!("not retrying: {asked}, which exceeds the time limit"));
+                return false;
+            }
+        };
+        if retries.ends_silence(start) {
+            let cause = match error {
+                // Without the path, which differs between requests.
+                ApiError::Rejected(it) => {
+                    format!(
+                        "{} returned {}: {}",
+                        self.shown_without_query(""),
+                        it.status,
+                        it.message()
+                    )
+                }
+                _ => error.to_string(),
+            };
+            let delay = if retry_after.is_zero() { String::new() } else { format!(" ({asked})") };
+            self.notify_once(format!("retrying{delay}: {cause}"));
+        }
+        sleep_until(start).await;
+        true
+    }
+
+    fn notify_once(&self, notice: String) {
+        let mut last = self.state.last_notice.lock();
+        if *last != notice {
+            (self.notify)(&notice);
+            *last = notice;
+        }
+    }
+
     async fn open_once(&self, request: &ApiRequest) -> Result<ClientResponse, ApiError> {
         let ApiRequest { method, path, body, timeout, hint, .. } = request;
         let url = format!("{}{path}", self.url.as_ref().trim_end_matches('/'));
@@ -219,28 +252,20 @@ impl ApiClient {
     ) -> Result<T, ApiError> {
         let time = request.retry.time.min(request.timeout);
         let mut retries = Retries::new(RetryLimit { time, ..request.retry });
-        let result = loop {
+        loop {
             let error = match attempt().await {
                 Err(error) if error.is_temporary() && self.has_responded() => error,
-                result => break result,
+                result => return result,
             };
-            let message = match &error {
-                ApiError::Rejected(it) if it.status == StatusCode::TOO_MANY_REQUESTS => {
-                    if request.retry.waits_while_busy {
-                        retries.restart_time();
-                    }
-                    it.message()
-                }
-                _ if request.is_idempotent => error.to_string(),
-                _ => break Err(error),
-            };
-            *self.state.retrying.lock() = Some(message);
-            if !retries.wait(error.retry_after()).await {
-                break Err(error);
+            let is_busy = error.status() == Some(StatusCode::TOO_MANY_REQUESTS);
+            if is_busy && request.retry.waits_while_busy {
+                retries.restart_time();
             }
-        };
-        *self.state.retrying.lock() = None;
-        result
+            let is_repeatable = is_busy || request.is_idempotent;
+            if !is_repeatable || !self.wait_to_retry(&mut retries, &error).await {
+                return Err(error);
+            }
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::StatusCode;
 use url::form_urlencoded;
 
-use crate::api::{ApiClient, ApiError, ApiRequest, ApiResponse};
+use crate::api::{ApiClient, ApiError, ApiRequest, ApiResponse, RetryLimit};
 use crate::source::InputError;
 
 /// For a whole JSON response, and for each part of a stream.
@@ -34,14 +34,18 @@ pub(crate) fn fetch(
     path: &str,
     form: &[(&str, &str)],
 ) -> Result<ApiResponse, ApiError> {
+    server.call(&request(server, path, form))
+}
+
+pub(crate) fn request(server: &ApiClient, path: &str, form: &[(&str, &str)]) -> ApiRequest {
     let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
     let request =
         if form.is_empty() { ApiRequest::get(path) } else { ApiRequest::query(path, body) };
-    server.call(&ApiRequest {
+    ApiRequest {
         timeout: TIMEOUT,
-        retry: server.transfer_retries(),
+        retry: RetryLimit::TRANSFER,
         response_bytes_max: JSON_BYTES_MAX,
-        hint: HINT,
+        hint: if server.has_responded() { HINT } else { request.hint },
         ..request
-    })
+    }
 }

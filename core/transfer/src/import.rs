@@ -104,7 +104,7 @@ impl<'a> Importer<'a> {
     /// How far the run has got. Call it from another thread.
     #[must_use]
     pub fn progress(&self) -> ImportProgress {
-        ImportProgress { retrying: self.api.varve.retrying(), ..self.progress.lock().clone() }
+        self.progress.lock().clone()
     }
 
     /// Finds out what would be imported. Changes nothing in the cluster.

@@ -227,8 +227,9 @@ fn read_part(
     let mut retries = Retries::new(RetryLimit::TRANSFER);
     loop {
         let result = read_once(server, path, selector, range, each);
-        let is_interrupted = matches!(result, Err(FetchError::Interrupted(_)));
-        if !is_interrupted || !server.runtime.block_on(retries.wait(Duration::ZERO)) {
+        let Err(FetchError::Interrupted(text)) = &result else { return result };
+        let error = ApiError::Connection(text.clone());
+        if !server.runtime.block_on(server.wait_to_retry(&mut retries, &error)) {
             return result;
         }
     }
@@ -245,7 +246,7 @@ fn read_once(
         body: request_body(&[selector.to_vec()], range).into(),
         is_idempotent: true,
         timeout: RESPONSE_TIMEOUT,
-        retry: server.transfer_retries(),
+        retry: RetryLimit::TRANSFER,
         hint: HINT,
         ..ApiRequest::new(Method::POST, path)
     };

@@ -5,6 +5,9 @@ use std::io::{self, IsTerminal, Write};
 use clap::ValueEnum;
 use model::size::short;
 
+/// Returns to the start of the line, and erases it.
+pub(crate) const CLEAR_LINE: &str = "\r\x1b[K";
+
 /// For whom something is printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
@@ -31,6 +34,12 @@ pub(crate) fn table(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> 
 pub(crate) fn report(text: &str) {
     // A closed standard error is no reason to stop.
     let _ = writeln!(io::stderr(), "{text}");
+}
+
+/// As [`report`], in place of a terminal's progress line.
+pub(crate) fn report_over_progress(text: &str) {
+    let clear = if io::stderr().is_terminal() { CLEAR_LINE } else { "" };
+    report(&format!("{clear}{text}"));
 }
 
 /// Writes one answer to standard output. A reader that has seen enough, such as `head`, is no failure.

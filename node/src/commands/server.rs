@@ -13,6 +13,8 @@ use model::TimestampMs;
 use tokio::runtime::{Builder, Handle, Runtime};
 use transfer::api::{ApiClient, ApiError, ApiRequest, ApiResponse};
 
+use super::output::report_over_progress;
+
 /// For requests that a node can answer at once.
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -75,7 +77,9 @@ pub(crate) fn api_client(
     }
     let _entered = runtime.enter();
     let client = HttpClient::new(&settings, &chassis::Context::system())?;
-    Ok(ApiClient::new(url.clone(), headers, client, runtime.clone()))
+    let mut client = ApiClient::new(url.clone(), headers, client, runtime.clone());
+    client.notify = report_over_progress;
+    Ok(client)
 }
 
 /// A request of remote write 1.0. A node ignores samples that it already has.

@@ -164,7 +164,7 @@ impl UsageFlags {
         let request = ApiRequest {
             is_idempotent: true,
             timeout: self.timeout,
-            hint: "check --url and --timeout",
+            hint: "is a node running there (--url), and is --timeout long enough?",
             ..ApiRequest::new(Method::POST, &format!("{path}?{query}"))
         };
         let response =

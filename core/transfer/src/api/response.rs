@@ -126,10 +126,23 @@ impl ApiResponse {
         serde_json::from_slice(&self.body).ok().map(|Rejection { error }| error)
     }
 
-    /// That error, or else the start of the body.
+    /// That error, or else the start of the body. A proxy's HTML page is reduced to one line.
     #[must_use]
     pub fn message(&self) -> String {
-        self.error().unwrap_or_else(|| self.text().trim().chars().take(MESSAGE_CHARS_MAX).collect())
+        self.error().unwrap_or_else(|| {
+            let text = self.text();
+            let text = text.trim();
+            if !text.starts_with('<') {
+                return text.chars().take(MESSAGE_CHARS_MAX).collect();
+            }
+            let title = text.split_once("<title>").and_then(|(_, it)| it.split_once("</title>"));
+            let words = title.map_or(text, |(title, _)| title).split_whitespace();
+            words
+                .flat_map(|word| " ".chars().chain(word.chars()))
+                .skip(1)
+                .take(MESSAGE_CHARS_MAX)
+                .collect()
+        })
     }
 
     pub(crate) fn has_error_id(&self, id: &str) -> bool {

@@ -1,7 +1,10 @@
 //! The retry policy, against a server on loopback.
 
+use std::cell::RefCell;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+
+use tokio::runtime::Runtime;
 
 use super::*;
 
@@ -15,16 +18,27 @@ const SILENT: &str = "";
 /// Independent of the speed of the machine.
 const THREE_ATTEMPTS: RetryLimit = RetryLimit { attempts: 3, ..RetryLimit::NONE };
 
+thread_local! {
+    static NOTICES: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+}
+
+fn client_of(listener: &TcpListener) -> (Runtime, ApiClient) {
+    let runtime = Runtime::new().unwrap();
+    let handle = runtime.handle().clone();
+    let _entered = handle.enter();
+    let client = HttpClient::new(&Default::default(), &chassis::Context::system()).unwrap();
+    let url = format!("http://user:hunter2@{}", listener.local_addr().unwrap()).parse().unwrap();
+    let mut client = ApiClient::new(url, HeaderMap::new(), client, handle.clone());
+    client.notify = |notice| NOTICES.with_borrow_mut(|all| all.push(notice.to_owned()));
+    (runtime, client)
+}
+
 /// Sends `request` to a server that gives these responses, and then repeats the last one. Returns the number of attempts, and
 /// the body or the error.
 fn send(request: &ApiRequest, script: &[&str]) -> (usize, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let _entered = runtime.enter();
-    let client = HttpClient::new(&Default::default(), &chassis::Context::system()).unwrap();
-    let url = format!("http://user:hunter2@{address}").parse().unwrap();
-    let client = ApiClient::new(url, HeaderMap::new(), client, runtime.handle().clone());
+    let (_runtime, client) = client_of(&listener);
     std::thread::scope(|scope| {
         let server = scope.spawn(|| serve(&listener, script));
         let text = client.call(request).map_or_else(|error| error.to_string(), |it| it.message());
@@ -100,4 +114,33 @@ fn retry_after_is_followed() {
     let start = Instant::now();
     assert_eq!(send(&get, &["503 -\r\nretry-after: 1\r\n\r\n", OK]), (2, "done".to_owned()));
     assert!(start.elapsed() >= Duration::from_secs(1));
+}
+
+#[test]
+fn a_retry_after_beyond_the_limit_ends_the_request_and_is_named() {
+    let get = ApiRequest { retry: RetryLimit::TRANSFER, ..ApiRequest::get("/a") };
+    assert_eq!(send(&get, &["429 -\r\nretry-after: 90\r\n\r\n", OK]).0, 1);
+    assert_eq!(
+        NOTICES.take(),
+        ["not retrying: the server asks to wait 90s, which exceeds the time limit"]
+    );
+}
+
+#[test]
+fn an_html_page_is_shown_in_one_line() {
+    for (page, expected) in [
+        ("<html>\n<title>Proxy\n error</title>\n<p>text", "Gateway: Proxy error"),
+        ("<h1>down</h1>\r\n  try later\n", "Gateway: <h1>down</h1> try later"),
+    ] {
+        let (_, error) = send(&request(Method::POST), &[&format!("502 -\r\n\r\n{page}")]);
+        assert!(error.ends_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn the_first_request_of_an_export_waits_as_long_as_later_ones() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let request = crate::fetch::request(&client_of(&listener).1, "/a", &[]);
+    assert_eq!(request.retry, RetryLimit::TRANSFER);
+    assert_eq!(request.hint, ApiRequest::get("/a").hint);
 }

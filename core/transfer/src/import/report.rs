@@ -31,8 +31,6 @@ pub struct ImportProgress {
     pub days_done: usize,
     /// Samples and rollups of the source.
     pub samples_read: u64,
-    /// The error of a request that is being retried.
-    pub retrying: Option<String>,
 }
 
 /// What could not be imported for one reason.

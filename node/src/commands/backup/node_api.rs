@@ -39,7 +39,7 @@ impl NodeApi {
                 Err(error) => error,
             };
             api.release().await;
-            if !error.is_temporary() || !retries.wait(error.retry_after()).await {
+            if !error.is_temporary() || !api.client.wait_to_retry(&mut retries, &error).await {
                 return Err(api.failure(&error));
             }
             // Nodes do not resume a backup that has failed.

@@ -17,6 +17,8 @@ use crate::commands::server::{Server, runtime, seconds};
 
 const EXAMPLES_MAX: usize = 3;
 
+const UNKNOWN_OUTCOME: &str = "`varve delete ls` shows whether the request took effect";
+
 #[derive(Debug)]
 pub(super) struct DeleteApi {
     client: ApiClient,
@@ -156,27 +158,63 @@ impl DeleteApi {
         let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
         let mut request =
             ApiRequest::new(method, &format!("/api/v1/admin/tsdb/{route}")).with_form(body);
-        if !request.is_idempotent {
-            request.hint = "`varve delete ls` shows whether the request took effect";
+        let is_change = !request.is_idempotent && form.iter().all(|(name, _)| *name != "dry_run");
+        if is_change {
+            request.hint = UNKNOWN_OUTCOME;
         }
-        let response = match self.client.call(&request) {
-            Err(ApiError::Rejected(response)) => response,
-            result => return Ok(result?),
-        };
-        let message = response.message();
-        let reason = match response.status {
-            _ if message == "admin APIs disabled" => "start the node with --web.enable-admin-api",
-            _ if message.contains("needs one X-Scope-OrgID") => {
-                "tenancy is enabled: name the tenant with --tenant"
-            }
-            StatusCode::UNAUTHORIZED if response.error().is_none() => {
-                "check --http.config.file and --tenant"
-            }
-            StatusCode::NOT_FOUND if route == "deletes" => {
-                "--url must be a Varve node with the querier role and a version that supports deletes"
-            }
-            _ => message.as_str(),
-        };
-        bail!("{} returned {}: {reason:.1000}", response.url, response.status)
+        match self.client.call(&request) {
+            Err(ApiError::Rejected(response)) => bail!(rejection(&response, route, is_change)),
+            result => Ok(result?),
+        }
+    }
+}
+
+fn rejection(response: &ApiResponse, route: &str, is_change: bool) -> String {
+    let message = response.message();
+    let reason = match response.status {
+        _ if message == "admin APIs disabled" => "start the node with --web.enable-admin-api",
+        _ if message.contains("needs one X-Scope-OrgID") => {
+            "tenancy is enabled: name the tenant with --tenant"
+        }
+        StatusCode::UNAUTHORIZED if response.error().is_none() => {
+            "check --http.config.file and --tenant"
+        }
+        StatusCode::NOT_FOUND if route == "deletes" => {
+            "--url must be a Varve node with the querier role and a version that supports deletes"
+        }
+        status if is_change && status.is_server_error() => {
+            return format!(
+                "{} returned {status}: {message:.1000}; {UNKNOWN_OUTCOME}",
+                response.url
+            );
+        }
+        _ => message.as_str(),
+    };
+    format!("{} returned {}: {reason:.1000}", response.url, response.status)
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::HeaderMap;
+
+    use super::*;
+
+    #[test]
+    fn only_a_server_error_leaves_the_outcome_of_a_change_unknown() {
+        for (status, body, is_change, is_unknown) in [
+            (StatusCode::BAD_GATEWAY, "down", true, true),
+            (StatusCode::BAD_GATEWAY, "down", false, false),
+            (StatusCode::BAD_REQUEST, "invalid", true, false),
+            (StatusCode::INTERNAL_SERVER_ERROR, "admin APIs disabled", true, false),
+        ] {
+            let response = ApiResponse {
+                url: String::new(),
+                status,
+                headers: HeaderMap::new(),
+                body: body.into(),
+            };
+            let text = rejection(&response, "delete_series", is_change);
+            assert_eq!(text.ends_with(UNKNOWN_OUTCOME), is_unknown, "{text}");
+        }
     }
 }

@@ -15,10 +15,7 @@ use transfer::import::{
 };
 use transfer::source::ImportSource;
 
-use crate::commands::output::table;
-
-/// Returns to the start of the line, and erases it.
-const CLEAR_LINE: &str = "\r\x1b[K";
+use crate::commands::output::{CLEAR_LINE, table};
 
 pub(super) fn plan(plan: &ImportPlan, source: &dyn ImportSource) -> String {
     let (mut lines, rows) = (vec![plan.summary.clone()], plan.rows());
@@ -123,14 +120,10 @@ pub(super) fn with_progress<T>(importer: &Importer<'_>, work: impl FnOnce() -> T
         if io::stderr().is_terminal() { (CLEAR_LINE, "", 1) } else { ("", "\n", 10) };
     let (running, ended) = sync_channel::<()>(0);
     let show = move || {
-        let (start, mut shown) = (Instant::now(), None);
+        let start = Instant::now();
         // A closed standard error does not stop the import.
         while ended.recv_timeout(Duration::from_secs(seconds)) == Err(RecvTimeoutError::Timeout) {
             let now = importer.progress();
-            if let Some(error) = now.retrying.as_ref().filter(|_| now.retrying != shown) {
-                let _ = writeln!(io::stderr(), "{clear}retrying: {error}");
-                shown.clone_from(&now.retrying);
-            }
             let _ = write!(io::stderr(), "{clear}{}{end}", progress(&now, start.elapsed()));
         }
         let _ = write!(io::stderr(), "{clear}");
@@ -143,7 +136,7 @@ pub(super) fn with_progress<T>(importer: &Importer<'_>, work: impl FnOnce() -> T
 }
 
 fn progress(progress: &ImportProgress, elapsed: Duration) -> String {
-    let ImportProgress { stage, days, days_done, samples_read, .. } = *progress;
+    let ImportProgress { stage, days, days_done, samples_read } = *progress;
     let read = match samples_read {
         0..1_000_000 => format!("{samples_read} samples read"),
         _ => format!("{:.1} M samples read", samples_read as f64 / 1e6),

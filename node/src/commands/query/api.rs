@@ -88,7 +88,7 @@ impl<'a> QueryApi<'a> {
             client,
             parameters: &flags.parameters,
             timeout: flags.timeout,
-            url_hint: "check --url and --timeout",
+            url_hint: "is a node running there (--url), and is --timeout long enough?",
             credentials_flag: "--http.config.file",
         })
     }
@@ -184,11 +184,29 @@ impl<'a> QueryApi<'a> {
                 )
             }
             (_, Some(error)) => error,
-            (_, None) => {
-                let excerpt: String = response.message().chars().take(EXCERPT_CHARS_MAX).collect();
-                format!("not a response of Prometheus' query API: {excerpt:?}")
-            }
+            (_, None) => reason_outside_envelope(*status, response.message()),
         };
         QueryError::Failed(format!("{url} returned {status}: {reason}"))
+    }
+}
+
+/// A starting node or a proxy explains an outage in plain text. Other text suggests a wrong URL.
+fn reason_outside_envelope(status: StatusCode, message: String) -> String {
+    if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
+        return message;
+    }
+    let excerpt: String = message.chars().take(EXCERPT_CHARS_MAX).collect();
+    format!("not a response of Prometheus' query API: {excerpt:?}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cause_of_an_outage_is_shown_in_full() {
+        let cause = format!("starting: {}", "a".repeat(EXCERPT_CHARS_MAX));
+        assert_eq!(reason_outside_envelope(StatusCode::SERVICE_UNAVAILABLE, cause.clone()), cause);
+        assert!(reason_outside_envelope(StatusCode::OK, cause).starts_with("not a response of"));
     }
 }

@@ -244,7 +244,7 @@ impl RuleFiller {
     ) -> anyhow::Result<Matrix> {
         let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
         let mut request =
-            ApiRequest { retry: self.0.transfer_retries(), ..ApiRequest::query(path, form) };
+            ApiRequest { retry: RetryLimit::TRANSFER, ..ApiRequest::query(path, form) };
         if !reads_sources {
             request = request.with_header(CALLER_HEADER, "command");
         }
