@@ -102,6 +102,13 @@ impl Reads {
         list
     }
 
+    /// Warns if the archive is the only store, and ends before `range` does.
+    async fn note_archive_end(&self, range: TimeRange) -> Result<(), Failure> {
+        let warning = self.engine.archive_client().archive_end_warning(range.end_ms).await?;
+        self.notes.warnings.lock().extend(warning);
+        Ok(())
+    }
+
     async fn label_names(
         &self,
         matchers: &[Matcher],
@@ -244,6 +251,7 @@ impl SqlSource for QuerierSource {
     ) -> Result<Arc<dyn TileSource>, Failure> {
         let series = self.run(move |reads| async move {
             reads.select(&matchers, 0)?;
+            reads.note_archive_end(range).await?;
             let query = SeriesQuery { matcher_sets: vec![matchers], range, limit: 0 };
             reads.list(range.start_ms, reads.index().series(&query)).await
         });
@@ -285,6 +293,7 @@ impl SqlSource for QuerierSource {
                 },
             )?;
             reads.select(&matchers, range_ms)?;
+            reads.note_archive_end(range).await?;
             let days = reads.raw_days(&matchers, range).await?;
             Ok(StoredRead { reads, days, range })
         });

@@ -86,8 +86,7 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> 
     api.engine.usage().record_list(tenants, &query.series.matcher_sets, None, &reader);
     query.series.matcher_sets = settings.filter.narrow_all(query.series.matcher_sets)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
-        let reads = ListReads::new(api, &settings, &limiter);
-        api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
+        let reads = ListReads::with_archive(api, &settings, &limiter, query.series.range).await?;
         let incomplete = api.engine.watch_restore(query.series.range.start_ms);
         let mut series = api.gather_list(reads.index(tenants).series(&query.series)).await?;
         limiter.reserve(series.iter().map(labels_bytes).sum())?;
@@ -114,8 +113,7 @@ async fn list_names(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     }
     query.series.matcher_sets = settings.filter.narrow_all(query.series.matcher_sets)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
-        let reads = ListReads::new(api, &settings, &limiter);
-        api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
+        let reads = ListReads::with_archive(api, &settings, &limiter, query.series.range).await?;
         let incomplete = api.engine.watch_restore(query.series.range.start_ms);
         let names = api.gather_list(reads.index(tenants).label_names(&query.series)).await?;
         list(api, names, query.limit, &reads, incomplete(), &limiter)
@@ -140,8 +138,7 @@ async fn list_values(api: &QueryApi, name: &str, request: Request) -> Result<Bod
     }
     query.series.matcher_sets = settings.filter.narrow_all(query.series.matcher_sets)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
-        let reads = ListReads::new(api, &settings, &limiter);
-        api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
+        let reads = ListReads::with_archive(api, &settings, &limiter, query.series.range).await?;
         let incomplete = api.engine.watch_restore(query.series.range.start_ms);
         let values =
             api.gather_list(reads.index(tenants).label_values(&name, &query.series)).await?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster::client::IngesterReader;
-use model::Tenants;
+use model::{Failure, Tenants, TimeRange};
 use promql::account::Account;
 
 use super::QueryApi;
@@ -20,6 +20,7 @@ pub(super) struct ListReads<'a> {
     client: &'a dyn IngesterReader,
     view: Option<Arc<SourceView>>,
     account: Account,
+    archive_end_warning: Option<String>,
 }
 
 impl<'a> ListReads<'a> {
@@ -29,7 +30,27 @@ impl<'a> ListReads<'a> {
         limiter: &Arc<QueryLimiter>,
     ) -> Self {
         let view = api.engine.view(&settings.sources);
-        Self { settings, client: settings.client(api), view, account: limiter.account() }
+        Self {
+            settings,
+            client: settings.client(api),
+            view,
+            account: limiter.account(),
+            archive_end_warning: None,
+        }
+    }
+
+    /// For a list of series or labels in `range`, which may have to wait for the archive.
+    pub(super) async fn with_archive(
+        api: &'a QueryApi,
+        settings: &'a ReadSettings,
+        limiter: &Arc<QueryLimiter>,
+        range: TimeRange,
+    ) -> Result<Self, Failure> {
+        let mut reads = Self::new(api, settings, limiter);
+        api.engine.enter_archive_from(range.start_ms, limiter).await?;
+        reads.archive_end_warning =
+            api.engine.archive_client().archive_end_warning(range.end_ms).await?;
+        Ok(reads)
     }
 
     pub(super) fn index<'b>(&'b self, tenants: &'b Tenants) -> FederatedIndex<'b> {
@@ -47,6 +68,7 @@ impl<'a> ListReads<'a> {
     ) {
         let mut of_reads = self.settings.warnings();
         of_reads.extend(self.view.iter().flat_map(|view| view.warnings()));
+        of_reads.extend(self.archive_end_warning.clone());
         let warnings: Vec<&str> =
             of_route.iter().copied().chain(of_reads.iter().map(String::as_str)).collect();
         let infos = self.view.as_ref().map(|view| view.infos()).unwrap_or_default();

@@ -78,8 +78,11 @@ async fn list(api: &QueryApi, request: Request) -> Result<Vec<Bytes>, Failure> {
     let is_archived =
         !matches!(query.subject, IndexQueryKind::Metadata(_) | IndexQueryKind::Exemplars);
     let frames = api.engine.as_query(&tenants, |limiter| async move {
+        let mut warnings = vec![];
         if is_archived {
             api.engine.enter_archive_from(start_ms, &limiter).await?;
+            let end_ms = query.request.range.end_ms;
+            warnings.extend(api.engine.archive_client().archive_end_warning(end_ms).await?);
         }
         let incomplete = api.engine.watch_restore(start_ms);
         let (view, account) = (api.engine.served_view(options), limiter.account());
@@ -87,9 +90,9 @@ async fn list(api: &QueryApi, request: Request) -> Result<Vec<Bytes>, Failure> {
         let list = api.gather_list(Box::pin(index.list(query))).await?;
         let texts = list.texts.iter().map(|text| size_of::<String>() + text.len());
         limiter.reserve(list.series.iter().map(labels_bytes).chain(texts).sum())?;
-        let warning = incomplete().filter(|_| is_archived).map(|it| it.warning().to_owned());
+        warnings.extend(incomplete().filter(|_| is_archived).map(|it| it.warning().to_owned()));
         let mut frames = vec![];
-        encode_index_response(&by, list, warning.into_iter().collect(), |frame| {
+        encode_index_response(&by, list, warnings, |frame| {
             frames.push(limiter.charge_answer(frame)?);
             Ok(())
         })?;

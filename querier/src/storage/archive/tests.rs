@@ -451,6 +451,13 @@ async fn a_querier_without_ingesters_answers_from_the_archive_and_says_where_it_
     }
     let (status, names) = answer(&querier, get("/api/v1/label/__name__/values", &[])).await;
     assert_eq!((status, text(&names).contains("http_total")), (200, true));
+    let parameters = [("match[]", "up".into()), ("query", "SELECT count(*) FROM up".into())];
+    for route in ["labels", "label/instance/values", "series", "sql"] {
+        let (_, body) = answer(&querier, get(&format!("/api/v1/{route}"), &parameters)).await;
+        assert!(text(&body).contains("reads only the archive"), "{route}: {}", text(&body));
+    }
+    let early = answer(&querier, get("/api/v1/labels", &[("end", MIDNIGHT.to_string())])).await;
+    assert_eq!((early.0, text(&early.1).contains("reads only the archive")), (200, false));
 }
 
 /// The messages of a trace with their samples.

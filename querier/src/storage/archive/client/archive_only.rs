@@ -30,18 +30,33 @@ impl ArchiveClient {
         } else {
             PartitionAnswers::empty([SourceId::Archive]).without_series()
         };
-        if fragment.needs().end_ms < after(shipped) {
-            return Ok(messages);
-        }
-        let extent = match shipped {
-            Day::NONE => "has no compacted day yet".to_owned(),
-            day => format!("ends with {day} (UTC)"),
-        };
-        let text = format!(
-            "this querier reads only the archive, which {extent}; newer samples are missing unless they were imported or restored"
-        );
+        let Some(text) = end_warning(shipped, fragment.needs().end_ms) else { return Ok(messages) };
         Ok(annotated(messages, vec![Annotation::new(Level::Warning, text)]))
     }
+
+    /// The warning for a read up to `end_ms` whose result has no annotations. Call it before the read, since the archive may grow.
+    pub(crate) async fn archive_end_warning(
+        &self,
+        end_ms: TimestampMs,
+    ) -> Result<Option<String>, Failure> {
+        if self.ingesters.is_some() {
+            return Ok(None);
+        }
+        Ok(end_warning(Box::pin(self.observe_archive_end()).await?, end_ms))
+    }
+}
+
+fn end_warning(shipped: Day, end_ms: TimestampMs) -> Option<String> {
+    if end_ms < after(shipped) {
+        return None;
+    }
+    let extent = match shipped {
+        Day::NONE => "has no compacted day yet".to_owned(),
+        day => format!("ends with {day} (UTC)"),
+    };
+    Some(format!(
+        "this querier reads only the archive, which {extent}; newer samples are missing unless they were imported or restored"
+    ))
 }
 
 /// The first instant after `day`.
