@@ -125,8 +125,9 @@ impl Verdict {
         self.archive.note(own.or(of_node), &self.problems);
     }
 
-    /// Takes whether the cluster has rule groups and no ruler.
+    /// Takes whether the cluster has rule groups and no ruler. Without a quorum, running rulers lose their leases, too.
     pub(super) fn note_rulers(&mut self, lacks_ruler: bool) {
+        let lacks_ruler = lacks_ruler && !self.lacks_quorum();
         let message = "the cluster has rule groups, but no ruler runs, so no rules are evaluated and no notifications are \
                        sent; start a process whose --target includes ruler";
         self.rulers.note(lacks_ruler.then(|| message.to_owned()), &self.problems);
@@ -356,6 +357,19 @@ mod tests {
             verdict.note_cluster(&without(lacking));
             assert_eq!(problems.current().contains_key(&ProblemKind::QuorumLost), expected);
             tokio::time::advance(QUORUM_GRACE).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rulers_are_missed_only_with_a_quorum() {
+        let problems = Problems::default();
+        let mut verdict = Verdict::new(problems.clone());
+        for (lacking, expected) in [(&[0][..], false), (&[], true)] {
+            verdict.note_cluster(&without(lacking));
+            verdict.note_rulers(true);
+            tokio::time::advance(RULER_GRACE).await;
+            verdict.note_rulers(true);
+            assert_eq!(problems.current().contains_key(&ProblemKind::RulesUnevaluated), expected);
         }
     }
 

@@ -12,7 +12,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alerting::batch::flushed;
+use alerting::batch::{Batch, flushed};
 use alerting::config::receiver::Receiver;
 use alerting::notice::{NoticeTerms, NoticeUpdate, NotificationLogEntry, decide};
 use alerting::notification::{Notification, NotificationReason};
@@ -21,9 +21,9 @@ use alerting::posted_alert::PostedAlert;
 use alerting::route::RouteNode;
 use model::{Labels, TimestampMs};
 
-use super::held_alert::HeldAlert;
+use super::held_alert::{DELAYED_FIRING_MS, HeldAlert};
 use super::store::RecordKind;
-use super::tenant_alerts::{AlertGroup, GroupId, TenantAlerts};
+use super::tenant_alerts::{AlertGroup, ENDED_KEPT_MS, GroupId, TenantAlerts};
 use crate::copies::is_sent_by_copy;
 use crate::routing::Routing;
 
@@ -98,10 +98,7 @@ impl TenantAlerts {
                 Withheld::AllOfCopy => !is_sent_by_copy(&held.alert.labels),
                 Withheld::All => true,
             };
-            !is_mute
-                && !is_stopped
-                && self.inhibitions.inhibited_by(&held.alert.labels, now_ms).is_none()
-                && held.silenced_by(&self.silences, now_ms).is_empty()
+            !is_mute && !is_stopped && !self.is_suppressed(held, now_ms)
         };
         let alerts = alerts.into_iter().filter(is_told).map(|held| {
             match held.delay.contains(&now_ms) || terms.keeps(held) {
@@ -123,12 +120,36 @@ impl TenantAlerts {
         })
     }
 
-    /// A group of which somebody has to be told, now or once nothing mutes it, with one of the alerts; first those that fire.
-    pub(super) fn first_to_tell(
-        &self,
-        id: &GroupId,
-        now_ms: TimestampMs,
-    ) -> Option<(&AlertGroup, &HeldAlert)> {
+    fn is_suppressed(&self, held: &HeldAlert, at_ms: TimestampMs) -> bool {
+        self.inhibitions.inhibited_by(&held.alert.labels, at_ms).is_some()
+            || !held.silenced_by(&self.silences, at_ms).is_empty()
+    }
+
+    /// [Delays](HeldAlert::delay) the alerts of a group that have ended, and that a flush would have sent if it had been on time.
+    pub(super) fn delay_missed(&mut self, id: &GroupId, batch: Batch, now_ms: TimestampMs) {
+        let Some((group, (route, receiver))) = self.group(id).zip(self.routing.route(id.route))
+        else {
+            return;
+        };
+        let notices = self.notices_of(group, receiver);
+        let missed = self.alerts_of(group).filter_map(|(alert, held)| {
+            let recently = now_ms - ENDED_KEPT_MS..=now_ms;
+            let ends_at_ms = held.alert.ends_at_ms.filter(|end_ms| recently.contains(end_ms))?;
+            let due_ms = batch.last_flush_ms(&route.timings, ends_at_ms - 1)?;
+            let is_missed = held.alert.starts_at_ms <= due_ms
+                && notices.iter().all(|it| it.at_ms < due_ms && !it.firing.contains_key(&alert))
+                && self.routing.intervals.muted_by(route, due_ms).is_empty()
+                && !self.is_suppressed(held, due_ms);
+            is_missed.then_some((alert, due_ms))
+        });
+        let missed: Vec<_> = missed.collect();
+        for (alert, due_ms) in missed {
+            self.delay(alert, due_ms..now_ms + DELAYED_FIRING_MS);
+        }
+    }
+
+    /// An alert of a group of which somebody has to be told, now or once nothing mutes it; first those that fire.
+    pub(super) fn first_to_tell(&self, id: &GroupId, now_ms: TimestampMs) -> Option<&HeldAlert> {
         let group = self.group(id)?;
         let (_, receiver) = self.routing.route(id.route)?;
         let terms = FlushTerms {
@@ -139,9 +160,7 @@ impl TenantAlerts {
             outage: None,
         };
         let alerts = self.alerts_to_tell(group, receiver, terms).into_iter();
-        let first = alerts
-            .min_by_key(|held| (held.alert.is_resolved_at(now_ms), held.alert.starts_at_ms))?;
-        Some((group, first))
+        alerts.min_by_key(|held| (held.alert.is_resolved_at(now_ms), held.alert.starts_at_ms))
     }
 
     /// The labels of a group's route as its next notification would have them.
@@ -170,9 +189,7 @@ impl TenantAlerts {
         receiver: &Receiver,
         terms: FlushTerms,
     ) -> Vec<&'a HeldAlert> {
-        let keys = (0..receiver.integrations.len()).map(|at| self.notice_key(group, receiver, at));
-        let notices: Vec<&NotificationLogEntry> =
-            keys.filter_map(|key| self.notices.get(&key)).collect();
+        let notices = self.notices_of(group, receiver);
         let believed: HashSet<_> = notices.iter().flat_map(|notice| notice.firing.keys()).collect();
         let first_told_ms = notices.iter().map(|notice| notice.at_ms).min();
         let alerts = self.alerts_of(group).filter(|(fingerprint, held)| {
@@ -214,6 +231,11 @@ impl TenantAlerts {
             Some(FlushMessage { integration, notice_key: notice_key.into(), update })
         });
         messages.collect()
+    }
+
+    fn notices_of(&self, group: &AlertGroup, receiver: &Receiver) -> Vec<&NotificationLogEntry> {
+        let keys = (0..receiver.integrations.len()).map(|at| self.notice_key(group, receiver, at));
+        keys.filter_map(|key| self.notices.get(&key)).collect()
     }
 
     fn notice_key(&self, group: &AlertGroup, receiver: &Receiver, integration: usize) -> String {

@@ -19,13 +19,16 @@ use super::tenant_alerts::GroupId;
 /// An alert that is posted with an end less than this far ahead was resolved by its sender, and does not expire.
 pub(super) const CLOCK_SKEW_MS: i64 = 2_000;
 
+/// How much longer a [delayed](HeldAlert::delay) alert counts as firing, so that its group's overdue flush sends it.
+pub(super) const DELAYED_FIRING_MS: i64 = 2_000;
+
 /// What all records together say of an alert.
 #[derive(Debug)]
 pub(crate) struct HeldAlert {
     pub(crate) alert: Arc<PostedAlert>,
     pub(crate) groups: Box<[GroupId]>,
-    /// From its arrival until shortly after its request gave up writing it. No flush could see it before, so it counts as
-    /// firing meanwhile, even if it has ended.
+    /// The time in which no flush could send it, because its request waited in vain or no ruler was in charge, and a moment
+    /// more. It counts as firing meanwhile, even if it has ended.
     pub(super) delay: Range<TimestampMs>,
     /// In the order of the keys of their records. There is one at least.
     sources: Vec<(Arc<str>, Source)>,
@@ -120,6 +123,11 @@ impl HeldAlert {
         self.sources().any(|(key, _)| key.starts_with(IN_MEMORY))
     }
 
+    /// Whether another sender has posted it.
+    pub(super) fn is_posted(&self) -> bool {
+        self.sources().any(|(_, it)| it.times_out.is_some())
+    }
+
     /// Whether it says that the rules of this cluster work. That of another sender speaks for that sender.
     pub(super) fn is_own_watchdog(&self) -> bool {
         is_watchdog(&self.alert.labels) && self.sources().any(|(_, it)| it.own_labels.is_some())
@@ -130,7 +138,7 @@ impl HeldAlert {
         let PostedAlert { labels, updated_at_ms, ends_at_ms, .. } = &*self.alert;
         ends_at_ms.is_some_and(|ends_at_ms| {
             (updated_at_ms + CLOCK_SKEW_MS..=at_ms).contains(&ends_at_ms)
-                && self.sources().any(|(_, it)| it.times_out.is_some())
+                && self.is_posted()
                 && outage.keeps(labels, *updated_at_ms, ends_at_ms, at_ms)
         })
     }

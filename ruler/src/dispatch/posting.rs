@@ -14,6 +14,7 @@ use model::{Failure, FailureKind, TenantId, TimestampMs};
 use tokio::time::{sleep, timeout};
 
 use super::Dispatcher;
+use super::held_alert::DELAYED_FIRING_MS;
 use super::posted::{Change, PostedRecord};
 use super::store::RecordKind;
 use super::tenant_alerts::TenantAlerts;
@@ -28,9 +29,6 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How much longer it waits if the lease shows that there is a quorum. The sum is half of Prometheus' timeout.
 const SLOW_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long an alert whose request has waited in vain counts as firing afterwards: its group's flush is overdue.
-const DELAYED_FIRING_MS: i64 = 2_000;
 
 /// Alerts that are new or differ, each with the revision of its record, or 0 if it has none.
 pub(super) type Changes = BTreeMap<Fingerprint, (PostedRecord, u64)>;

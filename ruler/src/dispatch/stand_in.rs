@@ -5,9 +5,10 @@
 //!                                  └─ when records work again: notification log and posted alerts ─► records
 //! ```
 //!
-//! The tenant's owner may be gone, and knows nothing of these alerts anyway. So the ruler that has them stands in for it, for
-//! the groups that contain one. Its copy has the last known configuration, silences, alerts and notification log, so it
-//! suppresses and repeats as the owner would. Several rulers may stand in at once, and then send the same notification.
+//! The tenant's owner may be gone, and knows nothing of these alerts anyway. So the ruler that has them stands in for it, and an
+//! isolated ruler does so for every tenant. Its copy has the last known configuration, silences, alerts, group times and
+//! notification log, so it sends what the owner would. With a lease, it leaves the groups without such an alert to the owner.
+//! Several rulers may stand in at once, and then send the same notification.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -52,7 +53,7 @@ pub(super) struct StandIn {
     /// The tenants with alerts or notifications that only this process knows, and the bytes of these alerts. Locked before the
     /// alerts of a tenant.
     backlogs: Mutex<BTreeMap<TenantId, usize>>,
-    /// Notified when posted alerts are added to a backlog.
+    /// Notified when a backlog may have begun.
     pub(super) added: Notify,
 }
 
@@ -60,8 +61,7 @@ impl StandIn {
     /// Whether this process has had no lease for so long that it assumes that no other ruler notifies.
     pub(super) fn is_isolated(&self, parts: &RulerParts) -> bool {
         let mut lost = self.lease_lost.lock();
-        // A forgotten node gives up its lease, and the cluster reports it.
-        if parts.lease.is_fresh() || parts.context.problems.has(ProblemKind::NodeForgotten) {
+        if !lacks_lease(parts) {
             *lost = None;
             return false;
         }
@@ -72,6 +72,11 @@ impl StandIn {
     pub(super) fn is_active(&self, tenant: &TenantId) -> bool {
         self.backlogs.lock().contains_key(tenant)
     }
+}
+
+/// Whether there may be no quorum. A forgotten node gives up its lease, and the cluster reports it.
+pub(super) fn lacks_lease(parts: &RulerParts) -> bool {
+    !parts.lease.is_fresh() && !parts.context.problems.has(ProblemKind::NodeForgotten)
 }
 
 impl Dispatcher {
@@ -85,8 +90,8 @@ impl Dispatcher {
         self.stand_in.backlogs.lock().keys().cloned().collect()
     }
 
-    /// Stands in for the operator's tenant, which has the built-in alerts. A process that has never seen a configuration of the
-    /// cluster uses its own file.
+    /// Prepares to stand in for the operator's tenant, which has the built-in alerts. A process that has never seen a
+    /// configuration of the cluster uses its own file.
     pub(crate) fn stand_in_for_operator(&self) {
         let settings = Arc::clone(&self.parts.settings.borrow());
         let id = self.parts.config.tenant_of_files();
@@ -95,7 +100,6 @@ impl Dispatcher {
         if is_unconfigured && let Some(file) = &settings.alertmanager_file {
             self.store.configure_by_default(&tenant, file.record(&settings.external_labels));
         }
-        self.stand_in.backlogs.lock().entry(id).or_default();
     }
 
     /// Takes over posted alerts in memory, to be recorded later. If their request has `waited`, those that fired at its
@@ -138,11 +142,16 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// Records what only this process knows, as soon as that is possible. Never completes.
+    /// Stands in for all owners while this process is isolated, and records what only it knows as soon as that is possible.
+    /// Never completes.
     pub(super) async fn record_backlogs(self: Arc<Self>) {
         loop {
             self.parts.context.tasks.ticker().next(CHECK_INTERVAL).await;
             if self.is_isolated() {
+                for tenant in self.store.tenants() {
+                    self.stand_in.backlogs.lock().entry(tenant.id.clone()).or_default();
+                }
+                self.stand_in.added.notify_one();
                 continue;
             }
             for tenant in self.stand_in_tenants() {

@@ -176,7 +176,7 @@ impl AlertStore {
         }
     }
 
-    fn tenants(&self) -> Vec<Arc<Tenant>> {
+    pub(super) fn tenants(&self) -> Vec<Arc<Tenant>> {
         self.tenants.read().values().cloned().collect()
     }
 

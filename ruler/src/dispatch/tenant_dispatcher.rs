@@ -9,7 +9,7 @@
 //! receivers can tell.
 //!
 //! **Without a quorum**, nobody knows who owns the tenant. A duplicate notification is better than none, so the last owner
-//! goes on, and records later what it has sent. Other rulers [stand in](super::stand_in) for the alerts that only they have.
+//! goes on, and records later what it has sent. Other rulers [stand in](super::stand_in) for it, since it may be gone.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -30,7 +30,9 @@ use tracing::debug;
 use super::cleaning::tidy_records;
 use super::flush::{FlushTerms, Withheld};
 use super::group_timers::{DueGroup, GroupTimers};
+use super::held_alert::CLOCK_SKEW_MS;
 use super::notifier::{FlushEnd, LATE_MS, Notifier};
+use super::stand_in::lacks_lease;
 use super::store::RecordKind;
 use super::tenant_alerts::GroupId;
 use crate::outages::{Outages, outage_until};
@@ -40,6 +42,12 @@ use crate::routing::Routing;
 
 /// How long an owner that has a lease waits for the silences before it goes on alone.
 const ALONE_AFTER: Duration = Duration::from_secs(30);
+
+/// How long a new owner waits for stand-ins to record what they have sent, which it would otherwise send again.
+const HAND_BACK_TIME: Duration = Duration::from_secs(4);
+
+/// It waits if its term begins within this time after an outage.
+const AFTER_OUTAGE_MS: i64 = 10_000;
 
 /// Until it looks again whether it may send.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -81,12 +89,16 @@ type Flushes = FuturesUnordered<BoxFuture<'static, FlushEnd>>;
 
 impl TenantDispatcher {
     pub(super) fn new(notifier: Notifier) -> Self {
+        let is_recent = |it: &Outages| notifier.now_ms() - it.last().until_ms < AFTER_OUTAGE_MS;
+        let waits = notifier.fence.is_some()
+            && notifier.outages.as_deref().is_some_and(is_recent)
+            && !notifier.tenant.alerts.read().batches.is_empty();
         Self {
             notifier,
             timers: GroupTimers::default(),
             routing: None,
             unsure_since: None,
-            retry_at: Instant::now(),
+            retry_at: Instant::now() + if waits { HAND_BACK_TIME } else { Duration::ZERO },
             pending: BTreeMap::new(),
         }
     }
@@ -164,11 +176,15 @@ impl TenantDispatcher {
     /// it is `undone`; `None` stands for all.
     fn open(&mut self, id: &GroupId, undone: Option<&HashSet<Arc<str>>>, now_ms: TimestampMs) {
         let mut alerts = self.notifier.tenant.alerts.write();
-        let Some((group, first)) = alerts.first_to_tell(id, now_ms) else { return };
-        let Some((route, _)) = alerts.routing.route(id.route) else { return };
-        let timings = route.timings;
+        let Some(group) = alerts.group(id) else { return };
         let key = RecordKind::Batch.key(&self.notifier.tenant.id, &[&group.id_hash]);
         let key: Arc<str> = key.into();
+        if let Some(batch) = alerts.batches.get(&key).copied().filter(|_| undone.is_none()) {
+            alerts.delay_missed(id, batch, now_ms);
+        }
+        let Some(first) = alerts.first_to_tell(id, now_ms) else { return };
+        let Some((route, _)) = alerts.routing.route(id.route) else { return };
+        let timings = route.timings;
         let is_done = undone.is_some_and(|undone| !undone.contains(&key));
         let (batch, due_ms) = match alerts.batches.get(&key) {
             Some(batch) if is_done => (*batch, batch.next_flush_ms(Some(now_ms), &timings)),
@@ -179,7 +195,13 @@ impl TenantDispatcher {
             None => {
                 let is_delayed = first.delay.contains(&now_ms);
                 let arrived_ms = if is_delayed { first.delay.start } else { now_ms };
-                let batch = Batch::begin(&first.alert, &timings, arrived_ms);
+                let mut batch = Batch::begin(&first.alert, &timings, arrived_ms);
+                // An alert that was recorded late has spent a part of `group_wait` in the ruler that accepted it.
+                let posted_ms = first.alert.updated_at_ms;
+                if first.is_posted() && now_ms - posted_ms >= CLOCK_SKEW_MS {
+                    let due_ms = posted_ms.saturating_add(timings.group_wait_ms).max(now_ms);
+                    batch.first_flush_ms = batch.first_flush_ms.min(due_ms);
+                }
                 self.pending.insert(Arc::clone(&key), Some(pack(&batch)));
                 (batch, batch.first_flush_ms)
             }
@@ -215,12 +237,18 @@ impl TenantDispatcher {
             true => Withheld::Watchdog,
             false => Withheld::Nothing,
         };
+        let sends_all = self.notifier.fence.is_some() || lacks_lease(parts);
         for DueGroup { id, due_ms, first_flush_ms } in self.timers.take_due(now_ms) {
-            let at_ms = if now_ms - due_ms < LATE_MS { due_ms } else { now_ms };
+            let is_late = now_ms - due_ms >= LATE_MS;
+            if is_late {
+                let batch = Batch { first_flush_ms };
+                self.notifier.tenant.alerts.write().delay_missed(&id, batch, now_ms);
+            }
+            let at_ms = if is_late { now_ms } else { due_ms };
             let terms =
                 FlushTerms { at_ms, first_flush_ms, firing_only: is_copy, withheld, outage };
             let alerts = self.notifier.tenant.alerts.read();
-            let is_own = self.notifier.fence.is_some() || alerts.has_unrecorded(&id);
+            let is_own = sends_all || alerts.has_unrecorded(&id);
             let flush = if is_own { alerts.flush(&id, terms) } else { None };
             drop(alerts);
             match flush.filter(|flush| !flush.messages.is_empty()) {
@@ -252,7 +280,7 @@ impl TenantDispatcher {
     fn finish(&mut self, id: &GroupId) {
         let now_ms = self.notifier.now_ms();
         let mut alerts = self.notifier.tenant.alerts.write();
-        let goes_on = self.unsure_since.is_some() || alerts.first_to_tell(id, now_ms).is_some();
+        let goes_on = alerts.first_to_tell(id, now_ms).is_some();
         match alerts.routing.route(id.route) {
             Some((route, _)) if goes_on => self.timers.finish(id, &route.timings, now_ms),
             _ => {

@@ -149,6 +149,67 @@ async fn alerts_that_end_while_their_posts_wait_are_delivered() {
     }
 }
 
+const SLOW: &str = "group_by: [alertname], group_wait: 6s, group_interval: 6s";
+
+#[tokio::test(start_paused = true)]
+async fn what_is_due_when_the_quorum_goes_is_sent_once_by_the_survivor() {
+    for is_owner in [true, false] {
+        let owner = Site::start(&config(SLOW, &[""], "")).await;
+        let other = owner.beside();
+        let (site, lost) = if is_owner { (&owner, &other) } else { (&other, &owner) };
+        site.at(1.0).await;
+        silence(site, "silenced", 1.0, 17.0).await;
+        site.post("ends", 1.0, None).await;
+        site.post("grows i=a", 1.0, None).await;
+        site.at(8.0).await;
+        site.post("ends", 1.0, Some(8.0)).await;
+        // Only the first two outlive `group_wait` unsuppressed.
+        for (name, ends_at_s) in
+            [("waits", 300.0), ("brief", 16.0), ("silenced", 16.0), ("too-brief", 13.0)]
+        {
+            site.post(name, 8.0, Some(ends_at_s)).await;
+        }
+        site.post("grows i=b", 8.0, None).await;
+        site.at(10.0).await;
+        lost.stop();
+        site.records.set_fresh(false);
+        site.at(40.0).await;
+        let mut found = reasons(site).split_off(2);
+        found.sort();
+        let expected = [
+            "all alerts resolved: ends (1-8)",
+            "first notification: brief",
+            "first notification: waits",
+            "new alerts added: grows/a, grows/b",
+        ];
+        assert_eq!(found, expected, "{is_owner}");
+        site.records.set_fresh(true);
+        site.at(45.0).await;
+        site.stop();
+        let next = owner.restart();
+        next.at(60.0).await;
+        assert_eq!(reasons(&next).split_off(6), ["all alerts resolved: brief (8-16)"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_return_of_the_quorum_does_not_restart_group_wait() {
+    let owner = Site::start(&config(SLOW, &[""], "")).await;
+    let site = owner.beside();
+    site.at(1.0).await;
+    owner.stop();
+    site.records.set_fresh(false);
+    site.at(30.0).await;
+    site.post("brief", 30.0, Some(37.0)).await;
+    site.at(32.5).await;
+    site.records.set_fresh(true);
+    let next = owner.restart();
+    next.at(50.0).await;
+    let expected =
+        ["36.0 [0] first notification: brief", "42.0 [0] all alerts resolved: brief (30-37)"];
+    assert_eq!(next.told(), expected);
+}
+
 #[tokio::test(start_paused = true)]
 async fn with_a_quorum_only_stored_alerts_are_acknowledged_but_all_are_delivered() {
     let site = Site::start_with(&config(BY_NAME, &[""], ""), &[Flaw::Hangs("posted/")]).await;

@@ -156,7 +156,9 @@ fn check_record(record: &PostedRecord) -> Result<(), String> {
     };
     if bytes > bytes_max {
         let alert = record.fingerprint();
-        return Err(format!("the alert {alert} has {bytes} bytes, but the limit is {bytes_max}"));
+        return Err(format!(
+            "the alert {alert} has {bytes} bytes, but the limit is {bytes_max}; shorten its labels and annotations"
+        ));
     }
     Ok(())
 }
