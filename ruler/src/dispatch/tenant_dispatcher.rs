@@ -44,7 +44,7 @@ use crate::routing::Routing;
 const ALONE_AFTER: Duration = Duration::from_secs(30);
 
 /// How long a new owner waits for stand-ins to record what they have sent, which it would otherwise send again.
-const HAND_BACK_TIME: Duration = Duration::from_secs(4);
+const HAND_BACK_MS: i64 = 4_000;
 
 /// It waits if its term begins within this time after an outage.
 const AFTER_OUTAGE_MS: i64 = 10_000;
@@ -69,6 +69,8 @@ pub(super) struct TenantDispatcher {
     unsure_since: Option<Instant>,
     /// When it may look again. An instant, so that a stream of changes cannot postpone it.
     retry_at: Instant,
+    /// The groups that it takes over are not flushed before this time. New groups do not wait.
+    resumes_ms: TimestampMs,
     /// What has to be written about groups; `None` for those that have ended.
     pending: BTreeMap<Arc<str>, Option<Bytes>>,
 }
@@ -89,16 +91,16 @@ type Flushes = FuturesUnordered<BoxFuture<'static, FlushEnd>>;
 
 impl TenantDispatcher {
     pub(super) fn new(notifier: Notifier) -> Self {
-        let is_recent = |it: &Outages| notifier.now_ms() - it.last().until_ms < AFTER_OUTAGE_MS;
-        let waits = notifier.fence.is_some()
-            && notifier.outages.as_deref().is_some_and(is_recent)
-            && !notifier.tenant.alerts.read().batches.is_empty();
+        let now_ms = notifier.now_ms();
+        let is_recent = |it: &Outages| now_ms - it.last().until_ms < AFTER_OUTAGE_MS;
+        let waits = notifier.fence.is_some() && notifier.outages.as_deref().is_some_and(is_recent);
         Self {
             notifier,
             timers: GroupTimers::default(),
             routing: None,
             unsure_since: None,
-            retry_at: Instant::now() + if waits { HAND_BACK_TIME } else { Duration::ZERO },
+            retry_at: Instant::now(),
+            resumes_ms: if waits { now_ms + HAND_BACK_MS } else { 0 },
             pending: BTreeMap::new(),
         }
     }
@@ -167,7 +169,7 @@ impl TenantDispatcher {
         drop(alerts);
         let undone = self.timers.clear(now_ms);
         // Whoever takes over makes up for what the former owner may have missed.
-        let undone = before.is_some().then_some(&undone);
+        let undone = (before.is_some() && now_ms > self.resumes_ms).then_some(&undone);
         all.iter().for_each(|id| self.open(id, undone, now_ms));
         true
     }
@@ -190,7 +192,7 @@ impl TenantDispatcher {
             Some(batch) if is_done => (*batch, batch.next_flush_ms(Some(now_ms), &timings)),
             Some(batch) => {
                 let last_ms = batch.last_flush_ms(&timings, now_ms);
-                (*batch, last_ms.unwrap_or(batch.first_flush_ms))
+                (*batch, last_ms.unwrap_or(batch.first_flush_ms).max(self.resumes_ms))
             }
             None => {
                 let is_delayed = first.delay.contains(&now_ms);
@@ -240,7 +242,7 @@ impl TenantDispatcher {
         let sends_all = self.notifier.fence.is_some() || lacks_lease(parts);
         for DueGroup { id, due_ms, first_flush_ms } in self.timers.take_due(now_ms) {
             let is_late = now_ms - due_ms >= LATE_MS;
-            if is_late {
+            if is_late || due_ms == self.resumes_ms {
                 let batch = Batch { first_flush_ms };
                 self.notifier.tenant.alerts.write().delay_missed(&id, batch, now_ms);
             }
