@@ -179,15 +179,18 @@ impl Distributor {
         }
         let (newest_ms, covered_ms) = (buffers.newest_ms(), source.covered_ms());
         let terms = RequestTerms { newest_ms, covered_ms, uses_reserve: source.uses_reserve() };
-        let acks = self.append_all(routes, terms, buffers.take()).await?;
+        let acks = self.append_all(routes, terms, buffers.take()).await;
+        // Not earlier, because the append caches the inputs that this request itself has displaced.
+        self.cache.remove(&buffers.displaced);
         // Prometheus counts samples as failed if the response does not report them as written.
         outcome.written = Some(outcome.dropped.total);
-        for (position, mut ack) in acks {
+        for (position, mut ack) in acks? {
             if ack.has_unknown_ref() {
                 self.cache.forget(position);
                 let one = self.sharder(tenant, routes, limits, rules, Some(position));
                 one.run(source, buffers, reserve).await?;
                 ack = self.append_again(routes, terms, position, buffers.take()).await?;
+                self.cache.remove(&buffers.displaced);
             }
             ack.add_to(&mut outcome);
         }

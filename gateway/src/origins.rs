@@ -1,6 +1,7 @@
 //! Detects distinct inputs that write the same series, by their *origin*: a hash of what distinguishes an input but is not stored.
 //!
 //! - A pushed series that the cache does not know is compared with the last origin of its labels. Known series cost nothing.
+//!   A new origin displaces the last one from the cache, so each further change is noticed too.
 //! - A bounded sample of the input goes to the leader of the meta group, which [compares](cluster::origins) it with those of
 //!   other gateways.
 
@@ -19,7 +20,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::warnings::{Warning, WarningKind};
 
-/// The size of a generation of series: about 500,000.
+/// The size of a generation of series: about 250,000.
 const SERIES_BYTES_MAX: usize = 8 << 20;
 /// How long a change of origin causes warnings, so that the retry of a failed request gets one too.
 const CHANGE_SECONDS: u32 = 300;
@@ -28,19 +29,30 @@ const SAMPLES_MAX: usize = 1_024;
 /// Senders that have not been warned of their conflict yet.
 const CONFLICTS_MAX: usize = 4_096;
 
+/// The fingerprint of an input in the series cache. As bytes, it needs no padding.
+pub(crate) type CacheKey = [u8; 16];
+
 /// The origins of recent input. One for the whole gateway.
 #[derive(Debug)]
 pub(crate) struct Origins {
     /// A random number that identifies this gateway.
     pub(crate) gateway: u64,
     started: Instant,
-    /// The last origin of each series, and the second until which its change is reported.
-    series: Mutex<RecentMap<(NonZeroU16, u32), SERIES_BYTES_MAX>>,
+    series: Mutex<RecentMap<LastOrigin, SERIES_BYTES_MAX>>,
     /// By subject.
-    pending: [Mutex<Vec<PendingSample>>; 4],
+    pending: [Mutex<Vec<PendingSample>>; 5],
     conflicts: Mutex<HashSet<u64>>,
     /// Notified at the first pending sample of a subject.
     pub(crate) sampled: Notify,
+}
+
+/// The input that has last written a series without being in the cache.
+#[derive(Debug, Clone, Copy)]
+struct LastOrigin {
+    origin: NonZeroU16,
+    fingerprint: CacheKey,
+    /// The second until which a change of the origin is reported.
+    changed_until: u32,
 }
 
 /// What the origins of a sample are.
@@ -52,6 +64,8 @@ pub(crate) enum Subject {
     Resource,
     /// Influx points of one millisecond.
     Point,
+    /// Influx databases or buckets.
+    Database,
     /// The replicas of an HA pair.
     Replica,
 }
@@ -87,12 +101,14 @@ impl Origins {
     }
 
     /// Records the origin of a series that the cache does not know, and returns whether another one has written it before.
+    /// If that was the last one, it is added to `displaced`, and the caller removes it from the cache.
     pub(crate) fn has_changed(
         &self,
         tenant: &TenantId,
         encoded: &[u8],
-        origin: NonZeroU16,
+        (origin, fingerprint): (NonZeroU16, CacheKey),
         labels: &dyn Display,
+        displaced: &mut Vec<CacheKey>,
     ) -> bool {
         let key = shared_hash(tenant, encoded);
         if self.has_room(Subject::Spelling) {
@@ -104,15 +120,31 @@ impl Origins {
                 example: format!("{:.500}", labels.to_string()),
             });
         }
-        let now = u32::try_from(self.started.elapsed().as_secs()).unwrap_or(u32::MAX);
-        let mut series = self.series.lock();
-        let until = match series.get(key) {
-            Some((known, until)) if *known == origin => *until,
-            Some(_) => now.saturating_add(CHANGE_SECONDS),
+        let (now, mut series) = (self.second(), self.series.lock());
+        let changed_until = match series.get(key) {
+            Some(last) if last.origin == origin => last.changed_until,
+            Some(last) => {
+                displaced.push(last.fingerprint);
+                now.saturating_add(CHANGE_SECONDS)
+            }
             None => 0,
         };
-        series.insert(key, (origin, until), 0);
-        now < until
+        series.insert(key, LastOrigin { origin, fingerprint, changed_until }, 0);
+        now < changed_until
+    }
+
+    /// Records that another gateway has a different origin for the series `key`. Its next write gets a warning, if the caller
+    /// removes the result from the cache.
+    pub(crate) fn mark_changed(&self, key: u64) -> Option<CacheKey> {
+        let mut series = self.series.lock();
+        let changed_until = self.second().saturating_add(CHANGE_SECONDS);
+        let last = LastOrigin { changed_until, ..*series.get(key)? };
+        series.insert(key, last, 0);
+        Some(last.fingerprint)
+    }
+
+    fn second(&self) -> u32 {
+        u32::try_from(self.started.elapsed().as_secs()).unwrap_or(u32::MAX)
     }
 
     /// Whether the next comparison takes further samples of `subject`.
@@ -167,6 +199,12 @@ impl Subject {
                 WarningKind::PointsMerged,
                 "different gateways have received points of one series in one millisecond, and only the first is stored; add a \
                  tag that distinguishes the senders, or aggregate the points",
+            ),
+            Self::Database => (
+                WarningKind::PointsMerged,
+                "the tenant writes to several Influx databases or buckets, which are not stored, so points with the same \
+                 measurement and tags become one series; add extra_label=db=NAME to the URLs, or a tag in the senders. One of \
+                 them is",
             ),
             Self::Replica => return None,
         };

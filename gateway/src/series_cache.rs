@@ -26,7 +26,7 @@ use smallvec::SmallVec;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128_with_secret;
 
-use crate::origins::Origins;
+use crate::origins::{CacheKey, Origins};
 use recent_points::RecentPoints;
 use sweep_timer::SWEEP_INTERVAL;
 use table::{Key, Table};
@@ -329,6 +329,14 @@ impl SeriesCache {
     pub(crate) fn forget(&self, position: u16) {
         for shard in &self.shards {
             shard.write().retain(|p| p != position);
+        }
+    }
+
+    /// Forgets single series, by the fingerprints under which they were learned.
+    pub(crate) fn remove(&self, keys: &[CacheKey]) {
+        for key in keys {
+            let print = Fingerprint(u128::from_le_bytes(*key));
+            self.shards[print.shard()].write().remove(print.key());
         }
     }
 

@@ -16,7 +16,7 @@ use super::series_writer::{RemainingBatch, SeriesSamples, SeriesWriter};
 use super::{WriteError, WriteOutcome};
 use crate::batch::{Batch, BatchMetadata, BatchSeries, BatchSource, offset32};
 use crate::labels::{LabelLimits, SentLabels};
-use crate::origins::Subject;
+use crate::origins::{CacheKey, Subject};
 use crate::rejections::{Reason, Rejections};
 use crate::remote_write::Reserve;
 use crate::series_cache::{CacheView, Fingerprint, SeriesLocation};
@@ -53,6 +53,8 @@ pub(crate) struct PartitionBuffers {
     exemplar_labels: Vec<u8>,
     /// Dropped series that the cache does not know yet, each with the index of its rule.
     pub(super) newly_dropped: Vec<(Fingerprint, SeriesRef)>,
+    /// Cached inputs whose series another [origin](crate::origins) has written.
+    pub(super) displaced: Vec<CacheKey>,
     pub(crate) cache_hits: u64,
     pub(crate) cache_misses: u64,
 }
@@ -123,8 +125,15 @@ impl Sharder<'_> {
         outcome: &mut WriteOutcome,
     ) -> Result<(), WriteError> {
         let WriteOutcome { rejections, dropped, warnings, .. } = outcome;
-        let PartitionBuffers { partitions, batch, labels, exemplar_labels, newly_dropped, .. } =
-            buffers;
+        let PartitionBuffers {
+            partitions,
+            batch,
+            labels,
+            exemplar_labels,
+            newly_dropped,
+            displaced,
+            ..
+        } = buffers;
         let batch = &*batch;
         for metadata in &batch.metadata {
             self.add_metadata(source, metadata, partitions, rejections)?;
@@ -155,7 +164,7 @@ impl Sharder<'_> {
                 continue;
             }
             let new = NewSeries { fingerprint, labels: sent, data };
-            self.add_new(&new, partitions, labels, &mut writer, warnings)?;
+            self.add_new(&new, partitions, labels, &mut writer, (warnings, displaced))?;
         }
         for partition in partitions {
             partition.close_if_full();
@@ -169,7 +178,7 @@ impl Sharder<'_> {
         partitions: &mut Vec<PartitionBuffer>,
         encoded: &mut Vec<u8>,
         writer: &mut SeriesWriter<'_>,
-        warnings: &mut Vec<Warning>,
+        (warnings, displaced): (&mut Vec<Warning>, &mut Vec<CacheKey>),
     ) -> Result<(), WriteError> {
         let NewSeries { fingerprint, labels: sent, data } = new;
         let mut limits = self.label_limits;
@@ -198,13 +207,19 @@ impl Sharder<'_> {
             });
             return Ok(());
         }
+        let (fingerprint, origins) = (*fingerprint, self.cache.origins());
         if let Some(origin) = data.series.origin
-            && self.cache.origins().has_changed(self.tenant, encoded, origin, sent)
+            && origins.has_changed(
+                self.tenant,
+                encoded,
+                (origin, fingerprint.to_bytes()),
+                sent,
+                displaced,
+            )
             && warnings.is_empty()
         {
             warnings.extend(Subject::Spelling.warning(sent));
         }
-        let fingerprint = *fingerprint;
         let mut series = BufferedSeries::New { labels: encoded, fingerprint, in_frame: None };
         writer.write(self.buffer(partitions, position, data.series), &mut series, data)
     }
@@ -280,6 +295,7 @@ impl PartitionBuffers {
             partition.start(tenant);
         }
         self.newly_dropped.clear();
+        self.displaced.clear();
         (self.cache_hits, self.cache_misses) = (0, 0);
     }
 
@@ -300,7 +316,7 @@ impl PartitionBuffers {
     /// Bytes of the buffers that are kept between requests, roughly.
     pub(crate) fn kept_bytes(&self) -> usize {
         let partitions: usize = self.partitions.iter().map(PartitionBuffer::capacity_bytes).sum();
-        partitions + self.batch.kept_bytes() + self.dropped_bytes()
+        partitions + self.batch.kept_bytes() + self.fingerprint_bytes()
     }
 
     /// Bytes of all that the request has become so far, roughly.
@@ -308,10 +324,11 @@ impl PartitionBuffers {
         self.partitions.iter().map(PartitionBuffer::held_bytes).sum::<usize>()
             + self.batch.kept_bytes()
             + self.batch.source_bytes
-            + self.dropped_bytes()
+            + self.fingerprint_bytes()
     }
 
-    const fn dropped_bytes(&self) -> usize {
+    const fn fingerprint_bytes(&self) -> usize {
         self.newly_dropped.capacity() * size_of::<(Fingerprint, SeriesRef)>()
+            + self.displaced.capacity() * size_of::<CacheKey>()
     }
 }

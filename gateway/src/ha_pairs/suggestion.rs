@@ -1,8 +1,9 @@
 //! Detects HA pairs that are not deduplicated, and suggests the flags for them.
 //!
 //! Two senders that scrape the same targets have the same series except for one label, and sooner or later two of their requests
-//! begin with the same one. Then the whole request has to have that label with that value: the replicas of a database may differ
-//! in a label `replica`, too, but they are not the only ones that a sender scrapes.
+//! begin with the same one. The earlier sender has to write again, or else it was only renamed. And its whole request has to have
+//! that label with that value: the replicas of a database may differ in a label `replica`, too, but they are not the only ones
+//! that a sender scrapes.
 //!
 //! Apart from that confirmation, only the first series of a request is read. It is also [compared](crate::origins) with other gateways.
 
@@ -30,8 +31,8 @@ const REPLICA_LABELS: [&str; 3] = ["__replica__", "prometheus_replica", "replica
 const CLUSTER_LABELS: [&str; 2] = ["cluster", "prometheus"];
 /// First series that are remembered.
 const SERIES_MAX: usize = 4_096;
-/// Confirmed pairs that are remembered.
-const PAIRS_MAX: usize = 1_024;
+/// Suspected replicas that are remembered.
+const SUSPECTS_MAX: usize = 1_024;
 /// The first series of remote write 2.0 comes after all symbols, so larger requests are only sampled.
 const SMALL_BYTES_MAX: usize = 16 << 10;
 /// Between two samples of those.
@@ -40,10 +41,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 const PAUSE: Duration = Duration::from_mins(1);
 /// A replica that has been silent for this long has stopped.
 const SILENCE_MAX: Duration = Duration::from_mins(3);
-/// Replicas scrape at different times, so gateways compare the periods of their samples.
-const PERIOD_MS: i64 = 180_000;
-/// How long a confirmation lasts.
-const CONFIRMED_FOR: Duration = Duration::from_mins(30);
+/// Between two warnings to a replica, since each needs a confirmation.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The flag for a pair without a cluster label, and its condition.
 const DEFAULT_CLUSTER: &str =
@@ -60,26 +59,24 @@ pub(crate) struct PairDetector {
 #[derive(Debug)]
 struct Seen {
     next_sample: Instant,
-    next_confirmation: Instant,
     /// By the hash of a series without its replica label.
     series: HashMap<u64, Sighting>,
-    /// By the hash of the tenant and the cluster.
-    pairs: HashMap<u64, ConfirmedPair>,
+    /// By [`Sighting::sender`].
+    suspects: HashMap<u64, Suspect>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Sighting {
-    /// The hash of the replica label's value.
-    replica: u64,
+    /// The hash of the tenant, the cluster and the replica.
+    sender: u64,
     at: Instant,
 }
 
+/// A replica whose series another one has written after it.
 #[derive(Debug)]
-struct ConfirmedPair {
-    until: Instant,
-    last: Sighting,
-    /// When a replica other than the last one was seen.
+struct Suspect {
     other_at: Instant,
+    next_confirmation: Instant,
 }
 
 /// The labels by which a request seems to come from a replica.
@@ -93,8 +90,8 @@ pub(crate) struct ReplicaLabels<'a> {
 
 impl PairDetector {
     pub(crate) fn new() -> Self {
-        let (now, series, pairs) = (Instant::now(), HashMap::new(), HashMap::new());
-        let seen = Seen { next_sample: now, next_confirmation: now, series, pairs };
+        let (series, suspects) = (HashMap::new(), HashMap::new());
+        let seen = Seen { next_sample: Instant::now(), series, suspects };
         Self { hasher: BuildHasherDefault::new(), seen: Mutex::new(seen) }
     }
 
@@ -127,51 +124,50 @@ impl PairDetector {
         let others = first.labels.iter().filter(|(name, _)| *name != labels.name.as_bytes());
         let pair = self.hasher.hash_one((tenant.as_str(), labels.name, labels.cluster));
         let series = self.hasher.hash_one((pair, others.collect::<Vec<_>>()));
-        let last = Sighting { replica: self.hasher.hash_one(labels.value), at: now };
-        let timestamp_ms = first.timestamp_ms.unwrap_or_default() / PERIOD_MS;
-        let is_elsewhere = origins.add(PendingSample {
-            sample: OriginSample { key: series, origin: last.replica, timestamp_ms },
-            subject: Subject::Replica,
-            tenant: tenant.clone(),
-            sender: pair,
-            example: String::new(),
+        let sender = self.hasher.hash_one((pair, labels.value));
+        let is_elsewhere = first.timestamp_ms.is_some_and(|timestamp_ms| {
+            origins.add(PendingSample {
+                sample: OriginSample { key: series, origin: sender, timestamp_ms },
+                subject: Subject::Replica,
+                tenant: tenant.clone(),
+                sender,
+                example: String::new(),
+            })
         });
         let mut seen = self.seen.lock();
-        if let Some(known) = seen.pairs.get_mut(&pair).filter(|it| now < it.until) {
-            let before = std::mem::replace(&mut known.last, last);
-            if is_elsewhere {
-                known.other_at = now;
-            } else if before.replica != last.replica {
-                known.other_at = before.at;
-            }
-            return (now < known.other_at + SILENCE_MAX).then(|| labels.warning());
-        }
         if seen.series.len() >= SERIES_MAX {
             seen.series.clear();
         }
-        let before = seen.series.insert(series, last);
-        let other = before.filter(|it| it.replica != last.replica && now < it.at + SILENCE_MAX);
-        let other_at = other.map(|it| it.at).or(is_elsewhere.then_some(now))?;
-        if now < seen.next_confirmation {
+        let before = seen.series.insert(series, Sighting { sender, at: now });
+        if let Some(other) = before.filter(|it| it.sender != sender && now < it.at + SILENCE_MAX) {
+            seen.suspect(other.sender, now);
+        }
+        if is_elsewhere {
+            seen.suspect(sender, now);
+        }
+        let suspect = seen.suspects.get_mut(&sender)?;
+        if now >= suspect.other_at + SILENCE_MAX || now < suspect.next_confirmation {
             return None;
         }
-        seen.next_confirmation = now + PAUSE;
+        suspect.next_confirmation = now + PAUSE;
         drop(seen);
-        confirm(&labels).then(|| {
-            let known = ConfirmedPair { until: now + CONFIRMED_FOR, last, other_at };
-            self.seen.lock().add_pair(pair, known, now);
-            labels.warning()
-        })
+        if !confirm(&labels) {
+            return None;
+        }
+        if let Some(suspect) = self.seen.lock().suspects.get_mut(&sender) {
+            suspect.next_confirmation = now + WARNING_INTERVAL;
+        }
+        Some(labels.warning())
     }
 }
 
 impl Seen {
-    fn add_pair(&mut self, key: u64, pair: ConfirmedPair, now: Instant) {
-        self.pairs.retain(|_, known| now < known.until);
-        if self.pairs.len() < PAIRS_MAX {
-            self.pairs.insert(key, pair);
-            self.next_confirmation = now;
+    fn suspect(&mut self, sender: u64, now: Instant) {
+        if self.suspects.len() >= SUSPECTS_MAX {
+            self.suspects.clear();
         }
+        let new = Suspect { other_at: now, next_confirmation: now };
+        self.suspects.entry(sender).or_insert(new).other_at = now;
     }
 }
 
@@ -208,8 +204,8 @@ impl<'a> ReplicaLabels<'a> {
             None => DEFAULT_CLUSTER.to_owned(),
         };
         let text = format!(
-            "two senders write series that differ only in the label `{0}`, so sums count everything twice; to \
-             deduplicate them, set --ha-tracker.enable --ha-tracker.replica={0} {cluster}",
+            "two senders write series that differ only in the label `{0}`; if they scrape the same targets, sums count \
+             everything twice, and only then should you set --ha-tracker.enable --ha-tracker.replica={0} {cluster}",
             self.name
         );
         Warning { kind: WarningKind::HaPairDuplicated, text }
@@ -277,13 +273,22 @@ mod tests {
     #[test]
     fn a_pair_gets_warnings_while_both_replicas_send() {
         let (a, b): (&[&str], &[&str]) = (&["a", "a"], &["b"]);
-        let requests = [(0, a), (1, a), (2, b), (3, a), (4, a), (5, a), (6, b), (40, a), (41, b)];
-        assert_eq!(warned(&requests), [2, 3, 4, 6, 41]);
+        let requests = [(0, a), (1, a), (2, b), (3, a), (4, b), (5, a), (6, a), (7, a)];
+        assert_eq!(warned(&requests), [3, 4, 5, 6]);
+        assert_eq!(warned(&[(0, a), (1, b), (40, a), (41, b), (42, a), (42, a)]), [42]);
+        assert_eq!(warned(&[(0, a), (1, b), (2, &["c"]), (3, a)]), [3]);
+    }
+
+    #[test]
+    fn a_renamed_sender_is_no_pair() {
+        assert!(warned(&[(0, &["a"]), (1, &["b"]), (2, &["b"]), (3, &["c"])]).is_empty());
     }
 
     #[test]
     fn replicas_that_one_sender_scrapes_are_no_pair() {
-        assert!(warned(&[(0, &["a", "b"]), (1, &["b", "a"])]).is_empty());
+        assert!(warned(&[(0, &["a", "b"]), (1, &["b", "a"]), (2, &["a", "b"])]).is_empty());
+        let beside_a_pair = warned(&[(0, &["a"]), (1, &["b"]), (2, &["a"]), (3, &["a", "b"])]);
+        assert_eq!(beside_a_pair, [2]);
         assert!(warned(&[(0, &[""]), (1, &[""])]).is_empty(), "they have no such label");
     }
 }

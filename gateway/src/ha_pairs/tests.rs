@@ -185,10 +185,10 @@ async fn the_elected_replica_is_stored_and_everybody_is_told_so() {
 #[tokio::test(start_paused = true)]
 async fn a_pair_with_only_a_replica_label_is_reported_unless_it_has_a_default_cluster() {
     for (enable, replica, default_cluster, seconds) in [
-        (false, "replica", None, vec![1, 2]),
-        (true, "__replica__", None, vec![1, 2]),
-        (true, "replica", None, vec![1, 2]),
-        (true, "replica", Some("default".to_owned()), vec![1]),
+        (false, "replica", None, vec![1, 3, 2]),
+        (true, "__replica__", None, vec![1, 3, 2]),
+        (true, "replica", None, vec![1, 3, 2]),
+        (true, "replica", Some("default".to_owned()), vec![1, 3]),
     ] {
         let replica = replica.to_owned();
         let bench = Bench::with(HaTrackerConfig {
@@ -197,7 +197,7 @@ async fn a_pair_with_only_a_replica_label_is_reported_unless_it_has_a_default_cl
             default_cluster,
             ..HaTrackerConfig::default()
         });
-        for (replica, second) in [("a", 1), ("b", 2)] {
+        for (replica, second) in [("a", 1), ("b", 2), ("a", 3)] {
             assert_eq!(
                 bench.write(&[("__name__", "up"), ("replica", replica)], &[second]).await,
                 204
@@ -206,7 +206,7 @@ async fn a_pair_with_only_a_replica_label_is_reported_unless_it_has_a_default_cl
         assert_eq!(bench.seconds(), seconds);
         let problem = bench.context.problems.current().remove(&ProblemKind::HaPairDuplicated);
         let names_flag = problem.map(|text| text.contains("--ha-tracker.default-cluster"));
-        assert_eq!(names_flag, (seconds.len() == 2).then_some(true));
+        assert_eq!(names_flag, (seconds.len() == 3).then_some(true));
     }
 }
 

@@ -141,10 +141,12 @@ impl LinesApi {
             let mut source = InfluxSource::new(push, parameters.precision);
             let mut outcome = writes.distribute(tenant, &mut source, partitions, lease).await?;
             outcome.warnings.extend(comment_warning);
-            outcome.warnings.extend(source.sample(tenant, &writes.distributor.cache().origins));
+            let origins = &writes.distributor.cache().origins;
+            outcome.warnings.extend(source.sample(tenant, origins));
             if let Some(name) = parameters.database.as_deref().filter(|_| outcome.samples() > 0) {
                 let scope = push.extra.fingerprint(&writes.distributor.cache().hasher(tenant));
-                outcome.warnings.extend(self.databases.note(scope, name));
+                let elsewhere = source.sample_database(tenant, origins, name);
+                outcome.warnings.extend(self.databases.note(scope, name).or(elsewhere));
             }
             // A query that follows the response must see all points.
             if let Some(assigned_ms) = source.assigned_ms().filter(|it| *it > push.default_ms) {

@@ -20,6 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use super::WriteApi;
 use super::rejection_log::Sender;
 use super::response::TEXT_BYTES_MAX;
+use crate::origins::Subject;
 use crate::warnings::{Warning, WarningKind};
 
 /// How long the status shows a warning after its last request: longer than the intervals of senders.
@@ -57,7 +58,8 @@ impl WriteApi {
 
     /// Compares samples of the input with those of other gateways, forever. It sends nothing while there are none.
     pub(crate) async fn compare_origins(&self, client: &HaPairsClient, clock: &dyn Clock) {
-        let origins = &self.distributor.cache().origins;
+        let cache = self.distributor.cache();
+        let origins = &cache.origins;
         loop {
             origins.sampled.notified().await;
             let pause_ms =
@@ -75,7 +77,11 @@ impl WriteApi {
             };
             let conflicts: HashSet<u64> = conflicts.into_iter().collect();
             for it in pending.into_iter().filter(|it| conflicts.contains(&it.sample.key)) {
-                origins.add_conflict(it.sender);
+                if it.subject == Subject::Spelling {
+                    cache.remove(origins.mark_changed(it.sample.key).as_slice());
+                } else {
+                    origins.add_conflict(it.sender);
+                }
                 let warning = it.subject.warning(&it.example);
                 self.report_warnings(&Sender::of_tenant(it.tenant), warning.as_slice());
             }

@@ -179,6 +179,26 @@ impl<'a> InfluxSource<'a> {
         warning
     }
 
+    /// Like [`Self::sample`], for the database or bucket of the request.
+    pub(crate) fn sample_database(
+        &self,
+        tenant: &TenantId,
+        origins: &Origins,
+        name: &str,
+    ) -> Option<Warning> {
+        let key = xxh3_64_with_seed(&self.push.extra.encoded, shared_hash(tenant, b"database"));
+        let sample = OriginSample {
+            key,
+            origin: xxh3_64(name.as_bytes()),
+            timestamp_ms: self.push.default_ms,
+        };
+        let (subject, tenant, example) =
+            (Subject::Database, tenant.clone(), shown(name.as_bytes()).into_owned());
+        let has_conflict =
+            origins.add(PendingSample { sample, subject, tenant, sender: key, example });
+        if has_conflict { subject.warning(&name) } else { None }
+    }
+
     /// Keeps the first points of the request that are stored.
     fn keep_first_points(&mut self, batch: &Batch) {
         for (i, field) in std::mem::take(&mut self.first_fields).into_iter().enumerate() {

@@ -282,6 +282,17 @@ fn spellings_of_one_series_get_a_warning_also_in_separate_requests() {
 }
 
 #[test]
+fn spellings_get_warnings_while_both_are_written() {
+    let fixture = Fixture::new();
+    let lines = ["a.b v=1 1", "a-b v=1 2", "a.b v=1 3", "a-b v=1 4", "a-b v=1 5"];
+    assert_eq!(lines.map(|it| fixture.warns("/write", it).1), [false, true, true, true, false]);
+    for second in [1, 3, 5] {
+        let both = format!("c.d v=1 {second}\nc-d v=1 {}", second + 1);
+        assert_eq!(fixture.warns("/write", &both), (204, true));
+    }
+}
+
+#[test]
 fn a_tenant_header_without_tenancy_gets_a_warning() {
     let fixture = Fixture::new();
     for (name, value, has_warning) in [

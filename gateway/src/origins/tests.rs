@@ -22,6 +22,11 @@ use crate::{Config, Gateway};
 
 /// Sends the bodies to two gateways in turn. Returns whether a response had a warning, and the problems of both.
 async fn send(path: &str, bodies: &[Vec<u8>]) -> (bool, Vec<ProblemKind>) {
+    send_to([path; 2], bodies).await
+}
+
+/// The same with a path for each gateway.
+async fn send_to(paths: [&str; 2], bodies: &[Vec<u8>]) -> (bool, Vec<ProblemKind>) {
     let (partitions, leader) = (Partitions::new(2), Arc::new(Leader::default()));
     let gateways = [(); 2].map(|()| {
         let context = Context::new(Arc::new(ManualClock::new(100_000)));
@@ -33,7 +38,7 @@ async fn send(path: &str, bodies: &[Vec<u8>]) -> (bool, Vec<ProblemKind>) {
         (gateway, context)
     });
     let mut has_warning = false;
-    for (body, (gateway, _)) in bodies.iter().zip(gateways.iter().cycle()) {
+    for (body, ((gateway, _), path)) in bodies.iter().zip(gateways.iter().zip(paths).cycle()) {
         let post = Request::post(path).header("content-type", "application/x-protobuf");
         let request = post.body(Body::from(body.clone())).unwrap();
         let response = gateway.router().oneshot(request).await.unwrap();
@@ -82,14 +87,31 @@ async fn influx_points_and_spellings_on_different_gateways_are_shown_in_the_stat
 }
 
 #[tokio::test(start_paused = true)]
+async fn spellings_and_databases_on_different_gateways_get_a_warning() {
+    for (paths, names, is_merged) in [
+        (["/write"; 2], ["a.b", "a-b"], true),
+        (["/write?db=a", "/write?db=b"], ["m"; 2], true),
+        (["/write?db=a"; 2], ["m"; 2], false),
+        (["/write?db=a&extra_label=db=a", "/write?db=b&extra_label=db=b"], ["m"; 2], false),
+    ] {
+        let bodies = [1_usize, 2, 3, 4].map(|i| format!("{} v=1 {i}", names[i % 2]).into_bytes());
+        let problems = Vec::from_iter(is_merged.then_some(ProblemKind::PointsMerged));
+        assert_eq!(send_to(paths, &bodies).await, (is_merged, problems), "{paths:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_ha_pair_on_different_gateways_gets_a_warning() {
-    for (replicas, is_pair) in [(["a", "b", "a", "b"], true), (["a"; 4], false)] {
-        let bodies = replicas.map(|replica| {
-            let timeseries = vec![series(&[("__name__", "up"), ("replica", replica)], &[(1, 1.0)])];
+    for (replicas, is_pair) in [("ababa", true), ("aaaaa", false), ("abcde", false)] {
+        let body = |(replica, second): (char, i64)| {
+            let replica = replica.to_string();
+            let labels = [("__name__", "up"), ("replica", replica.as_str())];
+            let timeseries = vec![series(&labels, &[(second * 1_000, 1.0)])];
             let body = WriteRequest { timeseries, metadata: vec![] }.encode_to_vec();
             snap::raw::Encoder::new().compress_vec(&body).unwrap()
-        });
+        };
+        let bodies: Vec<Vec<u8>> = replicas.chars().zip(1..).map(body).collect();
         let problems = Vec::from_iter(is_pair.then_some(ProblemKind::HaPairDuplicated));
-        assert_eq!(send("/api/v1/write", &bodies).await, (is_pair, problems), "{replicas:?}");
+        assert_eq!(send("/api/v1/write", &bodies).await, (is_pair, problems), "{replicas}");
     }
 }

@@ -91,6 +91,22 @@ impl Table {
         }
     }
 
+    pub(super) fn remove(&mut self, key: Key) {
+        let Some(mut at) = self.seek(key).filter(|at| self.slots[*at].is_used) else { return };
+        self.slots[at] = Slot::default();
+        self.entries -= 1;
+        // A search stops at the gap, so the entries after it are placed again.
+        loop {
+            at = (at + 1) % self.slots.len();
+            if !self.slots[at].is_used {
+                return;
+            }
+            let slot = std::mem::take(&mut self.slots[at]);
+            let free = self.seek(slot.key).unwrap_or(at);
+            self.slots[free] = slot;
+        }
+    }
+
     /// Forgets the entries whose partition does not stay.
     pub(super) fn retain(&mut self, stays: impl Fn(u16) -> bool) {
         if self.slots.iter().any(|slot| slot.is_used && !stays(slot.position)) {

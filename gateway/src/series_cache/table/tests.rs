@@ -101,3 +101,21 @@ fn the_memory_of_forgotten_entries_is_given_back() {
     assert_eq!(table.sweep(now + SWEEP_INTERVAL, None), 9_000);
     assert_eq!(table.size(), CacheSize { entries: 1_000, bytes: 30_000 });
 }
+
+#[test]
+fn a_removal_keeps_the_other_entries() {
+    // Two neighboring homes, at both ends of the table.
+    let key = |i: u32| [if i.is_multiple_of(2) { u32::MAX } else { 0 }, i, 0];
+    for removed in 0..=12 {
+        let mut table = Table::new(100, Instant::now());
+        table.remove(key(removed));
+        for i in 0..12 {
+            table.insert(key(i), location(0, i));
+        }
+        table.remove(key(removed));
+        for i in 0..12 {
+            assert_eq!(table.find(key(i)), (i != removed).then_some(location(0, i)));
+        }
+        assert_eq!(table.size().entries, if removed < 12 { 11 } else { 12 });
+    }
+}
