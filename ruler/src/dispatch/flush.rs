@@ -21,7 +21,7 @@ use alerting::posted_alert::PostedAlert;
 use alerting::route::RouteNode;
 use model::{Labels, TimestampMs};
 
-use super::held_alert::{DELAYED_FIRING_MS, HeldAlert};
+use super::held_alert::{CLOCK_SKEW_MS, DELAYED_FIRING_MS, HeldAlert};
 use super::store::RecordKind;
 use super::tenant_alerts::{AlertGroup, ENDED_KEPT_MS, GroupId, TenantAlerts};
 use crate::copies::is_sent_by_copy;
@@ -245,6 +245,17 @@ impl TenantAlerts {
 }
 
 impl Flush {
+    /// Drops repetitions and expiries. A stand-in may be cut off from a working cluster, and then misses resolutions and renewals.
+    pub(super) fn only_changes(mut self) -> Self {
+        let has_expired = |alert: &PostedAlert| {
+            alert.ends_at_ms.is_some_and(|end_ms| end_ms >= alert.updated_at_ms + CLOCK_SKEW_MS)
+        };
+        self.messages.retain(|FlushMessage { update, .. }| {
+            update.reason != NotificationReason::Repeat && !update.alerts.iter().any(has_expired)
+        });
+        self
+    }
+
     pub(super) fn receiver(&self) -> Option<&Receiver> {
         self.routing.route(self.route).map(|(_, receiver)| receiver)
     }

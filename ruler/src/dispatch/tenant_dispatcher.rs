@@ -28,7 +28,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tracing::debug;
 
 use super::cleaning::tidy_records;
-use super::flush::{FlushTerms, Withheld};
+use super::flush::{Flush, FlushTerms, Withheld};
 use super::group_timers::{DueGroup, GroupTimers};
 use super::held_alert::CLOCK_SKEW_MS;
 use super::notifier::{FlushEnd, LATE_MS, Notifier};
@@ -239,7 +239,7 @@ impl TenantDispatcher {
             true => Withheld::Watchdog,
             false => Withheld::Nothing,
         };
-        let sends_all = self.notifier.fence.is_some() || lacks_lease(parts);
+        let is_owner_unknown = lacks_lease(parts);
         for DueGroup { id, due_ms, first_flush_ms } in self.timers.take_due(now_ms) {
             let is_late = now_ms - due_ms >= LATE_MS;
             if is_late || due_ms == self.resumes_ms {
@@ -250,8 +250,12 @@ impl TenantDispatcher {
             let terms =
                 FlushTerms { at_ms, first_flush_ms, firing_only: is_copy, withheld, outage };
             let alerts = self.notifier.tenant.alerts.read();
-            let is_own = sends_all || alerts.has_unrecorded(&id);
-            let flush = if is_own { alerts.flush(&id, terms) } else { None };
+            let is_own = self.notifier.fence.is_some() || alerts.has_unrecorded(&id);
+            let flush = match is_own {
+                true => alerts.flush(&id, terms),
+                false if is_owner_unknown => alerts.flush(&id, terms).map(Flush::only_changes),
+                false => None,
+            };
             drop(alerts);
             match flush.filter(|flush| !flush.messages.is_empty()) {
                 Some(flush) => flushes.push(self.notifier.tell_all(id, flush, is_alone)),

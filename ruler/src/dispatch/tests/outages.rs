@@ -193,6 +193,18 @@ async fn what_is_due_when_the_quorum_goes_is_sent_once_by_the_survivor() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stand_in_neither_repeats_nor_expires_what_is_not_posted_to_it() {
+    let owner = Site::start(&config(&format!("{SLOW}, repeat_interval: 1m"), &[""], "")).await;
+    let site = owner.beside();
+    site.post("steady", 0.0, None).await;
+    site.at(10.0).await;
+    owner.stop();
+    site.records.set_fresh(false);
+    site.at(4_000.0).await;
+    assert_eq!(reasons(&site), ["first notification: steady"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_return_of_the_quorum_does_not_restart_group_wait() {
     let owner = Site::start(&config(SLOW, &[""], "")).await;
     let site = owner.beside();
