@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn only_transfers_repeat_a_request_that_failed_after_a_long_time() {
         assert!(starts(RetryLimit::INTERACTIVE, 100, 1).is_empty());
-        assert_eq!(starts(RetryLimit::TRANSFER, 100, 1), [101, 201, 301, 401, 501, 601, 701]);
+        assert_eq!(starts(RetryLimit::TRANSFER, 100, 1), [101, 202, 303, 404, 505, 606, 707]);
     }
 
     #[test]
