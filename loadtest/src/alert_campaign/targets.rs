@@ -46,13 +46,13 @@ impl Targets {
         self.state.is_failing.store(is_failing, Ordering::Relaxed);
     }
 
-    /// Returns after the second spike.
+    /// Returns once the end of the second spike has been scraped. If the scrapes stopped before, it would seem to last.
     pub(super) fn spike_twice(&self) {
-        for (is_spiking, duration) in [(true, SPIKE), (false, BETWEEN_SPIKES), (true, SPIKE)] {
+        let phases = [(true, SPIKE), (false, BETWEEN_SPIKES), (true, SPIKE), (false, SPIKE)];
+        for (is_spiking, duration) in phases {
             self.state.is_spiking.store(is_spiking, Ordering::Relaxed);
             pause(duration);
         }
-        self.state.is_spiking.store(false, Ordering::Relaxed);
     }
 }
 
