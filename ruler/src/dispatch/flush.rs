@@ -250,8 +250,11 @@ impl Flush {
         let has_expired = |alert: &PostedAlert| {
             alert.ends_at_ms.is_some_and(|end_ms| end_ms >= alert.updated_at_ms + CLOCK_SKEW_MS)
         };
-        self.messages.retain(|FlushMessage { update, .. }| {
-            update.reason != NotificationReason::Repeat && !update.alerts.iter().any(has_expired)
+        self.messages.retain(|FlushMessage { update, .. }| match update.reason {
+            // A lost page is worse than a false resolution beside it.
+            NotificationReason::First | NotificationReason::NewAlerts => true,
+            NotificationReason::Repeat => false,
+            _ => !update.alerts.iter().any(has_expired),
         });
         self
     }

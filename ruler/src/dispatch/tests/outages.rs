@@ -205,6 +205,24 @@ async fn a_stand_in_neither_repeats_nor_expires_what_is_not_posted_to_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stand_in_sends_a_new_alert_beside_an_expired_one() {
+    let route = SLOW.replace("group_interval: 6s", "group_interval: 5m");
+    let owner = Site::start(&config(&route, &[""], "")).await;
+    let site = owner.beside();
+    // The start counts as an outage, which would keep the alert firing.
+    site.at(620.0).await;
+    site.post("grows i=a", 620.0, Some(700.0)).await;
+    site.at(900.0).await;
+    site.post("grows i=b", 900.0, None).await;
+    site.at(910.0).await;
+    owner.stop();
+    site.records.set_fresh(false);
+    site.at(960.0).await;
+    let found = reasons(&site);
+    assert!(found.iter().any(|it| it.contains("grows/b")), "{found:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_return_of_the_quorum_does_not_restart_group_wait() {
     let owner = Site::start(&config(SLOW, &[""], "")).await;
     let site = owner.beside();
