@@ -83,7 +83,7 @@ impl MetaAccess {
             Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text)
         })?;
         if reply == MetaReply::Changed {
-            // Whoever gave the order looks here next, at what became of it. The leader may have heard of it first.
+            // The caller checks the result on this node next, which may lag behind the leader.
             tokio::time::timeout(NEWS_TIMEOUT, epoch.changed()).await.ok();
         }
         Ok(reply)

@@ -50,7 +50,7 @@ pub(crate) fn print(text: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Ends the process with this code. Whoever returns it has said why.
+/// Ends the process with this code. The reason has already been printed.
 #[derive(Debug, thiserror::Error)]
 #[error("exit code {0}")]
 pub(crate) struct ExitWith(pub(crate) u8);
@@ -91,7 +91,7 @@ impl ProgressLine {
     fn draw(&self, text: &str) {
         let mut out = io::stderr().lock();
         if out.is_terminal() {
-            // Whoever has closed it does not look.
+            // The reader has closed it, so the output is not needed.
             let _ = write!(out, "\r\x1b[K{text}");
         }
     }

@@ -35,7 +35,7 @@ const QUIET: [&str; 5] = [
 
 const WORKER_THREADS_MAX: usize = 4_096;
 
-/// Runs a node until it is told to stop. `report_variables` logs unknown environment variables, once logging has started.
+/// Runs a node until shutdown. `report_variables` logs unknown environment variables, once logging has started.
 pub(crate) fn run(config: Config, report_variables: fn()) -> anyhow::Result<()> {
     let (runtime, log_level) = prepare(&config.log, config.querier.concurrency_max)?;
     let memory = ProcessMemory::new(config.ingester.memory_limit_bytes());

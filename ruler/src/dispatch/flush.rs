@@ -148,7 +148,7 @@ impl TenantAlerts {
         }
     }
 
-    /// An alert of a group of which somebody has to be told, now or once nothing mutes it; first those that fire.
+    /// An alert of a group that needs a notification, now or once nothing mutes it. Firing alerts come first.
     pub(super) fn first_to_tell(&self, id: &GroupId, now_ms: TimestampMs) -> Option<&HeldAlert> {
         let group = self.group(id)?;
         let (_, receiver) = self.routing.route(id.route)?;

@@ -11,7 +11,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 /// A `Retry-After` up to this is followed even if it ends after the deadline, so that a node's usual one does not shorten the limit.
 const SHORT_DELAY: Duration = Duration::from_secs(1);
 
-/// The user is told about a request that takes longer.
+/// The user is notified of a request that takes longer.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// A request fails once it has reached both limits.
