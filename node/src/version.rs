@@ -41,8 +41,8 @@ impl Build {
         let has_fast_checksums = !cfg!(any(target_arch = "x86_64", target_arch = "aarch64"))
             || (!is_shared && flags.into_iter().flatten().any(has_crc32));
         match (env!("OPT_LEVEL"), has_fast_checksums) {
-            ("3", true) => Self::Shipped,
-            ("3", false) => Self::SlowChecksums,
+            ("s", true) => Self::Shipped,
+            ("s", false) => Self::SlowChecksums,
             _ => Self::Quick,
         }
     }
