@@ -372,7 +372,7 @@ paths:
       summary: Run part of a query for another Varve cluster
       x-permission: read
       requestBody:
-        description: "A `PushdownRequest`; see `docs/formats/pushdown.md`."
+        description: "A `PushdownRequest`; see `docs/internals/formats/pushdown.md`."
         required: true
         content: { application/vnd.varve.pushdown.v1: {} }
       responses:
@@ -387,7 +387,7 @@ paths:
       summary: List series, labels, metadata or exemplars for another Varve cluster
       x-permission: read
       requestBody:
-        description: "A `PushdownRequest`; see `docs/formats/pushdown.md`."
+        description: "A `PushdownRequest`; see `docs/internals/formats/pushdown.md`."
         required: true
         content: { application/vnd.varve.pushdown.v1: {} }
       responses:

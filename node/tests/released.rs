@@ -1,5 +1,5 @@
 //! Compatibility with released versions: their data gives the same answers, and their commands, flags, routes, metrics
-//! and error ids still exist. `docs/formats/released.md` describes the files.
+//! and error ids still exist. `docs/internals/formats/released.md` describes the files.
 //!
 //! Invariant: each file of each version is read by a test. One list declares the tests and the files that they cover.
 

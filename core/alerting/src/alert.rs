@@ -9,7 +9,7 @@
 //!
 //! Once people may have been told of an alert, it does not vanish before they can be told of its end.
 //!
-//! serde writes it as the JSON of its record (`docs/formats/alerting.md`).
+//! serde writes it as the JSON of its record (`docs/internals/formats/alerting.md`).
 
 mod record;
 

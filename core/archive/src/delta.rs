@@ -8,9 +8,9 @@
 //!  <table>/day=2026-11-22/<uuid>.parquet                        a file; never changed, its name never used again
 //! ```
 //!
-//! The format is Delta Lake's, so that DuckDB, Spark and delta-rs open a table by its path (`docs/formats/archive.md`
-//! has every byte). Only Varve writes. What a [`DeltaTable`] returns is a [`TableSnapshot`]; what it accepts is a
-//! [`TableChange`].
+//! The format is Delta Lake's, so that DuckDB, Spark and delta-rs open a table by its path
+//! (`docs/internals/formats/archive.md` has every byte). Only Varve writes. What a [`DeltaTable`] returns is a
+//! [`TableSnapshot`]; what it accepts is a [`TableChange`].
 //!
 //! # Guarantees
 //! - **A commit is there once, or not at all.** The store creates an object with a given name once; that is all we ask

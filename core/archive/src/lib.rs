@@ -25,7 +25,7 @@
 //!
 //! A partition writes the samples that it has closed into the [`inbox`], as shipments. A merge takes those of one
 //! day: [`day_files::DayWriter`] writes them into new files, and [`delta::DeltaTable`] commits these to the tenant's table.
-//! A receipt tells the partition, which then lets the samples go. `docs/formats/archive.md` has every byte.
+//! A receipt tells the partition, which then lets the samples go. `docs/internals/formats/archive.md` has every byte.
 //!
 //! # Guarantees
 //! - An object is there whole or not at all, and on disk when a write returns.

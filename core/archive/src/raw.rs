@@ -9,7 +9,8 @@
 //!
 //! In `raw` and `histograms` a row is a series and a day: its labels, a column each, then its samples in lists. Values that
 //! were integers or decimal numbers are integers there, regular times are a first one and a step. So a sample takes half a
-//! byte, and the view in `docs/formats/archive.md` turns rows back into samples in any engine that reads Parquet.
+//! byte, and the view in `docs/internals/formats/archive.md` turns rows back into samples in any engine that reads
+//! Parquet.
 //!
 //! In `5m`, `1h` and `1d` a row is a series and a window, with a [`model::Rollup`] in plain columns. Nobody has to take lists
 //! apart, and windows are few. Series for which that is configured also have how their values are spread: [`DetailedRollups`].

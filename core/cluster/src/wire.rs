@@ -6,7 +6,7 @@
 //!
 //! Nothing here awaits or does IO. Whoever calls gets either a value that the rest of the tree may trust
 //! as one of its own, or a [`MessageError`]: sizes, indexes, names, labels, expressions and steps are
-//! checked here and nowhere else. `docs/formats/ingester_rpc.md` describes the messages.
+//! checked here and nowhere else. `docs/internals/formats/ingester_rpc.md` describes the messages.
 
 mod append;
 mod ask;

@@ -1,5 +1,5 @@
 //! How entries, votes and marks stand on disk; described byte by byte in
-//! `docs/formats/raft_log.md`.
+//! `docs/internals/formats/raft_log.md`.
 //!
 //! Each record starts with a version and carries a crc32c that also covers its key, so that a record
 //! which was damaged, or which stands in another's place, is found out wherever it is read.

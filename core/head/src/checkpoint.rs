@@ -14,7 +14,7 @@
 //!            state_id │ ffffffff │ key     a record that is kept beside samples
 //! ```
 //!
-//! The records are described byte by byte in `docs/formats/head.md`.
+//! The records are described byte by byte in `docs/internals/formats/head.md`.
 
 pub(crate) mod page_records;
 pub(crate) mod restore;

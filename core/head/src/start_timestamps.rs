@@ -2,7 +2,7 @@
 //!
 //! Most series have none, and one that has some keeps the same for hours, so they stand beside the
 //! open chunks and not in them: as runs of samples, by time. A sealed chunk carries its runs in front
-//! of it (`docs/formats/chunk.md`).
+//! of it (`docs/internals/formats/chunk.md`).
 
 mod ref_map;
 

@@ -7,8 +7,8 @@
 //!         └─► summary: the series' rollup, readable without the values
 //! ```
 //!
-//! Timestamps are separate so that the series of a target can share them. `docs/formats/block_encoding.md` describes the
-//! bytes. The row that contains them provides their lengths, a version and a checksum.
+//! Timestamps are separate so that the series of a target can share them. `docs/internals/formats/block_encoding.md`
+//! describes the bytes. The row that contains them provides their lengths, a version and a checksum.
 //!
 //! # Guarantees
 //! - Every timestamp and every double is decoded bit for bit.

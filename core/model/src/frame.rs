@@ -23,7 +23,7 @@
 //!  D   n_samples × value u64        the float's bits
 //!  E   { kind u8, family len u16, help len u16, unit len u16, texts } …
 //!  F   n_starts  × { start_ms i64, count u32 }       counts add up to n_samples, or there is none
-//!  G   { ref u32, len u32, histogram chunk } …       docs/formats/histogram_chunk.md
+//!  G   { ref u32, len u32, histogram chunk } …       docs/internals/formats/histogram_chunk.md
 //!  H   { ref u32, timestamp_ms i64, value u64, len u16, labels in Labels' encoding } …
 //! ```
 //!

@@ -1,4 +1,4 @@
-//! Reads and writes the TSDB blocks of Prometheus, Thanos, Mimir and Cortex (`docs/formats/tsdb.md`).
+//! Reads and writes the TSDB blocks of Prometheus, Thanos, Mimir and Cortex (`docs/internals/formats/tsdb.md`).
 //!
 //! ```text
 //!  BlockFiles ─┬─ meta.json   BlockMeta

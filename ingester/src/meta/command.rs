@@ -1,4 +1,4 @@
-//! What can be proposed to the meta group, and its encoding, described in `docs/formats/raft_log.md`.
+//! What can be proposed to the meta group, and its encoding, described in `docs/internals/formats/raft_log.md`.
 
 use std::sync::Arc;
 

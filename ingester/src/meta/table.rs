@@ -1,4 +1,4 @@
-//! The meta group's table and its encoding, described in `docs/formats/rocksdb_keys.md`.
+//! The meta group's table and its encoding, described in `docs/internals/formats/rocksdb_keys.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

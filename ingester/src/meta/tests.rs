@@ -84,7 +84,7 @@ fn bytes(hex: &str) -> Vec<u8> {
         .collect()
 }
 
-/// The golden files were made from `docs/formats` by other code, and later versions must read them.
+/// The golden files were made from `docs/internals/formats` by other code, and later versions must read them.
 #[test]
 fn the_table_is_the_golden_bytes() {
     let meta = new();

@@ -18,7 +18,8 @@ def group(files, metric, query, repetitions):
     """Returns the milliseconds of each run, and the rows."""
     database = duckdb.connect(config={"threads": len(os.sched_getaffinity(0)), "autoinstall_known_extensions": False})
     database.execute("SET TimeZone = 'UTC'; SET enable_progress_bar = false")
-    # The view of docs/formats/archive.md, tuned for DuckDB: only the lists that the query needs, and no time zone.
+    # The view of docs/internals/formats/archive.md, tuned for DuckDB: only the lists that the query needs, and no time
+    # zone.
     columns, lists = "coalesce(f, i * mul / div) AS value", "unnest(ints) i, unnest(floats) f"
     if "time" in query:
         columns += ", epoch_ms(coalesce(epoch_ms(t), epoch_ms(start) + k * step_ms)) AS time"

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::command::succeed;
 
-/// `docs/formats/released.md` describes what it holds.
+/// `docs/internals/formats/released.md` describes what it holds.
 pub const FOLDER: &str = "tests/released";
 
 /// Feature levels 1 and 2: it predates the archive, scraping and forwarding.

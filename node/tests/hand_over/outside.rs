@@ -12,7 +12,7 @@ use crate::sent::{Stored, text_of};
 
 const SCRIPT: &str = include_str!("../../../core/archive/src/select/tests/outside_readers.py");
 /// Has the SQL by which DuckDB reads samples.
-const MANUAL: &str = include_str!("../../../docs/formats/archive.md");
+const MANUAL: &str = include_str!("../../../docs/internals/formats/archive.md");
 
 /// A sample as the script shows it: labels, time and value.
 type ShownSample = (BTreeMap<String, String>, i64, Json);

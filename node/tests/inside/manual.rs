@@ -52,7 +52,7 @@ async fn every_link_of_the_manual_opens() {
     let node = PrefixedNode::start(Context::system()).await;
     let docs = format!("{}/docs", node.url());
     let opened = crawl(&node, &[format!("{docs}/")]).await;
-    for path in ["errors.md", "formats/head.md", "manual.css", "reference/openapi.yaml"] {
+    for path in ["errors.md", "internals/formats/head.md", "manual.css", "reference/openapi.yaml"] {
         assert!(opened.contains_key(&format!("{docs}/{path}")), "no page links to {path}");
     }
     let index = node.send(Method::GET, &docs).await;

@@ -1,5 +1,5 @@
 //! Values as an Arrow IPC stream, one row a series, for programs that would only parse the JSON again. The schema is in
-//! `docs/formats/arrow_results.md`.
+//! `docs/internals/formats/arrow_results.md`.
 
 use std::collections::HashMap;
 use std::sync::Arc;

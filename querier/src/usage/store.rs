@@ -1,4 +1,4 @@
-//! Usage as compressed JSON documents in the cluster's records (`docs/formats/usage.md`).
+//! Usage as compressed JSON documents in the cluster's records (`docs/internals/formats/usage.md`).
 //!
 //! A document is split over as many records as it needs, which one conditional write replaces. All queriers update the
 //! same documents, so their size does not depend on how many queriers there are or have been.

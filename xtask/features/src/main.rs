@@ -1,4 +1,5 @@
 //! Cargo chooses the features of a dependency by the packages that are selected. `cargo xtask test CRATE` also selects this
-//! one, which depends on everything and has no tests, so that no dependency is compiled again (docs/decisions/0004).
+//! one, which depends on everything and has no tests, so that no dependency is compiled again
+//! (docs/internals/decisions/0004).
 
 fn main() {}

@@ -144,7 +144,8 @@ const ARROWS: &[Row] = &[
 ];
 
 /// Whose tests use another role. The ingester's simulation has whole nodes, so that what a gateway acknowledges, and a
-/// compactor archives, is held against the replicas, which only the ingester's own tests see (docs/decisions/0002).
+/// compactor archives, is held against the replicas, which only the ingester's own tests see
+/// (docs/internals/decisions/0002).
 const MEETINGS: &[(&str, &str)] = &[("ingester", "gateway"), ("ingester", "compactor")];
 
 const ROLES: &[&str] = &["gateway", "ingester", "querier", "compactor", "ruler"];
@@ -158,7 +159,7 @@ const RUNTIME: &[&str] = &["tokio", "tokio-util", "futures", "axum", "hyper", "t
 const PAGE: &str = "ARCHITECTURE.md";
 const SECTION: &str = "## Allowed dependencies";
 
-const DECISION: &str = "that is a decision: write it down in docs/decisions, then add it to \
+const DECISION: &str = "that is a decision: write it down in docs/internals/decisions, then add it to \
                         ARCHITECTURE.md and xtask/src/tidy/arrows.rs";
 
 /// One crate's manifest, as cargo reads it.

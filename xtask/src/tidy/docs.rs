@@ -9,7 +9,7 @@ use super::sources::production;
 const GENERATED: &[&str] = &["docs/reference/flags.md", "docs/reference/metrics.md"];
 
 /// Pages whose paths in backticks must exist.
-const WITH_PATHS: &[&str] = &["ARCHITECTURE.md", "docs/invariants.md"];
+const WITH_PATHS: &[&str] = &["ARCHITECTURE.md", "docs/internals/invariants.md"];
 
 /// Crates whose flags are flags of the program.
 const FLAG_OWNERS: &[&str] =
@@ -254,14 +254,14 @@ mod tests {
             "# A\n`core/a.rs` `core/b.rs` `core/` `a/b` `x y/z`\n```text\n# not a title\n```";
         let breaches = check_with(vec![
             file("ARCHITECTURE.md", text),
-            file("docs/invariants.md", "# I\n`core/a.rs` `core/c.rs`\n"),
+            file("docs/internals/invariants.md", "# I\n`core/a.rs` `core/c.rs`\n"),
             file("core/a.rs", ""),
             file("b.md", "# A\n# B\n"),
             file("c.md", "C\n"),
         ]);
         let expected = [
             "ARCHITECTURE.md:2: names core/b.rs, which does not exist",
-            "docs/invariants.md:2: names core/c.rs, which does not exist",
+            "docs/internals/invariants.md:2: names core/c.rs, which does not exist",
             "b.md:2: a second title; make it a section, `## …`",
             "c.md:1: has no title; begin with `# …`",
         ];

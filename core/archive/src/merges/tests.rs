@@ -71,7 +71,7 @@ async fn merges_are_followed_from_any_on() {
     }
 }
 
-/// Made from `docs/formats/archive.md` by other code.
+/// Made from `docs/internals/formats/archive.md` by other code.
 const GOLDEN: [(&str, &[u8]); 2] = [
     ("00000000000000000007.json", include_bytes!("golden/00000000000000000007.json")),
     ("00000000000000000007.done", include_bytes!("golden/00000000000000000007.done")),

@@ -2,7 +2,7 @@
 //!
 //! It carries the messages between nodes over HTTP. Unlike nodes, the two sides do not trust each other: any login that may
 //! read can send a request, and a URL can lead anywhere. So both directions are validated further ([`request_checks`],
-//! [`result_checks`]). `docs/formats/pushdown.md` describes the format.
+//! [`result_checks`]). `docs/internals/formats/pushdown.md` describes the format.
 
 mod frame_memory;
 mod frames;

@@ -104,7 +104,7 @@ fn golden_records() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-/// The golden file was made from `docs/formats` by other code, and later versions must read it.
+/// The golden file was made from `docs/internals/formats` by other code, and later versions must read it.
 #[test]
 fn records_are_the_golden_bytes() {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();

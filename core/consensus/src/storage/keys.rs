@@ -8,7 +8,7 @@
 //! Those of the state store are in [`model::storage::keys`].
 //!
 //! Big-endian numbers make the byte order of keys the order of their numbers. The formats are
-//! described byte by byte in `docs/formats/raft_log.md` and `docs/formats/rocksdb_keys.md`.
+//! described byte by byte in `docs/internals/formats/raft_log.md` and `docs/internals/formats/rocksdb_keys.md`.
 
 use model::machine::GroupId;
 

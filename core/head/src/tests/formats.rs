@@ -1,4 +1,4 @@
-//! Bytes on disk are a contract: `docs/formats/head.md`, `chunk.md` and `block_rows.md`.
+//! Bytes on disk are a contract: `docs/internals/formats/head.md`, `chunk.md` and `block_rows.md`.
 
 use model::Day;
 use model::frame::ExemplarRecord;

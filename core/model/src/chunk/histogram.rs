@@ -3,7 +3,7 @@
 //! The layout (schema, zero threshold, spans, custom bounds) is written once and holds until one
 //! differs. A sample then costs the difference of its time's differences, a hint, and each number
 //! as its difference to the sample before: whole counts as integers, others as xor. Runs of
-//! unchanged buckets cost one byte. The format is written down in `docs/formats/histogram_chunk.md`.
+//! unchanged buckets cost one byte. The format is written down in `docs/internals/formats/histogram_chunk.md`.
 //!
 //! [`HistogramChunk`] appends, [`decode()`] reads all samples into columns.
 

@@ -3,7 +3,7 @@
 //! Consecutive timestamps differ by nearly the same delta and consecutive values share most of
 //! their bits, so a sample costs the difference of the differences and the changed bits. A chunk
 //! can therefore be shipped to anything that reads Prometheus chunks without touching it. The
-//! format is written down in `docs/formats/chunk.md`.
+//! format is written down in `docs/internals/formats/chunk.md`.
 //!
 //! [`XorChunk`] is a chunk that still grows: 64 bytes of state beside its buffer, from which
 //! appending resumes at any time. The newest bits, up to 127 of them, wait in that state: chunks lie

@@ -1,4 +1,4 @@
-//! The encoding of the list, described in `docs/formats/delete_list.md`.
+//! The encoding of the list, described in `docs/internals/formats/delete_list.md`.
 
 use std::sync::Arc;
 

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Big-endian numbers make the byte order of keys the order of their numbers. The formats are described byte by byte in
-//! `docs/formats/rocksdb_keys.md`.
+//! `docs/internals/formats/rocksdb_keys.md`.
 
 /// The last byte of the key under which a replica's `applied` record stands.
 const APPLIED_TAG: u8 = 0x01;

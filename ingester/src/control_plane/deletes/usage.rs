@@ -1,4 +1,4 @@
-//! Removes the recorded query usage of a deleted tenant (`docs/formats/usage.md`).
+//! Removes the recorded query usage of a deleted tenant (`docs/internals/formats/usage.md`).
 
 use cluster::records::{Condition, RecordWrite, Records};
 use model::deletes::Delete;

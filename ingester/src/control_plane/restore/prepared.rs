@@ -1,5 +1,5 @@
 //! The file by which `varve archive restore` passes a cluster's state to its first node, described in
-//! `docs/formats/archive.md`.
+//! `docs/internals/formats/archive.md`.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

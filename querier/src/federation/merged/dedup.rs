@@ -1,4 +1,5 @@
-//! Deduplicates the samples that two replicas have of one series (`docs/decisions/0061-query-deduplication.md`).
+//! Deduplicates the samples that two replicas have of one series
+//! (`docs/internals/decisions/0061-query-deduplication.md`).
 //!
 //! ```text
 //!  preferred   a   a   a                   a   a

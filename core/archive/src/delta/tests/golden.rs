@@ -1,4 +1,4 @@
-//! Objects that other code has made from `docs/formats/archive.md`.
+//! Objects that other code has made from `docs/internals/formats/archive.md`.
 
 use super::*;
 use crate::checksum;

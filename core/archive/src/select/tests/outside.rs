@@ -24,7 +24,7 @@ use crate::tables::Partition;
 use crate::tables::days::DayVersion;
 
 const SCRIPT: &str = include_str!("outside_readers.py");
-const MANUAL: &str = include_str!("../../../../../docs/formats/archive.md");
+const MANUAL: &str = include_str!("../../../../../docs/internals/formats/archive.md");
 /// Merges, each of one day, so that tables get a checkpoint and commits behind it.
 const MERGES: u64 = 13;
 /// Ends of days that have samples.

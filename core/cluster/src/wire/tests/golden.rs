@@ -17,7 +17,7 @@ use crate::client::{
 };
 use crate::testing::{VERSION, fragments_of};
 
-/// Bytes that protoc's Python and Arrow's C++ have made by `docs/formats/ingester_rpc.md`.
+/// Bytes that protoc's Python and Arrow's C++ have made by `docs/internals/formats/ingester_rpc.md`.
 fn golden(name: &str) -> Vec<u8> {
     let line = include_str!("../golden_v1.txt").lines().find_map(|line| line.strip_prefix(name));
     let digits = line.unwrap().trim().as_bytes().as_chunks::<2>().0;

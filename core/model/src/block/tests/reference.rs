@@ -1,4 +1,4 @@
-//! A plain decoder that follows `docs/formats/block_encoding.md` one bit at a time.
+//! A plain decoder that follows `docs/internals/formats/block_encoding.md` one bit at a time.
 
 use std::num::Wrapping;
 

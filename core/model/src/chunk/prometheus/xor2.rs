@@ -1,4 +1,4 @@
-//! Decodes XOR2, the float encoding of Prometheus 3 that has start timestamps (`docs/formats/tsdb.md`).
+//! Decodes XOR2, the float encoding of Prometheus 3 that has start timestamps (`docs/internals/formats/tsdb.md`).
 
 use super::ChunkDecodeError;
 use super::bit_reader::{BitReader, XorValue};
