@@ -1,5 +1,5 @@
 //! What a query costs that reads nothing: `vector(1)` through HTTP, parser, plan, DataFusion and
-//! encoder. This is the overhead of every query (`docs/internals/decisions/0003-promql-exec.md`).
+//! encoder. This is the overhead of every query (`docs/internals/decisions/queries.md`).
 //!
 //! `router` hands the request to the router, as hyper would; `socket` sends it over one kept-alive
 //! connection and back, client and kernel included. `scalar` is the same without a plan, so that

@@ -27,7 +27,7 @@
 //! page, and `encode` writes them in Prometheus' formats.
 //!
 //! DataFusion provides the plan trait, the memory pool and metrics. Plans are built by hand: there is no SQL, no logical
-//! plan and no optimizer on this path (`docs/internals/decisions/0003-promql-exec.md`).
+//! plan and no optimizer on this path (`docs/internals/decisions/queries.md`).
 //!
 //! Guarantees: results equal those of Prometheus 3.14 to the bit, except for sums across series of several partitions or shards.
 //! What is not supported is refused, with its position in the query. Dropping a response at any point stops its query

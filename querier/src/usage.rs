@@ -1,4 +1,4 @@
-//! Records which metrics and labels are read, and by whom (`docs/internals/decisions/0067-usage.md`).
+//! Records which metrics and labels are read, and by whom (`docs/internals/decisions/queries.md`).
 //!
 //! ```text
 //!  read ─► promql::usage ─► pending (memory) ─ flush ─► store (records of partition 0)

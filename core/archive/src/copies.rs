@@ -11,7 +11,7 @@
 //! had stored by the manifest's entry. They may overlap.
 //!
 //! A manifest is created once, after its objects, so of two leaders only one completes copy N. An object is deleted only
-//! when a manifest with at least its number does not list it. See `docs/internals/decisions/0055-recovery-copies.md`.
+//! when a manifest with at least its number does not list it. See `docs/internals/decisions/recovery.md`.
 
 mod buffer;
 mod coverage;

@@ -17,11 +17,11 @@
 //! given up by then, the archive had before.
 //!
 //! **Imports and restores bypass the partitions.** Their merges raise [`FinishedMerge::reach_ms`], and a partition with
-//! that receipt has everything only after the reach (`docs/internals/decisions/0054-reach.md`).
+//! that receipt has everything only after the reach (`docs/internals/decisions/recovery.md`).
 //!
 //! Here are the decisions, as functions of what is known; who knows it, and who writes, are the ingester and the
 //! compactor. The store itself tells everybody what is closed and merged. What a partition's log itself decides is in [`model::closed_days`], since a head applies it.
-//! `docs/internals/decisions/0021-hand-over.md` tells why, and `hand_over/tests.rs` tries it in random order.
+//! `docs/internals/decisions/archive.md` tells why, and `hand_over/tests.rs` tries it in random order.
 
 mod merge;
 mod shipment;

@@ -1,5 +1,5 @@
 //! The one reader of YAML. It accepts what Go's YAML libraries accept, with the same values
-//! (`docs/internals/decisions/0041-yaml.md`).
+//! (`docs/internals/decisions/code.md`).
 //!
 //! ```text
 //!  text ─► tokens ─► syntax ─┬─► tree ─► decoder ─► any serde type

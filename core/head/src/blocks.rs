@@ -14,7 +14,7 @@
 //! covers, so no replay seals them again, and truncating the log does not affect them. A block overlaps no other block or
 //! in-order chunk of its series, and all its chunks are on the same side of every closing.
 //!
-//! See `docs/internals/formats/block_rows.md` and `docs/internals/decisions/0048-blocks.md`.
+//! See `docs/internals/formats/block_rows.md` and `docs/internals/decisions/head.md`.
 
 mod cache;
 mod compaction;

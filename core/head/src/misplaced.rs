@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Who carries the frames is the ingester's business. Why a [`SeriesVersion`] is enough to tell whether a series has
-//! changed meanwhile is told in `docs/internals/decisions/0015-misplaced-series.md`.
+//! changed meanwhile is told in `docs/internals/decisions/replication.md`.
 
 mod copy;
 mod merge;

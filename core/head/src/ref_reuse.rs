@@ -16,7 +16,7 @@
 //! | shipments | they take only chunks that were sealed before they began |
 //! | running queries, the forwarder's cache | the leader waits for longer than these last |
 //!
-//! Postings, exemplars and checkpoint records go with their series. See `docs/internals/decisions/0037-ref-reuse.md`.
+//! Postings, exemplars and checkpoint records go with their series. See `docs/internals/decisions/head.md`.
 
 use std::collections::VecDeque;
 use std::ops::Range;

@@ -16,7 +16,7 @@
 //!
 //! Here is what each of the two partitions does about its own series: [`ownership`] says which are its, and
 //! `unseen_chunks` deletes what the others leave on disk. Who takes which step when is the ingester's business, and
-//! why each order of steps is the only one that is right is told in `docs/internals/decisions/0014-slot-split.md`.
+//! why each order of steps is the only one that is right is told in `docs/internals/decisions/replication.md`.
 
 pub(crate) mod ownership;
 

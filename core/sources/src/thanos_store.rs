@@ -1,5 +1,5 @@
 //! The client of Thanos' StoreAPI, for sidecars, receivers, rulers, store gateways and queriers
-//! (`docs/internals/decisions/0062-thanos.md`).
+//! (`docs/internals/decisions/queries.md`).
 //!
 //! A store advertises its external labels and times ([`info`]), and gets no request that these exclude. It is asked to
 //! fail rather than to omit series. Only raw samples are read; a request for times at which a store has nothing but

@@ -16,7 +16,7 @@ use super::target::Target;
 const LATE_PARTS: i64 = 100;
 
 /// Targets are asked in slots of this length, all of one slot at once. When each had a moment of its own, a scrape woke an idle
-/// node and found the CPU's caches cold, which was half of what it cost (docs/internals/decisions/0034).
+/// node and found the CPU's caches cold, which was half of what it cost (docs/internals/decisions/ingestion.md).
 const SLOT_MS_MAX: i64 = 250;
 /// A short interval has shorter slots, so that there are this many: the requests of a slot have to begin before they are late.
 const SLOTS_MIN: i64 = 16;

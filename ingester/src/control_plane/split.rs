@@ -8,7 +8,7 @@
 //!
 //! [`crate::meta::splits`] has what the meta group knows of it, and [`crate::data_path::split_reads`] keeps reads complete.
 //! [`head::split`] is what the two partitions do with their series. Why each order of steps is the only one that is
-//! right is told in `docs/internals/decisions/0014-slot-split.md`.
+//! right is told in `docs/internals/decisions/replication.md`.
 
 mod fork;
 mod learners;

@@ -2,7 +2,7 @@
 //! querier over them: `cargo xtask promqltest`.
 //!
 //! It is an example, not a binary, because what it drives the product with is a dependency of tests
-//! only (`docs/internals/decisions/0011-promqltest-whole.md`).
+//! only (`docs/internals/decisions/code.md`).
 
 mod whole;
 

@@ -1,4 +1,4 @@
-//! Read-only, bounded SQL over samples, planned and executed by DataFusion (docs/internals/decisions/0066).
+//! Read-only, bounded SQL over samples, planned and executed by DataFusion (docs/internals/decisions/queries.md).
 //!
 //! A query has its own thread, session and catalog. It can read nothing but its [`source::SqlSource`], which the querier
 //! binds to the tenants of the request.

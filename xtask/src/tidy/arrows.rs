@@ -145,7 +145,7 @@ const ARROWS: &[Row] = &[
 
 /// Whose tests use another role. The ingester's simulation has whole nodes, so that what a gateway acknowledges, and a
 /// compactor archives, is held against the replicas, which only the ingester's own tests see
-/// (docs/internals/decisions/0002).
+/// (docs/internals/decisions/code.md).
 const MEETINGS: &[(&str, &str)] = &[("ingester", "gateway"), ("ingester", "compactor")];
 
 const ROLES: &[&str] = &["gateway", "ingester", "querier", "compactor", "ruler"];

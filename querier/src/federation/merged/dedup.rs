@@ -1,5 +1,5 @@
 //! Deduplicates the samples that two replicas have of one series
-//! (`docs/internals/decisions/0061-query-deduplication.md`).
+//! (`docs/internals/decisions/queries.md`).
 //!
 //! ```text
 //!  preferred   a   a   a                   a   a

@@ -178,7 +178,7 @@ impl Partition {
         past.map_or(&self.head, |(_, head)| head)
     }
 
-    /// A split begins or ends. What comes of a log that is cut back to before is another story (decision 14).
+    /// A split begins or ends. What comes of a log that is cut back to before is not covered here.
     pub(super) fn turn(&mut self) {
         self.splits += 1;
     }

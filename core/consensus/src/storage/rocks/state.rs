@@ -1,7 +1,7 @@
 //! The state store on RocksDB: no WAL, and a flush that covers all columns at once.
 //!
 //! The column `chunks` holds nearly all data, and is laid out so that finished windows are not rewritten
-//! (`docs/internals/decisions/0051-disk-space.md`):
+//! (`docs/internals/decisions/head.md`):
 //!
 //! ```text
 //!  level 0    flushed files, each with rows of all replicas
