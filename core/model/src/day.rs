@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::calendar::{civil, day_number};
-use crate::time::TimestampMs;
+use crate::time::{TimeRange, TimestampMs};
 
 /// Milliseconds of a day.
 const DAY_MS: i64 = 86_400_000;
@@ -44,6 +44,12 @@ impl Day {
     #[must_use]
     pub const fn end_ms(self) -> TimestampMs {
         self.0.saturating_add(1).saturating_mul(DAY_MS)
+    }
+
+    /// The times of its samples.
+    #[must_use]
+    pub const fn range(self) -> TimeRange {
+        TimeRange::new(self.previous().end_ms() + 1, self.end_ms())
     }
 
     /// The day before.

@@ -15,6 +15,8 @@ pub use go_regex::{GoCaptures, GoRegex, GoSearch, GoTemplate};
 use regex::{Regex, RegexBuilder};
 use value_set::ValueSet;
 
+use crate::Labels;
+
 /// How a matcher compares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum MatchOp {
@@ -189,6 +191,18 @@ impl PartialEq for Matcher {
 }
 
 impl Eq for Matcher {}
+
+/// Whether a series with `labels` satisfies all of `matchers`.
+#[must_use]
+pub fn satisfies(labels: &Labels, matchers: &[Matcher]) -> bool {
+    matchers.iter().all(|it| it.matches(labels.get(it.name()).unwrap_or_default()))
+}
+
+/// Whether a series with `labels` satisfies one of `selectors`; false if there are none.
+#[must_use]
+pub fn satisfies_any(labels: &Labels, selectors: &[Vec<Matcher>]) -> bool {
+    selectors.iter().any(|matchers| satisfies(labels, matchers))
+}
 
 impl ValueRegex {
     fn new(text: &str, bytes_max: usize) -> Result<Self, MatcherError> {

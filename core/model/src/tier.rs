@@ -1,5 +1,6 @@
 //! The layers of time: resolution and default retention of each. They stand nowhere else.
 
+use crate::matcher::satisfies;
 use crate::{Labels, Matcher, TenantId};
 
 /// A resolution at which samples are kept.
@@ -33,8 +34,7 @@ impl SeriesRetention {
     /// Whether it has this series of `tenant`.
     #[must_use]
     pub fn has(&self, tenant: &TenantId, labels: &Labels) -> bool {
-        let matches = |it: &Matcher| it.matches(labels.get(it.name()).unwrap_or_default());
-        self.tenant.as_ref().is_none_or(|own| own == tenant) && self.matchers.iter().all(matches)
+        self.tenant.as_ref().is_none_or(|own| own == tenant) && satisfies(labels, &self.matchers)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Milliseconds, ranges of them, and Prometheus' duration texts.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 /// Milliseconds since the Unix epoch; negative before 1970.
 pub type TimestampMs = i64;
@@ -37,6 +38,12 @@ impl TimeRange {
     #[must_use]
     pub const fn overlaps(self, other: Self) -> bool {
         self.start_ms <= other.end_ms && other.start_ms <= self.end_ms
+    }
+
+    /// The milliseconds that lie in both; empty unless they overlap.
+    #[must_use]
+    pub fn intersection(self, other: Self) -> Self {
+        Self::new(self.start_ms.max(other.start_ms), self.end_ms.min(other.end_ms))
     }
 
     /// Whether no millisecond lies inside.
@@ -139,6 +146,12 @@ pub fn format_duration(ms: i64) -> String {
         }
     }
     out
+}
+
+/// The whole milliseconds of `duration`, at most [`i64::MAX`].
+#[must_use]
+pub fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
