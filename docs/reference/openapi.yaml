@@ -2001,8 +2001,13 @@ paths:
   /docs/:
     get:
       tags: [Web UI]
-      summary: Show the contents of the manual
+      summary: Show the contents of the manual, or search it
       x-permission: any
+      parameters:
+        - name: search
+          in: query
+          description: Lists the sections that contain all of these words.
+          schema: { type: string }
       responses:
         "200": { description: Success., content: { text/html: {} } }
         default: { $ref: "#/components/responses/Error" }

@@ -57,6 +57,9 @@ async fn every_link_of_the_manual_opens() {
     }
     let index = node.send(Method::GET, &docs).await;
     assert!(index.body.contains("<h1 id=\"documentation\">"), "{}", index.body);
+    let search = format!("{docs}/?search=ERR-varve-no-such-path");
+    let results = node.send(Method::GET, &search).await.body;
+    assert!(results.contains("<li><a href=\"errors.md#"), "{results}");
     let missing = node.send(Method::GET, &format!("{docs}/missing.md")).await;
     assert_eq!((missing.status, missing.header("x-varve-error")), (404, "err-varve-no-such-path"));
     node.stop().await;

@@ -1,20 +1,27 @@
 //! The manual and the OpenAPI description: the files of `docs/`, which `build.rs` embeds.
 //!
 //! A file has the same path on a node as in the repository, so relative links work unchanged under any route prefix.
+//! The node renders the sidebar and the search results too, so the manual needs no script.
+
+mod search;
+mod sidebar;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::{Arc, LazyLock};
 
-use axum::extract::{Path, State};
+use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
 use axum::response::{Redirect, Response};
 use axum::routing::get;
 use chassis::routes::RouteAccess;
 use chassis::{Routes, status};
 use model::{Failure, FailureKind};
+use quick_xml::escape::escape;
+use url::form_urlencoded;
 
-use super::markdown::render;
+use self::sidebar::Sidebar;
+use super::markdown::Page;
 use super::{Asset, CSS, HTML, SVG};
 
 /// The path of each file below `docs/`, and its contents.
@@ -23,60 +30,114 @@ const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/manual.rs"))
 const INDEX: &str = "README.md";
 const OPENAPI: &str = "reference/openapi.yaml";
 
-/// What is served, by path below `/docs/`.
-type Assets = BTreeMap<&'static str, Arc<Asset>>;
+#[derive(Debug)]
+struct Manual {
+    /// What is served, by path below `/docs/`.
+    assets: BTreeMap<&'static str, Arc<Asset>>,
+    /// What is searched.
+    pages: Vec<Page>,
+    sidebar: Sidebar,
+}
 
 /// Rendered on the first request, because most nodes never get one.
-type Manual = State<Arc<LazyLock<Assets>>>;
+type ManualState = State<Arc<LazyLock<Manual>>>;
 
 /// The routes. `/api/v1/openapi.yaml` is the path that Prometheus uses.
 pub(super) fn routes() -> Routes {
-    let manual: LazyLock<Assets> = LazyLock::new(assets);
-    let fixed = |path: &'static str| {
-        get(async move |State(manual): Manual, headers: HeaderMap| serve(&manual, path, &headers))
-    };
+    let manual: LazyLock<Manual> = LazyLock::new(Manual::render);
     Routes::new()
         // Relative, because a proxy may have removed a prefix.
         .route("/docs", RouteAccess::ANY_LOGIN, get(async || Redirect::temporary("docs/")))
-        .route("/docs/", RouteAccess::ANY_LOGIN, fixed(INDEX))
+        .route("/docs/", RouteAccess::ANY_LOGIN, get(index_or_search))
         .route("/docs/{*path}", RouteAccess::ANY_LOGIN, get(file))
-        .route("/api/v1/openapi.yaml", RouteAccess::ANY_LOGIN, fixed(OPENAPI))
+        .route("/api/v1/openapi.yaml", RouteAccess::ANY_LOGIN, get(openapi))
         .with_state(Arc::new(manual))
 }
 
-async fn file(State(manual): Manual, Path(path): Path<String>, headers: HeaderMap) -> Response {
-    serve(&manual, &path, &headers)
+async fn index_or_search(
+    State(manual): ManualState,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Response {
+    let query = query.unwrap_or_default();
+    let search = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "search");
+    let words = search.map(|(_, value)| value.trim().to_owned()).unwrap_or_default();
+    if words.is_empty() {
+        return manual.serve(INDEX, &headers);
+    }
+    let results = search::results(&manual.pages, &words);
+    Asset::new(HTML, document(&results, &manual.sidebar, &words)).answer(&headers)
 }
 
-fn serve(assets: &Assets, path: &str, headers: &HeaderMap) -> Response {
-    let Some(asset) = assets.get(path) else {
-        let text = format!("the manual has no page {path:?}; /docs/ lists all pages");
-        return status::text(&Failure::new(FailureKind::NotFound, "err-varve-no-such-path", text));
-    };
-    asset.answer(headers)
+async fn file(
+    State(manual): ManualState,
+    Path(path): Path<String>,
+    headers: HeaderMap,
+) -> Response {
+    manual.serve(&path, &headers)
 }
 
-/// All files, a list of pages for each directory, and the style sheet.
-fn assets() -> Assets {
-    let mut assets = Assets::from([("manual.css", Asset::new(CSS, include_str!("manual.css")))]);
-    let mut lists: BTreeMap<&str, String> = BTreeMap::new();
-    for &(path, contents) in FILES {
-        let asset = match path.rsplit('.').next() {
-            Some("png") => Asset::new("image/png", contents),
-            Some("svg") => Asset::new(SVG, contents),
-            Some("yaml") => Asset::new("application/yaml; charset=utf-8", contents),
-            _ => {
-                let markdown = String::from_utf8_lossy(contents);
-                add_to_list(&mut lists, path, &markdown);
-                Asset::new(HTML, render(path, &markdown))
-            }
+async fn openapi(State(manual): ManualState, headers: HeaderMap) -> Response {
+    manual.serve(OPENAPI, &headers)
+}
+
+impl Manual {
+    /// All files, a list of pages for each directory, and the style sheet.
+    fn render() -> Self {
+        let mut assets =
+            BTreeMap::from([("manual.css", Asset::new(CSS, include_str!("manual.css")))]);
+        let mut lists: BTreeMap<&str, String> = BTreeMap::new();
+        let mut pages = Vec::new();
+        let mut sidebar = Sidebar::default();
+        for &(path, contents) in FILES {
+            let media_type = match path.rsplit('.').next() {
+                Some("png") => "image/png",
+                Some("svg") => SVG,
+                Some("yaml") => "application/yaml; charset=utf-8",
+                _ => {
+                    let markdown = String::from_utf8_lossy(contents);
+                    if path == INDEX {
+                        sidebar = Sidebar::from_index(&markdown);
+                    }
+                    add_to_list(&mut lists, path, &markdown);
+                    pages.push(Page::render(path, &markdown));
+                    continue;
+                }
+            };
+            assets.insert(path, Asset::new(media_type, contents));
+        }
+        let lists: Vec<Page> =
+            lists.into_iter().map(|(path, list)| Page::render(path, &list)).collect();
+        for page in pages.iter().chain(&lists) {
+            assets.insert(page.path, Asset::new(HTML, document(page, &sidebar, "")));
+        }
+        Self { assets, pages, sidebar }
+    }
+
+    fn serve(&self, path: &str, headers: &HeaderMap) -> Response {
+        let Some(asset) = self.assets.get(path) else {
+            let text = format!("the manual has no page {path:?}; /docs/ lists all pages");
+            return status::text(&Failure::new(
+                FailureKind::NotFound,
+                "err-varve-no-such-path",
+                text,
+            ));
         };
-        assets.insert(path, asset);
+        asset.answer(headers)
     }
-    for (directory, list) in lists {
-        assets.insert(directory, Asset::new(HTML, render(directory, &list)));
-    }
-    assets
+}
+
+/// The HTML document around `page`, with `words` in its search field.
+fn document(page: &Page, sidebar: &Sidebar, words: &str) -> String {
+    let root = "../".repeat(page.path.split('/').count());
+    format!(
+        include_str!("manual.html"),
+        root = root,
+        title = escape(page.title()),
+        words = escape(words),
+        sidebar = sidebar.render(page, &root),
+        body = page.html,
+    )
 }
 
 /// Adds a page to the Markdown list of its directory, which is served without a trailing slash.
@@ -86,4 +147,22 @@ fn add_to_list(lists: &mut BTreeMap<&'static str, String>, path: &'static str, m
     let title = markdown.lines().find_map(|line| line.strip_prefix("# ")).unwrap_or(file);
     let list = lists.entry(directory).or_insert_with(|| format!("# docs/{directory}\n\n"));
     writeln!(list, "- [{title}]({name}/{file})").expect("writing to a string cannot fail");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_document_finds_its_styles_and_keeps_text_as_text() {
+        let page = Page::render("operations/a.md", "# A & b");
+        let html = document(&page, &Sidebar::default(), "\"><u>{body}");
+        for part in [
+            "<title>A &amp; b · Varve</title>",
+            r#"href="../../assets/app.css""#,
+            r#"value="&quot;&gt;&lt;u&gt;{body}""#,
+        ] {
+            assert!(html.contains(part), "{part} is not in {html}");
+        }
+    }
 }

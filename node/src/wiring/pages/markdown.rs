@@ -2,35 +2,77 @@
 
 use std::collections::BTreeMap;
 
-use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
+use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd, html};
 
-const TEMPLATE: &str = include_str!("manual.html");
-
-/// The HTML document for the page at `path`, which is relative to `docs/`.
-pub(super) fn render(path: &str, markdown: &str) -> String {
-    let options = Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH;
-    let mut events: Vec<Event<'_>> = Parser::new_ext(markdown, options).collect();
-    let mut title = String::new();
-    let first_heading =
-        events.iter().position(|it| matches!(it, Event::Start(Tag::Heading { .. })));
-    let text = first_heading.map(|at| heading_text(&events[at..])).unwrap_or_default();
-    html::push_html(&mut title, std::iter::once(Event::Text(text.into())));
-    add_anchors(&mut events);
-    unlink_repository_files(path, &mut events);
-    let mut body = String::new();
-    html::push_html(&mut body, events.into_iter());
-    let root = "../".repeat(path.split('/').count());
-    TEMPLATE.replace("{root}", &root).replace("{title}", &title).replace("{body}", &body)
+/// A rendered page.
+#[derive(Debug)]
+pub(super) struct Page {
+    /// Relative to `docs/`.
+    pub(super) path: &'static str,
+    pub(super) html: String,
+    pub(super) sections: Vec<Section>,
 }
 
-/// The plain text of the heading with which `events` begin.
-fn heading_text(events: &[Event<'_>]) -> String {
-    let inside = events.iter().take_while(|it| !matches!(it, Event::End(TagEnd::Heading(_))));
-    let texts = inside.filter_map(|event| match event {
-        Event::Text(text) | Event::Code(text) => Some(&**text),
-        _ => None,
+/// A heading, and the plain text up to the next one.
+#[derive(Debug)]
+pub(super) struct Section {
+    pub(super) level: HeadingLevel,
+    pub(super) anchor: String,
+    pub(super) heading: String,
+    pub(super) text: String,
+}
+
+impl Page {
+    pub(super) fn render(path: &'static str, markdown: &str) -> Self {
+        let mut events = parse(markdown);
+        add_anchors(&mut events);
+        unlink_repository_files(path, &mut events);
+        let sections = sections(&events);
+        let mut body = String::new();
+        html::push_html(&mut body, events.into_iter());
+        Self { path, html: body, sections }
+    }
+
+    /// The first heading, as plain text.
+    pub(super) fn title(&self) -> &str {
+        self.sections.first().map_or(self.path, |section| section.heading.as_str())
+    }
+}
+
+pub(super) fn parse(markdown: &str) -> Vec<Event<'_>> {
+    Parser::new_ext(markdown, Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH).collect()
+}
+
+/// The plain text of `events` before the first `end`.
+pub(super) fn text_before(events: &[Event<'_>], end: TagEnd) -> String {
+    plain_text(events.iter().take_while(|it| !matches!(it, Event::End(tag) if *tag == end)))
+}
+
+/// The words of `events`, separated by single spaces.
+fn plain_text<'a, 'text: 'a>(events: impl Iterator<Item = &'a Event<'text>>) -> String {
+    let texts = events.map(|event| match event {
+        Event::Text(text) | Event::Code(text) => &**text,
+        Event::SoftBreak
+        | Event::HardBreak
+        | Event::Start(Tag::Paragraph | Tag::Item | Tag::TableCell | Tag::CodeBlock(_)) => " ",
+        _ => "",
     });
-    texts.collect()
+    texts.collect::<String>().split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn sections(events: &[Event<'_>]) -> Vec<Section> {
+    let parts = events.chunk_by(|_, next| !matches!(next, Event::Start(Tag::Heading { .. })));
+    let sections = parts.filter_map(|part| {
+        let Event::Start(Tag::Heading { level, id, .. }) = part.first()? else { return None };
+        let body = part.iter().skip_while(|it| !matches!(it, Event::End(TagEnd::Heading(_))));
+        Some(Section {
+            level: *level,
+            anchor: id.as_deref()?.to_owned(),
+            heading: text_before(part, TagEnd::Heading(*level)),
+            text: plain_text(body),
+        })
+    });
+    sections.collect()
 }
 
 /// Gives each heading the id that GitHub gives it. Repeated ids get a number.
@@ -38,8 +80,9 @@ fn add_anchors(events: &mut [Event<'_>]) {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     let mut rest = events;
     while let [event, following @ ..] = rest {
-        if let Event::Start(Tag::Heading { id, .. }) = event {
-            let mut anchor = heading_text(following).to_lowercase().replace(' ', "-");
+        if let Event::Start(Tag::Heading { level, id, .. }) = event {
+            let heading = text_before(following, TagEnd::Heading(*level));
+            let mut anchor = heading.to_lowercase().replace(' ', "-");
             anchor.retain(|c| c.is_alphanumeric() || matches!(c, '-' | '_'));
             let count = counts.entry(anchor.clone()).or_default();
             *id = Some(if *count == 0 { anchor } else { format!("{anchor}-{count}") }.into());
@@ -80,7 +123,7 @@ mod tests {
 
     #[track_caller]
     fn assert_renders(markdown: &str, expected: &[&str]) {
-        let page = render("operations/a.md", markdown);
+        let page = Page::render("operations/a.md", markdown).html;
         for part in expected {
             assert!(page.contains(part), "{part} is not in {page}");
         }
@@ -90,7 +133,6 @@ mod tests {
     fn headings_have_githubs_anchors() {
         let markdown = "# A & b\n## `err-x_y`: What's `--a.b`?\n## Twice\n### Twice\n";
         let expected = [
-            "<title>A &amp; b · Varve</title>",
             r#"<h1 id="a--b">"#,
             r#"<h2 id="err-x_y-whats---ab">"#,
             r#"<h2 id="twice">"#,
@@ -100,9 +142,17 @@ mod tests {
     }
 
     #[test]
-    fn tables_are_rendered_and_styles_are_found_from_a_subdirectory() {
-        let expected = ["<td><code>a|b</code></td>", r#"href="../../assets/app.css""#];
-        assert_renders("| A |\n|---|\n| `a\\|b` |\n", &expected);
+    fn tables_are_rendered() {
+        assert_renders("| A |\n|---|\n| `a\\|b` |\n", &["<td><code>a|b</code></td>"]);
+    }
+
+    #[test]
+    fn sections_have_the_plain_text_up_to_the_next_heading() {
+        let markdown = "# A `b`\nOne *t*wo\nthree.\n\n## C\n\n| D | E |\n|---|---|\n| f | g |\n";
+        let page = Page::render("a.md", markdown);
+        let sections = page.sections.iter().map(|it| [&*it.anchor, &*it.heading, &*it.text]);
+        let expected = [["a-b", "A b", "One two three."], ["c", "C", "D E f g"]];
+        assert_eq!(sections.collect::<Vec<_>>(), expected);
     }
 
     #[test]
