@@ -35,7 +35,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::records::{Condition, Fence, RecordWrite, RecordWriteError, Records};
+use cluster::records::{Condition, Fence, RecordRefusal, RecordWrite, RecordWriteError, Records};
 use model::{Failure, FailureKind, TenantId, TimestampMs};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -246,7 +246,7 @@ impl Dispatcher {
                 Ok(())
             }
             // Somebody else has done it.
-            Err(RecordWriteError::Conflict { .. }) => Ok(()),
+            Err(RecordWriteError::Refused(RecordRefusal::Conflict { .. })) => Ok(()),
             Err(error) => Err(error),
         }
     }

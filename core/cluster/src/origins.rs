@@ -5,20 +5,10 @@
 
 use model::TimestampMs;
 use model::recent_map::RecentMap;
+pub use proto::ha_pairs::OriginSample;
 
 /// The size of a generation of the table: about 100,000 keys.
 const TABLE_BYTES_MAX: usize = 8 << 20;
-
-/// An origin has written something. Both hashes are the same on all gateways.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OriginSample {
-    /// What was written, such as a series. It should have only one origin at a time.
-    pub key: u64,
-    /// What distinguishes the input, but is not stored.
-    pub origin: u64,
-    /// The timestamp of the input.
-    pub timestamp_ms: TimestampMs,
-}
 
 /// The latest origin of each recent key, and the one before it.
 #[derive(Debug, Default)]

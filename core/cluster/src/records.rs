@@ -18,14 +18,15 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use model::records::RecordRefusal;
 use model::records::limits::RecordLimit;
 use model::{Failure, FailureKind};
 use tokio::sync::watch;
 
 pub use memory::MemoryRecords;
 // What requests and answers are made of: the log speaks it as well.
-pub use model::records::{Condition, Fence, Record, RecordEvent, RecordSet, RecordWrite};
+pub use model::records::{
+    Condition, Fence, Record, RecordEvent, RecordRefusal, RecordSet, RecordWrite,
+};
 
 /// Reads, writes and follows records.
 #[async_trait]
@@ -55,18 +56,9 @@ pub trait Records: Debug + Send + Sync + 'static {
 /// Why nothing is known to be written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordWriteError {
-    /// The unit has another owner, or none. Whatever the writer knows of it is out of date.
-    #[error("{unit} now belongs to another ruler")]
-    Fenced {
-        /// The unit.
-        unit: Arc<str>,
-    },
-    /// Somebody was faster.
-    #[error("the record {key} was modified concurrently")]
-    Conflict {
-        /// The record.
-        key: String,
-    },
+    /// It is not written.
+    #[error(transparent)]
+    Refused(#[from] RecordRefusal),
     /// It may be written, or not.
     #[error(transparent)]
     Failed(#[from] Failure),
@@ -84,15 +76,6 @@ pub trait RulerLease: Debug + Send + Sync + 'static {
 
     /// Asks all other rulers of the cluster. Each answer has the ruler's name; one that does not answer has the reason.
     async fn ask(&self, question: Bytes) -> Vec<(String, Result<Bytes, Failure>)>;
-}
-
-impl From<RecordRefusal> for RecordWriteError {
-    fn from(refusal: RecordRefusal) -> Self {
-        match refusal {
-            RecordRefusal::Fenced { unit } => Self::Fenced { unit },
-            RecordRefusal::Conflict { key } => Self::Conflict { key },
-        }
-    }
 }
 
 /// What a user is told of a write that is beyond a limit.

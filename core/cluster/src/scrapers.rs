@@ -78,12 +78,6 @@ impl ScraperList {
 }
 
 impl ScraperSchedule {
-    /// One gateway scrapes everything, always.
-    #[must_use]
-    pub fn alone(name: &str) -> Self {
-        Self { lists: vec![Arc::new(ScraperList::new(0, vec![name.into()]))] }
-    }
-
     /// Grows with every change.
     #[must_use]
     pub fn version(&self) -> u64 {

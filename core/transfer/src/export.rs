@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::api::ApiClient;
 use crate::fetch::fetch;
-use crate::remote_read::{intersection, read_varve};
+use crate::remote_read::read_varve;
 use crate::source::InputError;
 
 /// What an export reads.
@@ -100,7 +100,7 @@ impl ExportPlan {
     /// # Errors
     /// When Varve cannot be read, or the block cannot be written.
     pub fn write_block(&self, day: Day, directory: &Path) -> Result<ExportCounts, InputError> {
-        let range = intersection(self.range, bounds(day));
+        let range = self.range.intersection(bounds(day));
         let selectors: Vec<Vec<String>> =
             self.selectors.iter().map(|it| it.iter().map(Matcher::to_string).collect()).collect();
         let tenant = self.varve.headers.get("x-scope-orgid").and_then(|it| it.to_str().ok());
@@ -149,7 +149,7 @@ impl ExportPlan {
         read_varve(
             &self.varve,
             &self.selectors,
-            intersection(self.range, bounds(day)),
+            self.range.intersection(bounds(day)),
             &mut |series| {
                 counts += openmetrics::write_series(&series.labels, &series.samples, out).map_err(
                     |error| match error.kind() {

@@ -10,6 +10,7 @@ use archive::raw::DaySamples;
 use http::Method;
 use http::header::CONTENT_TYPE;
 use model::labels::METRIC_NAME;
+use model::matcher::satisfies_any;
 use model::{Day, Labels, MatchOp, Matcher, Tier, TimeRange};
 use remote_read::{
     REQUEST_HEADERS, ReadResponseDecoder, ReadResponseError, RemoteSeries, request_body,
@@ -97,8 +98,7 @@ impl ImportSource for RemoteReadSource {
             Err(error) => return Err(InputError::Failed(error.to_string())),
         }
         let units = (first.0..=last.0).map(Day).map(|day| {
-            let range =
-                intersection(self.range, TimeRange::new(day.previous().end_ms() + 1, day.end_ms()));
+            let range = self.range.intersection(day.range());
             SourceUnit {
                 id: format!("{url} {tenant:?} {} {}", range.start_ms, range.end_ms),
                 name: format!("remote read of {day}"),
@@ -117,7 +117,7 @@ impl ImportSource for RemoteReadSource {
         filter: &SourceFilter,
         sink: &mut dyn SeriesSink,
     ) -> Result<(), InputError> {
-        let range = intersection(unit.range.unwrap_or(self.range), filter.range);
+        let range = unit.range.unwrap_or(self.range).intersection(filter.range);
         let mut each = |series| pass(series, sink);
         for selector in or_all(&filter.selectors) {
             in_parts(range, |part| read_part(&self.server, self.path, &selector, part, &mut each))?;
@@ -175,11 +175,7 @@ pub(crate) fn read_varve(
                 for (end_ms, _) in passed.iter().filter(|(_, last)| series.labels <= *last) {
                     series.samples.retain(|t| t > *end_ms);
                 }
-                let matches =
-                    |it: &Matcher| it.matches(series.labels.get(it.name()).unwrap_or_default());
-                if series.samples.is_empty()
-                    || selectors[..index].iter().any(|it| it.iter().all(matches))
-                {
+                if series.samples.is_empty() || satisfies_any(&series.labels, &selectors[..index]) {
                     return Ok(());
                 }
                 passed.retain(|(end_ms, _)| *end_ms != part.end_ms);
@@ -301,10 +297,6 @@ fn or_all(selectors: &[Vec<Matcher>]) -> Vec<Vec<Matcher>> {
         return selectors.to_vec();
     }
     vec![vec![Matcher::new(METRIC_NAME, MatchOp::Regex, ".+").expect("the expression is valid")]]
-}
-
-pub(crate) fn intersection(a: TimeRange, b: TimeRange) -> TimeRange {
-    TimeRange::new(a.start_ms.max(b.start_ms), a.end_ms.min(b.end_ms))
 }
 
 #[cfg(test)]

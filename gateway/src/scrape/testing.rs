@@ -65,7 +65,8 @@ impl Site {
         let partitions = Partitions::new(1);
         let gateway = Gateway::new(config, &context, partitions.client()).unwrap();
         let settings = watch::Sender::new(Arc::new(settings(yaml)));
-        let schedule = watch::Sender::new(Arc::new(ScraperSchedule::alone(name)));
+        let lists = vec![Arc::new(ScraperList::new(0, vec![name.into()]))];
+        let schedule = watch::Sender::new(Arc::new(ScraperSchedule { lists }));
         let scraper = gateway.scrape(Scraping {
             name: name.into(),
             cluster_id: [7; 16],

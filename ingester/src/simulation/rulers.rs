@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chassis::Context;
 use cluster::client::{RecordsClient, RulerMembership};
-use cluster::records::{Fence, RecordWrite, RecordWriteError, Records, RulerLease};
+use cluster::records::{Fence, RecordRefusal, RecordWrite, RecordWriteError, Records, RulerLease};
 use model::Failure;
 
 use super::clients::{Shared, Traffic, connect};
@@ -134,8 +134,10 @@ impl Ruler {
                 self.known.insert(Arc::clone(unit), now);
                 self.judge(self.counts.ack(unit, now));
             }
-            Err(RecordWriteError::Fenced { .. }) => drop(self.known.remove(unit)),
-            Err(RecordWriteError::Conflict { key }) => {
+            Err(RecordWriteError::Refused(RecordRefusal::Fenced { .. })) => {
+                self.known.remove(unit);
+            }
+            Err(RecordWriteError::Refused(RecordRefusal::Conflict { key })) => {
                 self.judge(Err(format!("{key} is in conflict, and there was no condition")));
             }
             Err(RecordWriteError::Failed(failure)) => return Err(failure),

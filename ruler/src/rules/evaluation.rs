@@ -303,7 +303,7 @@ impl RuleEvaluation<'_> {
                     state.adopt(evaluated, &evaluated.changed[..written]);
                     return Err(failure.into());
                 }
-                Err(RecordWriteError::Fenced { .. } | RecordWriteError::Conflict { .. }) => {
+                Err(RecordWriteError::Refused(_)) => {
                     return Err(EvaluationFailure::NotOwned);
                 }
             }

@@ -12,7 +12,7 @@ use alerting::evaluation::end_alerts;
 use alerting::group::RuleGroupId;
 use alerting::posted_alert::Fingerprint;
 use alerting::record_key::{parts, prefix};
-use cluster::records::{Condition, Record, RecordWriteError};
+use cluster::records::{Condition, Record, RecordRefusal, RecordWriteError};
 use model::{Failure, TenantId};
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
@@ -101,7 +101,7 @@ async fn end_orphans_once(
             match records.write(write).await {
                 Ok(_) => info!(%group, rule_key, count, "resolved alerts of removed rules"),
                 // The group is back, or another ruler was faster.
-                Err(RecordWriteError::Conflict { .. }) => {}
+                Err(RecordWriteError::Refused(RecordRefusal::Conflict { .. })) => {}
                 Err(error) => return Err(error),
             }
         }

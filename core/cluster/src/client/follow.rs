@@ -76,10 +76,7 @@ pub async fn follow(
     };
     let (routes, topology) = (RoutingTableWatch::new(routes), TopologyWatch::new(topology));
     let followed = Followed { routes: routes.clone(), topology: topology.clone() };
-    let (run, stopping) = (follower.run(followed), dialer.tasks().stopping());
-    dialer.tasks().spawn("follow-cluster", async move {
-        futures::future::select(std::pin::pin!(run), std::pin::pin!(stopping)).await;
-    });
+    dialer.tasks().spawn_until_stopping("follow-cluster", follower.run(followed));
     Ok((routes, topology))
 }
 

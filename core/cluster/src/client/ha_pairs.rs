@@ -51,9 +51,7 @@ pub trait HaPairsNode: Debug + Send + Sync + 'static {
 /// Calls whichever node leads the meta group. Clones share what they have found out.
 #[derive(Debug, Clone)]
 pub struct HaPairsClient {
-    leader: MetaLeader,
-    /// This node, if it is one.
-    local: Option<Arc<dyn HaPairsNode>>,
+    leader: MetaLeader<Arc<dyn HaPairsNode>>,
 }
 
 /// Why nobody says who is elected.
@@ -83,8 +81,7 @@ impl HaPairsClient {
         local: Option<(u64, Arc<dyn HaPairsNode>)>,
         dialer: Dialer,
     ) -> Self {
-        let (id, local) = local.unzip();
-        Self { leader: MetaLeader::new(topology, id, dialer), local }
+        Self { leader: MetaLeader::new(topology, local, dialer) }
     }
 
     /// Says whom this process has heard. What it hears is in the order of the sightings, and `None` where the tenant has too
@@ -158,14 +155,11 @@ impl HaPairsClient {
 
     /// The node to be called next.
     fn next(&self) -> Result<(u64, Arc<dyn HaPairsNode>), Status> {
-        let (node, channel) = self.leader.next()?;
-        if let Some(channel) = channel {
+        self.leader.next(|node, channel| {
             let calls = Calls::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
             let cluster = self.leader.topology().current().cluster;
-            return Ok((node, Arc::new(RemoteHaPairs { node, cluster, calls })));
-        }
-        let local = self.local.as_ref().ok_or_else(|| Status::unavailable("no node is known"))?;
-        Ok((node, Arc::clone(local)))
+            Arc::new(RemoteHaPairs { node, cluster, calls }) as Arc<dyn HaPairsNode>
+        })
     }
 }
 
@@ -191,16 +185,8 @@ impl HaPairsNode for RemoteHaPairs {
     }
 
     async fn compare(&self, gateway: u64, samples: &[OriginSample]) -> Result<Vec<u64>, Status> {
-        let samples = samples
-            .iter()
-            .map(|it| pb::OriginSample {
-                key: it.key,
-                origin: it.origin,
-                timestamp_ms: it.timestamp_ms,
-            })
-            .collect();
         let cluster = Bytes::copy_from_slice(&self.cluster);
-        let request = pb::CompareRequest { cluster, gateway, samples };
+        let request = pb::CompareRequest { cluster, gateway, samples: samples.to_vec() };
         Ok(self.calls.clone().compare(request).await?.into_inner().conflicts)
     }
 }

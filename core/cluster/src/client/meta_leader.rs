@@ -18,11 +18,11 @@ pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Whom to call. Clones share what they have found out.
 #[derive(Debug, Clone)]
-pub(super) struct MetaLeader {
+pub(super) struct MetaLeader<N> {
     topology: TopologyWatch,
     dialer: Dialer,
-    /// This node, if it is one.
-    local: Option<u64>,
+    /// The id and the service of this node, if it is one.
+    local: Option<(u64, N)>,
     /// The node that was last named as leader; 0 for none.
     named: Arc<AtomicU64>,
     /// How many calls have gone to some node because nobody was named.
@@ -39,9 +39,9 @@ pub fn not_leader(leader: Option<u64>) -> Status {
     status
 }
 
-impl MetaLeader {
+impl<N: Clone> MetaLeader<N> {
     /// Follows `topology`. `local` is this node, if it is one; `dialer` reaches the others.
-    pub(super) fn new(topology: TopologyWatch, local: Option<u64>, dialer: Dialer) -> Self {
+    pub(super) fn new(topology: TopologyWatch, local: Option<(u64, N)>, dialer: Dialer) -> Self {
         let (named, guesses) = (Arc::default(), Arc::default());
         Self { topology, dialer, local, named, guesses }
     }
@@ -51,24 +51,24 @@ impl MetaLeader {
         &self.topology
     }
 
-    /// The node to be called next, and the way to it; `None` for this node itself.
-    pub(super) fn next(&self) -> Result<(u64, Option<Channel>), Status> {
+    /// The node to be called next, and its service. `connect` makes the client of another node.
+    pub(super) fn next(&self, connect: impl FnOnce(u64, Channel) -> N) -> Result<(u64, N), Status> {
         let topology = self.topology.current();
-        let node = match (self.named.load(Ordering::Relaxed), self.local) {
+        let node = match (self.named.load(Ordering::Relaxed), &self.local) {
             (0, None) => self.guess(&topology),
             // The one of this process knows who leads, if anybody does.
-            (0, Some(local)) => local,
+            (0, Some((local, _))) => *local,
             (named, _) => named,
         };
-        if self.local == Some(node) {
-            return Ok((node, None));
+        if let Some(local) = self.local.as_ref().filter(|(id, _)| *id == node) {
+            return Ok(local.clone());
         }
         let known = topology.nodes.get(&node);
         let known = known.ok_or_else(|| Status::unavailable("no node is known"));
         let address = known.inspect_err(|_| self.named.store(0, Ordering::Relaxed))?;
         let channel = self.dialer.channel(&address.address);
         let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok((node, Some(channel)))
+        Ok((node, connect(node, channel)))
     }
 
     /// Takes note of who leads, by what a node said.

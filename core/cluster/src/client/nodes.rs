@@ -1,7 +1,6 @@
 //! The nodes of a cluster as one of them knows them: each with a connection that is kept.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use chassis::grpc::Dialer;
@@ -13,6 +12,7 @@ use super::retry::CircuitBreaker;
 use crate::topology::Topology;
 
 /// All nodes that were called so far.
+#[derive(Debug)]
 pub(super) struct Nodes {
     local: Option<(u64, Arc<Peer>)>,
     dialer: Dialer,
@@ -63,8 +63,7 @@ impl Nodes {
                 tracing::warn!(node = id, %error, "failed to create a connection to a node");
             })
             .ok()?;
-        let remote = RemoteNode::new(id, topology.cluster, channel);
-        let remote = remote.with_append_stream(self.dialer.tasks().clone());
+        let remote = RemoteNode::new(id, topology.cluster, channel, self.dialer.tasks());
         let peer = Arc::new(Peer {
             node: Arc::new(remote.clone()),
             remote: Some(remote),
@@ -73,12 +72,5 @@ impl Nodes {
         });
         remotes.insert(id, Arc::clone(&peer));
         Some(peer)
-    }
-}
-
-impl fmt::Debug for Nodes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let remotes: Vec<u64> = self.remotes.lock().keys().copied().collect();
-        f.debug_struct("Nodes").field("remotes", &remotes).finish_non_exhaustive()
     }
 }

@@ -53,17 +53,11 @@ struct RunReplies {
 impl RemoteNode {
     /// Node `id` of `cluster`, which `channel` leads to.
     #[must_use]
-    pub fn new(id: u64, cluster: ClusterId, channel: Channel) -> Self {
+    pub fn new(id: u64, cluster: ClusterId, channel: Channel, tasks: &Tasks) -> Self {
         let records = RemoteRecords::new(id, cluster, channel.clone());
         let calls = Calls::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let appender = RemoteAppender::new(id, cluster, calls.clone());
+        let appender = RemoteAppender::new(id, cluster, calls.clone(), tasks);
         Self { id, cluster, calls, appender, records }
-    }
-
-    /// The same, with appends on a stream that one of `tasks` reads.
-    pub(super) fn with_append_stream(mut self, tasks: Tasks) -> Self {
-        self.appender.use_stream(tasks);
-        self
     }
 
     /// Who leads `partitions`, as far as the node knows.

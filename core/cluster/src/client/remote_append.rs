@@ -26,18 +26,14 @@ pub(super) struct RemoteAppender {
     id: u64,
     cluster: Bytes,
     calls: Calls<Channel>,
-    stream: Option<Arc<AppendStream>>,
+    stream: Arc<AppendStream>,
 }
 
 impl RemoteAppender {
-    /// Makes one call per frame.
-    pub(super) fn new(id: u64, cluster: ClusterId, calls: Calls<Channel>) -> Self {
-        Self { id, cluster: Bytes::copy_from_slice(&cluster), calls, stream: None }
-    }
-
-    /// Uses a stream from now on, whose replies are read in one of `tasks`.
-    pub(super) fn use_stream(&mut self, tasks: Tasks) {
-        self.stream = Some(Arc::new(AppendStream::new(self.calls.clone(), tasks)));
+    /// The replies of its stream are read in one of `tasks`.
+    pub(super) fn new(id: u64, cluster: ClusterId, calls: Calls<Channel>, tasks: &Tasks) -> Self {
+        let stream = Arc::new(AppendStream::new(calls.clone(), tasks.clone()));
+        Self { id, cluster: Bytes::copy_from_slice(&cluster), calls, stream }
     }
 
     pub(super) async fn append(&self, to: Destination, frame: Bytes) -> AppendOutcome {
@@ -53,14 +49,13 @@ impl RemoteAppender {
     }
 
     async fn send(&self, frames: Vec<(Destination, Bytes)>) -> Vec<AppendOutcome> {
-        let Some(stream) = &self.stream else { return self.call_each(frames).await };
         let count = frames.len();
         let encoded = frames.iter().map(|(to, frame)| encode_frame(*to, frame.clone())).collect();
         let batch = pb::AppendBatch { cluster: self.cluster.clone(), id: 0, frames: encoded };
         if let Err(error) = check_size(self.id, &batch) {
             return vec![Err(error); count];
         }
-        let error = match stream.send(batch).await {
+        let error = match self.stream.send(batch).await {
             Ok(replies) if replies.len() == count => {
                 return replies.into_iter().map(|reply| self.decode(reply)).collect();
             }
@@ -69,7 +64,7 @@ impl RemoteAppender {
             Err(StreamEnd::Unsupported { .. }) => {
                 let outcomes = Box::pin(self.call_each(frames)).await;
                 if outcomes.iter().any(|outcome| matches!(outcome, Err(NodeError::Lost(_)))) {
-                    stream.renegotiate();
+                    self.stream.renegotiate();
                 }
                 return outcomes;
             }

@@ -100,10 +100,7 @@ impl RulerMembership {
             end: task_end,
             is_warned: false,
         };
-        let stopping = context.tasks.stopping();
-        context.tasks.spawn("ruler-lease", async move {
-            futures::future::select(std::pin::pin!(member.run()), std::pin::pin!(stopping)).await;
-        });
+        context.tasks.spawn_until_stopping("ruler-lease", member.run());
         Arc::new(membership)
     }
 

@@ -54,9 +54,7 @@ pub trait ScraperRegistry: Debug + Send + Sync + 'static {
 /// Calls whichever node leads the meta group. Clones share what they have found out.
 #[derive(Debug, Clone)]
 pub struct ScrapersClient {
-    leader: MetaLeader,
-    /// This node, if it is one.
-    local: Option<Arc<dyn ScraperRegistry>>,
+    leader: MetaLeader<Arc<dyn ScraperRegistry>>,
     /// The gateway of this process, if it has one that scrapes.
     gateway: Arc<str>,
 }
@@ -73,8 +71,7 @@ impl ScrapersClient {
         local: Option<(u64, Arc<dyn ScraperRegistry>)>,
         dialer: Dialer,
     ) -> Self {
-        let (id, local) = local.unzip();
-        Self { leader: MetaLeader::new(topology, id, dialer), local, gateway: "".into() }
+        Self { leader: MetaLeader::new(topology, local, dialer), gateway: "".into() }
     }
 
     /// The same client for a gateway.
@@ -119,13 +116,10 @@ impl ScrapersClient {
 
     /// The node to be called next.
     fn next(&self) -> Result<(u64, Arc<dyn ScraperRegistry>), Status> {
-        let (node, channel) = self.leader.next()?;
-        if let Some(channel) = channel {
+        self.leader.next(|_, channel| {
             let calls = Calls::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-            return Ok((node, Arc::new(RemoteRegistry(calls))));
-        }
-        let local = self.local.as_ref().ok_or_else(|| Status::unavailable("no node is known"))?;
-        Ok((node, Arc::clone(local)))
+            Arc::new(RemoteRegistry(calls)) as Arc<dyn ScraperRegistry>
+        })
     }
 }
 

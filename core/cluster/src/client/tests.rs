@@ -479,10 +479,10 @@ async fn calls_of_another_cluster_and_messages_that_are_too_large_reach_no_inges
         dialer(&cluster.context).channel(address).unwrap()
     };
     let to = cluster.routes.current().destination(&cluster.routes.current().partitions[1]);
-    let foreign = RemoteNode::new(2, [8; 16], channel(2));
+    let foreign = RemoteNode::new(2, [8; 16], channel(2), &cluster.context.tasks);
     let refused = foreign.append(to, Bytes::new()).await.unwrap_err().into_failure();
     assert_eq!((refused.kind, refused.id), (FailureKind::Unavailable, "err-varve-foreign-cluster"));
-    let own = RemoteNode::new(2, [7; 16], channel(2));
+    let own = RemoteNode::new(2, [7; 16], channel(2), &cluster.context.tasks);
     let huge = Bytes::from(vec![0; 33 << 20]);
     let refused = own.append(to, huge).await.unwrap_err();
     let NodeError::Final(failure) = refused else { panic!("{refused:?}") };

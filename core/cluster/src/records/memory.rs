@@ -162,7 +162,7 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
-    use crate::records::Fence;
+    use crate::records::{Fence, RecordRefusal};
 
     const UNIT: &str = "unit/rules/a";
 
@@ -182,7 +182,7 @@ mod tests {
         records.give_away(UNIT);
         assert!(units.borrow().is_empty());
         let fenced = records.write(put("alert/2", Some(term))).await;
-        assert_eq!(fenced, Err(RecordWriteError::Fenced { unit: UNIT.into() }));
+        assert_eq!(fenced, Err(RecordRefusal::Fenced { unit: UNIT.into() }.into()));
         records.take_back(UNIT);
         assert!(units.borrow()[UNIT] > term);
     }

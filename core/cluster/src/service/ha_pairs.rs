@@ -9,7 +9,6 @@ use tonic::{Request, Response, Status};
 
 use super::{check_cluster, malformed};
 use crate::client::HaPairsNode;
-use crate::origins::OriginSample;
 use crate::topology::TopologyWatch;
 use crate::wire::{MESSAGE_BYTES_MAX, decode_report, encode_elections, encode_pairs};
 
@@ -54,14 +53,6 @@ impl HaPairs for HaPairsService {
     ) -> Result<Response<pb::CompareReply>, Status> {
         let pb::CompareRequest { cluster, gateway, samples } = request.into_inner();
         check_cluster(&cluster, &self.topology)?;
-        let samples: Vec<OriginSample> = samples
-            .into_iter()
-            .map(|it| OriginSample {
-                key: it.key,
-                origin: it.origin,
-                timestamp_ms: it.timestamp_ms,
-            })
-            .collect();
         let conflicts = self.node.compare(gateway, &samples).await?;
         Ok(Response::new(pb::CompareReply { conflicts }))
     }

@@ -109,17 +109,13 @@ impl RegistryClient {
 
     /// Registers `querier` periodically, until the process stops.
     pub fn keep_registered(&self, querier: QuerierId) {
-        let (client, stopping) = (self.clone(), self.dialer.tasks().stopping());
-        self.dialer.tasks().spawn("register-querier", async move {
-            let renewing = client.renew(&querier);
-            futures::future::select(std::pin::pin!(renewing), std::pin::pin!(stopping)).await;
-        });
+        self.dialer.tasks().spawn_until_stopping("register-querier", self.clone().renew(querier));
     }
 
-    async fn renew(&self, querier: &QuerierId) {
+    async fn renew(self, querier: QuerierId) {
         let mut intervals = INTERVALS;
         loop {
-            self.register(querier).await;
+            self.register(&querier).await;
             intervals.sleep().await;
         }
     }

@@ -145,7 +145,9 @@ impl ApiResponse {
         })
     }
 
-    pub(crate) fn has_error_id(&self, id: &str) -> bool {
+    /// Whether Varve has sent it for the error `id`.
+    #[must_use]
+    pub fn has_error_id(&self, id: &str) -> bool {
         self.headers.get(ERROR_ID).is_some_and(|own| own == id)
     }
 

@@ -12,6 +12,7 @@ use archive::tables::SampleTables;
 use archive::tables::days::{TableDay, days_of};
 use model::deletes::DeleteList;
 use model::labels::METRIC_NAME;
+use model::matcher::satisfies_any;
 use model::{Day, Failure, Labels, MatchOp, Matcher, TenantId, Tier, TimeRange};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -167,7 +168,7 @@ impl TierTable {
 
 impl BackupDays {
     pub(super) const fn range(&self) -> TimeRange {
-        TimeRange::new(self.first.previous().end_ms() + 1, self.last.end_ms())
+        TimeRange::new(self.first.range().start_ms, self.last.end_ms())
     }
 
     /// Whether a series is in this layer.
@@ -207,11 +208,6 @@ impl BackupDays {
             && is_same(&self.floats, &next.floats)
             && is_same(&self.histograms, &next.histograms)
     }
-}
-
-pub(super) fn satisfies_any(labels: &Labels, sets: &[Vec<Matcher>]) -> bool {
-    let matches = |it: &Matcher| it.matches(labels.get(it.name()).unwrap_or_default());
-    sets.iter().any(|set| set.iter().all(matches))
 }
 
 /// Whether a file may have selected series, by its range of metric names.

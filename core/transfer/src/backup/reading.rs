@@ -10,13 +10,13 @@ use archive::raw::{
 use archive::store::ArchiveStore;
 use head::ShippedChunks;
 use model::deletes::DeleteFilter;
+use model::matcher::satisfies_any;
 use model::{Failure, Labels, Rollup, Tier, TimeRange};
 use promql::source::SampleBlock;
 
 use super::GenerationSource;
-use super::days::{BackupDays, TierFiles, may_have, satisfies_any};
+use super::days::{BackupDays, TierFiles, may_have};
 use crate::import::coarsen;
-use crate::remote_read::intersection;
 use crate::source::{InputError, SeriesSink, SourceFilter, StoredRollups};
 
 /// Passes values of the current series to a sink.
@@ -37,7 +37,7 @@ impl<'a> DaysReader<'a> {
         days: &'a BackupDays,
         filter: &'a SourceFilter,
     ) -> Self {
-        let (archive, range) = (source.backup.archive(), intersection(days.range(), filter.range));
+        let (archive, range) = (source.backup.archive(), days.range().intersection(filter.range));
         Self { source, archive, days, filter, range }
     }
 

@@ -30,6 +30,9 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The most series of a response.
 const SERIES_MAX: &str = "20000";
 
+/// The tenant is missing or invalid, or the login has no access to it.
+const TENANT_ERRORS: [&str; 2] = ["err-varve-invalid-tenant", "err-varve-foreign-tenant"];
+
 /// The cluster that is imported into.
 #[derive(Debug)]
 pub(super) struct ImportApi<'a> {
@@ -48,7 +51,7 @@ impl From<ApiError> for ImportFailure {
                 "; --url must name an upgraded node that is not only a gateway"
             }
             StatusCode::PAYLOAD_TOO_LARGE => "; raise the body limit of any proxy before the node",
-            _ if response.message().contains("X-Scope-OrgID") => "; check --tenant",
+            _ if TENANT_ERRORS.iter().any(|id| response.has_error_id(id)) => "; check --tenant",
             _ => "",
         };
         Self::Cluster(format!("{error}{remedy}"))

@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::Importer;
 use super::error::ImportFailure;
 use super::options::{ImportOptions, NUMBER_LABELS, normalized};
-use super::plan::{ImportPlan, intersection, part_of, valid_range};
+use super::plan::{ImportPlan, part_of, valid_range};
 use crate::source::{InputError, SeriesSink, SourceFilter};
 
 /// How many series are compared.
@@ -77,7 +77,7 @@ impl Importer<'_> {
         while let Some(record) = preread.next_series().map_err(failure)?.pop() {
             sampler.add(record.series.labels);
         }
-        let range = intersection(options.range, valid_range(self.now_ms));
+        let range = options.range.intersection(valid_range(self.now_ms));
         let units = || day.units.iter().map(|number| &plan.units[*number]);
         let end_ms =
             units().filter_map(|unit| Some(part_of(unit, range)?.end_ms)).max().unwrap_or(0);

@@ -15,7 +15,7 @@ use super::Importer;
 use super::conflicts::{CONFLICTING, REPEATED};
 use super::error::ImportFailure;
 use super::join::{DayJoin, JoinedSeries, coarsen, roll_up};
-use super::plan::{ImportPlan, PlannedDay, range_of, with_margin};
+use super::plan::{ImportPlan, PlannedDay, with_margin};
 use super::report::SkippedSamples;
 use super::sink::UnitSink;
 use super::spill::SpilledDay;
@@ -81,7 +81,7 @@ impl Importer<'_> {
             let names: Vec<String> = metrics.iter().map(|name| regex::escape(name)).collect();
             Matcher::new(METRIC_NAME, MatchOp::Regex, &names.join("|")).ok()
         });
-        let range = with_margin(range_of(day));
+        let range = with_margin(day.range());
         let filter = SourceFilter { range, selectors: Vec::from_iter(by_name.map(|it| vec![it])) };
         let (id, name) = (day.to_string(), format!("Varve's samples of {day}"));
         let unit =

@@ -14,7 +14,6 @@ use model::sample::is_stale;
 use model::{Day, Histogram, Labels, Rollup, Tier, TimeRange, TimestampMs};
 
 use super::conflicts::Conflicts;
-use super::plan::range_of;
 use super::record::{LIVE, RecordKind, SpillRecord, SpillValue};
 use super::sink::within;
 use super::spill::{RunMerge, SpilledDay};
@@ -60,7 +59,7 @@ struct MixedSamples {
 impl DayJoin {
     pub(super) fn new(day: Day, spilled: SpilledDay, overlap: Overlap) -> io::Result<Self> {
         let (joined, other, rollups, stored_floats, stored_histograms) = Default::default();
-        let (merge, range) = (spilled.merge()?, range_of(day));
+        let (merge, range) = (spilled.merge()?, day.range());
         Ok(Self {
             merge,
             range,

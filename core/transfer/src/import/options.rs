@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use archive::imports::Overlap;
 use model::histogram::OpenMetricsFloat;
+use model::matcher::satisfies_any;
 use model::relabel::{LabelMap, LabelRule, relabel};
 use model::{Labels, Matcher, TimeRange};
 
@@ -50,8 +51,7 @@ impl ImportOptions {
     /// What a series of the source becomes; `None` if it is not imported.
     pub(super) fn map_labels(&self, own: &Labels, external: &Labels) -> Option<ReplicaSeries> {
         let labels = with_defaults(own, external);
-        let matches = |it: &Matcher| it.matches(labels.get(it.name()).unwrap_or_default());
-        if !self.selectors.is_empty() && !self.selectors.iter().any(|it| it.iter().all(matches)) {
+        if !self.selectors.is_empty() && !satisfies_any(&labels, &self.selectors) {
             return None;
         }
         let mut labels = with_defaults(&labels, &self.labels);

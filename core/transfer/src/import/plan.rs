@@ -128,7 +128,7 @@ impl Importer<'_> {
         let SourceListing { summary, mut warnings, damaged, units } = self.source.list()?;
         damaged.into_iter().try_for_each(|error| self.skip_damaged(error))?;
         let hashes = self.preread(&units)?;
-        let range = intersection(self.options.range, valid_range(self.now_ms));
+        let range = self.options.range.intersection(valid_range(self.now_ms));
         let mut by_day = units_by_day(&units, range);
         for day in hashes.keys() {
             by_day.entry(*day).or_default();
@@ -136,7 +136,7 @@ impl Importer<'_> {
         let target = self.api.target(by_day.keys().next_back().copied().unwrap_or(FIRST_DAY))?;
         let fingerprint = self.options.fingerprint();
         let days = by_day.into_iter().rev().map(|(day, numbers)| {
-            let range = intersection(range, range_of(day));
+            let range = range.intersection(day.range());
             let chosen = || numbers.iter().map(|number| &units[*number]);
             let id = piece_id(&format!("{fingerprint} {:?}", hashes.get(&day)), chosen(), range);
             let source = chosen().map(|unit| unit.tier).max().unwrap_or(Tier::Raw);
@@ -178,7 +178,7 @@ impl Importer<'_> {
         let (preread, mut next) = (self.preread.lock(), None);
         for planned in days {
             let (day, action) = (planned.day, planned.action);
-            let earlier = intersection(range, before_midnight(day));
+            let earlier = range.intersection(before_midnight(day));
             let has_more = planned.units.iter().any(|it| part_of(&units[*it], earlier).is_some())
                 || preread.values().any(|unit| unit.before_midnight.contains(&day));
             let joins_next = next.is_some_and(|(next, next_action): (Day, DayAction)| {
@@ -266,7 +266,7 @@ impl Importer<'_> {
         let after = TimeRange::new(Day::of(self.now_ms).end_ms() + MARGIN_MS, i64::MAX);
         [(before, "before 2000"), (after, "in the future")].into_iter().filter_map(
             |(range, when)| {
-                let range = intersection(range, self.options.range);
+                let range = range.intersection(self.options.range);
                 let name = &units.iter().find(|unit| part_of(unit, range).is_some())?.name;
                 Some(format!(
                     "{name} has times {when}, which are skipped; check the unit of its timestamps"
@@ -304,7 +304,7 @@ pub(super) fn units_by_day(units: &[SourceUnit], range: TimeRange) -> BTreeMap<D
         }
     }
     by_day.retain(|day, numbers| {
-        let range = intersection(range, range_of(*day));
+        let range = range.intersection(day.range());
         let all: Vec<&SourceUnit> = numbers.iter().map(|number| &units[*number]).collect();
         numbers.retain(|number| is_needed(&units[*number], &all, range));
         numbers.iter().any(|number| part_of(&units[*number], range).is_some())
@@ -347,19 +347,11 @@ pub(super) fn piece_id<'a>(
 
 /// The times of `unit` that are in `range`, if there are any.
 pub(super) fn part_of(unit: &SourceUnit, range: TimeRange) -> Option<TimeRange> {
-    Some(intersection(unit.range?, range)).filter(|part| !part.is_empty())
-}
-
-pub(super) fn intersection(a: TimeRange, b: TimeRange) -> TimeRange {
-    TimeRange::new(a.start_ms.max(b.start_ms), a.end_ms.min(b.end_ms))
-}
-
-pub(super) const fn range_of(day: Day) -> TimeRange {
-    TimeRange::new(day.previous().end_ms() + 1, day.end_ms())
+    Some(unit.range?.intersection(range)).filter(|part| !part.is_empty())
 }
 
 const fn before_midnight(day: Day) -> TimeRange {
-    TimeRange::new(range_of(day).start_ms, day.end_ms() - 1)
+    TimeRange::new(day.range().start_ms, day.end_ms() - 1)
 }
 
 pub(super) const fn with_margin(range: TimeRange) -> TimeRange {
@@ -368,5 +360,5 @@ pub(super) const fn with_margin(range: TimeRange) -> TimeRange {
 
 /// The timestamps that can be imported.
 pub(super) const fn valid_range(now_ms: TimestampMs) -> TimeRange {
-    TimeRange::new(range_of(FIRST_DAY).start_ms, now_ms + CLOCK_SKEW_MS)
+    TimeRange::new(FIRST_DAY.range().start_ms, now_ms + CLOCK_SKEW_MS)
 }

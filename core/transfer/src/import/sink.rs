@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::error::ImportFailure;
 use super::options::{ImportOptions, ReplicaSeries};
-use super::plan::{MARGIN_MS, intersection, range_of, valid_range, with_margin};
+use super::plan::{MARGIN_MS, valid_range, with_margin};
 use super::record::{LIVE, RecordKind, SpillValue, put_record};
 use super::report::SkippedSamples;
 use super::spill::{RunWriter, SpilledDay};
@@ -75,7 +75,7 @@ impl<'a> UnitSink<'a> {
     ) -> Self {
         let ends = wanted.as_ref().and_then(|days| days.first().zip(days.last()));
         let range = ends.map_or(TimeRange::ALL, |(first, last)| {
-            with_margin(TimeRange::new(range_of(*first).start_ms, last.end_ms()))
+            with_margin(TimeRange::new(first.range().start_ms, last.end_ms()))
         });
         let days = DaySplitter {
             unit,
@@ -101,7 +101,7 @@ impl<'a> UnitSink<'a> {
     ) -> Self {
         self.options = Some(options);
         self.days.origin = number as u64 + 1;
-        self.days.range = intersection(self.days.range, options.range);
+        self.days.range = self.days.range.intersection(options.range);
         self.days.valid = valid_range(now_ms);
         self
     }
@@ -257,7 +257,7 @@ impl DaySplitter<'_> {
         while let Some(first_ms) = rest.first() {
             let day = Day::of(first_ms - MARGIN_MS).max(next);
             if self.wanted.as_ref().is_none_or(|days| days.contains(&day)) {
-                self.write_day(kind, day, within(samples, with_margin(range_of(day))))?;
+                self.write_day(kind, day, within(samples, with_margin(day.range())))?;
             }
             rest = &rest[rest.partition_point(|t| *t <= day.end_ms() - MARGIN_MS)..];
             next = Day(day.0 + 1);
@@ -291,7 +291,7 @@ impl DaySplitter<'_> {
         samples: DaySamples<'_, V>,
     ) -> io::Result<()> {
         let Some(series) = &self.series else { return Ok(()) };
-        let own = within(samples, range_of(day));
+        let own = within(samples, day.range());
         if self.unit.range.is_none() && !own.values.is_empty() {
             let sum = self.spilled.hashes.entry(day).or_default();
             *sum = sum.wrapping_add(hash(&series.labels, own));

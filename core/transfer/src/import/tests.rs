@@ -10,7 +10,7 @@ use proptest::prelude::*;
 
 use super::conflicts::{CONFLICTING, DIFFERING, REPEATED};
 use super::join::{DayJoin, JoinedSeries, roll_up};
-use super::plan::{piece_id, range_of, units_by_day};
+use super::plan::{piece_id, units_by_day};
 use super::*;
 use crate::source::SeriesSink;
 
@@ -282,7 +282,7 @@ fn a_day_is_read_from_the_finest_blocks_that_cover_it() {
 fn a_day_has_the_same_id_while_it_has_the_same_samples() {
     let (own, before) = (block(Tier::Raw, "", 0, 2), block(Tier::Raw, "", -2, 0));
     let id = |units: &[&SourceUnit], hours| {
-        let range = TimeRange { end_ms: START_MS + hours * HOUR_MS, ..range_of(DAY) };
+        let range = TimeRange { end_ms: START_MS + hours * HOUR_MS, ..DAY.range() };
         piece_id("", units.iter().copied(), range)
     };
     assert_eq!(id(&[&own], 24), id(&[&before, &own], 3));

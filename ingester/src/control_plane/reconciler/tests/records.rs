@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use cluster::client::RulerMembership;
-use cluster::records::{Fence, RecordEvent, RecordWrite, RecordWriteError, Records, RulerLease};
+use cluster::records::{
+    Fence, RecordEvent, RecordRefusal, RecordWrite, RecordWriteError, Records, RulerLease,
+};
 use futures::StreamExt;
 
 use super::*;
@@ -108,7 +110,7 @@ async fn records_and_owners_outlive_the_node_that_leads_them() {
     assert_eq!(records.read("alert/").await.unwrap().records, kept);
     let (unit, term) = lost.first_key_value().unwrap();
     let late = put("alert/2", Some(Fence { unit: Arc::clone(unit), term: *term }));
-    let fenced = RecordWriteError::Fenced { unit: Arc::clone(unit) };
+    let fenced = RecordWriteError::Refused(RecordRefusal::Fenced { unit: Arc::clone(unit) });
     assert_eq!(records.write(late).await, Err(fenced));
     let overview = nodes[1].ingester.overview().await.rules.unwrap();
     assert_eq!((overview.is_enabled, overview.rulers.len()), (true, 2));
