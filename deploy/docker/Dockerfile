@@ -36,7 +36,7 @@ ENV VARVE_STORAGE_PATH=/data \
     VARVE_WEB_LISTEN_ADDRESS=:9009
 USER 65532:65532
 VOLUME /data
-# 9009 is the API, 9095 is for other nodes: docs/operations/ports.md.
+# 9009 is the API, 9095 is for other nodes: docs/reference/ports.md.
 EXPOSE 9009 9095
 HEALTHCHECK --interval=10s --timeout=6s --start-period=10m --start-interval=1s CMD ["/usr/bin/varve", "check", "ready"]
 ENTRYPOINT ["/usr/bin/varve"]

@@ -150,7 +150,8 @@ fn pages() -> BTreeMap<PathBuf, String> {
     let is_joined =
         |path: &Path| storage::PAGES.iter().chain(&CLUSTER_PAGES).any(|name| path.ends_with(name));
     let pages = pages.filter(|path| !is_joined(path));
-    let pages = pages.chain([root.join("README.md"), root.join("docs/sql.md")]);
+    let others = ["README.md", "docs/sql.md", "docs/reference/limits.md"];
+    let pages = pages.chain(others.map(|path| root.join(path)));
     let pages = pages.map(|path| (path.clone(), fs::read_to_string(path).expect("a page is text")));
     pages.chain([(Path::new(OPERATIONS).join(CLUSTER_PAGES[0]), joined(&CLUSTER_PAGES))]).collect()
 }

@@ -5,7 +5,7 @@
 //!                                    └──► table    who may ask: looked up for each request, by the route that it matched
 //! ```
 //!
-//! A route with [`Right::Admin`] is cluster-wide unless it states another [`AdminScope`]. `docs/operations/ports.md` has a
+//! A route with [`Right::Admin`] is cluster-wide unless it states another [`AdminScope`]. `docs/reference/ports.md` has a
 //! table of what each route can do, which a test compares with the router.
 //!
 //! The server asks for rights. Whoever calls [`Routes`] as a service, such as a test, may do everything.

@@ -9,7 +9,7 @@ use chassis::{Context, telemetry};
 
 use super::prefixed::PrefixedNode;
 
-const PAGE: &str = include_str!("../../../docs/operations/ports.md");
+const PAGE: &str = include_str!("../../../docs/reference/ports.md");
 const ANY_TEXT: char = '…';
 
 /// What a client needs.
@@ -90,7 +90,7 @@ async fn the_manual_classifies_every_route_as_the_router_does() {
     let routes = node.node.routes();
     node.stop().await;
     let found = differences(&entries(), &routes);
-    assert!(found.is_empty(), "docs/operations/ports.md:\n{}", found.join("\n"));
+    assert!(found.is_empty(), "docs/reference/ports.md:\n{}", found.join("\n"));
     for (path, access) in
         [("/api/v1/admin/planted", AdminScope::Cluster), ("/-/quit", AdminScope::Tenant)]
     {

@@ -1,5 +1,5 @@
 {{- /*
-Who may reach which port, as docs/operations/ports.md says. Nothing is said about whom the pods may reach: that follows from
+Who may reach which port, as docs/reference/ports.md says. Nothing is said about whom the pods may reach: that follows from
 targets, receivers and storages in their configuration.
 */}}
 {{- if .Values.networkPolicy.enabled }}
