@@ -33,7 +33,6 @@ mod wechat;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use serde::Serialize;
 use url::form_urlencoded::Serializer;
 
@@ -42,8 +41,9 @@ pub(crate) use self::email::mail_problems;
 pub use self::email::{EncodedMail, Mail, SmtpLogin, login, mail};
 pub(crate) use self::inspection::templates_of;
 pub use self::requests::Requests;
+use self::text::Texts;
 use crate::notification::Notification;
-use crate::route::group_hash;
+use crate::route::{group_hash, hex_digest};
 use crate::template::{TemplateError, TemplateSet};
 
 /// What messages are made with.
@@ -101,20 +101,9 @@ fn incident_key(notification: &Notification) -> String {
 }
 
 /// What tells a repeated message from a new one: equal for all attempts to deliver the same.
-fn message_key(notification: &Notification, context: &PayloadContext<'_>) -> String {
-    hex_digest(&[
-        &notification.group_key,
-        &notification.receiver,
-        context.integration,
-        &notification.number.to_string(),
-    ])
-}
-
-/// SHA-256 of texts with a byte between them that no text has.
-fn hex_digest(texts: &[&str]) -> String {
-    let bytes: Vec<_> = texts.iter().map(|text| text.as_bytes()).collect();
-    let hash = digest(&SHA256, &bytes.join(&0xff));
-    hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+fn message_key(texts: &Texts<'_>) -> String {
+    let Notification { group_key, receiver, number, .. } = texts.notification;
+    hex_digest(&[group_key, receiver, texts.context.integration, &number.to_string()])
 }
 
 impl fmt::Debug for PayloadContext<'_> {

@@ -4,7 +4,6 @@
 //! takes it. A route with `continue` shows it to the next ones, too, so it may end in several places.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use config::values::{Period, Text};
@@ -222,11 +221,14 @@ impl RouteTimings {
 /// PagerDuty's `dedup_key`.
 #[must_use]
 pub fn group_hash(group_key: &str) -> String {
-    let hash = digest(&SHA256, group_key.as_bytes());
-    hash.as_ref().iter().fold(String::with_capacity(64), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a String takes any text");
-        text
-    })
+    hex_digest(&[group_key])
+}
+
+/// The SHA-256 of texts, joined by a byte that UTF-8 never contains.
+pub(crate) fn hex_digest(texts: &[&str]) -> String {
+    let bytes: Vec<_> = texts.iter().map(|text| text.as_bytes()).collect();
+    let hash = digest(&SHA256, &bytes.join(&0xff));
+    hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Labels as Alertmanager writes them, which quotes no names.

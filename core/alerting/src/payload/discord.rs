@@ -3,9 +3,8 @@
 use serde::Serialize;
 
 use super::text::{Texts, is_firing, truncate};
-use super::{HttpMessage, PayloadContext, PayloadError};
+use super::{HttpMessage, PayloadError};
 use crate::config::receiver::discord::Discord;
-use crate::notification::Notification;
 
 /// Discord's limits, in characters.
 const CONTENT_CHARS_MAX: usize = 2_000;
@@ -34,10 +33,8 @@ struct Embed {
 
 pub(super) fn messages(
     discord: &Discord,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
+    texts: &Texts<'_>,
 ) -> Result<Vec<HttpMessage>, PayloadError> {
-    let texts = Texts::new(notification, context);
     let get = |key, own: &Option<String>, usual, chars_max| {
         Ok::<_, PayloadError>(truncate(texts.get(key, own.as_ref(), usual)?, chars_max))
     };
@@ -48,7 +45,7 @@ pub(super) fn messages(
     let embed = Embed {
         title: get("title", &discord.title, title, TITLE_CHARS_MAX)?,
         description: get("message", &discord.message, message, DESCRIPTION_CHARS_MAX)?,
-        color: if is_firing(notification) { RED } else { GREEN },
+        color: if is_firing(texts.notification) { RED } else { GREEN },
     };
     let body = Body {
         content: get("content", &discord.content, "", CONTENT_CHARS_MAX)?,

@@ -54,7 +54,7 @@ pub fn mail(
         headers.push(("Subject".to_owned(), one_line(&subject)));
     }
     let day = DateTime::from_timestamp_millis(notification.at_ms).unwrap_or_default();
-    let id = format!("<{}@{}>", message_key(notification, context), domain(&from));
+    let id = format!("<{}@{}>", message_key(&texts), domain(&from));
     let mut usual = vec![
         ("To", to.clone()),
         ("From", from.clone()),

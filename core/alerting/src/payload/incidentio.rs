@@ -3,9 +3,8 @@
 use serde_json::Value;
 
 use super::text::Texts;
-use super::{HttpMessage, PayloadContext, PayloadError, webhook};
+use super::{HttpMessage, PayloadError, webhook};
 use crate::config::receiver::incidentio::IncidentIo;
-use crate::notification::Notification;
 
 /// The limit of incident.io.
 const BODY_BYTES_MAX: usize = 512 << 10;
@@ -15,13 +14,11 @@ const VERSION: &str = "1";
 /// The token is a part of `http_config` ([`IncidentIo`]).
 pub(super) fn messages(
     incidentio: &IncidentIo,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
+    texts: &Texts<'_>,
+    truncated_alerts: usize,
 ) -> Result<Vec<HttpMessage>, PayloadError> {
-    let (notification, truncated_alerts) = webhook::limited(notification, incidentio.max_alerts);
-    let texts = Texts::new(&notification, context);
     let url = texts.secret(incidentio.url.as_ref(), incidentio.url_file.as_ref())?;
-    let mut body = webhook::body(&notification, &texts, VERSION, truncated_alerts)?;
+    let mut body = webhook::body(texts, VERSION, truncated_alerts)?;
     let message = HttpMessage::post(url.clone(), &body);
     if message.body.len() <= BODY_BYTES_MAX {
         return Ok(vec![message]);
@@ -30,7 +27,7 @@ pub(super) fn messages(
     if let Some(Value::Array(alerts)) = body.get_mut("alerts") {
         alerts.truncate(1);
     }
-    let all = notification.alerts.len() + truncated_alerts;
+    let all = texts.notification.alerts.len() + truncated_alerts;
     body["truncatedAlerts"] = all.saturating_sub(1).into();
     Ok(vec![HttpMessage::post(url, &body)])
 }

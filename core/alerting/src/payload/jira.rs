@@ -15,9 +15,8 @@ use super::answer::FailureReason;
 use super::endpoint::{endpoint, split};
 use super::requests::Dialogue;
 use super::text::{Texts, is_firing, truncate};
-use super::{HttpMessage, PayloadContext, PayloadError, Rejection, incident_key};
+use super::{HttpMessage, PayloadError, Rejection, incident_key};
 use crate::config::receiver::jira::{Jira, JiraText};
-use crate::notification::Notification;
 
 /// Jira's limits, in characters.
 const SUMMARY_CHARS_MAX: usize = 255;
@@ -100,14 +99,12 @@ struct Transition {
 /// The search, and what follows.
 pub(super) fn messages(
     jira: &Jira,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
+    texts: &Texts<'_>,
 ) -> Result<(HttpMessage, Issue), PayloadError> {
-    let texts = Texts::new(notification, context);
-    let label = format!("ALERT{{{}}}", incident_key(notification));
-    let is_firing = is_firing(notification);
+    let label = format!("ALERT{{{}}}", incident_key(texts.notification));
+    let is_firing = is_firing(texts.notification);
     let api_url = jira.api_url.as_ref().map_or("", AsRef::as_ref).to_owned();
-    let fields = fields(jira, &texts, &label)?;
+    let fields = fields(jira, texts, &label)?;
     let mut changed_fields = fields.clone();
     let is_fixed = |may_change: Option<bool>| may_change == Some(false);
     let fixed = [
@@ -119,7 +116,7 @@ pub(super) fn messages(
         let is_custom = |name: &str| jira.fields.as_ref().is_some_and(|it| it.contains_key(name));
         changed.retain(|name, _| is_custom(name) || !fixed.contains(&(name.as_str(), true)));
     }
-    let search = search(jira, &api_url, &query(jira, &texts, &label, is_firing)?);
+    let search = search(jira, &api_url, &query(jira, texts, &label, is_firing)?);
     let transition = if is_firing { &jira.reopen_transition } else { &jira.resolve_transition };
     let transition = transition.clone().unwrap_or_default();
     let issue =

@@ -5,11 +5,10 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::text::{Texts, truncate};
-use super::{HttpMessage, PayloadContext, PayloadError};
+use super::{HttpMessage, PayloadError};
 use crate::config::receiver::mattermost::{
     Mattermost, MattermostAttachment, MattermostField, MattermostPriority,
 };
-use crate::notification::Notification;
 
 /// Mattermost's limit.
 const TEXT_CHARS_MAX: usize = 16_383;
@@ -82,18 +81,16 @@ struct Priority {
 
 pub(super) fn messages(
     mattermost: &Mattermost,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
+    texts: &Texts<'_>,
 ) -> Result<Vec<HttpMessage>, PayloadError> {
-    let texts = Texts::new(notification, context);
     let get = |key, own: &Option<String>, usual| texts.get(key, own.as_ref(), usual);
     let others = mattermost.attachments.as_deref().unwrap_or_default();
     let (text, attachments) = if others.is_empty() {
         let own = with_defaults(mattermost.own_attachment());
-        (String::new(), vec![Attachment::new(&own, &texts)?])
+        (String::new(), vec![Attachment::new(&own, texts)?])
     } else {
         let text = get("text", &mattermost.text, r#"{{ template "mattermost.default.text" . }}"#)?;
-        let others = others.iter().map(|attachment| Attachment::new(attachment, &texts));
+        let others = others.iter().map(|attachment| Attachment::new(attachment, texts));
         (truncate(text, TEXT_CHARS_MAX), others.collect::<Result<_, _>>()?)
     };
     let card = mattermost.props.as_ref().and_then(|props| props.card.as_ref());
@@ -113,7 +110,7 @@ pub(super) fn messages(
             })
             .transpose()?,
         priority: match &mattermost.priority {
-            Some(priority) => Priority::new(priority, &texts)?,
+            Some(priority) => Priority::new(priority, texts)?,
             None => None,
         },
     };

@@ -6,9 +6,8 @@ use serde_json::{Value, json};
 
 use super::endpoint::endpoint;
 use super::text::{Texts, is_firing, truncate};
-use super::{HttpMessage, PayloadContext, PayloadError, incident_key};
+use super::{HttpMessage, PayloadError, incident_key};
 use crate::config::receiver::opsgenie::{Opsgenie, OpsgenieResponder};
-use crate::notification::Notification;
 
 /// Where alerts go, unless the configuration says otherwise.
 const API_URL: &str = "https://api.opsgenie.com/";
@@ -51,15 +50,13 @@ struct Responder {
 
 pub(super) fn messages(
     opsgenie: &Opsgenie,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
+    texts: &Texts<'_>,
 ) -> Result<Vec<HttpMessage>, PayloadError> {
-    let texts = Texts::new(notification, context);
-    let alias = incident_key(notification);
-    let mut messages = match is_firing(notification) {
-        true => firing(opsgenie, &texts, &alias)?,
+    let alias = incident_key(texts.notification);
+    let mut messages = match is_firing(texts.notification) {
+        true => firing(opsgenie, texts, &alias)?,
         false => {
-            let body = json!({ "source": source(opsgenie, &texts)? });
+            let body = json!({ "source": source(opsgenie, texts)? });
             vec![HttpMessage::post(url(opsgenie, &alias, "/close"), &body)]
         }
     };

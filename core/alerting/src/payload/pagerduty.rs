@@ -6,9 +6,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::text::{Texts, is_firing, truncate};
-use super::{HttpMessage, PayloadContext, PayloadError, incident_key};
+use super::{HttpMessage, PayloadError, incident_key};
 use crate::config::receiver::pagerduty::PagerDuty;
-use crate::notification::Notification;
 
 /// Where events of version 2 go, unless the configuration says otherwise.
 const URL: &str = "https://events.pagerduty.com/v2/enqueue";
@@ -82,19 +81,17 @@ struct Event1 {
 
 pub(super) fn messages(
     pagerduty: &PagerDuty,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
+    texts: &Texts<'_>,
 ) -> Result<Vec<HttpMessage>, PayloadError> {
-    let texts = Texts::new(notification, context);
-    let action = if is_firing(notification) { "trigger" } else { "resolve" };
-    let key = incident_key(notification);
+    let action = if is_firing(texts.notification) { "trigger" } else { "resolve" };
+    let key = incident_key(texts.notification);
     let message = match pagerduty.is_version_1() {
         true => {
-            post(URL_1, Event1::new(pagerduty, &texts, action, key)?, |event| &mut event.details)
+            post(URL_1, Event1::new(pagerduty, texts, action, key)?, |event| &mut event.details)
         }
         false => {
             let url = pagerduty.url.as_ref().map_or(URL, AsRef::as_ref);
-            post(url, Event::new(pagerduty, &texts, action, key)?, |event| {
+            post(url, Event::new(pagerduty, texts, action, key)?, |event| {
                 &mut event.payload.custom_details
             })
         }

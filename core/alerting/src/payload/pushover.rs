@@ -3,9 +3,8 @@
 use config::values::Period;
 
 use super::text::{Texts, truncate};
-use super::{HttpMessage, PayloadContext, PayloadError};
+use super::{HttpMessage, PayloadError};
 use crate::config::receiver::pushover::Pushover;
-use crate::notification::Notification;
 
 const URL: &str = "https://api.pushover.net/1/messages.json";
 
@@ -24,10 +23,8 @@ const PRIORITY: &str = r#"{{ if eq .Status "firing" }}2{{ else }}0{{ end }}"#;
 
 pub(super) fn messages(
     pushover: &Pushover,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
+    texts: &Texts<'_>,
 ) -> Result<Vec<HttpMessage>, PayloadError> {
-    let texts = Texts::new(notification, context);
     let get = |key, own: &Option<String>, usual| texts.get(key, own.as_ref(), usual);
     let secret =
         |key, own, file: &Option<String>| texts.expand(key, &texts.secret(own, file.as_ref())?);
@@ -38,7 +35,7 @@ pub(super) fn messages(
         ("token", secret("token", pushover.token.as_ref(), &pushover.token_file)?),
         ("user", secret("user_key", pushover.user_key.as_ref(), &pushover.user_key_file)?),
         ("title", truncate(get("title", &pushover.title, title)?, TITLE_CHARS_MAX)),
-        ("message", message(pushover, &texts)?),
+        ("message", message(pushover, texts)?),
         ("url", truncate(get("url", &pushover.url, url)?, URL_CHARS_MAX)),
         ("url_title", get("url_title", &pushover.url_title, "")?),
         ("priority", get("priority", &pushover.priority, PRIORITY)?),

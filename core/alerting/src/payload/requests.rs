@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use super::answer::judge;
+use super::text::Texts;
 use super::{
     FailureReason, HttpAnswer, HttpMessage, PayloadContext, PayloadError, Rejection, discord,
     incidentio, jira, mattermost, opsgenie, pagerduty, pushover, rocketchat, slack, sns, teams,
@@ -48,16 +49,41 @@ impl<'a> Requests<'a> {
         notification: &Notification,
         context: &PayloadContext<'_>,
     ) -> Result<Self, PayloadError> {
-        let (messages, dialogue): (_, Option<Box<dyn Dialogue>>) = match integration {
+        let alerts_max = match integration {
+            Integration::Webhook(own) => own.max_alerts,
+            Integration::IncidentIo(own) => own.max_alerts,
+            _ => None,
+        };
+        let (notification, truncated_alerts) = webhook::limited(notification, alerts_max);
+        let texts = &Texts::new(&notification, context);
+        let mut dialogue: Option<Box<dyn Dialogue>> = None;
+        let messages = match integration {
+            Integration::Webhook(own) => webhook::messages(own, texts, truncated_alerts)?,
+            Integration::PagerDuty(own) => pagerduty::messages(own, texts)?,
+            Integration::Opsgenie(own) => opsgenie::messages(own, texts)?,
+            Integration::Slack(own) => slack::messages(own, texts)?,
+            Integration::VictorOps(own) => victorops::messages(own, texts)?,
+            Integration::Pushover(own) => pushover::messages(own, texts)?,
+            Integration::Sns(own) => sns::messages(own, texts)?,
+            Integration::Telegram(own) => telegram::messages(own, texts)?,
+            Integration::Discord(own) => discord::messages(own, texts)?,
+            Integration::Webex(own) => webex::messages(own, texts)?,
+            Integration::Teams(own) => teams::messages(own, texts)?,
+            Integration::TeamsV2(own) => teams::messages_v2(own, texts)?,
+            Integration::RocketChat(own) => rocketchat::messages(own, texts)?,
+            Integration::Mattermost(own) => mattermost::messages(own, texts)?,
+            Integration::IncidentIo(own) => incidentio::messages(own, texts, truncated_alerts)?,
             Integration::Jira(own) => {
-                let (search, issue) = jira::messages(own, notification, context)?;
-                (vec![search], Some(Box::new(issue)))
+                let (search, issue) = jira::messages(own, texts)?;
+                dialogue = Some(Box::new(issue));
+                vec![search]
             }
             Integration::WeChat(own) => {
-                let (first, message) = wechat::messages(own, notification, context)?;
-                (vec![first], Some(Box::new(message)))
+                let (first, message) = wechat::messages(own, texts)?;
+                dialogue = Some(Box::new(message));
+                vec![first]
             }
-            _ => (messages(integration, notification, context)?, None),
+            Integration::Email(_) => vec![],
         };
         Ok(Self { integration, waiting: messages.into(), dialogue, kept: BTreeMap::new() })
     }
@@ -128,31 +154,5 @@ impl<'a> Requests<'a> {
 impl fmt::Debug for Requests<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Requests").field("waiting", &self.waiting).finish_non_exhaustive()
-    }
-}
-
-/// The requests to services that are asked for nothing.
-fn messages(
-    integration: &Integration,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
-) -> Result<Vec<HttpMessage>, PayloadError> {
-    match integration {
-        Integration::Webhook(own) => webhook::messages(own, notification, context),
-        Integration::PagerDuty(own) => pagerduty::messages(own, notification, context),
-        Integration::Opsgenie(own) => opsgenie::messages(own, notification, context),
-        Integration::Slack(own) => slack::messages(own, notification, context),
-        Integration::VictorOps(own) => victorops::messages(own, notification, context),
-        Integration::Pushover(own) => pushover::messages(own, notification, context),
-        Integration::Sns(own) => sns::messages(own, notification, context),
-        Integration::Telegram(own) => telegram::messages(own, notification, context),
-        Integration::Discord(own) => discord::messages(own, notification, context),
-        Integration::Webex(own) => webex::messages(own, notification, context),
-        Integration::Teams(own) => teams::messages(own, notification, context),
-        Integration::TeamsV2(own) => teams::messages_v2(own, notification, context),
-        Integration::RocketChat(own) => rocketchat::messages(own, notification, context),
-        Integration::Mattermost(own) => mattermost::messages(own, notification, context),
-        Integration::IncidentIo(own) => incidentio::messages(own, notification, context),
-        Integration::Email(_) | Integration::Jira(_) | Integration::WeChat(_) => Ok(vec![]),
     }
 }

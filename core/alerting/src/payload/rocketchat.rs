@@ -6,9 +6,8 @@ use serde_json::{Value, json};
 use super::answer::{FailureReason, shown};
 use super::endpoint::endpoint;
 use super::text::{Texts, truncate};
-use super::{HttpMessage, PayloadContext, PayloadError, Rejection};
+use super::{HttpMessage, PayloadError, Rejection};
 use crate::config::receiver::rocketchat::{RocketChat, RocketChatAction, RocketChatField};
-use crate::notification::Notification;
 
 /// Where messages go, unless the configuration says otherwise.
 const API_URL: &str = "https://open.rocket.chat/";
@@ -71,15 +70,13 @@ struct Answer {
 
 pub(super) fn messages(
     rocketchat: &RocketChat,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
+    texts: &Texts<'_>,
 ) -> Result<Vec<HttpMessage>, PayloadError> {
-    let texts = Texts::new(notification, context);
     let body = Body {
         channel: texts.get("channel", rocketchat.channel.as_ref(), "")?,
-        emoji: usual(&texts, "emoji", rocketchat.emoji.as_ref())?,
-        avatar: usual(&texts, "icon_url", rocketchat.icon_url.as_ref())?,
-        attachments: [Attachment::new(rocketchat, &texts)?],
+        emoji: usual(texts, "emoji", rocketchat.emoji.as_ref())?,
+        avatar: usual(texts, "icon_url", rocketchat.icon_url.as_ref())?,
+        attachments: [Attachment::new(rocketchat, texts)?],
     };
     let url = rocketchat.api_url.as_ref().map_or(API_URL, AsRef::as_ref);
     let mut message = HttpMessage::post(endpoint(url, "api/v1/chat.postMessage", ""), &body);

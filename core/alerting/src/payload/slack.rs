@@ -6,9 +6,8 @@ use config::inline::Checked;
 use serde::Serialize;
 
 use super::text::{Texts, truncate};
-use super::{HttpMessage, PayloadContext, PayloadError};
+use super::{HttpMessage, PayloadError};
 use crate::config::receiver::slack::{Slack, SlackAction, SlackConfirmation, SlackField};
-use crate::notification::Notification;
 
 /// Under which names a channel and the time of its message are kept. Together they identify the message.
 const CHANNEL: &str = "channel";
@@ -78,24 +77,19 @@ enum ActionValue {
     Confirmation(BTreeMap<&'static str, Self>),
 }
 
-pub(super) fn messages(
-    slack: &Slack,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
-) -> Result<Vec<HttpMessage>, PayloadError> {
-    let texts = Texts::new(notification, context);
+pub(super) fn messages(slack: &Slack, texts: &Texts<'_>) -> Result<Vec<HttpMessage>, PayloadError> {
     let mut url = texts.secret(slack.api_url.as_ref(), slack.api_url_file.as_ref())?;
     let mut body = Body {
         channel: texts.get("channel", slack.channel.as_ref(), "")?,
         ts: None,
-        username: usual(&texts, "username", slack.username.as_ref())?,
-        icon_emoji: usual(&texts, "icon_emoji", slack.icon_emoji.as_ref())?,
-        icon_url: usual(&texts, "icon_url", slack.icon_url.as_ref())?,
+        username: usual(texts, "username", slack.username.as_ref())?,
+        icon_emoji: usual(texts, "icon_emoji", slack.icon_emoji.as_ref())?,
+        icon_url: usual(texts, "icon_url", slack.icon_url.as_ref())?,
         link_names: slack.link_names.filter(|is_linked| *is_linked),
         text: texts.get("message_text", slack.message_text.as_ref(), "")?,
-        attachments: [Attachment::new(slack, &texts)?],
+        attachments: [Attachment::new(slack, texts)?],
     };
-    let earlier = context.kept.get(CHANNEL).zip(context.kept.get(TIMESTAMP));
+    let earlier = texts.context.kept.get(CHANNEL).zip(texts.context.kept.get(TIMESTAMP));
     if slack.update_message == Some(true)
         && let Some((channel, ts)) = earlier
         && let Some(update_url) = Slack::update_url(&url)

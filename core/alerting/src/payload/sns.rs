@@ -7,9 +7,8 @@ use config::values::{Text, is_given};
 
 use super::answer::shown;
 use super::text::{Texts, begin};
-use super::{HttpMessage, PayloadContext, PayloadError, incident_key, message_key};
+use super::{HttpMessage, PayloadError, incident_key, message_key};
 use crate::config::receiver::sns::Sns;
-use crate::notification::Notification;
 
 /// The version of the API.
 const VERSION: &str = "2010-03-31";
@@ -22,12 +21,7 @@ const SUBJECT_CHARS_MAX: usize = 99;
 /// Topics whose messages keep their order have names that end in this.
 const ORDERED: &str = ".fifo";
 
-pub(super) fn messages(
-    sns: &Sns,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
-) -> Result<Vec<HttpMessage>, PayloadError> {
-    let texts = Texts::new(notification, context);
+pub(super) fn messages(sns: &Sns, texts: &Texts<'_>) -> Result<Vec<HttpMessage>, PayloadError> {
     let get = |key, own: &Option<String>, usual| texts.get(key, own.as_ref(), usual);
     let topic = get("topic_arn", &sns.topic_arn, "")?;
     let is_ordered = topic.ends_with(ORDERED);
@@ -49,8 +43,8 @@ pub(super) fn messages(
     ];
     if is_ordered {
         // With the group's key for both, as in Alertmanager, Amazon would drop what follows within five minutes.
-        form.push(("MessageGroupId".to_owned(), incident_key(notification)));
-        form.push(("MessageDeduplicationId".to_owned(), message_key(notification, context)));
+        form.push(("MessageGroupId".to_owned(), incident_key(texts.notification)));
+        form.push(("MessageDeduplicationId".to_owned(), message_key(texts)));
     }
     form.retain(|(_, value)| !value.is_empty());
 

@@ -3,16 +3,10 @@
 use serde_json::json;
 
 use super::text::{Texts, is_firing};
-use super::{HttpMessage, PayloadContext, PayloadError};
+use super::{HttpMessage, PayloadError};
 use crate::config::receiver::teams::{Teams, TeamsV2};
-use crate::notification::Notification;
 
-pub(super) fn messages(
-    teams: &Teams,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
-) -> Result<Vec<HttpMessage>, PayloadError> {
-    let texts = Texts::new(notification, context);
+pub(super) fn messages(teams: &Teams, texts: &Texts<'_>) -> Result<Vec<HttpMessage>, PayloadError> {
     let title = r#"{{ template "msteams.default.title" . }}"#;
     let summary = r#"{{ template "msteams.default.summary" . }}"#;
     let text = r#"{{ template "msteams.default.text" . }}"#;
@@ -22,7 +16,7 @@ pub(super) fn messages(
         "title": texts.get("title", teams.title.as_ref(), title)?,
         "summary": texts.get("summary", teams.summary.as_ref(), summary)?,
         "text": texts.get("text", teams.text.as_ref(), text)?,
-        "themeColor": if is_firing(notification) { "8C1A1A" } else { "2DC72D" },
+        "themeColor": if is_firing(texts.notification) { "8C1A1A" } else { "2DC72D" },
     });
     let url = texts.secret(teams.webhook_url.as_ref(), teams.webhook_url_file.as_ref())?;
     Ok(vec![HttpMessage::post(url, &body)])
@@ -30,10 +24,8 @@ pub(super) fn messages(
 
 pub(super) fn messages_v2(
     teams: &TeamsV2,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
+    texts: &Texts<'_>,
 ) -> Result<Vec<HttpMessage>, PayloadError> {
-    let texts = Texts::new(notification, context);
     let title = r#"{{ template "msteamsv2.default.title" . }}"#;
     let text = r#"{{ template "msteamsv2.default.text" . }}"#;
     let heading = json!({
@@ -43,7 +35,7 @@ pub(super) fn messages_v2(
         "size": "Medium",
         "wrap": true,
         "style": "heading",
-        "color": if is_firing(notification) { "Attention" } else { "Good" },
+        "color": if is_firing(texts.notification) { "Attention" } else { "Good" },
     });
     let text = json!({
         "type": "TextBlock",

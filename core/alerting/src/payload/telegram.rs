@@ -3,9 +3,8 @@
 use serde::Serialize;
 
 use super::text::{Texts, truncate};
-use super::{HttpMessage, PayloadContext, PayloadError};
+use super::{HttpMessage, PayloadError};
 use crate::config::receiver::telegram::{ParseMode, Telegram};
-use crate::notification::Notification;
 
 /// Where bots send messages, unless the configuration says otherwise.
 const API_URL: &str = "https://api.telegram.org";
@@ -34,10 +33,8 @@ struct Body {
 
 pub(super) fn messages(
     telegram: &Telegram,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
+    texts: &Texts<'_>,
 ) -> Result<Vec<HttpMessage>, PayloadError> {
-    let texts = Texts::new(notification, context);
     let chat_id = telegram.chat_id.filter(|id| *id != 0).map(|id| id.to_string());
     let chat_id = texts.secret(chat_id.as_ref(), telegram.chat_id_file.as_ref())?;
     if chat_id.parse::<i64>().is_err() {
@@ -55,7 +52,7 @@ pub(super) fn messages(
             .filter(|id| *id != 0)
             .map(|id| id.to_string()),
         parse_mode: Some(parse_mode).filter(|mode| *mode != ParseMode::Plain),
-        text: text(telegram, &texts, parse_mode)?,
+        text: text(telegram, texts, parse_mode)?,
     };
     let token = texts.secret(telegram.bot_token.as_ref(), telegram.bot_token_file.as_ref())?;
     let url = telegram.api_url.as_ref().map_or(API_URL, AsRef::as_ref).trim_end_matches('/');

@@ -11,13 +11,15 @@ const ELLIPSIS: char = '…';
 
 /// Expands templates for one notification.
 pub(super) struct Texts<'a> {
-    context: &'a PayloadContext<'a>,
+    pub(super) notification: &'a Notification,
+    pub(super) context: &'a PayloadContext<'a>,
     data: NotificationScope,
 }
 
 impl<'a> Texts<'a> {
-    pub(super) fn new(notification: &Notification, context: &'a PayloadContext<'a>) -> Self {
-        Self { context, data: NotificationScope::new(notification, context.external_url) }
+    pub(super) fn new(notification: &'a Notification, context: &'a PayloadContext<'a>) -> Self {
+        let data = NotificationScope::new(notification, context.external_url);
+        Self { notification, context, data }
     }
 
     /// Expands the value of a setting. `key` names it in errors.

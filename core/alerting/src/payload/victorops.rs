@@ -6,9 +6,8 @@ use config::values::Text;
 
 use super::endpoint::endpoint;
 use super::text::{Texts, is_firing, truncate};
-use super::{HttpMessage, PayloadContext, PayloadError, incident_key};
+use super::{HttpMessage, PayloadError, incident_key};
 use crate::config::receiver::victorops::VictorOps;
-use crate::notification::Notification;
 
 /// Where messages go, unless the configuration says otherwise.
 const API_URL: &str = "https://alert.victorops.com/integrations/generic/20131114/alert/";
@@ -23,14 +22,12 @@ const RECOVERY: &str = "RECOVERY";
 
 pub(super) fn messages(
     victorops: &VictorOps,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
+    texts: &Texts<'_>,
 ) -> Result<Vec<HttpMessage>, PayloadError> {
-    let texts = Texts::new(notification, context);
     let get = |key, own: &Option<String>, usual| texts.get(key, own.as_ref(), usual);
     let kind = get("message_type", &victorops.message_type, CRITICAL)?;
     let kind = match kind.as_str() {
-        _ if !is_firing(notification) => RECOVERY,
+        _ if !is_firing(texts.notification) => RECOVERY,
         kind if FIRING_TYPES.contains(&kind) => kind,
         _ => CRITICAL,
     };
@@ -40,7 +37,7 @@ pub(super) fn messages(
     let state = get("state_message", &victorops.state_message, state)?;
     let mut body = BTreeMap::from([
         ("message_type", kind.to_owned()),
-        ("entity_id", incident_key(notification)),
+        ("entity_id", incident_key(texts.notification)),
         ("entity_display_name", get("entity_display_name", &victorops.entity_display_name, name)?),
         ("state_message", truncate(state, STATE_MESSAGE_CHARS_MAX)),
         ("monitoring_tool", get("monitoring_tool", &victorops.monitoring_tool, tool)?),

@@ -3,9 +3,8 @@
 use serde_json::json;
 
 use super::text::{Texts, truncate_bytes};
-use super::{HttpMessage, PayloadContext, PayloadError};
+use super::{HttpMessage, PayloadError};
 use crate::config::receiver::webex::Webex;
-use crate::notification::Notification;
 
 /// Where messages go, unless the configuration says otherwise.
 const API_URL: &str = "https://webexapis.com/v1/messages";
@@ -13,12 +12,7 @@ const API_URL: &str = "https://webexapis.com/v1/messages";
 /// Webex' limit.
 const MESSAGE_BYTES_MAX: usize = 7_439;
 
-pub(super) fn messages(
-    webex: &Webex,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
-) -> Result<Vec<HttpMessage>, PayloadError> {
-    let texts = Texts::new(notification, context);
+pub(super) fn messages(webex: &Webex, texts: &Texts<'_>) -> Result<Vec<HttpMessage>, PayloadError> {
     let usual = r#"{{ template "webex.default.message" . }}"#;
     let message = texts.get("message", webex.message.as_ref(), usual)?;
     let body = json!({

@@ -6,7 +6,7 @@ use config::values::Count;
 use serde_json::Value;
 
 use super::text::Texts;
-use super::{HttpMessage, PayloadContext, PayloadError, message_key};
+use super::{HttpMessage, PayloadError, message_key};
 use crate::config::receiver::webhook::Webhook;
 use crate::notification::Notification;
 
@@ -19,11 +19,9 @@ const VERSION: &str = "4";
 /// One request, with a key that is equal if it is sent again.
 pub(super) fn messages(
     webhook: &Webhook,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
+    texts: &Texts<'_>,
+    truncated_alerts: usize,
 ) -> Result<Vec<HttpMessage>, PayloadError> {
-    let (notification, truncated_alerts) = limited(notification, webhook.max_alerts);
-    let texts = Texts::new(&notification, context);
     let url = texts.secret(webhook.url.as_ref(), webhook.url_file.as_ref())?;
     let url = texts.expand("url", &url)?;
     if url.is_empty() {
@@ -31,9 +29,9 @@ pub(super) fn messages(
     }
     let mut message = match &webhook.payload {
         Some(payload) => HttpMessage::post(url, &texts.expand_value("payload", payload)?),
-        None => HttpMessage::post(url, &body(&notification, &texts, VERSION, truncated_alerts)?),
+        None => HttpMessage::post(url, &body(texts, VERSION, truncated_alerts)?),
     };
-    message.headers.push((IDEMPOTENCY_KEY, message_key(&notification, context)));
+    message.headers.push((IDEMPOTENCY_KEY, message_key(texts)));
     Ok(vec![message])
 }
 
@@ -55,14 +53,13 @@ pub(super) fn limited(
 
 /// The data of templates, and three fields more.
 pub(super) fn body(
-    notification: &Notification,
     texts: &Texts<'_>,
     version: &str,
     truncated_alerts: usize,
 ) -> Result<Value, PayloadError> {
     let mut body = texts.expand_value("body", &Value::from("{{ toJson . }}"))?;
     body["version"] = version.into();
-    body["groupKey"] = notification.group_key.as_str().into();
+    body["groupKey"] = texts.notification.group_key.as_str().into();
     body["truncatedAlerts"] = truncated_alerts.into();
     Ok(body)
 }

@@ -8,9 +8,8 @@ use super::answer::{FailureReason, shown};
 use super::endpoint::endpoint;
 use super::requests::Dialogue;
 use super::text::Texts;
-use super::{HttpMessage, PayloadContext, PayloadError, Rejection};
+use super::{HttpMessage, PayloadError, Rejection};
 use crate::config::receiver::wechat::WeChat;
-use crate::notification::Notification;
 
 /// Where messages go, unless the configuration says otherwise.
 const API_URL: &str = "https://qyapi.weixin.qq.com/cgi-bin/";
@@ -40,10 +39,8 @@ struct Answer {
 /// The first request, and what follows.
 pub(super) fn messages(
     wechat: &WeChat,
-    notification: &Notification,
-    context: &PayloadContext<'_>,
+    texts: &Texts<'_>,
 ) -> Result<(HttpMessage, WaitingMessage), PayloadError> {
-    let texts = Texts::new(notification, context);
     let get = |key: &str, own: &Option<String>, usual: &str| texts.get(key, own.as_ref(), usual);
     let content = get("message", &wechat.message, r#"{{ template "wechat.default.message" . }}"#)?;
     let kind = wechat.message_type.as_deref().filter(|kind| !kind.is_empty()).unwrap_or("text");
@@ -66,7 +63,7 @@ pub(super) fn messages(
         url: url.to_owned(),
         body,
         corp_id,
-        token: context.access_token.map(str::to_owned),
+        token: texts.context.access_token.map(str::to_owned),
         is_token_new: false,
         is_sent: false,
     };
