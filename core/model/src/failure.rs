@@ -66,8 +66,6 @@ pub enum FailureCause {
     BadFrame,
     /// The node belongs to another cluster.
     ForeignCluster,
-    /// A sum of rollups cancels or overflows.
-    InaccurateSum,
     /// The node is too old for the request.
     NewerCall,
     /// Rollups of native histograms were requested.
@@ -92,7 +90,6 @@ impl FailureCause {
             Self::ArchiveRefused => "err-varve-archive-refused",
             Self::BadFrame => "err-varve-bad-frame",
             Self::ForeignCluster => "err-varve-foreign-cluster",
-            Self::InaccurateSum => "err-varve-inaccurate-sum",
             Self::NewerCall => "err-varve-newer-call",
             Self::NoHistogramRollups => "err-varve-no-histogram-rollups",
             Self::QuerySamples => "err-varve-query-samples",

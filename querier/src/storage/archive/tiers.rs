@@ -12,6 +12,7 @@
 //! Then partitions and archive give samples; where these have outlived their retention, how they were spread, or the first and
 //! the last one of each rollup.
 
+mod attempt;
 mod cost;
 mod expired;
 mod scan;
@@ -27,12 +28,9 @@ use ::archive::select::{
 use cluster::client::reads::{ResolutionMode, SourceResolution};
 use cluster::client::{FragmentStream, IngesterReader};
 use futures::future::{BoxFuture, FutureExt, join, try_join};
-use model::failure::FailureCause;
-use model::rollup::CutGrid;
 use model::{Day, Failure, Tier, TimeRange, TimestampMs};
 use promql::annotation::{Annotation, Level};
-use promql::fragment::{Fragment, RangeFunction, RollupNeeds, Selector, Window};
-use promql::grid::Grid;
+use promql::fragment::{Fragment, RangeFunction, RollupNeeds, Window};
 use promql::meter::Meter;
 use promql::observe::ArchivePart;
 use promql::op::{OpError, OperatorRuntime};
@@ -41,20 +39,15 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::client::{ArchiveClient, stored};
 use super::cover::{Cover, Demand, Spread};
-use super::local_run::{
-    self, ArchivedSource, LocalRuntime, OpenSource, prefetch, read_ahead, wanted_series,
-};
+use super::local_run::{self, ArchivedSource, LocalRuntime, OpenSource, read_ahead, wanted_series};
 use super::partition_answers::PartitionAnswers;
 use super::read_ahead::pages;
 use super::scan::JoinedSamples;
 use super::widening::Widening;
+use attempt::Attempt;
 use cost::{ReadCosts, may_check_sums, numbers_for, rollup_bytes, wants_rollups};
 use expired::ExpiredSource;
-use scan::{RollupForm, TierParts, TierSource};
-
-/// Why an attempt with rollups is repeated with samples.
-const SAMPLE_FALLBACKS: [FailureCause; 3] =
-    [FailureCause::NoHistogramRollups, FailureCause::InaccurateSum, FailureCause::NewerCall];
+use scan::{RollupForm, SumCheck, TierParts, TierSource};
 
 /// The values of a fragment, and what it took the partitions to send what these are computed from.
 type Computed = (FragmentStream, FragmentStream);
@@ -124,20 +117,10 @@ pub(super) async fn compute(
     if let Some(needs @ RollupNeeds { cuts, distributions: false }) = fragment.rolls_up()
         && wants_rollups(&fragment, &demand(client.resolution, &fragment, since_ms, Some(needs)))
     {
-        let computed = async {
-            // An attempt that fails releases its memory.
-            let rt = Arc::new(LocalRuntime::new(fragment.account.clone()));
-            let sent = ask_for_rollups(client, &fragment, cuts, since_ms, &rt).await?;
-            let (shared, place) = (Arc::clone(&rt), Arc::clone(&place));
-            let (values, sent) =
-                join_with_archive(client, fragment.clone(), sent, shared, place).await?;
-            // No value is passed on before all sums are checked.
-            let bytes_max = if may_check_sums(&fragment) { usize::MAX } else { 0 };
-            Ok::<_, Failure>((prefetch(values, bytes_max, &rt).await?, sent))
-        };
-        match computed.await {
-            Err(failure) if SAMPLE_FALLBACKS.iter().any(|cause| failure.is(*cause)) => {}
-            computed => return computed,
+        let place = Arc::clone(&place);
+        match attempt::with_rollups(client, &fragment, cuts, since_ms, place).await? {
+            Attempt::Done(computed) => return Ok(computed),
+            Attempt::NeedsSamples => {}
         }
     }
     let stream = client.run_unchecked(stored(&fragment, fragment.needs())).await?;
@@ -145,60 +128,18 @@ pub(super) async fn compute(
     let stream = client.completeness.check(stream, TimestampMs::MAX);
     let samples = PartitionAnswers::receive(stream, &client.partitions(), &*rt).await?;
     let sent = Sent::new(samples, None, client.completeness.whole_days_since_ms())?;
-    join_with_archive(client, fragment, sent, rt, place).await
+    let answers = sent.samples.without_series();
+    let whole = join_with_archive(client, fragment, sent, &rt).await?;
+    Ok((shards::run(client, whole, rt, place).await?, answers))
 }
 
-/// Asks the partitions for what their samples come to between `cuts`, and for latecomers.
-async fn ask_for_rollups(
-    client: &ArchiveClient,
-    fragment: &Fragment,
-    cuts: CutGrid,
-    since_ms: TimestampMs,
-    rt: &Arc<LocalRuntime>,
-) -> Result<Sent, Failure> {
-    let (partitions, needs) = (client.partitions(), fragment.needs());
-    let latecomers = async {
-        let range = TimeRange::new(needs.start_ms, needs.end_ms.min(since_ms - 1));
-        let stream = client.run_unchecked(stored(fragment, range)).await?;
-        let answers = PartitionAnswers::receive(stream, &partitions, &**rt).await?;
-        // Hardly any series has latecomers, and all of them are in the other answer.
-        Ok(answers.without_idle_series())
-    };
-    let rollups = async {
-        if needs.end_ms < since_ms {
-            return Ok(PartitionAnswers::default());
-        }
-        let stream = client.run_unchecked(rolled_up(fragment, cuts, since_ms)).await?;
-        let stream = client.completeness.check(stream, since_ms);
-        PartitionAnswers::receive(stream, &partitions, &**rt).await
-    };
-    let (mut samples, rollups) = try_join(latecomers, rollups).await?;
-    samples.add_costs(&rollups);
-    Ok(Sent::new(samples, Some(rollups), since_ms)?)
-}
-
-/// What the samples of `fragment` from `since_ms` on come to between `cuts`.
-fn rolled_up(fragment: &Fragment, cuts: CutGrid, since_ms: TimestampMs) -> Fragment {
-    let end_ms = fragment.needs().end_ms;
-    // Windows are open on their left.
-    let range_ms = end_ms.saturating_sub(since_ms).saturating_add(1);
-    let window = Window::Rollups { range_ms, cuts };
-    let selector = Selector::new(fragment.selector.matchers.clone());
-    Fragment {
-        reads_samples: fragment.reads_samples,
-        account: fragment.account.clone(),
-        ..Fragment::new(fragment.tenant.clone(), Grid::instant(end_ms), selector, window)
-    }
-}
-
-/// Runs `fragment` over what partitions have sent and what the archive has.
+/// Selects what the archive has to add to what partitions have sent.
 async fn join_with_archive(
     client: &ArchiveClient,
     fragment: Fragment,
     sent: Sent,
-    rt: Arc<LocalRuntime>,
-    place: Arc<OwnedSemaphorePermit>,
-) -> Result<Computed, Failure> {
+    rt: &LocalRuntime,
+) -> Result<PreparedRun, Failure> {
     // Only now: what a partition gave up before it answered was in the archive already.
     let archive = client.snapshot(&fragment.tenant, fragment.needs()).await?;
     let demand = demand(client.resolution, &fragment, sent.since_ms, fragment.rolls_up());
@@ -210,9 +151,7 @@ async fn join_with_archive(
         selected.samples.set_bulk();
     }
     tell(&fragment, &selected.plan.cover);
-    let answers = sent.samples.without_series();
-    let whole = PreparedRun { fragment, sent, selected };
-    Ok((shards::run(client, whole, rt, place).await?, answers))
+    Ok(PreparedRun { fragment, sent, selected })
 }
 
 impl PreparedRun {
@@ -397,7 +336,7 @@ impl ArchivePlan {
         if sent.rollups.is_none() {
             sampled.push(TimeRange::new(sent.since_ms, TimestampMs::MAX));
         }
-        let checks_sums = is_all_raw && may_check_sums(fragment);
+        let sum_check = (is_all_raw && may_check_sums(fragment)).then(SumCheck::default);
         let cut_until_ms = cover.cut_until_ms();
         let form = Form::Rollups(RollupForm {
             cuts,
@@ -405,7 +344,7 @@ impl ArchivePlan {
             downsampled: vec![],
             sampled,
             added,
-            checks_sums,
+            sum_check,
         });
         Self { cover, samples, rollups, form: Some(form) }
     }

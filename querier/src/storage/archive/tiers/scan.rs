@@ -2,12 +2,13 @@
 
 use std::cell::RefCell;
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::archive::select::{ReadCost, RolledPage, Stretch};
 use arrow_array::RecordBatch;
-use model::failure::FailureCause;
 use model::rollup::{CutGrid, HistogramRollup, RolledValues, Rollup};
-use model::{FailureKind, Labels, TimeRange, TimestampMs};
+use model::{Labels, TimeRange, TimestampMs};
 use promql::meter::Meter;
 use promql::op::OpError;
 use promql::roster::{SharedRoster, series_index};
@@ -22,6 +23,7 @@ use super::super::read_ahead::PageReader;
 use super::super::scan::{BLOCK_SAMPLES_MAX, JoinedSamples};
 use super::super::series_union::SeriesUnion;
 use super::super::shares::{self, Shares};
+use crate::query::limiter::canceled;
 
 /// About how many samples a rollup is as large as, and as much work.
 const ROLLUP_SAMPLES: usize = 6;
@@ -63,9 +65,14 @@ pub(super) struct RollupForm {
     pub(super) sampled: Vec<TimeRange>,
     /// When samples are added to the rollups of a tier: some came late, and older ones have expired.
     pub(super) added: Vec<Stretch>,
-    /// Whether the scan fails if the sum of a series cancels or overflows, so that it is computed from samples instead.
-    pub(super) checks_sums: bool,
+    /// `None` if any sum is used.
+    pub(super) sum_check: Option<SumCheck>,
 }
+
+/// Cancels a scan if the sum of a series cancels or overflows, and records that. The local shards of a fragment share it.
+/// A shard that a peer has canceled runs again locally, where its check fails too.
+#[derive(Debug, Clone, Default)]
+pub(super) struct SumCheck(Arc<AtomicBool>);
 
 /// The rollups that a partition has sent of a series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -179,8 +186,8 @@ impl SampleScan for TierScan<'_> {
         while self.next < series && size(block) < samples_hint.min(BLOCK_SAMPLES_MAX) {
             let start = block.rollups.all.rollups.len();
             self.append(series_index(self.next), block)?;
-            if self.source.form.checks_sums {
-                check_sum(&block.rollups.all.rollups[start..])?;
+            if let Some(sum_check) = &self.source.form.sum_check {
+                sum_check.run(&block.rollups.all.rollups[start..])?;
             }
             block.close_series(series_index(self.next));
             self.next += 1;
@@ -235,15 +242,22 @@ impl<'a> TierScan<'a> {
     }
 }
 
-fn check_sum(rollups: &[Rollup]) -> Result<(), OpError> {
-    let all = rollups.iter().fold(Rollup::EMPTY, |all, rollup| all.then(rollup));
-    // Without an overflow, only a sample can make the sum NaN, and then it is NaN in any order.
-    let may_overflow = (all.min.abs().max(all.max.abs()) * all.count as f64).is_infinite();
-    if all.has_accurate_sum() || (all.sum.is_nan() && !may_overflow) {
-        return Ok(());
+impl SumCheck {
+    /// Whether the fragment has to be computed from samples instead.
+    pub(super) fn has_failed(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
     }
-    let text = "a sum cancels or overflows, and has to be computed from samples";
-    Err(OpError::new(FailureKind::Unsupported, FailureCause::InaccurateSum.id(), text))
+
+    fn run(&self, rollups: &[Rollup]) -> Result<(), OpError> {
+        let all = rollups.iter().fold(Rollup::EMPTY, |all, rollup| all.then(rollup));
+        // Without an overflow, only a sample can make the sum NaN, and then it is NaN in any order.
+        let may_overflow = (all.min.abs().max(all.max.abs()) * all.count as f64).is_infinite();
+        if all.has_accurate_sum() || (all.sum.is_nan() && !may_overflow) {
+            return Ok(());
+        }
+        self.0.store(true, Ordering::Relaxed);
+        Err(canceled())
+    }
 }
 
 /// The rollups that partitions have sent of a series.
