@@ -137,9 +137,20 @@ impl Discovery {
     /// none: those found earlier stay.
     #[must_use]
     pub fn initial_failure(&self, targets: &Targets) -> Option<String> {
+        self.first_failure(targets, Found::initial_failure)
+    }
+
+    /// Why targets of a watched job may be missing or out of date: a section has failed last time, or is not supported.
+    #[must_use]
+    pub fn failure(&self, targets: &Targets) -> Option<String> {
+        let failure = self.first_failure(targets, Found::failure);
+        failure.or_else(|| targets.discovery.unsupported_errors().pop())
+    }
+
+    fn first_failure(&self, targets: &Targets, of: fn(&Found) -> Option<&str>) -> Option<String> {
         let (sections, providers) = (Section::all(&targets.discovery), self.providers.lock());
         let mut running = sections.iter().filter_map(|section| providers.get(section));
-        running.find_map(|it| it.found.borrow().initial_failure().map(str::to_owned))
+        running.find_map(|it| of(&it.found.borrow()).map(str::to_owned))
     }
 
     fn groups(&self, job: &str, targets: &Targets) -> JobGroups {

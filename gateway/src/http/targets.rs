@@ -6,6 +6,7 @@
 mod listing;
 mod output;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -42,6 +43,9 @@ pub struct TargetsApi {
 #[serde(rename_all = "camelCase")]
 struct ScrapePools {
     scrape_pools: Vec<String>,
+    /// An addition to Prometheus' response.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    discovery_errors: BTreeMap<String, String>,
 }
 
 #[derive(Serialize)]
@@ -85,6 +89,7 @@ async fn scrape_pools(State(gateways): State<Arc<TargetsApi>>) -> Response {
         Ok(listing) => JsonOutput::respond(|mut output| async move {
             output.value(&ScrapePools {
                 scrape_pools: listing.dropped_counts().into_keys().collect(),
+                discovery_errors: listing.discovery_errors.clone(),
             });
             output.end(listing.warnings()).await;
         }),

@@ -62,6 +62,8 @@ pub(super) struct RelabeledGroup {
     pub(super) group: Arc<TargetGroup>,
     outcomes: Vec<Outcome>,
     dropped_count: usize,
+    /// Why the first invalid target is not scraped.
+    error: Option<String>,
 }
 
 #[derive(Debug, Clone)]
@@ -245,6 +247,13 @@ impl PoolTargets {
         self.groups.iter().map(|group| group.dropped_count).sum()
     }
 
+    /// Why a target that relabeling has kept is not scraped, if there is one.
+    pub(super) fn invalid_target(&self) -> Option<String> {
+        self.groups.iter().find_map(|it| {
+            Some(format!("invalid target in {}: {}", it.group.source, it.error.as_ref()?))
+        })
+    }
+
     /// The group and index of each dropped target that `keep_dropped_targets` allows, by source, from `source` on.
     pub(super) fn dropped_from(&self, source: &str) -> impl Iterator<Item = (&TargetGroup, usize)> {
         let limit = self.job.as_ref().map_or(0, |job| job.settings.dropped_targets_max);
@@ -312,9 +321,11 @@ async fn relabel_groups(
             relabeled.push(Arc::clone(known));
             continue;
         }
-        let mut outcomes = Vec::with_capacity(group.targets.len());
+        let (mut outcomes, mut error) = (Vec::with_capacity(group.targets.len()), None);
         for target in &group.targets {
-            outcomes.push(outcome(shared, job, &mut targets, group, target));
+            let made = outcome(shared, job, &mut targets, group, target);
+            error = error.or_else(|| made.as_ref().err().cloned());
+            outcomes.push(made.unwrap_or(Outcome::Invalid));
             since_turn += 1;
             if since_turn % TARGETS_A_TURN == 0 {
                 tokio::task::yield_now().await;
@@ -322,7 +333,7 @@ async fn relabel_groups(
         }
         let dropped_count = outcomes.iter().filter(|it| matches!(it, Outcome::Dropped)).count();
         let group = Arc::clone(group);
-        relabeled.push(Arc::new(RelabeledGroup { group, outcomes, dropped_count }));
+        relabeled.push(Arc::new(RelabeledGroup { group, outcomes, dropped_count, error }));
     }
     relabeled
 }
@@ -333,7 +344,7 @@ fn outcome(
     targets: &mut HashMap<TargetId, Arc<Target>>,
     group: &TargetGroup,
     target: &LabelMap,
-) -> Outcome {
+) -> Result<Outcome, String> {
     let labels = discovered_labels(&job.settings, group, target);
     let made = target_labels(&job.settings, labels).and_then(|found| {
         let Some(found) = found else { return Ok(Outcome::Dropped) };
@@ -346,10 +357,9 @@ fn outcome(
         targets.insert(id, Arc::clone(&target));
         Ok(Outcome::Target(id, target))
     });
-    made.unwrap_or_else(|error| {
+    made.inspect_err(|error| {
         let (job, source) = (&job.settings.name, &group.source);
-        tracing::warn!(job, source, error, "a target cannot be scraped");
+        tracing::warn!(job, source, error = error.as_str(), "a target cannot be scraped");
         shared.metrics.count_invalid(job);
-        Outcome::Invalid
     })
 }

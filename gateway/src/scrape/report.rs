@@ -44,6 +44,9 @@ pub(crate) struct TargetsReport {
     pub(crate) dropped_targets: Vec<DroppedTarget>,
     /// Of all jobs, whichever was asked for; `null` for active targets, and in a page.
     pub(crate) dropped_target_counts: Option<BTreeMap<String, usize>>,
+    /// Why jobs may lack targets. It comes with the counts.
+    #[serde(default)]
+    pub(crate) discovery_errors: BTreeMap<String, String>,
     /// Where the page ends, unless it is the last.
     #[serde(default)]
     pub(crate) end: Option<Cursor>,
@@ -124,6 +127,11 @@ impl TargetsReport {
             let pools = shared.pools().into_iter().filter(|(_, pool)| pool.job().is_some());
             let counts = pools.map(|(name, pool)| (name, pool.targets().dropped_count()));
             report.dropped_target_counts = Some(counts.collect());
+            let errors = shared.pools().into_iter().filter_map(|(name, pool)| {
+                let failure = shared.discovery.failure(&pool.job()?.targets);
+                Some((name, failure.or_else(|| pool.targets().invalid_target())?))
+            });
+            report.discovery_errors = errors.collect();
         }
         report
     }

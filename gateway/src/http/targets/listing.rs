@@ -27,6 +27,8 @@ pub(super) struct Listing {
     api: Arc<TargetsApi>,
     /// How many targets each pool of each gateway has dropped. That of this process comes first.
     pools: BTreeMap<Source, BTreeMap<String, usize>>,
+    /// Why pools may lack targets, from any gateway that has a reason.
+    pub(super) discovery_errors: BTreeMap<String, String>,
     /// The gateways that have failed, with the reason.
     silent: BTreeMap<String, Failure>,
 }
@@ -40,14 +42,19 @@ impl Listing {
         let filter =
             TargetFilter { pool: NO_POOL.to_owned(), dropped: true, ..TargetFilter::default() };
         let own = api.scraper.as_ref().map(|scraper| (None, scraper.targets(&filter)));
-        let mut listing = Self { api, pools: BTreeMap::new(), silent: BTreeMap::new() };
+        let mut listing = Self {
+            api,
+            pools: BTreeMap::new(),
+            discovery_errors: BTreeMap::new(),
+            silent: BTreeMap::new(),
+        };
         let others = listing.ask::<TargetsReport>(&Question::Targets(filter), &[]).await;
         let others = others.into_iter().map(|(name, report)| (Some(name), report));
-        let pools = own
-            .into_iter()
-            .chain(others)
-            .map(|(source, report)| (source, report.dropped_target_counts.unwrap_or_default()));
-        listing.pools = pools.filter(|(_, pools)| !pools.is_empty()).collect();
+        for (source, report) in own.into_iter().chain(others) {
+            listing.discovery_errors.extend(report.discovery_errors);
+            let pools = report.dropped_target_counts.filter(|pools| !pools.is_empty());
+            listing.pools.extend(pools.map(|pools| (source, pools)));
+        }
         let failure = listing.silent.values().find(|it| it.kind == FailureKind::Unavailable);
         match failure.filter(|_| listing.pools.is_empty()).cloned() {
             Some(failure) => Err(failure),

@@ -12,6 +12,7 @@ use tower::ServiceExt;
 
 use super::{INTERVAL_MS, config, job};
 use crate::scrape::Scraper;
+use crate::scrape::report::TargetFilter;
 use crate::scrape::testing::{Others, Pages, START_MS, Site, schedule, until};
 use crate::{Config, Gateway, TargetsApi};
 
@@ -191,6 +192,30 @@ async fn gateways_that_do_not_answer_are_reported() {
         assert_eq!(get(None, silent(FailureKind::Unavailable), path).await, "cut off", "{path}");
         let departed = envelope(None, silent(FailureKind::NotFound), path, None).await;
         assert_eq!(departed["warnings"], warnings, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn jobs_without_targets_are_listed_with_their_errors() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("targets.json");
+    std::fs::write(&file, "[").unwrap();
+    let jobs = json!([
+        {"job_name": "empty"},
+        {"job_name": "file", "file_sd_configs": [{"files": [file]}]},
+        {"job_name": "invalid", "static_configs": [{"targets": ["a:1"]}],
+         "relabel_configs": [{"target_label": "__address__", "replacement": "http://a:1"}]},
+    ]);
+    let site = Site::start("one", &format!("scrape_configs: {jobs}"));
+    let filter = TargetFilter { dropped: true, ..TargetFilter::default() };
+    until("errors", || site.scraper.targets(&filter).discovery_errors.len() == 2).await;
+    for asked in [Some(&site.scraper), None] {
+        let others = Others(vec![("one", Ok(site.scraper.clone()))]);
+        let data = get(asked, others, "scrape_pools").await;
+        assert_eq!(data["scrapePools"], json!(["empty", "file", "invalid"]));
+        let error = |job: &str| data["discoveryErrors"][job].as_str().unwrap();
+        assert!(error("file").contains("targets.json"), "{data}");
+        assert!(error("invalid").ends_with(r#""http://a:1" is not a valid hostname"#), "{data}");
     }
 }
 
