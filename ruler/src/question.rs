@@ -14,6 +14,22 @@ pub(crate) enum RulerQuestion {
     Files,
     /// Which alerts it cannot send itself, because it has no Alertmanagers.
     Alerts,
+    /// Its name, if it understands [`Self::Forward`]. Rulers before 0.4.0 answer with an error, and are not chosen.
+    Name,
+    /// What a user of another process wants to do with silences. Only the ruler that it names answers.
+    Forward(ForwardedRequest),
+}
+
+/// A request to Alertmanager's API, whose caller has the permission for it and for the tenant.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ForwardedRequest {
+    pub(crate) ruler: String,
+    pub(crate) method: String,
+    /// The path with its parameters.
+    pub(crate) uri: String,
+    pub(crate) tenant: String,
+    pub(crate) content_type: String,
+    pub(crate) body: String,
 }
 
 /// A request of somebody who reads rules.

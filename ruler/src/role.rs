@@ -147,8 +147,8 @@ impl Ruler {
         read_groups(records, tenant).await
     }
 
-    /// The routes of Prometheus' API for a process without a ruler: where people send their queries, they look for rules,
-    /// too. A ruler of the cluster answers.
+    /// The routes of rules, alerts and silences for a process without a ruler: where people send their queries, they look
+    /// for these, too. A ruler of the cluster answers.
     pub fn remote_router(rulers: Arc<dyn RulerLease>, tenancy_enabled: bool) -> Routes {
         crate::http::remote::router(rulers, tenancy_enabled)
     }

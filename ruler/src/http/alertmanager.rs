@@ -75,6 +75,17 @@ pub(crate) fn router(dispatcher: &Arc<Dispatcher>) -> Routes {
     router.layer(map_response(not_stored)).with_state(Arc::clone(dispatcher))
 }
 
+/// What a process without a ruler may forward. It can neither read the configuration nor post alerts.
+pub(super) fn forwarded_router(dispatcher: &Arc<Dispatcher>) -> Routes {
+    let access = RouteAccess::by_method(Right::Read, Right::Rules);
+    Routes::new()
+        .route("/api/v2/alerts", Right::Read, get(alerts::list))
+        .route("/api/v2/alerts/groups", Right::Read, get(groups::list))
+        .route("/api/v2/silences", access, get(silences::list).post(silences::set))
+        .route("/api/v2/silence/{id}", access, get(silences::show).delete(silences::expire))
+        .with_state(Arc::clone(dispatcher))
+}
+
 /// Whoever asks wants to know how things are now.
 async fn not_stored(mut response: Response) -> Response {
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));

@@ -1,6 +1,8 @@
 //! Rules and alerts as a process without a ruler shows them: it passes requests on, and a ruler answers. So only rulers see
 //! the records of a cluster, in which there are passwords.
 
+mod silences;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,10 +13,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use chassis::access::Right;
-use chassis::status::api_error;
+use chassis::status::{ERROR_ID, api_error};
 use chassis::{Routes, tenant};
 use cluster::records::RulerLease;
 use model::{Failure, FailureKind, TenantId};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tower::ServiceExt;
 
@@ -34,12 +37,16 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a request is passed on.
 const ATTEMPTS_MAX: usize = 4;
 
-/// What a ruler answers to it.
+const NO_RULER: &str = "no process of the cluster evaluates rules; start one with --target=ruler";
+
+/// A ruler's response to a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RemoteAnswer {
     status: u16,
     /// JSON.
     body: String,
+    /// Rulers before 0.4.0 send none.
+    error_id: Option<String>,
 }
 
 /// The routes, behind which `rulers` answer. The login is known here alone, so whose rules it may see is decided here.
@@ -55,7 +62,8 @@ pub(crate) fn router(rulers: Arc<dyn RulerLease>, tenancy_enabled: bool) -> Rout
         .route("/api/v1/rules", Right::Read, get(of_tenant))
         .route("/api/v1/alerts", Right::Read, get(of_tenant))
         .route("/api/v1/alertmanagers", Right::Cluster, get(alertmanagers))
-        .with_state(rulers)
+        .with_state(Arc::clone(&rulers))
+        .merge(silences::router(rulers, tenancy_enabled))
 }
 
 async fn alertmanagers(State(rulers): State<Arc<dyn RulerLease>>, uri: Uri) -> Response {
@@ -66,7 +74,8 @@ async fn pass_on(rulers: &dyn RulerLease, uri: &Uri, tenant: Option<TenantId>) -
     let nothing = nothing(uri.path());
     let uri = uri.path_and_query().map(ToString::to_string).unwrap_or_default();
     let tenant = tenant.map(|tenant| tenant.to_string());
-    match answer(rulers, &RulerQuestion::Show(RemoteRequest { uri, tenant })).await {
+    match answer::<RemoteAnswer>(rulers, &RulerQuestion::Show(RemoteRequest { uri, tenant })).await
+    {
         Ok(answer) => answer.unwrap_or(nothing).into_response(),
         Err(failure) => api_error(&failure),
     }
@@ -79,16 +88,15 @@ fn nothing(path: &str) -> RemoteAnswer {
         Some("alerts") => r#"{"alerts":[]}"#,
         _ => r#"{"activeAlertmanagers":[],"droppedAlertmanagers":[]}"#,
     };
-    let warning = "no process of the cluster evaluates rules; start one with --target=ruler";
-    let body = format!(r#"{{"status":"success","data":{data},"warnings":["{warning}"]}}"#);
-    RemoteAnswer { status: 200, body }
+    let body = format!(r#"{{"status":"success","data":{data},"warnings":["{NO_RULER}"]}}"#);
+    RemoteAnswer { status: 200, body, error_id: None }
 }
 
-/// The answer of a ruler; `None` if the cluster has none.
-async fn answer(
+/// The answer of the first ruler that has one; `None` if the cluster has no ruler.
+async fn answer<T: DeserializeOwned>(
     rulers: &dyn RulerLease,
     question: &RulerQuestion,
-) -> Result<Option<RemoteAnswer>, Failure> {
+) -> Result<Option<T>, Failure> {
     let mut reason = String::new();
     for attempt in 0..ATTEMPTS_MAX {
         let answers = rulers.ask(pack(question)).await;
@@ -97,7 +105,7 @@ async fn answer(
             return Ok(None);
         }
         for (_, answer) in answers {
-            match answer.and_then(|answer| unpack::<Option<RemoteAnswer>>(&answer)) {
+            match answer.and_then(|answer| unpack::<Option<T>>(&answer)) {
                 Ok(Some(answer)) => return Ok(Some(answer)),
                 Ok(None) => "rule groups are being reassigned".clone_into(&mut reason),
                 Err(failure) => reason = failure.to_string(),
@@ -105,8 +113,11 @@ async fn answer(
         }
         chassis::jitter::sleep(RETRY_INTERVAL).await;
     }
-    let text = format!("cannot get the rules from any ruler: {reason}; please retry");
-    Err(Failure::new(FailureKind::Unavailable, "err-varve-rules-unknown", text))
+    Err(unavailable(format!("no ruler can handle the request: {reason}; please retry")))
+}
+
+fn unavailable(text: String) -> Failure {
+    Failure::new(FailureKind::Unavailable, "err-varve-rules-unknown", text)
 }
 
 impl RulesApi {
@@ -125,6 +136,8 @@ impl RulesApi {
             RulerQuestion::Show(request) => Ok(pack(&self.show(request).await)),
             RulerQuestion::Files => Ok(pack(&LoadedFiles::of_process(&self.parts))),
             RulerQuestion::Alerts => Ok(pack(&self.alertmanagers.take_outbox())),
+            RulerQuestion::Name => Ok(pack(&self.parts.name.to_string())),
+            RulerQuestion::Forward(request) => Ok(pack(&self.handle(request).await)),
         }
     }
 
@@ -141,10 +154,18 @@ impl RulesApi {
         }
         let request = request.body(Body::empty()).ok()?;
         let routes: Routes = super::state_router().with_state(Arc::clone(self));
-        let response = routes.oneshot(request).await.into_response();
+        RemoteAnswer::read(routes.oneshot(request).await.into_response()).await
+    }
+}
+
+impl RemoteAnswer {
+    /// `None` if the body is too long.
+    async fn read(response: Response) -> Option<Self> {
         let status = response.status().as_u16();
+        let error_id = response.headers().get(ERROR_ID).and_then(|id| id.to_str().ok());
+        let error_id = error_id.map(str::to_owned);
         let body = to_bytes(response.into_body(), ANSWER_BYTES_MAX).await.ok()?;
-        Some(RemoteAnswer { status, body: String::from_utf8(body.into()).ok()? })
+        Some(Self { status, body: String::from_utf8(body.into()).ok()?, error_id })
     }
 }
 
@@ -152,7 +173,8 @@ impl IntoResponse for RemoteAnswer {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::BAD_GATEWAY);
         let json = HeaderValue::from_static("application/json");
-        (status, [(header::CONTENT_TYPE, json)], self.body).into_response()
+        let error_id = self.error_id.map(|id| [(ERROR_ID, id)]);
+        (status, [(header::CONTENT_TYPE, json)], error_id, self.body).into_response()
     }
 }
 
@@ -188,7 +210,7 @@ mod tests {
                 return vec![];
             };
             self.0.lock().push(tenant);
-            let answer = RemoteAnswer { status: 200, body: "{}".to_owned() };
+            let answer = RemoteAnswer { status: 200, body: "{}".to_owned(), error_id: None };
             vec![("one".to_owned(), Ok(pack(&Some(answer))))]
         }
     }
