@@ -137,7 +137,8 @@ impl Demo {
         // The newest day that had ended when the last hours began.
         let archived = Day::of(own.clock.now_ms() - RECENT_MS).previous();
         let pages = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        folder.write_configuration(&addresses, instances, pages.local_addr()?)?;
+        // The assistant is scraped only once its past is stored: a current `up` would make the earlier ones too old.
+        folder.write_configuration(&addresses, &[], pages.local_addr()?)?;
         let store = match is_new {
             true => Some(archive::begin(&folder.archive(), archived).await?),
             false => None,
@@ -165,7 +166,10 @@ impl Demo {
         }
         stage.tell(&format!("they have {count} samples from the last few hours"))?;
         let url = nodes[0].url();
+        folder.write_configuration(&addresses, instances, pages.local_addr()?)?;
         stage.go_on(pages, &url)?;
+        let reloaded = try_join_all(nodes.iter().map(|node| node.reloader().reload())).await;
+        reloaded.map_err(anyhow::Error::msg)?;
         print(&greeting(&url, folder))?;
         Ok(nodes)
     }

@@ -4,6 +4,7 @@
 //! ```text
 //!  1d, 1h  ├───────────────────── 90 days ─────────────────────┤
 //!  5m                                            ├── 7 days ───┤ newest archived day
+//!  raw                                                 ├ 2 days┤
 //!  nodes                                                       └─ everything later, by the write path
 //! ```
 //!
@@ -18,7 +19,7 @@ use archive::day_files::{DayWriter, replace_rollups};
 use archive::delta::TableChange;
 use archive::hand_over::FinishedMerge;
 use archive::merges::{MergePlan, Merges};
-use archive::raw::{DayBuffer, LabelColumns, Rollups, compare_series};
+use archive::raw::{DayBuffer, Floats, LabelColumns, Rollups, Table, compare_series};
 use archive::store::{ArchiveStore, Config};
 use archive::tables::days::DayVersion;
 use archive::tables::{Partition, SampleTables};
@@ -31,8 +32,9 @@ use super::series::DemoSeries;
 
 const MINUTE_MS: i64 = 60_000;
 
-const TIERS: [TierPlan; 3] = [
+const TIERS: [TierPlan; 4] = [
     // A rate over five minutes needs two samples.
+    TierPlan { tier: Tier::Raw, days: 2, step_ms: 5 * MINUTE_MS / 2 },
     TierPlan { tier: Tier::FiveMinutes, days: 7, step_ms: 5 * MINUTE_MS / 2 },
     TierPlan { tier: Tier::OneHour, days: 90, step_ms: 30 * MINUTE_MS },
     TierPlan { tier: Tier::OneDay, days: 90, step_ms: 60 * MINUTE_MS },
@@ -43,13 +45,13 @@ const TIERS: [TierPlan; 3] = [
 struct TierPlan {
     tier: Tier,
     days: i64,
-    /// Between two samples of which its rollups are made.
+    /// Between two samples, or two of those from which its rollups are made.
     step_ms: i64,
 }
 
-/// Writes rollups of all series.
+/// Writes the tiers of all series.
 #[derive(Debug)]
-struct RollupWriter {
+struct TierWriter {
     store: ArchiveStore,
     clock: Arc<dyn Clock>,
     /// In the order of files.
@@ -79,7 +81,7 @@ pub(super) async fn write(
 ) -> anyhow::Result<()> {
     let clock = Arc::clone(&context.clock);
     let tables = SampleTables::new(store.clone(), Arc::clone(&clock));
-    let writer = Arc::new(RollupWriter::new(store.clone(), clock, series));
+    let writer = Arc::new(TierWriter::new(store.clone(), clock, series));
     let tiers = TIERS.map(|plan| {
         let days: Vec<Day> = (newest.0 + 1 - plan.days..=newest.0).map(Day).collect();
         let partition = |day: &Day| Partition::of(plan.tier, *day);
@@ -118,7 +120,7 @@ async fn record(store: &ArchiveStore, number: u64, archived: Day) -> anyhow::Res
     Ok(())
 }
 
-impl RollupWriter {
+impl TierWriter {
     fn new(store: ArchiveStore, clock: Arc<dyn Clock>, mut series: Vec<DemoSeries>) -> Self {
         series.sort_by(|a, b| compare_series(&a.labels, &b.labels));
         let mut names = BTreeMap::new();
@@ -132,8 +134,23 @@ impl RollupWriter {
 
     /// Writes the files of some days that a table has in one place. Returns what puts them into the table.
     async fn write(&self, plan: TierPlan, days: &[Day]) -> anyhow::Result<TableChange> {
+        match plan.tier.resolution_ms() {
+            None => self.write_table::<Floats>(plan, days, |samples| samples).await,
+            Some(resolution_ms) => {
+                let roll_up = |samples| rollups(&samples, days[0], resolution_ms);
+                self.write_table::<Rollups>(plan, days, roll_up).await
+            }
+        }
+    }
+
+    async fn write_table<T: Table>(
+        &self,
+        plan: TierPlan,
+        days: &[Day],
+        rows: impl Fn(DayBuffer<f64>) -> DayBuffer<T::Value> + Send,
+    ) -> anyhow::Result<TableChange> {
         let tables = SampleTables::new(self.store.clone(), Arc::clone(&self.clock));
-        let mut writer = DayWriter::<Rollups>::new(
+        let mut writer = DayWriter::<T>::new(
             &self.store,
             tables.tier(&TenantId::anonymous(), plan.tier),
             Partition::of(plan.tier, days[0]),
@@ -141,29 +158,33 @@ impl RollupWriter {
             self.clock.now_ms(),
         );
         for series in &self.series {
-            writer.push(&series.labels, rollups(plan, series, days)?.samples()).await?;
+            let buffer = rows(samples(series, days, plan.step_ms)?);
+            writer.push(&series.labels, buffer.samples()).await?;
         }
-        // There are no samples that they could differ from.
+        // With equal versions, the rollups count as made from the raw samples.
         let versions = days.iter().map(|day| (*day, DayVersion::default())).collect();
         let files = writer.finish().await?;
-        Ok(replace_rollups::<Rollups>(plan.tier, &self.columns, &versions, &[], &files))
+        Ok(replace_rollups::<T>(plan.tier, &self.columns, &versions, &[], &files))
     }
 }
 
 /// What a series has of some consecutive days.
-fn rollups(plan: TierPlan, series: &DemoSeries, days: &[Day]) -> anyhow::Result<DayBuffer<Rollup>> {
-    let TierPlan { tier, step_ms, .. } = plan;
-    let resolution_ms = tier.resolution_ms().context("samples are no tier of rollups")?;
+fn samples(series: &DemoSeries, days: &[Day], step_ms: i64) -> anyhow::Result<DayBuffer<f64>> {
     // A day ends with its midnight, and does not have the one before.
     let start_ms = days[0].previous().end_ms();
     let count = i64::try_from(days.len())? * 24 * 60 * MINUTE_MS / step_ms;
     let times_ms = (1..=count).map(|number| start_ms + number * step_ms);
     let samples = series.samples(times_ms).map(|sample| (sample.timestamp_ms, sample.value));
-    let (times_ms, values): (Vec<_>, Vec<_>) = samples.unzip();
-    let first_ms = start_ms + resolution_ms;
+    let (timestamps_ms, values) = samples.unzip();
+    Ok(DayBuffer { timestamps_ms, values, starts_ms: vec![] })
+}
+
+/// The rollups of `samples`, which begin with the day `first`.
+fn rollups(samples: &DayBuffer<f64>, first: Day, resolution_ms: i64) -> DayBuffer<Rollup> {
+    let first_ms = first.previous().end_ms() + resolution_ms;
     let cuts = CutGrid { first_ms, step_ms: resolution_ms, steps: usize::MAX, width_ms: 0 };
     let mut rolled = RolledSeries::default();
-    rolled.roll_up(&times_ms, &values, &cuts);
+    rolled.roll_up(&samples.timestamps_ms, &samples.values, &cuts);
     let RolledSeries { ends_ms: timestamps_ms, rollups: values } = rolled;
-    Ok(DayBuffer { timestamps_ms, values, starts_ms: vec![] })
+    DayBuffer { timestamps_ms, values, starts_ms: vec![] }
 }

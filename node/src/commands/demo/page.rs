@@ -7,7 +7,7 @@ use axum::Router;
 use axum::extract::Path;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use model::labels::METRIC_NAME;
 use model::{Clock, Labels, TimestampMs};
 
@@ -19,7 +19,7 @@ const OF_TARGET: [&str; 4] = ["cluster", "namespace", "job", "instance"];
 /// Whoever scrapes writes this one.
 const UP: &str = "up";
 
-/// Serves the page of an instance at its name.
+/// Serves the page of an instance at its name. Notifications are discarded: without a receiver, nodes would report a problem.
 pub(super) fn router(instances: Arc<[DemoInstance]>, clock: Arc<dyn Clock>) -> Router {
     let show = async move |Path(name): Path<String>| -> Response {
         let instance =
@@ -32,7 +32,7 @@ pub(super) fn router(instances: Arc<[DemoInstance]>, clock: Arc<dyn Clock>) -> R
             None => StatusCode::NOT_FOUND.into_response(),
         }
     };
-    Router::new().route("/{name}", get(show))
+    Router::new().route("/{name}", get(show)).route("/notifications", post(async |_: String| ()))
 }
 
 /// In Prometheus' text format.

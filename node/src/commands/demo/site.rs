@@ -32,10 +32,6 @@ const RULES: [(&str, &str); 5] = [
     ("windows.yml", include_str!("../../../../deploy/rules/windows.yml")),
 ];
 
-/// Alerts are grouped and shown, and nobody is told.
-const ALERTMANAGER: &str =
-    "route: {receiver: nobody, group_by: [alertname]}\nreceivers: [{name: nobody}]\n";
-
 const SEED: &str = "seed";
 
 /// Where everything is that the demo writes.
@@ -113,7 +109,7 @@ impl DemoFolder {
         folder.close().with_context(|| format!("cannot delete {}", self.path.display()))
     }
 
-    /// Writes what nodes read at their start. The assistant shows its metrics at `pages`.
+    /// Writes what nodes read at their start. The assistant shows its metrics at `pages`, and accepts notifications there.
     ///
     /// # Errors
     /// When there is no room.
@@ -128,7 +124,11 @@ impl DemoFolder {
         for (name, text) in RULES {
             fs::write(rules.join(name), text)?;
         }
-        fs::write(self.path.join("alertmanager.yml"), ALERTMANAGER)?;
+        let routing = format!(
+            "route: {{receiver: on-call, group_by: [alertname]}}\n\
+             receivers: [{{name: on-call, webhook_configs: [{{url: \"http://{pages}/notifications\"}}]}}]\n"
+        );
+        fs::write(self.path.join("alertmanager.yml"), routing)?;
         let text = configuration(nodes, instances, pages);
         Ok(fs::write(self.path.join("prometheus.yml"), text)?)
     }
