@@ -19,8 +19,9 @@ use std::time::Duration;
 
 use alerting::annotations::Annotations;
 use alerting::posted_alert::PostedAlert;
-use chassis::jitter;
 use chassis::problems::ProblemKind;
+use chassis::{Context, jitter};
+use cluster::records::RulerLease;
 use model::calendar::rfc3339;
 use model::relabel::{LabelMap, LabelRule, relabel};
 use model::{Labels, TenantId};
@@ -31,9 +32,10 @@ use tokio::sync::watch;
 pub use self::client::AlertmanagerClient;
 use self::outbox::{Outbox, RelayedAlert};
 use self::queue::AlertQueue;
+use crate::config::Config;
 use crate::copies::is_sent_by_copy;
 use crate::metrics::RulerMetrics;
-use crate::parts::RulerParts;
+use crate::node_files::RulerSettings;
 use crate::question::RulerQuestion;
 use crate::records::packed::{pack, unpack};
 
@@ -86,7 +88,10 @@ type QueueId = (usize, String);
 /// Hands alerts over to all of them.
 #[derive(Debug)]
 pub(crate) struct AlertmanagerQueues {
-    parts: RulerParts,
+    config: Arc<Config>,
+    context: Context,
+    lease: Arc<dyn RulerLease>,
+    settings: watch::Receiver<Arc<RulerSettings>>,
     metrics: Arc<RulerMetrics>,
     found: watch::Receiver<Arc<Alertmanagers>>,
     queues: Mutex<BTreeMap<QueueId, Arc<AlertQueue>>>,
@@ -95,12 +100,18 @@ pub(crate) struct AlertmanagerQueues {
 
 impl AlertmanagerQueues {
     pub(crate) fn new(
-        parts: &RulerParts,
+        config: Arc<Config>,
+        context: Context,
+        lease: Arc<dyn RulerLease>,
+        settings: watch::Receiver<Arc<RulerSettings>>,
         found: watch::Receiver<Arc<Alertmanagers>>,
         metrics: &Arc<RulerMetrics>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            parts: parts.clone(),
+            config,
+            context,
+            lease,
+            settings,
             metrics: Arc::clone(metrics),
             found,
             queues: Mutex::default(),
@@ -124,7 +135,7 @@ impl AlertmanagerQueues {
 
     /// The next alerts for a ruler that collects them; `None` if this one sends its alerts itself.
     pub(crate) fn take_outbox(&self) -> Option<Vec<RelayedAlert>> {
-        let count = self.parts.config.queue.batch_alerts_max;
+        let count = self.config.queue.batch_alerts_max;
         (!self.has_own()).then(|| self.outbox.lock().take(count))
     }
 
@@ -142,10 +153,10 @@ impl AlertmanagerQueues {
     }
 
     async fn ask_for_outboxes(&self) -> Vec<Vec<RelayedAlert>> {
-        if !self.has_own() || !self.parts.lease.is_fresh() {
+        if !self.has_own() || !self.lease.is_fresh() {
             return Vec::new();
         }
-        let answers = self.parts.lease.ask(pack(&RulerQuestion::Alerts)).await;
+        let answers = self.lease.ask(pack(&RulerQuestion::Alerts)).await;
         let read = |answer: &[u8]| unpack::<Option<Vec<RelayedAlert>>>(answer).ok().flatten();
         answers.into_iter().filter_map(|(_, answer)| read(&answer.ok()?)).collect()
     }
@@ -182,9 +193,9 @@ impl AlertmanagerQueues {
         });
         for (number, entry) in found.entries.iter().enumerate() {
             for url in &entry.urls {
-                let queue = queues
-                    .entry((number, url.clone()))
-                    .or_insert_with(|| AlertQueue::start(url, entry, &self.parts, &self.metrics));
+                let queue = queues.entry((number, url.clone())).or_insert_with(|| {
+                    AlertQueue::start(url, entry, &self.config, &self.context.tasks, &self.metrics)
+                });
                 queue.set_entry(entry);
             }
         }
@@ -193,17 +204,17 @@ impl AlertmanagerQueues {
 
     /// Sends alerts to all Alertmanagers. Returns at once.
     pub(crate) fn send(&self, tenant: &TenantId, mut alerts: Vec<PostedAlert>) {
-        if self.parts.context.problems.has(ProblemKind::ClusterCopied) {
+        if self.context.problems.has(ProblemKind::ClusterCopied) {
             alerts.retain(|alert| is_sent_by_copy(&alert.labels));
         }
-        if alerts.is_empty() || self.parts.context.problems.has(ProblemKind::Drill) {
+        if alerts.is_empty() || self.context.problems.has(ProblemKind::Drill) {
             return;
         }
         if !self.has_own() {
-            self.outbox.lock().push(tenant, alerts, self.parts.config.queue.alerts_max);
+            self.outbox.lock().push(tenant, alerts, self.config.queue.alerts_max);
             return;
         }
-        let (found, settings) = (self.found(), Arc::clone(&self.parts.settings.borrow()));
+        let (found, settings) = (self.found(), Arc::clone(&self.settings.borrow()));
         let alerts = alerts.into_iter().filter_map(|alert| {
             let mut sent = SentAlert::new(alert, &settings.external_labels);
             relabel(&found.relabel, &mut sent.labels).then_some(sent)

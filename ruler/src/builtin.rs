@@ -15,14 +15,18 @@ use std::time::Duration;
 
 use alerting::alert::{ALERT_NAME, Alert, AlertState};
 use alerting::posted_alert::{Fingerprint, PostedAlert};
+use chassis::Context;
 use chassis::problems::ProblemKind;
+use cluster::records::RulerLease;
 use model::{Labels, TenantId, TimestampMs};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::alertmanagers::AlertmanagerQueues;
+use crate::config::Config;
 use crate::copies::CONTESTED;
 use crate::dispatch::{BuiltinUpdate, Dispatcher};
-use crate::parts::RulerParts;
+use crate::node_files::RulerSettings;
 
 /// Between two looks at the problems.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -148,7 +152,10 @@ const DEFINITIONS: [Definition; 15] = [
 /// Raises and resolves the built-in alerts of one ruler.
 #[derive(Debug)]
 pub(crate) struct BuiltinAlerts {
-    parts: RulerParts,
+    config: Arc<Config>,
+    context: Context,
+    lease: Arc<dyn RulerLease>,
+    settings: watch::Receiver<Arc<RulerSettings>>,
     dispatcher: Arc<Dispatcher>,
     alertmanagers: Arc<AlertmanagerQueues>,
     tenant: TenantId,
@@ -175,15 +182,21 @@ struct FiringAlert {
 
 impl BuiltinAlerts {
     pub(crate) fn new(
-        parts: &RulerParts,
+        config: Arc<Config>,
+        context: Context,
+        lease: Arc<dyn RulerLease>,
+        settings: watch::Receiver<Arc<RulerSettings>>,
         dispatcher: &Arc<Dispatcher>,
         alertmanagers: &Arc<AlertmanagerQueues>,
     ) -> Self {
         Self {
-            parts: parts.clone(),
+            tenant: config.tenant_of_files(),
+            config,
+            context,
+            lease,
+            settings,
             dispatcher: Arc::clone(dispatcher),
             alertmanagers: Arc::clone(alertmanagers),
-            tenant: parts.config.tenant_of_files(),
             firing: BTreeMap::new(),
             ended: BTreeSet::new(),
             ended_in_isolation: BTreeMap::new(),
@@ -196,7 +209,7 @@ impl BuiltinAlerts {
     pub(crate) async fn run(mut self) {
         let started = Instant::now();
         loop {
-            self.parts.context.tasks.ticker().next(INTERVAL).await;
+            self.context.tasks.ticker().next(INTERVAL).await;
             let is_isolated = self.dispatcher.is_isolated();
             if is_isolated {
                 self.dispatcher.stand_in_for_operator();
@@ -212,9 +225,8 @@ impl BuiltinAlerts {
 
     /// An alert for each kind of problem that there is now. It names no node, so all rulers raise the same one.
     fn current(&self) -> Vec<Alert> {
-        let (problems, now_ms) =
-            (self.parts.context.problems.of_cluster(), self.dispatcher.now_ms());
-        let settings = Arc::clone(&self.parts.settings.borrow());
+        let (problems, now_ms) = (self.context.problems.of_cluster(), self.dispatcher.now_ms());
+        let settings = Arc::clone(&self.settings.borrow());
         let alerts = DEFINITIONS.iter().filter_map(|it| {
             Some(it.alert(problems.get(&it.kind)?, &settings.external_url, now_ms))
         });
@@ -251,7 +263,7 @@ impl BuiltinAlerts {
         if !self.alertmanagers.has_any() {
             return;
         }
-        let (now_ms, delay_ms) = (self.dispatcher.now_ms(), self.parts.config.resend_delay_ms);
+        let (now_ms, delay_ms) = (self.dispatcher.now_ms(), self.config.resend_delay_ms);
         let ends_at_ms = Some(now_ms + 4 * delay_ms.max(60_000));
         let due =
             self.firing.values_mut().filter(|it| it.alert.is_due(it.sent_ms, now_ms, delay_ms));
@@ -264,7 +276,7 @@ impl BuiltinAlerts {
 
     /// Updates the records, if this process has a lease and they may be out of date.
     async fn record(&mut self, is_settled: bool) {
-        if !self.parts.lease.is_fresh() {
+        if !self.lease.is_fresh() {
             return;
         }
         let fence = self.dispatcher.fence(&self.tenant);

@@ -35,8 +35,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::records::{Condition, Fence, RecordRefusal, RecordWrite, RecordWriteError, Records};
+use chassis::Context;
+use cluster::records::{
+    Condition, Fence, RecordRefusal, RecordWrite, RecordWriteError, Records, RulerLease,
+};
 use model::{Failure, FailureKind, TenantId, TimestampMs};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
@@ -48,12 +52,11 @@ use self::renewals::Renewals;
 use self::stand_in::StandIn;
 use self::store::{AlertStore, RecordKind, Tenant};
 use self::tenant_dispatcher::TenantDispatcher;
+use crate::config::Config;
+use crate::node_files::RulerSettings;
 use crate::outages::Outages;
-use crate::parts::{RulerParts, spawn};
 use crate::records::read_record;
-use crate::routing::delivery::{Connect, Services};
 use crate::routing::unconfigured_record;
-use crate::send::SenderMetrics;
 
 /// What the log says where alerts are only shown.
 const NOBODY_IS_TOLD: &str = "alert notifications are not configured: specify an alertmanager.yml with \
@@ -68,7 +71,13 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(60);
 /// Notifies people of alerts.
 #[derive(Debug)]
 pub(crate) struct Dispatcher {
-    pub(crate) parts: RulerParts,
+    pub(crate) config: Arc<Config>,
+    context: Context,
+    /// What Alertmanager's API calls this process.
+    pub(crate) name: Arc<str>,
+    records: Arc<dyn Records>,
+    pub(crate) lease: Arc<dyn RulerLease>,
+    settings: watch::Receiver<Arc<RulerSettings>>,
     /// `None` for a dispatcher that gets no alerts from rules.
     outages: Option<Arc<Outages>>,
     pub(crate) store: Arc<AlertStore>,
@@ -83,67 +92,59 @@ pub(crate) struct Dispatcher {
 struct OwnedTenant {
     /// `None` if this process stands in for the owner.
     term: Option<u64>,
-    _running: AbortOnDropHandle<()>,
+    _running: AbortOnDropHandle<Option<()>>,
 }
 
 impl Dispatcher {
     /// Begins to follow the records, and to send the notifications of the tenants that this process owns.
-    pub(crate) fn start(parts: &RulerParts, outages: &Arc<Outages>) -> Arc<Self> {
-        let sender_metrics = Arc::new(SenderMetrics::default());
-        sender_metrics.register(&mut parts.context.metrics.lock());
-        let services = Services {
-            context: parts.context.clone(),
-            external_url: parts.settings.borrow().external_url.clone(),
-            local_zone: parts.settings.borrow().local_zone.clone(),
-            metrics: sender_metrics,
-        };
-        let dispatcher = Self::follow(parts.clone(), Arc::new(services), Some(Arc::clone(outages)));
-        let settings = Arc::clone(&parts.settings.borrow());
-        if settings.alertmanager_file.is_none()
-            && !settings.has_alertmanagers
-            && !settings.rule_files.is_empty()
-        {
-            spawn(&parts.context, "notify-nobody", Arc::clone(&dispatcher).warn_of_silence());
-        }
+    pub(crate) fn start(
+        store: AlertStore,
+        context: &Context,
+        name: Arc<str>,
+        lease: Arc<dyn RulerLease>,
+        settings: watch::Receiver<Arc<RulerSettings>>,
+        outages: Option<Arc<Outages>>,
+    ) -> Arc<Self> {
+        let dispatcher = Arc::new(Self {
+            config: Arc::clone(&store.config),
+            context: context.clone(),
+            name,
+            records: Arc::clone(&store.records),
+            stand_in: Arc::new(StandIn::new(Arc::clone(&lease), context.problems.clone())),
+            lease,
+            settings,
+            outages,
+            store: Arc::new(store),
+            started_ms: context.clock.now_ms(),
+            renewals: Arc::default(),
+        });
+        let (records, clock) = (Arc::clone(&dispatcher.records), Arc::clone(&context.clock));
+        let tasks = &context.tasks;
+        tasks.spawn_until_stopping("alerts", Arc::clone(&dispatcher.store).follow());
+        tasks
+            .spawn_until_stopping("renewals", Arc::clone(&dispatcher.renewals).run(records, clock));
+        tasks.spawn_until_stopping("notify", Arc::clone(&dispatcher).follow_units());
+        tasks.spawn_until_stopping("alerts-unrecorded", Arc::clone(&dispatcher).record_backlogs());
         dispatcher
     }
 
     /// Says once that nobody is told of the alerts of this node's rules, unless another node has said whom to tell.
-    async fn warn_of_silence(self: Arc<Self>) {
-        let tenant = self.parts.config.tenant_of_files();
+    pub(crate) async fn warn_of_silence(self: Arc<Self>) {
+        let settings = Arc::clone(&self.settings.borrow());
+        if settings.alertmanager_file.is_some()
+            || settings.has_alertmanagers
+            || settings.rule_files.is_empty()
+        {
+            return;
+        }
+        let tenant = self.config.tenant_of_files();
         if self.known(&tenant).await.is_ok() && !self.store.is_configured(&tenant) {
             warn!(%tenant, "{NOBODY_IS_TOLD}");
         }
     }
 
-    /// The same with any receivers.
-    fn follow(
-        parts: RulerParts,
-        services: Arc<dyn Connect>,
-        outages: Option<Arc<Outages>>,
-    ) -> Arc<Self> {
-        let (records, clock) = (Arc::clone(&parts.records), Arc::clone(&parts.context.clock));
-        let store = Arc::new(AlertStore::new(&parts, services));
-        let renewals = Arc::new(Renewals::default());
-        spawn(&parts.context, "alerts", Arc::clone(&store).follow());
-        let started_ms = clock.now_ms();
-        spawn(&parts.context, "renewals", Arc::clone(&renewals).run(records, clock));
-        let dispatcher = Arc::new(Self {
-            parts,
-            outages,
-            store,
-            started_ms,
-            renewals,
-            stand_in: Arc::default(),
-        });
-        let context = &dispatcher.parts.context;
-        spawn(context, "notify", Arc::clone(&dispatcher).follow_units());
-        spawn(context, "alerts-unrecorded", Arc::clone(&dispatcher).record_backlogs());
-        dispatcher
-    }
-
     pub(crate) fn now_ms(&self) -> TimestampMs {
-        self.parts.context.clock.now_ms()
+        self.context.clock.now_ms()
     }
 
     /// What is known of a tenant. Right after the start that takes a moment.
@@ -172,12 +173,12 @@ impl Dispatcher {
 
     /// Whether the cluster's records can be read and written.
     pub(crate) async fn is_ready(&self) -> bool {
-        self.parts.records.read(NOTHING).await.is_ok()
+        self.records.read(NOTHING).await.is_ok()
     }
 
     /// Sends the notifications of each tenant as long as this process owns it, or stands in for its owner.
     async fn follow_units(self: Arc<Self>) {
-        let mut units = self.parts.lease.units();
+        let mut units = self.lease.units();
         let mut owned: BTreeMap<TenantId, OwnedTenant> = BTreeMap::new();
         loop {
             let mut terms: BTreeMap<TenantId, Option<u64>> =
@@ -195,14 +196,15 @@ impl Dispatcher {
             tokio::select! {
                 Ok(()) = units.changed() => {}
                 () = self.stand_in.added.notified() => {}
-                () = self.parts.context.tasks.ticker().next(stand_in::CHECK_INTERVAL) => {}
+                () = self.context.tasks.ticker().next(stand_in::CHECK_INTERVAL) => {}
             }
         }
     }
 
     fn notifier(&self, tenant: &TenantId, term: Option<u64>) -> Notifier {
         Notifier {
-            parts: self.parts.clone(),
+            context: self.context.clone(),
+            lease: Arc::clone(&self.lease),
             outages: self.outages.clone(),
             store: Arc::clone(&self.store),
             tenant: self.store.tenant(tenant),
@@ -225,7 +227,8 @@ impl Dispatcher {
             }
             TenantDispatcher::new(dispatcher.notifier(&tenant, term)).run().await;
         };
-        let running = AbortOnDropHandle::new(spawn(&self.parts.context, "notify-tenant", work));
+        let work = self.context.tasks.stop_token().run_until_cancelled_owned(work);
+        let running = AbortOnDropHandle::new(self.context.tasks.spawn("notify-tenant", work));
         OwnedTenant { term, _running: running }
     }
 
@@ -240,7 +243,7 @@ impl Dispatcher {
             puts: vec![(key, unconfigured_record())],
             ..RecordWrite::default()
         };
-        match self.parts.records.write(write).await {
+        match self.records.write(write).await {
             Ok(_) => {
                 warn!(%tenant, "{NOBODY_IS_TOLD}");
                 Ok(())

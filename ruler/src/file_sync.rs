@@ -5,15 +5,19 @@ pub(crate) mod proposal;
 pub(crate) mod removal;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use alerting::record_key::{key, prefix};
-use chassis::problems::ProblemKind;
+use chassis::problems::{ProblemKind, Problems};
+use cluster::records::RulerLease;
 use model::{Failure, TenantId};
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tracing::warn;
 
+use crate::config::Config;
+use crate::node_files::RulerSettings;
 use crate::node_files::rule_files::RULES;
-use crate::parts::RulerParts;
 use crate::question::RulerQuestion;
 use crate::records::packed::{pack, unpack};
 use crate::routing::CONFIGURATION;
@@ -28,34 +32,44 @@ const NAMED_MAX: usize = 5;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LoadedFiles(BTreeSet<String>);
 
-impl LoadedFiles {
+/// Finds out which files the rulers have.
+#[derive(Debug, Clone)]
+pub(crate) struct FileInventory {
+    pub(crate) config: Arc<Config>,
+    pub(crate) lease: Arc<dyn RulerLease>,
+    pub(crate) settings: watch::Receiver<Arc<RulerSettings>>,
+}
+
+impl FileInventory {
     /// Those of this process. One that is invalid counts, too.
-    pub(crate) fn of_process(parts: &RulerParts) -> Self {
-        let (settings, tenant) = (parts.settings.borrow(), parts.config.tenant_of_files());
+    pub(crate) fn of_process(&self) -> LoadedFiles {
+        let (settings, tenant) = (self.settings.borrow(), self.config.tenant_of_files());
         let mut keys: BTreeSet<String> =
             settings.rule_files.iter().map(|file| file.key.clone()).collect();
         keys.extend(settings.scrape_jobs.names.iter().map(|name| job_key(name)));
         if !settings.is_complete {
             keys.insert(prefix(RULES, &[tenant.as_str()]));
         }
-        if parts.config.notifications.alertmanager_config_file.is_some() {
+        if self.config.notifications.alertmanager_config_file.is_some() {
             keys.insert(key(CONFIGURATION, &[tenant.as_str()]));
         }
-        Self(keys)
+        LoadedFiles(keys)
     }
 
     /// Those of all running rulers.
     ///
     /// # Errors
     /// When one does not answer, or is too old to understand the question.
-    pub(crate) async fn of_cluster(parts: &RulerParts) -> Result<Self, Failure> {
-        let mut all = Self::of_process(parts);
-        for (_, answer) in parts.lease.ask(pack(&RulerQuestion::Files)).await {
-            all.0.extend(unpack::<Self>(&answer?)?.0);
+    pub(crate) async fn of_cluster(&self) -> Result<LoadedFiles, Failure> {
+        let mut all = self.of_process();
+        for (_, answer) in self.lease.ask(pack(&RulerQuestion::Files)).await {
+            all.0.extend(unpack::<LoadedFiles>(&answer?)?.0);
         }
         Ok(all)
     }
+}
 
+impl LoadedFiles {
     pub(crate) fn has_rule_file(&self, tenant: &TenantId, name: &str) -> bool {
         self.0.contains(&key(RULES, &[tenant.as_str(), name]))
             || self.0.contains(&prefix(RULES, &[tenant.as_str()]))
@@ -72,7 +86,7 @@ impl LoadedFiles {
 
 /// Sets a problem with a message that lists the first few `names`, or clears it if there are none.
 fn report_missing(
-    parts: &RulerParts,
+    problems: &Problems,
     kind: ProblemKind,
     names: &[&str],
     message: impl FnOnce(String) -> String,
@@ -80,10 +94,10 @@ fn report_missing(
     let (named, rest) = names.split_at(names.len().min(NAMED_MAX));
     let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
     let message = (!names.is_empty()).then(|| message(named.join(", ") + &more));
-    if let Some(message) = message.as_ref().filter(|_| !parts.context.problems.has(kind)) {
+    if let Some(message) = message.as_ref().filter(|_| !problems.has(kind)) {
         warn!("{message}");
     }
-    parts.context.problems.set(kind, message);
+    problems.set(kind, message);
 }
 
 /// The key of a job's record.

@@ -21,17 +21,19 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use chassis::access::Right;
-use chassis::problems::ProblemKind;
+use chassis::problems::{ProblemKind, Problems};
 use chassis::status::api_error;
 use chassis::{Routes, tenant};
+use cluster::records::{Records, RulerLease};
 use model::{Failure, FailureKind, TenantId};
 use serde::Serialize;
 use tracing::warn;
 
 use crate::alertmanagers::AlertmanagerQueues;
 use crate::book::{HeldGroup, RuleBook};
+use crate::config::Config;
 use crate::dispatch::Dispatcher;
-use crate::parts::RulerParts;
+use crate::file_sync::FileInventory;
 use crate::rules::schedule::Schedule;
 use crate::rules::status::{GroupStatus, TenantStatus};
 
@@ -41,7 +43,11 @@ const KNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// What the API answers from.
 #[derive(Debug)]
 pub(crate) struct RulesApi {
-    pub(crate) parts: RulerParts,
+    pub(crate) config: Arc<Config>,
+    pub(crate) problems: Problems,
+    pub(crate) records: Arc<dyn Records>,
+    pub(crate) lease: Arc<dyn RulerLease>,
+    pub(crate) files: FileInventory,
     pub(crate) rule_options: RuleFileOptions,
     pub(crate) book: RuleBook,
     pub(crate) schedule: Arc<Schedule>,
@@ -83,7 +89,7 @@ fn state_router() -> Routes<Arc<RulesApi>> {
 impl RulesApi {
     /// Whose rules a request is about.
     fn tenant(&self, request: &Request) -> Result<TenantId, Failure> {
-        tenant::of(request, self.parts.config.tenancy_enabled)
+        tenant::of(request, self.config.tenancy_enabled)
     }
 
     /// The groups of a tenant by file and name, and why some of what is shown may be old.
@@ -101,16 +107,16 @@ impl RulesApi {
             return Ok((vec![], vec![]));
         }
         let own = self.schedule.statuses(tenant);
-        let mut status = TenantStatus::ask(own, &*self.parts.lease, tenant).await;
+        let mut status = TenantStatus::ask(own, &*self.lease, tenant).await;
         let is_known = |group: &Arc<HeldGroup>| status.groups.contains_key(&*group.unit);
         if !held.iter().all(is_known)
-            && let Err(failure) = status.add_recorded(&*self.parts.records, tenant).await
+            && let Err(failure) = status.add_recorded(&*self.records, tenant).await
         {
             warn!(%failure, "alert list is incomplete");
             status.warnings.push(format!("some alerts are unavailable: {failure}"));
         }
-        if *tenant == self.parts.config.tenant_of_files() {
-            let mut problems = self.parts.context.problems.current();
+        if *tenant == self.config.tenant_of_files() {
+            let mut problems = self.problems.current();
             status.warnings.extend(problems.remove(&ProblemKind::RulesWithoutFile));
         }
         let groups = held.into_iter().map(|held| {

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::outage::LastOutage;
+use chassis::Context;
 use chassis::problems::ProblemKind;
+use cluster::records::RulerLease;
 use model::TimestampMs;
 use parking_lot::Mutex;
 
 use crate::config::Config;
-use crate::parts::RulerParts;
 
 /// Between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +28,9 @@ const CAUSES: [ProblemKind; 3] =
 /// Tracks outages.
 #[derive(Debug)]
 pub(crate) struct Outages {
-    parts: RulerParts,
+    config: Arc<Config>,
+    context: Context,
+    lease: Arc<dyn RulerLease>,
     seen: Mutex<Seen>,
 }
 
@@ -45,23 +48,27 @@ pub(crate) const fn outage_until(config: &Config, until_ms: TimestampMs) -> Last
 }
 
 impl Outages {
-    pub(crate) fn new(parts: &RulerParts) -> Arc<Self> {
-        let now_ms = parts.context.clock.now_ms();
+    pub(crate) fn new(
+        config: Arc<Config>,
+        context: Context,
+        lease: Arc<dyn RulerLease>,
+    ) -> Arc<Self> {
+        let now_ms = context.clock.now_ms();
         let seen = Mutex::new(Seen { working_ms: now_ms, outage_ms: now_ms });
-        Arc::new(Self { parts: parts.clone(), seen })
+        Arc::new(Self { config, context, lease, seen })
     }
 
     /// Never completes.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
             self.check();
-            self.parts.context.tasks.ticker().next(CHECK_INTERVAL).await;
+            self.context.tasks.ticker().next(CHECK_INTERVAL).await;
         }
     }
 
     /// The latest outage.
     pub(crate) fn last(&self) -> LastOutage {
-        outage_until(&self.parts.config, self.check().outage_ms)
+        outage_until(&self.config, self.check().outage_ms)
     }
 
     /// When Varve last worked: now, unless an outage is ongoing.
@@ -71,16 +78,16 @@ impl Outages {
 
     /// Whether samples cannot be stored, or it is unknown whether they can.
     pub(crate) fn is_ongoing(&self) -> bool {
-        self.has_cause() || !self.parts.lease.is_fresh()
+        self.has_cause() || !self.lease.is_fresh()
     }
 
     fn has_cause(&self) -> bool {
-        CAUSES.into_iter().any(|kind| self.parts.context.problems.has(kind))
+        CAUSES.into_iter().any(|kind| self.context.problems.has(kind))
     }
 
     fn check(&self) -> Seen {
         let mut seen = self.seen.lock();
-        let now_ms = self.parts.context.clock.now_ms();
+        let now_ms = self.context.clock.now_ms();
         // The last condition is for a clock that was set back.
         if self.has_cause()
             || now_ms - seen.working_ms >= INTERRUPTION_MS_MIN

@@ -6,7 +6,7 @@ use std::time::Duration;
 use alerting::group::RuleGroup;
 use alerting::rule_file::RuleFileOptions;
 use bytes::Bytes;
-use chassis::Routes;
+use chassis::{Context, Routes};
 use cluster::records::{Records, RulerLease};
 use cluster::{Append, Evaluate};
 use config::RangeError;
@@ -18,23 +18,44 @@ use crate::alertmanagers::{AlertmanagerQueues, Alertmanagers};
 use crate::book::{RuleBook, read_groups};
 use crate::builtin::BuiltinAlerts;
 use crate::config::Config;
+use crate::dispatch::store::AlertStore;
 use crate::dispatch::{Dispatcher, is_configured};
+use crate::file_sync::FileInventory;
 use crate::file_sync::lost_jobs::LostJobs;
 use crate::file_sync::proposal::Proposer;
-use crate::file_sync::removal::{FileRemoval, record_holdings};
+use crate::file_sync::removal::{FileRemoval, Holder};
 use crate::http::RulesApi;
 use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
 use crate::outages::Outages;
-use crate::parts::{RulerParts, spawn};
 use crate::records::measured::MeasuredRecords;
-use crate::rules::RuleRunner;
+use crate::routing::delivery::Services;
 use crate::rules::metrics::GroupCollector;
 use crate::rules::orphans::end_orphans;
 use crate::rules::schedule::Schedule;
+use crate::rules::{RuleRunner, Turns};
 
 /// Longest wait for evaluations that run when a node stops. Whoever takes the groups over begins with their next instants.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What the process gives to a ruler. Only this module sees all of it.
+#[derive(Debug, Clone)]
+pub struct RulerParts {
+    /// Its flags.
+    pub config: Arc<Config>,
+    /// Clock, metrics and tasks.
+    pub context: Context,
+    /// This process among the rulers. It has the same name when it starts again.
+    pub name: Arc<str>,
+    /// Its id in the cluster if it stores samples, which stays when its host name or port changes.
+    pub node: Option<u64>,
+    /// What all rulers know.
+    pub records: Arc<dyn Records>,
+    /// What this one owns.
+    pub lease: Arc<dyn RulerLease>,
+    /// What the node's configuration says, always current.
+    pub settings: watch::Receiver<Arc<RulerSettings>>,
+}
 
 /// The ruler of one node. Clones are the same.
 #[derive(Debug, Clone)]
@@ -77,36 +98,48 @@ impl Ruler {
         parts.config.validate()?;
         let records = MeasuredRecords::new(&parts.records, &mut parts.context.metrics.lock());
         let parts = &RulerParts { records, ..parts.clone() };
-        let (context, metrics) = (&parts.context, Arc::new(RulerMetrics::default()));
-        metrics.notifications.show_capacity(parts.config.queue.alerts_max);
+        let (tasks, metrics) = (&parts.context.tasks, Arc::new(RulerMetrics::default()));
         let rule_options =
             RuleFileOptions { promql: evaluator.parse_options(), ..RuleFileOptions::default() };
         let (book, following) = RuleBook::new(&parts.records, rule_options);
-        spawn(context, "rule-records", following);
-        let alertmanagers = AlertmanagerQueues::new(parts, found, &metrics);
-        spawn(context, "alertmanagers", Arc::clone(&alertmanagers).follow());
-        spawn(context, "alertmanagers-collect", Arc::clone(&alertmanagers).collect());
-        let outages = Outages::new(parts);
-        spawn(context, "outages", Arc::clone(&outages).run());
-        let dispatcher = Dispatcher::start(parts, &outages);
-        let undelivered = Arc::clone(&dispatcher).report_undelivered(Arc::clone(&alertmanagers));
-        spawn(context, "notify-undelivered", undelivered);
-        let (alerts, samples) = (&dispatcher.store, (evaluator, appender));
-        let runner = RuleRunner::new(parts, &metrics, &alertmanagers, alerts, samples, outages);
-        let runner = Arc::new(runner);
+        tasks.spawn_until_stopping("rule-records", following);
+        let RulerParts { config, context, lease, .. } = parts.clone();
+        let outages = Outages::new(config, context, lease);
+        tasks.spawn_until_stopping("outages", Arc::clone(&outages).run());
+        let alertmanagers = parts.start_alertmanagers(found, &metrics);
+        let dispatcher = parts.start_dispatcher(&outages, &alertmanagers);
+        let runner = Arc::new(RuleRunner {
+            config: Arc::clone(&parts.config),
+            context: parts.context.clone(),
+            records: Arc::clone(&parts.records),
+            lease: Arc::clone(&parts.lease),
+            settings: parts.settings.clone(),
+            metrics: Arc::clone(&metrics),
+            alertmanagers: Arc::clone(&alertmanagers),
+            alerts: Arc::clone(&dispatcher.store),
+            evaluator,
+            appender,
+            outages,
+            units: parts.lease.units(),
+            turns: Turns::new(parts.config.evaluations_max),
+        });
         let schedule = Schedule::new(&runner, &book);
-        let builtin = BuiltinAlerts::new(parts, &dispatcher, &alertmanagers);
-        spawn(context, "builtin-alerts", builtin.run());
-        metrics.register(&mut context.metrics.lock());
+        metrics.register(&mut parts.context.metrics.lock());
         let groups = Box::new(GroupCollector(Arc::downgrade(&schedule)));
-        context.metrics.lock().register_collector(groups);
-        sync_files(parts, &book, &metrics);
-        spawn(context, "rules-gone", end_orphans(runner, book.clone()));
+        parts.context.metrics.lock().register_collector(groups);
+        let files = parts.start_file_sync(&book, &metrics);
+        tasks.spawn_until_stopping("rules-gone", end_orphans(runner, book.clone()));
         let (stopping, mut is_stopping) = watch::channel(false);
         let is_stopping = async move { drop(is_stopping.wait_for(|it| *it).await) };
-        spawn(context, "rules", Arc::clone(&schedule).run(is_stopping));
+        tasks.spawn_until_stopping("rules", Arc::clone(&schedule).run(is_stopping));
+        let RulerParts { config, context: Context { problems, .. }, records, lease, .. } =
+            parts.clone();
         let api = RulesApi {
-            parts: parts.clone(),
+            config,
+            problems,
+            records,
+            lease,
+            files,
             rule_options,
             book,
             schedule,
@@ -176,22 +209,78 @@ impl Ruler {
     }
 }
 
-/// Starts the tasks that apply the files of this node, and notice those that have gone.
-fn sync_files(parts: &RulerParts, book: &RuleBook, metrics: &Arc<RulerMetrics>) {
-    let proposer = |kind| Proposer {
-        kind,
-        node: Arc::clone(&parts.name),
-        records: Arc::clone(&parts.records),
-        metrics: Arc::clone(metrics),
-    };
-    let (context, tenant) = (&parts.context, parts.config.tenant_of_files());
-    let files = move |settings: &RulerSettings| settings.alertmanager_files(&tenant);
-    spawn(context, "alertmanager-file", proposer("notify").run(parts.settings.clone(), files));
-    let files = |settings: &RulerSettings| settings.rule_files.clone();
-    spawn(context, "rule-files", proposer("rules").run(parts.settings.clone(), files));
-    spawn(context, "rule-files-held", record_holdings(parts.clone(), book.clone()));
-    spawn(context, "rule-files-removed", FileRemoval::new(parts, book).run());
-    spawn(context, "scrape-jobs-lost", LostJobs::new(parts, book).run());
+/// Starts the parts, each with what it uses.
+impl RulerParts {
+    fn start_alertmanagers(
+        &self,
+        found: watch::Receiver<Arc<Alertmanagers>>,
+        metrics: &Arc<RulerMetrics>,
+    ) -> Arc<AlertmanagerQueues> {
+        let (Self { config, context, lease, settings, .. }, tasks) =
+            (self.clone(), &self.context.tasks);
+        metrics.notifications.show_capacity(config.queue.alerts_max);
+        let queues = AlertmanagerQueues::new(config, context, lease, settings, found, metrics);
+        tasks.spawn_until_stopping("alertmanagers", Arc::clone(&queues).follow());
+        tasks.spawn_until_stopping("alertmanagers-collect", Arc::clone(&queues).collect());
+        queues
+    }
+
+    /// Starts the notifications, and Varve's own alerts.
+    fn start_dispatcher(
+        &self,
+        outages: &Arc<Outages>,
+        alertmanagers: &Arc<AlertmanagerQueues>,
+    ) -> Arc<Dispatcher> {
+        let Self { config, context, name, records, lease, settings, .. } = self.clone();
+        let services = Services {
+            context: context.clone(),
+            external_url: settings.borrow().external_url.clone(),
+            local_zone: settings.borrow().local_zone.clone(),
+            metrics: Arc::default(),
+        };
+        services.metrics.register(&mut context.metrics.lock());
+        let store =
+            AlertStore::new(config, records, Arc::clone(&context.clock), Arc::new(services));
+        let outages = Some(Arc::clone(outages));
+        let dispatcher = Dispatcher::start(store, &context, name, lease, settings, outages);
+        let tasks = &self.context.tasks;
+        tasks.spawn_until_stopping("notify-nobody", Arc::clone(&dispatcher).warn_of_silence());
+        let undelivered = Arc::clone(&dispatcher).report_undelivered(Arc::clone(alertmanagers));
+        tasks.spawn_until_stopping("notify-undelivered", undelivered);
+        let Self { config, lease, settings, .. } = self.clone();
+        let builtin =
+            BuiltinAlerts::new(config, context, lease, settings, &dispatcher, alertmanagers);
+        tasks.spawn_until_stopping("builtin-alerts", builtin.run());
+        dispatcher
+    }
+
+    /// Starts the tasks that apply the files of this node, and notice those that have gone.
+    fn start_file_sync(&self, book: &RuleBook, metrics: &Arc<RulerMetrics>) -> FileInventory {
+        let Self { config, context, node, records, lease, settings, .. } = self.clone();
+        let (Context { tasks, problems, .. }, tenant) = (context, config.tenant_of_files());
+        let holder = Holder { tenant: tenant.clone(), node, records: Arc::clone(&records) };
+        let proposer = |kind| Proposer {
+            kind,
+            node: Arc::clone(&self.name),
+            records: Arc::clone(&self.records),
+            metrics: Arc::clone(metrics),
+        };
+        let files = move |settings: &RulerSettings| settings.alertmanager_files(&tenant);
+        tasks.spawn_until_stopping(
+            "alertmanager-file",
+            proposer("notify").run(settings.clone(), files),
+        );
+        let files = |settings: &RulerSettings| settings.rule_files.clone();
+        tasks.spawn_until_stopping("rule-files", proposer("rules").run(settings.clone(), files));
+        let holdings = holder.clone().record_holdings(settings.clone(), book.clone());
+        tasks.spawn_until_stopping("rule-files-held", holdings);
+        let files = FileInventory { config, lease, settings };
+        let removal = FileRemoval::new(files.clone(), holder, problems.clone(), book);
+        tasks.spawn_until_stopping("rule-files-removed", removal.run());
+        let lost_jobs = LostJobs::new(files.clone(), records, problems, book);
+        tasks.spawn_until_stopping("scrape-jobs-lost", lost_jobs.run());
+        files
+    }
 }
 
 #[cfg(test)]

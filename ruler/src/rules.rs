@@ -10,7 +10,8 @@ pub(crate) mod status;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster::records::Fence;
+use chassis::Context;
+use cluster::records::{Fence, Records, RulerLease};
 use cluster::{Append, Appended, Evaluate, Evaluation, Expression, TimeSeries};
 use model::sample::stale_nan;
 use model::{Failure, FailureKind, Labels, Sample, TenantId, TimestampMs};
@@ -20,10 +21,11 @@ use tracing::warn;
 
 use crate::alertmanagers::AlertmanagerQueues;
 use crate::book::HeldGroup;
+use crate::config::Config;
 use crate::dispatch::store::AlertStore;
 use crate::metrics::RulerMetrics;
+use crate::node_files::RulerSettings;
 use crate::outages::Outages;
-use crate::parts::RulerParts;
 
 /// Series and alerts of rules that wait for their writes without a turn. Enough for many rules to share one sync of the log.
 pub(crate) const PENDING_RESULTS_MAX: usize = 256;
@@ -31,19 +33,29 @@ pub(crate) const PENDING_RESULTS_MAX: usize = 256;
 /// Runs evaluations.
 #[derive(Debug)]
 pub(crate) struct RuleRunner {
-    pub(crate) parts: RulerParts,
+    pub(crate) config: Arc<Config>,
+    pub(crate) context: Context,
+    pub(crate) records: Arc<dyn Records>,
+    pub(crate) lease: Arc<dyn RulerLease>,
+    pub(crate) settings: watch::Receiver<Arc<RulerSettings>>,
     pub(crate) metrics: Arc<RulerMetrics>,
     pub(crate) alertmanagers: Arc<AlertmanagerQueues>,
     /// Knows all alerts of the cluster.
-    alerts: Arc<AlertStore>,
-    evaluator: Arc<dyn Evaluate>,
-    appender: Arc<dyn Append>,
+    pub(crate) alerts: Arc<AlertStore>,
+    pub(crate) evaluator: Arc<dyn Evaluate>,
+    pub(crate) appender: Arc<dyn Append>,
     pub(crate) outages: Arc<Outages>,
     /// What this process owns, with terms.
-    units: watch::Receiver<Arc<BTreeMap<Arc<str>, u64>>>,
-    turns: Semaphore,
+    pub(crate) units: watch::Receiver<Arc<BTreeMap<Arc<str>, u64>>>,
+    pub(crate) turns: Turns,
+}
+
+/// Limits the rules that are evaluated at a time.
+#[derive(Debug)]
+pub(crate) struct Turns {
+    any: Semaphore,
     /// Half as many. A rule that may read the archive or sources needs one of each.
-    remote_turns: Semaphore,
+    remote: Semaphore,
     pending_results: Semaphore,
 }
 
@@ -54,61 +66,48 @@ pub(crate) struct Turn<'a> {
     _remote: Option<SemaphorePermit<'a>>,
 }
 
-impl RuleRunner {
-    pub(crate) fn new(
-        parts: &RulerParts,
-        metrics: &Arc<RulerMetrics>,
-        alertmanagers: &Arc<AlertmanagerQueues>,
-        alerts: &Arc<AlertStore>,
-        (evaluator, appender): (Arc<dyn Evaluate>, Arc<dyn Append>),
-        outages: Arc<Outages>,
-    ) -> Self {
+impl Turns {
+    pub(crate) fn new(evaluations_max: usize) -> Self {
         Self {
-            outages,
-            metrics: Arc::clone(metrics),
-            alertmanagers: Arc::clone(alertmanagers),
-            alerts: Arc::clone(alerts),
-            evaluator,
-            appender,
-            units: parts.lease.units(),
-            turns: Semaphore::new(parts.config.evaluations_max),
-            remote_turns: Semaphore::new((parts.config.evaluations_max / 2).max(1)),
+            any: Semaphore::new(evaluations_max),
+            remote: Semaphore::new((evaluations_max / 2).max(1)),
             pending_results: Semaphore::new(PENDING_RESULTS_MAX),
-            parts: parts.clone(),
         }
-    }
-
-    pub(crate) fn now_ms(&self) -> TimestampMs {
-        self.parts.context.clock.now_ms()
-    }
-
-    /// How long after Prometheus has last sent an alert of the group an Alertmanager resolves it.
-    pub(crate) fn expiry_ms(&self, group: &HeldGroup) -> i64 {
-        4 * self.parts.config.resend_delay_ms.max(group.interval_ms())
     }
 
     /// Waits until fewer than `--rules.max-concurrent-evals` rules are evaluated. Those that may read the archive or sources leave
     /// turns to the others, so a store that hangs does not stop alerts on recent samples.
-    pub(crate) async fn turn(&self, may_hang: bool) -> Turn<'_> {
+    pub(crate) async fn acquire(&self, may_hang: bool) -> Turn<'_> {
         let remote = match may_hang {
-            true => Some(self.remote_turns.acquire().await.expect("it is never closed")),
+            true => Some(self.remote.acquire().await.expect("it is never closed")),
             false => None,
         };
-        Turn { _any: self.turns.acquire().await.expect("it is never closed"), _remote: remote }
+        Turn { _any: self.any.acquire().await.expect("it is never closed"), _remote: remote }
     }
 
     /// Frees the turn of a rule that only has to write `results` series or alerts. If too many are pending, the rule keeps
     /// it, which bounds their memory.
-    pub(crate) fn free_turn<'a>(&'a self, turn: &mut Turn<'a>, results: usize) {
+    pub(crate) fn free<'a>(&'a self, turn: &mut Turn<'a>, results: usize) {
         let permits = u32::try_from(results.max(1)).unwrap_or(u32::MAX);
         if let Ok(pending) = self.pending_results.try_acquire_many(permits) {
             *turn = Turn { _any: pending, _remote: None };
         }
     }
+}
+
+impl RuleRunner {
+    pub(crate) fn now_ms(&self) -> TimestampMs {
+        self.context.clock.now_ms()
+    }
+
+    /// How long after Prometheus has last sent an alert of the group an Alertmanager resolves it.
+    pub(crate) fn expiry_ms(&self, group: &HeldGroup) -> i64 {
+        4 * self.config.resend_delay_ms.max(group.interval_ms())
+    }
 
     /// Whether a unit certainly is this process' still.
     pub(crate) fn owns(&self, fence: &Fence) -> bool {
-        self.parts.lease.is_fresh() && self.units.borrow().get(&fence.unit) == Some(&fence.term)
+        self.lease.is_fresh() && self.units.borrow().get(&fence.unit) == Some(&fence.term)
     }
 
     /// The series that a query gives in this cluster.

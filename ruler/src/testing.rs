@@ -35,8 +35,7 @@ use crate::alertmanagers::Alertmanagers;
 use crate::config::Config;
 use crate::node_files::rule_files::{GroupDefaults, propose_rules};
 use crate::node_files::{RulerSettings, SettingsSource};
-use crate::parts::RulerParts;
-use crate::role::Ruler;
+use crate::role::{Ruler, RulerParts};
 use flaws::{Flaw, FlawedRecords};
 
 /// When tests begin: a whole minute.

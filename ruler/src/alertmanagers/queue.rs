@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use bytes::Bytes;
+use chassis::Tasks;
 use client::ClientRequest;
 use model::TenantId;
 use parking_lot::Mutex;
@@ -14,8 +15,8 @@ use tokio::time::Instant;
 use tracing::{error, warn};
 
 use super::{AlertmanagerClient, AlertmanagerEntry, SentAlert};
+use crate::config::Config;
 use crate::metrics::RulerMetrics;
-use crate::parts::{RulerParts, spawn};
 
 /// Whose alerts they are, where there are several tenants. Mimir's Alertmanager wants to know it.
 const TENANT: HeaderName = HeaderName::from_static("x-scope-orgid");
@@ -56,7 +57,8 @@ impl AlertQueue {
     pub(super) fn start(
         url: &str,
         entry: &AlertmanagerEntry,
-        parts: &RulerParts,
+        config: &Config,
+        tasks: &Tasks,
         metrics: &Arc<RulerMetrics>,
     ) -> Arc<Self> {
         let client = entry.client.clone();
@@ -64,9 +66,9 @@ impl AlertQueue {
         metrics.notifications.show(url);
         let queue = Arc::new(Self {
             url: url.to_owned(),
-            alerts_max: parts.config.queue.alerts_max,
-            batch_alerts_max: parts.config.queue.batch_alerts_max,
-            has_tenants: parts.config.tenancy_enabled,
+            alerts_max: config.queue.alerts_max,
+            batch_alerts_max: config.queue.batch_alerts_max,
+            has_tenants: config.tenancy_enabled,
             waiting: Mutex::new(waiting),
             has_changed: Notify::new(),
             left: watch::Sender::new(0),
@@ -75,7 +77,7 @@ impl AlertQueue {
         });
         let running = Arc::clone(&queue);
         // When the node stops, the ruler has already waited for the queue.
-        spawn(&parts.context, "alertmanager", async move { running.run().await });
+        tasks.spawn_until_stopping("alertmanager", async move { running.run().await });
         queue
     }
 

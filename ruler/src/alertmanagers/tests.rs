@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::node_files::RulerSettings;
+use crate::role::RulerParts;
 use crate::testing::{RulerSite, START_MS, settings_of};
 
 /// An Alertmanager on this machine, which answers with `status`. Returns its URL, and what it gets.
@@ -67,12 +67,10 @@ fn queues(site: &RulerSite, entries: Vec<(String, Vec<LabelRule>)>) -> Arc<Alert
     let found = Alertmanagers { relabel: vec![dropped].into(), entries: entries.collect() };
     let labels = Labels::from_pairs([("cluster", "external"), ("region", "eu")]);
     let settings = RulerSettings { external_labels: labels, ..settings_of("groups: []", 0) };
-    let parts = RulerParts {
-        settings: watch::Sender::new(Arc::new(settings)).subscribe(),
-        ..site.parts.clone()
-    };
+    let settings = watch::Sender::new(Arc::new(settings)).subscribe();
+    let RulerParts { config, context, lease, .. } = site.parts.clone();
     let found = watch::Sender::new(Arc::new(found)).subscribe();
-    let queues = AlertmanagerQueues::new(&parts, found, &Arc::default());
+    let queues = AlertmanagerQueues::new(config, context, lease, settings, found, &Arc::default());
     let found = queues.found();
     queues.set(&found);
     queues

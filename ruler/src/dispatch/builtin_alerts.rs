@@ -54,8 +54,8 @@ impl Dispatcher {
     /// The right to write for a tenant, if this process sends its notifications.
     pub(crate) fn fence(&self, tenant: &TenantId) -> Option<Fence> {
         let unit: Arc<str> = RecordKind::Notify.key(tenant, &[]).into();
-        let term = *self.parts.lease.units().borrow().get(&unit)?;
-        self.parts.lease.is_fresh().then_some(Fence { unit, term })
+        let term = *self.lease.units().borrow().get(&unit)?;
+        self.lease.is_fresh().then_some(Fence { unit, term })
     }
 
     /// Records the built-in alerts that fire, and the ends of the others. A resolved alert keeps its record for a while: its
@@ -73,7 +73,7 @@ impl Dispatcher {
             return Ok(());
         }
         let key = |name: &str| RecordKind::Builtin.key(tenant, &[name]);
-        let recorded = self.parts.records.read(&key("")).await?.records;
+        let recorded = self.records.read(&key("")).await?.records;
         let now_ms = self.now_ms();
         let (mut puts, mut deletes) = (BTreeMap::<String, Bytes>::new(), Vec::new());
         for (fingerprint, alert) in &update.own {
@@ -98,7 +98,7 @@ impl Dispatcher {
         let puts = puts.into_iter().collect();
         let write = RecordWrite { fence: update.fence, puts, deletes, ..RecordWrite::default() };
         if !write.is_empty() {
-            self.parts.records.write(write).await?;
+            self.records.write(write).await?;
         }
         Ok(())
     }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::notice::NotificationLogEntry;
-use cluster::records::{Fence, RecordWrite, RecordWriteError};
+use chassis::Context;
+use cluster::records::{Fence, RecordWrite, RecordWriteError, RulerLease};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use model::TimestampMs;
@@ -17,7 +18,6 @@ use super::stand_in::StandIn;
 use super::store::{AlertStore, Tenant};
 use super::tenant_alerts::GroupId;
 use crate::outages::Outages;
-use crate::parts::RulerParts;
 use crate::records::packed::pack;
 use crate::routing::delivery::Kept;
 
@@ -53,7 +53,8 @@ enum Told {
 /// Tells the receivers of one tenant in one term.
 #[derive(Debug, Clone)]
 pub(super) struct Notifier {
-    pub(super) parts: RulerParts,
+    pub(super) context: Context,
+    pub(super) lease: Arc<dyn RulerLease>,
     pub(super) outages: Option<Arc<Outages>>,
     pub(super) store: Arc<AlertStore>,
     pub(super) tenant: Arc<Tenant>,
@@ -64,12 +65,12 @@ pub(super) struct Notifier {
 
 impl Notifier {
     pub(super) fn now_ms(&self) -> TimestampMs {
-        self.parts.context.clock.now_ms()
+        self.context.clock.now_ms()
     }
 
     /// Whether nobody else can own the tenant.
     pub(super) fn may_tell(&self) -> bool {
-        self.fence.is_some() && self.parts.lease.is_fresh()
+        self.fence.is_some() && self.lease.is_fresh()
     }
 
     /// Sends all messages of a flush, each in a task of its own: none waits for another receiver, nor until a long text is
@@ -86,7 +87,7 @@ impl Notifier {
         let tell = |message: FlushMessage| {
             let (notifier, flush) = (self.clone(), Arc::clone(&flush));
             let telling = async move { notifier.tell(&flush, message, deadline, is_alone).await };
-            AbortOnDropHandle::new(self.parts.context.tasks.spawn("notification", telling))
+            AbortOnDropHandle::new(self.context.tasks.spawn("notification", telling))
         };
         let told = join_all(messages.into_iter().map(tell));
         let is_cut_off = told.map(|told| told.iter().any(|it| !matches!(it, Ok(Told::Done))));
@@ -194,6 +195,6 @@ impl Notifier {
         write: RecordWrite,
     ) -> BoxFuture<'static, Result<u64, RecordWriteError>> {
         let write = RecordWrite { fence: self.fence.clone(), ..write };
-        async move { self.parts.records.write(write).await }.boxed()
+        async move { self.store.records.write(write).await }.boxed()
     }
 }

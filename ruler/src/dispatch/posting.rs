@@ -71,7 +71,7 @@ impl Dispatcher {
     async fn accept(&self, id: &TenantId, alerts: &[PostedRecord]) -> Result<(), Failure> {
         // Before the wait: an alert that expires during it must not be missed, nor hide its resolution.
         let now_ms = self.now_ms();
-        let has_quorum = || self.parts.lease.is_fresh();
+        let has_quorum = || self.lease.is_fresh();
         let tries_writing = has_quorum() || !(self.is_isolated() || self.stand_in.is_active(id));
         if tries_writing {
             let expiry = async {
@@ -160,7 +160,7 @@ impl Dispatcher {
         puts.extend(notices.into_iter().map(|(key, value)| (key, Some(value), None)).chain(firing));
         let mut revision = 0;
         for write in split_writes(puts) {
-            revision = self.parts.records.write(write).await?;
+            revision = self.records.write(write).await?;
         }
         Ok(revision)
     }

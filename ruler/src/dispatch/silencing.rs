@@ -36,7 +36,7 @@ impl Dispatcher {
         tenant: &TenantId,
         posted: &PostedSilence,
     ) -> Result<String, SilencingError> {
-        let own = self.parts.config.limits_of(tenant);
+        let own = self.config.limits_of(tenant);
         let limits = SilenceLimits {
             count_max: own.alertmanager_max_silences_count,
             bytes_max: own.alertmanager_max_silence_size_bytes,
@@ -87,7 +87,7 @@ impl Dispatcher {
             return Ok(None);
         }
         let key = RecordKind::Silence.key(tenant, &[id]);
-        let record = read_record(&*self.parts.records, &key).await?;
+        let record = read_record(&*self.records, &key).await?;
         record.map(|record| Ok((unpack(&record.value)?, record.revision))).transpose()
     }
 
@@ -107,7 +107,7 @@ impl Dispatcher {
             write.puts.push((key, pack(silence)));
         }
         let written = match self.ensure_unit(tenant).await {
-            Ok(()) => self.parts.records.write(write).await,
+            Ok(()) => self.records.write(write).await,
             Err(error) => Err(error),
         };
         match written {

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::posted_alert::Fingerprint;
-use chassis::problems::ProblemKind;
-use cluster::records::RecordWriteError;
+use chassis::problems::{ProblemKind, Problems};
+use cluster::records::{RecordWriteError, RulerLease};
 use model::records::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use model::{Failure, FailureKind, TenantId, TimestampMs};
 use parking_lot::Mutex;
@@ -30,7 +30,6 @@ use super::posted::PostedRecord;
 use super::posting::Changes;
 use super::store::RecordKind;
 use super::tenant_alerts::{GroupId, TenantAlerts};
-use crate::parts::RulerParts;
 use crate::records::packed::pack;
 
 /// How long a ruler has no lease before it assumes that no other ruler notifies. A failover takes much less.
@@ -46,8 +45,10 @@ const UNRECORDED_BYTES_MAX: usize = 32 << 20;
 const ALERT_OVERHEAD_BYTES: usize = 1 << 10;
 
 /// What decides whether this process stands in for the owner of a tenant.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct StandIn {
+    lease: Arc<dyn RulerLease>,
+    problems: Problems,
     /// When it noticed that it has no lease. A pause of the process does not count: the lease may be back at once.
     lease_lost: Mutex<Option<Instant>>,
     /// The tenants with alerts or notifications that only this process knows, and the bytes of these alerts. Locked before the
@@ -58,10 +59,20 @@ pub(super) struct StandIn {
 }
 
 impl StandIn {
+    pub(super) fn new(lease: Arc<dyn RulerLease>, problems: Problems) -> Self {
+        let (lease_lost, backlogs, added) = Default::default();
+        Self { lease, problems, lease_lost, backlogs, added }
+    }
+
+    /// Whether there may be no quorum. A forgotten node gives up its lease, and the cluster reports it.
+    pub(super) fn lacks_lease(&self) -> bool {
+        !self.lease.is_fresh() && !self.problems.has(ProblemKind::NodeForgotten)
+    }
+
     /// Whether this process has had no lease for so long that it assumes that no other ruler notifies.
-    pub(super) fn is_isolated(&self, parts: &RulerParts) -> bool {
+    pub(super) fn is_isolated(&self) -> bool {
         let mut lost = self.lease_lost.lock();
-        if !lacks_lease(parts) {
+        if !self.lacks_lease() {
             *lost = None;
             return false;
         }
@@ -74,15 +85,10 @@ impl StandIn {
     }
 }
 
-/// Whether there may be no quorum. A forgotten node gives up its lease, and the cluster reports it.
-pub(super) fn lacks_lease(parts: &RulerParts) -> bool {
-    !parts.lease.is_fresh() && !parts.context.problems.has(ProblemKind::NodeForgotten)
-}
-
 impl Dispatcher {
     /// As [`StandIn::is_isolated`].
     pub(crate) fn is_isolated(&self) -> bool {
-        self.stand_in.is_isolated(&self.parts)
+        self.stand_in.is_isolated()
     }
 
     /// The tenants for whose owners this process stands in now.
@@ -93,8 +99,8 @@ impl Dispatcher {
     /// Prepares to stand in for the operator's tenant, which has the built-in alerts. A process that has never seen a
     /// configuration of the cluster uses its own file.
     pub(crate) fn stand_in_for_operator(&self) {
-        let settings = Arc::clone(&self.parts.settings.borrow());
-        let id = self.parts.config.tenant_of_files();
+        let settings = Arc::clone(&self.settings.borrow());
+        let id = self.config.tenant_of_files();
         let tenant = self.store.tenant_or_insert(&id);
         let is_unconfigured = tenant.alerts.read().routing.record.is_unconfigured();
         if is_unconfigured && let Some(file) = &settings.alertmanager_file {
@@ -146,7 +152,7 @@ impl Dispatcher {
     /// Never completes.
     pub(super) async fn record_backlogs(self: Arc<Self>) {
         loop {
-            self.parts.context.tasks.ticker().next(CHECK_INTERVAL).await;
+            self.context.tasks.ticker().next(CHECK_INTERVAL).await;
             if self.is_isolated() {
                 for tenant in self.store.tenants() {
                     self.stand_in.backlogs.lock().entry(tenant.id.clone()).or_default();

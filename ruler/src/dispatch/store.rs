@@ -19,7 +19,6 @@ use super::renewals::RenewalRecord;
 use super::tenant_alerts::TenantAlerts;
 use super::undelivered::FailedIntegrations;
 use crate::config::Config;
-use crate::parts::RulerParts;
 use crate::records::packed::unpack;
 use crate::routing::delivery::Connect;
 use crate::routing::{CONFIGURATION, Routing, RoutingRecord};
@@ -33,8 +32,8 @@ const TIDY_INTERVAL: Duration = Duration::from_secs(60);
 /// Alerts by tenant.
 #[derive(Debug)]
 pub(crate) struct AlertStore {
-    config: Arc<Config>,
-    records: Arc<dyn Records>,
+    pub(super) config: Arc<Config>,
+    pub(super) records: Arc<dyn Records>,
     services: Arc<dyn Connect>,
     clock: Arc<dyn Clock>,
     tenants: RwLock<BTreeMap<TenantId, Arc<Tenant>>>,
@@ -80,11 +79,16 @@ pub(crate) struct Tenant {
 type Known = HashMap<Arc<str>, u64>;
 
 impl AlertStore {
-    pub(super) fn new(parts: &RulerParts, services: Arc<dyn Connect>) -> Self {
+    pub(crate) fn new(
+        config: Arc<Config>,
+        records: Arc<dyn Records>,
+        clock: Arc<dyn Clock>,
+        services: Arc<dyn Connect>,
+    ) -> Self {
         Self {
-            config: Arc::clone(&parts.config),
-            records: Arc::clone(&parts.records),
-            clock: Arc::clone(&parts.context.clock),
+            config,
+            records,
+            clock,
             tenants: RwLock::default(),
             revision: watch::Sender::new(None),
             unconfigured: Arc::new(Routing::unconfigured(&*services)),

@@ -32,7 +32,6 @@ use super::flush::{Flush, FlushTerms, Withheld};
 use super::group_timers::{DueGroup, GroupTimers};
 use super::held_alert::CLOCK_SKEW_MS;
 use super::notifier::{FlushEnd, LATE_MS, Notifier};
-use super::stand_in::lacks_lease;
 use super::store::RecordKind;
 use super::tenant_alerts::GroupId;
 use crate::outages::{Outages, outage_until};
@@ -226,20 +225,20 @@ impl TenantDispatcher {
             Standing::Owner => false,
             Standing::Alone => true,
         };
-        let (parts, now_ms) = (&self.notifier.parts, self.notifier.now_ms());
+        let (problems, now_ms) = (&self.notifier.context.problems, self.notifier.now_ms());
         let outages = self.notifier.outages.as_deref();
         let is_ongoing = outages.is_some_and(Outages::is_ongoing);
         // A ruler that is alone misses renewals, even before the interruption counts as an outage.
-        let outage = is_alone.then(|| outage_until(&parts.config, now_ms));
+        let outage = is_alone.then(|| outage_until(&self.notifier.store.config, now_ms));
         let outage = outage.or_else(|| outages.map(Outages::last));
-        let is_copy = parts.context.problems.has(ProblemKind::ClusterCopied);
+        let is_copy = problems.has(ProblemKind::ClusterCopied);
         let withheld = match is_alone || is_ongoing {
-            _ if parts.context.problems.has(ProblemKind::Drill) => Withheld::All,
+            _ if problems.has(ProblemKind::Drill) => Withheld::All,
             _ if is_copy => Withheld::AllOfCopy,
             true => Withheld::Watchdog,
             false => Withheld::Nothing,
         };
-        let is_owner_unknown = lacks_lease(parts);
+        let is_owner_unknown = self.notifier.stand_in.lacks_lease();
         for DueGroup { id, due_ms, first_flush_ms } in self.timers.take_due(now_ms) {
             let is_late = now_ms - due_ms >= LATE_MS;
             if is_late || due_ms == self.resumes_ms {
@@ -266,7 +265,7 @@ impl TenantDispatcher {
 
     /// Whether this process owns the tenant, and knows all silences that somebody has an answer for.
     async fn standing(&mut self) -> Standing {
-        let Notifier { parts, store, tenant, stand_in, fence, .. } = &self.notifier;
+        let Notifier { store, tenant, stand_in, fence, .. } = &self.notifier;
         let is_current = tokio::select! {
             biased;
             () = self.notifier.lease_lost() => false,
@@ -278,7 +277,7 @@ impl TenantDispatcher {
         }
         let since = *self.unsure_since.get_or_insert_with(Instant::now);
         let stands_in = fence.is_none() || stand_in.is_active(&tenant.id);
-        let is_alone = stands_in || stand_in.is_isolated(parts) || since.elapsed() >= ALONE_AFTER;
+        let is_alone = stands_in || stand_in.is_isolated() || since.elapsed() >= ALONE_AFTER;
         if is_alone { Standing::Alone } else { Standing::Unsure }
     }
 

@@ -22,9 +22,7 @@ use tokio::time::Instant;
 
 use super::Dispatcher;
 use super::posted::PostedRecord;
-use super::store::RecordKind;
-use crate::config::Config;
-use crate::parts::RulerParts;
+use super::store::{AlertStore, RecordKind};
 use crate::records::packed::pack;
 use crate::routing::delivery::{Connect, Deliver, Kept};
 use crate::send::ConfigSource;
@@ -115,22 +113,18 @@ impl Site {
         let is_in_line = flaws.contains(&Flaw::OneAtATime);
         let services = Receiving { receivers: Arc::clone(&receivers), clock, is_in_line };
         let flawed = FlawedRecords::new(&records, flaws);
-        let parts = RulerParts {
-            context: Context::new(Arc::new(clock)),
-            config: Arc::new(Config::default()),
-            name: "ruler:9009".into(),
-            records: Arc::<FlawedRecords>::clone(&flawed),
-            lease: flawed,
-            node: None,
-            settings: watch::channel(Arc::new(settings_of("groups: []", 0))).1,
-        };
-        let dispatcher = Dispatcher::follow(parts, Arc::new(services), None);
+        let (context, stored) =
+            (Context::new(Arc::new(clock)), Arc::<FlawedRecords>::clone(&flawed));
+        let store = AlertStore::new(Arc::default(), stored, Arc::new(clock), Arc::new(services));
+        let settings = watch::channel(Arc::new(settings_of("groups: []", 0))).1;
+        let dispatcher =
+            Dispatcher::start(store, &context, "ruler:9009".into(), flawed, settings, None);
         Self { dispatcher, records, receivers, clock, flaws: flaws.to_vec() }
     }
 
     /// Ends the process as a crash would.
     pub(crate) fn stop(&self) {
-        self.dispatcher.parts.context.tasks.stop();
+        self.dispatcher.context.tasks.stop();
     }
 
     /// Has another configuration hold.

@@ -47,15 +47,15 @@ impl Dispatcher {
         alertmanagers: Arc<AlertmanagerQueues>,
     ) {
         loop {
-            self.parts.context.tasks.ticker().next(INTERVAL).await;
+            self.context.tasks.ticker().next(INTERVAL).await;
             let message = self.undelivered(&alertmanagers);
-            self.parts.context.problems.set(ProblemKind::NotificationsUndelivered, message);
+            self.context.problems.set(ProblemKind::NotificationsUndelivered, message);
         }
     }
 
     fn undelivered(&self, alertmanagers: &AlertmanagerQueues) -> Option<String> {
-        let settings = Arc::clone(&self.parts.settings.borrow());
-        let id = self.parts.config.tenant_of_files();
+        let settings = Arc::clone(&self.settings.borrow());
+        let id = self.config.tenant_of_files();
         let tenant = self.store.tenant(&id);
         if let Some(integration) = self.fence(&id).and_then(|_| tenant.failed.first()) {
             return Some(format!(

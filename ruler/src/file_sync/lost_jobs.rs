@@ -10,13 +10,12 @@ use std::time::Duration;
 
 use alerting::record_key::{parts, prefix};
 use bytes::Bytes;
-use chassis::problems::ProblemKind;
-use cluster::records::{RecordWrite, RecordWriteError};
+use chassis::problems::{ProblemKind, Problems};
+use cluster::records::{RecordWrite, RecordWriteError, Records};
 use tracing::debug;
 
-use super::{LoadedFiles, SCRAPED, job_key, report_missing};
+use super::{FileInventory, SCRAPED, job_key, report_missing};
 use crate::book::RuleBook;
-use crate::parts::RulerParts;
 
 /// Between two surveys.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -27,7 +26,9 @@ const SURVEYS_MIN: u32 = 3;
 /// Looks for lost jobs.
 #[derive(Debug)]
 pub(crate) struct LostJobs {
-    parts: RulerParts,
+    files: FileInventory,
+    records: Arc<dyn Records>,
+    problems: Problems,
     book: RuleBook,
     /// The recorded jobs that this process has had. It has dropped them by a reload, which accepts only a valid file.
     seen: BTreeSet<String>,
@@ -36,8 +37,13 @@ pub(crate) struct LostJobs {
 }
 
 impl LostJobs {
-    pub(crate) fn new(parts: &RulerParts, book: &RuleBook) -> Self {
-        Self { parts: parts.clone(), book: book.clone(), seen: BTreeSet::new(), surveys: 0 }
+    pub(crate) fn new(
+        files: FileInventory,
+        records: Arc<dyn Records>,
+        problems: Problems,
+        book: &RuleBook,
+    ) -> Self {
+        Self { files, records, problems, book: book.clone(), seen: BTreeSet::new(), surveys: 0 }
     }
 
     /// Never completes.
@@ -59,9 +65,9 @@ impl LostJobs {
             self.report(&[]);
             return Ok(());
         }
-        let settings = Arc::clone(&self.parts.settings.borrow());
+        let settings = Arc::clone(&self.files.settings.borrow());
         let own = &settings.scrape_jobs;
-        let found = self.parts.records.read(&prefix(SCRAPED, &[])).await?.records;
+        let found = self.records.read(&prefix(SCRAPED, &[])).await?.records;
         let recorded: BTreeSet<String> =
             found.iter().filter_map(|record| parts(SCRAPED, &record.key)?.pop()).collect();
         self.seen.retain(|name| recorded.contains(name));
@@ -70,7 +76,7 @@ impl LostJobs {
         // A gateway with any job gets a share of the targets of all jobs, also of those that it has skipped.
         let loses_share = own.has_errors && !own.names.is_empty();
         if !missing.is_empty() && !loses_share {
-            let loaded = LoadedFiles::of_cluster(&self.parts).await?;
+            let loaded = self.files.of_cluster().await?;
             missing.retain(|name| !loaded.has_scrape_job(name));
         }
         self.surveys = if missing.is_empty() { 0 } else { self.surveys.saturating_add(1) };
@@ -85,13 +91,13 @@ impl LostJobs {
             self.report(&lost);
         }
         if !write.is_empty() {
-            self.parts.records.write(write).await?;
+            self.records.write(write).await?;
         }
         Ok(())
     }
 
     fn report(&self, lost: &[&str]) {
-        report_missing(&self.parts, ProblemKind::ScrapeJobsLost, lost, |jobs| {
+        report_missing(&self.problems, ProblemKind::ScrapeJobsLost, lost, |jobs| {
             format!(
                 "scrape jobs have stopped because --config.file is missing or invalid: {jobs}; correct the \
                  configuration, or remove all jobs with scrape_configs: []"

@@ -17,18 +17,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::record_key::{key, prefix};
-use chassis::problems::ProblemKind;
+use chassis::problems::{ProblemKind, Problems};
 use cluster::records::{Condition, RecordWrite, RecordWriteError};
 use model::TenantId;
 use tracing::{debug, info};
 
-pub(crate) use self::holders::record_holdings;
-use self::holders::{ForeignFiles, Holding, former_holding};
-use super::{LoadedFiles, report_missing};
+pub(crate) use self::holders::Holder;
+use self::holders::{ForeignFiles, Holding};
+use super::{FileInventory, report_missing};
 use crate::book::RuleBook;
 use crate::node_files::rule_files::{GroupRecord, RULES};
 use crate::node_files::{RuleFolder, RulerSettings};
-use crate::parts::RulerParts;
 use crate::records::packed::unpack;
 
 /// Between two surveys. A file must be missing in two of them: a new leader knows all rulers only after three seconds.
@@ -42,7 +41,9 @@ type TenantFile = (TenantId, String);
 /// Looks for removed rule files.
 #[derive(Debug)]
 pub(crate) struct FileRemoval {
-    parts: RulerParts,
+    files: FileInventory,
+    holder: Holder,
+    problems: Problems,
     book: RuleBook,
     tenant: TenantId,
     /// The active files that this process has had since its start.
@@ -55,10 +56,17 @@ pub(crate) struct FileRemoval {
 }
 
 impl FileRemoval {
-    pub(crate) fn new(parts: &RulerParts, book: &RuleBook) -> Self {
-        let (tenant, seen) = (parts.config.tenant_of_files(), names(&parts.settings.borrow()));
+    pub(crate) fn new(
+        files: FileInventory,
+        holder: Holder,
+        problems: Problems,
+        book: &RuleBook,
+    ) -> Self {
+        let (tenant, seen) = (holder.tenant.clone(), names(&files.settings.borrow()));
         Self {
-            parts: parts.clone(),
+            files,
+            holder,
+            problems,
             book: book.clone(),
             tenant,
             seen,
@@ -82,7 +90,7 @@ impl FileRemoval {
 
     async fn survey(&mut self) -> Result<(), RecordWriteError> {
         let Some(active) = active_files(&self.book, &self.tenant) else { return Ok(()) };
-        let settings = Arc::clone(&self.parts.settings.borrow());
+        let settings = Arc::clone(&self.files.settings.borrow());
         let own = names(&settings);
         self.seen.retain(|name| active.contains(name));
         self.seen.extend(own.iter().cloned());
@@ -95,15 +103,15 @@ impl FileRemoval {
             files.filter(|(tenant, name)| *tenant != self.tenant || !own.contains(name)).collect();
         self.reported.retain(|file| lacking.contains(file));
         let before = std::mem::take(&mut self.missing);
-        if lacking.is_empty() || !self.parts.lease.is_fresh() {
+        if lacking.is_empty() || !self.files.lease.is_fresh() {
             return Ok(());
         }
-        let loaded = LoadedFiles::of_cluster(&self.parts).await?;
+        let loaded = self.files.of_cluster().await?;
         for file in &lacking {
             let (tenant, name) = file;
             let is_own = *tenant == self.tenant;
             if is_own
-                && self.parts.node.is_none()
+                && self.holder.node.is_none()
                 && loaded.0.contains(&key(RULES, &[tenant.as_str(), name]))
             {
                 self.foreign.observe(name);
@@ -117,7 +125,7 @@ impl FileRemoval {
             if surveys < 2 {
                 continue;
             }
-            let held = former_holding(&self.parts, name).await?;
+            let held = self.holder.former_holding(name).await?;
             let held = held.filter(|_| is_own && !self.foreign.contains(name));
             if held.is_some_and(|it| is_removed(&settings, name, &it, self.seen.contains(name))) {
                 self.end(name).await?;
@@ -130,7 +138,7 @@ impl FileRemoval {
 
     fn report(&self) {
         let files: Vec<&str> = self.reported.iter().map(|(_, name)| name.as_str()).collect();
-        report_missing(&self.parts, ProblemKind::RulesWithoutFile, &files, |files| {
+        report_missing(&self.problems, ProblemKind::RulesWithoutFile, &files, |files| {
             format!(
                 "rules stay active although no running node has their file: {files}; restore the file, start a node that \
                  has it, or delete its rules with DELETE /config/v1/rules/FILE"
@@ -139,7 +147,7 @@ impl FileRemoval {
     }
 
     async fn end(&self, name: &str) -> Result<(), RecordWriteError> {
-        let records = &self.parts.records;
+        let records = &self.holder.records;
         let groups = records.read(&prefix(RULES, &[self.tenant.as_str(), name])).await?.records;
         let mut write = RecordWrite::default();
         for record in groups {

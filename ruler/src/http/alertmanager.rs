@@ -104,12 +104,12 @@ async fn removed() -> Refusal {
 
 /// Whose alerts a request is about.
 fn tenant_of(dispatcher: &Dispatcher, request: &Request) -> Result<TenantId, Failure> {
-    tenant::of(request, dispatcher.parts.config.tenancy_enabled)
+    tenant::of(request, dispatcher.config.tenancy_enabled)
 }
 
 /// The same for a request that changes something. Pages of other sites could silence everything.
 pub(super) fn writer_of(dispatcher: &Dispatcher, request: &Request) -> Result<TenantId, Failure> {
-    check_web_page(request.headers(), dispatcher.parts.config.cors_origin.as_ref())?;
+    check_web_page(request.headers(), dispatcher.config.cors_origin.as_ref())?;
     tenant_of(dispatcher, request)
 }
 

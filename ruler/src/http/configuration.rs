@@ -24,7 +24,6 @@ use model::{Failure, FailureKind, TenantId};
 use super::RulesApi;
 use super::alertmanager::writer_of;
 use super::edit::{EditError, Edited, yaml_text};
-use crate::file_sync::LoadedFiles;
 use crate::records::read_record;
 use crate::routing::posted_configuration::{HeldConfiguration, PostedConfiguration};
 use crate::routing::{CONFIGURATION, unconfigured_record};
@@ -70,7 +69,7 @@ async fn set(State(api): State<Arc<RulesApi>>, request: Request) -> Edited {
     })?;
     let posted: PostedConfiguration = yaml::read(&config::decode_text_lossy(&body))
         .map_err(|error| invalid(format!("error marshalling YAML Alertmanager config: {error}")))?;
-    let external_labels = api.parts.settings.borrow().external_labels.clone();
+    let external_labels = api.files.settings.borrow().external_labels.clone();
     let value = posted
         .record(&external_labels)
         .map_err(|error| invalid(format!("error validating Alertmanager config: {error}")))?;
@@ -95,7 +94,7 @@ impl RulesApi {
         &self,
         tenant: &TenantId,
     ) -> Result<(u64, Option<HeldConfiguration>), Failure> {
-        match read_record(&*self.parts.records, &key(CONFIGURATION, &[tenant.as_str()])).await? {
+        match read_record(&*self.records, &key(CONFIGURATION, &[tenant.as_str()])).await? {
             Some(record) => Ok((record.revision, HeldConfiguration::read(&record.value)?)),
             None => Ok((0, None)),
         }
@@ -105,7 +104,7 @@ impl RulesApi {
     async fn configure(&self, tenant: &TenantId, value: Bytes) -> Result<(), EditError> {
         let (revision, held) = self.configuration(tenant).await?;
         if let Some(held) = held.filter(|held| !held.file.is_empty()) {
-            let loaded = LoadedFiles::of_cluster(&self.parts).await;
+            let loaded = self.files.of_cluster().await;
             if !loaded.is_ok_and(|loaded| !loaded.has_alertmanager_file(tenant)) {
                 let text = format!(
                     "the active configuration is from {}: change that file, and reload a node that has it; it can be \

@@ -26,7 +26,6 @@ use serde_json::{Value, json};
 
 use super::RulesApi;
 use super::alertmanager::writer_of;
-use crate::file_sync::LoadedFiles;
 use crate::node_files::rule_files::{GroupRecord, RULES};
 use crate::records::packed::unpack;
 use crate::records::{contended, read_record};
@@ -98,7 +97,7 @@ async fn set(
     })?;
     let id = RuleGroupId { tenant, namespace, name: rules.name.clone() };
     api.check_limits(&id, &rules).await?;
-    let record = GroupRecord::new(&rules, api.parts.settings.borrow().defaults, false);
+    let record = GroupRecord::new(&rules, api.files.settings.borrow().defaults, false);
     let value = record.pack(&rules.name).map_err(invalid)?;
     let known = api.records_of(&id.tenant, Some(&id.namespace)).await?;
     if known.iter().any(|(_, record)| record.is_from_file) {
@@ -142,7 +141,7 @@ async fn delete_namespace(
 impl RulesApi {
     /// Refuses to delete the groups of a file that a running ruler has, or may have.
     async fn check_file_is_gone(&self, tenant: &TenantId, file: &str) -> Result<(), EditError> {
-        let loaded = LoadedFiles::of_cluster(&self.parts).await;
+        let loaded = self.files.of_cluster().await;
         match loaded.is_ok_and(|loaded| !loaded.has_rule_file(tenant, file)) {
             true => Ok(()),
             false => Err(of_file(file)),
@@ -151,7 +150,7 @@ impl RulesApi {
 
     /// Refuses a group that has too many rules, or is one too many. What files have is the operator's, and has no limit.
     async fn check_limits(&self, id: &RuleGroupId, group: &RuleGroup) -> Result<(), Failure> {
-        let limits = self.parts.config.limits_of(&id.tenant);
+        let limits = self.config.limits_of(&id.tenant);
         let (rules, rules_max) = (group.rules.len(), limits.ruler_max_rules_per_rule_group);
         if rules_max > 0 && rules > rules_max {
             let name = "ruler_max_rules_per_rule_group";
@@ -178,7 +177,7 @@ impl RulesApi {
     }
 
     async fn record(&self, id: &RuleGroupId) -> Result<GroupRecord, EditError> {
-        let found = read_record(&*self.parts.records, &id.unit()).await?;
+        let found = read_record(&*self.records, &id.unit()).await?;
         Ok(unpack(&found.ok_or_else(|| missing("group"))?.value)?)
     }
 
@@ -189,7 +188,7 @@ impl RulesApi {
         namespace: Option<&str>,
     ) -> Result<Vec<(Record, GroupRecord)>, Failure> {
         let parts: Vec<&str> = [tenant.as_str()].into_iter().chain(namespace).collect();
-        let found = self.parts.records.read(&prefix(RULES, &parts)).await?.records;
+        let found = self.records.read(&prefix(RULES, &parts)).await?.records;
         found.into_iter().map(|record| unpack(&record.value).map(|value| (record, value))).collect()
     }
 
@@ -229,7 +228,7 @@ impl RulesApi {
     }
 
     async fn write(&self, subject: &str, write: RecordWrite) -> Result<(), Failure> {
-        match self.parts.records.write(write).await {
+        match self.records.write(write).await {
             Ok(_) => Ok(()),
             Err(RecordWriteError::Failed(failure)) => Err(failure),
             Err(_) => Err(contended(subject)),

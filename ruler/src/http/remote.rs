@@ -22,7 +22,6 @@ use serde::{Deserialize, Serialize};
 use tower::ServiceExt;
 
 use super::RulesApi;
-use crate::file_sync::LoadedFiles;
 use crate::question::{RemoteRequest, RulerQuestion};
 use crate::records::packed::{pack, unpack};
 
@@ -134,9 +133,9 @@ impl RulesApi {
                 Ok(pack(&statuses.unwrap_or_default()))
             }
             RulerQuestion::Show(request) => Ok(pack(&self.show(request).await)),
-            RulerQuestion::Files => Ok(pack(&LoadedFiles::of_process(&self.parts))),
+            RulerQuestion::Files => Ok(pack(&self.files.of_process())),
             RulerQuestion::Alerts => Ok(pack(&self.alertmanagers.take_outbox())),
-            RulerQuestion::Name => Ok(pack(&self.parts.name.to_string())),
+            RulerQuestion::Name => Ok(pack(&self.name.to_string())),
             RulerQuestion::Forward(request) => Ok(pack(&self.handle(request).await)),
         }
     }
@@ -144,7 +143,7 @@ impl RulesApi {
     /// Answers a request if that is for this ruler to do: the owner of the first group does it.
     async fn show(self: &Arc<Self>, remote: RemoteRequest) -> Option<RemoteAnswer> {
         let first = self.book.groups()?.keys().next().cloned();
-        let units = Arc::clone(&self.parts.lease.units().borrow());
+        let units = Arc::clone(&self.lease.units().borrow());
         if first.is_some_and(|first| !units.contains_key(&first)) {
             return None;
         }

@@ -158,7 +158,7 @@ impl RuleEvaluation<'_> {
         let result = self.query(&rule.expression, self.sample_ms()).await?;
         let result = result.into_iter().map(|series| (series.labels.clone(), series)).collect();
         let series = recorded(rule, self.group.rules.limit, result)?;
-        self.runner.free_turn(&mut turn, series.len().max(state.series.len()));
+        self.runner.turns.free(&mut turn, series.len().max(state.series.len()));
         let series = series.into_iter().map(|(labels, series)| TimeSeries { labels, ..series });
         self.store(series.collect(), state).await
     }
@@ -204,7 +204,7 @@ impl RuleEvaluation<'_> {
         check_room(new)?;
         // The tenant's limit does not count alerts whose writes are pending.
         if new == 0 || check_room(PENDING_RESULTS_MAX).is_ok() {
-            self.runner.free_turn(&mut turn, evaluated.alerts.len().max(state.alerts.len()));
+            self.runner.turns.free(&mut turn, evaluated.alerts.len().max(state.alerts.len()));
         }
         self.write_alerts(rule_key, &evaluated, state).await?;
         state.alerts = Arc::new(evaluated.alerts);
@@ -220,7 +220,7 @@ impl RuleEvaluation<'_> {
     fn has_exceeded_tolerance(&self, state: &RuleState) -> bool {
         let working_ms = self.runner.outages.working_ms();
         let since_ms = state.observed_ms.map_or(working_ms, |at_ms| at_ms.max(working_ms));
-        self.at_ms - since_ms > self.runner.parts.config.outage_tolerance_ms
+        self.at_ms - since_ms > self.runner.config.outage_tolerance_ms
     }
 
     /// Ends all alerts of a rule that fails or is gone.
@@ -243,7 +243,7 @@ impl RuleEvaluation<'_> {
         known: &BTreeMap<Fingerprint, Alert>,
         result: &[(Labels, f64)],
     ) -> Result<Result<EvaluatedAlerts, EvaluationError>, EvaluationFailure> {
-        let settings = Arc::clone(&self.runner.parts.settings.borrow());
+        let settings = Arc::clone(&self.runner.settings.borrow());
         let mut answers = QueryAnswers::default();
         let mut asked = 0;
         // A group with a query offset reaches the end of the outage that much later.
@@ -297,7 +297,7 @@ impl RuleEvaluation<'_> {
         for mut write in alert_writes(&self.group.id, rule_key, evaluated) {
             write.fence = Some(self.fence.clone());
             let changes = write.puts.len() + write.deletes.len();
-            match self.runner.parts.records.write(write).await {
+            match self.runner.records.write(write).await {
                 Ok(_) => written += changes,
                 Err(RecordWriteError::Failed(failure)) => {
                     state.adopt(evaluated, &evaluated.changed[..written]);
@@ -343,11 +343,11 @@ impl RuleEvaluation<'_> {
 
     /// Hands the alerts over that the Alertmanagers of `alerting` have to hear of.
     pub(crate) fn tell_alertmanagers(&self, state: &RuleState) {
-        let RuleRunner { parts, alertmanagers, .. } = self.runner;
+        let RuleRunner { config, alertmanagers, .. } = self.runner;
         if !alertmanagers.has_any() {
             return;
         }
-        let (delay_ms, at_ms) = (parts.config.resend_delay_ms, self.at_ms);
+        let (delay_ms, at_ms) = (config.resend_delay_ms, self.at_ms);
         let (is_outage, is_too_old) =
             (self.runner.outages.is_ongoing(), self.has_exceeded_tolerance(state));
         let (alerts, mut told_ms) = (&state.alerts, state.told_ms.lock());
@@ -375,7 +375,7 @@ impl RuleEvaluation<'_> {
         let usual_ms = self.at_ms + self.runner.expiry_ms(self.group);
         let result_ms = alert.keep_firing_since_ms.or(state.observed_ms);
         let kept_ms = result_ms.filter(|_| !is_watchdog(&alert.labels));
-        let tolerance_ms = self.runner.parts.config.outage_tolerance_ms;
+        let tolerance_ms = self.runner.config.outage_tolerance_ms;
         kept_ms.map_or(usual_ms, |since_ms| usual_ms.max(since_ms + tolerance_ms))
     }
 }

@@ -55,7 +55,7 @@ pub(crate) async fn end_orphans(runner: Arc<RuleRunner>, book: RuleBook) {
             Err(_) => next_check = now + INTERVAL,
         }
         expiries.retain(|_, expiry| *expiry > now);
-        let units = Arc::clone(&runner.parts.lease.units().borrow());
+        let units = Arc::clone(&runner.lease.units().borrow());
         let is_first = known.keys().next().is_none_or(|first| units.contains_key(first));
         let kept: BTreeSet<&str> = known.keys().chain(expiries.keys()).map(|it| &**it).collect();
         if is_first
@@ -73,7 +73,7 @@ pub(crate) async fn send_resolved(runner: &RuleRunner, tenant: &TenantId, ended:
         return;
     }
     let prefix = prefix("alert", &[tenant.as_str()]);
-    let Ok(found) = runner.parts.records.read(&prefix).await else { return };
+    let Ok(found) = runner.records.read(&prefix).await else { return };
     let all = found.records.iter().filter_map(|record| unpack::<Alert>(&record.value).ok());
     let firing: BTreeSet<Fingerprint> =
         all.filter(|it| it.state == AlertState::Firing).map(|it| it.fingerprint()).collect();
@@ -85,7 +85,7 @@ async fn end_orphans_once(
     runner: &RuleRunner,
     kept: &BTreeSet<&str>,
 ) -> Result<(), RecordWriteError> {
-    let records = &runner.parts.records;
+    let records = &runner.records;
     let rules = orphaned_rules(&records.read("alert/").await?.records, kept);
     let mut ended: BTreeMap<TenantId, Vec<Alert>> = BTreeMap::new();
     for ((group, rule_key), rule) in rules {

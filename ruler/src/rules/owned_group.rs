@@ -290,7 +290,7 @@ async fn take_over(
 ) -> Result<(Vec<RuleState>, Leftovers), Failure> {
     let RuleEvaluation { runner, group, .. } = evaluation;
     let mut leftovers = Leftovers::default();
-    for record in runner.parts.records.read(&group.id.alerts()).await?.records {
+    for record in runner.records.read(&group.id.alerts()).await?.records {
         let rule_key = parts("alert", &record.key).and_then(|parts| parts.into_iter().nth(3));
         match (rule_key, unpack::<Alert>(&record.value)) {
             (Some(rule_key), Ok(alert)) => {

@@ -19,7 +19,6 @@ use tokio::time::Instant;
 use tracing::{debug, info};
 
 use crate::book::{HeldGroup, HeldGroups, RuleBook};
-use crate::parts::spawn;
 use crate::rules::RuleRunner;
 use crate::rules::owned_group::OwnedGroup;
 
@@ -78,7 +77,7 @@ impl Schedule {
 
     /// Begins evaluations until `stopping`.
     pub(crate) async fn run(self: Arc<Self>, stopping: impl Future<Output = ()>) {
-        let (mut units, mut groups) = (self.runner.parts.lease.units(), self.book.subscribe());
+        let (mut units, mut groups) = (self.runner.lease.units(), self.book.subscribe());
         let mut stopping = pin!(stopping);
         // With many groups, one is due every few milliseconds. What they are is looked at less often.
         let mut adopted: Option<Instant> = None;
@@ -152,7 +151,7 @@ impl Schedule {
     /// Begins what is due. Returns how long to wait for the next one.
     fn begin_due(self: &Arc<Self>) -> Duration {
         let now_ms = self.runner.now_ms();
-        let is_fresh = self.runner.parts.lease.is_fresh();
+        let is_fresh = self.runner.lease.is_fresh();
         let (mut groups, mut wait) = (self.groups.lock(), LOOK_AGAIN);
         let idle = |it: &Scheduled| !it.is_running && it.lost_ms.is_none();
         for (unit, scheduled) in groups.iter_mut().filter(|(_, it)| idle(it)) {
@@ -179,7 +178,7 @@ impl Schedule {
         let (schedule, unit) = (Arc::clone(self), Arc::clone(unit));
         let Scheduled { owned, group, .. } = scheduled.clone();
         self.running.send_modify(|running| *running += 1);
-        let tasks = &self.runner.parts.context.tasks;
+        let tasks = &self.runner.context.tasks;
         let stopping = tasks.stopping();
         tasks.spawn("rule-group", async move {
             let evaluating = owned.evaluate(&schedule.runner, &group, at_ms);
@@ -200,7 +199,7 @@ impl Schedule {
     /// Ends the series of a group that is gone from the cluster, but for those with which another one goes on.
     fn end_later(self: &Arc<Self>, owned: Arc<OwnedGroup>) {
         let (schedule, gone_ms) = (Arc::clone(self), self.runner.now_ms());
-        spawn(&self.runner.parts.context, "rule-group-end", async move {
+        self.runner.context.tasks.spawn_until_stopping("rule-group-end", async move {
             let interval = owned.state().group.interval;
             tokio::time::sleep(interval * END_INTERVALS).await;
             schedule.end_series(&owned, gone_ms).await;

@@ -266,7 +266,7 @@ async fn an_expired_alert_keeps_firing_and_holds_back_no_resolution_of_its_group
     assert_eq!(reasons(&site), ["first notification: ends, expires", resolved]);
     // Its record outlasts a long outage, or its own resolution would be lost.
     let (tenant, now_ms) = (site.dispatcher.store.tenant(&TenantId::anonymous()), at_ms(1_800.0));
-    for outage in [None, Some(outage_until(&site.dispatcher.parts.config, now_ms))] {
+    for outage in [None, Some(outage_until(&site.dispatcher.config, now_ms))] {
         let over = tenant.alerts.read().over(&HashSet::new(), outage, now_ms);
         assert_eq!(over.iter().any(|it| it.key.starts_with("posted/")), outage.is_none());
     }

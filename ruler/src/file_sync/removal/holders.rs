@@ -5,20 +5,22 @@
 //! [`ForeignFiles`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::record_key::{key, parts, prefix};
 use bytes::Bytes;
 use chassis::jitter;
-use cluster::records::{RecordWrite, RecordWriteError};
-use model::Failure;
+use cluster::records::{RecordWrite, RecordWriteError, Records};
+use model::{Failure, TenantId};
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::{active_files, names};
 use crate::book::RuleBook;
-use crate::parts::RulerParts;
+use crate::node_files::RulerSettings;
 use crate::records::packed::{pack, unpack};
 
 /// Begins the keys.
@@ -65,79 +67,94 @@ pub(super) struct Holding {
 /// The active files, each with the value of its record if this node has it.
 type Holdings = BTreeMap<String, Option<Bytes>>;
 
-/// Keeps the records of this node up to date. Never completes as long as there are settings.
-pub(crate) async fn record_holdings(ruler: RulerParts, book: RuleBook) {
-    let (mut settings, mut groups) = (ruler.settings.clone(), book.subscribe());
-    let mut recorded: Option<Holdings> = None;
-    loop {
-        let wanted = holdings(&ruler, &book);
-        if let Some(holdings) = wanted.as_ref().filter(|_| wanted != recorded)
-            && let Err(error) = write(&ruler, holdings).await
-        {
-            debug!(%error, "the rule files of this node are not recorded yet");
-            jitter::sleep(RETRY_INTERVAL).await;
-            continue;
-        }
-        recorded = wanted;
-        tokio::select! {
-            Ok(()) = settings.changed() => {}
-            Ok(()) = groups.changed() => {}
-            else => return,
-        }
-    }
+/// This node as a holder of rule files.
+#[derive(Debug, Clone)]
+pub(crate) struct Holder {
+    /// The tenant of its files.
+    pub(crate) tenant: TenantId,
+    /// Its id in the cluster if it stores samples.
+    pub(crate) node: Option<u64>,
+    pub(crate) records: Arc<dyn Records>,
 }
 
-/// What this node had of a file that it lacks; `None` if only other nodes have had it. A file that no node has recorded is from
-/// an earlier version, and counts as every node's.
-pub(super) async fn former_holding(
-    ruler: &RulerParts,
-    file: &str,
-) -> Result<Option<Holding>, Failure> {
-    let tenant = ruler.config.tenant_of_files();
-    let found = ruler.records.read(&prefix(HOLDER, &[tenant.as_str(), file])).await?.records;
-    if found.is_empty() {
-        return Ok(Some(Holding::default()));
-    }
-    let own = own_key(ruler, file);
-    found.iter().find(|record| *record.key == *own).map(|it| unpack(&it.value)).transpose()
-}
-
-fn own_key(ruler: &RulerParts, file: &str) -> String {
-    let node = ruler.node.map_or_else(|| STATELESS.to_owned(), |id| id.to_string());
-    key(HOLDER, &[ruler.config.tenant_of_files().as_str(), file, &node])
-}
-
-/// `None` until the active files are known.
-fn holdings(ruler: &RulerParts, book: &RuleBook) -> Option<Holdings> {
-    let active = active_files(book, &ruler.config.tenant_of_files())?;
-    let settings = ruler.settings.borrow();
-    let own = names(&settings);
-    let holdings = active.into_iter().map(|file| {
-        let folder = settings.folder_of(&file).and_then(|folder| folder.id.clone());
-        let value = own.contains(&file).then(|| pack(&Holding { folder }));
-        (file, value)
-    });
-    Some(holdings.collect())
-}
-
-/// Records the files that this node has. Its other records stay until their files have ended.
-async fn write(ruler: &RulerParts, holdings: &Holdings) -> Result<(), RecordWriteError> {
-    let all = prefix(HOLDER, &[ruler.config.tenant_of_files().as_str()]);
-    let own = holdings.iter().filter_map(|(file, it)| Some((own_key(ruler, file), it.clone()?)));
-    let mut puts: BTreeMap<String, Bytes> = own.collect();
-    let mut deletes = Vec::new();
-    for record in ruler.records.read(&all).await?.records {
-        let file = parts(HOLDER, &record.key).and_then(|parts| parts.into_iter().nth(1));
-        let Some(file) = file.filter(|file| *record.key == *own_key(ruler, file)) else { continue };
-        if !holdings.contains_key(&file) {
-            deletes.push(record.key.to_string());
-        } else if puts.get(&*record.key) == Some(&record.value) {
-            puts.remove(&*record.key);
+impl Holder {
+    /// Keeps the records of this node up to date. Never completes as long as there are settings.
+    pub(crate) async fn record_holdings(
+        self,
+        mut settings: watch::Receiver<Arc<RulerSettings>>,
+        book: RuleBook,
+    ) {
+        let mut groups = book.subscribe();
+        let mut recorded: Option<Holdings> = None;
+        loop {
+            let wanted = self.holdings(&settings.borrow(), &book);
+            if let Some(holdings) = wanted.as_ref().filter(|_| wanted != recorded)
+                && let Err(error) = self.write(holdings).await
+            {
+                debug!(%error, "the rule files of this node are not recorded yet");
+                jitter::sleep(RETRY_INTERVAL).await;
+                continue;
+            }
+            recorded = wanted;
+            tokio::select! {
+                Ok(()) = settings.changed() => {}
+                Ok(()) = groups.changed() => {}
+                else => return,
+            }
         }
     }
-    let write = RecordWrite { puts: puts.into_iter().collect(), deletes, ..RecordWrite::default() };
-    if !write.is_empty() {
-        ruler.records.write(write).await?;
+
+    /// What this node had of a file that it lacks; `None` if only other nodes have had it. A file that no node has recorded is from
+    /// an earlier version, and counts as every node's.
+    pub(super) async fn former_holding(&self, file: &str) -> Result<Option<Holding>, Failure> {
+        let found =
+            self.records.read(&prefix(HOLDER, &[self.tenant.as_str(), file])).await?.records;
+        if found.is_empty() {
+            return Ok(Some(Holding::default()));
+        }
+        let own = self.own_key(file);
+        found.iter().find(|record| *record.key == *own).map(|it| unpack(&it.value)).transpose()
     }
-    Ok(())
+
+    fn own_key(&self, file: &str) -> String {
+        let node = self.node.map_or_else(|| STATELESS.to_owned(), |id| id.to_string());
+        key(HOLDER, &[self.tenant.as_str(), file, &node])
+    }
+
+    /// `None` until the active files are known.
+    fn holdings(&self, settings: &RulerSettings, book: &RuleBook) -> Option<Holdings> {
+        let active = active_files(book, &self.tenant)?;
+        let own = names(settings);
+        let holdings = active.into_iter().map(|file| {
+            let folder = settings.folder_of(&file).and_then(|folder| folder.id.clone());
+            let value = own.contains(&file).then(|| pack(&Holding { folder }));
+            (file, value)
+        });
+        Some(holdings.collect())
+    }
+
+    /// Records the files that this node has. Its other records stay until their files have ended.
+    async fn write(&self, holdings: &Holdings) -> Result<(), RecordWriteError> {
+        let all = prefix(HOLDER, &[self.tenant.as_str()]);
+        let own = holdings.iter().filter_map(|(file, it)| Some((self.own_key(file), it.clone()?)));
+        let mut puts: BTreeMap<String, Bytes> = own.collect();
+        let mut deletes = Vec::new();
+        for record in self.records.read(&all).await?.records {
+            let file = parts(HOLDER, &record.key).and_then(|parts| parts.into_iter().nth(1));
+            let Some(file) = file.filter(|file| *record.key == *self.own_key(file)) else {
+                continue;
+            };
+            if !holdings.contains_key(&file) {
+                deletes.push(record.key.to_string());
+            } else if puts.get(&*record.key) == Some(&record.value) {
+                puts.remove(&*record.key);
+            }
+        }
+        let write =
+            RecordWrite { puts: puts.into_iter().collect(), deletes, ..RecordWrite::default() };
+        if !write.is_empty() {
+            self.records.write(write).await?;
+        }
+        Ok(())
+    }
 }

@@ -155,7 +155,7 @@ pub(super) async fn expire(
 }
 
 fn not_stored(dispatcher: &Dispatcher, mut failure: Failure) -> Refusal {
-    if !dispatcher.parts.lease.is_fresh() {
+    if !dispatcher.lease.is_fresh() {
         let text = "silences cannot be changed without a quorum, but existing silences still apply";
         failure.message = format!("{text}: {}", failure.message).into();
     }

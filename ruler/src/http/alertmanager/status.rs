@@ -26,7 +26,7 @@ pub(super) async fn status(
     let is_current = dispatcher.is_ready().await;
     let known = dispatcher.known(&tenant).await?;
     let routing = Arc::clone(&known.alerts.read().routing);
-    let name = &*dispatcher.parts.name;
+    let name = &*dispatcher.name;
     let status = if is_current { "ready" } else { "settling" };
     Ok(json(&json!({
         "cluster": { "name": name, "peers": [{ "address": name, "name": name }], "status": status },

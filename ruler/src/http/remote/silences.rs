@@ -96,11 +96,11 @@ impl RulesApi {
     /// Handles a request if it names this ruler.
     pub(super) async fn handle(&self, forwarded: ForwardedRequest) -> Option<RemoteAnswer> {
         let ForwardedRequest { ruler, method, uri, tenant, content_type, body } = forwarded;
-        if *ruler != *self.parts.name {
+        if *ruler != *self.name {
             return None;
         }
         // The header would be ignored, and the caller would reach the silences of another tenant.
-        if !self.parts.config.tenancy_enabled && tenant != TenantId::anonymous().as_str() {
+        if !self.config.tenancy_enabled && tenant != TenantId::anonymous().as_str() {
             let text = format!("ruler {ruler} has no tenants; start it with --tenancy.enabled");
             return RemoteAnswer::read(json_text(&unavailable(text))).await;
         }

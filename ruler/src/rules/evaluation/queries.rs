@@ -28,7 +28,10 @@ impl RuleEvaluation<'_> {
     /// Waits until a rule of the group, by its number, may be evaluated.
     pub(crate) async fn turn(&self, index: usize) -> Turn<'_> {
         let expression = self.group.rules.rules[index].expression();
-        self.runner.turn(self.group.rules.reads_sources || self.may_read_archive(expression)).await
+        self.runner
+            .turns
+            .acquire(self.group.rules.reads_sources || self.may_read_archive(expression))
+            .await
     }
 
     fn may_read_archive(&self, expression: &Expression) -> bool {
@@ -46,7 +49,7 @@ impl RuleEvaluation<'_> {
             let text = "rule result is not a vector or scalar";
             return Err(EvaluationFailure::Failed(text.to_owned()));
         }
-        let may_hang = self.runner.parts.context.problems.has(ProblemKind::ArchiveFailing)
+        let may_hang = self.runner.context.problems.has(ProblemKind::ArchiveFailing)
             && self.may_read_archive(expression);
         let evaluation = Evaluation {
             tenant: self.group.id.tenant.clone(),

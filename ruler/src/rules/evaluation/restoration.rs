@@ -63,7 +63,7 @@ impl RuleEvaluation<'_> {
         }
         evaluated.changed.retain(|fingerprint| !resumed.contains_key(fingerprint));
         evaluated.changed.extend(resumed.keys());
-        let grace = Duration::from_millis(self.runner.parts.config.for_grace_ms.unsigned_abs());
+        let grace = Duration::from_millis(self.runner.config.for_grace_ms.unsigned_abs());
         resumed.retain(|fingerprint, _| {
             rule.for_duration >= grace
                 && !state.interrupted.contains_key(fingerprint)
@@ -78,7 +78,7 @@ impl RuleEvaluation<'_> {
     /// The instant of the last evaluation that stored the series of a pending alert, or else when it was recorded.
     async fn last_stored_ms(&self, alert: &Alert) -> Option<TimestampMs> {
         let (labels, _) = alert.series().pop()?;
-        let range = format_duration(self.runner.parts.config.outage_tolerance_ms.max(1));
+        let range = format_duration(self.runner.config.outage_tolerance_ms.max(1));
         let (text, now) = (format!("{labels}[{range}]"), Grid::instant(self.sample_ms()));
         let found = self.runner.select(&self.group.id.tenant, text, now).await.ok()?;
         let last = found.iter().find(|it| it.labels == labels).and_then(|it| it.samples.last());
@@ -87,7 +87,7 @@ impl RuleEvaluation<'_> {
 
     /// Has the alerts of a rule that is evaluated for the first time begin when their series say.
     pub(super) async fn restore(&self, rule: &AlertingRule, evaluated: &mut EvaluatedAlerts) {
-        let config = &self.runner.parts.config;
+        let config = &self.runner.config;
         let grace = Duration::from_millis(config.for_grace_ms.unsigned_abs());
         let is_wanted = config.outage_tolerance_ms > 0 && !evaluated.alerts.is_empty();
         let selector = restoring_selector(rule, grace).filter(|_| is_wanted);
@@ -113,7 +113,7 @@ impl RuleEvaluation<'_> {
 
     /// The last sample of each series that had not ended when the last one was written.
     async fn last_samples(&self, selector: &str) -> Result<Vec<(Labels, Sample)>, Failure> {
-        let outage = format_duration(self.runner.parts.config.outage_tolerance_ms);
+        let outage = format_duration(self.runner.config.outage_tolerance_ms);
         let before = Grid::instant(self.sample_ms() - 1);
         let (runner, tenant) = (self.runner, &self.group.id.tenant);
         let series = runner.select(tenant, format!("{selector}[{outage}]"), before).await?;
