@@ -11,8 +11,6 @@ use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bcrypt::{BcryptError, HashParts};
-use config::mistake::refused;
-use serde::{Deserialize, Deserializer};
 use subtle::ConstantTimeEq;
 
 /// The highest cost of a password's hash. Each step doubles the time: 14 takes about a second, 31 takes days.
@@ -147,11 +145,7 @@ impl FromStr for PasswordHash {
     }
 }
 
-impl<'de> Deserialize<'de> for PasswordHash {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        read(deserializer)
-    }
-}
+config::deserialize_from_str!(PasswordHash, TokenHash);
 
 impl fmt::Debug for PasswordHash {
     /// Without the hash: whoever has it can guess the password.
@@ -203,12 +197,6 @@ impl FromStr for TokenHash {
     }
 }
 
-impl<'de> Deserialize<'de> for TokenHash {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        read(deserializer)
-    }
-}
-
 impl fmt::Display for TokenHash {
     /// As files have it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -220,13 +208,6 @@ impl fmt::Debug for TokenHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TokenHash").finish_non_exhaustive()
     }
-}
-
-fn read<'de, D: Deserializer<'de>, T: FromStr<Err = HashError>>(
-    deserializer: D,
-) -> Result<T, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    text.parse().map_err(|error: HashError| refused(&error.to_string()))
 }
 
 #[cfg(test)]

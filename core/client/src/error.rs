@@ -1,10 +1,10 @@
 //! Why requests fail, in the words of Go's `net/http`: people search for these, and alerts match them.
 
-use std::borrow::Cow;
 use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
 
+use config::values::cover_password;
 use http::{Method, StatusCode};
 
 /// What is said when the time is up.
@@ -52,21 +52,9 @@ impl ClientError {
     /// `Get "http://…": why`.
     pub(super) fn of_request(method: &Method, url: &str, why: impl Display) -> Self {
         let (first, rest) = method.as_str().split_at(1);
-        let url = without_password(url);
+        let url = cover_password(url, "***");
         Self { text: format!("{first}{} {url:?}: {why}", rest.to_ascii_lowercase()) }
     }
-}
-
-/// `http://user:***@host/`, as Go writes it.
-fn without_password(url: &str) -> Cow<'_, str> {
-    let covered = || {
-        let (scheme, rest) = url.split_once("://")?;
-        let authority = &rest[..rest.find(['/', '?', '#']).unwrap_or(rest.len())];
-        let (login, _) = authority.rsplit_once('@')?;
-        let (user, _) = login.split_once(':')?;
-        Some(format!("{scheme}://{user}:***{}", &rest[login.len()..]))
-    };
-    covered().map_or(Cow::Borrowed(url), Cow::Owned)
 }
 
 /// What the system says: `connection refused`.

@@ -68,12 +68,6 @@ pub use retention::{
     RetentionOverride, SeriesSetting, TierAges, TsdbRetention, larger_size_limit, retention_age_ms,
 };
 
-/// Sections that say what is scraped, and how.
-const SCRAPING: [&str; 2] = ["global", "scrape_config_files"];
-
-/// Sections that say which rules there are, and who is told of alerts.
-const RULES: [&str; 2] = ["rule_files", "alerting"];
-
 /// A configuration file that a node can start with.
 #[derive(Debug, Default)]
 pub struct ConfigFile {
@@ -233,16 +227,6 @@ impl ConfigFile {
         if present.contains(&"query") {
             sections.query = sections::read_query(name, &document)?;
         }
-        let (read_mistakes, mistakes): (Vec<_>, Vec<_>) =
-            mistakes.into_iter().partition(|(key, _)| *key == "remote_read");
-        let (otlp_mistakes, mistakes): (Vec<_>, Vec<_>) =
-            mistakes.into_iter().partition(|(key, _)| *key == "otlp");
-        let (scrape_mistakes, mistakes): (Vec<_>, Vec<_>) =
-            mistakes.into_iter().partition(|(key, _)| SCRAPING.contains(key));
-        let (rule_mistakes, mistakes): (Vec<_>, Vec<_>) =
-            mistakes.into_iter().partition(|(key, _)| RULES.contains(key));
-        let (forward_mistakes, mistakes): (Vec<_>, Vec<_>) =
-            mistakes.into_iter().partition(|(key, _)| *key == "remote_write");
         let mut file = Self {
             has_wrong_global: sections.global.is_none() && present.contains(&"global"),
             external_labels,
@@ -253,16 +237,20 @@ impl ConfigFile {
                 sections.storage.as_ref().map(|Checked(storage)| storage),
             ),
             out_of_order_window_ms: sections::read_out_of_order_window_ms(&document).unwrap_or(0),
-            scrape_mistakes: scrape_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
-            rule_mistakes: rule_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
-            forward_mistakes: forward_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
-            read_mistakes: read_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
-            otlp_mistakes: otlp_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
-            mistakes: mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             unused: unused::sections(&present, &sections),
             named: NamedFiles::new(&sections),
             ..Self::default()
         };
+        for (key, mistake) in mistakes {
+            match key {
+                "global" | "scrape_config_files" => file.scrape_mistakes.push(mistake),
+                "rule_files" | "alerting" => file.rule_mistakes.push(mistake),
+                "remote_write" => file.forward_mistakes.push(mistake),
+                "remote_read" => file.read_mistakes.push(mistake),
+                "otlp" => file.otlp_mistakes.push(mistake),
+                _ => file.mistakes.push(mistake),
+            }
+        }
         file.unused.extend(document.check_end().err().map(|error| in_error(error).line));
         if present.contains(&"scrape_configs") {
             sections.scrape_configs =

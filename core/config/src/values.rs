@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
+use std::time::Duration;
 
 use model::matcher::GoRegex;
 use model::size::{format_size, parse_size};
 use model::time::{format_duration, parse_duration_ms};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::mistake::refused;
 use super::yaml::literal;
 
 /// Labels with their values.
@@ -78,18 +78,19 @@ const URL_COVER: &str = "xxxxx";
 /// Parts of the names of secrets.
 const SECRETS: [&str; 6] = ["auth", "credential", "key", "password", "secret", "token"];
 
-/// Reads a value from its text.
-macro_rules! from_text {
+/// Implements `Deserialize` for types that implement `FromStr`. The parser's error becomes the reason.
+#[macro_export]
+macro_rules! deserialize_from_str {
     ($($value:ty),*) => {$(
-        impl<'de> Deserialize<'de> for $value {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                let text = String::deserialize(deserializer)?;
-                text.parse().map_err(|reason: String| refused(&reason))
+        impl<'de> ::serde::Deserialize<'de> for $value {
+            fn deserialize<D: ::serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                let text: String = ::serde::Deserialize::deserialize(deserializer)?;
+                text.parse::<Self>().map_err(::serde::de::Error::custom)
             }
         }
     )*};
 }
-from_text!(NonEmpty, Period, Size, Count, Pattern, Url, HttpUrl);
+deserialize_from_str!(NonEmpty, Period, Size, Count, Pattern, Url, HttpUrl);
 
 /// Whether a text is there and not empty.
 pub fn is_given(text: Option<&impl AsRef<str>>) -> bool {
@@ -138,6 +139,32 @@ pub(crate) fn unless_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
 ) -> Result<Option<T>, D::Error> {
     let text = Option::<String>::deserialize(deserializer)?.filter(|text| !text.is_empty());
     text.map(|text| T::deserialize(serde::de::value::StringDeserializer::new(text))).transpose()
+}
+
+/// Parses a sequence of numbers with units, such as `1.5s` or `1m500us`, as Go's `time.ParseDuration` does. It accepts no sign.
+#[must_use]
+pub fn parse_go_duration(mut text: &str) -> Option<Duration> {
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+    let mut total = Duration::ZERO;
+    loop {
+        let (number, rest) = text.split_at(text.find(|c| !is_numeric(c))?);
+        let (unit, rest) = rest.split_at(rest.find(is_numeric).unwrap_or(rest.len()));
+        let unit_s = match unit {
+            "ns" => 1e-9,
+            "us" | "\u{b5}s" | "\u{3bc}s" => 1e-6,
+            "ms" => 1e-3,
+            "s" => 1.0,
+            "m" => 60.0,
+            "h" => 3_600.0,
+            _ => return None,
+        };
+        let part = Duration::try_from_secs_f64(number.parse::<f64>().ok()? * unit_s).ok()?;
+        total = total.checked_add(part)?;
+        text = rest;
+        if text.is_empty() {
+            return Some(total);
+        }
+    }
 }
 
 impl FromStr for Period {
@@ -250,15 +277,20 @@ impl FromStr for Url {
     }
 }
 
-/// `https://user:password@host/` with its password covered.
 fn shown_url(text: &str) -> String {
+    cover_password(text, URL_COVER)
+}
+
+/// Replaces the password in `https://user:password@host/` with `cover`. Other text is unchanged.
+#[must_use]
+pub fn cover_password(text: &str, cover: &str) -> String {
     let Some((scheme, rest)) = text.split_once("://") else { return text.to_owned() };
     let authority = &rest[..rest.find(['/', '?', '#']).unwrap_or(rest.len())];
     let login =
         authority.rsplit_once('@').and_then(|(login, host)| Some((login.split_once(':')?, host)));
     let Some(((user, _), host)) = login else { return text.to_owned() };
     let path = &rest[authority.len()..];
-    format!("{scheme}://{user}:{URL_COVER}@{host}{path}")
+    format!("{scheme}://{user}:{cover}@{host}{path}")
 }
 
 /// Hides a URL's password, its query, and a user name without a password. Each may be a token. Other text is unchanged.

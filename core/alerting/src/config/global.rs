@@ -8,7 +8,7 @@ use config::values::{HttpUrl, Period, Secret, is_given, join_folder};
 use serde::{Deserialize, Serialize};
 
 use super::receiver::slack;
-use super::receiver::values::{HostPort, HttpConfig, SecretUrl, set_tls_folder};
+use super::receiver::values::{HostPort, HttpConfig, SecretUrl};
 
 /// What receivers of all kinds may take over.
 #[expect(missing_docs, reason = "these are Alertmanager's own keys; its manual describes them")]
@@ -89,7 +89,7 @@ impl Global {
         ];
         paths.into_iter().flatten().for_each(|path| join_folder(folder, path));
         if let Some(Checked(tls)) = &mut self.smtp_tls_config {
-            set_tls_folder(tls, folder);
+            tls.files().into_iter().flatten().for_each(|path| join_folder(folder, path));
         }
         if let Some(http) = &mut self.http_config {
             http.inline.set_folder(folder);

@@ -30,7 +30,7 @@ pub struct RegexMatchers {
 }
 
 /// `matchers`: lines such as `severity="page"` or `{severity="page",team=~"a|b"}`.
-#[derive(Debug, Clone, Default, Serialize)]
+#[derive(Debug, Clone, Default, Deserialize, Serialize)]
 #[serde(transparent)]
 pub struct MatcherLines(Vec<MatcherLine>);
 
@@ -96,12 +96,6 @@ impl MatcherLines {
             let better = advice(written)?;
             Some(format!("matchers should be quoted: write {better} instead of {written}"))
         })
-    }
-}
-
-impl<'de> Deserialize<'de> for MatcherLines {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Vec::deserialize(deserializer).map(Self)
     }
 }
 

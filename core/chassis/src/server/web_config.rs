@@ -17,7 +17,7 @@ use axum::http::{HeaderName, HeaderValue};
 use config::inline::Checked;
 use config::mistake::{Mistake, refused};
 use config::read_text;
-use config::values::{Text, join_folder};
+use config::values::{Text, join_folder, parse_go_duration};
 use config::yaml::{Dialect, YamlDocument};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
@@ -161,38 +161,11 @@ impl FromStr for GoDuration {
             return Ok(Self(Duration::from_nanos(nanoseconds)));
         }
         let wrong = || format!("{text:?} is not a duration like 1s, 500ms or 1m30s");
-        let (mut total, mut rest) = (Duration::ZERO, text);
-        loop {
-            let is_number = |c: char| c.is_ascii_digit() || c == '.';
-            let (number, behind) =
-                rest.split_at(rest.find(|c: char| !is_number(c)).ok_or_else(wrong)?);
-            let (unit, next) = behind.split_at(behind.find(is_number).unwrap_or(behind.len()));
-            let unit_s = match unit {
-                "ns" => 1e-9,
-                "us" | "µs" | "μs" => 1e-6,
-                "ms" => 1e-3,
-                "s" => 1.0,
-                "m" => 60.0,
-                "h" => 3600.0,
-                _ => return Err(wrong()),
-            };
-            let seconds = number.parse::<f64>().map_err(|_| wrong())? * unit_s;
-            let part = Duration::try_from_secs_f64(seconds).map_err(|_| wrong())?;
-            total = total.checked_add(part).ok_or_else(wrong)?;
-            rest = next;
-            if rest.is_empty() {
-                return Ok(Self(total));
-            }
-        }
+        parse_go_duration(text).map(Self).ok_or_else(wrong)
     }
 }
 
-impl<'de> Deserialize<'de> for GoDuration {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        text.parse().map_err(|reason: String| refused(&reason))
-    }
-}
+config::deserialize_from_str!(GoDuration);
 
 impl WebFileError {
     /// What is wrong with the file at `path`.

@@ -334,7 +334,8 @@ impl Check for OAuth2 {
 }
 
 impl TlsConfig {
-    fn files(&mut self) -> [&mut Option<String>; 3] {
+    /// The settings that are paths.
+    pub fn files(&mut self) -> [&mut Option<String>; 3] {
         [&mut self.ca_file, &mut self.cert_file, &mut self.key_file]
     }
 }

@@ -119,7 +119,7 @@ impl Settings for Email {
     fn files_mut(&mut self) -> Vec<&mut Option<String>> {
         let mut files = vec![&mut self.auth_password_file, &mut self.auth_secret_file];
         if let Some(Checked(tls)) = &mut self.tls_config {
-            files.extend([&mut tls.ca_file, &mut tls.cert_file, &mut tls.key_file]);
+            files.extend(tls.files());
         }
         files
     }

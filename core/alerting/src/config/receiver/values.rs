@@ -1,14 +1,12 @@
 //! Values that several receivers have.
 
 use std::fmt;
-use std::path::Path;
 use std::str::FromStr;
-use std::time::Duration;
 
 use config::inline::{Check, Checked};
 use config::mistake::refused;
-use config::sections::client::{Authorization, Http, HttpClient, TlsConfig};
-use config::values::{HttpUrl, Period, Secret, is_given, join_folder};
+use config::sections::client::{Authorization, Http, HttpClient};
+use config::values::{HttpUrl, Period, Secret, is_given, parse_go_duration};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::config::global::Global;
@@ -99,32 +97,9 @@ fn go_duration_ms(text: &str) -> Option<i64> {
         // A small number was meant as seconds, and would make every attempt time out.
         return Some(ns / 1_000_000).filter(|ms| *ms > 0);
     }
-    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
-    let (mut rest, mut seconds) = (text.strip_prefix(['+', '-']).unwrap_or(text), 0.0);
-    loop {
-        let (number, tail) = rest.split_at(rest.find(|c| !is_numeric(c))?);
-        let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
-        let unit_seconds = match unit {
-            "ns" => 1e-9,
-            "us" | "\u{b5}s" | "\u{3bc}s" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3_600.0,
-            _ => return None,
-        };
-        (rest, seconds) = (tail, number.parse::<f64>().ok()?.mul_add(unit_seconds, seconds));
-        if rest.is_empty() {
-            let ns = i64::try_from(Duration::try_from_secs_f64(seconds).ok()?.as_nanos()).ok()?;
-            return Some(if text.starts_with('-') { 0 } else { ns / 1_000_000 });
-        }
-    }
-}
-
-/// Has the relative paths of `tls_config` begin in `folder`.
-pub(crate) fn set_tls_folder(tls: &mut TlsConfig, folder: &Path) {
-    let paths = [&mut tls.ca_file, &mut tls.cert_file, &mut tls.key_file];
-    paths.into_iter().flatten().for_each(|path| join_folder(folder, path));
+    let duration = parse_go_duration(text.strip_prefix(['+', '-']).unwrap_or(text))?;
+    let ns = i64::try_from(duration.as_nanos()).ok()?;
+    Some(if text.starts_with('-') { 0 } else { ns / 1_000_000 })
 }
 
 impl Check<HttpClient> for NothingElse {}
@@ -147,12 +122,7 @@ impl FromStr for SecretUrl {
     }
 }
 
-impl<'de> Deserialize<'de> for SecretUrl {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        text.parse().map_err(|reason: String| refused(&reason))
-    }
-}
+config::deserialize_from_str!(SecretUrl, HostPort);
 
 impl fmt::Debug for SecretUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -232,13 +202,6 @@ impl fmt::Display for HostPort {
             host if host.contains(':') => write!(f, "[{host}]:{}", self.port),
             host => write!(f, "{host}:{}", self.port),
         }
-    }
-}
-
-impl<'de> Deserialize<'de> for HostPort {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        text.parse().map_err(|reason: String| refused(&reason))
     }
 }
 

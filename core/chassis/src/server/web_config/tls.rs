@@ -6,10 +6,9 @@
 use std::str::FromStr;
 
 use config::inline::Check;
-use config::mistake::refused;
 use config::sections::client::TlsVersion;
 use config::values::{Secret, is_given};
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use tokio_rustls::rustls::SupportedCipherSuite;
 use tokio_rustls::rustls::crypto::SupportedKxGroup;
 use tokio_rustls::rustls::crypto::aws_lc_rs::{ALL_CIPHER_SUITES, kx_group};
@@ -77,18 +76,7 @@ pub struct CipherSuite(pub Option<SupportedCipherSuite>);
 #[derive(Debug, Clone, Copy)]
 pub struct KeyExchange(pub &'static dyn SupportedKxGroup);
 
-/// Reads a value by its name.
-macro_rules! by_name {
-    ($($value:ty),*) => {$(
-        impl<'de> Deserialize<'de> for $value {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                let name = String::deserialize(deserializer)?;
-                name.parse().map_err(|reason: String| refused(&reason))
-            }
-        }
-    )*};
-}
-by_name!(ClientAuthentication, CipherSuite, KeyExchange);
+config::deserialize_from_str!(ClientAuthentication, CipherSuite, KeyExchange);
 
 impl TlsServerConfig {
     /// Whether it says who signs the certificates of clients.
