@@ -28,6 +28,7 @@ use std::path::Path;
 
 use config::inline::{Check, Checked};
 use config::values::{Period, Text, join_folder};
+use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
@@ -64,7 +65,8 @@ pub struct Receiver {
 
 /// One way to reach somebody.
 #[expect(missing_docs, reason = "each has the settings that its own documentation describes")]
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize)]
+#[serde(untagged)]
 pub enum Integration {
     Webhook(Box<Webhook>),
     Email(Box<Email>),
@@ -98,7 +100,7 @@ trait Settings {
 }
 
 /// A receiver as the file has it.
-#[derive(Debug, Default, Deserialize, Serialize)]
+#[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Section {
     name: Option<String>,
@@ -196,16 +198,16 @@ impl<'de> Deserialize<'de> for Receiver {
 
 impl Serialize for Receiver {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Section::from(self).serialize(serializer)
+        let mut section = serializer.serialize_map(None)?;
+        section.serialize_entry("name", &self.name)?;
+        if !self.labels.is_empty() {
+            section.serialize_entry("labels", &self.labels)?;
+        }
+        for list in self.integrations.chunk_by(|one, other| one.kind() == other.kind()) {
+            section.serialize_entry(&format!("{}_configs", list[0].kind()), list)?;
+        }
+        section.end()
     }
-}
-
-/// Adds settings to the list of their kind.
-fn push<T>(list: &mut Option<Vec<Checked<T>>>, settings: &T)
-where
-    T: Clone,
-{
-    list.get_or_insert_default().push(Checked(settings.clone()));
 }
 
 /// The settings of one kind as integrations.
@@ -243,41 +245,6 @@ impl Section {
             labels: labels.collect(),
             integrations: integrations.collect(),
         }
-    }
-}
-
-impl From<&Receiver> for Section {
-    fn from(receiver: &Receiver) -> Self {
-        let labels = receiver.labels.iter();
-        let labels = labels.map(|(name, value)| (name.clone(), Text(value.clone()))).collect();
-        let mut section = Self {
-            name: Some(receiver.name.clone()),
-            labels: Some(labels).filter(|labels: &BTreeMap<_, _>| !labels.is_empty()),
-            ..Self::default()
-        };
-        for integration in &receiver.integrations {
-            match integration {
-                Integration::Webhook(own) => push(&mut section.webhook_configs, own),
-                Integration::Email(own) => push(&mut section.email_configs, own),
-                Integration::PagerDuty(own) => push(&mut section.pagerduty_configs, own),
-                Integration::Opsgenie(own) => push(&mut section.opsgenie_configs, own),
-                Integration::WeChat(own) => push(&mut section.wechat_configs, own),
-                Integration::Slack(own) => push(&mut section.slack_configs, own),
-                Integration::VictorOps(own) => push(&mut section.victorops_configs, own),
-                Integration::Pushover(own) => push(&mut section.pushover_configs, own),
-                Integration::Sns(own) => push(&mut section.sns_configs, own),
-                Integration::Telegram(own) => push(&mut section.telegram_configs, own),
-                Integration::Discord(own) => push(&mut section.discord_configs, own),
-                Integration::Webex(own) => push(&mut section.webex_configs, own),
-                Integration::Teams(own) => push(&mut section.msteams_configs, own),
-                Integration::TeamsV2(own) => push(&mut section.msteamsv2_configs, own),
-                Integration::Jira(own) => push(&mut section.jira_configs, own),
-                Integration::RocketChat(own) => push(&mut section.rocketchat_configs, own),
-                Integration::Mattermost(own) => push(&mut section.mattermost_configs, own),
-                Integration::IncidentIo(own) => push(&mut section.incidentio_configs, own),
-            }
-        }
-        section
     }
 }
 
