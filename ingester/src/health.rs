@@ -35,7 +35,9 @@ use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::observer::Observer;
 use crate::control_plane::succession::OtherCluster;
 use crate::coordination::records::LocalRecords;
-use crate::local_node::LocalNode;
+use crate::gate::Gate;
+use crate::partitions::LocalPartitions;
+use crate::status::NodeStatus;
 use crate::status::overview::OverviewWatch;
 use verdict::{Verdict, without_quorum};
 
@@ -67,7 +69,9 @@ pub struct HealthMonitor {
 /// What the health of a process with an ingester depends on.
 #[derive(Debug)]
 pub(crate) struct CheckedNode {
-    pub(crate) node: Arc<LocalNode>,
+    pub(crate) status: NodeStatus,
+    pub(crate) partitions: LocalPartitions,
+    pub(crate) gate: Gate,
     pub(crate) membership: Option<Arc<ClusterMembership>>,
     pub(crate) archiver: Arc<Archiver>,
     pub(crate) records: LocalRecords,
@@ -152,7 +156,7 @@ impl HealthMonitor {
     /// Returns what the node waits for, if it is not ready yet.
     async fn check_node(&mut self, ingester: &CheckedNode) -> Option<String> {
         locate(ingester).await;
-        let status = &ingester.node.status;
+        let status = &ingester.status;
         let (meta, health) = (&status.meta, &status.health);
         let overview = self.overview.current(status).await;
         self.activity.set_idle(overview.is_archive_idle());
@@ -180,7 +184,7 @@ impl HealthMonitor {
         }
         lacking_quorum
             .or_else(|| unknown_address(ingester, &overview))
-            .or_else(|| replacement::awaited(&ingester.node, &overview))
+            .or_else(|| replacement::awaited(ingester, &overview))
     }
 
     /// As [`HealthMonitor::check_node`], for a process without an ingester.
@@ -236,7 +240,7 @@ impl HealthMonitor {
     /// Why the node serves no writes or reads, if so.
     fn suspension(&self) -> Option<String> {
         let Source::Ingester(ingester) = &self.source else { return None };
-        ingester.node.gate.suspension().map(|failure| failure.to_string())
+        ingester.gate.suspension().map(|failure| failure.to_string())
     }
 
     /// Has `/-/ready` give `reason`, or succeed without one.
@@ -259,19 +263,19 @@ impl HealthMonitor {
 
 /// Finds out where other nodes reach this one, unless that is known.
 async fn locate(ingester: &CheckedNode) {
-    let location = &ingester.node.status.health.location;
+    let location = &ingester.status.health.location;
     if let Some(membership) = &ingester.membership
         && location.get().is_none()
         && let Some(address) = membership.address().await
     {
         let zone = membership.config().zone.clone().unwrap_or_default();
-        location.get_or_init(|| CallingNode { node: ingester.node.id, address, zone });
+        location.get_or_init(|| CallingNode { node: ingester.status.health.node, address, zone });
     }
 }
 
 /// What a node waits for that has moved: until its own table has the new address, no leader reaches it.
 fn unknown_address(ingester: &CheckedNode, overview: &Overview) -> Option<String> {
-    let CallingNode { node, address, .. } = ingester.node.status.health.location.get()?;
+    let CallingNode { node, address, .. } = ingester.status.health.location.get()?;
     let known = &overview.nodes.iter().find(|known| known.node == *node)?.address;
     (!known.is_empty() && known != address).then(|| {
         format!(

@@ -11,18 +11,21 @@ use chassis::Routes;
 use chassis::access::Right;
 use chassis::routes::AdminScope;
 use cluster_archive::ArchiveNode;
+use consensus::Storage;
 use model::storage::Column;
 use model::{Day, TimestampMs};
 use serde::Serialize;
 
 use crate::archiving::hand_over::status::HandOverStatus;
-use crate::local_node::LocalNode;
-use crate::partitions::ArchiveProgress;
+use crate::partitions::{ArchiveProgress, LocalPartitions};
+use crate::status::NodeStatus;
 
 /// What the routes use.
 #[derive(Debug, Clone)]
 pub(crate) struct Api {
-    pub(crate) node: Arc<LocalNode>,
+    pub(crate) partitions: LocalPartitions,
+    pub(crate) status: NodeStatus,
+    pub(crate) storage: Storage,
     pub(crate) hand_over: HandOverStatus,
     pub(crate) archive: Arc<ArchiveNode>,
 }
@@ -71,8 +74,10 @@ pub(crate) fn router(api: Api) -> Routes {
         .with_state(api)
 }
 
-async fn status(State(Api { node, hand_over, .. }): State<Api>) -> Json<Status> {
-    let partitions = node.partitions.all().into_iter().map(|local| {
+async fn status(
+    State(Api { partitions, status, storage, hand_over, .. }): State<Api>,
+) -> Json<Status> {
+    let partitions = partitions.all().into_iter().map(|local| {
         let stats = local.group.machine().stats();
         PartitionStatus {
             partition: local.id.0,
@@ -87,8 +92,8 @@ async fn status(State(Api { node, hand_over, .. }): State<Api>) -> Json<Status> 
     });
     let archived = hand_over.archived();
     Json(Status {
-        stored_chunk_bytes: node.raft.storage().state().size_bytes(Column::Chunks),
-        meta_group_failure: node.meta.group.failure(),
+        stored_chunk_bytes: storage.state().size_bytes(Column::Chunks),
+        meta_group_failure: status.meta.group.failure(),
         archived_ms: (archived > Day::NONE).then(|| archived.end_ms()),
         archive_failure: hand_over.failure(),
         partitions: partitions.collect(),

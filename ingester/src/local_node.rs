@@ -1,7 +1,8 @@
 //! The state that the parts of an ingester share. It has no behavior of any part, and no part's own state.
 //!
-//! Background tasks hold it weakly, so that they end, and release the storage, when the ingester and its clients are dropped.
+//! Only the parts that need most of it hold it. The others get clones of the fields that they use.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use archive::copies::lineage;
@@ -10,14 +11,13 @@ use chassis::grpc::Dialer;
 use cluster::{RoutingTableWatch, TopologyWatch};
 use cluster_archive::ArchiveUse;
 use consensus::RaftNode;
-use model::{Failure, FailureKind, PartitionId};
 use uuid::Uuid;
 
 use crate::config::Config;
 use crate::gate::Gate;
 use crate::meta::access::MetaAccess;
+use crate::partitions::LocalPartitions;
 use crate::partitions::retention::CurrentRetention;
-use crate::partitions::{LocalPartition, LocalPartitions};
 use crate::status::NodeStatus;
 use crate::status::health::NodeHealth;
 
@@ -43,7 +43,7 @@ pub(crate) struct LocalNode {
     pub(crate) retention: CurrentRetention,
     pub(crate) archive: ArchiveUse,
     /// The version of the list of deletes up to which its files are erased.
-    pub(crate) erased_deletes: AtomicU64,
+    pub(crate) erased_deletes: Arc<AtomicU64>,
 }
 
 impl LocalNode {
@@ -63,7 +63,7 @@ impl LocalNode {
             status: NodeStatus::new(meta.clone(), health, partitions.view()),
             retention: CurrentRetention::of(&config),
             archive: ArchiveUse::new(config.has_archive, topology.clone()),
-            erased_deletes: AtomicU64::new(0),
+            erased_deletes: Arc::default(),
             context: context.clone(),
             id,
             config,
@@ -94,19 +94,5 @@ impl LocalNode {
     /// No file of this node has samples of the deletes that had ended by this version of the list.
     pub(crate) fn erased_deletes_version(&self) -> u64 {
         self.erased_deletes.load(Ordering::Relaxed)
-    }
-
-    /// One of the partitions.
-    ///
-    /// # Errors
-    /// When it is not on this node.
-    pub(crate) fn partition(&self, id: PartitionId) -> Result<LocalPartition, Failure> {
-        self.partitions.get(id).ok_or_else(|| {
-            Failure::new(
-                FailureKind::Unavailable,
-                "err-varve-stale-routes",
-                format!("partition {} is not on this node; retry with fresh routes", id.0),
-            )
-        })
     }
 }

@@ -119,8 +119,13 @@ impl Ingester {
 
     /// What the ingester itself answers over HTTP.
     pub fn router(&self) -> Routes {
-        let (node, archive) = (Arc::clone(&self.node), Arc::clone(&self.archive));
-        http::router(http::Api { node, hand_over: self.archiver.hand_over.clone(), archive })
+        http::router(http::Api {
+            partitions: self.node.partitions.clone(),
+            status: self.node.status.clone(),
+            storage: self.node.raft.storage().clone(),
+            hand_over: self.archiver.hand_over.clone(),
+            archive: Arc::clone(&self.archive),
+        })
     }
 
     /// What keeps the readiness and the problems of this process up to date.
@@ -132,7 +137,9 @@ impl Ingester {
         readiness: &Readiness,
     ) -> HealthMonitor {
         let checked = CheckedNode {
-            node: Arc::clone(&self.node),
+            status: self.node.status.clone(),
+            partitions: self.node.partitions.clone(),
+            gate: self.node.gate.clone(),
             membership: self.membership.clone(),
             archiver: Arc::clone(&self.archiver),
             records: self.service.records.clone(),
@@ -215,7 +222,7 @@ impl Ingester {
     /// When no majority of the nodes responds.
     #[chassis::boxed]
     pub async fn apply_retention(&self) -> Result<Option<PendingLimits>, Failure> {
-        self.retention.apply(&self.node).await
+        self.retention.apply(&self.node.status).await
     }
 }
 

@@ -67,17 +67,18 @@ impl NodeStatus {
     }
 
     /// What this node reports, without its health, which depends on who asks.
-    pub(crate) fn report(&self, is_brief: bool) -> ReportAnswer {
+    pub(crate) fn report(&self, is_brief: bool, of_sources: ReportAnswer) -> ReportAnswer {
         ReportAnswer {
             replicas: overview::report_all(&self.partitions.all(), is_brief),
             level: level::NEWEST,
             clock_ahead_ms: self.meta.clock.ahead_ms(),
             archive_copy: self.health.archive.move_progress.lock().clone(),
-            ..self.report_of_sources()
+            ..of_sources
         }
     }
 
-    fn report_of_sources(&self) -> ReportAnswer {
+    /// The fields of a report that the sources set.
+    pub(crate) fn report_of_sources(&self) -> ReportAnswer {
         let mut report = ReportAnswer::default();
         self.sources.lock().iter().for_each(|source| source.add_to(&mut report));
         report

@@ -11,7 +11,7 @@
 
 mod live;
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster::client::{HaPairsNode, not_leader};
@@ -25,9 +25,10 @@ use tracing::info;
 
 use crate::coordination::scrapers::live::ClockReading;
 use crate::level;
-use crate::local_node::LocalNode;
 use crate::meta::MetaCommand;
+use crate::meta::access::MetaAccess;
 use crate::meta::ha_pairs::HaElections;
+use crate::status::NodeStatus;
 use live::{HaChanges, LiveHaPairs};
 
 /// The pairs that gateways have told this node of since it came to lead. Clones are the same.
@@ -40,7 +41,7 @@ struct HeardHaPairs {
 /// Takes gateways' calls where the meta group is led.
 #[derive(Debug, Clone)]
 pub(crate) struct MetaHaPairs {
-    node: Weak<LocalNode>,
+    status: NodeStatus,
     heard: HeardHaPairs,
 }
 
@@ -73,36 +74,37 @@ impl HeardHaPairs {
 }
 
 impl MetaHaPairs {
-    pub(crate) fn new(node: &Arc<LocalNode>) -> Self {
-        Self { node: Arc::downgrade(node), heard: HeardHaPairs::default() }
+    pub(crate) fn new(status: NodeStatus) -> Self {
+        Self { status, heard: HeardHaPairs::default() }
     }
 
-    /// This node, if it leads the meta group and knows all of its elections.
-    async fn leading(&self) -> Result<Arc<LocalNode>, Status> {
-        let node = self.node.upgrade();
-        let node = node.ok_or_else(|| Status::unavailable("this node is stopping"))?;
-        let group = &node.meta.group;
-        if !group.leads() {
-            return Err(not_leader(group.leader_node()));
-        }
+    /// Fails unless this node leads the meta group.
+    fn check_leads(&self) -> Result<(), Status> {
+        let group = &self.status.meta.group;
+        if group.leads() { Ok(()) } else { Err(not_leader(group.leader_node())) }
+    }
+
+    /// The meta group, if this node leads it and knows all of its elections.
+    async fn leading(&self) -> Result<&MetaAccess, Status> {
+        self.check_leads()?;
         // Others may have elected a new leader already.
-        group.ensure_linearizable().await.map_err(|_| not_leader(None))?;
-        Ok(node)
+        self.status.meta.group.ensure_linearizable().await.map_err(|_| not_leader(None))?;
+        Ok(&self.status.meta)
     }
 }
 
 #[async_trait]
 impl HaPairsNode for MetaHaPairs {
     async fn report(&self, report: HaReport) -> Result<Vec<Option<HaPairStatus>>, Status> {
-        let node = self.leading().await?;
-        let (meta, machine) = (&node.meta, node.meta.group.machine());
+        let meta = self.leading().await?;
+        let machine = meta.group.machine();
         let (leader, elections) = (meta.group.status().vote, machine.ha_elections());
         let now = ClockReading { instant: Instant::now(), ms: meta.clock.now_ms() };
         let changes = self.heard.hear(leader, &report, &elections, now);
         if !changes.is_empty() {
             // Whoever has elected somebody before has seen to the level.
             if elections.is_empty() {
-                let raised = node.status.begin_level(level::HA_PAIRS).await;
+                let raised = self.status.begin_level(level::HA_PAIRS).await;
                 raised.map_err(|error| Status::failed_precondition(error.to_string()))?;
             }
             for (HaPair { tenant, cluster }, election) in &changes.elections {
@@ -119,8 +121,7 @@ impl HaPairsNode for MetaHaPairs {
     }
 
     async fn list(&self) -> Result<Vec<(HaPair, HaPairStatus)>, Status> {
-        let node = self.leading().await?;
-        let meta = &node.meta;
+        let meta = self.leading().await?;
         let elections = meta.group.machine().ha_elections();
         let status = |pair: &HaPair| Some((pair.clone(), self.heard.status(pair, &elections)?));
         Ok(elections.keys().filter_map(status).collect())
@@ -128,12 +129,7 @@ impl HaPairsNode for MetaHaPairs {
 
     /// Takes no read barrier: a deposed leader can only miss a conflict.
     async fn compare(&self, gateway: u64, samples: &[OriginSample]) -> Result<Vec<u64>, Status> {
-        let node = self.node.upgrade();
-        let node = node.ok_or_else(|| Status::unavailable("this node is stopping"))?;
-        let meta = &node.meta;
-        if !meta.group.leads() {
-            return Err(not_leader(meta.group.leader_node()));
-        }
+        self.check_leads()?;
         Ok(self.heard.origins.lock().compare(gateway, samples))
     }
 }

@@ -14,7 +14,7 @@ mod session;
 mod units;
 mod usage;
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -35,8 +35,10 @@ use proto::records as pb;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::local_node::LocalNode;
+use crate::config::Config;
+use crate::partitions::LocalPartitions;
 use crate::partitions::append::no_leader;
+use crate::status::NodeStatus;
 use rulers::EnlistedRulers;
 use session::Session;
 use units::CLAIM_KEY;
@@ -47,7 +49,9 @@ const SIGN_INTERVAL: Duration = Duration::from_secs(1);
 /// This node's side of the records. Clones are the same.
 #[derive(Debug, Clone)]
 pub(crate) struct LocalRecords {
-    node: Weak<LocalNode>,
+    partitions: LocalPartitions,
+    status: NodeStatus,
+    write_timeout: Duration,
     rulers: EnlistedRulers,
     /// How long rulers may take to come back to a new leader.
     return_time: Duration,
@@ -64,15 +68,26 @@ struct Follower {
 }
 
 /// Takes reads and writes of records from now on, and has each unit have an owner.
-pub(crate) fn start(node: &Arc<LocalNode>, tasks: &Tasks) -> LocalRecords {
+pub(crate) fn start(
+    partitions: LocalPartitions,
+    status: NodeStatus,
+    config: &Config,
+    tasks: &Tasks,
+) -> LocalRecords {
     let records = LocalRecords {
-        node: Arc::downgrade(node),
+        partitions,
+        status,
+        write_timeout: Duration::from_millis(config.write_timeout_ms),
         rulers: EnlistedRulers::default(),
         // Alone, the process before this one has ended, and there is no other.
-        return_time: if node.dialer.is_some() { LEASE_TIME } else { Duration::ZERO },
+        return_time: if config.cluster.listen_address.is_some() {
+            LEASE_TIME
+        } else {
+            Duration::ZERO
+        },
         news: watch::Sender::new(()),
     };
-    node.status.add_source(Arc::new(records.rulers.clone()));
+    records.status.add_source(Arc::new(records.rulers.clone()));
     let assigning = records.clone();
     tasks.spawn_until_stopping("assign-units", async move { assigning.assign_units().await });
     records
@@ -87,14 +102,9 @@ impl LocalRecords {
             && group.machine().records(|records, _| records.below(&prefix).next().is_some())
     }
 
-    fn node(&self) -> Result<Arc<LocalNode>, NodeError> {
-        self.node.upgrade().ok_or_else(not_leading)
-    }
-
     /// The group of the partition that has the records, if it is led here.
     fn led_group(&self) -> Result<Arc<Group<Head>>, NodeError> {
-        let partition = self.node()?.partition(RECORDS_PARTITION);
-        let group = partition.map_err(|_| not_leading())?.group;
+        let group = self.partitions.get(RECORDS_PARTITION).ok_or_else(not_leading)?.group;
         if group.leads() { Ok(group) } else { Err(not_leading()) }
     }
 
@@ -154,15 +164,15 @@ impl RecordsNode for LocalRecords {
             let failure = Failure::new(FailureKind::Invalid, "err-varve-malformed-call", text);
             return Err(NodeError::Final(failure));
         }
-        let (node, group) = (self.node()?, self.led_group()?);
+        let group = self.led_group()?;
         if write.is_usage() {
-            usage::admit(&write, &node, &group).await.map_err(NodeError::Final)?;
+            usage::admit(&write, &self.status, &group).await.map_err(NodeError::Final)?;
         } else {
-            self.rulers.enable(&node).await.map_err(NodeError::Final)?;
+            self.rulers.enable(&self.status).await.map_err(NodeError::Final)?;
         }
         let has_room = group.machine().records(|records, _| records.check_room(&write));
         has_room.map_err(|limit| NodeError::Final(beyond_limit(&limit)))?;
-        let timeout = Duration::from_millis(node.config.write_timeout_ms);
+        let timeout = self.write_timeout;
         let written = tokio::time::timeout(timeout, self.propose(&group, &write)).await;
         let written = written.map_err(|_| {
             unknown(&format!("no quorum acknowledged the write within {timeout:?}"))

@@ -13,10 +13,10 @@ pub(crate) mod live;
 mod registry;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::Tasks;
+use chassis::Context;
 use cluster::scrapers::{ScraperList, ScraperSchedule};
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
@@ -27,12 +27,11 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::coordination::questions::Questions;
-use crate::local_node::LocalNode;
 use crate::meta::MetaCommand;
 use crate::meta::access::AccessError;
 use crate::meta::scrapers::ClusterFeature;
-use crate::status::ReportSource;
 use crate::status::levels::FeatureError;
+use crate::status::{NodeStatus, ReportSource};
 use live::{ClockReading, LiveGateways};
 
 pub(crate) use registry::MetaScrapers;
@@ -62,19 +61,18 @@ struct Enlisted {
 
 /// Has the meta group's lists follow who is there.
 struct Scheduler {
-    node: Weak<LocalNode>,
+    status: NodeStatus,
     gateways: EnlistedGateways,
     /// Until then, some node does not know scraping.
     waits_until: Instant,
 }
 
 /// Starts to follow who is there.
-pub(crate) fn start(node: &Arc<LocalNode>, gateways: EnlistedGateways, tasks: &Tasks) {
-    gateways.register(&mut node.context.metrics.lock());
-    node.status.add_source(Arc::new(gateways.clone()));
-    let node = Arc::downgrade(node);
-    let scheduler = Scheduler { node, gateways, waits_until: Instant::now() };
-    tasks.spawn_until_stopping("schedule-scrapers", scheduler.run());
+pub(crate) fn start(status: NodeStatus, gateways: EnlistedGateways, context: &Context) {
+    gateways.register(&mut context.metrics.lock());
+    status.add_source(Arc::new(gateways.clone()));
+    let scheduler = Scheduler { status, gateways, waits_until: Instant::now() };
+    context.tasks.spawn_until_stopping("schedule-scrapers", scheduler.run());
 }
 
 impl EnlistedGateways {
@@ -147,8 +145,7 @@ impl Scheduler {
     async fn run(mut self) {
         loop {
             self.gateways.news().await;
-            let Some(node) = self.node.upgrade() else { return };
-            if !node.meta.group.leads() {
+            if !self.status.meta.group.leads() {
                 self.gateways.dismiss();
                 continue;
             }
@@ -156,7 +153,7 @@ impl Scheduler {
             if Instant::now() < self.waits_until {
                 continue;
             }
-            match self.follow(&node).await {
+            match self.follow().await {
                 Ok(()) => self.gateways.set_obstacle(String::new()),
                 Err(FeatureError::Access(error)) => {
                     warn!(%error, "failed to update the list of scraping gateways");
@@ -171,16 +168,16 @@ impl Scheduler {
         }
     }
 
-    async fn follow(&self, node: &LocalNode) -> Result<(), FeatureError> {
-        let (meta, topology) = (&node.meta, &node.topology);
-        node.status.begin_feature(ClusterFeature::Scraping).await?;
+    async fn follow(&self) -> Result<(), FeatureError> {
+        let meta = &self.status.meta;
+        self.status.begin_feature(ClusterFeature::Scraping).await?;
         let now = || ClockReading { instant: Instant::now(), ms: meta.clock.now_ms() };
-        if self.gateways.next(&topology.current().scrapers, now()).is_empty() {
+        if self.gateways.next(&meta.group.machine().scrapers(), now()).is_empty() {
             return Ok(());
         }
         // One that was elected a moment ago may not have the newest lists yet.
         meta.group.ensure_linearizable().await.map_err(AccessError::from)?;
-        let lists = self.gateways.next(&topology.current().scrapers, now());
+        let lists = self.gateways.next(&meta.group.machine().scrapers(), now());
         if !lists.is_empty() {
             let gateways: Vec<_> = lists.last().into_iter().flat_map(ScraperList::names).collect();
             info!(?gateways, "targets are now sharded across these gateways");

@@ -11,10 +11,10 @@
 mod progress;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::{Backoff, Tasks, Ticker, blocking};
+use chassis::{Backoff, Context, Ticker, blocking};
 use head::Head;
 use model::PartitionId;
 use model::storage::StorageError;
@@ -22,10 +22,11 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::gate::Gate;
 use crate::level;
-use crate::local_node::LocalNode;
 use crate::metrics::CompactionMetrics;
-use crate::partitions::{LocalPartition, pending_windows};
+use crate::partitions::{LocalPartition, LocalPartitions, pending_windows};
+use crate::status::NodeStatus;
 use progress::ProgressLog;
 
 /// Between two checks while there is nothing to compact.
@@ -42,8 +43,11 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// The schedule of one node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct BlockCompaction {
+    partitions: LocalPartitions,
+    status: NodeStatus,
+    gate: Gate,
     metrics: CompactionMetrics,
     replicas: BTreeMap<PartitionId, ReplicaSchedule>,
     level_retry: Retry,
@@ -65,61 +69,63 @@ struct ReplicaSchedule {
 #[derive(Debug, Default)]
 struct Retry(Option<(Instant, Backoff)>);
 
-/// Starts block compaction, unless it is disabled.
-pub(crate) fn start(node: &Arc<LocalNode>, tasks: &Tasks) {
-    let metrics = CompactionMetrics::register(&mut node.context.metrics.lock());
-    if node.config.disable_block_compaction {
-        return;
-    }
-    let mut compaction = BlockCompaction { metrics, ..BlockCompaction::default() };
-    let node = Arc::downgrade(node);
-    let (ticker, stopping) = (tasks.ticker(), tasks.stopping());
-    tasks.spawn("block compaction", async move {
-        tokio::select! {
-            biased;
-            () = stopping => {}
-            () = compaction.run(node, ticker) => {}
-        }
-        // The state store stays open until the last step ends.
-        drop(compaction.step.lock().await);
-    });
-}
-
 impl BlockCompaction {
-    async fn run(&mut self, node: Weak<LocalNode>, ticker: Ticker) {
+    pub(crate) fn new(partitions: LocalPartitions, status: NodeStatus, gate: Gate) -> Self {
+        let (metrics, replicas, level_retry, progress, step) = Default::default();
+        Self { partitions, status, gate, metrics, replicas, level_retry, progress, step }
+    }
+
+    /// Registers the metrics, and starts the task if `is_enabled`.
+    pub(crate) fn start(mut self, is_enabled: bool, context: &Context) {
+        self.metrics = CompactionMetrics::register(&mut context.metrics.lock());
+        if !is_enabled {
+            return;
+        }
+        let (ticker, stopping) = (context.tasks.ticker(), context.tasks.stopping());
+        context.tasks.spawn("block compaction", async move {
+            tokio::select! {
+                biased;
+                () = stopping => {}
+                () = self.run(ticker) => {}
+            }
+            // The state store stays open until the last step ends.
+            drop(self.step.lock().await);
+        });
+    }
+
+    async fn run(&mut self, ticker: Ticker) {
         loop {
             ticker.next(POLL_INTERVAL).await;
-            let Some(node) = node.upgrade() else { return };
-            while self.round(&node).await {}
+            while self.round().await {}
         }
     }
 
     /// Gives each replica one turn. Returns whether any made progress.
-    pub(crate) async fn round(&mut self, node: &LocalNode) -> bool {
-        let pending = pending_windows(&node.partitions.all());
+    pub(crate) async fn round(&mut self) -> bool {
+        let pending = pending_windows(&self.partitions.all());
         self.progress.report(pending);
-        if pending == 0 || !self.ensure_level(node).await {
+        if pending == 0 || !self.ensure_level().await {
             return false;
         }
-        let ids: Vec<PartitionId> = node.partitions.all().iter().map(|local| local.id).collect();
+        let ids: Vec<PartitionId> = self.partitions.all().iter().map(|local| local.id).collect();
         self.replicas.retain(|id, _| ids.binary_search(id).is_ok());
         let mut has_progress = false;
         for id in ids {
             // Blocks need space before that of their chunks is free.
-            if node.gate.is_disk_full() {
+            if self.gate.is_disk_full() {
                 return false;
             }
-            has_progress |= self.turn(node, id).await;
+            has_progress |= self.turn(id).await;
         }
         has_progress
     }
 
     /// Returns whether this node may store blocks, and tries to raise the feature level if not.
-    async fn ensure_level(&mut self, node: &LocalNode) -> bool {
-        let is_stored = || node.meta.group.machine().stored_level() >= level::BLOCKS;
+    async fn ensure_level(&mut self) -> bool {
+        let is_stored = || self.status.meta.group.machine().stored_level() >= level::BLOCKS;
         if !is_stored()
             && self.level_retry.is_over(Instant::now())
-            && let Err(reason) = node.status.begin_level(level::BLOCKS).await
+            && let Err(reason) = self.status.begin_level(level::BLOCKS).await
             && self.level_retry.fail(Instant::now())
         {
             info!(%reason, "block compaction is waiting for its feature level");
@@ -128,8 +134,8 @@ impl BlockCompaction {
     }
 
     /// Takes a replica's next step, or the checkpoint that it waits for. Returns whether it did.
-    async fn turn(&mut self, node: &LocalNode, id: PartitionId) -> bool {
-        let partitions = &node.partitions;
+    async fn turn(&mut self, id: PartitionId) -> bool {
+        let partitions = &self.partitions;
         let Some(LocalPartition { group, .. }) = partitions.get(id) else { return false };
         let head = Arc::clone(group.machine());
         let (backlog, replica) = (head.compaction_backlog(), self.replicas.entry(id).or_default());
@@ -144,7 +150,7 @@ impl BlockCompaction {
         }
         // When memory is short, regular checkpoints are frequent. They also report failures.
         backlog.awaiting_checkpoint > 0
-            && !node.gate.lacks_memory_for(0)
+            && !self.gate.lacks_memory_for(0)
             && replica.begin_checkpoint(head.applied(), Instant::now())
             && group.checkpoint().await.is_ok()
     }

@@ -4,10 +4,12 @@
 mod erasure;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use chassis::{Tasks, Ticker, blocking};
+use consensus::Storage;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -19,8 +21,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
-use crate::local_node::LocalNode;
-use crate::partitions::LocalPartition;
+use crate::meta::access::MetaAccess;
+use crate::partitions::{LocalPartition, LocalPartitions};
 
 /// Between two checks for work. A new list does not wait for it.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -31,9 +33,18 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The pause after a step of a purge is this many times as long as the step.
 const PAUSE_FACTOR: u32 = 2;
 
+/// What applies the cluster's deletes to this node.
+pub(crate) struct LocalDeletes {
+    pub(crate) meta: MetaAccess,
+    pub(crate) partitions: LocalPartitions,
+    pub(crate) storage: Storage,
+    /// The version of the list of deletes up to which the files are erased.
+    pub(crate) erased: Arc<AtomicU64>,
+}
+
 /// Starts the task.
-pub(crate) fn start(node: &Arc<LocalNode>, tasks: &Tasks) {
-    let (node, changes) = (Arc::downgrade(node), node.meta.group.machine().epoch());
+pub(crate) fn start(node: LocalDeletes, tasks: &Tasks) {
+    let changes = node.meta.group.machine().epoch();
     let (ticker, stopping) = (tasks.ticker(), tasks.stopping());
     tasks.spawn("partition deletes", async move {
         tokio::select! {
@@ -77,7 +88,7 @@ pub(crate) fn check_current(list: &DeleteList, local: &LocalPartition) -> Result
 }
 
 /// The partitions that this node leads; none before the first delete.
-fn led(node: &LocalNode) -> Vec<LocalPartition> {
+fn led(node: &LocalDeletes) -> Vec<LocalPartition> {
     if node.meta.group.machine().deletes().version == 0 {
         return Vec::new();
     }
@@ -89,17 +100,16 @@ async fn execute(local: &LocalPartition, command: Vec<u8>) -> bool {
     matches!(timeout(COMMAND_TIMEOUT, local.group.execute(command.into())).await, Ok(Ok(_)))
 }
 
-async fn copy_lists(node: &Weak<LocalNode>, mut changes: watch::Receiver<u64>, ticker: Ticker) {
+async fn copy_lists(node: &LocalDeletes, mut changes: watch::Receiver<u64>, ticker: Ticker) {
     let mut running = FuturesUnordered::<BoxFuture<'_, PartitionId>>::new();
     let mut busy = BTreeSet::new();
-    while let Some(node) = node.upgrade() {
+    loop {
         let list = node.meta.group.machine().deletes();
-        for local in led(&node) {
+        for local in led(node) {
             if local.group.machine().deletes().version < list.version && busy.insert(local.id) {
                 running.push(copy_list(local, Arc::clone(&list)).boxed());
             }
         }
-        drop(node);
         tokio::select! {
             biased;
             Some(id) = running.next() => {
@@ -121,11 +131,11 @@ async fn copy_list(local: LocalPartition, list: Arc<DeleteList>) -> PartitionId 
 }
 
 /// Purges one partition at a time.
-async fn purge(node: &Weak<LocalNode>, ticker: Ticker) {
+async fn purge(node: &LocalDeletes, ticker: Ticker) {
     let mut retry_at = BTreeMap::<PartitionId, Instant>::new();
     loop {
         ticker.next(POLL_INTERVAL).await;
-        let Some(mut due) = node.upgrade().map(|node| led(&node)) else { return };
+        let mut due = led(node);
         retry_at.retain(|_, at| *at > Instant::now());
         due.retain(|it| {
             !retry_at.contains_key(&it.id) && it.group.machine().purge_position().is_some()

@@ -21,7 +21,7 @@ pub(crate) mod progress;
 mod shared_logs;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::jitter;
@@ -29,19 +29,16 @@ use forward::{
     ForwardMetrics, ForwardParts, ForwardSettings, RemoteStorage, RemoteStorageSettings,
 };
 use futures::future::join_all;
-use model::Failure;
-use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{error, info};
 
 use crate::data_path::node_service::NodeService;
-use crate::level::NotRaised;
-use crate::local_node::LocalNode;
-use crate::meta::MetaCommand;
 use crate::meta::scrapers::ClusterFeature;
+use crate::partitions::LocalPartitions;
+use crate::status::NodeStatus;
 use families::IngesterFamilies;
 use log_reader::LogReader;
 use progress::{ForwardingProgress, StorageProgress};
@@ -53,13 +50,16 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// Forwards until it is ended or dropped.
 #[derive(Debug)]
 pub(crate) struct ForwardingTask {
-    stop: CancellationToken,
-    task: Mutex<Option<JoinHandle<()>>>,
+    stop: DropGuard,
+    task: JoinHandle<()>,
 }
 
 /// Starts and ends the storages of a node.
 struct Forwarding {
-    node: Weak<LocalNode>,
+    partitions: LocalPartitions,
+    status: NodeStatus,
+    /// What all partitions together keep for storages that lag.
+    log_bytes: u64,
     progress: ForwardingProgress,
     parts: ForwardParts,
     logs: SharedLogs,
@@ -73,26 +73,6 @@ struct Forwarding {
 struct RunningStorage {
     progress: Arc<StorageProgress>,
     reader: CancellationToken,
-}
-
-/// Why the cluster does not forward.
-#[derive(Debug, thiserror::Error)]
-enum Obstacle {
-    /// It was founded before it could.
-    #[error(
-        "this cluster predates forwarding, so the feature must be enabled explicitly; run `varve cluster enable \
-         forwarding`"
-    )]
-    NotEnabled,
-    /// Its samples would reach the storages of the original cluster.
-    #[error("this cluster was restored as a drill; `varve cluster end-drill` ends that")]
-    Drill,
-    /// Some node may not know it.
-    #[error(transparent)]
-    Level(#[from] NotRaised),
-    /// The meta group has no leader.
-    #[error(transparent)]
-    Failure(#[from] Failure),
 }
 
 /// Forwards what this node's partitions store as `settings` say, also when these change.
@@ -118,27 +98,27 @@ pub(crate) fn start(
         metrics,
         context: context.clone(),
     };
-    let (node, logs, running) = (Arc::downgrade(node), SharedLogs::default(), Vec::new());
-    let forwarding = Forwarding { node, progress, parts, logs, skipped, settings, running };
+    let forwarding = Forwarding {
+        partitions: node.partitions.clone(),
+        status: node.status.clone(),
+        log_bytes: node.config.forward_log_bytes,
+        progress,
+        parts,
+        logs: SharedLogs::default(),
+        skipped,
+        settings,
+        running: Vec::new(),
+    };
     let stop = context.tasks.stop_token();
     let task = context.tasks.spawn("forwarding", forwarding.run(stop.clone()));
-    ForwardingTask { stop, task: Mutex::new(Some(task)) }
+    ForwardingTask { stop: stop.drop_guard(), task }
 }
 
 impl ForwardingTask {
     /// Ends all storages, and records in the partitions how far they have got.
-    pub(crate) async fn end(&self) {
-        self.stop.cancel();
-        let task = self.task.lock().take();
-        if let Some(task) = task {
-            task.await.ok();
-        }
-    }
-}
-
-impl Drop for ForwardingTask {
-    fn drop(&mut self) {
-        self.stop.cancel();
+    pub(crate) async fn end(self) {
+        drop(self.stop);
+        self.task.await.ok();
     }
 }
 
@@ -146,13 +126,11 @@ impl Forwarding {
     async fn run(mut self, stop: CancellationToken) {
         let mut has_changed = true;
         loop {
-            let Some(node) = self.node.upgrade() else { break };
             if has_changed {
                 let settings = Arc::clone(&self.settings.borrow_and_update());
-                self.follow(&node, &settings).await;
+                self.follow(&settings).await;
             }
-            self.look(&node).await;
-            drop(node);
+            self.look().await;
             has_changed = tokio::select! {
                 changed = self.settings.changed() => match changed {
                     Ok(()) => true,
@@ -164,19 +142,17 @@ impl Forwarding {
             };
         }
         self.end(|_| true).await;
-        if let Some(node) = self.node.upgrade() {
-            commit(&node, &self.progress).await;
-        }
+        self.commit().await;
     }
 
     /// Ends the storages that have changed or are gone, and starts those that are new.
-    async fn follow(&mut self, node: &LocalNode, settings: &ForwardSettings) {
+    async fn follow(&mut self, settings: &ForwardSettings) {
         let is_wanted = |storage: &RemoteStorageSettings| {
             settings.storages.iter().any(|wanted| wanted.is_same(storage))
         };
         self.end(|storage| !is_wanted(storage)).await;
         // Whoever comes after them goes on from there.
-        commit(node, &self.progress).await;
+        self.commit().await;
         self.running.retain(|running| is_wanted(running.progress.remote.settings()));
         for wanted in &settings.storages {
             let is_running = |it: &RunningStorage| it.progress.remote.settings().is_same(wanted);
@@ -201,7 +177,7 @@ impl Forwarding {
         let tasks = &self.parts.context.tasks;
         let (progress, stop) = (Arc::new(StorageProgress::new(remote)), tasks.stop_token());
         let reader = LogReader {
-            node: Weak::clone(&self.node),
+            partitions: self.partitions.clone(),
             storage: Arc::clone(&progress),
             logs: self.logs.clone(),
             skipped: self.skipped.clone(),
@@ -227,43 +203,36 @@ impl Forwarding {
     }
 
     /// Has the partitions know how far the storages have got, and keep what these lack.
-    async fn look(&self, node: &LocalNode) {
-        let partitions = node.partitions.all();
-        let share = node.config.forward_log_bytes / partitions.len().max(1) as u64;
+    async fn look(&self) {
+        let partitions = self.partitions.all();
+        let share = self.log_bytes / partitions.len().max(1) as u64;
         for local in &partitions {
             local.group.machine().limit_kept_bytes(share);
         }
         let is_enabled = match self.running.is_empty() {
             true => None,
-            false => Some(enable(node).await.map_err(|obstacle| obstacle.to_string())),
+            false => Some(self.enable().await),
         };
         self.progress.set_enabled(is_enabled);
-        commit(node, &self.progress).await;
+        self.commit().await;
     }
-}
 
-/// Tells all partitions that are led here.
-async fn commit(node: &LocalNode, progress: &ForwardingProgress) {
-    let partitions = node.partitions.all();
-    join_all(partitions.iter().map(|local| progress.commit(local))).await;
-}
+    /// Tells all partitions that are led here.
+    async fn commit(&self) {
+        let partitions = self.partitions.all();
+        join_all(partitions.iter().map(|local| self.progress.commit(local))).await;
+    }
 
-/// Has the cluster forward if it was founded to do so.
-async fn enable(node: &LocalNode) -> Result<(), Obstacle> {
-    if node.topology.current().archive.is_drill {
-        return Err(Obstacle::Drill);
+    /// Has the cluster forward if it was founded to do so. Otherwise returns the reason, which the cluster's status shows.
+    async fn enable(&self) -> Result<(), String> {
+        if self.status.meta.group.machine().with_table(|table| table.archive.is_drill) {
+            // Its samples would reach the storages of the original cluster.
+            let reason =
+                "this cluster was restored as a drill; `varve cluster end-drill` ends that";
+            return Err(reason.to_owned());
+        }
+        self.status.begin_feature(ClusterFeature::Forwarding).await.map_err(|it| it.to_string())
     }
-    let feature = ClusterFeature::Forwarding;
-    let (is_enabled, is_founded_with) = node.meta.group.machine().has_feature(feature);
-    if is_enabled {
-        return Ok(());
-    }
-    if !is_founded_with {
-        return Err(Obstacle::NotEnabled);
-    }
-    node.status.begin_level(feature.level()).await?;
-    node.meta.propose(&MetaCommand::Enable { feature }).await?;
-    Ok(())
 }
 
 #[cfg(test)]

@@ -84,7 +84,11 @@ impl NodeService {
 
     /// A partition that is not here is elsewhere: the caller only has to look again.
     fn local_partition(&self, id: PartitionId) -> Result<LocalPartition, NodeError> {
-        self.node.partition(id).map_err(|failure| NodeError::NotLeader { failure, leader: None })
+        self.node.partitions.get(id).ok_or_else(|| {
+            let text = format!("partition {} is not on this node; retry with fresh routes", id.0);
+            let failure = Failure::new(FailureKind::Unavailable, "err-varve-stale-routes", text);
+            NodeError::NotLeader { failure, leader: None }
+        })
     }
 
     /// The heads of the partitions that `scope` names, each as fresh as it wants.

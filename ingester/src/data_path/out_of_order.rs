@@ -4,15 +4,14 @@
 //! was ahead would exclude all true samples until its time, so a partition that has one logs unordered frames. Older replicas
 //! can read neither kind, so the feature level is raised on first use. So it is for deltas, whose late ones make unordered frames.
 
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chassis::Tasks;
 use tracing::warn;
 
 use crate::level;
-use crate::local_node::LocalNode;
 use crate::partitions::permits::{FramePermit, OutOfOrderPermits};
+use crate::status::NodeStatus;
 
 /// Attempts to raise the level while writes wait. After a start, the meta group may have no leader yet.
 const ATTEMPTS: u32 = 15;
@@ -22,38 +21,35 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Starts waiting for the first request.
-pub(crate) fn start(node: &Arc<LocalNode>, permits: OutOfOrderPermits, tasks: &Tasks) {
+pub(crate) fn start(status: NodeStatus, permits: OutOfOrderPermits, tasks: &Tasks) {
     let OutOfOrderPermits { unordered, own_window, deltas } = permits;
-    let node = Arc::downgrade(node);
     let granting = async move {
         let after_clock_jump = async {
             unordered.requested.notified().await;
             warn!(
                 "some samples were stored while a clock was ahead; their partitions accept samples in any order"
             );
-            grant(&unordered, level::READMISSION, &node).await;
+            grant(&unordered, level::READMISSION, &status).await;
         };
         let by_setting = async {
             own_window.requested.notified().await;
-            grant(&own_window, level::REACH, &node).await;
+            grant(&own_window, level::REACH, &status).await;
         };
         let for_deltas = async {
             deltas.requested.notified().await;
-            grant(&deltas, level::DELTAS, &node).await;
+            grant(&deltas, level::DELTAS, &status).await;
         };
         futures::future::join3(after_clock_jump, by_setting, for_deltas).await;
     };
     tasks.spawn_until_stopping("out-of-order", granting);
 }
 
-async fn grant(permit: &FramePermit, level: u32, node: &Weak<LocalNode>) {
+async fn grant(permit: &FramePermit, level: u32, status: &NodeStatus) {
     for attempt in 1_u32.. {
-        let Some(node) = node.upgrade() else { return };
-        let Err(reason) = node.status.begin_level(level).await else {
+        let Err(reason) = status.begin_level(level).await else {
             permit.set(true);
             return;
         };
-        drop(node);
         if attempt == ATTEMPTS {
             let effect = match level {
                 level::DELTAS => "deltas are rejected",

@@ -4,7 +4,6 @@
 //! are written again. It therefore begins only after hundreds of millions of series, and takes many refs at once.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chassis::Tasks;
@@ -15,9 +14,9 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::level::{self, NotRaised};
-use crate::local_node::LocalNode;
 use crate::meta::{MetaCommand, MetaReply};
-use crate::partitions::LocalPartition;
+use crate::partitions::{LocalPartition, LocalPartitions};
+use crate::status::NodeStatus;
 
 /// Between two steps.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
@@ -42,9 +41,9 @@ pub(crate) struct RefReuser {
 }
 
 /// Starts reusing refs.
-pub(crate) fn start(node: &Arc<LocalNode>, tasks: &Tasks) {
+pub(crate) fn start(partitions: LocalPartitions, status: NodeStatus, tasks: &Tasks) {
     let reuser = RefReuser::new(ReusePolicy::DEFAULT);
-    tasks.spawn_until_stopping("ref reuse", reuser.run(Arc::downgrade(node)));
+    tasks.spawn_until_stopping("ref reuse", reuser.run(partitions, status));
 }
 
 impl ReusePolicy {
@@ -65,24 +64,27 @@ impl RefReuser {
         Self { policy, retired: BTreeMap::new() }
     }
 
-    async fn run(mut self, node: Weak<LocalNode>) {
+    async fn run(mut self, partitions: LocalPartitions, status: NodeStatus) {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            let Some(node) = node.upgrade() else { return };
-            self.advance_all(&node).await;
+            self.advance_all(&partitions, &status).await;
         }
     }
 
     /// Takes the next step in each partition in which one is due.
-    pub(crate) async fn advance_all(&mut self, node: &LocalNode) {
-        for local in node.partitions.all() {
-            if let Err(reason) = self.advance(node, &local).await {
+    pub(crate) async fn advance_all(&mut self, partitions: &LocalPartitions, status: &NodeStatus) {
+        for local in partitions.all() {
+            if let Err(reason) = self.advance(status, &local).await {
                 warn!(partition = local.id.0, %reason, "series refs cannot be reused yet");
             }
         }
     }
 
-    async fn advance(&mut self, node: &LocalNode, local: &LocalPartition) -> Result<(), NotRaised> {
+    async fn advance(
+        &mut self,
+        status: &NodeStatus,
+        local: &LocalPartition,
+    ) -> Result<(), NotRaised> {
         let (head, partition) = (local.group.machine(), local.id.0);
         let usage = head.ref_usage();
         // Followers keep the time too, so that a new leader does not wait again.
@@ -90,18 +92,18 @@ impl RefReuser {
         if !local.group.leads() || local.is_copy() || head.ownership().split.is_some() {
             return Ok(());
         }
-        let routes = node.routes.current();
+        let routes = status.meta.group.machine().routes().current();
         let Some(route) = routes.partitions.iter().find(|route| route.id == local.id) else {
             return Ok(());
         };
         if route.generation < usage.generation_min {
             // `varve cluster recover` has gone on with an older table. Until this is done, all frames are refused.
-            return raise(node, local.id, route.generation).await.map(drop);
+            return raise(status, local.id, route.generation).await.map(drop);
         }
         let step = match usage.retired {
             None if self.policy.is_due(usage, || head.empty_refs()) => ReuseStep::Retire,
             Some((retired_at, ReuseStage::Fence)) => {
-                match raise(node, local.id, route.generation).await? {
+                match raise(status, local.id, route.generation).await? {
                     Some(generation) => ReuseStep::Fence { retired_at, generation },
                     None => return Ok(()),
                 }
@@ -113,7 +115,7 @@ impl RefReuser {
             }
             _ => return Ok(()),
         };
-        propose(node, local, step).await
+        propose(status, local, step).await
     }
 
     /// Whether the grace period of the pages that `entry` has retired is over.
@@ -127,11 +129,11 @@ impl RefReuser {
 }
 
 async fn propose(
-    node: &LocalNode,
+    status: &NodeStatus,
     local: &LocalPartition,
     step: ReuseStep,
 ) -> Result<(), NotRaised> {
-    node.status.begin_level(level::REF_REUSE).await?;
+    status.begin_level(level::REF_REUSE).await?;
     local.group.execute(encode_reuse_step(step).into()).await?;
     let left = local.group.machine().ref_usage().left();
     info!(partition = local.id.0, ?step, left, "reusing series refs");
@@ -141,13 +143,13 @@ async fn propose(
 /// Has the meta group begin the generation after `from`, and returns it. `None` if this node's table is behind: a generation
 /// that it has yet to learn of may have begun before the pages were retired.
 async fn raise(
-    node: &LocalNode,
+    status: &NodeStatus,
     partition: PartitionId,
     from: u64,
 ) -> Result<Option<Generation>, NotRaised> {
-    node.status.begin_level(level::REF_REUSE).await?;
+    status.begin_level(level::REF_REUSE).await?;
     let command = MetaCommand::RaiseGenerationFrom { partition, from };
-    let reply = node.meta.propose(&command).await?;
+    let reply = status.meta.propose(&command).await?;
     Ok((reply == MetaReply::Changed).then_some(Generation { partition, number: from + 1 }))
 }
 

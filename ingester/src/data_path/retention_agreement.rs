@@ -9,7 +9,7 @@ mod remembered;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,7 +28,6 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::local_node::LocalNode;
-use crate::meta::table::{Duty, Table};
 use crate::partitions::LocalPartitionsView;
 use crate::partitions::retention::{
     CONFIRMATION_MS, CurrentRetention, Held, NodesRetention, RetentionLimits,
@@ -141,23 +140,17 @@ impl RetentionAgreement {
         agreement
     }
 
-    /// Runs the rounds in the background.
-    pub(crate) fn start(self: &Arc<Self>, node: &Arc<LocalNode>) {
-        let tasks = &self.context.tasks;
-        tasks.spawn_until_stopping("agree-retention", Arc::clone(self).run(Arc::downgrade(node)));
-    }
-
-    async fn run(self: Arc<Self>, node: Weak<LocalNode>) {
+    /// Agrees with the other nodes from now on.
+    pub(crate) async fn run(self: Arc<Self>, status: NodeStatus) {
         let (ticker, mut is_due) = (self.context.tasks.ticker(), true);
         loop {
-            let Some(node) = node.upgrade() else { return };
             let turn = self.turn.lock().await;
             if is_due || self.is_outdated() {
-                self.round(&node).await;
+                self.round(&status).await;
             }
             self.publish(&mut self.state.lock());
             self.store();
-            drop((turn, node));
+            drop(turn);
             is_due = tokio::select! {
                 biased;
                 () = self.changed.notified() => true,
@@ -176,9 +169,9 @@ impl RetentionAgreement {
     }
 
     /// Changes the record by the reports of all nodes that respond. Returns whether they are a majority.
-    async fn round(&self, node: &LocalNode) -> bool {
-        let meta = &node.meta;
-        let (count, answers) = ask_others(&node.status, node.id, self.report()).await;
+    async fn round(&self, status: &NodeStatus) -> bool {
+        let meta = &status.meta;
+        let (count, answers) = ask_others(status, self.report()).await;
         let mut state = self.state.lock();
         if 2 * (answers.len() + 1) <= count {
             state.agreed = None;
@@ -220,9 +213,12 @@ impl RetentionAgreement {
     ///
     /// # Errors
     /// When no majority of the nodes responds.
-    pub(crate) async fn apply(&self, node: &LocalNode) -> Result<Option<PendingLimits>, Failure> {
+    pub(crate) async fn apply(
+        &self,
+        status: &NodeStatus,
+    ) -> Result<Option<PendingLimits>, Failure> {
         let _turn = self.turn.lock().await;
-        if !self.round(node).await {
+        if !self.round(status).await {
             let text = "the retention cannot be changed, because no majority of the nodes responds; start them, or remove lost \
                         ones with varve cluster forget";
             return Err(Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text));
@@ -234,7 +230,7 @@ impl RetentionAgreement {
             self.set_record(&mut state, applied);
         }
         // That also passes it on to the others.
-        self.round(node).await;
+        self.round(status).await;
         self.store();
         Ok(pending)
     }
@@ -411,15 +407,10 @@ fn overruled(own: &RequestedRetention, round: &Round, current: RetentionLimits) 
 /// The number of nodes, and the reports of the others that respond; `None` from one that is too old to have any.
 async fn ask_others(
     status: &NodeStatus,
-    node: u64,
     retention: Bytes,
 ) -> (usize, Vec<(u64, Option<RetentionReport>)>) {
-    let meta = &status.meta;
-    let members = |table: &Table| -> Vec<u64> {
-        let members = table.nodes.iter().filter(|it| it.duty != Duty::Gone && it.id != node);
-        members.map(|it| it.id).collect()
-    };
-    let others = meta.group.machine().with_table(members);
+    let (meta, node) = (&status.meta, status.health.node);
+    let others = meta.group.machine().with_table(|table| table.other_nodes(node));
     let request =
         &ReportRequest { is_brief: true, retention, ..status.health.request(&meta.transport) };
     let answers = others.iter().map(|other| async move {

@@ -10,9 +10,9 @@ use cluster::overview::Overview;
 use consensus::{FIRST_NODE, Members};
 use model::PartitionId;
 
+use super::CheckedNode;
 use super::verdict::{partitions, silent_nodes};
 use crate::control_plane::reconciler::meta_voter_count;
-use crate::local_node::LocalNode;
 use crate::meta::placement;
 use crate::meta::table::{Duty, Node, Partition, Table};
 
@@ -33,11 +33,10 @@ struct NodeView<'a> {
 }
 
 /// What the node waits for, if the cluster still lacks replicas that it is to provide.
-pub(super) fn awaited(local_node: &LocalNode, overview: &Overview) -> Option<String> {
+pub(super) fn awaited(ingester: &CheckedNode, overview: &Overview) -> Option<String> {
     // A single node replaces none.
-    local_node.dialer.as_ref()?;
-    let peers = &local_node.config.cluster.peers;
-    let (meta, node) = (&local_node.meta.group, local_node.id);
+    let peers = &ingester.membership.as_ref()?.config().peers;
+    let (meta, node) = (&ingester.status.meta.group, ingester.status.health.node);
     let table = meta.machine().table();
     let Some(own) = table.node(node) else {
         // The founder adds itself later. Other nodes have not applied their own admission yet.
@@ -45,7 +44,7 @@ pub(super) fn awaited(local_node: &LocalNode, overview: &Overview) -> Option<Str
     };
     let replicas: BTreeMap<PartitionId, u64> =
         table.partitions.iter().filter_map(|it| Some((it.id, it.replica_on(node)?))).collect();
-    let voting = local_node.partitions.all().into_iter().filter(|local| {
+    let voting = ingester.partitions.all().into_iter().filter(|local| {
         let members = local.group.members();
         is_settled(&members)
             && replicas.get(&local.id).is_some_and(|it| members.voters.contains_key(it))

@@ -42,7 +42,7 @@ struct Executed {
 
 /// `GET /api/v1/status/cluster`.
 pub(super) async fn overview(State(api): State<Api>) -> Response {
-    status::api(Ok(api.node.status.overview().await))
+    status::api(Ok(api.status.overview().await))
 }
 
 /// `POST /api/v1/cluster/compare`: what the replicas have of the partitions that this node leads.
@@ -50,7 +50,7 @@ pub(super) async fn compare(State(api): State<Api>, headers: HeaderMap) -> Respo
     if let Err(failure) = refuse_pages(&headers) {
         return status::api_error(&failure);
     }
-    status::api(Ok(audit::compare_all(&api.node.partitions.all(), &api.node.meta).await))
+    status::api(Ok(audit::compare_all(&api.partitions.all(), &api.status.meta).await))
 }
 
 /// `POST /api/v1/cluster/{order}`.
@@ -68,7 +68,7 @@ pub(super) async fn order(
         Ok(order) => order,
         Err(failure) => return status::api_error(&failure),
     };
-    let executed = order.execute(&api.node.status).await;
+    let executed = order.execute(&api.status).await;
     let response = status::api(executed.map(|has_changed| Executed { has_changed }));
     AuditDetail::of(order.to_string(), response)
 }

@@ -274,6 +274,16 @@ impl Table {
         self.nodes.iter().find(|node| node.id == id)
     }
 
+    /// The nodes that are not gone.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| node.duty != Duty::Gone)
+    }
+
+    /// The ids of all members except `own`.
+    pub(crate) fn other_nodes(&self, own: u64) -> Vec<u64> {
+        self.members().map(|node| node.id).filter(|id| *id != own).collect()
+    }
+
     /// Whether a plan for a partition still holds that was made `before`: it is the same, and so are the nodes.
     pub(crate) fn is_as_planned(&self, id: PartitionId, before: &Self) -> bool {
         let known = |table: &Self| {

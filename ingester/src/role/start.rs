@@ -30,11 +30,13 @@ use crate::control_plane::restore::PreparedRestore;
 use crate::coordination::ha_pairs::MetaHaPairs;
 use crate::coordination::records;
 use crate::coordination::scrapers::{self, EnlistedGateways};
+use crate::data_path::block_compaction::BlockCompaction;
+use crate::data_path::deletes::LocalDeletes;
 use crate::data_path::fragments::QueryLimits;
+use crate::data_path::idle_series::IdleSeries;
 use crate::data_path::node_service::NodeService;
-use crate::data_path::{
-    block_compaction, idle_series, maintenance, misplaced, out_of_order, readmission, ref_reuse,
-};
+use crate::data_path::readmission::Readmission;
+use crate::data_path::{maintenance, misplaced, out_of_order, ref_reuse};
 use crate::error::{self, Error};
 use crate::gate::{Ballast, Gate, Measure, System};
 use crate::local_node::LocalNode;
@@ -114,7 +116,12 @@ impl Ingester {
         let dialer = membership.as_ref().map(|membership| membership.dialer.clone());
         let groups = (opener.raft.clone(), opener.topology.clone());
         let node = Arc::new(LocalNode::new(config, context, groups, meta, dialer, gate));
-        let hand_over = HandOverStatus::register(&node);
+        let hand_over = HandOverStatus::register(
+            &mut context.metrics.lock(),
+            node.partitions.view(),
+            node.archive.clone(),
+            node.config.archive_late_ms(),
+        );
         let copies = NodeCopies::register(&mut context.metrics.lock(), context, secrets_key);
         let host = Arc::new(Host::new(opener, &node, progress.clone()));
         let proposer = Proposer::start(&context.tasks);
@@ -138,7 +145,8 @@ impl Ingester {
         if let Some(membership) = &membership {
             membership.await_copies(&node.partitions, &node.meta, &progress).await;
         }
-        let records = records::start(&node, &context.tasks);
+        let (local, status) = (node.partitions.clone(), node.status.clone());
+        let records = records::start(local, status, &node.config, &context.tasks);
         let limits = QueryLimits::of(&node.config, context.memory.clone());
         let service = Arc::new(NodeService { node: Arc::clone(&node), proposer, limits, records });
         let archiver = Arc::new(Archiver {
@@ -155,7 +163,7 @@ impl Ingester {
             deletes: Arc::clone(&archiver.deletes),
             archive: Arc::new(archive_node(&archiver, membership.clone())),
             gateways: EnlistedGateways::default(),
-            ha_pairs: MetaHaPairs::new(&node),
+            ha_pairs: MetaHaPairs::new(node.status.clone()),
             forwarding: Mutex::default(),
             node,
             host,
@@ -190,14 +198,26 @@ impl Ingester {
         report_restore(&node.topology, &node.context);
         deletes::start(&self.deletes, tasks);
         misplaced::start(&self.service, tasks);
-        idle_series::start(node, node.config.idle_series_timeout, tasks);
-        out_of_order::start(node, self.host.out_of_order.clone(), tasks);
-        crate::data_path::deletes::start(node, tasks);
-        self.retention.start(node);
-        readmission::start(node, tasks);
-        ref_reuse::start(node, tasks);
-        scrapers::start(node, self.gateways.clone(), tasks);
-        block_compaction::start(node, tasks);
+        let (partitions, status) = (|| node.partitions.clone(), || node.status.clone());
+        let timeout = node.config.idle_series_timeout;
+        IdleSeries { partitions: partitions(), status: status(), timeout }.start(tasks);
+        out_of_order::start(status(), self.host.out_of_order.clone(), tasks);
+        let local_deletes = LocalDeletes {
+            meta: node.meta.clone(),
+            partitions: partitions(),
+            storage: node.raft.storage().clone(),
+            erased: Arc::clone(&node.erased_deletes),
+        };
+        crate::data_path::deletes::start(local_deletes, tasks);
+        tasks.spawn_until_stopping("agree-retention", Arc::clone(&self.retention).run(status()));
+        let (retention, archive) = (node.retention.clone(), node.archive.clone());
+        let readmission =
+            Readmission { partitions: partitions(), status: status(), retention, archive };
+        tasks.spawn_until_stopping("readmission", readmission.run(tasks.ticker()));
+        ref_reuse::start(partitions(), status(), tasks);
+        scrapers::start(status(), self.gateways.clone(), &node.context);
+        let compaction = BlockCompaction::new(partitions(), status(), node.gate.clone());
+        compaction.start(!node.config.disable_block_compaction, &node.context);
     }
 }
 

@@ -49,8 +49,8 @@ impl Ingester {
         self.node.partitions.all()
     }
 
-    pub(crate) fn partition(&self, id: PartitionId) -> Result<LocalPartition, Failure> {
-        self.node.partition(id)
+    pub(crate) fn partition(&self, id: PartitionId) -> Option<LocalPartition> {
+        self.node.partitions.get(id)
     }
 
     pub(crate) async fn overview(&self) -> Overview {

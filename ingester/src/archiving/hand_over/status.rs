@@ -11,10 +11,9 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::ConstGauge;
-use prometheus_client::registry::Unit;
+use prometheus_client::registry::{Registry, Unit};
 
 use super::lag::ArchiveLag;
-use crate::local_node::LocalNode;
 use crate::partitions::LocalPartitionsView;
 
 /// What has left, and what has not. Clones are the same.
@@ -62,9 +61,12 @@ struct LagMetric {
 
 impl HandOverStatus {
     /// Registers the metrics of `node`.
-    pub(crate) fn register(node: &LocalNode) -> Self {
-        let (partitions, archive) = (node.partitions.view(), node.archive.clone());
-        let (mut registry, late_ms) = (node.context.metrics.lock(), node.config.archive_late_ms());
+    pub(crate) fn register(
+        registry: &mut Registry,
+        partitions: LocalPartitionsView,
+        archive: ArchiveUse,
+        late_ms: i64,
+    ) -> Self {
         let archived = Arc::new(AtomicI64::new(Day::NONE.0));
         let metrics = Self {
             shipments: Counter::default(),

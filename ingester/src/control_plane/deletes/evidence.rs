@@ -43,7 +43,7 @@ impl DeleteCluster for DeleteControl {
 
     async fn survey(&self, table: &Table) -> Survey {
         let (mut survey, version) = (Survey::default(), table.deletes.version);
-        survey.add(rpc::progress(&self.node, version));
+        survey.add(rpc::progress(self, version));
         let call = |node| rpc::progress_of(&self.node.meta, node, version);
         let mut calls: FuturesUnordered<_> =
             other_nodes(self, table).into_iter().map(call).collect();

@@ -22,7 +22,6 @@ use tonic::transport::Channel;
 use super::requests::{self, PHASE_TIMEOUT, pause};
 use super::{DeleteControl, UNAVAILABLE, unavailable};
 use crate::control_plane::observer::Observer;
-use crate::local_node::LocalNode;
 use crate::meta::access::MetaAccess;
 
 /// A node that takes longer confirms nothing.
@@ -136,7 +135,10 @@ pub(crate) async fn serve(
 }
 
 /// Serves `DeleteProgress` for a caller whose list has `version`.
-pub(crate) fn progress(node: &LocalNode, version: u64) -> DeleteProgressAnswer {
+pub(crate) fn progress(
+    DeleteControl { node, .. }: &DeleteControl,
+    version: u64,
+) -> DeleteProgressAnswer {
     let (mut response, mut newest) = (DeleteProgressAnswer::default(), version);
     response.erased_version = node.erased_deletes_version();
     for local in node.partitions.led() {

@@ -214,7 +214,7 @@ impl Meta for MembershipService {
             lacks_copies,
             clock_ms: status.meta.clock.now_ms(),
             health: Some(health),
-            ..status.report(is_brief)
+            ..status.report(is_brief, status.report_of_sources())
         }))
     }
 
@@ -262,7 +262,7 @@ impl Meta for MembershipService {
     ) -> Result<Response<DeleteProgressAnswer>, Status> {
         let DeleteProgressRequest { cluster, version } = request.into_inner();
         let control = self.membership_in(&cluster)?.deletes.get().and_then(Weak::upgrade);
-        let progress = control.map(|control| deletes::rpc::progress(&control.node, version));
+        let progress = control.map(|control| deletes::rpc::progress(&control, version));
         Ok(Response::new(progress.unwrap_or_default()))
     }
 }

@@ -22,9 +22,8 @@ use super::leases::{Leases, NameTaken, RulerSign, WorkList};
 use super::units::{Assignment, CLAIM_KEY, UnitTable};
 use super::{LocalRecords, not_leading, unknown};
 use crate::coordination::questions::Questions;
-use crate::local_node::LocalNode;
 use crate::meta::scrapers::ClusterFeature;
-use crate::status::ReportSource;
+use crate::status::{NodeStatus, ReportSource};
 
 /// Between two looks for rulers that have fallen silent.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -118,9 +117,9 @@ impl EnlistedRulers {
     ///
     /// # Errors
     /// Says what a person can do about it.
-    pub(super) async fn enable(&self, node: &LocalNode) -> Result<(), Failure> {
+    pub(super) async fn enable(&self, status: &NodeStatus) -> Result<(), Failure> {
         let feature = ClusterFeature::Rules;
-        if node.meta.group.machine().has_feature(feature).0 {
+        if status.meta.group.machine().has_feature(feature).0 {
             return Ok(());
         }
         self.0.is_wanted.store(true, Ordering::Relaxed);
@@ -130,7 +129,7 @@ impl EnlistedRulers {
         {
             return Err(failure.clone());
         }
-        let begun = node.status.begin_feature(feature).await;
+        let begun = status.begin_feature(feature).await;
         *refusal = begun.err().map(|error| {
             let (kind, text) = (FailureKind::Unavailable, error.to_string());
             (Instant::now(), Failure::new(kind, "err-varve-rules-not-enabled", text))
@@ -209,11 +208,10 @@ impl LocalRecords {
         if self.rulers.has_claimed(term) {
             return Ok(());
         }
-        let node = self.node()?;
         let mut claim = 0;
-        if node.meta.group.machine().has_feature(ClusterFeature::Rules).0 {
+        if self.status.meta.group.machine().has_feature(ClusterFeature::Rules).0 {
             // Another value each time, so that the record has another revision.
-            let (node, nonce) = (node.id, jitter::number());
+            let (node, nonce) = (self.status.health.node, jitter::number());
             let value = json!({ "node": node, "term": term, "nonce": nonce }).to_string();
             let puts = vec![(CLAIM_KEY.to_owned(), value.into())];
             let claimed =

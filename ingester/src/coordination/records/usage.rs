@@ -9,8 +9,8 @@ use model::records::{RecordEvent, RecordMap, RecordSet, RecordWrite, USAGE_PREFI
 use model::{Failure, FailureKind};
 
 use crate::level;
-use crate::local_node::LocalNode;
 use crate::meta::scrapers::ClusterFeature;
+use crate::status::NodeStatus;
 use crate::status::levels::demand;
 
 /// The share of usage in the cluster's records, so that it cannot displace alerts.
@@ -23,11 +23,11 @@ const STATE_KEY: &str = "usage/state/00";
 /// Checks that the cluster can store a `write` of usage.
 pub(super) async fn admit(
     write: &RecordWrite,
-    node: &LocalNode,
+    status: &NodeStatus,
     group: &Group<Head>,
 ) -> Result<(), Failure> {
     if group.machine().records(|records, _| records.get(STATE_KEY).is_none()) {
-        begin(node).await?;
+        begin(status).await?;
     }
     group.machine().records(|records, _| check_room(records, write))
 }
@@ -41,17 +41,17 @@ pub(super) fn omit(mut event: RecordEvent) -> RecordEvent {
 }
 
 /// Prepares the first write. Recording begins once all nodes record, or reports would miss the queries of older ones.
-async fn begin(node: &LocalNode) -> Result<(), Failure> {
-    let demanded = demand(&node.status.overview().await, level::USAGE);
+async fn begin(status: &NodeStatus) -> Result<(), Failure> {
+    let demanded = demand(&status.overview().await, level::USAGE);
     demanded.map_err(|failure| unavailable(failure.to_string()))?;
-    let meta = &node.meta.group;
+    let meta = &status.meta.group;
     let (_, is_founded_with_records) = meta.machine().has_feature(ClusterFeature::Rules);
     if !is_founded_with_records && meta.machine().with_table(|table| table.level) < level::RECORDS {
         let text = "storing it would prevent a downgrade to 0.1.0; it begins with block compaction, or after \
                     `varve cluster enable rules`";
         return Err(unavailable(text.to_owned()));
     }
-    node.status.begin_level(level::RECORDS).await.map_err(|error| unavailable(error.to_string()))
+    status.begin_level(level::RECORDS).await.map_err(|error| unavailable(error.to_string()))
 }
 
 /// Rejects a write after which usage would exceed its share.

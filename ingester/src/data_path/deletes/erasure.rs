@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 
 use chassis::{Ticker, blocking};
 use consensus::{GroupError, Storage};
@@ -17,8 +17,7 @@ use model::storage::{Column, StorageError};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::{POLL_INTERVAL, RETRY_INTERVAL};
-use crate::local_node::LocalNode;
+use super::{LocalDeletes, POLL_INTERVAL, RETRY_INTERVAL};
 use crate::partitions::LocalPartition;
 
 /// The erasure of the deletes that had ended by one version of the list.
@@ -28,17 +27,16 @@ struct Erasure {
     entries: BTreeMap<GroupId, u64>,
 }
 
-pub(super) async fn run(node: &Weak<LocalNode>, ticker: Ticker) {
+pub(super) async fn run(node: &LocalDeletes, ticker: Ticker) {
     let (mut current, mut pause) = (None, POLL_INTERVAL);
     loop {
         ticker.next(std::mem::replace(&mut pause, POLL_INTERVAL)).await;
-        let Some(node) = node.upgrade() else { return };
-        let Some(mut erasure) = current.take().or_else(|| Erasure::due(&node)) else {
+        let Some(mut erasure) = current.take().or_else(|| Erasure::due(node)) else {
             continue;
         };
-        match erasure.advance(&node).await {
+        match erasure.advance(node).await {
             Ok(true) => {
-                node.erased_deletes.store(erasure.version, Ordering::Relaxed);
+                node.erased.store(erasure.version, Ordering::Relaxed);
                 info!("erased deleted samples from the files of this node");
             }
             Ok(false) => current = Some(erasure),
@@ -51,7 +49,7 @@ pub(super) async fn run(node: &Weak<LocalNode>, ticker: Ticker) {
 }
 
 impl Erasure {
-    fn due(node: &LocalNode) -> Option<Self> {
+    fn due(node: &LocalDeletes) -> Option<Self> {
         let list = node.meta.group.machine().deletes();
         if list.version == 0 {
             return None;
@@ -60,13 +58,13 @@ impl Erasure {
         let missed = partitions.iter().filter_map(|it| it.group.machine().missed_deletes_version());
         let ended = list.deletes.iter().filter(|delete| delete.state == DeleteState::Ended);
         let version = ended.filter_map(|delete| delete.ended_version).chain(missed).max()?;
-        (version > node.erased_deletes_version())
+        (version > node.erased.load(Ordering::Relaxed))
             .then(|| Self { version, entries: BTreeMap::new() })
     }
 
     /// Returns whether it is complete.
-    async fn advance(&mut self, node: &LocalNode) -> Result<bool, GroupError> {
-        let (storage, partitions) = (node.raft.storage().clone(), node.partitions.all());
+    async fn advance(&mut self, node: &LocalDeletes) -> Result<bool, GroupError> {
+        let (storage, partitions) = (node.storage.clone(), node.partitions.all());
         // A replica that is being opened, repaired or removed has files too.
         let is_running = |id: &GroupId| {
             id.partition == GroupId::META_PARTITION

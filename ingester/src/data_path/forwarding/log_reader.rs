@@ -1,7 +1,7 @@
 //! Reads the logs of all partitions that this node leads, for one storage.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::blocking::{self, GivenUp};
@@ -16,8 +16,7 @@ use tracing::warn;
 use super::known_series::KnownSeries;
 use super::progress::StorageProgress;
 use super::shared_logs::{LogError, SharedLogs};
-use crate::local_node::LocalNode;
-use crate::partitions::LocalPartition;
+use crate::partitions::{LocalPartition, LocalPartitions};
 
 /// Between two looks at logs that have nothing new.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -26,7 +25,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Reads for one storage.
 pub(super) struct LogReader {
-    pub(super) node: Weak<LocalNode>,
+    pub(super) partitions: LocalPartitions,
     pub(super) storage: Arc<StorageProgress>,
     pub(super) logs: SharedLogs,
     pub(super) skipped: Counter,
@@ -66,7 +65,7 @@ impl LogReader {
     /// Reads until the storage is stopped.
     pub(super) async fn run(mut self) {
         loop {
-            let Some(led) = self.led() else { return };
+            let led = self.led();
             self.forget_others(&led);
             self.logs.forget_old();
             let mut pause = Some(POLL_INTERVAL);
@@ -87,13 +86,13 @@ impl LogReader {
         }
     }
 
-    /// The partitions that are led here; `None` once the node is gone.
-    fn led(&self) -> Option<Vec<PartitionId>> {
-        let led = self.node.upgrade()?.partitions.led().into_iter();
+    /// The partitions that are led here.
+    fn led(&self) -> Vec<PartitionId> {
+        let led = self.partitions.led().into_iter();
         let seen = led.inspect(|local| {
             self.storage.remote.note_stored(local.group.machine().extent().newest_ms);
         });
-        Some(seen.map(|local| local.id).collect())
+        seen.map(|local| local.id).collect()
     }
 
     fn forget_others(&mut self, led: &[PartitionId]) {
@@ -111,8 +110,7 @@ impl LogReader {
     async fn read(&mut self, partition: PartitionId) -> Result<bool, ReadError> {
         let samples = {
             // It is not kept here while the queue is full.
-            let local = self.node.upgrade().and_then(|it| it.partition(partition).ok());
-            let Some(local) = local else { return Ok(false) };
+            let Some(local) = self.partitions.get(partition) else { return Ok(false) };
             self.read_log(&local).await?
         };
         let Some(LogSamples { entries, lost, next }) = samples else { return Ok(false) };

@@ -62,7 +62,8 @@ pub(super) async fn ask_all(status: &NodeStatus, is_brief: bool) -> BTreeMap<u64
     let machine = meta.group.machine();
     let ids = |table: &Table| table.nodes.iter().map(|other| other.id).collect::<Vec<_>>();
     let others = machine.with_table(ids).into_iter().filter(|other| *other != node);
-    let retention = status.report_of_sources().retention;
+    let of_sources = status.report_of_sources();
+    let retention = of_sources.retention.clone();
     let request = &ReportRequest { is_brief, retention, ..status.health.request(&meta.transport) };
     let answers = others.map(|other| async move {
         let answer = ask_at(meta.transport.channel(other).ok()?, request.clone()).await?;
@@ -72,7 +73,10 @@ pub(super) async fn ask_all(status: &NodeStatus, is_brief: bool) -> BTreeMap<u64
     let mut reports: BTreeMap<u64, ReportAnswer> =
         join_all(answers).await.into_iter().flatten().collect();
     machine.with_table(|table| status.health.note_if_forgotten(table, reports.values()));
-    let own = ReportAnswer { health: Some(status.health.report(meta)), ..status.report(is_brief) };
+    let own = ReportAnswer {
+        health: Some(status.health.report(meta)),
+        ..status.report(is_brief, of_sources)
+    };
     reports.insert(node, own);
     reports
 }

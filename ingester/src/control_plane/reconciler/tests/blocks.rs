@@ -4,6 +4,7 @@ use super::eviction::write_at;
 use super::*;
 use crate::data_path::block_compaction::BlockCompaction;
 use crate::level;
+use crate::local_node::LocalNode;
 use crate::partitions::pending_windows;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -25,7 +26,9 @@ async fn no_node_stores_blocks_until_all_have_the_level() {
     };
     for node in &nodes {
         node.ingester.partitions()[0].group.checkpoint().await.unwrap();
-        assert!(!BlockCompaction::default().round(node.ingester.node()).await);
+        let LocalNode { partitions, status, gate, .. } = node.ingester.node();
+        let mut compaction = BlockCompaction::new(partitions.clone(), status.clone(), gate.clone());
+        assert!(!compaction.round().await);
         assert_eq!(state(node), (false, 2));
     }
     nodes.iter().for_each(|node| node.ingester.set_level(level::NEWEST));

@@ -45,7 +45,8 @@ async fn advance(nodes: &[Node], grace: Duration, is_done: fn(head::RefUsage) ->
         while !nodes.iter().all(|node| is_done(node.first_partition().group.machine().ref_usage()))
         {
             for node in nodes {
-                reuser.advance_all(node.ingester.node()).await;
+                let node = node.ingester.node();
+                reuser.advance_all(&node.partitions, &node.status).await;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

@@ -114,7 +114,7 @@ impl Node {
     /// The node's part in the partition, if it leads. On a busy machine it has none for a moment now and then, while its
     /// replica is restarted with another election timeout.
     fn led_partition(&self) -> Option<LocalPartition> {
-        self.ingester.partition(PARTITION).ok().filter(|local| local.group.leads())
+        self.ingester.partition(PARTITION).filter(|local| local.group.leads())
     }
 
     /// The node's part in the partition.
