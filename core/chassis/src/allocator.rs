@@ -54,10 +54,9 @@ pub fn configure() {
     }
 }
 
-/// Gives freed pages back to the system whenever there are many, until `stopping` completes. They count as used, so
-/// it does not wait while `memory` is short.
-pub async fn trim(memory: ProcessMemory, stopping: impl Future<Output = ()>) {
-    tokio::pin!(stopping);
+/// Gives freed pages back to the system whenever there are many. They count as used, so it does not wait while
+/// `memory` is short.
+pub async fn trim(memory: ProcessMemory) {
     let (mut in_a_row, mut active, mut is_quiet) = (0, 0, false);
     loop {
         let pause = match in_a_row {
@@ -65,10 +64,7 @@ pub async fn trim(memory: ProcessMemory, stopping: impl Future<Output = ()>) {
             0 => LOOK_INTERVAL,
             _ => TRIM_INTERVAL,
         };
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            () = &mut stopping => return,
-        }
+        tokio::time::sleep(pause).await;
         let pages = Pages::count();
         let before: usize = std::mem::replace(&mut active, pages.map_or(0, |pages| pages.active));
         is_quiet = before.abs_diff(active) < QUIET_BYTES && !memory.is_short();

@@ -26,7 +26,7 @@ use model::TenantId;
 use model::chunk::histogram::BUCKETS_MAX;
 use model::labels::LABEL_BYTES_MAX;
 use serde::Serialize;
-use serde::de::MapAccess;
+use serde::de::{DeserializeOwned, MapAccess};
 
 use self::blocked_queries::BlockedQuery;
 use self::drop_rules::DropRules;
@@ -52,8 +52,10 @@ pub struct LimitsTable {
 }
 
 /// The value of a limit as files have it.
-trait LimitValue: Sized {
-    fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error>;
+trait LimitValue: DeserializeOwned {
+    fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {
+        map.next_value()
+    }
 }
 
 /// Declares the limits, each with what holds if neither flag nor file says otherwise.
@@ -281,33 +283,14 @@ impl LimitValue for f64 {
     }
 }
 
-impl LimitValue for bool {
-    fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {
-        map.next_value()
-    }
-}
+impl LimitValue for bool {}
+impl LimitValue for Period {}
+impl LimitValue for Option<Period> {}
+impl LimitValue for DropRules {}
 
 impl LimitValue for String {
     fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {
         map.next_value().map(|Text(text)| text)
-    }
-}
-
-impl LimitValue for Period {
-    fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {
-        map.next_value()
-    }
-}
-
-impl LimitValue for Option<Period> {
-    fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {
-        map.next_value()
-    }
-}
-
-impl LimitValue for DropRules {
-    fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {
-        map.next_value()
     }
 }
 

@@ -68,13 +68,7 @@ impl Readiness {
     /// Tells what the start is at. Ignored once the node is ready or stopping, so that a late report
     /// of a background step cannot take a serving node out of service.
     pub fn starting(&self, doing: impl Into<String>, done: u64, total: u64) {
-        self.phase.send_if_modified(|phase| {
-            let is_starting = matches!(phase, Phase::Starting { .. });
-            if is_starting {
-                *phase = Phase::Starting { doing: doing.into(), done, total };
-            }
-            is_starting
-        });
+        self.advance_start(Phase::Starting { doing: doing.into(), done, total });
     }
 
     /// Tells how far the replay of the log is. It stays known after the start.
@@ -91,10 +85,15 @@ impl Readiness {
 
     /// The node serves from now on, unless it is already stopping.
     pub fn ready(&self) {
+        self.advance_start(Phase::Ready);
+    }
+
+    /// Has no effect once the node is ready or stopping.
+    fn advance_start(&self, next: Phase) {
         self.phase.send_if_modified(|phase| {
             let is_starting = matches!(phase, Phase::Starting { .. });
             if is_starting {
-                *phase = Phase::Ready;
+                *phase = next;
             }
             is_starting
         });

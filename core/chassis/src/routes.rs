@@ -155,12 +155,6 @@ impl From<AdminScope> for RouteAccess {
 }
 
 impl RouteTable {
-    /// Who may call the route at `path`, as axum writes it; `None` if there is none.
-    #[must_use]
-    pub fn access(&self, path: &str) -> Option<RouteAccess> {
-        self.0.get(path).copied()
-    }
-
     /// The same, with the table's own text of the path.
     pub(crate) fn entry(&self, path: &str) -> Option<(&str, RouteAccess)> {
         self.0.get_key_value(path).map(|(path, access)| (path.as_str(), *access))
@@ -308,6 +302,6 @@ mod tests {
         let all = one.merge(other.route("/b/{c}", Right::Admin, get(empty)));
         let table: Vec<_> = all.table().iter().collect();
         assert_eq!(table, [("/a", Right::Read.into()), ("/b/{c}", Right::Admin.into())]);
-        assert_eq!(all.table().access("/c"), None);
+        assert_eq!(all.table().entry("/c"), None);
     }
 }

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use axum::Router;
-use axum::extract::{ConnectInfo, Request};
+use axum::extract::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -47,7 +47,7 @@ use authentication::files::AccessFiles;
 use connection::OpenConnection;
 use grpc_port::GrpcPort;
 use head::HEADERS_BYTES_MAX;
-use requests::IdleLimits;
+use requests::{IdleLimits, Requests};
 use web_config::{WebConfig, WebFileError};
 
 mod authentication;
@@ -310,7 +310,7 @@ impl Server {
         if let (Some(files), Some(authenticator)) = (files, &shared.authenticator) {
             let (authenticator, right) = (Arc::clone(authenticator), shared.metrics.files.clone());
             let watch = files.watch(authenticator, right, context.clone());
-            context.tasks.spawn("watch-web-files", watch);
+            context.tasks.spawn_until_stopping("watch-web-files", watch);
         }
         Ok(Self { listener, grpc: None, shared, restricts_tenants })
     }
@@ -406,24 +406,20 @@ where
     let greeting = Arc::clone(shared);
     let greet = move |stream: L::Stream| {
         let caller = L::caller(&stream);
-        let stream = timed::Timed::new(stream, TAKING_TIMEOUT);
-        connection::open(Arc::clone(&greeting), stream, caller, idle.clone())
+        connection::open(Arc::clone(&greeting), stream, caller, tls::Protocol::Http1)
     };
     let tasks = &shared.context.tasks;
     let shared = Arc::clone(shared);
     let serve = move |connection: TokioIo<OpenConnection<L::Stream>>, slot: Arc<ConnectionSlot>| {
-        let OpenConnection { requests, caller, certificate } = connection.into_inner();
-        if let Some(certificate) = &certificate {
-            slot.expire_after(certificate.remaining);
-        }
+        let OpenConnection { stream, peer, plaintext } = connection.into_inner();
+        peer.limit_lifetime(&slot);
+        let requests = match plaintext {
+            Some(first) => Requests::misplaced(stream, idle.clone(), &first),
+            None => Requests::new(stream, idle.clone()),
+        };
         let (shared, exchange) = (Arc::clone(&shared), Arc::clone(requests.exchange()));
         let service = service_fn(move |mut request: Request<Incoming>| {
-            if let Some(caller) = caller {
-                request.extensions_mut().insert(ConnectInfo(caller));
-            }
-            if let Some(certificate) = &certificate {
-                request.extensions_mut().insert(certificate.clone());
-            }
+            peer.add_to(request.extensions_mut());
             // At once: what comes next on the connection is another request's.
             let next = exchange.begin();
             let (shared, slot) = (Arc::clone(&shared), Arc::clone(&slot));

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,11 +24,12 @@ use tracing::error;
 use crate::Ticker;
 
 /// Spawns tasks and threads, tells them to stop, and waits for them.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub struct Tasks {
     inner: Arc<Inner>,
 }
 
+#[derive(Debug)]
 struct Inner {
     tracker: TaskTracker,
     stop: CancellationToken,
@@ -207,12 +207,6 @@ impl Tasks {
 impl Default for Tasks {
     fn default() -> Self {
         Self::new()
-    }
-}
-
-impl fmt::Debug for Tasks {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tasks").field("running", &*self.inner.running.lock()).finish()
     }
 }
 

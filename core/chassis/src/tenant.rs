@@ -40,7 +40,7 @@ pub fn all_of<B>(request: &Request<B>, tenancy_enabled: bool) -> Result<Tenants,
         return Ok(TenantId::anonymous().into());
     }
     let scope = scope(request.extensions());
-    let Some(tenants) = named(request.headers(), scope)? else { return default_of(scope) };
+    let tenants = requested(request.headers(), scope)?;
     let is_foreign =
         |tenant: &&TenantId| matches!(scope, Scope::Listed(own) if !own.contains(tenant));
     match tenants.ids().iter().find(is_foreign) {
@@ -102,31 +102,20 @@ fn scope(extensions: &Extensions) -> &Scope {
     extensions.get::<Arc<Login>>().map_or(&Scope::All, |login| &login.scope)
 }
 
-/// Whom the header names; `None` without a header.
-fn named(headers: &HeaderMap, scope: &Scope) -> Result<Option<Tenants>, Failure> {
+/// The tenants in the header. Without one, a login that is restricted to tenants means its first.
+fn requested(headers: &HeaderMap, scope: &Scope) -> Result<Tenants, Failure> {
     let mut values = headers.get_all(header_name(headers, scope)).iter();
-    match (values.next(), values.next()) {
-        (None, _) if matches!(scope, Scope::Listed(_)) => Ok(None),
-        (Some(value), None) => {
-            let value = String::from_utf8_lossy(value.as_bytes());
-            Tenants::parse(&value).map(Some).map_err(|error| invalid(error.to_string()))
+    let tenants = match (values.next(), values.next(), scope) {
+        (None, _, Scope::Listed(own)) => {
+            own.first().cloned().map(Tenants::from).ok_or("this login has no tenant")
         }
-        _ => Err(invalid(
-            "tenancy is enabled: the request needs one X-Scope-OrgID header".to_owned(),
-        )),
-    }
-}
-
-/// Who is meant if a request names nobody.
-fn default_of(scope: &Scope) -> Result<Tenants, Failure> {
-    let Scope::Listed(own) = scope else {
-        return Err(invalid(
-            "tenancy is enabled: the request needs one X-Scope-OrgID header".to_owned(),
-        ));
+        (Some(value), None, _) => {
+            let value = String::from_utf8_lossy(value.as_bytes());
+            return Tenants::parse(&value).map_err(|error| invalid(error.to_string()));
+        }
+        _ => Err("tenancy is enabled: the request needs one X-Scope-OrgID header"),
     };
-    let first =
-        own.first().cloned().ok_or_else(|| invalid("this login has no tenant".to_owned()))?;
-    Ok(first.into())
+    tenants.map_err(|text| invalid(text.to_owned()))
 }
 
 fn invalid(text: String) -> Failure {

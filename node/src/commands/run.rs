@@ -126,8 +126,7 @@ async fn live(config: Config, context: Context, report_variables: fn()) -> anyho
     report_variables();
     report_prometheus_blocks(&storage_path);
     let readiness = Readiness::new();
-    let trim = chassis::allocator::trim(context.memory.clone(), context.tasks.stopping());
-    context.tasks.spawn("trim", trim);
+    context.tasks.spawn_until_stopping("trim", chassis::allocator::trim(context.memory.clone()));
     context.tasks.spawn("report-phase", report_phase(readiness.clone(), context.tasks.stopping()));
     // Asked for before anything is opened, so that no signal meets a half-started node unprepared.
     let mut stop = Stop::listen()?;

@@ -1,6 +1,5 @@
 //! Connections to the listeners of other nodes.
 
-use std::fmt;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -24,7 +23,7 @@ const UNREAD_BYTES_MAX: u32 = 1 << 20;
 const ALL_UNREAD_BYTES_MAX: u32 = (1 << 31) - 1;
 
 /// Reaches other nodes, with this one's certificate if it has one. Clones are the same.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub struct Dialer {
     tasks: Tasks,
     certificates: Option<Certificates>,
@@ -126,12 +125,5 @@ impl Dialer {
             stream = Box::new(handshake.await.map_err(io::Error::from)??);
         }
         Ok(TokioIo::new(stream))
-    }
-}
-
-impl fmt::Debug for Dialer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_encrypted = self.certificates.is_some();
-        f.debug_struct("Dialer").field("is_encrypted", &is_encrypted).finish_non_exhaustive()
     }
 }

@@ -4,57 +4,87 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use axum::extract::ConnectInfo;
+use axum::http::Extensions;
+use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::either::Either;
 use tracing::warn;
 
-use super::Shared;
 use super::authentication::Authenticator;
-use super::requests::{IdleLimits, Requests};
 use super::timed::Timed;
 use super::tls::{ClientCertificate, Greeted, MaybeEncrypted, Protocol};
+use super::{Shared, TAKING_TIMEOUT};
+use crate::listener::ConnectionSlot;
 
-/// A connection on which requests can come.
+/// A connection after the TLS handshake, if there is one.
 pub(super) struct OpenConnection<S> {
-    pub(super) requests: Requests<MaybeEncrypted<Timed<S>>>,
-    pub(super) caller: Option<SocketAddr>,
-    pub(super) certificate: Option<ClientCertificate>,
+    pub(super) stream: MaybeEncrypted<Timed<S>>,
+    pub(super) peer: Peer,
+    /// The first bytes of an HTTP/1 client that does not use TLS although the server does.
+    pub(super) plaintext: Option<Bytes>,
 }
 
-/// Makes ready what has come in through a socket.
-pub(super) async fn open<S>(
-    shared: Arc<Shared>,
-    stream: Timed<S>,
-    caller: Option<SocketAddr>,
-    idle: IdleLimits,
-) -> io::Result<OpenConnection<S>>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let open = |requests, certificate| OpenConnection { requests, caller, certificate };
-    let authenticator = shared.authenticator.as_ref();
-    let tls = authenticator.and_then(|authenticator| authenticator.rules().tls.clone());
-    let (Some(authenticator), Some(tls)) = (authenticator, tls) else {
-        return Ok(open(Requests::new(Either::Left(stream), idle), None));
-    };
-    // What a handshake keeps is large, and over when requests come.
-    match Box::pin(tls.greet(stream, Protocol::Http1)).await {
-        Ok(Greeted::Encrypted { stream, certificate }) => {
-            let requests = Requests::new(Either::Right(stream), idle);
-            Ok(open(requests, certificate))
+/// The client of a connection.
+pub(super) struct Peer {
+    address: Option<SocketAddr>,
+    certificate: Option<ClientCertificate>,
+}
+
+impl Peer {
+    /// Closes the connection when the client's certificate expires.
+    pub(super) fn limit_lifetime(&self, slot: &ConnectionSlot) {
+        if let Some(certificate) = &self.certificate {
+            slot.expire_after(certificate.remaining);
         }
-        Ok(Greeted::Plain { stream, first }) => {
-            Ok(open(Requests::misplaced(Either::Left(stream), idle, &first), None))
+    }
+
+    /// Makes the client known to authentication and routes.
+    pub(super) fn add_to(&self, extensions: &mut Extensions) {
+        if let Some(address) = self.address {
+            extensions.insert(ConnectInfo(address));
         }
-        Err(error) => {
-            report(&shared, authenticator, caller, &error);
-            Err(error)
+        if let Some(certificate) = &self.certificate {
+            extensions.insert(certificate.clone());
         }
     }
 }
 
-/// Counts and logs that a client could not connect. Who only looks whether somebody listens hangs up by himself.
-pub(super) fn report(
+/// Performs the TLS handshake on an accepted connection, if the server uses TLS.
+pub(super) async fn open<S: AsyncRead + AsyncWrite + Unpin>(
+    shared: Arc<Shared>,
+    stream: S,
+    address: Option<SocketAddr>,
+    protocol: Protocol,
+) -> io::Result<OpenConnection<S>> {
+    let stream = Timed::new(stream, TAKING_TIMEOUT);
+    let open = |stream, certificate, plaintext| {
+        Ok(OpenConnection { stream, peer: Peer { address, certificate }, plaintext })
+    };
+    let authenticator = shared.authenticator.as_ref();
+    let tls = authenticator.and_then(|authenticator| authenticator.rules().tls.clone());
+    let (Some(authenticator), Some(tls)) = (authenticator, tls) else {
+        return open(Either::Left(stream), None, None);
+    };
+    // Boxed, because the state of a handshake is large and short-lived.
+    let error = match (Box::pin(tls.greet(stream, protocol)).await, protocol) {
+        (Ok(Greeted::Encrypted { stream, certificate }), _) => {
+            return open(Either::Right(stream), certificate, None);
+        }
+        (Ok(Greeted::Plain { stream, first }), Protocol::Http1) => {
+            return open(Either::Left(stream), None, Some(first));
+        }
+        (Ok(Greeted::Plain { .. }), Protocol::Http2) => {
+            io::Error::new(ErrorKind::InvalidData, "the gRPC client does not use TLS; enable it")
+        }
+        (Err(error), _) => error,
+    };
+    report(&shared, authenticator, address, &error);
+    Err(error)
+}
+
+/// Counts and logs a failed handshake, unless the client closed the connection, as a port check does.
+fn report(
     shared: &Shared,
     authenticator: &Authenticator,
     caller: Option<SocketAddr>,

@@ -3,7 +3,6 @@
 //! As Prometheus: every path of the API answers a preflight, and the headers come with any answer to a
 //! request that names its origin (`util/httputil/cors.go`).
 
-use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -60,12 +59,6 @@ impl FromStr for CorsOrigin {
     fn from_str(text: &str) -> Result<Self, regex::Error> {
         let pattern = Arc::new(Regex::new(&format!("^(?s:{text})$"))?);
         Ok(Self { text: text.to_owned(), pattern })
-    }
-}
-
-impl fmt::Display for CorsOrigin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
     }
 }
 

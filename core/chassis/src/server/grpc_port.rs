@@ -12,13 +12,13 @@ mod idle;
 mod response;
 
 use std::convert::Infallible;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use axum::body::Body;
-use axum::extract::{ConnectInfo, Request};
+use axum::extract::Request;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::{Router, middleware};
@@ -28,15 +28,14 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use model::{Failure, FailureKind};
 use tokio::net::{TcpListener, TcpStream};
-use tokio_util::either::Either;
 use tower::ServiceExt;
 
 use self::idle::UntilIdle;
 use super::authorize::ServedRoutes;
+use super::connection::OpenConnection;
 use super::measure::{MeasuredRoutes, measure};
-use super::timed::Timed;
-use super::tls::{ClientCertificate, Greeted, MaybeEncrypted, Protocol};
-use super::{Config, Shared, TAKING_TIMEOUT, connection, connection_limits, routes};
+use super::tls::Protocol;
+use super::{Config, Shared, connection, connection_limits, routes};
 use crate::grpc::Calls;
 use crate::listener::{Accepting, ConnectionSlot, Listener, Socket, bind_tcp};
 use crate::routes::Routes;
@@ -54,13 +53,6 @@ const HEADER_BYTES_MAX: u32 = 16 << 10;
 pub(super) struct GrpcPort {
     pub(super) listener: Listener,
     methods: Arc<ArcSwap<Router>>,
-}
-
-/// A connection after the TLS handshake, if there is one.
-struct Client {
-    stream: MaybeEncrypted<Timed<TcpStream>>,
-    caller: Option<SocketAddr>,
-    certificate: Option<ClientCertificate>,
 }
 
 impl GrpcPort {
@@ -81,25 +73,21 @@ impl GrpcPort {
         };
         let tasks = &shared.context.tasks;
         let (greeting, shared) = (Arc::clone(shared), Arc::clone(shared));
-        let greet = move |stream| open(Arc::clone(&greeting), stream);
+        let greet = move |stream: TcpStream| {
+            let caller = TcpListener::caller(&stream);
+            connection::open(Arc::clone(&greeting), stream, caller, Protocol::Http2)
+        };
         let current = Arc::clone(&methods);
-        let serve = move |client: TokioIo<Client>, slot: Arc<ConnectionSlot>| {
-            let Client { stream, caller, certificate } = client.into_inner();
-            if let Some(certificate) = &certificate {
-                slot.expire_after(certificate.remaining);
-            }
+        let serve = move |client: TokioIo<OpenConnection<TcpStream>>, slot: Arc<ConnectionSlot>| {
+            let OpenConnection { stream, peer, .. } = client.into_inner();
+            peer.limit_lifetime(&slot);
             let (reader, writer) = tokio::io::split(stream);
             let reader = UntilIdle::new(reader, idle.clone(), shared.readiness.clone());
             let (activity, calls) = (reader.activity(), Calls(shared.context.tasks.clone()));
             let (shared, current) = (Arc::clone(&shared), Arc::clone(&current));
             let service = service_fn(move |request: Request<Incoming>| {
                 let mut request = request.map(Body::new);
-                if let Some(caller) = caller {
-                    request.extensions_mut().insert(ConnectInfo(caller));
-                }
-                if let Some(certificate) = &certificate {
-                    request.extensions_mut().insert(certificate.clone());
-                }
+                peer.add_to(request.extensions_mut());
                 let (shared, methods) = (Arc::clone(&shared), Router::clone(&current.load()));
                 let (call, slot) = (activity.begin_call(), Arc::clone(&slot));
                 async move {
@@ -129,27 +117,6 @@ impl GrpcPort {
         let measured = middleware::from_fn_with_state(measured, measure);
         self.methods.store(Arc::new(methods.fallback(unknown_method).layer(measured)));
     }
-}
-
-async fn open(shared: Arc<Shared>, stream: TcpStream) -> io::Result<Client> {
-    let caller = TcpListener::caller(&stream);
-    let stream = Timed::new(stream, TAKING_TIMEOUT);
-    let authenticator = shared.authenticator.as_ref();
-    let tls = authenticator.and_then(|authenticator| authenticator.rules().tls.clone());
-    let (Some(authenticator), Some(tls)) = (authenticator, tls) else {
-        return Ok(Client { stream: Either::Left(stream), caller, certificate: None });
-    };
-    let error = match Box::pin(tls.greet(stream, Protocol::Http2)).await {
-        Ok(Greeted::Encrypted { stream, certificate }) => {
-            return Ok(Client { stream: Either::Right(stream), caller, certificate });
-        }
-        Ok(Greeted::Plain { .. }) => {
-            io::Error::new(ErrorKind::InvalidData, "the gRPC client does not use TLS; enable it")
-        }
-        Err(error) => error,
-    };
-    connection::report(&shared, authenticator, caller, &error);
-    Err(error)
 }
 
 async fn route(shared: &Shared, methods: Router, mut request: Request) -> Response {

@@ -7,6 +7,7 @@ mod secured;
 use std::io::ErrorKind;
 
 use axum::body::Body;
+use axum::extract::ConnectInfo;
 use axum::routing::{get, post};
 use expect_test::{Expect, expect};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -3,7 +3,6 @@
 //! The files are replaced one after the other, and sometimes written in pieces. So a change counts only when two checks
 //! see the same contents. Invalid files change nothing, and are reported until they are corrected.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,8 +31,7 @@ impl Certificates {
     pub(in crate::grpc) fn watch(&self, context: &Context) {
         let mut renewal = Renewal { certificates: self.clone(), changed: None, rejected: None };
         let (tasks, context) = (&context.tasks, context.clone());
-        tasks.spawn("watch-cluster-certificates", async move {
-            let mut stopping = pin!(context.tasks.stopping());
+        tasks.spawn_until_stopping("watch-cluster-certificates", async move {
             loop {
                 let loaded = renewal.certificates.current.load_full();
                 CertificateSource::Cluster.report(
@@ -41,10 +39,7 @@ impl Certificates {
                     renewal.rejected.clone(),
                     &context,
                 );
-                tokio::select! {
-                    () = context.tasks.ticker().next(INTERVAL) => {}
-                    () = &mut stopping => return,
-                }
+                context.tasks.ticker().next(INTERVAL).await;
                 let Ok(checked) = blocking::run(move || renewal.check()).await else { return };
                 renewal = checked;
             }

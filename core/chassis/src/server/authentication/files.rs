@@ -96,14 +96,9 @@ impl AccessFiles {
         is_successful: Gauge,
         context: Context,
     ) {
-        let stopping = context.tasks.stopping();
-        tokio::pin!(stopping);
         loop {
             self.report_status(&context);
-            tokio::select! {
-                () = tokio::time::sleep(LOOK_INTERVAL) => {}
-                () = &mut stopping => return,
-            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
             let look = move || {
                 let rules = self.look().then(|| self.rules());
                 (self, rules)
