@@ -95,4 +95,15 @@ mod tests {
         let why = client.send_signed(request).await.unwrap_err().to_string();
         assert!(why.starts_with("proxy 127.0.0.1:1: "), "{why}");
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timeout_names_the_proxy() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let proxy = silent.local_addr().unwrap();
+        let value_of = |name: &str| (name == "HTTP_PROXY").then(|| format!("socks5://{proxy}"));
+        let client = HttpClient::for_buckets(None, &value_of, &Context::system()).unwrap();
+        let request = Request::get("http://127.0.0.1:2/").body(Bytes::new()).unwrap();
+        let why = client.send_signed(request).await.unwrap_err().to_string();
+        assert_eq!(why, format!("proxy {proxy}: connect to 127.0.0.1:2: i/o timeout"));
+    }
 }

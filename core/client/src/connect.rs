@@ -113,7 +113,13 @@ impl Connector {
     ) -> Result<Connected, SendFailure> {
         let limit = if self.is_for_storage { STORAGE_TIMEOUT } else { Duration::MAX };
         let late = |_| {
-            SendFailure::Unprocessed(format!("dial tcp {}: i/o timeout", route.address.server()))
+            let server = route.address.server();
+            SendFailure::Unprocessed(match route.proxy {
+                Some(proxy) => {
+                    format!("proxy {}: connect to {server}: i/o timeout", proxy.address.server())
+                }
+                None => format!("dial tcp {server}: i/o timeout"),
+            })
         };
         timeout(limit, self.open(route, offers_http2)).await.map_err(late)?
     }
