@@ -14,7 +14,7 @@ use crate::address::Address;
 use crate::connect::{Channel, Route};
 use crate::error::SendFailure;
 use crate::http2::{self, HTTP1_REMEDY};
-use crate::{ClientError, ClientRequest, HttpClient, Inner, RETRIES_MAX, RETRY_DELAY};
+use crate::{BACKOFF, ClientError, ClientRequest, HttpClient, Inner, RETRIES_MAX};
 
 const REMEDY: &str = "; check that this is a gRPC port, and whether it expects TLS";
 
@@ -39,7 +39,8 @@ impl Inner {
         let address = Address::read(&request.url)?;
         let route = Route { is_grpc: true, ..self.route(request, &address)? };
         let sent = self.request(request, &route, false).await?;
-        let (server, mut retries) = (format!("grpc {}", address.server()), 0);
+        let server = format!("grpc {}", address.server());
+        let (mut retries, mut backoff) = (0, BACKOFF);
         loop {
             let (reservation, is_reused) = match self.origins.reserve(&server, &route) {
                 Some(reservation) => (reservation, true),
@@ -60,7 +61,9 @@ impl Inner {
                 Err(SendFailure::Unprocessed(_)) if retries < RETRIES_MAX => {}
                 Err(failure) => return Err(failure.into()),
             }
-            tokio::time::sleep(RETRY_DELAY * retries).await;
+            if retries > 0 {
+                backoff.sleep().await;
+            }
             retries += 1;
         }
     }

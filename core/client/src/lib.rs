@@ -43,7 +43,7 @@ use std::task::{Context as TaskContext, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chassis::Context;
+use chassis::{Backoff, Context};
 use config::sections::client::HttpClient as Settings;
 use futures::FutureExt;
 use futures::future::poll_fn;
@@ -73,9 +73,10 @@ const AGENT: &str = concat!("Varve/", env!("CARGO_PKG_VERSION"));
 /// How many pieces of an unread body are passed over so that its connection can be used again.
 const UNREAD_CHUNKS_MAX: usize = 4;
 
-/// How often a request that an HTTP/2 server did not process is retried, and the delay that each retry adds.
+/// How often a request that an HTTP/2 server did not process is retried.
 const RETRIES_MAX: u32 = 7;
-const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The delays before all retries but the first.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(200));
 
 /// Reaches servers as the settings of one section say. Clones share their connections and tokens.
 #[derive(Clone)]
@@ -246,7 +247,7 @@ impl HttpClient {
             Some(path) => format!("{path} {}", address.server()),
             None => address.server(),
         };
-        let mut retries = 0;
+        let (mut retries, mut backoff) = (0, BACKOFF);
         loop {
             let (channel, is_reused) = self.inner.channel(&server, &route).await?;
             let failure = match channel {
@@ -267,7 +268,9 @@ impl HttpClient {
                 SendFailure::Disconnected(_)
                     if is_reused && (self.is_read_only || request.method.is_safe()) => {}
                 SendFailure::Unprocessed(_) if retries < RETRIES_MAX => {
-                    tokio::time::sleep(RETRY_DELAY * retries).await;
+                    if retries > 0 {
+                        backoff.sleep().await;
+                    }
                     retries += 1;
                 }
                 failure => return Err(failure),

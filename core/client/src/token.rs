@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chassis::jitter;
+use chassis::{Backoff, jitter};
 use futures::future::BoxFuture;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Method};
@@ -18,7 +18,8 @@ use crate::{ClientRequest, ClientResponse, HttpClient};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A refresh may need thousands of requests, so one that is throttled or lost must not fail it.
-const RETRY_PAUSES_MS: [u64; 3] = [500, 1_000, 2_000];
+const RETRIES_MAX: usize = 3;
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(2));
 
 /// A longer `Retry-After` is left to the next refresh.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
@@ -110,7 +111,8 @@ impl TokenCache {
 
 /// Sends a request, and retries it after transient failures.
 pub async fn send(client: &HttpClient, request: ClientRequest) -> Result<ClientResponse, String> {
-    let mut pauses = RETRY_PAUSES_MS.into_iter().map(Duration::from_millis).map(jitter::spread);
+    let mut backoff = BACKOFF;
+    let mut pauses = (0..RETRIES_MAX).map(|_| jitter::spread(backoff.next_delay()));
     loop {
         let sent =
             Box::pin(client.send_by(request.clone(), Instant::now() + REQUEST_TIMEOUT)).await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use chassis::Backoff;
 use hashbrown::HashMap;
 use model::TenantId;
 use model::metadata::FamilyMetadata;
@@ -43,13 +44,14 @@ pub(crate) struct KnownFamilies {
     tenants: Mutex<HashMap<TenantId, Known>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Known {
     families: Arc<FamilyMap>,
     /// When they were last asked for.
     asked: Option<Instant>,
-    /// How often in a row some were missing.
-    misses: u32,
+    /// The time until they are asked for again if some are missing, and the times after that.
+    missing_interval: Duration,
+    backoff: Backoff,
 }
 
 impl FamilyMap {
@@ -106,19 +108,27 @@ impl KnownFamilies {
     }
 }
 
+impl Default for Known {
+    fn default() -> Self {
+        let mut backoff = Backoff::new(MISSING_INTERVAL, QUESTION_INTERVAL);
+        let missing_interval = backoff.next_delay();
+        Self { families: Arc::default(), asked: None, missing_interval, backoff }
+    }
+}
+
 impl Known {
     /// Whether to ask; if so, nobody else does meanwhile.
     fn is_due(&mut self, has_all: bool) -> bool {
-        let interval = match has_all {
-            true => QUESTION_INTERVAL,
-            false => (MISSING_INTERVAL * (1 << self.misses.min(5))).min(QUESTION_INTERVAL),
-        };
+        let interval = if has_all { QUESTION_INTERVAL } else { self.missing_interval };
         let now = Instant::now();
         if self.asked.is_some_and(|asked| now < asked + interval) {
             return false;
         }
         self.asked = Some(now);
-        self.misses = if has_all { 0 } else { self.misses + 1 };
+        if has_all {
+            self.backoff.reset();
+        }
+        self.missing_interval = self.backoff.next_delay();
         true
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chassis::{blocking, jitter};
+use chassis::{Backoff, blocking, jitter};
 use cluster::records::{Condition, Record, RecordWrite, RecordWriteError, Records};
 use model::records::limits::{VALUE_BYTES_MAX, WRITE_BYTES_MAX};
 use model::{Failure, FailureKind, TenantId, TimestampMs};
@@ -30,7 +30,7 @@ const JSON_BYTES_MAX: usize = 6 * TENANT_BYTES_MAX;
 
 /// How often an update is repeated after a conflict with another querier.
 const RETRIES_MAX: u32 = 8;
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(120));
 
 #[derive(Debug)]
 pub(super) struct UsageStore(pub(super) Arc<dyn Records>);
@@ -106,14 +106,15 @@ impl UsageStore {
         prefix: &str,
         rewrite: impl Fn(D) -> (Vec<u8>, T) + Clone + Send + 'static,
     ) -> Result<T, Failure> {
-        for attempt in 1..=RETRIES_MAX {
+        let mut backoff = BACKOFF;
+        for _ in 0..RETRIES_MAX {
             let old = self.0.read(prefix).await?.records;
             let (records, rewrite) = (old.clone(), rewrite.clone());
             let (document, result) = compute(move || decode::<D>(&records).map(rewrite)).await??;
             match self.0.write(replacement(prefix, &old, &document)).await {
                 Ok(_) => return Ok(result),
                 Err(RecordWriteError::Failed(failure)) => return Err(failure),
-                Err(_) => jitter::sleep(RETRY_PAUSE * attempt).await,
+                Err(_) => backoff.sleep().await,
             }
         }
         Err(unavailable("too many queriers update it at once; raise --query.usage.flush-interval"))
