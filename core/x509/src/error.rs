@@ -112,7 +112,17 @@ fn alert_text(alert: AlertDescription, peer: TlsPeer) -> String {
         }
         Alert::UnrecognisedName => "set server_name to a name that the server accepts".to_owned(),
         Alert::NoApplicationProtocol => "set enable_http2: false".to_owned(),
-        _ if name.contains("certificate") => {
+        Alert::NoCertificate
+        | Alert::BadCertificate
+        | Alert::UnsupportedCertificate
+        | Alert::CertificateRevoked
+        | Alert::CertificateExpired
+        | Alert::CertificateUnknown
+        | Alert::UnknownCA
+        | Alert::CertificateUnobtainable
+        | Alert::BadCertificateStatusResponse
+        | Alert::BadCertificateHashValue
+        | Alert::CertificateRequired => {
             format!("set cert_file and key_file to a valid certificate that the {who} trusts")
         }
         _ => format!("see the {who}'s log"),

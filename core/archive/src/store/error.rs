@@ -3,8 +3,11 @@
 //! Stores explain a refusal with a code, such as `NoSuchBucket`. Its meaning for an operator stands in one table here;
 //! whatever is not in it may pass by itself, and is tried again.
 
+use std::error::Error as _;
+use std::iter::successors;
 use std::path::PathBuf;
 
+use aws::ChainError;
 use model::{Failure, FailureKind};
 use uuid::Uuid;
 
@@ -15,9 +18,6 @@ const SAID_CHARS_MAX: usize = 600;
 const WRONG_REGION: &str = "PermanentRedirect";
 /// How `object_store` tells of that redirect, without its code.
 const BARE_REDIRECT: &str = "redirect without LOCATION";
-
-/// How a message begins that comes from STS and not from the store.
-pub(super) const STS_REJECTED: &str = "STS rejected the request for the role";
 
 /// Codes of S3, Azure and Google Cloud Storage that stay until somebody acts, and what that somebody has to do.
 const REFUSALS: &[(&[&str], &str)] = &[
@@ -252,14 +252,25 @@ impl Error {
     /// What `error` of the store `archive` means for whoever runs it.
     #[must_use]
     pub fn of(archive: &str, error: &object_store::Error) -> Self {
-        let (archive, said) = (archive.to_owned(), error.to_string());
-        match refusal(&said) {
-            Some((code, remedy)) => match message(&said) {
-                Some(message) if message.starts_with(STS_REJECTED) => {
-                    Self::RoleRejected { archive, code: code.to_owned(), remedy, message }
-                }
-                message => Self::Refused { archive, code: code.to_owned(), remedy, message },
-            },
+        let archive = archive.to_owned();
+        let mut sources = successors(error.source(), |&source| source.source());
+        if let Some(ChainError::Rejected { role, code, message }) =
+            sources.find_map(|source| source.downcast_ref::<ChainError>())
+            && let Some(remedy) = remedy(code, message)
+        {
+            let remedy = if code == "AccessDenied" { ROLE_REMEDY } else { remedy };
+            let message =
+                shorten(&format!("STS rejected the request for the role {role}: {message}"));
+            return Self::RoleRejected { archive, code: code.clone(), remedy, message };
+        }
+        let said = error.to_string();
+        let message = message(&said);
+        let refusal = code(&said)
+            .and_then(|code| Some((code, remedy(code, message.as_deref().unwrap_or_default())?)));
+        match refusal {
+            Some((code, remedy)) => {
+                Self::Refused { archive, code: code.to_owned(), remedy, message }
+            }
             None => Self::Away { archive, said: condense(&said) },
         }
     }
@@ -330,16 +341,11 @@ pub(crate) fn class(error: &object_store::Error) -> (FailureKind, &'static str) 
     meaning.class()
 }
 
-/// The store's own word for a refusal that stays until somebody acts, and what to do.
-fn refusal(said: &str) -> Option<(&str, &'static str)> {
-    let code = code(said)?;
+/// What to do about a refusal that lasts until an operator acts. `None` for other codes.
+fn remedy(code: &str, message: &str) -> Option<&'static str> {
     let (_, remedy) = REFUSALS.iter().find(|(codes, _)| codes.contains(&code))?;
-    let message = message(said).unwrap_or_default();
-    if code == "AccessDenied" && message.starts_with(STS_REJECTED) {
-        return Some((code, ROLE_REMEDY));
-    }
     let cause = CAUSES.iter().find(|(part, _)| message.contains(part));
-    Some((code, cause.map_or(*remedy, |(_, remedy)| *remedy)))
+    Some(cause.map_or(*remedy, |(_, remedy)| *remedy))
 }
 
 /// The first line of `<Message>` in an answer, and of `<Details>`, where Google has the cause. Azure adds a request ID and
@@ -465,9 +471,10 @@ mod tests {
 
     #[test]
     fn a_rejected_role_is_not_blamed_on_the_bucket() {
-        let error = of(&format!(
-            "<Code>AccessDenied</Code><Message>{STS_REJECTED} r: explicit deny</Message>"
-        ));
+        let [role, code, message] = ["r", "AccessDenied", "explicit deny"].map(str::to_owned);
+        let source = ChainError::Rejected { role, code, message }.into();
+        let error =
+            Error::of("s3://a", &object_store::Error::Generic { store: "credentials", source });
         let expected = format!(
             "no credentials for the archive s3://a: STS rejected the request for the role r: explicit deny \
              (AccessDenied); {ROLE_REMEDY}"

@@ -23,7 +23,6 @@ use tracing::warn;
 
 use super::REGION;
 use crate::store::bucket::{Access, invalid};
-use crate::store::error::STS_REJECTED;
 use crate::store::location::Bucket;
 use crate::store::{Error, credentials};
 
@@ -136,16 +135,8 @@ impl CredentialProvider for ChainProvider {
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
         let found = self.0.credentials().await.map_err(|error| {
-            let reason = match error {
-                // In this form, `store::Error` recognizes the code and adds the remedy.
-                ChainError::Rejected { role, code, message } => {
-                    format!(
-                        "<Code>{code}</Code><Message>{STS_REJECTED} {role}: {message}</Message>"
-                    )
-                }
-                other => other.to_string(),
-            };
-            object_store::Error::Generic { store: "credentials", source: reason.into() }
+            // `store::Error` recognizes a rejected role by this source, and adds the remedy.
+            object_store::Error::Generic { store: "credentials", source: error.into() }
         })?;
         Ok(Arc::new(AwsCredential {
             key_id: found.key_id,
