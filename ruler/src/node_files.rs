@@ -240,10 +240,10 @@ fn is_empty(text: &str) -> bool {
 
 /// `None` if there is no such file.
 fn read_text(path: &Path) -> Option<Result<String, String>> {
-    match fs::read(path).and_then(|bytes| config::decode_text(&bytes)) {
+    match config::read_file(path).and_then(|bytes| config::decode_text(&bytes)) {
         Ok(text) => Some(Ok(text)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            tracing::warn!(file = %path.display(), "rule_files lists a file that does not exist");
+            tracing::warn!(file = %path.display(), %error, "rule_files lists a file that does not exist");
             None
         }
         Err(error) => Some(Err(format!("cannot read {}: {error}", path.display()))),

@@ -2,7 +2,6 @@
 //!
 //! `:PORT` is `[::]:PORT`: one socket for IPv6 and IPv4, or for IPv4 alone on a machine without IPv6.
 
-use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 
@@ -24,6 +23,9 @@ pub fn parse_listen_address(text: &str) -> Result<SocketAddr, String> {
         _ => bracketed(text),
     };
     let invalid = format!("{text:?} is not an address like 127.0.0.1:9009, [::1]:9009 or :9009");
+    if text.contains("://") {
+        return Err(format!("{invalid}: remove the scheme"));
+    }
     let addresses = full.to_socket_addrs().map_err(|error| format!("{invalid}: {error}"))?;
     addresses.min_by_key(SocketAddr::is_ipv6).ok_or(invalid)
 }
@@ -31,8 +33,11 @@ pub fn parse_listen_address(text: &str) -> Result<SocketAddr, String> {
 /// Parses the `host:port` of a node, without resolving the host.
 ///
 /// # Errors
-/// Never; clap requires a result.
-pub fn parse_peer_address(text: &str) -> Result<String, Infallible> {
+/// When it is a URL.
+pub fn parse_peer_address(text: &str) -> Result<String, String> {
+    if text.contains("://") {
+        return Err("expected host:port without a scheme, such as node-2:9095".to_owned());
+    }
     Ok(bracketed(text))
 }
 
@@ -106,6 +111,12 @@ mod tests {
         for text in ["9009", ":", ":65536"] {
             assert!(parse_listen_address(text).unwrap_err().contains("is not an address"));
         }
+    }
+
+    #[test]
+    fn a_url_is_not_an_address() {
+        assert!(parse_listen_address("http://127.0.0.1:1").unwrap_err().contains("scheme"));
+        assert!(parse_peer_address("http://127.0.0.1:1").unwrap_err().contains("scheme"));
     }
 
     #[test]

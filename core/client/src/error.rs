@@ -49,6 +49,12 @@ impl ClientError {
         Self { text: text.into() }
     }
 
+    /// Whether TLS failed for a request. As in Go, all those causes have the same prefix.
+    #[must_use]
+    pub fn is_tls(&self) -> bool {
+        self.text.contains(": tls: ")
+    }
+
     /// `Get "http://…": why`.
     pub(super) fn of_request(method: &Method, url: &str, why: impl Display) -> Self {
         let (first, rest) = method.as_str().split_at(1);

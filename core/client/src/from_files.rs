@@ -113,7 +113,7 @@ impl Source {
         match self {
             Self::Inline(text) => Ok(text.clone()),
             Self::File(path) => {
-                let text = fs::read(path).map_err(|error| {
+                let text = config::read_file(path).map_err(|error| {
                     let path = path.display();
                     format!("unable to read file {path}: open {path}: {}", system_text(&error))
                 })?;

@@ -35,6 +35,7 @@ mod glob;
 pub mod inline;
 mod jobs;
 pub mod json;
+mod location;
 pub mod mistake;
 mod named;
 mod outline;
@@ -62,6 +63,7 @@ pub use encoding::{decode_text, decode_text_lossy};
 pub use excerpt::without_passwords;
 pub use flag::{parse_bytes, parse_count, parse_duration, parse_ms};
 pub use glob::{GlobMatches, glob, glob_matches, matching};
+pub use location::{open_file, read_file};
 pub use range::{RangeError, check_durations_ms, check_numbers};
 pub use retention::{
     ArchiveRetention, RETENTION_DELAY_MS, RETENTION_MS_MAX, RETENTION_MS_MIN, RequestedRetention,
@@ -421,7 +423,7 @@ impl Error {
 /// When it cannot be read or decoded.
 pub fn read_text(path: &Path) -> Result<String, Error> {
     let in_error = |source| Error::Read { path: path.to_owned(), source };
-    std::fs::read(path).and_then(|bytes| decode_text(&bytes)).map_err(in_error)
+    read_file(path).and_then(|bytes| decode_text(&bytes)).map_err(in_error)
 }
 
 /// The value of a variable of the environment; empty when it is not set, which is reported.

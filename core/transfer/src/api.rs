@@ -236,7 +236,12 @@ impl ApiClient {
         let sent = Box::pin(self.client.send_by(sent, Instant::now() + *timeout));
         let response = sent.await.map_err(|error| {
             let url = self.shown_without_query(path);
-            ApiError::Connection(format!("no response from {url}; {hint}: {error}"))
+            ApiError::Connection(match error.is_tls() {
+                true => format!(
+                    "{error} (commands read TLS settings from a file such as --http.config.file)"
+                ),
+                false => format!("no response from {url}; {hint}: {error}"),
+            })
         })?;
         self.state.has_responded.store(true, Ordering::Relaxed);
         if response.status.is_success() {

@@ -7,7 +7,6 @@ mod input;
 mod samples;
 mod vm_json;
 
-use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -86,7 +85,9 @@ impl ImportSource for FileSource {
         let path = &self.paths[unit.id.parse::<usize>().expect("the unit is from the listing")];
         let reader: Box<dyn Read> = match is_stdin(path) {
             true => Box::new(io::stdin().lock()),
-            false => Box::new(File::open(path).map_err(|error| unreadable(&unit.name, &error))?),
+            false => {
+                Box::new(config::open_file(path).map_err(|error| unreadable(&unit.name, &error))?)
+            }
         };
         self.format.read(Input::open(&unit.name, reader, input::READ_BYTES)?, sink)
     }

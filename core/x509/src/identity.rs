@@ -19,7 +19,11 @@ pub fn identity(
     key: &[u8],
     provider: &CryptoProvider,
 ) -> Result<Arc<SingleCertAndKey>, String> {
+    let is_swapped = !certificates(key).is_empty();
     let chain = certificates(chain);
+    if chain.is_empty() && is_swapped {
+        return Err("the certificate is in the place of the key; swap the two".to_owned());
+    }
     let leaf = chain.first().ok_or(
         "the certificate is not in PEM format: there is no CERTIFICATE block; check the path, or convert it with `openssl x509`",
     )?;

@@ -307,6 +307,8 @@ fn keys_load_in_every_unencrypted_format() {
     openssl(&directory, "ecparam -genkey -name prime256v1 -out key");
     openssl(&directory, "ec -in key -no_public -out bare");
     let certificate = openssl(&directory, "x509 -new -key key -subj /CN=a");
+    let swapped = identity(&openssl(&directory, "pkey -in key"), &certificate, &provider());
+    assert!(swapped.is_err_and(|error| error.ends_with("swap the two")));
     for (command, problem) in [
         ("ec -in key -text", None),
         ("pkey -in key", None),

@@ -44,10 +44,14 @@ impl Compression {
         if is("zstd") {
             return Ok(Self::With(Codec::Zstd));
         }
-        let text = format!(
-            "compression \"{:.100}\" is not supported; use gzip, zstd or no compression",
-            String::from_utf8_lossy(value)
-        );
+        let remedy = match is("snappy") {
+            true => {
+                "send remote write to /api/v1/write; this path accepts gzip, zstd or no compression"
+            }
+            false => "use gzip, zstd or no compression",
+        };
+        let value = String::from_utf8_lossy(value);
+        let text = format!("compression \"{value:.100}\" is not supported; {remedy}");
         Err(Failure::new(FailureKind::Unsupported, "err-varve-unsupported-encoding", text))
     }
 }

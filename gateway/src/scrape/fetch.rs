@@ -84,7 +84,11 @@ pub(super) async fn fetch(target: &Target, lease: &mut BodyLease<'_>) -> Result<
     let answer = client.send_by(target.request(), deadline).await;
     let mut response = answer.map_err(|error| error.to_string())?;
     if response.status != StatusCode::OK {
-        return Err(format!("server returned HTTP status {}", response.status_text()));
+        let hint = match expects_tls(&mut response).await {
+            true => "; the target expects TLS, so set `scheme: https`",
+            false => "",
+        };
+        return Err(format!("server returned HTTP status {}{hint}", response.status_text()));
     }
     let encoding = response.headers.get(header::CONTENT_ENCODING);
     let is_gzip = encoding.is_some_and(|encoding| encoding == "gzip");
@@ -98,8 +102,20 @@ pub(super) async fn fetch(target: &Target, lease: &mut BodyLease<'_>) -> Result<
         Ok(format) => Ok(Page { body, is_gzip, format }),
         // A page without a byte needs no format: the target exposes nothing.
         Err(_) if is_empty(&body, is_gzip) => Ok(Page { body, is_gzip, format: Format::Text }),
+        Err(error) if content_type.as_deref().is_some_and(|it| it.starts_with("text/html")) => {
+            Err(format!("{error}; this is a web page, so check the port and metrics_path"))
+        }
         Err(error) => Err(error),
     }
+}
+
+/// Go, nginx and Varve answer plain HTTP on a TLS port with 400, and a text that names HTTPS.
+async fn expects_tls(response: &mut ClientResponse) -> bool {
+    if response.status != StatusCode::BAD_REQUEST {
+        return false;
+    }
+    let text = response.chunk().await.ok().flatten().unwrap_or_default();
+    text.windows(5).any(|word| word == b"HTTPS")
 }
 
 /// `body_size_limit`, 0 for none.

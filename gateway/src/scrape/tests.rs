@@ -89,7 +89,13 @@ const BROKEN: [(&str, &str, &str); 10] = [
     (
         "/html",
         "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: 4\r\n\r\na 1\n",
-        "received unsupported Content-Type \"text/html\" and no fallback_scrape_protocol specified for target",
+        "received unsupported Content-Type \"text/html\" and no fallback_scrape_protocol specified for target; \
+         this is a web page, so check the port and metrics_path",
+    ),
+    (
+        "/tls",
+        "HTTP/1.0 400 Bad Request\r\nContent-Length: 47\r\n\r\nClient sent an HTTP request to an HTTPS server.",
+        "server returned HTTP status 400 Bad Request; the target expects TLS, so set `scheme: https`",
     ),
     (
         "/large",

@@ -37,6 +37,7 @@ const WORKER_THREADS_MAX: usize = 4_096;
 
 /// Runs a node until shutdown. `report_variables` logs unknown environment variables, once logging has started.
 pub(crate) fn run(config: Config, report_variables: fn()) -> anyhow::Result<()> {
+    check_storage_path(&config.storage.storage_path)?;
     let (runtime, log_level) = prepare(&config.log, config.querier.concurrency_max)?;
     let memory = ProcessMemory::new(config.ingester.memory_limit_bytes());
     let context = Context { log_level: Some(log_level), memory, ..Context::system() };
@@ -65,6 +66,16 @@ pub(crate) fn prepare(
         .build()
         .context("cannot start the runtime's threads")?;
     Ok((runtime, log_level))
+}
+
+/// Shells do not expand `--flag=~/data`. A directory that an earlier version created there stays in use.
+fn check_storage_path(path: &Path) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        !path.starts_with("~") || path.exists(),
+        "--storage.path={}: `~` is not expanded, so write the full path",
+        path.display()
+    );
+    Ok(())
 }
 
 /// Tokio reads this variable itself, and panics unless it is a number of threads that it can start.

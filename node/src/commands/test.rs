@@ -3,7 +3,7 @@
 
 mod junit;
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
@@ -108,7 +108,8 @@ impl RuleTests {
         let name = path.display().to_string();
         let mut suite = Suite::new(&name, SystemClock.now_ms());
         let options = options(self.ignore_unknown_fields);
-        let file = File::open(path).and_then(read).map_err(|error| format!("{name}: {error}"));
+        let file =
+            config::open_file(path).and_then(read).map_err(|error| format!("{name}: {error}"));
         let file = file.and_then(|text| {
             UnitTestFile::read(&name, &text, &options).map_err(|mistakes| lines(&mistakes))
         });
@@ -168,7 +169,8 @@ fn rule_groups(
 /// Reads a file with rules. Fails with a line for each mistake.
 pub(crate) fn read_rules(path: &Path, options: &RuleFileOptions) -> Result<RuleFile, String> {
     let name = path.display().to_string();
-    let text = File::open(path).and_then(read).map_err(|error| format!("{name}: {error}"))?;
+    let text =
+        config::open_file(path).and_then(read).map_err(|error| format!("{name}: {error}"))?;
     RuleFile::read(&name, &text, options).map_err(|mistakes| lines(&mistakes))
 }
 

@@ -60,6 +60,26 @@ fn an_invalid_file_of_any_process_is_a_problem_until_it_is_corrected() {
     node.await_status("all is well");
 }
 
+fn assert_wrong_locations_are_explained(node: &Varve) {
+    let url = node.url();
+    let (page, tls) =
+        (format!("--url={url}/graph"), format!("--url={url}").replace("http", "https"));
+    for (arguments, expected) in [
+        (["query", page.as_str(), "up"], "remove /graph from its URL"),
+        (["query", tls.as_str(), "up"], "read TLS settings from"),
+        (["check", "config", "~/prometheus.yml"], "`~` is not expanded"),
+        // The invalid level ends a process that passes the check.
+        (["run", "--storage.path=~/data", "--log.level=loud"], "`~` is not expanded"),
+    ] {
+        let error = ask(&arguments).expect_err("it is a mistake");
+        assert!(error.contains(expected), "{error}");
+    }
+    for request in ["POST /", "POST /api/v1/writes"] {
+        let reply = node.request(request, "X-Prometheus-Remote-Write-Version: 0.1.0\r\n", b"");
+        assert!(reply.text().contains("remote write to /api/v1/write"), "{}", reply.text());
+    }
+}
+
 #[test]
 fn habits_from_prometheus_get_a_hint() {
     for flag in ["--config.file=prometheus.yml", "--storage.tsdb.path", "--web.console.libraries=a"]
@@ -78,6 +98,7 @@ fn habits_from_prometheus_get_a_hint() {
     }
     node.start();
     assert!(node.log().contains("varve import blocks"), "{}", node.log());
+    assert_wrong_locations_are_explained(&node);
     node.stop();
     fs::remove_dir_all(block).expect("the directory exists");
     node.start();

@@ -8,6 +8,7 @@
 //! Each handshake uses the files as they were last loaded ([`renewal`]). Established connections are not affected.
 
 mod loaded;
+mod problem;
 mod renewal;
 
 use std::fmt;
@@ -23,6 +24,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tracing::debug;
 
 use self::loaded::{Loaded, PemFiles};
+use self::problem::FailedHandshakes;
 use super::identity::{Caller, Identity};
 
 /// The name of a cluster whose certificates do not say which one it is.
@@ -43,6 +45,7 @@ pub struct Certificates {
     current: Arc<ArcSwap<Loaded>>,
     /// The DNS name that servers must have.
     server_name: Arc<str>,
+    failed: Arc<FailedHandshakes>,
 }
 
 /// Why a node has no certificate to show.
@@ -81,7 +84,7 @@ impl Certificates {
         let identity = loaded.identity.clone().map(Arc::new);
         let server_name = server_name(identity.as_deref(), None).into();
         let current = Arc::new(ArcSwap::from_pointee(loaded));
-        Ok(Self { folder: folder.into(), identity, current, server_name })
+        Ok(Self { folder: folder.into(), identity, current, server_name, failed: Arc::default() })
     }
 
     /// What the node's certificate says of it; `None` when it says nothing, and is good for everything.
@@ -114,14 +117,16 @@ impl Certificates {
         }
     }
 
-    /// Performs the client's side of a handshake.
-    pub(super) async fn connect<S>(&self, stream: S) -> io::Result<TlsStream<S>>
+    /// Performs the client's side of a handshake with the node at `address`.
+    pub(super) async fn connect<S>(&self, address: &str, stream: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let name = ServerName::try_from(self.server_name.to_string()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::clone(&self.current.load().client));
-        connector.connect(name, stream).await
+        let connected = connector.connect(name, stream).await;
+        self.failed.record(address, connected.as_ref().err());
+        connected
     }
 
     pub(super) fn server(&self) -> TlsAcceptor {

@@ -109,9 +109,11 @@ impl Dialer {
     }
 
     async fn connect(self, uri: Uri) -> Result<TokioIo<Box<dyn Connection>>, BoxError> {
+        let address = uri.authority().map(ToString::to_string).unwrap_or_default();
         let mut stream: Box<dyn Connection> = if let Some(network) = &self.network {
-            let address = uri.authority().map(ToString::to_string).unwrap_or_default();
-            timeout(CONNECT_TIMEOUT, network.connect(address)).await.map_err(io::Error::from)??
+            timeout(CONNECT_TIMEOUT, network.connect(address.clone()))
+                .await
+                .map_err(io::Error::from)??
         } else {
             let mut tcp = HttpConnector::new();
             tcp.set_nodelay(true);
@@ -121,7 +123,7 @@ impl Dialer {
         };
         if let Some(certificates) = &self.certificates {
             // The kernel of a frozen node accepts connections, and pings start only after the handshake.
-            let handshake = timeout(PING.1, certificates.connect(stream));
+            let handshake = timeout(PING.1, certificates.connect(&address, stream));
             stream = Box::new(handshake.await.map_err(io::Error::from)??);
         }
         Ok(TokioIo::new(stream))

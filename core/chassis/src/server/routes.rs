@@ -32,6 +32,11 @@ use crate::status;
 /// Tells a stopping node from a starting one; Prometheus' own UI looks for it.
 const STOPPING: HeaderName = HeaderName::from_static("x-prometheus-stopping");
 
+/// A header of every remote write request, and the remedy when one reaches no route.
+const REMOTE_WRITE: &str = "x-prometheus-remote-write-version";
+const REMOTE_WRITE_REMEDY: &str =
+    "POST remote write to /api/v1/write of a node with the gateway role";
+
 /// Smaller answers are sent as they are, also to clients that take gzip: they fit a few packets, and
 /// compressing them would take longer than most queries.
 const COMPRESSED_BYTES_MIN: u16 = 16 * 1024;
@@ -195,7 +200,13 @@ fn unready(phase: &Phase, text: String) -> Response {
 }
 
 async fn not_found(OriginalUri(uri): OriginalUri, request: Request) -> Response {
-    no_endpoint(&uri, &request, "GET / lists the endpoints")
+    let path = request.uri().path();
+    let remedy = match path.rfind("/api/v1/").map(|at| path.split_at(at)) {
+        _ if request.headers().contains_key(REMOTE_WRITE) => REMOTE_WRITE_REMEDY.to_owned(),
+        None | Some(("", _)) => "GET / lists the endpoints".to_owned(),
+        Some((base, end)) => format!("if the client appends {end}, remove {base} from its URL"),
+    };
+    no_endpoint(&uri, &request, &remedy)
 }
 
 fn no_endpoint(uri: &Uri, request: &Request, remedy: &str) -> Response {
@@ -232,7 +243,9 @@ pub fn redirect_to_clean_path(uri: &Uri, request: &Request) -> Option<Response> 
 
 /// 405; axum adds the `Allow` header.
 async fn wrong_method(request: Request) -> Response {
-    let text = format!("{} is not allowed here; see the Allow header", request.method());
+    let is_write = request.headers().contains_key(REMOTE_WRITE);
+    let remedy = if is_write { REMOTE_WRITE_REMEDY } else { "see the Allow header" };
+    let text = format!("{} is not allowed here; {remedy}", request.method());
     let failure = Failure::new(FailureKind::Unsupported, "err-varve-method-not-allowed", text);
     let mut response = status::text(&failure);
     *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;

@@ -205,9 +205,8 @@ fn read(
     inline: Option<&impl AsRef<str>>,
 ) -> Result<Vec<u8>, String> {
     match file.filter(|_| is_given(file)) {
-        Some(path) => {
-            std::fs::read(path).map_err(|error| format!("failed to read {name} ({path}): {error}"))
-        }
+        Some(path) => config::read_file(path.as_ref())
+            .map_err(|error| format!("failed to read {name} ({path}): {error}")),
         None => Ok(inline.map(|text| text.as_ref().as_bytes().to_vec()).unwrap_or_default()),
     }
 }

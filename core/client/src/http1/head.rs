@@ -73,6 +73,10 @@ pub(super) fn status_line(line: &[u8]) -> Result<(Version, StatusCode, &[u8]), S
     if line.starts_with(&[0x15, 3]) {
         return Err(malformed("response", line) + "; the server expects TLS, use https");
     }
+    // The header of a `SETTINGS` frame.
+    if matches!(line, [0, 0, _, 4, 0, 0, 0, 0, 0, ..]) {
+        return Err("malformed HTTP response: the port serves only HTTP/2, probably gRPC; use the server's HTTP port".to_owned());
+    }
     let (version, rest) = cut(line, b' ').ok_or_else(|| malformed("response", line))?;
     let rest = rest.trim_ascii_start();
     let (code, reason) = cut(rest, b' ').unwrap_or((rest, &[]));

@@ -71,7 +71,9 @@ pub async fn follow(
     let Some(ClusterView { routes, topology }) = follower.look(&Topology::default(), 0).await
     else {
         let peers = follower.peers.join(", ");
-        let text = format!("none of {peers} responded; is it a member of the cluster?");
+        let text = format!(
+            "none of {peers} responded; check that --cluster.peers lists the --cluster.listen-address of running ingesters"
+        );
         return Err(Failure::new(FailureKind::Unavailable, "err-varve-node-unreachable", text));
     };
     let (routes, topology) = (RoutingTableWatch::new(routes), TopologyWatch::new(topology));

@@ -187,7 +187,7 @@ impl Peers {
             .collect();
         if !absent.is_empty() {
             return Ok(Next::Wait(format!(
-                "waiting for {} to form a cluster: no response; check --cluster.peers, the firewall and the certificates",
+                "waiting for {} to form a cluster: no response; check that --cluster.peers lists each node's --cluster.listen-address, and that no firewall blocks it",
                 absent.join(", ")
             )));
         }

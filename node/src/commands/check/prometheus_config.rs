@@ -3,7 +3,6 @@
 //! What fails promtool is an error. What promtool does not examine, but would not work on this machine, is a warning:
 //! configurations are often checked on a machine that lacks their secrets. No server is contacted.
 
-use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -131,7 +130,7 @@ impl ConfigCheck {
 
     fn check_rules(&self, path: &Path, findings: &mut Findings) {
         let name = path.display().to_string();
-        let text = match File::open(path).and_then(rules::read) {
+        let text = match config::open_file(path).and_then(rules::read) {
             Ok(text) => text,
             Err(error) => {
                 return findings.errors.push(format!("rule_files: cannot read {name:?}: {error}"));

@@ -1,7 +1,6 @@
 //! `varve check rules`: finds what is wrong in files with rules, and says it in promtool's form, which scripts and
 //! editors read.
 
-use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
@@ -104,8 +103,11 @@ impl Rules {
         let is_input = path == Path::new("-");
         let name = if is_input { String::new() } else { path.display().to_string() };
         writeln!(out, "Checking {}", if is_input { "standard input" } else { &name })?;
-        let text =
-            if is_input { read(io::stdin().lock()) } else { File::open(path).and_then(read) };
+        let text = if is_input {
+            read(io::stdin().lock())
+        } else {
+            config::open_file(path).and_then(read)
+        };
         let text = match text {
             Ok(text) => text,
             Err(error) => {

@@ -14,7 +14,7 @@ use cluster_archive::ProcessArchive;
 use ingester::{ClusterConfig, HealthMonitor, Ingester, Observer, ShardListener};
 use model::Failure;
 use querier::Querier;
-use tracing::warn;
+use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::StartError;
@@ -62,6 +62,7 @@ impl Ingesters {
     ) -> Result<Self, StartError> {
         let dialer = config.dialer(&context.tasks)?;
         dialer.watch_certificates(context);
+        let mut is_logged = false;
         loop {
             match cluster::client::follow(&config.peers, &dialer).await {
                 Ok((routes, topology)) => {
@@ -93,7 +94,12 @@ impl Ingesters {
                         listener: listener.map(Box::new),
                     });
                 }
-                Err(failure) => readiness.starting(failure.message.into_owned(), 0, 0),
+                Err(failure) => {
+                    if !std::mem::replace(&mut is_logged, true) {
+                        info!("waiting for the cluster: {}", failure.message);
+                    }
+                    readiness.starting(failure.message.into_owned(), 0, 0);
+                }
             }
             jitter::sleep(POLL_INTERVAL).await;
         }

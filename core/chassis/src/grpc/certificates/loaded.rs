@@ -14,6 +14,7 @@ use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 use webpki::EndEntityCert;
 
+use super::problem::handshake_problem;
 use super::{AUTHORITY_FILE, CERTIFICATE_FILE, CertificateError, KEY_FILE, server_name};
 use crate::certificates::{CertificateUse, disable_resumption};
 use crate::grpc::identity::Identity;
@@ -44,7 +45,7 @@ impl PemFiles {
     pub(super) fn read(folder: &Path) -> Result<Self, CertificateError> {
         let read = |name: &str| {
             let path = folder.join(name);
-            std::fs::read(&path).map_err(|reason| CertificateError::File { path, reason })
+            config::read_file(&path).map_err(|reason| CertificateError::File { path, reason })
         };
         Ok(Self {
             authority: read(AUTHORITY_FILE)?,
@@ -66,9 +67,12 @@ impl Loaded {
             roots.add(root)?;
         }
         let chain = certificates(CERTIFICATE_FILE, &files.certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(&files.key)
-            .map_err(|error| format!("{KEY_FILE}: {error}"))?;
         let (roots, provider) = (Arc::new(roots), Arc::new(aws_lc_rs::default_provider()));
+        let explain = |error: &dyn Error| {
+            let reason = x509::identity(&files.certificate, &files.key, &provider).err();
+            format!("{KEY_FILE}: {}", reason.unwrap_or_else(|| error.to_string()))
+        };
+        let key = PrivateKeyDer::from_pem_slice(&files.key).map_err(|error| explain(&error))?;
         let clients =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
                 .build()?;
@@ -87,7 +91,8 @@ impl Loaded {
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(clients)
-            .with_single_cert(chain.clone(), key.clone_key())?;
+            .with_single_cert(chain.clone(), key.clone_key())
+            .map_err(|error| explain(&error))?;
         server.alpn_protocols = vec![b"h2".to_vec()];
         disable_resumption(&mut server);
         let mut client = ClientConfig::builder_with_provider(provider)
@@ -107,7 +112,7 @@ impl Loaded {
             server: Arc::new(server),
             in_use: in_use.into_iter().flatten().collect(),
             certificate,
-            untrusted: untrusted.err().map(|error| error.to_string()),
+            untrusted: untrusted.err().map(|error| handshake_problem(&error)),
             server_names,
         })
     }

@@ -105,7 +105,11 @@ mod tests {
             Renewal { certificates: certificates.clone(), changed: None, rejected: None };
         let both = [old.certificate(), new.certificate()].concat();
         for (authority, signed, expected) in [
-            (old.certificate(), Signed { key: node(&old).key, ..node(&old) }, Some("KeyMismatch")),
+            (
+                old.certificate(),
+                Signed { key: node(&old).key, ..node(&old) },
+                Some("does not match"),
+            ),
             (
                 old.certificate(),
                 Signed { certificate: String::new(), ..node(&old) },

@@ -38,6 +38,7 @@ const RESPONSES: &[(&str, Verdict)] = &[
     ("HTTP/1.1 OK||$", Down("malformed HTTP status code \"OK\"")),
     ("$", Down("malformed HTTP version \"metric\"")),
     ("\x15\x03\x01\0\x02\x02\x46", Down("the server expects TLS")),
+    ("\0\0\0\x04\0\0\0\0\0", Down("probably gRPC")),
 ];
 
 fn expand(response: &str) -> Bytes {
