@@ -98,7 +98,10 @@ impl<T: Table<Value: Bits>> NewFiles<T> {
         }
         Err(differs(
             &table,
-            &format!("differ from what was written: {found:?} instead of {written:?}"),
+            &format!(
+                "differ from what was written in their checksum; they have {} of {} series and {} of {} samples",
+                found.series, written.series, found.samples, written.samples
+            ),
         ))
     }
 }

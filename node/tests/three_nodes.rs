@@ -1,5 +1,6 @@
 //! Three processes form a cluster; whatever happens to them under load, nobody misses a sample.
 
+use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use cluster::overview::PartitionOverview;
 use loadtest::chaos::ChaosArgs;
 use loadtest::small_load::{assert_all_there, blast};
+use regex::Regex;
 use testkit::clock::pause;
 use testkit::command::{program, varve};
 use testkit::trio::form;
@@ -80,9 +82,31 @@ fn a_killed_node_costs_no_acked_sample() {
     assert!(refusal.contains("this process has no ingester"), "{refusal}");
     assert!(refusal.contains("node 1 on 127.0.0.1"), "{refusal}");
     front.stop();
+    assert_foreign_certificate_is_explained(&nodes[0], &folder.path().join("foreign"));
     for node in &mut nodes {
-        node.stop();
+        assert_no_debug_output(&node.stop().log);
     }
+}
+
+fn assert_foreign_certificate_is_explained(node: &Varve, folder: &Path) {
+    let certificates = folder.join("certificates").display().to_string();
+    std::fs::create_dir(folder).expect("there is room");
+    varve(&["cluster", "certificates", &certificates]);
+    let mut foreign =
+        node.beside(folder, "querier").with_variable("VARVE_CLUSTER_CERTIFICATES", &certificates);
+    foreign.spawn(&[]);
+    let logged = || foreign.log().contains("signed by another authority").then_some(());
+    await_for("the cause to be logged", TIMEOUT, logged).expect("it is");
+    foreign.kill();
+}
+
+/// Finds what `{:?}` prints for options, structs and collections.
+#[track_caller]
+fn assert_no_debug_output(log: &str) {
+    let pattern =
+        Regex::new(r#"\b(Some|Ok|Err)\(|=None\b|\b[A-Z]\w+ \{ \w+: |="?[\[{]\d+(, |[\]}])"#);
+    let pattern = pattern.expect("it is valid");
+    assert_eq!(log.lines().find(|line| pattern.is_match(line)), None);
 }
 
 /// A partition that can move without the cluster wanting it back, from the node that has the most to the one that

@@ -79,6 +79,11 @@ pub fn init(config: &Config, quiet: &'static [&'static str]) -> Result<LogLevel,
     Ok(level)
 }
 
+/// Several values as one field of a log line: `1,2,3`.
+pub fn list(values: impl IntoIterator<Item = impl ToString>) -> String {
+    values.into_iter().map(|value| value.to_string()).collect::<Vec<_>>().join(",")
+}
+
 fn log_panic(panic: &PanicHookInfo<'_>) {
     let at = panic.location().map(ToString::to_string).unwrap_or_default();
     let said = panic.payload_as_str().unwrap_or("panic without a message");

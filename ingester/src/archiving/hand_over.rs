@@ -477,8 +477,8 @@ async fn begin_anew(
          the partition with its current data"
     );
     let command = MetaCommand::RaiseGeneration { partition: local.id };
-    let reply = archiver.node.meta.propose(&command).await?;
-    info!(partition = local.id.0, ?reply, "previously issued series refs are invalid");
+    archiver.node.meta.propose(&command).await?;
+    info!(partition = local.id.0, "previously issued series refs are invalid");
     Ok(())
 }
 

@@ -5,7 +5,6 @@ use std::fmt;
 
 use cluster::overview::{NodeOverview, Overview, PartitionOverview, ReplicaState};
 use model::{Failure, FailureKind, PartitionId};
-use tracing::info;
 
 use crate::level;
 use crate::meta::scrapers::ClusterFeature;
@@ -93,7 +92,6 @@ impl AdminCommand {
     /// When that cannot be, or the meta group has no leader.
     pub(crate) async fn execute(self, status: &NodeStatus) -> Result<bool, Failure> {
         let reply = self.give(&status.overview().await, status).await?;
-        info!(order = ?self, ?reply, "admin command");
         Ok(reply == MetaReply::Changed)
     }
 

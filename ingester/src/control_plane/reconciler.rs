@@ -250,12 +250,16 @@ impl Reconciler {
             let replication =
                 if table.replication > 1 { table.replication } else { config.replication_factor };
             let founds = self.meta.group.may_read();
-            if !founds || !self.propose(MetaCommand::Replicate { replication }).await {
+            if !founds
+                || !self
+                    .propose(MetaCommand::Replicate { replication }, "the replication factor")
+                    .await
+            {
                 return;
             }
         }
         if known.is_none_or(|known| known.address != address || known.zone != zone) {
-            self.propose(MetaCommand::Locate { node, address, zone }).await;
+            self.propose(MetaCommand::Locate { node, address, zone }, "this node's address").await;
         }
         let objection = objection(config.replication_factor, table);
         if let Some(text) = objection.as_ref().filter(|_| objection != self.objection) {
@@ -279,14 +283,14 @@ impl Reconciler {
         }
     }
 
-    async fn propose(&self, command: MetaCommand) -> bool {
+    async fn propose(&self, command: MetaCommand, subject: &str) -> bool {
         match self.meta.execute(&command).await {
-            Ok(reply) => {
-                info!(?command, ?reply, "submitted a command to the meta group");
+            Ok(_) => {
+                info!("registered {subject} with the cluster");
                 true
             }
             Err(error) => {
-                warn!(?command, %error, "failed to submit a command to the meta group");
+                warn!(%error, "failed to register {subject} with the cluster");
                 false
             }
         }

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::Context;
+use chassis::telemetry::list;
 use cluster::scrapers::{ScraperList, ScraperSchedule};
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
@@ -179,8 +180,8 @@ impl Scheduler {
         meta.group.ensure_linearizable().await.map_err(AccessError::from)?;
         let lists = self.gateways.next(&meta.group.machine().scrapers(), now());
         if !lists.is_empty() {
-            let gateways: Vec<_> = lists.last().into_iter().flat_map(ScraperList::names).collect();
-            info!(?gateways, "targets are now sharded across these gateways");
+            let gateways = list(lists.last().into_iter().flat_map(ScraperList::names));
+            info!(gateways, "targets are now sharded across these gateways");
             meta.execute(&MetaCommand::ScheduleScrapers { lists }).await?;
         }
         Ok(())

@@ -110,7 +110,11 @@ impl RefReuser {
             }
             Some((retired_at, ReuseStage::Ready)) if has_waited => ReuseStep::Reuse { retired_at },
             Some((_, waits_for)) if has_waited && usage.left() < SeriesRef::LIMIT / 2 => {
-                warn!(partition, ?waits_for, "series refs cannot be reused yet");
+                warn!(
+                    partition,
+                    waits_for = awaited(waits_for),
+                    "series refs cannot be reused yet"
+                );
                 return Ok(());
             }
             _ => return Ok(()),
@@ -128,6 +132,15 @@ impl RefReuser {
     }
 }
 
+const fn awaited(stage: ReuseStage) -> &'static str {
+    match stage {
+        ReuseStage::Fence => "a new generation",
+        ReuseStage::Forwarding => "forwarding",
+        ReuseStage::MovedChunks => "moved chunks",
+        ReuseStage::Ready => "the grace period",
+    }
+}
+
 async fn propose(
     status: &NodeStatus,
     local: &LocalPartition,
@@ -136,7 +149,12 @@ async fn propose(
     status.begin_level(level::REF_REUSE).await?;
     local.group.execute(encode_reuse_step(step).into()).await?;
     let left = local.group.machine().ref_usage().left();
-    info!(partition = local.id.0, ?step, left, "reusing series refs");
+    let step = match step {
+        ReuseStep::Retire => "retire",
+        ReuseStep::Fence { .. } => "fence",
+        ReuseStep::Reuse { .. } => "reuse",
+    };
+    info!(partition = local.id.0, step, left, "reusing series refs");
     Ok(())
 }
 

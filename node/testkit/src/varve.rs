@@ -155,7 +155,8 @@ impl Varve {
         self.await_exit()
     }
 
-    fn spawn(&mut self, arguments: &[&str]) {
+    /// Starts the process without waiting for it to be ready.
+    pub fn spawn(&mut self, arguments: &[&str]) {
         assert!(self.process.is_none(), "it runs already");
         self.starts += 1;
         // Another node may have used this folder before.

@@ -50,11 +50,15 @@ pub(super) struct Metadata {
     pub(super) created_ms: i64,
 }
 
+fn or_none(transaction: Option<&impl ToString>) -> String {
+    transaction.map_or_else(|| "none".to_owned(), ToString::to_string)
+}
+
 /// Why a commit does not fit to the table.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Contradiction {
     /// It belongs to another log, or a commit was replaced.
-    #[error("it follows transaction {previous:?}, but the previous one is {newest:?}")]
+    #[error("it follows transaction {}, but the previous one is {}", or_none(.previous.as_ref()), or_none(.newest.as_ref()))]
     OtherLog {
         /// The transaction that it follows.
         previous: Option<String>,
@@ -75,7 +79,9 @@ pub enum Contradiction {
     },
     /// Somebody else made this step, or another one.
     #[error(
-        "it follows transaction {expected:?} of {application:?}, but the newest one is {newest:?}"
+        "it follows transaction {} of {application:?}, but the newest one is {}",
+        or_none(.expected.as_ref()),
+        or_none(.newest.as_ref())
     )]
     Transaction {
         /// Whose transaction.

@@ -64,6 +64,15 @@ pub struct RegistryClient {
     pub(super) dialer: Dialer,
 }
 
+impl std::fmt::Display for QuerierId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Node(node) => write!(f, "node {node}"),
+            Self::Standalone { address, .. } => f.write_str(address),
+        }
+    }
+}
+
 impl QuerierId {
     pub(super) fn encode(self) -> pb::QuerierId {
         match self {

@@ -51,7 +51,7 @@ impl Acknowledged {
                 if reverted.insert(follower) {
                     let (lacks, last) = (lacks.index, last.map(|last| last.index));
                     error!(
-                        %group, follower, lacks, ?last,
+                        %group, follower, lacks, last,
                         "a follower lacks entries that it had acknowledged: its disk has lost them, or its volume \
                          was restored to an older state"
                     );

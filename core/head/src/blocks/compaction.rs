@@ -179,7 +179,14 @@ impl Head {
         let damaged = (new.damaged.len() + merged.damaged.len()) as u64;
         if let Some(first) = new.damaged.first().or(merged.damaged.first()) {
             let partition = self.partition().0;
-            tracing::error!(partition, damaged, ?first, "compaction skips damaged samples");
+            let (series, first_ms) = (first.series, first.first_ms);
+            tracing::error!(
+                partition,
+                damaged,
+                series,
+                first_ms,
+                "compaction skips damaged samples"
+            );
         }
         let stored = merged.stored.iter().map(|at| &new.blocks[*at]);
         let chunks = stored.clone().flat_map(|block| &new.chunks[block.chunks.clone()]);

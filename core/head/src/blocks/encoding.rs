@@ -223,7 +223,11 @@ impl Builder {
             self.new.chunks.extend_from_slice(&self.open.chunks);
             std::mem::swap(&mut self.previous_ms, &mut self.open.timestamps_ms);
         } else {
-            tracing::error!(?key, "a block differs from its chunks; keeping the chunks");
+            tracing::error!(
+                series = key.series,
+                first_ms = key.first_ms,
+                "a block differs from its chunks; keeping the chunks"
+            );
         }
         self.open.chunks.clear();
         self.open.timestamps_ms.clear();

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::jitter;
+use chassis::telemetry::list;
 use futures::future::join_all;
 use head::StateDigest;
 use head::command::encode_digest;
@@ -109,15 +110,21 @@ pub(super) async fn compare(
     let Some(Comparison { partition, replicas, hashes }) = take(local, meta).await else {
         return false;
     };
+    let shown = list(hashes.iter().map(|(replica, hash)| format!("{replica}:{hash}")));
     match judge(replicas, &hashes) {
         AuditResult::Alike => return hashes.len() == replicas,
         AuditResult::Undecided => error!(
             partition,
-            ?hashes,
+            hashes = shown,
             "the replicas of a partition differ, and no majority agrees; nothing is changed"
         ),
         AuditResult::Differ(replicas) => {
-            error!(partition, ?replicas, ?hashes, "replicas differ from the others");
+            error!(
+                partition,
+                replicas = list(&replicas),
+                hashes = shown,
+                "replicas differ from the others"
+            );
             for replica in replicas {
                 replace(local.id, replica, Repaired::Diverged, meta, metrics).await;
             }

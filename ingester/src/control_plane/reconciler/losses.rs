@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chassis::telemetry::list;
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -51,7 +52,7 @@ impl Losses {
         absent.retain(|node| !spared.contains(node));
         if !spared.is_subset(&self.spared) {
             warn!(
-                nodes = ?spared,
+                nodes = list(&spared),
                 "waiting for unresponsive nodes, because others were recently declared lost; if they are \
                  permanently lost, run `varve cluster forget`"
             );

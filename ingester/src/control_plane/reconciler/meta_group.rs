@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chassis::telemetry::list;
 use consensus::{Group, Members};
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -91,7 +92,7 @@ impl MetaLeader {
             MetaGroupStep::AddLearner(replica, node) => group.add_learner(replica, node).await,
             MetaGroupStep::RemoveLearner(replica) => group.remove_learner(replica).await,
             MetaGroupStep::SetVoters(voters) => {
-                info!(?voters, "changing the voters of the meta group");
+                info!(voters = list(&voters), "changing the voters of the meta group");
                 group.set_voters(voters, true).await
             }
             MetaGroupStep::TransferLeadership => {
@@ -139,7 +140,7 @@ impl MetaLeader {
             if !group.machine().with_table(|now| now.is_as_planned(partition, table)) {
                 continue;
             }
-            info!(partition = partition.0, ?nodes, "placing a partition");
+            info!(partition = partition.0, nodes = list(&nodes), "placing a partition");
             self.preferences.has_planned(partition, &nodes);
             let command = MetaCommand::Place { partition, nodes };
             if let Err(error) = group.execute(command.encode()).await {

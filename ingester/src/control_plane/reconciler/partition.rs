@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chassis::telemetry::list;
 use consensus::Members;
 use model::PartitionId;
 use model::machine::ReplicaLocation;
@@ -99,7 +100,14 @@ pub(super) async fn lead(
     };
     let step = PartitionInputs { partition, lasting, members, own, progress: &progress }.next();
     if step == PartitionStep::Wait {
-        debug!(partition = local.id.0, ?members, ?silent, "partition is waiting for its replicas");
+        let (voters, learners) = (list(members.voters.keys()), list(members.learners.keys()));
+        debug!(
+            partition = local.id.0,
+            voters,
+            learners,
+            silent = list(&silent),
+            "partition is waiting for its replicas"
+        );
     }
     take_step(step, local, lasting, meta, leadership, forwarding).await
 }
@@ -125,7 +133,7 @@ async fn take_step(
         }
         PartitionStep::RemoveLearner(replica) => group.remove_learner(replica).await,
         PartitionStep::SetVoters(voters) => {
-            info!(partition = id, ?voters, "changing the replicas of a partition");
+            info!(partition = id, voters = list(&voters), "changing the replicas of a partition");
             group.set_voters(voters, false).await
         }
         PartitionStep::TransferLeadership(replica) => {

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chassis::telemetry::list;
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -58,7 +59,7 @@ impl Stragglers {
     fn update(&mut self, now: Instant, replicas: BTreeSet<u64>, table: &Table) {
         if !replicas.is_subset(&self.replicas) {
             warn!(
-                ?replicas,
+                replicas = list(&replicas),
                 "replicas have been lagging for a long time; they should move to other nodes"
             );
         }

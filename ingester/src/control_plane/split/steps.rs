@@ -119,7 +119,7 @@ pub(crate) async fn lead(
         }
         SplitStep::ChangeTable(command) => {
             match meta.execute(&command).await {
-                Ok(reply) => info!(partition = id, ?command, ?reply, "split advanced"),
+                Ok(_) => info!(partition = id, "split advanced: {}", described(&command)),
                 Err(error) => warn!(partition = id, %error, "split step failed; will retry"),
             }
             return true;
@@ -260,6 +260,14 @@ impl SplitWaits {
         self.0.remove(&id);
         let nodes = new.replicas.iter().map(|replica| replica.node).collect();
         SplitStep::ChangeTable(MetaCommand::Place { partition: new.id, nodes })
+    }
+}
+
+const fn described(command: &MetaCommand) -> &'static str {
+    match command {
+        MetaCommand::ConfirmReplicas { .. } => "replicas have copied the partition",
+        MetaCommand::AssignSlots { .. } => "the new partition receives its series",
+        _ => "the new partition is placed on other nodes",
     }
 }
 

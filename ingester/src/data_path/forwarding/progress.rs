@@ -106,14 +106,15 @@ impl ForwardingProgress {
     /// Has a partition that is led here know how far its samples have got, if that is new. Whoever leads it next goes on
     /// from there.
     pub(crate) async fn commit(&self, local: &LocalPartition) {
-        let told = tokio::time::timeout(COMMAND_TIMEOUT, self.try_commit(local)).await;
-        if !matches!(told, Ok(Ok(()))) {
-            debug!(
-                partition = local.id.0,
-                ?told,
-                "failed to record forwarding progress in a partition"
-            );
-        }
+        let error = match tokio::time::timeout(COMMAND_TIMEOUT, self.try_commit(local)).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(timeout) => timeout.to_string(),
+        };
+        debug!(
+            partition = local.id.0,
+            error, "failed to record forwarding progress in a partition"
+        );
     }
 
     async fn try_commit(&self, local: &LocalPartition) -> Result<(), GroupError> {

@@ -137,7 +137,7 @@ async fn a_change_that_was_planned_on_something_else_is_refused() {
     let cases = [
         (
             step(None, 20_780),
-            "it follows transaction None of \"days\", but the newest one is Some(20779)",
+            "it follows transaction none of \"days\", but the newest one is 20779",
         ),
         (
             change(&[], &["gone"]),

@@ -79,7 +79,7 @@ impl ShardedRun {
     ) -> Result<ShardAnswer, Failure> {
         let failed = CancellationToken::new();
         let remote = self.run_on(peer, request).inspect_err(|failure| {
-            debug!(peer = ?peer.id(), %failure, "running a shard locally");
+            debug!(peer = %peer.id(), %failure, "running a shard locally");
             failed.cancel();
         });
         tokio::select! {
