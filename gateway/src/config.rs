@@ -5,8 +5,7 @@ use chassis::process;
 use chassis::server::CorsOrigin;
 use config::{RangeError, check_numbers, parse_bytes, parse_ms};
 use model::TenantId;
-use model::tenant::{ANONYMOUS, TenantIdError};
-use serde::Deserialize;
+use model::tenant::ANONYMOUS;
 
 use crate::ha_pairs::config::HaTrackerConfig;
 
@@ -22,9 +21,8 @@ const OTLP_REQUEST_BYTES: usize = 64 * MIB;
 const LOOKBACK_MS: i64 = 300_000;
 
 /// Settings of the gateway. Sizes are in bytes, times in milliseconds; flags also take `32MiB` and `10s`.
-#[derive(Debug, Clone, PartialEq, Eq, clap::Args, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "gateway")]
-#[serde(default, deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
     /// Maximum size of a compressed write request; larger ones get 413. By default 32 MiB, and 64 MiB for OTLP.
@@ -90,8 +88,8 @@ pub struct Config {
     pub samples_per_second_max: u64,
 
     /// The tenant of scraped series, if tenancy is enabled. A target's `__tenant_id__` label overrides it.
-    #[arg(long = "scrape.tenant", value_parser = parse_tenant, default_value = ANONYMOUS)]
-    pub scrape_tenant: String,
+    #[arg(long = "scrape.tenant", value_parser = TenantId::new, default_value = ANONYMOUS)]
+    pub scrape_tenant: TenantId,
 
     /// Which senders are replicas of each other.
     #[command(flatten)]
@@ -100,53 +98,43 @@ pub struct Config {
     /// Whether requests name their tenant in `X-Scope-OrgID`. Without it all is one tenant's,
     /// `anonymous`. Set by the node from `--tenancy.enabled`, which all roles share.
     #[arg(skip)]
-    #[serde(skip)]
     pub tenancy_enabled: bool,
 
     /// Whether remote write is not served. Set by the node from `--web.enable-remote-write-receiver=false`.
     #[arg(skip)]
-    #[serde(skip)]
     pub disables_remote_write: bool,
 
     /// Whether OTLP is not served over HTTP. Set by the node from `--web.enable-otlp-receiver=false`.
     #[arg(skip)]
-    #[serde(skip)]
     pub disables_otlp: bool,
 
     /// Whether OTLP deltas are stored as they are, instead of summed. Set by the node from `--enable-feature`.
     #[arg(skip)]
-    #[serde(skip)]
     pub otlp_native_deltas: bool,
 
     /// Whether scrapes prefer protobuf, and read `_created` lines as start timestamps. Set by the node from `--enable-feature`.
     #[arg(skip)]
-    #[serde(skip)]
     pub reads_created_timestamps: bool,
 
     /// Whether OTLP series get the labels `__type__` and `__unit__`. Set by the node from `--enable-feature`.
     #[arg(skip)]
-    #[serde(skip)]
     pub type_and_unit_labels: bool,
 
     /// Determines the interval of OTLP's `target_info`. Set by the node from `--query.lookback-delta`.
     #[arg(skip = LOOKBACK_MS)]
-    #[serde(skip)]
     pub lookback_ms: i64,
 
     /// Origins whose web pages may write if the operator has named them. Set by the node from
     /// `--web.cors.origin`.
     #[arg(skip)]
-    #[serde(skip)]
     pub cors_origin: Option<CorsOrigin>,
 
     /// The id of the cluster, which does not take what it has forwarded itself. Set by the node.
     #[arg(skip)]
-    #[serde(skip)]
     pub cluster: String,
 
     /// What each tenant may do. Set by the node; without it, the flags hold for all tenants.
     #[arg(skip)]
-    #[serde(skip)]
     pub limits: Option<LimitsWatch>,
 }
 
@@ -224,33 +212,7 @@ impl Config {
 
 impl Default for Config {
     fn default() -> Self {
-        Self {
-            request_bytes_max: None,
-            decoded_bytes_max: None,
-            request_samples_max: 2_000_000,
-            in_flight_bytes_max: 128 * MIB,
-            body_timeout_ms: 30_000,
-            write_timeout_ms: 10_000,
-            series_cache_entries_max: 0,
-            scrape_held_bytes_max: 64 * MIB,
-            label_names_per_series_max: 64,
-            label_name_bytes_max: 1_024,
-            label_value_bytes_max: 2_048,
-            histogram_buckets_max: 8_192,
-            samples_per_second_max: 0,
-            scrape_tenant: ANONYMOUS.to_owned(),
-            ha_tracker: HaTrackerConfig::default(),
-            tenancy_enabled: false,
-            disables_remote_write: false,
-            disables_otlp: false,
-            otlp_native_deltas: false,
-            reads_created_timestamps: false,
-            type_and_unit_labels: false,
-            lookback_ms: LOOKBACK_MS,
-            cors_origin: None,
-            cluster: String::new(),
-            limits: None,
-        }
+        chassis::flag_defaults()
     }
 }
 
@@ -261,27 +223,13 @@ fn series_cache_entries_within(memory_bytes: Option<u64>) -> usize {
     usize::try_from(entries.clamp(4_000_000, 1 << 31)).unwrap_or(usize::MAX)
 }
 
-fn parse_tenant(name: &str) -> Result<String, TenantIdError> {
-    TenantId::new(name).map(|tenant| tenant.to_string())
-}
-
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
 
-    #[derive(Debug, Parser)]
-    struct Flags {
-        #[command(flatten)]
-        config: Config,
-    }
-
     #[test]
-    fn flags_and_defaults_agree() {
-        let config = Flags::parse_from(["varve"]).config;
-        assert_eq!(config, Config::default());
-        assert_eq!(config.validate(), Ok(()));
+    fn the_defaults_are_valid() {
+        assert_eq!(Config::default().validate(), Ok(()));
     }
 
     #[test]

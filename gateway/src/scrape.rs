@@ -129,7 +129,7 @@ impl Scraper {
             name,
             cluster: cluster_id,
             port,
-            tenant: TenantId::new(&config.scrape_tenant).unwrap_or_else(|_| TenantId::anonymous()),
+            tenant: config.scrape_tenant.clone(),
             has_tenants: config.tenancy_enabled,
             reads_created_timestamps: config.reads_created_timestamps,
         });

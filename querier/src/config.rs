@@ -9,7 +9,6 @@ use model::Labels;
 use model::time::parse_duration_ms;
 use promql::parse::ParseOptions;
 use promql::plan::Pushdown;
-use serde::Deserialize;
 
 use crate::features::Features;
 
@@ -22,9 +21,8 @@ const TOTAL_MEMORY_BYTES: usize = 2_048 * MIB;
 const DURATION_MS_MAX: i64 = 366 * 86_400_000;
 
 /// Settings of the querier. Sizes are in bytes, times in milliseconds (flags take `2m`, `512MiB`).
-#[derive(Debug, Clone, PartialEq, Eq, clap::Args, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "querier")]
-#[serde(default, deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
     /// Time limit of a query, including time in the queue; slower ones get 503. The `timeout` parameter of
@@ -111,39 +109,32 @@ pub struct Config {
     /// Whether requests name their tenant in `X-Scope-OrgID`. Without it all is one tenant's,
     /// `anonymous`. Set by the node from `--tenancy.enabled`, which all roles share.
     #[arg(skip)]
-    #[serde(skip)]
     pub tenancy_enabled: bool,
 
     /// Whether this process takes remote write, too, which clients are told. Set by the node from its roles.
     #[arg(skip)]
-    #[serde(skip)]
     pub takes_writes: bool,
 
     /// Whether the admin API is enabled. Set by the node from `--web.enable-admin-api`.
     #[arg(skip)]
-    #[serde(skip)]
     pub has_admin_api: bool,
 
     /// How many rules may be evaluated at a time, beside all queries. Set by the node from `--rules.max-concurrent-evals`.
     #[arg(skip = 4_usize)]
-    #[serde(skip)]
     pub rules_max: usize,
 
     /// What other Prometheus that read from here tell this node's series by. Set by the node from
     /// `global.external_labels` of its configuration file.
     #[arg(skip = Labels::empty())]
-    #[serde(skip)]
     pub external_labels: Labels,
 
     /// Whether aggregations begin where the samples are. They always do; tests compare with what comes
     /// out when they do not.
     #[arg(skip)]
-    #[serde(skip)]
     pub pushdown: Pushdown,
 
     /// What each tenant may do. Set by the node; without it, the flags hold for all tenants.
     #[arg(skip)]
-    #[serde(skip)]
     pub limits: Option<LimitsWatch>,
 }
 
@@ -206,30 +197,7 @@ impl Config {
 
 impl Default for Config {
     fn default() -> Self {
-        Self {
-            timeout_ms: 120_000,
-            samples_max: 50_000_000,
-            concurrency_max: 20,
-            sql_concurrency_max: 4,
-            queued_max: 200,
-            lookback_ms: 300_000,
-            slow_ms: 10_000,
-            query_memory_bytes_max: 512 * MIB,
-            total_memory_bytes_max: 0,
-            cache_bytes_max: 128 * MIB,
-            archive_cache_bytes_max: None,
-            shard_rollups: 1_000_000,
-            usage_enabled: true,
-            usage_flush_interval_ms: 60_000,
-            features: vec![],
-            tenancy_enabled: false,
-            takes_writes: false,
-            has_admin_api: false,
-            rules_max: 4,
-            external_labels: Labels::empty(),
-            pushdown: Pushdown::All,
-            limits: None,
-        }
+        chassis::flag_defaults()
     }
 }
 
@@ -252,10 +220,8 @@ mod tests {
     }
 
     #[test]
-    fn flags_and_defaults_agree() {
-        let config = Flags::parse_from(["varve"]).config;
-        assert_eq!(config, Config::default());
-        assert_eq!(config.validate(), Ok(()));
+    fn the_defaults_are_valid() {
+        assert_eq!(Config::default().validate(), Ok(()));
         let config = Flags::parse_from(["varve", "--query.timeout=90s"]).config;
         assert_eq!(config.timeout_ms, 90_000);
     }

@@ -9,7 +9,7 @@ use chassis::server::CorsOrigin;
 use config::{RangeError, check_durations_ms, check_numbers, parse_bytes, parse_count};
 use model::TenantId;
 use model::records::limits::RECORDS_MAX;
-use model::tenant::{ANONYMOUS, TenantIdError};
+use model::tenant::ANONYMOUS;
 use model::time::parse_duration_ms;
 
 const MINUTE_MS: i64 = 60_000;
@@ -63,10 +63,10 @@ pub struct Config {
     #[arg(
         long = "rules.tenant",
         value_name = "NAME",
-        value_parser = parse_tenant,
+        value_parser = TenantId::new,
         default_value = ANONYMOUS
     )]
-    pub tenant: String,
+    pub tenant: TenantId,
 
     /// How alerts are sent to other Alertmanagers.
     #[command(flatten)]
@@ -148,16 +148,11 @@ pub struct NotificationConfig {
     pub silence_bytes_max: usize,
 }
 
-fn parse_tenant(name: &str) -> Result<String, TenantIdError> {
-    TenantId::new(name).map(|tenant| tenant.to_string())
-}
-
 impl Config {
     /// Whose the rules and the configuration of this node's files are.
     #[must_use]
     pub fn tenant_of_files(&self) -> TenantId {
-        let named = TenantId::new(&self.tenant).ok().filter(|_| self.tenancy_enabled);
-        named.unwrap_or_else(TenantId::anonymous)
+        if self.tenancy_enabled { self.tenant.clone() } else { TenantId::anonymous() }
     }
 
     /// Has `limits` say what the flags do.
@@ -204,36 +199,7 @@ impl Config {
 
 impl Default for Config {
     fn default() -> Self {
-        Self {
-            evaluations_max: 4,
-            resend_delay_ms: MINUTE_MS,
-            for_grace_ms: 10 * MINUTE_MS,
-            outage_tolerance_ms: HOUR_MS,
-            tenant: ANONYMOUS.to_owned(),
-            queue: QueueConfig::default(),
-            notifications: NotificationConfig::default(),
-            tenancy_enabled: false,
-            lookback_ms: LOOKBACK_MS,
-            cors_origin: None,
-            limits: None,
-        }
-    }
-}
-
-impl Default for QueueConfig {
-    fn default() -> Self {
-        Self { alerts_max: 10_000, batch_alerts_max: 256 }
-    }
-}
-
-impl Default for NotificationConfig {
-    fn default() -> Self {
-        Self {
-            alertmanager_config_file: None,
-            alerts_max: ALERTS_MAX,
-            silences_max: 10_000,
-            silence_bytes_max: 16 << 10,
-        }
+        chassis::flag_defaults()
     }
 }
 
@@ -250,10 +216,8 @@ mod tests {
     }
 
     #[test]
-    fn flags_and_defaults_agree() {
-        let config = Flags::parse_from(["varve"]).config;
-        assert_eq!(config, Config::default());
-        assert_eq!(config.validate(), Ok(()));
+    fn the_defaults_are_valid() {
+        assert_eq!(Config::default().validate(), Ok(()));
         let config = Flags::parse_from(["varve", "--rules.alert.resend-delay=90s"]).config;
         assert_eq!(config.resend_delay_ms, 90_000);
     }
@@ -267,7 +231,7 @@ mod tests {
 
     #[test]
     fn files_belong_to_a_tenant_only_if_there_are_several() {
-        let config = Config { tenant: "team-a".to_owned(), ..Config::default() };
+        let config = Config { tenant: TenantId::new("team-a").unwrap(), ..Config::default() };
         assert_eq!(config.tenant_of_files(), TenantId::anonymous());
         let config = Config { tenancy_enabled: true, ..config };
         assert_eq!(config.tenant_of_files().as_str(), "team-a");

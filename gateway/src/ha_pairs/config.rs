@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use chassis::limits::TenantLimits;
 use config::{RangeError, check_numbers, parse_bytes, parse_ms};
-use serde::Deserialize;
 
 use super::HaTimeouts;
 
 /// Settings for senders that scrape the same targets. Sizes are in bytes, times in milliseconds; flags also take `64MiB` and
 /// `30s`.
-#[derive(Debug, Clone, PartialEq, Eq, clap::Args, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "ha_tracker")]
-#[serde(default, deny_unknown_fields)]
 pub struct HaTrackerConfig {
     /// Store the samples of only one replica of each HA pair (senders that scrape the same targets, and whose series
     /// differ only in the replica label). Per-tenant override: `accept_ha_samples` in `--limits.file`.
@@ -110,15 +108,6 @@ impl HaTrackerConfig {
 
 impl Default for HaTrackerConfig {
     fn default() -> Self {
-        Self {
-            enable: false,
-            cluster: "cluster".to_owned(),
-            default_cluster: None,
-            replica: "__replica__".to_owned(),
-            clusters_max: 100,
-            update_timeout_ms: 15_000,
-            failover_timeout_ms: 30_000,
-            held_bytes_max: 64 << 20,
-        }
+        chassis::flag_defaults()
     }
 }
