@@ -13,9 +13,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::TryStreamExt as _;
+use object_store::PutPayload;
 use object_store::path::Path;
-use object_store::{Error as StoreError, ObjectStoreExt as _, PutMode, PutPayload};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -104,7 +103,8 @@ impl Claims {
         }
         let failures = failures(&tries, is_running);
         let number = newest.map_or(1, |(number, _)| number.saturating_add(1));
-        if is_running || !self.create(&try_path(work, number)).await? {
+        // An existing object may be ours if a response was lost. It then expires after a minute.
+        if is_running || !self.store.create(&try_path(work, number), PutPayload::default()).await? {
             return Ok(Claimed::Others(failures));
         }
         Ok(Claimed::Ours(self.claim(work, number, failures)))
@@ -116,7 +116,7 @@ impl Claims {
     /// When the store does not answer.
     #[chassis::boxed]
     pub async fn take_once(&self, work: &Path) -> Result<bool, ArchiveError> {
-        self.create(&folder(work)).await
+        self.store.create(&folder(work), PutPayload::default()).await
     }
 
     /// Forgets the claims of work that is called `<kind>/<number>`, or below that, with a lesser number.
@@ -133,12 +133,8 @@ impl Claims {
                 .and_then(|part| part.as_ref().parse().ok())
                 .is_some_and(|n: u64| n < number)
         };
-        let objects = self.store.objects().list(Some(&folder)).map_ok(|object| object.location);
-        let mut objects: Vec<Path> =
-            objects.try_collect().await.map_err(ArchiveError::store("list", &folder))?;
-        objects.retain(is_over);
-        for object in &objects {
-            self.delete(object).await?;
+        for object in self.store.list(&folder).await?.iter().filter(|it| is_over(&it.location)) {
+            self.store.delete(&object.location).await?;
         }
         Ok(())
     }
@@ -150,11 +146,8 @@ impl Claims {
     #[chassis::boxed]
     pub async fn now_ms(&self) -> Result<i64, ArchiveError> {
         let path = Path::from("claims.now");
-        let objects = self.store.objects();
-        let put = objects.put(&path, PutPayload::default()).await;
-        put.map_err(ArchiveError::store("write", &path))?;
-        let found = objects.head(&path).await.map_err(ArchiveError::store("find", &path))?;
-        Ok(found.last_modified.timestamp_millis())
+        self.store.put(&path, PutPayload::default()).await?;
+        Ok(self.store.head(&path).await?.last_modified.timestamp_millis())
     }
 
     /// As [`Self::now_ms`], from an earlier reading. It is rather behind than ahead.
@@ -172,12 +165,8 @@ impl Claims {
     }
 
     async fn tries(&self, work: &Path) -> Result<Tries, ArchiveError> {
-        let folder = folder(work);
-        let mut objects = self.store.objects().list(Some(&folder));
         let mut tries = Tries::new();
-        while let Some(object) =
-            objects.try_next().await.map_err(ArchiveError::store("list", &folder))?
-        {
+        for object in self.store.list(&folder(work)).await? {
             let name = object.location.filename().unwrap_or_default();
             let (number, has_failed) = match name.split_once('.') {
                 Some((number, _)) => (number, true),
@@ -189,24 +178,6 @@ impl Claims {
             one.renewed_ms = one.renewed_ms.max(object.last_modified.timestamp_millis());
         }
         Ok(tries)
-    }
-
-    /// Creates an empty object; `false` when it is there.
-    async fn create(&self, path: &Path) -> Result<bool, ArchiveError> {
-        let created = self.store.objects().put_opts(path, <_>::default(), PutMode::Create.into());
-        match created.await {
-            Ok(_) => Ok(true),
-            // It may be ours if an answer got lost. Then it is free in a minute.
-            Err(StoreError::AlreadyExists { .. }) => Ok(false),
-            Err(error) => Err(ArchiveError::store("create", path)(error)),
-        }
-    }
-
-    async fn delete(&self, path: &Path) -> Result<(), ArchiveError> {
-        match self.store.objects().delete(path).await {
-            Ok(()) | Err(StoreError::NotFound { .. }) => Ok(()),
-            Err(error) => Err(ArchiveError::store("delete", path)(error)),
-        }
     }
 }
 
@@ -234,7 +205,7 @@ impl Claim {
             loop {
                 tokio::time::sleep(RENEWED_EVERY).await;
                 // If the store is away, the work notices as well.
-                let _ = self.claims.store.objects().put(&path, PutPayload::default()).await;
+                let _ = self.claims.store.put(&path, PutPayload::default()).await;
             }
         };
         tokio::select! {
@@ -248,7 +219,7 @@ impl Claim {
     /// it again, or others find us dead.
     #[chassis::boxed]
     pub async fn give_back(self) {
-        if self.claims.delete(&try_path(&self.work, self.number)).await.is_err() {
+        if self.claims.store.delete(&try_path(&self.work, self.number)).await.is_err() {
             self.claims.kept.lock().await.insert(self.work, self.number);
         }
     }
@@ -260,13 +231,15 @@ impl Claim {
     #[chassis::boxed]
     pub async fn fail(self) -> Result<u32, ArchiveError> {
         let failed = folder(&self.work).join(format!("{}.failed", self.number));
-        self.claims.create(&failed).await?;
+        self.claims.store.create(&failed, PutPayload::default()).await?;
         Ok(self.failures.saturating_add(1))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use object_store::ObjectStoreExt as _;
+
     use super::*;
 
     fn store() -> ArchiveStore {

@@ -25,11 +25,10 @@ mod state;
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use model::closed_days::{ClosedSpan, Closing};
+use object_store::ObjectMeta;
 use object_store::path::Path;
-use object_store::{Error as StoreError, ObjectMeta, ObjectStoreExt as _, PutMode};
 
 pub use self::buffer::CopyBuffer;
 pub use self::coverage::{CopyCoverage, CopyGap, CopyInventory};
@@ -154,33 +153,13 @@ impl RecoveryCopies {
 
     /// The objects below a directory, by name.
     async fn list(&self, directory: &Path) -> Result<Vec<ObjectMeta>, ArchiveError> {
-        let listed = self.store.objects().list(Some(directory)).try_collect::<Vec<_>>().await;
-        let mut listed = listed.map_err(ArchiveError::store("list", directory))?;
+        let mut listed = self.store.list(directory).await?;
         listed.sort_unstable_by(|a, b| a.location.cmp(&b.location));
         Ok(listed)
     }
 
-    async fn read(&self, path: &Path) -> Result<Bytes, ArchiveError> {
-        let read = async { self.store.objects().get(path).await?.bytes().await };
-        read.await.map_err(ArchiveError::store("read", path))
-    }
-
-    /// Returns whether the object did not exist yet.
-    async fn create(&self, path: &Path, object: Vec<u8>) -> Result<bool, ArchiveError> {
-        match self.store.objects().put_opts(path, object.into(), PutMode::Create.into()).await {
-            Ok(_) => Ok(true),
-            Err(StoreError::AlreadyExists { .. }) => Ok(false),
-            Err(error) => Err(ArchiveError::store("create", path)(error)),
-        }
-    }
-
     async fn delete(&self, paths: Vec<Path>) -> Result<(), ArchiveError> {
-        let deletes = stream::iter(paths).map(|path| async move {
-            match self.store.objects().delete(&path).await {
-                Ok(()) | Err(StoreError::NotFound { .. }) => Ok(()),
-                Err(error) => Err(ArchiveError::store("delete", &path)(error)),
-            }
-        });
+        let deletes = stream::iter(paths).map(|path| async move { self.store.delete(&path).await });
         deletes.buffered(REQUESTS_AT_ONCE).try_collect().await
     }
 

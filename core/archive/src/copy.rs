@@ -129,7 +129,7 @@ impl ArchiveCopy {
             Ok(_) => Ok(object.size),
             // Deleted since, because nobody needs it any more.
             Err(ArchiveError::Store { source: object_store::Error::NotFound { .. }, .. })
-                if self.from.objects().head(path).await.is_err_and(|error| is_missing(&error)) =>
+                if matches!(self.from.find(path).await, Ok(None)) =>
             {
                 Ok(0)
             }
@@ -151,8 +151,7 @@ impl ArchiveCopy {
             Some(self.copy_parts(path, bytes, target).await?)
         };
         let Some(written) = written else { return Ok(None) };
-        let to = self.to.objects();
-        let size = to.head(target).await.map_err(ArchiveError::store("find", target))?.size;
+        let size = self.to.head(target).await?.size;
         let read = checksum(&self.to, target, size).await?;
         if written == read && (size == bytes || is_replaced(path)) {
             return Ok(Some(written));
@@ -164,20 +163,18 @@ impl ArchiveCopy {
             }
         };
         // It would be taken for a good one the next time.
-        _ = to.delete(target).await;
+        _ = self.to.delete(target).await;
         Err(ArchiveError::Damaged { object: path.clone(), reason })
     }
 
     /// `None` if it is not to be copied: the new place has merges of its own.
     async fn copy_whole(&self, path: &Path, target: &Path) -> Result<Option<u32>, ArchiveError> {
-        let read = async { self.from.objects().get(path).await?.bytes().await };
-        let bytes = read.await.map_err(ArchiveError::store("read", path))?;
+        let bytes = self.from.get(path).await?;
         if Stage::of(path) == Some(Stage::Merges) && is_hold(&bytes) {
             return Ok(None);
         }
         let checksum = crc32c::crc32c(&bytes);
-        let put = self.to.objects().put(target, bytes.into()).await;
-        put.map_err(ArchiveError::store("write", target))?;
+        self.to.put(target, bytes.into()).await?;
         Ok(Some(checksum))
     }
 
@@ -243,10 +240,6 @@ impl Stage {
 /// Whether it is written more than once under the same name.
 fn is_replaced(path: &Path) -> bool {
     path.filename().is_some_and(|name| name.starts_with('_'))
-}
-
-fn is_missing(error: &object_store::Error) -> bool {
-    matches!(error, object_store::Error::NotFound { .. })
 }
 
 /// The checksum of an object's bytes, read part by part.

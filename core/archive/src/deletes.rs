@@ -16,21 +16,20 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use futures::TryStreamExt as _;
 use model::deletes::DeleteList;
 use model::{Day, Failure, TimeRange};
 use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectMeta, PutMode};
 use parking_lot::Mutex;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub use self::purges::{EraseRequest, PurgeReport, PurgeStep, ReplacedFiles};
 use crate::error::ArchiveError;
 use crate::merges::Merges;
+use crate::sealed_json::{self, Sealed};
 use crate::store::ArchiveStore;
-use crate::{checksum, sealed_json};
 
 pub(crate) const LISTS: &str = "deletes";
 pub(crate) const PURGES: &str = "purges";
@@ -51,13 +50,6 @@ pub struct StoredDeletes {
     pub number: u64,
     /// The list.
     pub list: Arc<DeleteList>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Sealed<T> {
-    format: u32,
-    record: T,
-    checksum: String,
 }
 
 /// The days that `range` covers only in part.
@@ -125,7 +117,7 @@ impl ArchiveDeletes {
     async fn listed_number(&self) -> Result<u64, ArchiveError> {
         let number =
             |it: &ObjectMeta| it.location.filename()?.strip_suffix(".json")?.parse::<u64>().ok();
-        Ok(self.objects(&Path::from(LISTS)).await?.iter().filter_map(number).max().unwrap_or(0))
+        Ok(self.store.list(&Path::from(LISTS)).await?.iter().filter_map(number).max().unwrap_or(0))
     }
 
     /// The list in the record `number`.
@@ -191,22 +183,17 @@ impl ArchiveDeletes {
         for number in 1..=self.listed_number().await?.max(named) {
             self.list(number).await?;
         }
-        for object in self.objects(&Path::from(PURGES)).await? {
+        for object in self.store.list(&Path::from(PURGES)).await? {
             self.read::<serde_json::Value>(&object.location).await?;
         }
         Ok(())
     }
 
-    async fn objects(&self, directory: &Path) -> Result<Vec<ObjectMeta>, ArchiveError> {
-        let objects = self.store.objects().list(Some(directory)).try_collect().await;
-        objects.map_err(ArchiveError::store("list", directory))
-    }
-
     async fn read<T: DeserializeOwned>(&self, path: &Path) -> Result<Option<T>, Failure> {
         let Some(bytes) = self.store.read_if_there(path).await? else { return Ok(None) };
-        sealed_json::verify(path, &bytes, FORMAT, |reason| damaged(path, &reason))?;
-        let sealed = serde_json::from_slice::<Sealed<T>>(&bytes);
-        Ok(Some(sealed.map_err(|error| damaged(path, &error.to_string()))?.record))
+        let sealed: Sealed<T> =
+            sealed_json::decode(path, &bytes, FORMAT, |why| damaged(path, &why))?;
+        Ok(Some(sealed.record))
     }
 
     /// A record that is to be created may exist already.
@@ -216,8 +203,7 @@ impl ArchiveDeletes {
         record: &(impl Serialize + Sync),
         mode: PutMode,
     ) -> Result<(), Failure> {
-        let sealed = Sealed { format: FORMAT, record, checksum: checksum::UNSEALED.to_owned() };
-        let bytes = sealed_json::encode(path, &sealed)?;
+        let bytes = sealed_json::encode(path, &Sealed::new(FORMAT, record))?;
         match self.store.objects().put_opts(path, bytes.into(), mode.into()).await {
             Ok(_) | Err(StoreError::AlreadyExists { .. }) => Ok(()),
             Err(error) => Err(ArchiveError::store("write", path)(error).into()),

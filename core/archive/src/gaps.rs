@@ -25,7 +25,6 @@ use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Clock, Day, Failure, FailureKind, TenantId, Tier, TimestampMs};
 use object_store::path::Path;
-use object_store::{Error as StoreError, ObjectStoreExt as _};
 
 pub use self::gap::ArchiveGap;
 use crate::deletes::ArchiveDeletes;
@@ -102,12 +101,10 @@ impl ArchiveGaps {
     /// When the store does not answer.
     #[chassis::boxed]
     pub async fn recorded(&self) -> Result<BTreeSet<ArchiveGap>, ArchiveError> {
-        let folder = Path::from(FOLDER);
-        let gaps = self.store.objects().list(Some(&folder)).try_filter_map(async |object| {
-            let name = object.location.parts().next_back().and_then(text_of);
-            Ok(name.and_then(|name| ArchiveGap::of_name(&name)))
-        });
-        gaps.try_collect().await.map_err(ArchiveError::store("list", &folder))
+        let objects = self.store.list(&Path::from(FOLDER)).await?;
+        let names =
+            objects.iter().filter_map(|it| it.location.parts().next_back().and_then(text_of));
+        Ok(names.filter_map(|name| ArchiveGap::of_name(&name)).collect())
     }
 
     /// Records gaps. Recording one again changes nothing.
@@ -117,8 +114,7 @@ impl ArchiveGaps {
     #[chassis::boxed]
     pub async fn record(&self, gaps: &BTreeSet<ArchiveGap>) -> Result<(), ArchiveError> {
         for path in gaps.iter().map(path_of) {
-            let written = self.store.objects().put(&path, "{}".into()).await;
-            written.map_err(ArchiveError::store("write", &path))?;
+            self.store.put(&path, "{}".into()).await?;
         }
         Ok(())
     }
@@ -256,10 +252,7 @@ impl ArchiveGaps {
             return Err(under_way(merge.number));
         }
         for path in gaps.iter().map(path_of) {
-            match self.store.objects().delete(&path).await {
-                Ok(()) | Err(StoreError::NotFound { .. }) => {}
-                Err(error) => return Err(ArchiveError::store("delete", &path)(error).into()),
-            }
+            self.store.delete(&path).await?;
         }
         Ok(gaps)
     }

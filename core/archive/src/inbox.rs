@@ -24,7 +24,6 @@ mod rewrite;
 mod series_columns;
 mod writer;
 
-use futures::TryStreamExt as _;
 use model::{Day, Labels, SeriesRef, TenantId};
 use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _};
@@ -110,11 +109,8 @@ impl Inbox {
     }
 
     async fn list_folder(&self, folder: Path) -> Result<Vec<ShipmentObject>, ArchiveError> {
-        let mut objects = self.store.objects().list(Some(&folder));
         let mut shipments = Vec::new();
-        while let Some(meta) =
-            objects.try_next().await.map_err(ArchiveError::store("list", &folder))?
-        {
+        for meta in self.store.list(&folder).await? {
             shipments.extend(name::shipment_of(&meta.location).map(|shipment| ShipmentObject {
                 path: meta.location,
                 bytes: meta.size,
@@ -171,10 +167,7 @@ impl Inbox {
     /// When the store does not do it. It may have been done.
     #[chassis::boxed]
     pub async fn delete(&self, object: &ShipmentObject) -> Result<(), ArchiveError> {
-        match self.store.objects().delete(&object.path).await {
-            Ok(()) | Err(StoreError::NotFound { .. }) => Ok(()),
-            Err(error) => Err(ArchiveError::store("delete", &object.path)(error)),
-        }
+        self.store.delete(&object.path).await
     }
 }
 

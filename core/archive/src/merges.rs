@@ -185,12 +185,8 @@ impl Merges {
     /// When the store does not answer.
     #[chassis::boxed]
     pub async fn ended_ms(&self, number: u64) -> Result<Option<i64>, ArchiveError> {
-        let path = path_of::<FinishedMerge>(number);
-        match self.store.objects().head(&path).await {
-            Ok(found) => Ok(Some(found.last_modified.timestamp_millis())),
-            Err(StoreError::NotFound { .. }) => Ok(None),
-            Err(error) => Err(ArchiveError::store("find", &path)(error)),
-        }
+        let found = self.store.find(&path_of::<FinishedMerge>(number)).await?;
+        Ok(found.map(|found| found.last_modified.timestamp_millis()))
     }
 
     /// What merge `number` takes, if it has begun.

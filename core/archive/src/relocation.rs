@@ -14,7 +14,6 @@ use std::sync::Arc;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Clock, Failure, FailureKind};
 use object_store::path::Path;
-use object_store::{Error as StoreError, ObjectStoreExt as _};
 
 use crate::error::ArchiveError;
 use crate::gaps::{ArchiveGap, ArchiveGaps};
@@ -147,7 +146,7 @@ impl ArchiveSite {
         });
         // If another node has reopened it meanwhile, the listing may have new objects.
         if self.is_left().await? {
-            let deletes: Vec<_> = outdated.iter().map(|path| delete(&self.store, path)).collect();
+            let deletes: Vec<_> = outdated.iter().map(|path| self.store.delete(path)).collect();
             stream::iter(deletes).buffer_unordered(DELETES_AT_ONCE).try_collect::<()>().await?;
             self.merges.release(None).await?;
         }
@@ -190,10 +189,9 @@ impl ArchiveStore {
     pub async fn set_loss_accepted(&self, is_accepted: bool) -> Result<(), ArchiveError> {
         let path = Path::from(LOSS_ACCEPTED);
         if !is_accepted {
-            return delete(self, &path).await;
+            return self.delete(&path).await;
         }
-        let written = self.objects().put(&path, r#"{"format":1}"#.into()).await;
-        written.map(drop).map_err(ArchiveError::store("write", &path))
+        self.put(&path, r#"{"format":1}"#.into()).await
     }
 
     /// Whether [`Self::set_loss_accepted`] is in effect.
@@ -206,13 +204,6 @@ impl ArchiveStore {
     }
 }
 
-async fn delete(store: &ArchiveStore, path: &Path) -> Result<(), ArchiveError> {
-    match store.objects().delete(path).await {
-        Ok(()) | Err(StoreError::NotFound { .. }) => Ok(()),
-        Err(error) => Err(ArchiveError::store("delete", path)(error)),
-    }
-}
-
 fn refusal(text: String) -> Failure {
     Failure::new(FailureKind::Invalid, "err-varve-archive-move", text)
 }
@@ -221,6 +212,7 @@ fn refusal(text: String) -> Failure {
 mod tests {
     use model::clock::ManualClock;
     use model::{Day, TenantId};
+    use object_store::ObjectStoreExt as _;
 
     use super::*;
     use crate::testing::empty_archive;

@@ -16,7 +16,6 @@ mod tests;
 
 use std::sync::Arc;
 
-use futures::TryStreamExt as _;
 use futures::future::try_join_all;
 use model::{Clock, Day, Failure, FailureKind, TimeRange, TimestampMs};
 use object_store::path::Path;
@@ -242,9 +241,6 @@ impl RestoreSurvey {
 const CONFLICT: &str = "err-varve-archive-conflict";
 
 async fn last_claim_ms(store: &ArchiveStore) -> Result<Option<TimestampMs>, ArchiveError> {
-    let folder = crate::claims::folder(&Path::default());
-    let times =
-        store.objects().list(Some(&folder)).map_ok(|it| it.last_modified.timestamp_millis());
-    let times: Vec<_> = times.try_collect().await.map_err(ArchiveError::store("list", &folder))?;
-    Ok(times.into_iter().max())
+    let claims = store.list(&crate::claims::folder(&Path::default())).await?;
+    Ok(claims.iter().map(|it| it.last_modified.timestamp_millis()).max())
 }

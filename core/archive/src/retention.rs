@@ -3,10 +3,8 @@
 //! `retention/<N>.json` is the Nth version, and the highest number applies. Each is created once, so of two concurrent changes
 //! one succeeds, and the other is made again on top of it. The compactor decides what a record means.
 
-use futures::TryStreamExt as _;
 use model::{Failure, TimestampMs};
 use object_store::path::Path;
-use object_store::{Error as StoreError, ObjectStoreExt as _, PutMode};
 use serde::{Deserialize, Serialize};
 
 use crate::error::ArchiveError;
@@ -103,13 +101,9 @@ impl RetentionRecord {
         store: &ArchiveStore,
         known: Option<&Self>,
     ) -> Result<Option<Self>, Failure> {
-        let folder = Path::from(FOLDER);
-        let newest = store.objects().list(Some(&folder)).try_fold(0, |newest: u64, object| {
-            let name = object.location.filename().and_then(|name| name.strip_suffix(".json"));
-            let number = name.and_then(|number| number.parse().ok());
-            std::future::ready(Ok(newest.max(number.unwrap_or_default())))
-        });
-        let number = newest.await.map_err(ArchiveError::store("list", &folder))?;
+        let objects = store.list(&Path::from(FOLDER)).await?;
+        let names = objects.iter().filter_map(|it| it.location.filename()?.strip_suffix(".json"));
+        let number = names.filter_map(|name| name.parse::<u64>().ok()).max().unwrap_or(0);
         if number == 0 {
             store.check_is_there().await?;
             return Ok(None);
@@ -118,9 +112,7 @@ impl RetentionRecord {
             return Ok(Some(known.clone()));
         }
         let path = path_of(number);
-        let read = async { store.objects().get(&path).await?.bytes().await };
-        let object = read.await.map_err(ArchiveError::store("read", &path))?;
-        Ok(Some(Self::decode(&path, &object)?))
+        Ok(Some(Self::decode(&path, &store.get(&path).await?)?))
     }
 
     /// Stores it, unless its number is taken. Read the newest record afterwards to learn which one applies.
@@ -130,14 +122,10 @@ impl RetentionRecord {
     #[chassis::boxed]
     pub async fn create(&self, store: &ArchiveStore) -> Result<(), ArchiveError> {
         let path = path_of(self.number);
-        let object = self.encode(&path)?;
-        match store.objects().put_opts(&path, object.into(), PutMode::Create.into()).await {
-            Ok(_) | Err(StoreError::AlreadyExists { .. }) => {}
-            Err(error) => return Err(ArchiveError::store("create", &path)(error)),
-        }
+        store.create(&path, self.encode(&path)?.into()).await?;
         if self.number > RECORDS_MAX {
             // The compactor reports a store that refuses deletes.
-            _ = store.objects().delete(&path_of(self.number - RECORDS_MAX)).await;
+            _ = store.delete(&path_of(self.number - RECORDS_MAX)).await;
         }
         Ok(())
     }
@@ -152,9 +140,7 @@ impl RetentionRecord {
             object: path.clone(),
             reason: format!("{reason}; delete it to fall back to the previous record"),
         };
-        sealed_json::verify(path, object, FORMAT, damaged)?;
-        let unread = |error: serde_json::Error| damaged(error.to_string());
-        Ok(serde_json::from_slice::<Object>(object).map_err(unread)?.retention)
+        Ok(sealed_json::decode::<Object>(path, object, FORMAT, damaged)?.retention)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Records in JSON that have a `format` version and end with a [`checksum`].
 
 use object_store::path::Path;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::checksum;
@@ -9,6 +10,20 @@ use crate::error::ArchiveError;
 #[derive(Debug, Deserialize)]
 struct Version {
     format: u32,
+}
+
+/// The layout of records that need no other name for their contents.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Sealed<T> {
+    format: u32,
+    pub(crate) record: T,
+    checksum: String,
+}
+
+impl<T> Sealed<T> {
+    pub(crate) fn new(format: u32, record: T) -> Self {
+        Self { format, record, checksum: checksum::UNSEALED.to_owned() }
+    }
 }
 
 /// The bytes of `record`, whose last field is [`checksum::UNSEALED`].
@@ -34,4 +49,15 @@ pub(crate) fn verify(
         return Err(ArchiveError::Newer { object: path.clone(), found: format, known });
     }
     Ok(())
+}
+
+/// Verifies an object as [`verify`] does, and parses it.
+pub(crate) fn decode<T: DeserializeOwned>(
+    path: &Path,
+    object: &[u8],
+    known: u32,
+    damaged: impl Fn(String) -> ArchiveError,
+) -> Result<T, ArchiveError> {
+    verify(path, object, known, &damaged)?;
+    serde_json::from_slice(object).map_err(|error| damaged(error.to_string()))
 }

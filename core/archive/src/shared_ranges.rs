@@ -14,15 +14,15 @@ use std::sync::Arc;
 
 use model::TenantId;
 use object_store::path::Path;
-use object_store::{Error as StoreError, ObjectStoreExt as _};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::claims;
 use crate::day_files::MetricRange;
 use crate::delta::{DataFile, FileStatistics};
 use crate::error::ArchiveError;
+use crate::sealed_json::{self, Sealed};
 use crate::store::ArchiveStore;
-use crate::{checksum, claims, sealed_json};
 
 /// The kind of work, for [`claims::Claims::forget_before`].
 pub const RANGE_WORK: &str = "ranges";
@@ -61,13 +61,6 @@ pub struct MergedRange {
     pub samples: u64,
     /// The new files of each table, in the order of [`crate::tables::SampleTables::of_tenant`].
     pub files: [Vec<Arc<DataFile>>; 8],
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Object<T> {
-    format: u32,
-    record: T,
-    checksum: String,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -153,26 +146,22 @@ impl SharedRanges {
 
     async fn write(&self, name: &str, record: impl Serialize + Send) -> Result<(), ArchiveError> {
         let path = claims::folder(&self.work).join(name);
-        let checksum = checksum::UNSEALED.to_owned();
-        let object = sealed_json::encode(&path, &Object { format: FORMAT, record, checksum })?;
-        let put = self.store.objects().put(&path, object.into()).await;
-        put.map(drop).map_err(ArchiveError::store("write", &path))
+        let object = sealed_json::encode(&path, &Sealed::new(FORMAT, record))?;
+        self.store.put(&path, object.into()).await
     }
 
     async fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, ArchiveError> {
         let path = claims::folder(&self.work).join(name);
-        let read = async { self.store.objects().get(&path).await?.bytes().await };
-        let object = match read.await {
-            Ok(object) => object,
-            Err(StoreError::NotFound { .. }) => return Ok(None),
-            Err(error) => return Err(ArchiveError::store("read", &path)(error)),
+        let object = match self.store.get(&path).await {
+            Err(error) if error.is_missing() => return Ok(None),
+            object => object?,
         };
         let damaged = |reason| ArchiveError::Damaged { object: path.clone(), reason };
-        if let Err(error) = sealed_json::verify(&path, &object, FORMAT, damaged) {
+        let sealed = sealed_json::decode::<Sealed<T>>(&path, &object, FORMAT, damaged);
+        if let Err(error) = &sealed {
             tracing::debug!(%error, "ignoring a record of a shared merge");
-            return Ok(None);
         }
-        Ok(serde_json::from_slice(&object).ok().map(|object: Object<T>| object.record))
+        Ok(sealed.ok().map(|sealed| sealed.record))
     }
 }
 
@@ -204,6 +193,8 @@ impl FileJson {
 
 #[cfg(test)]
 mod tests {
+    use object_store::ObjectStoreExt as _;
+
     use super::*;
     use crate::testing::TestStore;
 

@@ -55,6 +55,7 @@ mod http;
 mod location;
 mod members;
 mod metrics;
+mod objects;
 mod owner;
 mod probe;
 mod reader;

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::{Failure, TimestampMs};
-use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 use serde::Serialize;
 
@@ -155,10 +154,7 @@ pub(super) async fn prune(
     let mut paths = Vec::from_iter(candidates);
     paths.sort_by_key(|path| number_in(path).is_none());
     for path in paths {
-        match store.objects().delete(&path).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
-            Err(error) => return Err(ArchiveError::store("delete", &path)(error)),
-        }
+        store.delete(&path).await?;
     }
     Ok(())
 }

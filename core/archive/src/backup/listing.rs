@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Clock, Failure};
-use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 
 use super::manifest::Entry;
@@ -148,11 +147,7 @@ async fn list_with_successors(
 
 /// Requests an object by its name.
 pub(super) async fn find(store: &ArchiveStore, path: &Path) -> Result<Option<Entry>, Failure> {
-    match store.objects().head(path).await {
-        Ok(found) => Ok(Some(found.into())),
-        Err(object_store::Error::NotFound { .. }) => Ok(None),
-        Err(error) => Err(ArchiveError::store("find", path)(error).into()),
-    }
+    Ok(store.find(path).await?.map(Entry::from))
 }
 
 fn numbered(directory: &Path, number: u64) -> Path {

@@ -4,7 +4,7 @@ use std::num::NonZeroUsize;
 
 use model::{Failure, TimestampMs};
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStoreExt as _, PutMode};
+use object_store::{ObjectMeta, PutMode};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::census::Census;
@@ -83,8 +83,7 @@ impl Manifest {
 
     pub(super) async fn read(store: &ArchiveStore, number: u64) -> Result<Self, ArchiveError> {
         let path = path_of(number);
-        let read = async { store.objects().get(&path).await?.bytes().await };
-        Self::decode(&path, &read.await.map_err(ArchiveError::store("read", &path))?)
+        Self::decode(&path, &store.get(&path).await?)
     }
 
     /// Runs before format 3 did not compare the checksums of table files.
@@ -131,9 +130,7 @@ impl Manifest {
             object: path.clone(),
             reason: format!("{reason}; choose another --generation, which varve backup ls lists"),
         };
-        sealed_json::verify(path, object, FORMAT, damaged)?;
-        let read = serde_json::from_slice::<Object<Self>>(object);
-        Ok(read.map_err(|error| damaged(error.to_string()))?.backup)
+        Ok(sealed_json::decode::<Object<Self>>(path, object, FORMAT, damaged)?.backup)
     }
 }
 

@@ -21,8 +21,8 @@ use super::listing::{Listing, is_json, list};
 use super::manifest::{Entry, Manifest, contested};
 use super::rotation::Rotation;
 use super::{
-    Attempt, Backup, OBJECTS_AT_ONCE, OWNER, STARTED, destination_failure, incomplete, rejected,
-    top,
+    Attempt, Backup, OBJECTS_AT_ONCE, OWNER, STARTED, destination_failure, incomplete, parent,
+    rejected, top,
 };
 use crate::copy::{CopyProgress, checksum};
 use crate::deletes::{ArchiveDeletes, LISTS};
@@ -130,7 +130,7 @@ impl BackupRun {
             // After a leader change, two nodes may have a partition's directory, and one of them without a manifest.
             let complete = directories(objects.iter().filter(|entry| is_json(entry)));
             let wanted = &complete - &directories(fixed.iter());
-            objects.retain(|entry| wanted.contains(directory(entry)));
+            objects.retain(|entry| wanted.contains(parent(&entry.path)));
             fixed.extend(self.store_all(staged, objects).await?.map_err(|why| self.failed(&why))?);
         }
         let mut reason = String::new();
@@ -179,7 +179,7 @@ impl BackupRun {
         };
         if let Some(archive) = archive {
             let replaced = directories(fixed.iter());
-            objects.retain(|entry| !replaced.contains(directory(entry)));
+            objects.retain(|entry| !replaced.contains(parent(&entry.path)));
             objects = match self.store_all(archive, objects).await? {
                 Ok(stored) => stored,
                 Err(reason) => return Ok(Err(reason)),
@@ -348,10 +348,6 @@ impl BackupRun {
     }
 }
 
-fn directory(entry: &Entry) -> &str {
-    entry.path.as_ref().rsplit_once('/').map_or("", |(directory, _)| directory)
-}
-
 fn directories<'a>(entries: impl Iterator<Item = &'a Entry>) -> BTreeSet<String> {
-    entries.map(|entry| directory(entry).to_owned()).collect()
+    entries.map(|entry| parent(&entry.path).to_owned()).collect()
 }

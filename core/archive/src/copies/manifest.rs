@@ -126,8 +126,7 @@ impl CopyManifest {
 
     pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Self, ArchiveError> {
         let damaged = |reason: String| ArchiveError::Damaged { object: path.clone(), reason };
-        sealed_json::verify(path, bytes, FORMAT, damaged)?;
-        let object = serde_json::from_slice(bytes).map_err(|error| damaged(error.to_string()))?;
+        let object = sealed_json::decode(path, bytes, FORMAT, damaged)?;
         let manifest = Self::of(path, object).filter(|manifest| manifest.path() == *path);
         manifest.ok_or_else(|| damaged("it does not describe its directory".to_owned()))
     }

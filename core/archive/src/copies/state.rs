@@ -103,7 +103,7 @@ impl RecoveryCopies {
     async fn newest_of(&self, mut states: Vec<Path>) -> Result<Option<StoredState>, ArchiveError> {
         let (mut damaged, mut first_error) = (Vec::new(), None);
         while let Some(path) = states.pop() {
-            match StoredState::decode(&path, &self.read(&path).await?) {
+            match StoredState::decode(&path, &self.store.get(&path).await?) {
                 Err(error) if error.is_damage() => {
                     damaged.push(path);
                     first_error.get_or_insert(error);
@@ -142,7 +142,7 @@ impl RecoveryCopies {
         let name = path.clone();
         let object = spawn_blocking(move || state.encode(&name, key.as_ref())).await??;
         let bytes = object.len() as u64;
-        if !self.create(&path, object).await? {
+        if !self.store.create(&path, object.into()).await? {
             return Ok(None);
         }
         older.truncate(older.len().saturating_sub(FALLBACKS));
@@ -214,10 +214,9 @@ impl StoredState {
 
     pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Self, ArchiveError> {
         let damaged = |reason: String| ArchiveError::Damaged { object: path.clone(), reason };
-        sealed_json::verify(path, bytes, FORMAT, damaged)?;
         let Object {
             taken_ms, revision, replicas, features, records, secret_keys, secrets, ..
-        } = serde_json::from_slice(bytes).map_err(|error| damaged(error.to_string()))?;
+        } = sealed_json::decode(path, bytes, FORMAT, damaged)?;
         Ok(Self {
             path: path.clone(),
             state: ClusterState {

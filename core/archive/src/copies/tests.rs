@@ -1,5 +1,6 @@
 //! The rules of manifests and state copies. The ingester tests them with real samples.
 
+use bytes::Bytes;
 use model::closed_days::ClosedDays;
 use model::{Day, Labels, PartitionId, SeriesKey, SeriesRef, SlotSet, TenantId, TimeRange};
 

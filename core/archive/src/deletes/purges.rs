@@ -8,13 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use model::time::millis;
 use model::{Day, Failure, Tier, TimestampMs};
+use object_store::PutMode;
 use object_store::path::Path;
-use object_store::{ObjectStoreExt as _, PutMode};
 use serde::{Deserialize, Serialize};
 
 use super::{ArchiveDeletes, PURGES};
-use crate::error::ArchiveError;
 use crate::random_id::random_id;
 
 const REPLACED: &str = "replaced";
@@ -90,8 +90,7 @@ impl ArchiveDeletes {
         if self.is_erased(id).await? {
             return Ok(true);
         }
-        let (path, delay_ms) =
-            (path_of(id, ERASE), i64::try_from(delay.as_millis()).unwrap_or(i64::MAX));
+        let (path, delay_ms) = (path_of(id, ERASE), millis(delay));
         if self.read::<i64>(&path).await? != Some(delay_ms) {
             self.store.check_is_there().await?;
             self.write(&path, &delay_ms, PutMode::Overwrite).await?;
@@ -114,9 +113,7 @@ impl ArchiveDeletes {
         }
         let path = path_of(id, ERASE);
         let Some(delay_ms) = self.read::<i64>(&path).await? else { return Ok(None) };
-        let found = self.store.objects().head(&path).await;
-        let ended_ms =
-            found.map_err(ArchiveError::store("find", &path))?.last_modified.timestamp_millis();
+        let ended_ms = self.store.head(&path).await?.last_modified.timestamp_millis();
         Ok(Some(EraseRequest { ended_ms, due_ms: ended_ms.saturating_add(delay_ms) }))
     }
 
@@ -137,7 +134,7 @@ impl ArchiveDeletes {
     #[chassis::boxed]
     pub async fn set_purged(&self, id: u64) -> Result<PurgeReport, Failure> {
         let (mut days, mut files) = (BTreeMap::<(usize, String), u64>::new(), BTreeSet::new());
-        for object in self.objects(&path_of(id, REPLACED)).await? {
+        for object in self.store.list(&path_of(id, REPLACED)).await? {
             let replaced: ReplacedFiles = self.read(&object.location).await?.unwrap_or_default();
             let table = replaced.table;
             days.extend(replaced.samples.into_iter().map(|(day, samples)| ((table, day), samples)));

@@ -6,9 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures::TryStreamExt as _;
 use model::{Day, Failure, TenantId, Tier};
-use object_store::{Error as StoreError, ObjectStoreExt as _};
 
 use super::{ArchiveGap, ArchiveGaps};
 use crate::day_files::{DayWriter, is_version_file, mark_as, replace_rest};
@@ -116,18 +114,13 @@ impl ArchiveGaps {
         table: &DeltaTable,
         snapshot: &TableSnapshot,
     ) -> Result<Vec<Arc<DataFile>>, ArchiveError> {
-        let objects = self.store.objects();
-        let listed = objects.list(Some(table.path())).map_ok(|it| it.location);
-        let listed: BTreeSet<_> =
-            listed.try_collect().await.map_err(ArchiveError::store("list", table.path()))?;
+        let listed = self.store.list(table.path()).await?;
+        let listed: BTreeSet<_> = listed.into_iter().map(|it| it.location).collect();
         let mut missing = Vec::new();
         for file in snapshot.files().filter(|file| !listed.contains(&table.locate(&file.path))) {
             // A listing alone is no evidence for a deletion.
-            let path = table.locate(&file.path);
-            match objects.head(&path).await {
-                Ok(_) => {}
-                Err(StoreError::NotFound { .. }) => missing.push(Arc::clone(file)),
-                Err(error) => return Err(ArchiveError::store("find", &path)(error)),
+            if self.store.find(&table.locate(&file.path)).await?.is_none() {
+                missing.push(Arc::clone(file));
             }
         }
         Ok(missing)

@@ -8,9 +8,9 @@ use futures::{Stream, TryStreamExt as _};
 use model::{Clock, Day, Failure, FailureKind, TenantId};
 use object_store::buffered::BufWriter;
 use object_store::path::Path;
-use object_store::{Error as StoreError, ObjectMeta, ObjectStoreExt as _, PutMode};
+use object_store::{Error as StoreError, ObjectMeta};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt as _;
 
 use super::manifest::{FORMAT, upload_of};
@@ -18,9 +18,9 @@ use super::{ImportCounts, PieceId, PieceManifest, incomplete, invalid};
 use crate::delta::DeltaTable;
 use crate::error::ArchiveError;
 use crate::merges::ImportInput;
+use crate::sealed_json::{self, Sealed};
 use crate::store::ArchiveStore;
 use crate::tables::text_of;
-use crate::{checksum, sealed_json};
 
 /// The largest file that is accepted. A writer ends a file only between two series.
 pub const PIECE_FILE_BYTES_MAX: u64 = 256 << 20;
@@ -67,13 +67,6 @@ pub struct FinishedPiece {
     pub merge: u64,
     /// Whether the merge has rejected it.
     pub has_failed: bool,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Sealed<T> {
-    format: u32,
-    record: T,
-    checksum: String,
 }
 
 fn path_of(parts: &[&str]) -> Path {
@@ -247,14 +240,13 @@ impl Imports {
         let FinishedPiece { name, merge, has_failed } = piece;
         let result = if *has_failed { "failed" } else { "ok" };
         let path = name.path(DONE, &format!("_{merge}_{result}"));
-        let put = self.store.objects().put(&path, "{}".into()).await;
-        put.map_err(ArchiveError::store("write", &path))?;
+        self.store.put(&path, "{}".into()).await?;
         for object in self.list(&[FILES, name.tenant.as_str()]).await? {
             if upload_in(&object) == Some(name.upload) {
-                self.delete(&object.location).await?;
+                self.store.delete(&object.location).await?;
             }
         }
-        self.delete(&name.path(WAITING, "")).await
+        self.store.delete(&name.path(WAITING, "")).await
     }
 
     /// Deletes the files of abandoned uploads. `now_ms` is the store's time.
@@ -286,16 +278,14 @@ impl Imports {
         );
         for file in files {
             if upload_in(&file).is_some_and(|upload| !needed.contains(&upload)) {
-                self.delete(&file.location).await?;
+                self.store.delete(&file.location).await?;
             }
         }
         Ok(())
     }
 
     async fn list(&self, parts: &[&str]) -> Result<Vec<ObjectMeta>, ArchiveError> {
-        let directory = path_of(parts);
-        let objects = self.store.objects().list(Some(&directory)).try_collect().await;
-        objects.map_err(ArchiveError::store("list", &directory))
+        self.store.list(&path_of(parts)).await
     }
 
     /// Returns `false` if the record exists.
@@ -304,29 +294,14 @@ impl Imports {
         path: &Path,
         record: &(impl Serialize + Sync),
     ) -> Result<bool, ArchiveError> {
-        let sealed = Sealed { format: FORMAT, record, checksum: checksum::UNSEALED.to_owned() };
-        let bytes = sealed_json::encode(path, &sealed)?;
-        match self.store.objects().put_opts(path, bytes.into(), PutMode::Create.into()).await {
-            Ok(_) => Ok(true),
-            Err(StoreError::AlreadyExists { .. }) => Ok(false),
-            Err(error) => Err(ArchiveError::store("create", path)(error)),
-        }
+        let bytes = sealed_json::encode(path, &Sealed::new(FORMAT, record))?;
+        self.store.create(path, bytes.into()).await
     }
 
     async fn read<T: DeserializeOwned>(&self, path: &Path) -> Result<T, ArchiveError> {
-        let bytes = async { self.store.objects().get(path).await?.bytes().await };
-        let bytes = bytes.await.map_err(ArchiveError::store("read", path))?;
+        let bytes = self.store.get(path).await?;
         let damaged = |reason| ArchiveError::Damaged { object: path.clone(), reason };
-        sealed_json::verify(path, &bytes, FORMAT, damaged)?;
-        let sealed = serde_json::from_slice::<Sealed<T>>(&bytes);
-        Ok(sealed.map_err(|error| damaged(error.to_string()))?.record)
-    }
-
-    async fn delete(&self, path: &Path) -> Result<(), ArchiveError> {
-        match self.store.objects().delete(path).await {
-            Ok(()) | Err(StoreError::NotFound { .. }) => Ok(()),
-            Err(error) => Err(ArchiveError::store("delete", path)(error)),
-        }
+        Ok(sealed_json::decode::<Sealed<T>>(path, &bytes, FORMAT, damaged)?.record)
     }
 }
 

@@ -1,6 +1,5 @@
 //! Rewrites a shipment or a recovery copy without deleted samples.
 
-use futures::TryStreamExt as _;
 use model::TenantId;
 use object_store::path::Path;
 
@@ -43,9 +42,7 @@ impl Inbox {
     /// When the store fails.
     #[chassis::boxed]
     pub async fn list_damaged(&self) -> Result<Vec<ShipmentObject>, ArchiveError> {
-        let directory = Path::from(ASIDE);
-        let listed = self.store.objects().list(Some(&directory)).try_collect::<Vec<_>>().await;
-        let listed = listed.map_err(ArchiveError::store("list", &directory))?;
+        let listed = self.store.list(&Path::from(ASIDE)).await?;
         let objects = listed.into_iter().filter_map(|meta| {
             let rest = meta.location.as_ref().strip_prefix(ASIDE)?;
             let below = |top: &str| Path::parse(format!("{top}{rest}")).ok();

@@ -3,8 +3,6 @@
 //! The move takes the number of the next merge, as a compactor would: whoever is first has it. So no process has to be
 //! told to stop, and none can be missed. Readers ask for the same record to learn of new merges.
 
-use object_store::{Error as StoreError, ObjectStoreExt as _, PutMode};
-
 use super::record::{Hold, Record};
 use super::{MergePlan, Merges, path_of};
 use crate::error::ArchiveError;
@@ -69,10 +67,10 @@ impl Merges {
             let is_old = |hold: Option<Hold>| hold.is_some_and(|it| Some(it.version) != current);
             // Readers first: they would wait for a place that the archive never gets to.
             if number > 0 && is_old(self.read_hold::<FinishedMerge>(number).await?) {
-                self.delete::<FinishedMerge>(number).await?;
+                self.store.delete(&path_of::<FinishedMerge>(number)).await?;
             }
             if number > 0 && is_old(self.read_hold::<MergePlan>(number).await?) {
-                self.delete::<MergePlan>(number).await?;
+                self.store.delete(&path_of::<MergePlan>(number)).await?;
             }
         }
         Ok(())
@@ -92,25 +90,12 @@ impl Merges {
 
     async fn create_hold<R: Record>(&self, number: u64, hold: &Hold) -> Result<(), ArchiveError> {
         let path = path_of::<R>(number);
-        let object = hold.encode(&path)?;
-        let created = self.store.objects().put_opts(&path, object.into(), PutMode::Create.into());
-        match created.await {
-            Ok(_) | Err(StoreError::AlreadyExists { .. }) => Ok(()),
-            Err(error) => Err(ArchiveError::store("create", &path)(error)),
-        }
+        self.store.create(&path, hold.encode(&path)?.into()).await.map(drop)
     }
 
     async fn read_hold<R: Record>(&self, number: u64) -> Result<Option<Hold>, ArchiveError> {
         let object = self.read_object(&path_of::<R>(number)).await?;
         Ok(object.and_then(|object| Hold::read(&object)))
-    }
-
-    async fn delete<R: Record>(&self, number: u64) -> Result<(), ArchiveError> {
-        let path = path_of::<R>(number);
-        match self.store.objects().delete(&path).await {
-            Ok(()) | Err(StoreError::NotFound { .. }) => Ok(()),
-            Err(error) => Err(ArchiveError::store("delete", &path)(error)),
-        }
     }
 }
 

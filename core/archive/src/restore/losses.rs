@@ -5,11 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use futures::TryStreamExt as _;
 use model::closed_days::{ClosedSpan, Closing};
 use model::{Day, Failure, FailureKind, SlotSet, TimestampMs};
 use object_store::path::Path;
-use object_store::{Error as StoreError, ObjectStoreExt as _};
 
 use crate::copies::{CopiedDay, CopyGap, CopyInventory, CopyManifest, lineage};
 use crate::error::ArchiveError;
@@ -39,8 +37,7 @@ impl RestoreLosses {
     /// Records losses. Recording one again changes nothing.
     pub(super) async fn record(&self, losses: &[CopyGap]) -> Result<(), ArchiveError> {
         for path in losses.iter().map(path_of) {
-            let written = self.store.objects().put(&path, "{}".into()).await;
-            written.map_err(ArchiveError::store("write", &path))?;
+            self.store.put(&path, "{}".into()).await?;
         }
         Ok(())
     }
@@ -55,10 +52,9 @@ impl RestoreLosses {
         &self,
         object: &ShipmentObject,
     ) -> Result<Option<CopyGap>, ArchiveError> {
-        match self.store.objects().head(&object.path).await {
-            Ok(_) => self.record(&[samples_of(object)]).await.map(|()| Some(samples_of(object))),
-            Err(StoreError::NotFound { .. }) => Ok(None),
-            Err(error) => Err(ArchiveError::store("find", &object.path)(error)),
+        match self.store.find(&object.path).await? {
+            Some(_) => self.record(&[samples_of(object)]).await.map(|()| Some(samples_of(object))),
+            None => Ok(None),
         }
     }
 
@@ -68,10 +64,8 @@ impl RestoreLosses {
     /// When the store fails.
     #[chassis::boxed]
     pub async fn recorded(&self) -> Result<Vec<CopyGap>, ArchiveError> {
-        let folder = Path::from(FOLDER);
-        let paths = self.store.objects().list(Some(&folder)).map_ok(|it| it.location);
-        let mut paths: Vec<Path> =
-            paths.try_collect().await.map_err(ArchiveError::store("list", &folder))?;
+        let objects = self.store.list(&Path::from(FOLDER)).await?;
+        let mut paths: Vec<Path> = objects.into_iter().map(|it| it.location).collect();
         paths.sort_unstable();
         Ok(paths.iter().filter_map(loss_of).collect())
     }
@@ -110,10 +104,7 @@ impl RestoreLosses {
     pub async fn accept(&self) -> Result<Vec<CopyGap>, ArchiveError> {
         let losses = self.recorded().await?;
         for path in losses.iter().map(path_of) {
-            match self.store.objects().delete(&path).await {
-                Ok(()) | Err(StoreError::NotFound { .. }) => {}
-                Err(error) => return Err(ArchiveError::store("delete", &path)(error)),
-            }
+            self.store.delete(&path).await?;
         }
         Ok(losses)
     }
