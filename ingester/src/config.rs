@@ -11,7 +11,7 @@ use config::{
     check_numbers, parse_bytes, parse_duration, parse_ms,
 };
 use head::IDLE_MS_MIN;
-use serde::Deserialize;
+use model::time::millis;
 
 use crate::gate::System;
 
@@ -32,9 +32,8 @@ const DEFAULT_PARTITIONS_MIN: u32 = 4;
 const DEFAULT_PARTITIONS_MAX: u32 = 2_048;
 
 /// Settings of the ingester. Sizes are in bytes, times in milliseconds; flags also take `8MiB` and `10s`.
-#[derive(Debug, Clone, PartialEq, Eq, clap::Args, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "ingester")]
-#[serde(default, deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
     /// Number of partitions in a new cluster, at most 10000; 0 for two per node in `--cluster.peers`, at least 4
@@ -70,7 +69,6 @@ pub struct Config {
     /// Time without a sample after which a series is evicted from memory, at least 30m; queries still find it. 0 leaves
     /// eviction to retention, which takes four to six hours.
     #[arg(long = "ingester.idle-series-timeout", default_value = "30m", value_parser = parse_duration)]
-    #[serde(deserialize_with = "duration_field")]
     pub idle_series_timeout: Duration,
 
     /// Do not rewrite filled two-hour windows into blocks, which are smaller and faster to query. Set it on all nodes to keep
@@ -81,7 +79,6 @@ pub struct Config {
     /// How long raw samples are kept. If `storage.tsdb.retention.time` is set too, the longer one applies. The cluster stores
     /// this setting: a shorter value takes effect after 24 hours, and the default shortens nothing.
     #[arg(long = "storage.retention.time", default_value = "15d", value_parser = parse_duration)]
-    #[serde(deserialize_with = "duration_field")]
     pub retention_time: Duration,
 
     /// Maximum size of the stored chunks; above it, the oldest samples are deleted early. 0 for no limit. A lower value takes
@@ -91,24 +88,20 @@ pub struct Config {
 
     /// How long a delete can be undone before its samples are purged. Set the same value on all ingesters.
     #[arg(long = "storage.delete.grace", default_value = "24h", value_name = "DURATION", value_parser = parse_duration)]
-    #[serde(deserialize_with = "duration_field")]
     pub delete_grace: Duration,
 
     /// How long the archive keeps the files that a purge has replaced, for queries and backups that still read them.
     #[arg(long = "storage.delete.erase-delay", default_value = "24h", value_name = "DURATION", value_parser = parse_duration)]
-    #[serde(deserialize_with = "duration_field")]
     pub delete_erase_delay: Duration,
 
     /// Age at which samples are archived, measured from the newest sample. Samples that arrive later are added
     /// to the archive afterwards.
     #[arg(long = "archive.late", default_value = "12h", value_parser = parse_duration)]
-    #[serde(deserialize_with = "duration_field")]
     pub archive_late: Duration,
 
     /// Time between two recovery copies of recent samples to the archive; 0 disables recovery copies. An archive in the
     /// data directory gets none.
     #[arg(long = "archive.copy-interval", default_value = "5m", value_name = "DURATION", value_parser = parse_duration)]
-    #[serde(deserialize_with = "duration_field")]
     pub archive_copy_interval: Duration,
 
     /// File with at least 32 random bytes that encrypt Alertmanager configurations in recovery copies and backups. Without
@@ -119,28 +112,23 @@ pub struct Config {
     /// Whether samples are to leave for an archive, even if the cluster does not know of one yet. Then none is deleted
     /// before. Set by the node.
     #[arg(skip)]
-    #[serde(skip)]
     pub has_archive: bool,
 
     /// Whether a sample of 0 is stored at each new start timestamp. Set by the node from `--enable-feature`.
     #[arg(skip)]
-    #[serde(skip)]
     pub adds_start_zeros: bool,
 
     /// Whether the node will report the retention that is stored with the archive. If the cluster has an archive, nothing
     /// expires until then. Set by the node.
     #[arg(skip)]
-    #[serde(skip)]
     pub awaits_stored_retention: bool,
 
     /// What the flags that were given and the files request. Set by the node; without it, the flags' values count as given.
     #[arg(skip)]
-    #[serde(skip)]
     pub requested_retention: Option<RequestedRetention>,
 
     /// The data directory, in which the retention is stored. Set when the ingester starts.
     #[arg(skip)]
-    #[serde(skip)]
     pub storage_path: Option<PathBuf>,
 
     /// Maximum total size of the log kept for lagging remote storage endpoints; above it, they miss the
@@ -167,12 +155,10 @@ pub struct Config {
 
     /// The other nodes, if there are any. Set by the node, whose other roles ask them, too.
     #[arg(skip)]
-    #[serde(skip)]
     pub cluster: ClusterConfig,
 
     /// What each tenant may do. Set by the node; without it, the flags hold for all tenants.
     #[arg(skip)]
-    #[serde(skip)]
     pub limits: Option<LimitsWatch>,
 }
 
@@ -225,7 +211,7 @@ impl Config {
 
     /// `--archive.late` in milliseconds.
     pub(crate) fn archive_late_ms(&self) -> i64 {
-        i64::try_from(self.archive_late.as_millis()).unwrap_or(i64::MAX)
+        millis(self.archive_late)
     }
 
     /// Checks that the settings can work.
@@ -233,7 +219,6 @@ impl Config {
     /// # Errors
     /// Names the first flag that cannot.
     pub fn validate(&self) -> Result<(), RangeError> {
-        let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         check_numbers([
             ("ingester.partitions", u64::from(self.partitions), 0, Self::PARTITIONS_MAX.into()),
             ("ingester.checkpoint-interval-ms", self.checkpoint_interval_ms, 1_000, 3_600_000),
@@ -246,9 +231,9 @@ impl Config {
             ("ingester.query-timeout-ms", self.query_timeout_ms, 1, 3_600_000),
             ("cluster.replication-factor", u64::from(self.cluster.replication_factor), 1, 9),
         ])?;
-        let retention_ms = ms(self.retention_time);
-        let idle_ms = Some(ms(self.idle_series_timeout)).filter(|idle_ms| *idle_ms != 0);
-        let copy_ms = Some(ms(self.archive_copy_interval)).filter(|copy_ms| *copy_ms != 0);
+        let retention_ms = millis(self.retention_time);
+        let idle_ms = Some(millis(self.idle_series_timeout)).filter(|idle_ms| *idle_ms != 0);
+        let copy_ms = Some(millis(self.archive_copy_interval)).filter(|copy_ms| *copy_ms != 0);
         check_durations_ms([
             (
                 "ingester.idle-series-timeout",
@@ -257,7 +242,7 @@ impl Config {
                 RETENTION_MS_MAX,
             ),
             ("storage.retention.time", retention_ms, RETENTION_MS_MIN, RETENTION_MS_MAX),
-            ("archive.late", ms(self.archive_late), 0, ARCHIVE_LATE_MS_MAX),
+            ("archive.late", millis(self.archive_late), 0, ARCHIVE_LATE_MS_MAX),
             ("archive.copy-interval", copy_ms.unwrap_or(1_000), 1_000, 24 * 3_600_000),
         ])
     }
@@ -265,42 +250,8 @@ impl Config {
 
 impl Default for Config {
     fn default() -> Self {
-        Self {
-            partitions: 0,
-            checkpoint_interval_ms: 60_000,
-            checkpoint_log_bytes: 48 * MIB,
-            queue_bytes_max: 8 * MIB,
-            write_timeout_ms: 10_000,
-            series_max: 0,
-            memory_limit: 0,
-            idle_series_timeout: Duration::from_secs(30 * 60),
-            disable_block_compaction: false,
-            retention_time: Duration::from_secs(15 * 24 * 3_600),
-            retention_size: 0,
-            delete_grace: Duration::from_hours(24),
-            delete_erase_delay: Duration::from_hours(24),
-            archive_late: Duration::from_secs(12 * 3_600),
-            archive_copy_interval: Duration::from_secs(5 * 60),
-            archive_secrets_key_file: None,
-            has_archive: false,
-            adds_start_zeros: false,
-            awaits_stored_retention: false,
-            requested_retention: None,
-            storage_path: None,
-            forward_log_bytes: 4 << 30,
-            exemplars_max: 100_000,
-            query_samples_max: 2_000_000_000,
-            query_bytes_max: 512 * MIB,
-            query_timeout_ms: 120_000,
-            cluster: ClusterConfig::default(),
-            limits: None,
-        }
+        chassis::flag_defaults()
     }
-}
-
-fn duration_field<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    parse_duration(&text).map_err(serde::de::Error::custom)
 }
 
 #[cfg(test)]
@@ -316,10 +267,8 @@ mod tests {
     }
 
     #[test]
-    fn flags_and_defaults_agree() {
-        let config = Flags::parse_from(["varve"]).config;
-        assert_eq!(config, Config::default());
-        assert_eq!(config.validate(), Ok(()));
+    fn the_defaults_are_valid() {
+        assert_eq!(Config::default().validate(), Ok(()));
     }
 
     #[test]

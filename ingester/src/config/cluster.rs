@@ -7,7 +7,6 @@ use std::time::Duration;
 use chassis::Tasks;
 use chassis::address::{parse_listen_address, parse_peer_address};
 use chassis::grpc::{Certificates, Dialer};
-use serde::Deserialize;
 
 use crate::error::Error;
 
@@ -17,9 +16,8 @@ const REPLACE_AFTER: Duration = Duration::from_secs(5 * 60);
 const LOSS_MEMORY: Duration = Duration::from_secs(60 * 60);
 
 /// With whom a node forms a cluster, and how it is reached.
-#[derive(Debug, Clone, PartialEq, Eq, clap::Args, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "cluster")]
-#[serde(default, deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent setting")]
 pub struct ClusterConfig {
     /// Address for connections from other nodes. Without it, a node runs on its own, and a standalone querier takes no shards.
@@ -67,18 +65,15 @@ pub struct ClusterConfig {
     /// How long a silent node is waited for before its replicas are made anew on others. Replicas that are behind get
     /// a multiple of it. Simulations have less patience.
     #[arg(skip = REPLACE_AFTER)]
-    #[serde(skip)]
     pub replace_after: Duration,
 
     /// Within this time, one node in ten is given up because it is silent, and at least one. Simulations are shorter.
     #[arg(skip = LOSS_MEMORY)]
-    #[serde(skip)]
     pub loss_memory: Duration,
 
     /// Whether a new cluster starts at the feature level of its founders. In this crate's tests and simulations it starts
     /// at the first level, like an upgraded one, so that they cover raising each level.
     #[arg(skip = !cfg!(test))]
-    #[serde(skip)]
     pub starts_at_founders_level: bool,
 }
 
@@ -139,18 +134,6 @@ impl ClusterConfig {
 
 impl Default for ClusterConfig {
     fn default() -> Self {
-        Self {
-            listen_address: None,
-            advertise_address: None,
-            peers: Vec::new(),
-            wait_for_upgrade: false,
-            replication_factor: 3,
-            zone: None,
-            certificates: None,
-            insecure_internal: false,
-            replace_after: REPLACE_AFTER,
-            loss_memory: LOSS_MEMORY,
-            starts_at_founders_level: !cfg!(test),
-        }
+        chassis::flag_defaults()
     }
 }

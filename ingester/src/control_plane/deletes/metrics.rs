@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use model::TimestampMs;
 use model::deletes::{Delete, DeleteState};
+use model::time::millis;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-
-use super::requests::millis;
 
 #[derive(Debug, Default)]
 pub(super) struct DeleteMetrics {

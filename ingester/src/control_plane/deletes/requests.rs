@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cluster::deletes::{DeleteAction, DeleteReceipts};
 use model::deletes::{Delete, DeleteChange, DeleteList, DeleteRefusal, DeleteState};
+use model::time::millis;
 use model::{Failure, FailureKind, TenantId};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -120,8 +121,4 @@ fn as_confirmed(delete: &Arc<Delete>, confirmed: u64) -> Arc<Delete> {
     } else {
         Arc::clone(delete)
     }
-}
-
-pub(super) fn millis(duration: Duration) -> i64 {
-    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use model::TimestampMs;
 use model::deletes::{Delete, DeleteList, DeleteState};
+use model::time::millis;
 use tokio::time::Instant;
 
 use super::PAUSE_MAX;
-use super::requests::millis;
 
 const WINDOW_MS_MAX: i64 = 3_600_000;
 /// After a longer gap between two passes, this process was suspended or did not lead.

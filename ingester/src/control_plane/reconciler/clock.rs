@@ -6,6 +6,7 @@ use std::time::Duration;
 use chassis::jitter;
 use futures::future::join_all;
 use model::TimestampMs;
+use model::time::millis;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -38,9 +39,8 @@ impl Compared {
     /// Whether its result can be used at `now`, when the clock shows `clock_ms`.
     fn is_valid(self, now: Instant, clock_ms: TimestampMs) -> bool {
         let passed = now - self.at;
-        let passed_ms = i64::try_from(passed.as_millis()).unwrap_or(i64::MAX);
         passed < STEADY_INTERVAL
-            && clock_ms.abs_diff(self.clock_ms.saturating_add(passed_ms)) < JUMP_MS_MIN
+            && clock_ms.abs_diff(self.clock_ms.saturating_add(millis(passed))) < JUMP_MS_MIN
     }
 }
 
