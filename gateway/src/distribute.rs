@@ -76,22 +76,6 @@ pub(crate) struct DroppedCounts {
     pub(crate) by_rule: Vec<u64>,
 }
 
-/// Why a write is to be answered with an error.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum WriteError {
-    /// It could not be read, or there is no memory for its frames; nothing is stored.
-    #[error(transparent)]
-    Source(Failure),
-    /// The routes are in the middle of a change.
-    #[error(
-        "slot {slot} belongs to partition {partition}, which is missing from the routing table"
-    )]
-    NoOwner { slot: u16, partition: u32 },
-    /// A partition failed; some of it may be stored.
-    #[error(transparent)]
-    Append(Failure),
-}
-
 /// The properties of a whole request that its frames are judged by; see [`Destination`].
 #[derive(Debug, Clone, Copy)]
 struct RequestTerms {
@@ -140,13 +124,13 @@ impl Distributor {
         source: &mut dyn BatchSource,
         buffers: &mut PartitionBuffers,
         reserve: Reserve<'_>,
-    ) -> Result<WriteOutcome, WriteError> {
+    ) -> Result<WriteOutcome, Failure> {
         let mut routes = self.client.routes().current();
         for _ in 0..REROUTES_MAX {
             let written = self.write_by(&routes, tenant, source, buffers, reserve).await;
             let newer = self.client.routes().current();
             match written {
-                Err(WriteError::Append(failure))
+                Err(failure)
                     if failure.is(FailureCause::StaleRoutes) && !Arc::ptr_eq(&newer, &routes) =>
                 {
                     routes = newer;
@@ -164,7 +148,7 @@ impl Distributor {
         source: &mut dyn BatchSource,
         buffers: &mut PartitionBuffers,
         reserve: Reserve<'_>,
-    ) -> Result<WriteOutcome, WriteError> {
+    ) -> Result<WriteOutcome, Failure> {
         self.cache.follow(routes);
         let tenant_limits = self.limits.of(tenant);
         let rules = tenant_limits.drop_rules();
@@ -259,7 +243,7 @@ impl Distributor {
         routes: &Arc<RoutingTable>,
         RequestTerms { newest_ms, covered_ms, uses_reserve }: RequestTerms,
         by_position: Vec<(u16, Vec<Frame>)>,
-    ) -> Result<Vec<(u16, PartitionAck)>, WriteError> {
+    ) -> Result<Vec<(u16, PartitionAck)>, Failure> {
         let mut writes = Vec::with_capacity(by_position.len());
         for (position, frames) in by_position {
             // Frames are made for the partitions of these routes only.
@@ -278,7 +262,7 @@ impl Distributor {
             self.append_round(routes, &mut writes, &mut failure).await;
         }
         if let Some(failure) = failure {
-            return Err(WriteError::Append(failure));
+            return Err(failure);
         }
         // A partition's deltas and generated series were separate writes.
         let mut acks: Vec<(u16, PartitionAck)> = Vec::with_capacity(writes.len());
@@ -297,7 +281,7 @@ impl Distributor {
         terms: RequestTerms,
         position: u16,
         frames: Vec<(u16, Vec<Frame>)>,
-    ) -> Result<PartitionAck, WriteError> {
+    ) -> Result<PartitionAck, Failure> {
         let acks = self.append_all(routes, terms, frames).await?;
         let ack = acks.into_iter().next().map(|(_, ack)| ack).unwrap_or_default();
         if ack.has_unknown_ref() {
@@ -306,7 +290,7 @@ impl Distributor {
                  please retry, and report this if it persists"
             );
             let id = "err-varve-unknown-series-ref";
-            return Err(WriteError::Append(Failure::new(FailureKind::Unavailable, id, text)));
+            return Err(Failure::new(FailureKind::Unavailable, id, text));
         }
         Ok(ack)
     }
@@ -371,18 +355,6 @@ impl Distributor {
             let learned = learned.filter(|(_, known)| known.0 < SeriesRef::LIMIT);
             let evicted = self.cache.learn(routes, write.position, write.to.newest_ms, learned);
             self.metrics.count_evictions(evicted);
-        }
-    }
-}
-
-impl WriteError {
-    /// The failure to answer with.
-    pub(crate) fn failure(&self) -> Failure {
-        match self {
-            Self::NoOwner { .. } => {
-                Failure::new(FailureKind::Unavailable, "err-varve-no-owner", self.to_string())
-            }
-            Self::Source(failure) | Self::Append(failure) => failure.clone(),
         }
     }
 }

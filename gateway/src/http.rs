@@ -230,10 +230,8 @@ impl WriteApi {
         let timeout = Duration::from_millis(self.config.write_timeout_ms);
         let rates = if source.uses_reserve() { &self.rule_rates } else { &self.rates };
         let written = self.distributor.write(tenant, source, partitions, &mut reserve);
-        let outcome = tokio::time::timeout(timeout, written)
-            .await
-            .map_err(|_| self.too_slow())?
-            .map_err(|error| error.failure())?;
+        let outcome =
+            tokio::time::timeout(timeout, written).await.map_err(|_| self.too_slow())??;
         outcome.record(tenant, &self.metrics);
         rates.charge(tenant, outcome.samples() - outcome.dropped.samples());
         Ok(outcome)

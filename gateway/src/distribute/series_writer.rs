@@ -1,8 +1,7 @@
 //! What one series of a batch has, and how it gets into the buffer of its partition.
 
-use model::TimestampMs;
+use model::{Failure, TimestampMs};
 
-use super::WriteError;
 use super::partition_buffer::{BufferedSeries, PartitionBuffer};
 use crate::batch::{Batch, BatchSeries, BatchSource, ByteRange};
 use crate::rejections::{InvalidHistogram, MILLISECOND_REMEDY, Reason, Rejections};
@@ -71,25 +70,24 @@ impl SeriesWriter<'_> {
         partition: &mut PartitionBuffer,
         series: &mut BufferedSeries<'_>,
         data: &SeriesSamples<'_>,
-    ) -> Result<(), WriteError> {
+    ) -> Result<(), Failure> {
         if data.series.is_surplus {
             return self.reject_surplus(data);
         }
         partition.push_samples(series, data.samples, data.starts);
         for at in data.histograms {
-            let sent = self.source.histogram(*at).map_err(WriteError::Source)?;
+            let sent = self.source.histogram(*at)?;
             let pushed = sent.and_then(|histogram| {
                 partition.push_histogram(series, &histogram).map_err(InvalidHistogram::Malformed)
             });
             if let Err(error) = pushed {
-                let labels = self.source.labels(self.batch, data.series);
-                let labels = labels.map_err(WriteError::Source)?;
+                let labels = self.source.labels(self.batch, data.series)?;
                 let text = || format!("{error} for series {labels}");
                 self.rejections.add(error.reason(), 1, text);
             }
         }
         for at in data.exemplars {
-            let mut exemplar = self.source.exemplar(*at).map_err(WriteError::Source)?;
+            let mut exemplar = self.source.exemplar(*at)?;
             match exemplar.encode_labels(self.exemplar_labels) {
                 Ok(()) => {
                     let (timestamp_ms, value) = (exemplar.timestamp_ms, exemplar.value);
@@ -102,8 +100,8 @@ impl SeriesWriter<'_> {
     }
 
     #[cold]
-    fn reject_surplus(&mut self, data: &SeriesSamples<'_>) -> Result<(), WriteError> {
-        let labels = self.source.labels(self.batch, data.series).map_err(WriteError::Source)?;
+    fn reject_surplus(&mut self, data: &SeriesSamples<'_>) -> Result<(), Failure> {
+        let labels = self.source.labels(self.batch, data.series)?;
         for (timestamp_ms, _) in data.samples {
             self.rejections.add(Reason::SameMillisecond, 1, || {
                 format!(

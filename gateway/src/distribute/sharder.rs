@@ -9,11 +9,11 @@ use cluster::frame::MetadataRecord;
 use cluster::{FrameRef, RoutingTable};
 use model::labels::METRIC_NAME;
 use model::shard::slot_of;
-use model::{SeriesRef, Slot, TenantId, TimestampMs};
+use model::{Failure, FailureKind, SeriesRef, Slot, TenantId, TimestampMs};
 
+use super::WriteOutcome;
 use super::partition_buffer::{BufferedSeries, Frame, LABELS_BYTES_MAX, PartitionBuffer};
 use super::series_writer::{RemainingBatch, SeriesSamples, SeriesWriter};
-use super::{WriteError, WriteOutcome};
 use crate::batch::{Batch, BatchMetadata, BatchSeries, BatchSource, offset32};
 use crate::labels::{LabelLimits, SentLabels};
 use crate::origins::{CacheKey, Subject};
@@ -80,7 +80,7 @@ impl Sharder<'_> {
         source: &mut dyn BatchSource,
         buffers: &mut PartitionBuffers,
         reserve: Reserve<'_>,
-    ) -> Result<WriteOutcome, WriteError> {
+    ) -> Result<WriteOutcome, Failure> {
         source.rewind();
         buffers.start(self.tenant, self.routes.partitions.len());
         let (mut outcome, mut reserved_bytes) = (WriteOutcome::default(), 0);
@@ -88,7 +88,7 @@ impl Sharder<'_> {
             let more = self.take_batch(source, buffers, &mut outcome)?;
             let held_bytes = buffers.held_bytes();
             if held_bytes > reserved_bytes {
-                reserve(held_bytes - reserved_bytes).map_err(WriteError::Source)?;
+                reserve(held_bytes - reserved_bytes)?;
                 reserved_bytes = held_bytes;
             }
             if !more {
@@ -107,10 +107,9 @@ impl Sharder<'_> {
         source: &mut dyn BatchSource,
         buffers: &mut PartitionBuffers,
         outcome: &mut WriteOutcome,
-    ) -> Result<bool, WriteError> {
+    ) -> Result<bool, Failure> {
         let batch = &mut buffers.batch;
-        let more = source.next_batch(&self.cache, batch, &mut outcome.rejections);
-        let more = more.map_err(WriteError::Source)?;
+        let more = source.next_batch(&self.cache, batch, &mut outcome.rejections)?;
         buffers.cache_hits += batch.known as u64;
         buffers.cache_misses += (batch.series.len() - batch.known) as u64;
         outcome.count(batch);
@@ -123,7 +122,7 @@ impl Sharder<'_> {
         source: &dyn BatchSource,
         buffers: &mut PartitionBuffers,
         outcome: &mut WriteOutcome,
-    ) -> Result<(), WriteError> {
+    ) -> Result<(), Failure> {
         let WriteOutcome { rejections, dropped, warnings, .. } = outcome;
         let PartitionBuffers {
             partitions,
@@ -154,7 +153,7 @@ impl Sharder<'_> {
                 }
                 continue;
             }
-            let sent = source.labels(batch, series).map_err(WriteError::Source)?;
+            let sent = source.labels(batch, series)?;
             let fingerprint = self.cache.learned_as(batch.fingerprints[i]);
             if let Some(rule) =
                 self.drop_rules.and_then(|rules| sent.dropped_by(rules, self.tenant))
@@ -179,7 +178,7 @@ impl Sharder<'_> {
         encoded: &mut Vec<u8>,
         writer: &mut SeriesWriter<'_>,
         (warnings, displaced): (&mut Vec<Warning>, &mut Vec<CacheKey>),
-    ) -> Result<(), WriteError> {
+    ) -> Result<(), Failure> {
         let NewSeries { fingerprint, labels: sent, data } = new;
         let mut limits = self.label_limits;
         if data.series.is_generated && !writer.source.uses_reserve() {
@@ -253,7 +252,7 @@ impl Sharder<'_> {
         metadata: &BatchMetadata,
         partitions: &mut [PartitionBuffer],
         rejections: &mut Rejections,
-    ) -> Result<(), WriteError> {
+    ) -> Result<(), Failure> {
         let text = |at| std::str::from_utf8(source.text(at)).ok();
         let family = text(metadata.family).filter(|family| !family.is_empty());
         let (Some(family), Some(help), Some(unit)) =
@@ -277,12 +276,17 @@ impl Sharder<'_> {
     }
 
     /// The position of the partition that owns a slot.
-    fn position(&self, slot: Slot) -> Result<u16, WriteError> {
+    fn position(&self, slot: Slot) -> Result<u16, Failure> {
         let owner = self.routes.slots.owner(slot);
         let position = self.routes.partitions.binary_search_by_key(&owner, |p| p.id).ok();
-        position
-            .and_then(|position| u16::try_from(position).ok())
-            .ok_or(WriteError::NoOwner { slot: slot.0, partition: owner.0 })
+        position.and_then(|position| u16::try_from(position).ok()).ok_or_else(|| {
+            // The routes are in the middle of a change.
+            let text = format!(
+                "slot {} belongs to partition {}, which is missing from the routing table",
+                slot.0, owner.0
+            );
+            Failure::new(FailureKind::Unavailable, "err-varve-no-owner", text)
+        })
     }
 }
 

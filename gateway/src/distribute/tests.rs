@@ -36,19 +36,16 @@ impl Bench {
         Self { partitions, distributor, buffers: PartitionBuffers::default() }
     }
 
-    async fn write(&mut self, request: &WriteRequest) -> Result<WriteOutcome, WriteError> {
+    async fn write(&mut self, request: &WriteRequest) -> Result<WriteOutcome, Failure> {
         self.write_bytes(&request.encode_to_vec()).await
     }
 
     /// Writes a message of remote write 1.0.
-    async fn write_bytes(&mut self, body: &[u8]) -> Result<WriteOutcome, WriteError> {
+    async fn write_bytes(&mut self, body: &[u8]) -> Result<WriteOutcome, Failure> {
         self.write_from(&mut DecoderV1::new(body, REQUEST)).await
     }
 
-    async fn write_from(
-        &mut self,
-        source: &mut dyn BatchSource,
-    ) -> Result<WriteOutcome, WriteError> {
+    async fn write_from(&mut self, source: &mut dyn BatchSource) -> Result<WriteOutcome, Failure> {
         let (tenant, mut reserve) = (TenantId::anonymous(), |_| Ok(()));
         self.distributor.write(&tenant, source, &mut self.buffers, &mut reserve).await
     }
@@ -236,7 +233,7 @@ async fn one_failing_partition_fails_the_request_and_the_others_still_store() {
     let mut bench = Bench::new(4);
     bench.partitions.fail(2, FailureKind::Unavailable, "no leader");
     let error = bench.write(&scrape(400, 1)).await.unwrap_err();
-    assert!(error.failure().is_retryable());
+    assert!(error.is_retryable());
     let stored = bench.partitions.stored().len();
     assert!((200..400).contains(&stored), "{stored} of 400 samples belong to three of four");
 }
@@ -255,7 +252,7 @@ async fn routes_without_partitions_are_a_reason_to_retry() {
     let mut bench = Bench::new(1);
     bench.partitions.reroute(2, 0);
     let error = bench.write(&scrape(1, 1)).await.unwrap_err();
-    assert!(error.failure().is_retryable(), "{error}");
+    assert!(error.is_retryable(), "{error}");
 }
 
 #[tokio::test]

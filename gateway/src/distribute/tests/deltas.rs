@@ -47,7 +47,7 @@ impl BatchSource for HalfDeltas<'_> {
     }
 }
 
-async fn write(bench: &mut Bench, request: &WriteRequest) -> Result<WriteOutcome, WriteError> {
+async fn write(bench: &mut Bench, request: &WriteRequest) -> Result<WriteOutcome, Failure> {
     bench.write_from(&mut HalfDeltas(DecoderV1::new(&request.encode_to_vec(), REQUEST))).await
 }
 
@@ -69,6 +69,6 @@ async fn an_older_leader_is_reported_as_the_cause() {
     let mut bench = Bench::new(1);
     let text = "its mode is unknown".to_owned();
     bench.partitions.fail_with(0, Failure::new(FailureKind::Invalid, "err-varve-bad-frame", text));
-    let failure = write(&mut bench, &scrape(2, 1)).await.unwrap_err().failure();
+    let failure = write(&mut bench, &scrape(2, 1)).await.unwrap_err();
     assert_eq!((failure.id, failure.is_retryable()), ("err-varve-deltas-unsupported", true));
 }

@@ -45,7 +45,7 @@ impl Bench {
         let written = self.distributor.write(&tenant, &mut *source, partitions, &mut reserve).await;
         drop(source);
         self.recent.add(&mut v2.metadata);
-        written.map_err(|error| error.failure())
+        written
     }
 
     async fn write_v2(&mut self, request: &Request) -> WriteOutcome {

@@ -167,7 +167,7 @@ impl SampleSender {
             idle.push(buffers);
         }
         drop(idle);
-        let outcome = written.map_err(|error| error.failure())?;
+        let outcome = written?;
         source.finish();
         outcome.record(tenant, &self.parts.gateway_metrics);
         self.parts.metrics.count_rejections(&outcome.rejections);
