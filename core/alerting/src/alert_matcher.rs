@@ -10,6 +10,7 @@ mod utf8;
 
 use std::fmt::{self, Write};
 
+use model::matcher::satisfies;
 use model::{Labels, MatchOp, Matcher};
 use promql::quote;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -83,8 +84,7 @@ impl AlertMatchers {
     /// Whether labels meet all conditions. An absent label has the empty value.
     #[must_use]
     pub fn matches(&self, labels: &Labels) -> bool {
-        let value = |matcher: &Matcher| labels.get(matcher.name()).unwrap_or_default();
-        self.0.iter().all(|matcher| matcher.matches(value(matcher)))
+        satisfies(labels, &self.0)
     }
 
     /// Each of them.

@@ -10,9 +10,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use model::labels::METRIC_NAME;
+use model::time::millis;
 use model::{Labels, LabelsBuilder, TimestampMs};
 
 use crate::alert::{ALERT_NAME, Alert, AlertState};
@@ -323,7 +323,7 @@ impl AlertingStep<'_> {
     /// What becomes of an alert whose series is not in the result; `None` when nothing is left of it.
     fn without_result(&self, old: &Alert) -> Option<Alert> {
         let since_ms = old.keep_firing_since_ms.unwrap_or(self.at_ms);
-        let is_kept = self.at_ms - since_ms < whole_ms(self.rule.keep_firing_for)
+        let is_kept = self.at_ms - since_ms < millis(self.rule.keep_firing_for)
             || self.outage.zip(old.fired_at_ms).is_some_and(|(outage, fired_at_ms)| {
                 outage.keeps(&old.labels, fired_at_ms, since_ms, self.at_ms)
             });
@@ -336,7 +336,7 @@ impl AlertingStep<'_> {
 
     /// Has an alert fire once it is old enough, and no longer if `for` has become longer than it has lasted.
     fn with_for_duration(&self, alert: Alert) -> Alert {
-        let is_old_enough = self.at_ms - alert.active_at_ms >= whole_ms(self.rule.for_duration);
+        let is_old_enough = self.at_ms - alert.active_at_ms >= millis(self.rule.for_duration);
         match alert.state {
             AlertState::Pending if is_old_enough => Alert {
                 state: AlertState::Firing,
@@ -367,10 +367,6 @@ type Times = (AlertState, TimestampMs, [Option<TimestampMs>; 3]);
 const fn times(alert: &Alert) -> Times {
     let later = [alert.fired_at_ms, alert.resolved_at_ms, alert.keep_firing_since_ms];
     (alert.state, alert.active_at_ms, later)
-}
-
-fn whole_ms(duration: Duration) -> i64 {
-    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

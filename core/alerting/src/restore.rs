@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use model::labels::METRIC_NAME;
 use model::sample::is_stale;
+use model::time::millis;
 use model::{Labels, Sample, TimestampMs};
 
 use crate::alert::{ALERT_NAME, ALERTS_FOR_STATE, Alert, AlertState};
@@ -34,8 +35,7 @@ pub fn restore_active_since(
     last_samples: &[(Labels, Sample)],
     now_ms: TimestampMs,
 ) -> Vec<Fingerprint> {
-    let [for_ms, grace_ms] = [rule.for_duration, grace_period]
-        .map(|duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
+    let [for_ms, grace_ms] = [rule.for_duration, grace_period].map(millis);
     let mut restored = vec![];
     for (series, last) in last_samples {
         let fingerprint = Fingerprint::of(&series.retain(|name| name != METRIC_NAME));

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use aws_lc_rs::{digest, hmac};
 use bytes::Bytes;
+use chrono::DateTime;
 use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderMap, HeaderName, Request};
 use model::TimestampMs;
-use model::calendar::civil;
 use url::form_urlencoded;
 
 use crate::AwsCredentials;
@@ -42,7 +42,8 @@ pub(crate) fn sign(
 ) -> Result<(), String> {
     let target = request.uri().clone();
     let host = target.authority().ok_or("the URL has no host")?;
-    let (date, time) = date_and_time(now_ms);
+    let now = DateTime::from_timestamp_millis(now_ms).unwrap_or_default();
+    let (date, time) = (now.format("%Y%m%d"), now.format("%Y%m%dT%H%M%SZ").to_string());
     let headers = request.headers_mut();
     headers.remove(AUTHORIZATION);
     headers.insert(DATE, secret_value(DATE.as_str(), &time)?);
@@ -119,15 +120,6 @@ fn escaped(text: &str) -> String {
         byte => format!("%{byte:02X}"),
     };
     text.bytes().map(escape).collect()
-}
-
-/// `20150830` and `20150830T123600Z`.
-fn date_and_time(now_ms: TimestampMs) -> (String, String) {
-    let (days, seconds) = (now_ms.div_euclid(86_400_000), now_ms.rem_euclid(86_400_000) / 1_000);
-    let (year, month, day) = civil(days);
-    let date = format!("{year:04}{month:02}{day:02}");
-    let time = format!("{date}T{:02}{:02}{:02}Z", seconds / 3_600, seconds / 60 % 60, seconds % 60);
-    (date, time)
 }
 
 fn keyed_hash(key: &[u8], text: &str) -> Vec<u8> {

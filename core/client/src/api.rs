@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -85,15 +85,11 @@ pub fn build_url(base: &str, path: &[&str], query: &[(&str, &str)]) -> Result<Ur
 
 /// The whole body. Reading stops at [`ANSWER_BYTES_MAX`].
 pub async fn read_body(response: &mut ClientResponse) -> Result<Bytes, String> {
-    let mut body = BytesMut::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| error.to_string())? {
-        if body.len() + chunk.len() > ANSWER_BYTES_MAX {
-            let max_mib = ANSWER_BYTES_MAX >> 20;
-            return Err(format!(
-                "the response is larger than {max_mib} MiB: narrow it down with filters, if available"
-            ));
-        }
-        body.extend_from_slice(&chunk);
-    }
-    Ok(body.freeze())
+    let body = response.body_within(ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
+    body.ok_or_else(|| {
+        let max_mib = ANSWER_BYTES_MAX >> 20;
+        format!(
+            "the response is larger than {max_mib} MiB: narrow it down with filters, if available"
+        )
+    })
 }

@@ -217,17 +217,11 @@ impl AwsTransport for Transport {
         let request = ClientRequest { method, url, unix_socket: None, headers, body };
         let client = self.client(route)?;
         let mut response = client.send(request).await.map_err(|error| error.to_string())?;
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|error| error.to_string())? {
-            if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
-                return Err(format!("the response is longer than {RESPONSE_BYTES_MAX} bytes"));
-            }
-            body.extend_from_slice(&chunk);
-        }
-        Response::builder()
-            .status(response.status)
-            .body(body.into())
-            .map_err(|error| error.to_string())
+        let body =
+            response.body_within(RESPONSE_BYTES_MAX).await.map_err(|error| error.to_string())?;
+        let body =
+            body.ok_or_else(|| format!("the response is longer than {RESPONSE_BYTES_MAX} bytes"))?;
+        Response::builder().status(response.status).body(body).map_err(|error| error.to_string())
     }
 }
 

@@ -42,7 +42,7 @@ use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll, Waker, ready};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use chassis::{Backoff, Context};
 use config::sections::client::HttpClient as Settings;
 use futures::FutureExt;
@@ -397,6 +397,18 @@ impl ClientResponse {
                 .await
                 .unwrap_or_else(|_| Err(ClientError::new(DEADLINE_EXCEEDED))),
         }
+    }
+
+    /// The rest of the body, or `None` as soon as it exceeds `bytes_max`.
+    async fn body_within(&mut self, bytes_max: usize) -> Result<Option<Bytes>, ClientError> {
+        let mut body = BytesMut::new();
+        while let Some(chunk) = self.chunk().await? {
+            if body.len() + chunk.len() > bytes_max {
+                return Ok(None);
+            }
+            body.extend_from_slice(&chunk);
+        }
+        Ok(Some(body.freeze()))
     }
 }
 

@@ -7,17 +7,17 @@ mod assertion;
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use chassis::Context;
 use config::sections::client::{HttpClient as ClientSettings, OAuth2 as Settings};
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http::header::{ACCEPT, AUTHORIZATION};
+use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use url::form_urlencoded::{self, byte_serialize};
 
 use self::assertion::Assertion;
+use super::HttpClient;
 use super::address::basic;
 use super::connect::Connector;
 use super::credentials::{Credentials, secret_value};
@@ -25,7 +25,7 @@ use super::from_files::{FromFiles, Source};
 use super::pool::IdleLimits;
 use super::proxy::{Proxies, ProxySettings};
 use super::tls::Tls;
-use super::{ClientRequest, HttpClient};
+use super::token::post;
 
 /// The name of the grant with an assertion.
 const JWT_BEARER: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
@@ -188,30 +188,16 @@ impl OAuth2 {
     ) -> Result<Answer, String> {
         let pairs = self.parameters.iter().chain(own);
         let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
-        let mut headers = HeaderMap::new();
-        let kind = HeaderValue::from_static("application/x-www-form-urlencoded");
-        headers.insert(CONTENT_TYPE, kind);
-        headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
-        headers.extend(login.map(|login| (AUTHORIZATION, login)));
-        let request = ClientRequest {
-            method: Method::POST,
-            url: self.url.clone(),
-            unix_socket: None,
-            headers,
-            body: Bytes::from(form),
-        };
+        let mut request = post(&self.url, "application/x-www-form-urlencoded", form);
+        request.headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
+        request.headers.extend(login.map(|login| (AUTHORIZATION, login)));
         // A client asks for a token with another client: without the box, its future would contain itself.
         let response = Box::pin(self.http.send(request)).await;
         let mut response = response.map_err(|error| error.to_string())?;
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|error| cannot(&error))? {
-            if body.len() + chunk.len() > ANSWER_BYTES_MAX {
-                return Err(cannot(&format!(
-                    "the response is larger than {ANSWER_BYTES_MAX} bytes"
-                )));
-            }
-            body.extend_from_slice(&chunk);
-        }
+        let body = response.body_within(ANSWER_BYTES_MAX).await.map_err(|error| cannot(&error))?;
+        let body = body.ok_or_else(|| {
+            cannot(&format!("the response is larger than {ANSWER_BYTES_MAX} bytes"))
+        })?;
         Answer::read(response.status, &response.status_text(), &body)
     }
 }

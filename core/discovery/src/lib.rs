@@ -111,12 +111,10 @@ impl Discovery {
         sender: watch::Sender<T>,
         follow: impl Future<Output = ()> + Send + 'static,
     ) {
-        let stopping = self.environment.context.tasks.stopping();
-        self.environment.context.tasks.spawn("discovery-job", async move {
+        self.environment.context.tasks.spawn_until_stopping("discovery-job", async move {
             tokio::select! {
                 () = follow => {}
                 () = sender.closed() => {}
-                () = stopping => {}
             }
         });
     }
@@ -170,12 +168,11 @@ impl Discovery {
         let failures = self.metrics.provider(section.mechanism(), job);
         let groups = GroupSender::new(found.clone(), failures.clone());
         providers.insert(Arc::clone(&section), Running { found, failures, jobs: 1 });
-        let (discovery, stopping) = (self.clone(), self.environment.context.tasks.stopping());
-        self.environment.context.tasks.spawn("discovery", async move {
+        let discovery = self.clone();
+        self.environment.context.tasks.spawn_until_stopping("discovery", async move {
             tokio::select! {
                 () = discovery.run(&section, &groups) => {}
                 () = discovery.unwanted(&section, &groups) => {}
-                () = stopping => {}
             }
         });
         receiver

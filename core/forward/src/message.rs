@@ -10,8 +10,9 @@ mod writer;
 
 use model::Labels;
 use model::forwarded::ForwardedSample;
-use model::metadata::{FAMILY_KINDS, FamilyMetadata};
+use model::metadata::FAMILY_KINDS;
 
+pub(crate) use self::v1::{encode as encode_v1, encode_families};
 use crate::families::FamilyMap;
 use crate::series::SentSeries;
 use crate::settings::MessageVersion;
@@ -29,16 +30,6 @@ pub(crate) fn encode<'a, S: AsRef<Labels> + 'a>(
         MessageVersion::V1 => v1::encode(samples),
         MessageVersion::V2 => v2::encode(samples, families),
     }
-}
-
-/// The same in version 1.0, which knows of no families.
-pub(crate) fn encode_v1<'a>(samples: impl Iterator<Item = &'a ForwardedSample<Labels>>) -> Vec<u8> {
-    v1::encode(samples)
-}
-
-/// The request with nothing but metadata, which 1.0 has.
-pub(crate) fn encode_families(families: &[FamilyMetadata]) -> Vec<u8> {
-    v1::encode_families(families)
 }
 
 /// The number of a kind, in both versions.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use chassis::{Backoff, jitter};
 use model::Clock;
 use model::forwarded::ForwardedValue;
+use model::time::millis;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -118,10 +119,9 @@ impl Sender {
 
     /// Leaves out what is too old by now, or cannot be expressed.
     fn leave_out(&self, batch: &mut Vec<QueuedSample>, version: MessageVersion) {
-        let age_max_ms = i64::try_from(self.settings.queue.age_max.as_millis()).unwrap_or(i64::MAX);
-        let oldest_ms = match age_max_ms {
+        let oldest_ms = match millis(self.settings.queue.age_max) {
             0 => i64::MIN,
-            _ => self.clock.now_ms().saturating_sub(age_max_ms),
+            age_max_ms => self.clock.now_ms().saturating_sub(age_max_ms),
         };
         batch.retain(|queued| {
             let reason = match &queued.sample.value {

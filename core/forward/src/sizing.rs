@@ -19,7 +19,7 @@ const CATCH_UP: f64 = 0.05;
 /// Nobody takes shards away from a storage that is so far behind.
 const DELAY_MAX_S: f64 = 10.0;
 
-/// What the shards of a storage have done since it was started.
+/// What the shards of a storage have done since the last resizing.
 #[derive(Debug, Default)]
 pub(crate) struct Throughput {
     samples: AtomicU64,
@@ -27,7 +27,7 @@ pub(crate) struct Throughput {
 }
 
 /// What was seen of one storage.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Sizing {
     shards_min: usize,
     shards_max: usize,
@@ -35,9 +35,6 @@ pub(crate) struct Sizing {
     queued_rate: Rate,
     sent_rate: Rate,
     busy_rate: Rate,
-    /// The totals at the last look.
-    sent: u64,
-    busy_ms: u64,
 }
 
 /// An average by the second, in which older intervals fade.
@@ -59,16 +56,7 @@ struct Load {
 
 impl Sizing {
     pub(crate) fn new(queue: &QueueSettings) -> Self {
-        Self {
-            shards_min: queue.shards_min,
-            shards_max: queue.shards_max,
-            queued: 0,
-            queued_rate: Rate::default(),
-            sent_rate: Rate::default(),
-            busy_rate: Rate::default(),
-            sent: 0,
-            busy_ms: 0,
-        }
+        Self { shards_min: queue.shards_min, shards_max: queue.shards_max, ..Self::default() }
     }
 
     pub(crate) fn count_queued(&mut self, samples: usize) {
@@ -82,12 +70,12 @@ impl Sizing {
         throughput: &Throughput,
         metrics: &StorageMetrics,
     ) -> usize {
-        let sent = throughput.samples.load(Ordering::Relaxed);
-        let busy_ms = throughput.busy_ms.load(Ordering::Relaxed);
+        let sent = throughput.samples.swap(0, Ordering::Relaxed);
+        let busy_ms = throughput.busy_ms.swap(0, Ordering::Relaxed);
         let load = Load {
             queued: self.queued_rate.add(std::mem::take(&mut self.queued)),
-            sent: self.sent_rate.add(sent - std::mem::replace(&mut self.sent, sent)),
-            busy: self.busy_rate.add(busy_ms - std::mem::replace(&mut self.busy_ms, busy_ms)) / 1e3,
+            sent: self.sent_rate.add(sent),
+            busy: self.busy_rate.add(busy_ms) / 1e3,
             delay_s: metrics.delay_ms() as f64 / 1e3,
         };
         let (desired, next) = load.shards(shards, self.shards_min, self.shards_max);

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use model::time::millis;
 use model::{TenantId, TimestampMs};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -59,7 +60,7 @@ impl RuleGroupId {
     /// same on every node, so another owner keeps the rhythm. Those of different groups are spread over the interval.
     #[must_use]
     pub fn next_slot(&self, interval: Duration, after_ms: TimestampMs) -> TimestampMs {
-        let interval_ms = i64::try_from(interval.as_millis()).unwrap_or(i64::MAX).max(1);
+        let interval_ms = millis(interval).max(1);
         let offset_ms = i64::try_from(self.slot_hash() % interval_ms.unsigned_abs())
             .expect("the remainder is less than the interval");
         let since_last_ms = after_ms.saturating_sub(offset_ms).rem_euclid(interval_ms);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::time::format_duration;
+use model::time::{format_duration, millis};
 use serde::Serialize;
 
 use super::{Rule, RuleGroup};
@@ -107,5 +107,5 @@ impl<'a> RuleKeys<'a> {
 }
 
 fn text(duration: Duration) -> String {
-    format_duration(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX))
+    format_duration(millis(duration))
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use model::sample::stale_nan;
+use model::time::millis;
 use model::{Labels, TimestampMs};
 use promql::expression::Expression;
 use promql::parse::ParseOptions;
@@ -48,8 +49,7 @@ impl<'a> EvaluatedRule<'a> {
         at_ms: TimestampMs,
         storage: &mut TestStorage,
     ) -> Result<(), String> {
-        let offset = self.group.query_offset.unwrap_or_default().as_millis();
-        let sample_ms = at_ms.saturating_sub(i64::try_from(offset).unwrap_or(i64::MAX));
+        let sample_ms = at_ms.saturating_sub(millis(self.group.query_offset.unwrap_or_default()));
         let result = storage.query(self.rule.expression(), sample_ms)?;
         let series = match self.rule {
             Rule::Recording(rule) => {

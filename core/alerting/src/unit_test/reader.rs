@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use chrono::DateTime;
 use config::yaml::{YamlNode as Node, literal};
-use model::time::format_duration;
+use model::time::{format_duration, millis};
 use model::{Labels, TimestampMs};
 
 use super::{
@@ -187,7 +187,7 @@ impl Reader<'_> {
     /// `None` also for zero, which stands for what is usual.
     fn milliseconds(&mut self, fields: &Fields<'_>, key: &str) -> Option<i64> {
         let duration = self.duration(fields, key).filter(|duration| !duration.is_zero())?;
-        Some(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX))
+        Some(millis(duration))
     }
 
     fn is_true(&mut self, fields: &Fields<'_>, key: &str) -> bool {

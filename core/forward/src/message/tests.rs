@@ -6,6 +6,7 @@ use model::Histogram;
 use model::exemplar::Exemplar;
 use model::forwarded::ForwardedValue;
 use model::histogram::{BucketSpan, ResetHint, Side};
+use model::metadata::FamilyMetadata;
 use model::sample::STALE_NAN_BITS;
 use proptest::prelude::{any, prop, prop_assert_eq, proptest};
 use prost::Message;

@@ -7,7 +7,7 @@ use model::metadata::FamilyMetadata;
 use super::writer::MessageWriter;
 use super::{histogram, kind_number};
 
-pub(super) fn encode<'a, S: AsRef<Labels> + 'a>(
+pub(crate) fn encode<'a, S: AsRef<Labels> + 'a>(
     samples: impl Iterator<Item = &'a ForwardedSample<S>>,
 ) -> Vec<u8> {
     let mut out = MessageWriter::default();
@@ -46,7 +46,7 @@ fn put_labels(out: &mut MessageWriter, labels: &Labels) {
     }
 }
 
-pub(super) fn encode_families(families: &[FamilyMetadata]) -> Vec<u8> {
+pub(crate) fn encode_families(families: &[FamilyMetadata]) -> Vec<u8> {
     let mut out = MessageWriter::default();
     for family in families {
         out.message(3, |out| {

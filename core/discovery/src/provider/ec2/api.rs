@@ -5,19 +5,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::api::read_body;
-use client::{AwsSigner, ClientRequest, HttpClient};
+use client::token::post_form;
+use client::{AwsSigner, HttpClient};
 use config::aws_error::AwsError;
 use config::sections::client::Http;
 use config::sections::discovery::aws::Ec2;
-use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use http::StatusCode;
 use tokio::time::Instant;
-use url::form_urlencoded::Serializer;
 
 use crate::provider::Environment;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-const FORM: HeaderValue = HeaderValue::from_static("application/x-www-form-urlencoded");
 
 /// The errors for credentials that were revoked or have expired early.
 const CREDENTIAL_ERRORS: [&str; 3] = ["AuthFailure", "ExpiredToken", "RequestExpired"];
@@ -33,11 +31,9 @@ pub(super) struct Api {
 
 impl Api {
     pub(super) fn new(settings: &Http<Ec2>, environment: &Environment) -> Result<Self, String> {
-        let context = &environment.context;
-        let client =
-            HttpClient::new(&settings.inline, context).map_err(|error| error.to_string())?;
+        let client = environment.client(&settings.inline)?;
         let value_of = |name: &str| environment.variables.get(name).cloned();
-        let signer = AwsSigner::for_ec2(&settings.own, &client, value_of, context)?;
+        let signer = AwsSigner::for_ec2(&settings.own, &client, value_of, &environment.context)?;
         let url = settings.own.endpoint.clone().unwrap_or_default();
         let is_host = !url.is_empty() && !url.contains("://");
         Ok(Self { client, signer, url: if is_host { format!("https://{url}") } else { url } })
@@ -50,14 +46,8 @@ impl Api {
 
     /// Returns the body of a successful response.
     pub(super) async fn call(&self, form: &BTreeMap<&str, &str>) -> Result<Bytes, String> {
-        let body = Serializer::new(String::new()).extend_pairs(form).finish();
-        let mut request = ClientRequest {
-            method: Method::POST,
-            url: self.url.clone(),
-            unix_socket: None,
-            headers: HeaderMap::from_iter([(header::CONTENT_TYPE, FORM)]),
-            body: body.into(),
-        };
+        let fields: Vec<_> = form.iter().map(|(name, value)| (*name, *value)).collect();
+        let mut request = post_form(&self.url, &fields);
         self.signer.sign(&mut request).await?;
         let response = self.client.send_by(request, Instant::now() + TIMEOUT).await;
         let mut response = response.map_err(|error| error.to_string())?;

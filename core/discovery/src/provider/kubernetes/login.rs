@@ -31,7 +31,7 @@ pub(super) struct Login {
 }
 
 /// A file for `kubectl`.
-#[derive(Debug, Deserialize)]
+#[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
 struct KubeConfig {
     #[serde(default, deserialize_with = "or_default")]
@@ -213,12 +213,6 @@ impl KubeUser {
             "user {name:?} {way}, which is not supported: give it a token or a client certificate, \
              such as the token of a service account ('kubectl create token')"
         ))
-    }
-}
-
-impl std::fmt::Debug for KubeUser {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("KubeUser")
     }
 }
 

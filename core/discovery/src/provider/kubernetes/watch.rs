@@ -147,12 +147,11 @@ impl Watches {
         running.insert(id, Arc::downgrade(&any));
         let store = Arc::clone(&watched.store);
         let watcher = Watcher { server: server.clone(), path, store, version: None };
-        let (pause, stopping) = (self.pause, tasks.stopping());
-        tasks.spawn("kubernetes-watch", async move {
+        let pause = self.pause;
+        tasks.spawn_until_stopping("kubernetes-watch", async move {
             tokio::select! {
                 () = watcher.run(pause) => {}
                 _ = unwanted => {}
-                () = stopping => {}
             }
         });
         watched
