@@ -346,7 +346,7 @@ impl QueryEngine {
         let trace = query.is_traced.then(|| {
             let mut trace = Trace::phase(&query.text, timings.total);
             trace.children.push(Trace::phase("parse and plan", planning));
-            trace.children.push(Trace::phase("wait for a turn", timings.queue));
+            trace.children.push(Trace::phase("queued", timings.queue));
             trace.children.extend(traces);
             trace.children.push(Trace::phase("sort", timings.sorting));
             trace

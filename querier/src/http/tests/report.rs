@@ -106,7 +106,7 @@ async fn a_trace_shows_phases_operators_and_partitions() {
     expect![[r#"
         sum by (code) (rate(http_total[1m])) > scalar(count(up))
           parse and plan
-          wait for a turn
+          queued
           $0
             bind: ask partitions for series, match labels rows=1
             run
@@ -137,7 +137,7 @@ async fn a_trace_shows_that_partitions_count_values() {
     expect![[r#"
         count_values("v", up > bool 0)
           parse and plan
-          wait for a turn
+          queued
           $0
             bind: ask partitions for series, match labels rows=1
             run
