@@ -51,7 +51,7 @@ mod identity;
 pub use certificates::Certificates;
 pub use dialer::Dialer;
 pub use draining::Draining;
-pub use failure::{ERROR_ID, denied, failure, status};
+pub use failure::{ERROR_ID, denied, describe, failure, status};
 pub use identity::{Caller, Identity};
 
 /// Connections that are served at a time; every other node keeps a handful.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use chassis::grpc::describe;
 use chassis::{Tasks, blocking};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
@@ -241,7 +242,7 @@ impl Raft for RaftService {
                 let failure = status.message().to_owned();
                 if std::mem::replace(&mut *self.last_failure.lock(), failure) != status.message() {
                     let group = message::receiver(&way);
-                    warn!(%group, %status, "failed to receive a checkpoint");
+                    warn!(%group, error = describe(&status), "failed to receive a checkpoint");
                 }
                 Err(status)
             }

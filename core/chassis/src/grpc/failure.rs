@@ -1,6 +1,8 @@
 //! From failure to gRPC status and back: a failure reads the same on both sides of a call.
 
 use std::collections::BTreeSet;
+use std::error::Error as _;
+use std::iter::successors;
 
 use model::{Failure, FailureKind};
 use parking_lot::Mutex;
@@ -71,6 +73,20 @@ pub fn failure(status: &Status) -> Option<Failure> {
     Some(Failure::new(kind, keep(id), status.message().to_owned()))
 }
 
+/// A status for logs and messages, with its root cause. Its `Display` prints the cause as debug output.
+#[must_use]
+pub fn describe(status: &Status) -> String {
+    let text = match status.message() {
+        "" => status.code().description(),
+        text => text,
+    };
+    let cause =
+        successors(status.source(), |&cause| cause.source()).last().map(ToString::to_string);
+    cause
+        .filter(|cause| cause != text)
+        .map_or_else(|| text.to_owned(), |cause| format!("{text}: {cause}"))
+}
+
 fn keep(id: &str) -> &'static str {
     let mut ids = IDS.lock();
     if let Some(known) = ids.get(id) {
@@ -100,6 +116,14 @@ mod tests {
         let back = failure(&denied("err-varve-test", "not you".to_owned())).unwrap();
         assert_eq!(back, Failure::new(FailureKind::Unavailable, "err-varve-test", "not you"));
         assert_eq!(failure(&Status::unavailable("tcp connect error")), None);
+    }
+
+    #[test]
+    fn a_description_has_the_cause_in_words() {
+        let mut status = Status::unavailable("tcp connect error");
+        assert_eq!(describe(&status), "tcp connect error");
+        status.set_source(std::sync::Arc::new(std::io::Error::other("connection refused")));
+        assert_eq!(describe(&status), "tcp connect error: connection refused");
     }
 
     #[test]

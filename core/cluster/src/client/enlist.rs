@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chassis::grpc::describe;
 use chassis::{Context, jitter};
 use config::scrape_job::ScrapeSettings;
 use futures::future::BoxFuture;
@@ -133,7 +134,10 @@ impl Member {
             if self.has_jobs()
                 && let Err(status) = self.take_part().await
             {
-                debug!(%status, "failed to register this gateway with the meta group's leader");
+                debug!(
+                    error = describe(&status),
+                    "failed to register this gateway with the meta group's leader"
+                );
                 obstacle(&status).into_iter().for_each(|obstacle| self.log_obstacle(obstacle));
             }
             if self.end.is_leaving() {

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use chassis::grpc::Dialer;
+use chassis::grpc::{Dialer, describe};
 use chassis::jitter;
 use futures::stream::{Stream, StreamExt};
 use model::{Failure, FailureKind};
@@ -106,7 +106,7 @@ impl Follower {
         let is_there = match tokio::time::timeout(TIMEOUT, watching).await {
             Ok(Ok(replies)) => listen(replies.into_inner(), followed).await,
             Ok(Err(status)) => {
-                debug!(%status, "failed to watch a node");
+                debug!(error = describe(&status), "failed to watch a node");
                 if status.code() == Code::Unimplemented {
                     self.asks_until = Instant::now() + ASKING;
                 }

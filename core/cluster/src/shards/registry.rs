@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::Backoff;
-use chassis::grpc::Dialer;
+use chassis::grpc::{Dialer, describe};
 use futures::future::{join_all, ready};
 use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
@@ -138,7 +138,7 @@ impl RegistryClient {
             let request = request.clone();
             calls.push(timeout(TIMEOUT, async move {
                 if let Err(status) = registry.register_querier(request).await {
-                    debug!(%status, "cannot register the querier with a node");
+                    debug!(error = describe(&status), "cannot register the querier with a node");
                 }
             }));
         }

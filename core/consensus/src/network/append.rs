@@ -42,7 +42,7 @@ const ANSWER_BYTES_MAX: usize = 4 << 10;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AppendError {
     /// The follower refused, or the connection broke.
-    #[error("{0}")]
+    #[error("{}", chassis::grpc::describe(.0))]
     Status(#[from] Status),
     /// The call did not begin.
     #[error("no response for {BEGIN_TIMEOUT:?}")]

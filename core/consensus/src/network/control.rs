@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use chassis::Tasks;
+use chassis::grpc::describe;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use proto::raft::answer::Answer;
@@ -138,7 +139,7 @@ async fn converse(
         Err(status) => Some(status),
     };
     if let Some(status) = ended {
-        debug!(%status, "vote and heartbeat stream failed");
+        debug!(error = describe(&status), "vote and heartbeat stream failed");
     }
     waiting.is_established.store(false, Ordering::Relaxed);
     waiting.has_ended.store(true, Ordering::Relaxed);

@@ -110,7 +110,9 @@ pub(super) async fn install(
         let source = BoxedErrorSource::from_error(&failure);
         return Err(RaftStorageError::read_snapshot(None, source).into());
     }
-    let answer = answer.map_err(|status| Unreachable::new(&status))?.into_inner();
+    let answer = answer
+        .map_err(|status| Unreachable::from_string(chassis::grpc::describe(&status)))?
+        .into_inner();
     message::take_vote(answer.vote).map_err(|malformed| Unreachable::new(&malformed).into())
 }
 

@@ -23,6 +23,7 @@ use std::sync::{Arc, Weak};
 use std::task::Poll;
 
 use chassis::Tasks;
+use chassis::grpc::describe;
 use futures::{Stream, StreamExt, future, stream};
 use model::machine::GroupId;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
@@ -69,7 +70,7 @@ impl SharedStream {
         tasks.spawn("raft-entries", async move {
             let call = async {
                 if let Err(status) = call(channel, &outbox, &sender).await {
-                    debug!(%status, "log entry stream failed");
+                    debug!(error = describe(&status), "log entry stream failed");
                     outbox.close();
                     sender.send_replace(Some(Err(status)));
                 }
