@@ -142,7 +142,7 @@ impl<'a> PushHasher<'a> {
 impl Usage {
     fn check(self, limits: RequestLimits) -> Result<(), Failure> {
         if self.samples > limits.samples_max {
-            return Err(DecodeError::TooManySamples { limit: limits.samples_max }.failure());
+            return Err(DecodeError::TooManySamples { limit: limits.samples_max }.into());
         }
         if self.labels_bytes > LABELS_BYTES_MAX {
             let text = format!(

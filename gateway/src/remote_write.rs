@@ -74,26 +74,19 @@ pub(crate) enum DecodeError {
     TooManySamples { limit: usize },
 }
 
-impl DecodeError {
-    /// The failure to answer with.
-    pub(crate) fn failure(&self) -> Failure {
-        let id = match self {
-            Self::DecodedTooLarge { .. } => "err-varve-decoded-too-large",
-            Self::Snappy(_) => "err-varve-not-snappy",
-            Self::Protobuf(_) | Self::ProtobufV2(_) | Self::Symbols { .. } => {
+impl From<DecodeError> for Failure {
+    fn from(error: DecodeError) -> Self {
+        let id = match error {
+            DecodeError::DecodedTooLarge { .. } => "err-varve-decoded-too-large",
+            DecodeError::Snappy(_) => "err-varve-not-snappy",
+            DecodeError::Protobuf(_) | DecodeError::ProtobufV2(_) | DecodeError::Symbols { .. } => {
                 "err-varve-not-a-write-request"
             }
-            Self::TooManySamples { .. } | Self::TooManySymbols { .. } => {
+            DecodeError::TooManySamples { .. } | DecodeError::TooManySymbols { .. } => {
                 "err-varve-too-many-samples"
             }
         };
-        Failure::new(FailureKind::Invalid, id, self.to_string())
-    }
-}
-
-impl From<DecodeError> for Failure {
-    fn from(error: DecodeError) -> Self {
-        error.failure()
+        Self::new(FailureKind::Invalid, id, error.to_string())
     }
 }
 

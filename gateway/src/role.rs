@@ -104,22 +104,16 @@ impl Gateway {
         if self.handler.ha_pairs.set(Arc::clone(&tracker)).is_err() {
             return;
         }
-        let (handler, clock, stopping) =
-            (Arc::clone(&self.handler), Arc::clone(clock), tasks.stopping());
-        tasks.spawn("compare-origins", async move {
-            let comparing = handler.compare_origins(&client, &*clock);
-            futures::future::select(std::pin::pin!(comparing), std::pin::pin!(stopping)).await;
+        let (handler, clock) = (Arc::clone(&self.handler), Arc::clone(clock));
+        tasks.spawn_until_stopping("compare-origins", async move {
+            handler.compare_origins(&client, &*clock).await;
         });
-        let (handler, stopping) = (Arc::clone(&self.handler), tasks.stopping());
-        let recovering = tasks.clone();
+        let (handler, recovering) = (Arc::clone(&self.handler), tasks.clone());
         let recover = move |recovery: Recovery| {
             let handler = Arc::clone(&handler);
             recovering.spawn("recover-ha-pair", async move { handler.recover(recovery).await });
         };
-        tasks.spawn("track-ha-pairs", async move {
-            futures::future::select(std::pin::pin!(tracker.run(recover)), std::pin::pin!(stopping))
-                .await;
-        });
+        tasks.spawn_until_stopping("track-ha-pairs", async move { tracker.run(recover).await });
     }
 
     /// Where scraped pages are stored, for the benches.

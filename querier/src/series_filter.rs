@@ -14,6 +14,7 @@ use std::hash::{Hash, Hasher};
 
 use chassis::form::{Form, bad_data, bad_parameter};
 use model::labels::METRIC_NAME;
+use model::matcher::satisfies;
 use model::{Failure, Labels, MatchOp, Matcher};
 use promql::check::selects_all;
 use promql::parse::parse_selector;
@@ -73,8 +74,7 @@ impl SeriesFilter {
 
     /// Whether the request may read a series.
     pub(crate) fn allows(&self, labels: &Labels) -> bool {
-        let holds = |it: &Matcher| it.matches(labels.get(it.name()).unwrap_or_default());
-        !self.restricts() || self.parts.iter().any(|part| part.iter().all(holds))
+        !self.restricts() || self.parts.iter().any(|part| satisfies(labels, part))
     }
 
     /// The matchers that every allowed series satisfies.

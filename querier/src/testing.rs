@@ -18,6 +18,7 @@ use cluster::client::{
 use cluster::routing_table::PartitionRoute;
 use cluster::{FragmentMessage, RoutingTable, RoutingTableWatch};
 use futures::stream::StreamExt;
+use model::matcher::satisfies;
 use model::shard::slot_of;
 use model::{
     Failure, FailureKind, Labels, Matcher, PartitionId, SeriesRef, SlotMap, TenantId, Tenants,
@@ -321,11 +322,6 @@ impl MemoryIngesters {
         });
         Ok(messages.boxed())
     }
-}
-
-fn satisfies(labels: &Labels, matchers: &[Matcher]) -> bool {
-    let value = |name| labels.get(name).unwrap_or_default();
-    matchers.iter().all(|matcher| matcher.matches(value(matcher.name())))
 }
 
 fn limited<T>(entries: BTreeSet<T>, limit: usize) -> Vec<T> {

@@ -11,6 +11,7 @@ use alerting::record_key;
 use alerting::rule_file::RuleFileOptions;
 use cluster::records::{Record, RecordEvent, Records};
 use futures::StreamExt;
+use model::time::millis;
 use model::{Failure, FailureKind, TenantId};
 use promql::parse::ParseOptions;
 use tokio::sync::watch;
@@ -148,13 +149,13 @@ impl HeldGroup {
             rule_keys: rules.rule_keys(),
             batches: rules.batches(),
             interval: record.defaults.interval(&rules),
-            query_offset_ms: i64::try_from(query_offset.as_millis()).unwrap_or(i64::MAX),
+            query_offset_ms: millis(query_offset),
             is_from_file: record.is_from_file,
             rules,
         }
     }
 
     pub(crate) fn interval_ms(&self) -> i64 {
-        i64::try_from(self.interval.as_millis()).unwrap_or(i64::MAX).max(1)
+        millis(self.interval).max(1)
     }
 }

@@ -7,6 +7,7 @@ use std::fmt::Debug;
 use async_trait::async_trait;
 use cluster::client::node::{IndexAnswer, IndexQuery};
 use model::labels::{LABEL_BYTES_MAX, METRIC_NAME};
+use model::matcher::satisfies;
 use model::{Labels, MatchOp, Matcher, TimeRange};
 use promql::account::Account;
 
@@ -128,10 +129,6 @@ pub(crate) fn non_empty_matchers(matchers: &[Matcher]) -> Vec<Matcher> {
         matchers.push(Matcher::new(METRIC_NAME, MatchOp::Regex, ".+").expect("a valid regex"));
     }
     matchers
-}
-
-pub(crate) fn satisfies(labels: &Labels, matchers: &[Matcher]) -> bool {
-    matchers.iter().all(|it| it.matches(labels.get(it.name()).unwrap_or_default()))
 }
 
 /// No set stands for all series.

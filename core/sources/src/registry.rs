@@ -78,13 +78,9 @@ impl Sources {
         }
         self.0.apply_settings(&mut self.0.state.lock());
         context.metrics.lock().register_collector(Box::new(SourceMetrics(Arc::downgrade(&self.0))));
-        let (shared, stopping) = (Arc::clone(&self.0), context.tasks.stopping());
-        context.tasks.spawn("discover-sources", async move {
-            tokio::select! {
-                () = shared.follow_discovery() => {}
-                () = stopping => {}
-            }
-        });
+        let shared = Arc::clone(&self.0);
+        let following = async move { shared.follow_discovery().await };
+        context.tasks.spawn_until_stopping("discover-sources", following);
     }
 
     /// Replaces the settings. Requests that start after the call see them.

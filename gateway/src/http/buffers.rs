@@ -74,9 +74,7 @@ impl RequestBuffers {
         let result = Codec::Zstd.decompress(&self.compressed, bytes_max, lease, &mut self.decoded);
         result.await.map_err(|failure| match failure.id {
             // vmagent would retry a 413 forever.
-            "err-varve-body-too-large" => {
-                DecodeError::DecodedTooLarge { limit: bytes_max }.failure()
-            }
+            "err-varve-body-too-large" => DecodeError::DecodedTooLarge { limit: bytes_max }.into(),
             _ => failure,
         })?;
         (self.decoded_bytes, self.is_decompressed) = (self.decoded.len(), true);

@@ -12,6 +12,7 @@ use chassis::{jitter, tenant};
 use cluster::Written;
 use cluster::ha_pairs::{HaPair, HaPairStatus};
 use model::calendar::rfc3339;
+use model::time::millis;
 use model::{Failure, TenantId, TimestampMs};
 use serde::Serialize;
 use tokio::time::Instant;
@@ -211,7 +212,7 @@ impl WriteOutcome {
 impl ShownPair {
     fn new((pair, status): (HaPair, HaPairStatus), now_ms: TimestampMs) -> Self {
         let HaPairStatus { election, silence, .. } = status;
-        let silent_ms = i64::try_from(silence.as_millis()).unwrap_or(i64::MAX);
+        let silent_ms = millis(silence);
         Self {
             cluster: pair.cluster.to_string(),
             replica: election.replica.to_string(),

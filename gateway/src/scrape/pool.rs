@@ -86,13 +86,8 @@ impl Pool {
         let (sender, jobs) = watch::channel(Some(Arc::clone(job)));
         let targets = Arc::new(TargetList::default());
         let (list, shared) = (Arc::clone(&targets), Arc::clone(shared));
-        let stopping = shared.context.tasks.stopping();
-        shared.context.tasks.clone().spawn("scrape-pool", async move {
-            tokio::select! {
-                () = list.run(&shared, jobs) => {}
-                () = stopping => {}
-            }
-        });
+        let tasks = shared.context.tasks.clone();
+        tasks.spawn_until_stopping("scrape-pool", async move { list.run(&shared, jobs).await });
         Self { job: sender, targets }
     }
 

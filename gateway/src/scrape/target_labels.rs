@@ -11,7 +11,7 @@ use config::scrape_job::{HistogramSettings, ScrapeJob};
 use discovery::TargetGroup;
 use model::TenantId;
 use model::relabel::{LabelMap, relabel};
-use model::time::{format_duration, parse_duration_ms};
+use model::time::{format_duration, millis, parse_duration_ms};
 
 pub(super) const ADDRESS: &str = "__address__";
 pub(super) const INTERVAL: &str = "__scrape_interval__";
@@ -137,7 +137,7 @@ pub(super) fn label<'a>(labels: &'a LabelMap, name: &str) -> &'a str {
 }
 
 fn duration(duration: Duration) -> String {
-    format_duration(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX))
+    format_duration(millis(duration))
 }
 
 fn period(text: &str, name: &str) -> Result<i64, String> {

@@ -1,5 +1,6 @@
 //! Times and durations of requests, as Prometheus reads them.
 
+use chrono::DateTime;
 use model::TimestampMs;
 use model::time::parse_duration_ms;
 
@@ -76,76 +77,10 @@ fn seconds_to_ms(seconds: f64) -> TimestampMs {
 
 /// `2015-07-01T20:10:51.781Z`, `2015-07-01T20:10:51+02:00`.
 fn read_rfc3339(text: &str) -> Option<TimestampMs> {
-    let (date, time) = text.split_once('T')?;
-    let [year, month, day] = numbers(date, '-', [4, 2, 2])?;
-    let (clock, zone_ms) = match time.strip_suffix('Z') {
-        Some(clock) => (clock, 0),
-        None => {
-            let at = time.rfind(['+', '-'])?;
-            let (clock, zone) = time.split_at(at);
-            let [hours, minutes] = numbers(&zone[1..], ':', [2, 2])?;
-            let ms = (hours * 60 + minutes) * 60_000;
-            if hours >= 24 || minutes >= 60 {
-                return None;
-            }
-            (clock, if zone.starts_with('-') { -ms } else { ms })
-        }
-    };
-    let (clock, fraction) = clock.split_once('.').map_or((clock, None), |(c, f)| (c, Some(f)));
-    let [hour, minute, second] = numbers(clock, ':', [2, 2, 2])?;
-    let is_valid = (1..=12).contains(&month)
-        && (1..=days_in_month(year, month)).contains(&day)
-        && hour < 24
-        && minute < 60
-        && second < 60;
-    let seconds = days_since_1970(year, month, day) * 86_400 + hour * 3600 + minute * 60 + second;
-    let ms = seconds * 1000 + fraction.map_or(Some(0), milliseconds)? - zone_ms;
-    is_valid.then_some(ms)
-}
-
-/// Numbers of so many digits, separated.
-fn numbers<const N: usize>(text: &str, separator: char, digits: [usize; N]) -> Option<[i64; N]> {
-    let mut parts = text.split(separator);
-    let mut numbers = [0; N];
-    for (number, digits) in numbers.iter_mut().zip(digits) {
-        let part = parts.next()?;
-        if part.len() != digits || !part.bytes().all(|byte| byte.is_ascii_digit()) {
-            return None;
-        }
-        *number = part.parse().ok()?;
-    }
-    parts.next().is_none().then_some(numbers)
-}
-
-/// The milliseconds of a fraction of a second; further digits are cut off.
-fn milliseconds(digits: &str) -> Option<i64> {
-    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    let mut three = digits.to_owned();
-    three.push_str("00");
-    three[..3].parse().ok()
-}
-
-const fn is_leap(year: i64) -> bool {
-    year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
-}
-
-const fn days_in_month(year: i64, month: i64) -> i64 {
-    match month {
-        2 if is_leap(year) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// Days from 1970-01-01 to a date of the years 0 to 9999.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let before = year - 1;
-    let leap_days = before.div_euclid(4) - before.div_euclid(100) + before.div_euclid(400);
-    let months: i64 = (1..month).map(|month| days_in_month(year, month)).sum();
-    before * 365 + leap_days + months + day - 1 - 719_162
+    let time = DateTime::parse_from_rfc3339(text).ok()?;
+    // Go rejects lower case, a space before the time, a Unicode minus sign and leap seconds.
+    let is_strict = text.is_ascii() && text.contains('T') && !text.ends_with('z');
+    (is_strict && time.timestamp_subsec_millis() < 1000).then(|| time.timestamp_millis())
 }
 
 #[cfg(test)]
@@ -183,6 +118,9 @@ mod tests {
             "2015-02-29T00:00:00Z",
             "2015-07-01T24:10:30Z",
             "2015-07-01T20:10:30",
+            "2015-07-01 20:10:30Z",
+            "2015-07-01T20:10:30z",
+            "2015-06-30T23:59:60Z",
             "2015-07-01T20:10:30.Z",
             "2015-07-01T20:10:30+2:00",
             "2015-07-01T20:10:30+25:00",

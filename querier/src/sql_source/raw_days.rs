@@ -66,10 +66,7 @@ impl RawDays {
         range: TimeRange,
     ) -> Result<Option<TimestampMs>, Failure> {
         for period in self.expired().into_iter().rev() {
-            let range = TimeRange::new(
-                period.start_ms.max(range.start_ms),
-                period.end_ms.min(range.end_ms),
-            );
+            let range = period.intersection(range);
             let (tenant, matcher_sets) = (self.tenant.id().clone(), vec![self.matchers.clone()]);
             let request = SeriesRequest { tenant, matcher_sets, range, limit: 1 };
             if !range.is_empty() && !client.label_names(request).await?.is_empty() {

@@ -4,13 +4,12 @@
 //! shutdown, the querier removes the deadline and sets no more timers. So a deadline in the past means that reads are
 //! missing, and an idle querier needs no heartbeat.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::{Tasks, jitter};
 use cluster::records::Records;
-use futures::future::{join_all, select};
+use futures::future::join_all;
 use model::calendar::rfc3339;
 use model::failure::FailureCause;
 use model::{Clock, Failure, TenantId, TimestampMs};
@@ -68,11 +67,8 @@ impl UsageRecorder {
         tasks: &Tasks,
     ) {
         self.connect(records, interval_ms);
-        let stopping = tasks.stopping();
         let flushing = self.run(Duration::from_millis(interval_ms.unsigned_abs()));
-        tasks.spawn("flush-usage", async move {
-            select(pin!(flushing), pin!(stopping)).await;
-        });
+        tasks.spawn_until_stopping("flush-usage", flushing);
     }
 
     /// Stores what is pending before a shutdown.

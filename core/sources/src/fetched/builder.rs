@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use model::chunk::histogram::BUCKETS_MAX;
 use model::chunk::prometheus::{Encoding, encode_series};
+use model::matcher::satisfies;
 use model::{Histogram, Labels, Matcher, TimestampMs};
 use promql::roster::labels_bytes;
 use promql::row::histogram_bytes;
@@ -11,7 +12,7 @@ use tsdb::ChunkSamples;
 
 use super::{ChunkPosition, FetchedSeries, Part, within};
 use crate::charge::Charge;
-use crate::protocol::{add_warning, satisfies};
+use crate::protocol::add_warning;
 use crate::{SampleRequest, SourceError};
 
 /// Pages double in size, so that the small responses of many sources stay small.

@@ -3,6 +3,7 @@
 use cluster::client::node::{IndexQuery, IndexQueryKind};
 use cluster::client::{FamilyMetadata, SeriesExemplars};
 use model::exemplar::Exemplar;
+use model::matcher::satisfies;
 use model::metadata::FAMILY_KINDS;
 use model::{Labels, Matcher, TimeRange};
 use promql::account::Account;
@@ -15,7 +16,6 @@ use super::call::Call;
 use super::info::StoreDescription;
 use super::{ABORT, ThanosStoreClient, clamp, label_set, unknown_message};
 use crate::charge::Charge;
-use crate::protocol::satisfies;
 use crate::query_api::selector::NameSyntax;
 use crate::{Endpoint, FetchedList, SampleRequest, SourceError};
 

@@ -15,7 +15,7 @@ use model::calendar::rfc3339;
 use model::{Failure, FailureKind, Matcher, TimeRange};
 
 use super::columns::Columns;
-use super::pushdown::{bounds, exact_range, intersection, is_on_labels, matchers};
+use super::pushdown::{bounds, exact_range, is_on_labels, matchers};
 use super::rows::RowLayout;
 use super::scan::SeriesScanExec;
 use super::value_filter::ValueFilter;
@@ -76,7 +76,7 @@ impl SeriesTable {
                 self.tables.check_columns(self.range(filters).start_ms)?;
                 let matchers = narrowed(own);
                 let raw = self.raw_range(&matchers, self.range(filters)).await?;
-                let range = intersection(raw, self.range(pushed));
+                let range = raw.intersection(self.range(pushed));
                 let text = format!("samples={}{}", selector_text(&matchers), range_text(range));
                 Ok((source.samples(matchers, range, *now_ms).await?, text))
             }
@@ -84,7 +84,10 @@ impl SeriesTable {
     }
 
     fn range(&self, filters: &[Expr]) -> TimeRange {
-        filters.iter().map(|filter| bounds(filter, &self.columns)).fold(ALL_TIME, intersection)
+        filters
+            .iter()
+            .map(|filter| bounds(filter, &self.columns))
+            .fold(ALL_TIME, TimeRange::intersection)
     }
 
     /// The time after the expired samples in `wanted`. Fails if the query explicitly asks for some of these.

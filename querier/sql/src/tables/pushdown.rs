@@ -153,7 +153,7 @@ pub(super) fn bounds(filter: &Expr, columns: &Columns) -> TimeRange {
     };
     match filter {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => {
-            intersection(bounds(left, columns), bounds(right, columns))
+            bounds(left, columns).intersection(bounds(right, columns))
         }
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
             hull(bounds(left, columns), bounds(right, columns))
@@ -166,10 +166,6 @@ pub(super) fn bounds(filter: &Expr, columns: &Columns) -> TimeRange {
             .or_else(|| bucket_bounds(filter, columns))
             .unwrap_or(ALL_TIME),
     }
-}
-
-pub(super) fn intersection(a: TimeRange, b: TimeRange) -> TimeRange {
-    TimeRange::new(a.start_ms.max(b.start_ms), a.end_ms.min(b.end_ms))
 }
 
 /// A timestamp literal in milliseconds, rounded down and up.

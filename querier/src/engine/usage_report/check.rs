@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use chassis::form::bad_data;
 use chassis::limits::drop_rules::DropRules;
 use model::labels::METRIC_NAME;
+use model::matcher::satisfies;
 use model::{Failure, Labels, MatchOp, Matcher, TenantId};
 use promql::op::OperatorRuntime;
 use serde::Serialize;
@@ -70,7 +71,7 @@ pub(super) async fn run(
         }
         for &at in &by_metric[metric] {
             let matchers = &selectors[at].1.selector.matchers;
-            if matchers.iter().all(|it| it.matches(labels.get(it.name()).unwrap_or_default())) {
+            if satisfies(labels, matchers) {
                 *lost.entry((rule, at)).or_default() += 1;
             }
         }

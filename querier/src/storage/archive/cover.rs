@@ -179,8 +179,7 @@ impl Cover {
     /// Remembers what is worst, and how far that reaches. Days come in their order.
     fn note(&mut self, next: Approximation) {
         if matches!(next.loss, Loss::Shared | Loss::Thinned) {
-            let range = TimeRange::new(next.until.previous().end_ms() + 1, next.until.end_ms());
-            self.approximate_days.push(Stretch { tier: next.tier, range });
+            self.approximate_days.push(Stretch { tier: next.tier, range: next.until.range() });
         }
         let before = self.approximation.filter(|before| before.loss >= next.loss);
         if next.loss == Loss::Widened && before.is_some_and(|before| before.loss > next.loss) {

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,7 +9,6 @@ use ::archive::select::{ArchiveReader, SelectionLimit};
 use ::archive::store::{ArchiveStore, DiskCache, ReadCache, ReadMetrics};
 use chassis::memory::ProcessMemory;
 use chassis::{Context, blocking};
-use futures::future::select;
 use model::{Clock, Failure};
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
@@ -48,7 +46,7 @@ impl SelectionLimit for WithinProcess {
 impl Archive {
     /// Starts a task that empties the disk cache after each purge, even if no query reads the archive.
     pub fn clear_cache_after_purges(&self, context: &Context) {
-        let (archive, stopping) = (self.clone(), context.tasks.stopping());
+        let archive = self.clone();
         let checking = async move {
             let mut checked = None;
             loop {
@@ -66,9 +64,7 @@ impl Archive {
                 }
             }
         };
-        context.tasks.spawn("clear-archive-cache", async move {
-            select(Box::pin(checking), pin!(stopping)).await;
-        });
+        context.tasks.spawn_until_stopping("clear-archive-cache", Box::pin(checking));
     }
 }
 
