@@ -19,7 +19,7 @@ use cluster::ArchiveLocation;
 use cluster_archive::ArchiveWriter;
 use head::command::encode_forget_archive;
 use model::time::format_duration;
-use model::{Day, Failure, FailureKind, PartitionId, TimestampMs};
+use model::{Day, Failure, PartitionId, TimestampMs};
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
@@ -93,9 +93,11 @@ impl ArchiveWriter for Archiver {
         for local in self.node.partitions.all() {
             if local.group.leads() && local.group.machine().closed().days.merge() > 0 {
                 begin_level(&self.node.status, level::LOCAL_ARCHIVE).await?;
-                local.group.execute(encode_forget_archive().into()).await.map_err(|error| {
-                    Failure::new(FailureKind::Unavailable, "err-varve-no-leader", error.to_string())
-                })?;
+                local
+                    .group
+                    .execute(encode_forget_archive().into())
+                    .await
+                    .map_err(meta_group::no_leader)?;
             }
         }
         Ok(())

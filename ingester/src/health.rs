@@ -268,7 +268,7 @@ async fn locate(ingester: &CheckedNode) {
         && location.get().is_none()
         && let Some(address) = membership.address().await
     {
-        let zone = membership.config().zone.clone().unwrap_or_default();
+        let zone = membership.config.zone.clone().unwrap_or_default();
         location.get_or_init(|| CallingNode { node: ingester.status.health.node, address, zone });
     }
 }

@@ -47,7 +47,7 @@ struct RefusedMessage {
 impl MessageMetrics {
     /// Registers the metrics.
     pub(crate) fn register(registry: &mut Registry) -> Self {
-        let metrics = Self::unregistered();
+        let metrics = Self::default();
         registry.sub_registry_with_prefix("varve_ingester").register(
             "refused_messages",
             "Rejected messages from other nodes, by reason",
@@ -57,11 +57,6 @@ impl MessageMetrics {
             drop(metrics.0.get_or_create(&RefusedMessage { reason }));
         }
         metrics
-    }
-
-    /// Metrics that nobody reads.
-    pub(crate) fn unregistered() -> Self {
-        Self::default()
     }
 
     /// Counts one message.

@@ -16,6 +16,7 @@ mod state;
 pub(crate) mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -169,7 +170,7 @@ impl Archiver {
         let not_running = || {
             let text = "this node does not write recovery copies; check --archive.copy-interval and \
                         /api/v1/status/archive";
-            Failure::new(FailureKind::Unavailable, "err-varve-archive-copy", text)
+            copy_failure(text)
         };
         let copier = match target {
             Some(store) => {
@@ -292,4 +293,8 @@ async fn next_check(weak: &Weak<Archiver>) -> Option<Arc<Archiver>> {
     let ticker = weak.upgrade()?.node.context.tasks.ticker();
     ticker.next(CHECK_INTERVAL).await;
     weak.upgrade()
+}
+
+fn copy_failure(reason: impl Display) -> Failure {
+    Failure::new(FailureKind::Unavailable, "err-varve-archive-copy", reason.to_string())
 }

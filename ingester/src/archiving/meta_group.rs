@@ -5,6 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use cluster::overview::Overview;
 use cluster_archive::{ArchiveCommand, MetaGroup};
+use consensus::GroupError;
 use model::deletes::DeleteList;
 use model::{Failure, FailureKind};
 use uuid::Uuid;
@@ -39,9 +40,7 @@ impl MetaGroup for LocalMetaGroup {
         if !self.leads() {
             return Ok(false);
         }
-        self.status.meta.group.ensure_linearizable().await.map(|()| true).map_err(|error| {
-            Failure::new(FailureKind::Unavailable, "err-varve-no-leader", error.to_string())
-        })
+        self.status.meta.group.ensure_linearizable().await.map(|()| true).map_err(no_leader)
     }
 
     async fn propose(&self, command: ArchiveCommand) -> Result<bool, Failure> {
@@ -91,8 +90,10 @@ impl MetaGroup for LocalMetaGroup {
 pub(super) async fn begin_level(status: &NodeStatus, level: u32) -> Result<(), Failure> {
     Box::pin(status.begin_level(level)).await.map_err(|error| match error {
         NotRaised::Refused(failure) => failure,
-        NotRaised::Group(error) => {
-            Failure::new(FailureKind::Unavailable, "err-varve-no-leader", error.to_string())
-        }
+        NotRaised::Group(error) => no_leader(error),
     })
+}
+
+pub(super) fn no_leader(error: GroupError) -> Failure {
+    Failure::new(FailureKind::Unavailable, "err-varve-no-leader", error.to_string())
 }

@@ -33,11 +33,11 @@ pub(crate) async fn start_at_older_founders(table: &Table, host: &Host) {
     // A recovered cluster is placed again, too.
     let is_new =
         table.founder_level >= FOUNDERS && table.nodes.iter().all(|it| it.duty == Duty::Serves);
-    if !is_new || table.level >= FOUNDERS || !host.config().cluster.starts_at_founders_level {
+    if !is_new || table.level >= FOUNDERS || !host.config.cluster.starts_at_founders_level {
         return;
     }
     let overview = host.status.overview().await;
-    if overview.nodes.len() >= host.config().cluster.peers.len()
+    if overview.nodes.len() >= host.config.cluster.peers.len()
         && let Err(error) = host.status.raise(overview.level, &overview).await
     {
         warn!(%error, "failed to set the feature level of the new cluster; it rises when features are used");

@@ -47,11 +47,11 @@ const OPENING_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Host {
     pub(crate) opener: Opener,
-    partitions: LocalPartitions,
+    pub(crate) partitions: LocalPartitions,
     routes: RoutingTableWatch,
-    gate: Gate,
-    config: Config,
-    context: Context,
+    pub(crate) gate: Gate,
+    pub(crate) config: Config,
+    pub(crate) context: Context,
     openings: Openings,
     pub(crate) closing: Closing,
     quarantine: Quarantine,
@@ -102,16 +102,6 @@ impl Host {
         self.opener.raft.storage()
     }
 
-    /// What it was started with.
-    pub(crate) const fn config(&self) -> &Config {
-        &self.config
-    }
-
-    /// Its clock, metrics and tasks.
-    pub(crate) const fn context(&self) -> &Context {
-        &self.context
-    }
-
     /// The election timeout that its replicas need now.
     pub(crate) fn election_timeout(&self) -> ElectionTimeout {
         self.opener.raft.election_timeout()
@@ -120,16 +110,6 @@ impl Host {
     /// How many of its replicas run no timer of their own.
     pub(crate) fn quiescent_replicas(&self) -> usize {
         self.opener.raft.quiescent_replicas()
-    }
-
-    /// What refuses writes when disk or memory run short.
-    pub(crate) const fn gate(&self) -> &Gate {
-        &self.gate
-    }
-
-    /// Those that are here.
-    pub(crate) const fn partitions(&self) -> &LocalPartitions {
-        &self.partitions
     }
 
     /// Has requests find a group that was opened.

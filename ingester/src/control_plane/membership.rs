@@ -49,7 +49,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// This node's side of a cluster of several.
 #[derive(Debug)]
 pub(crate) struct ClusterMembership {
-    config: ClusterConfig,
+    pub(crate) config: ClusterConfig,
     /// Reaches other nodes.
     pub(crate) dialer: Dialer,
     server: GrpcServer,
@@ -247,11 +247,6 @@ impl ClusterMembership {
                 topology.nodes.entry(answer.node).or_insert(place).address = name.to_owned();
             }
         });
-    }
-
-    /// The settings that every node of the cluster should share.
-    pub(crate) const fn config(&self) -> &ClusterConfig {
-        &self.config
     }
 
     /// Ends the calls of other nodes, after at most `deadline`, and lets go of what served them.

@@ -117,10 +117,10 @@ impl Reconciler {
     ) -> ReconcilerTasks {
         let reconciler_tasks =
             ReconcilerTasks { stop: tasks.stop_token(), duties: Mutex::default() };
-        reconciler_tasks.begin("audit", audit::run(Arc::clone(&host), meta.clone()), tasks);
-        reconciler_tasks.begin("disk", disk::watch(Arc::clone(&host), meta.clone()), tasks);
-        reconciler_tasks.begin("clock", clock::watch(Arc::clone(&host), meta.clone()), tasks);
-        let meta_leader = meta_group::MetaLeader::new(membership.config().loss_memory);
+        reconciler_tasks.begin("audit", audit::run(Arc::clone(&host)), tasks);
+        reconciler_tasks.begin("disk", disk::watch(Arc::clone(&host)), tasks);
+        reconciler_tasks.begin("clock", clock::watch(Arc::clone(&host)), tasks);
+        let meta_leader = meta_group::MetaLeader::new(membership.config.loss_memory);
         let reconciler = Self {
             host,
             meta,
@@ -138,7 +138,7 @@ impl Reconciler {
 
     async fn run(mut self) {
         let mut epoch = self.meta.group.machine().epoch();
-        let mut pace = Pace::new(self.membership.config().replace_after, Instant::now());
+        let mut pace = Pace::new(self.membership.config.replace_after, Instant::now());
         loop {
             epoch.mark_unchanged();
             let led = self.led();
@@ -185,7 +185,7 @@ impl Reconciler {
             return true;
         }
         loop {
-            self.host.context().tasks.ticker().next(POLL_INTERVAL).await;
+            self.host.context.tasks.ticker().next(POLL_INTERVAL).await;
             let is_event = self.led() != *led || self.host.needs_repair(&self.meta);
             if is_event || pace.is_due(Instant::now()) {
                 return is_event;
@@ -195,7 +195,7 @@ impl Reconciler {
 
     /// Whether this node leads the meta group, and the partitions that it leads.
     fn led(&self) -> (bool, Vec<PartitionId>) {
-        let led = self.host.partitions().all().into_iter().filter(|local| local.group.leads());
+        let led = self.host.partitions.all().into_iter().filter(|local| local.group.leads());
         (self.meta.group.leads(), led.map(|local| local.id).collect())
     }
 
@@ -209,14 +209,14 @@ impl Reconciler {
         if !matches!(limited.await, Ok(Ok(()))) {
             warn!("failed to set the exemplar limit of a partition; retrying");
         }
-        let replace_after = self.membership.config().replace_after;
+        let replace_after = self.membership.config.replace_after;
         let is_complete = self.address.is_some() && self.host.has_opened_all(&table);
         let mut outcome =
             Outcome::waiting_if(!is_complete || self.meta.group.machine().is_splitting());
         let (meta, leadership, forwarding) =
             (&self.meta, &mut self.leadership, &self.host.forwarding);
-        leadership.update(self.host.partitions());
-        for local in self.host.partitions().all() {
+        leadership.update(&self.host.partitions);
+        for local in self.host.partitions.all() {
             local.group.watch_followers(replace_after);
             if local.group.leads() {
                 let of_members =
@@ -227,7 +227,7 @@ impl Reconciler {
             }
         }
         if self.meta.group.leads() {
-            let of_cluster = self.meta_leader.lead(&self.meta, &self.host, replace_after).await;
+            let of_cluster = self.meta_leader.lead(&self.host, replace_after).await;
             outcome = outcome.max(of_cluster);
         } else {
             self.meta_leader.forget_preferences();
@@ -237,7 +237,7 @@ impl Reconciler {
 
     /// Tells the cluster where this node is. Its founder also says how many replicas it keeps.
     async fn introduce(&mut self, table: &Table) {
-        let config = self.membership.config();
+        let config = &self.membership.config;
         if self.address.is_none() {
             self.address = self.membership.address().await;
         }

@@ -26,7 +26,6 @@ use model::storage::{Column, StateStore, StorageError};
 
 use crate::error::Error;
 use crate::meta::read_table;
-use crate::meta::table::{Duty, Node};
 
 pub(crate) use gone::lacks_nothing;
 
@@ -291,8 +290,7 @@ fn has_others(storage: &OfflineStorage) -> Result<bool, StorageError> {
         return Ok(true);
     }
     let table = gone::stored_table(&*log, &*state)?;
-    let is_there = |node: &&Node| node.duty != Duty::Gone;
-    Ok(table.is_some_and(|table| table.nodes.iter().filter(is_there).count() > 1))
+    Ok(table.is_some_and(|table| table.members().count() > 1))
 }
 
 const fn will_cut(apply: bool) -> &'static str {

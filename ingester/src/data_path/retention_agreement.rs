@@ -17,12 +17,11 @@ use chassis::Context;
 use chassis::problems::ProblemKind;
 use cluster_archive::ArchiveUse;
 use config::RequestedRetention;
-use futures::future::join_all;
 use model::calendar::rfc3339;
 use model::time::format_duration;
 use model::{Failure, FailureKind, Tier};
 use parking_lot::Mutex;
-use proto::meta::{ReportAnswer, ReportRequest};
+use proto::meta::ReportAnswer;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -32,7 +31,7 @@ use crate::partitions::LocalPartitionsView;
 use crate::partitions::retention::{
     CONFIRMATION_MS, CurrentRetention, Held, NodesRetention, RetentionLimits,
 };
-use crate::status::overview::ask_at;
+use crate::status::overview::ask_each;
 use crate::status::{NodeStatus, ReportSource};
 use record::{NodesRecord, RetentionReport, Round};
 use remembered::{FILE, Remembered};
@@ -411,15 +410,9 @@ async fn ask_others(
 ) -> (usize, Vec<(u64, Option<RetentionReport>)>) {
     let (meta, node) = (&status.meta, status.health.node);
     let others = meta.group.machine().with_table(|table| table.other_nodes(node));
-    let request =
-        &ReportRequest { is_brief: true, retention, ..status.health.request(&meta.transport) };
-    let answers = others.iter().map(|other| async move {
-        let answer = ask_at(meta.transport.channel(*other).ok()?, request.clone()).await?;
-        let is_it = answer.health.as_ref().is_none_or(|health| health.node == *other);
-        is_it.then(|| (*other, serde_json::from_slice(&answer.retention).ok()))
-    });
-    let answers = join_all(answers).await.into_iter().flatten().collect();
+    let answers = ask_each(status, &others, true, retention).await.into_iter();
+    let answers = answers.map(|(node, it)| (node, serde_json::from_slice(&it.retention).ok()));
     // A node that has joined, but has not received the table yet, is not alone.
     let is_known = node == consensus::FIRST_NODE || !others.is_empty() || meta.group.leads();
-    (if is_known { others.len() + 1 } else { usize::MAX }, answers)
+    (if is_known { others.len() + 1 } else { usize::MAX }, answers.collect())
 }

@@ -35,7 +35,7 @@ struct NodeView<'a> {
 /// What the node waits for, if the cluster still lacks replicas that it is to provide.
 pub(super) fn awaited(ingester: &CheckedNode, overview: &Overview) -> Option<String> {
     // A single node replaces none.
-    let peers = &ingester.membership.as_ref()?.config().peers;
+    let peers = &ingester.membership.as_ref()?.config.peers;
     let (meta, node) = (&ingester.status.meta.group, ingester.status.health.node);
     let table = meta.machine().table();
     let Some(own) = table.node(node) else {
@@ -124,7 +124,7 @@ impl NodeView<'_> {
 
     fn lacks_meta_voter(&self, voters_max: usize) -> bool {
         let voters = &self.meta_members.voters;
-        let nodes = self.table.nodes.iter().filter(|it| it.duty != Duty::Gone).count();
+        let nodes = self.table.members().count();
         // A silent node cannot become a voter, and the number of voters has to stay odd.
         let wanted =
             if self.silent.is_empty() { meta_voter_count(nodes).min(voters_max) } else { 0 };

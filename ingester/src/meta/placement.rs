@@ -93,7 +93,7 @@ pub(crate) fn lasting(table: &Table, partition: &Partition) -> Vec<ReplicaLocati
 /// How many replicas each partition can have: as many as wanted, if there are so many nodes. Those that drain count:
 /// however many do at once, no copy is given up for it that others have not got.
 pub(crate) fn replica_count(table: &Table) -> usize {
-    let there = table.nodes.iter().filter(|node| node.duty != Duty::Gone).count();
+    let there = table.members().count();
     usize::from(table.replication).min(there).max(1)
 }
 

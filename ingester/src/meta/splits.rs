@@ -47,7 +47,7 @@ impl Table {
         let is_of = |split: &SplitState| split.origin.filter(|origin| origin.partition == id);
         let (new, origin) =
             self.splits.iter().find_map(|(new, split)| Some((*new, is_of(split)?)))?;
-        Some((self.partitions.iter().find(|known| known.id == new)?, origin))
+        Some((self.partition(new)?, origin))
     }
 
     /// From which routes on the partition answers only for its slots.

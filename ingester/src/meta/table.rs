@@ -274,6 +274,11 @@ impl Table {
         self.nodes.iter().find(|node| node.id == id)
     }
 
+    /// The partition `id`, if it is known.
+    pub(crate) fn partition(&self, id: PartitionId) -> Option<&Partition> {
+        self.partitions.iter().find(|partition| partition.id == id)
+    }
+
     /// The nodes that are not gone.
     pub(crate) fn members(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| node.duty != Duty::Gone)
@@ -286,10 +291,7 @@ impl Table {
 
     /// Whether a plan for a partition still holds that was made `before`: it is the same, and so are the nodes.
     pub(crate) fn is_as_planned(&self, id: PartitionId, before: &Self) -> bool {
-        let known = |table: &Self| {
-            let partition = table.partitions.iter().find(|partition| partition.id == id);
-            (partition.cloned(), table.copied_by(id))
-        };
+        let known = |table: &Self| (table.partition(id).cloned(), table.copied_by(id));
         self.replication == before.replication
             && self.nodes == before.nodes
             && known(self) == known(before)

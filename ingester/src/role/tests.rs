@@ -198,7 +198,7 @@ async fn a_single_node_names_what_it_cannot_do() {
         range: TimeRange::ALL,
         limit: 0,
     };
-    let partitions = node.ingester.host().partitions();
+    let partitions = &node.ingester.host().partitions;
     let absent = partitions.get(PartitionId(2)).unwrap();
     partitions.remove(absent.id);
     let failure = client.series(request.clone()).await.unwrap_err();

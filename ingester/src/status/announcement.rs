@@ -18,7 +18,6 @@ use super::NodeStatus;
 use super::levels::demand;
 use crate::level;
 use crate::meta::access::MetaAccess;
-use crate::meta::table::Duty;
 
 /// A node that takes longer confirms nothing.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -67,10 +66,7 @@ impl NodeStatus {
         if merge == 0 {
             return Ok(true);
         }
-        let others: Vec<u64> = meta.group.machine().with_table(|table| {
-            let others = table.nodes.iter().filter(|it| it.id != node && it.duty != Duty::Gone);
-            others.map(|other| other.id).collect()
-        });
+        let others = meta.group.machine().with_table(|table| table.other_nodes(node));
         let responses = join_all(others.into_iter().map(|other| relay(merge, meta, other))).await;
         let mut received: BTreeSet<u32> = responses.into_iter().flatten().flatten().collect();
         received.extend(self.announce_here(merge));

@@ -23,7 +23,7 @@ use crate::meta::table::{Duty, Partition, Table};
 use crate::meta::{clock, placement};
 use reports::ask_all;
 
-pub(crate) use reports::{ask, ask_at, ask_briefly, report, report_all};
+pub(crate) use reports::{ask, ask_at, ask_briefly, ask_each, report, report_all};
 pub(crate) use watch::OverviewWatch;
 
 impl NodeStatus {

@@ -13,12 +13,12 @@ use chassis::jitter;
 use cluster::overview::LeaseState;
 use futures::FutureExt as _;
 use futures::future::{join, join_all};
-use model::{Failure, FailureKind, PartitionId, TimestampMs};
+use model::{Failure, PartitionId, TimestampMs};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::Copier;
 use super::state::HOME;
+use super::{Copier, copy_failure};
 use crate::archiving::Archiver;
 use crate::archiving::hand_over::LeaderView;
 use crate::partitions::LocalPartition;
@@ -209,5 +209,5 @@ where
         jitter::sleep(RETRY_PAUSE).await;
     }
     let text = format!("partition {} is being changed or copied by another node", partition.0);
-    Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-copy", text))
+    Err(copy_failure(text))
 }

@@ -11,11 +11,12 @@ use archive::copies::StoredState;
 use bytes::Bytes;
 use cluster::client::node::NodeError;
 use cluster::client::records::RecordsNode as _;
+use model::Failure;
 use model::records::limits::{VALUE_BYTES_MAX, WRITE_BYTES_MAX};
 use model::records::{Condition, Record, RecordWrite, UNIT_PREFIX};
-use model::{Failure, FailureKind};
 use tracing::info;
 
+use super::copy_failure;
 use super::recovery::OpenedLogs;
 use crate::archiving::Archiver;
 use crate::partitions::LocalPartition;
@@ -83,15 +84,11 @@ impl Archiver {
                 }
                 write.conditions.push(condition.clone());
             }
-            self.records.write(write).await.map_err(NodeError::into_failure)?.map_err(
-                |refusal| {
-                    Failure::new(
-                        FailureKind::Unavailable,
-                        "err-varve-archive-copy",
-                        refusal.to_string(),
-                    )
-                },
-            )?;
+            self.records
+                .write(write)
+                .await
+                .map_err(NodeError::into_failure)?
+                .map_err(copy_failure)?;
         }
         if !edits.is_empty() {
             info!(

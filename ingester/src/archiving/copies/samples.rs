@@ -10,12 +10,12 @@ use archive::hand_over::Shipment;
 use archive::inbox::{ShipmentWriter, ShippedSeries};
 use chassis::blocking;
 use head::{ChangedLabels, ChangedSamples, ChangedSeries, Head, ShippedChunks, WINDOW_HOURS};
-use model::{Day, Failure, FailureKind, Slot, SlotSet, TimeRange};
+use model::{Day, Failure, Slot, SlotSet, TimeRange};
 use tokio::time::Instant;
 
-use super::Copier;
 use super::last_copy::CopyRole;
 use super::status::Subject;
+use super::{Copier, copy_failure};
 use crate::archiving::Archiver;
 use crate::archiving::hand_over::{LeaderView, has_delete_ended, is_replaceable};
 use crate::partitions::LocalPartition;
@@ -107,9 +107,7 @@ impl Copier {
         let cache = loop {
             let stepped = blocking::run(move || pass.step().map(|writers| (pass, writers))).await;
             let writers;
-            (pass, writers) = stepped.map_err(|error| {
-                Failure::new(FailureKind::Unavailable, "err-varve-archive-copy", error.to_string())
-            })??;
+            (pass, writers) = stepped.map_err(copy_failure)??;
             if role.view(archiver, local) != Some(view) || has_delete_ended(local, deletes_version)
             {
                 return Ok(false);

@@ -147,9 +147,12 @@ impl Copier {
         };
         let records = records.into_iter().map(|it| (it.key.to_string(), it.value)).collect();
         let features = features(archiver);
-        let replicas = archiver.node.meta.group.machine().with_table(|table| {
-            table.partitions.iter().find(|it| it.id == HOME).map(|it| it.replicas.len())
-        });
+        let replicas = archiver
+            .node
+            .meta
+            .group
+            .machine()
+            .with_table(|table| table.partition(HOME).map(|it| it.replicas.len()));
         let state = ClusterState {
             records,
             features: features.clone(),

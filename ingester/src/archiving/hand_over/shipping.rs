@@ -160,8 +160,8 @@ async fn keep_unreadable(
 /// Whether another replica takes the place of this one if it is damaged.
 pub(crate) fn is_replaceable(archiver: &Archiver, local: &LocalPartition) -> bool {
     let table = archiver.node.meta.group.machine().table();
-    let partition = table.partitions.iter().find(|partition| partition.id == local.id);
-    let plan = partition
+    let plan = table
+        .partition(local.id)
         .map(|partition| repair_plan(&table, partition, local.group.id(), &local.group.members()));
     plan == Some(RepairPlan::Replace)
 }

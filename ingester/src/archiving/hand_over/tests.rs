@@ -257,7 +257,7 @@ async fn while_the_store_fails_nothing_leaves_and_a_full_disk_is_blamed_on_it() 
     assert_eq!(node.held(), written);
     let reason = node.ingester.archiver().hand_over.failure().unwrap();
     node.volume.0.store(true, Ordering::Relaxed);
-    let gate = node.ingester.host().gate();
+    let gate = &node.ingester.host().gate;
     gate.measure();
     let refused = gate.check().unwrap_err();
     let expected = format!("until they are in the archive {}: {reason}", archive.store);

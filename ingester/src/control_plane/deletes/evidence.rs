@@ -14,7 +14,7 @@ use proto::meta::DeleteProgressAnswer;
 use super::steps::{DeleteCluster, Survey, serving};
 use super::{DeleteControl, rpc, unavailable};
 use crate::level::{self, NotRaised};
-use crate::meta::table::{Duty, Table};
+use crate::meta::table::Table;
 use crate::meta::{MetaCommand, MetaReply};
 
 /// The time limit of one operation on the archive.
@@ -111,8 +111,7 @@ impl Survey {
 
 /// Empty before the feature level: older nodes do not know the call.
 fn other_nodes(control: &DeleteControl, table: &Table) -> Vec<u64> {
-    let others = table.nodes.iter().filter(|it| it.id != control.node.id && it.duty != Duty::Gone);
-    others.filter(|_| table.level >= level::DELETES).map(|it| it.id).collect()
+    if table.level >= level::DELETES { table.other_nodes(control.node.id) } else { Vec::new() }
 }
 
 /// Publishes the list regardless of what this process has read from the archive before.

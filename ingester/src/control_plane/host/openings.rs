@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use chassis::Tasks;
 use consensus::{Group, GroupId};
-use futures::future::Either;
 use head::Head;
 use model::PartitionId;
 use tokio::sync::watch;
@@ -59,11 +58,9 @@ impl Openings {
         let partition = PartitionId(id.partition);
         let opening = Opening { replica: id.replica, opened: None };
         self.0.send_modify(|openings| drop(openings.insert(partition, opening)));
-        let (openings, stopping) = (self.clone(), tasks.stopping());
-        tasks.spawn("open", async move {
-            let (open, stopping) = (std::pin::pin!(open), std::pin::pin!(stopping));
-            let ended = futures::future::select(open, stopping).await;
-            let Either::Left((opened, _)) = ended else { return };
+        let openings = self.clone();
+        tasks.spawn_until_stopping("open", async move {
+            let opened = open.await;
             openings.0.send_modify(|openings| {
                 if let Some(opening) = openings.get_mut(&partition) {
                     opening.opened = Some(opened);

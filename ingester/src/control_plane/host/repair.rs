@@ -36,7 +36,7 @@ impl Host {
                 self.restart(&local);
             } else if local.group.machine().take_damage() {
                 self.give_up_damaged(table, &local).await;
-            } else if let Some(partition) = find(table, local.id)
+            } else if let Some(partition) = table.partition(local.id)
                 && partition.replica_on(self.node()).is_some_and(|replica| replica != id.replica)
                 && partition.all_replicas().any(|replica| replica.id == id.replica)
             {
@@ -74,7 +74,7 @@ impl Host {
         self.close_replica(local).await;
         if self.quarantine.stops(id, Instant::now())
             && !self.gate.is_disk_full()
-            && let Some(partition) = find(table, local.id)
+            && let Some(partition) = table.partition(local.id)
             && repair_plan(table, partition, id, &self.opener.last_known_members(id))
                 == RepairPlan::Replace
             && self.is_led_elsewhere(table, partition, transport).await
@@ -112,7 +112,7 @@ impl Host {
         partition: &Partition,
         transport: &Transport,
     ) -> bool {
-        let origin = table.copied_by(partition.id).and_then(|origin| find(table, origin));
+        let origin = table.copied_by(partition.id).and_then(|origin| table.partition(origin));
         let partition = origin.unwrap_or(partition);
         let nodes: Vec<u64> = partition.all_replicas().map(|replica| replica.node).collect();
         let others = nodes.into_iter().filter(|node| *node != self.node());
@@ -132,7 +132,7 @@ impl Host {
             group.machine().note_damage();
             return;
         }
-        let Some(partition) = find(table, local.id) else { return };
+        let Some(partition) = table.partition(local.id) else { return };
         if repair_plan(table, partition, id, &self.opener.last_known_members(id))
             == RepairPlan::Replace
         {
@@ -161,7 +161,7 @@ impl Host {
 
     /// Looks at why a replica could not be opened.
     pub(super) fn refused(&self, table: &Table, id: GroupId, refusal: &Error) {
-        match (refusal, find(table, PartitionId(id.partition))) {
+        match (refusal, table.partition(PartitionId(id.partition))) {
             // What cannot be read is as good as lost, whatever else lies in that file.
             (Error::Damaged { what } | Error::Unreadable(what), Some(partition)) => {
                 self.distrust(table, partition, id, what);
@@ -225,8 +225,4 @@ impl Host {
             }
         }
     }
-}
-
-fn find(table: &Table, id: PartitionId) -> Option<&Partition> {
-    table.partitions.iter().find(|known| known.id == id)
 }

@@ -42,16 +42,16 @@ async fn a_replica_that_takes_long_is_read_once_and_holds_up_nobody() {
     let (host, meta) = (ingester.host(), ingester.meta());
     let table = meta.group.machine().table();
     let look = async || tokio::time::timeout(DEADLINE, host.follow(&table, meta)).await.unwrap();
-    let local = host.partitions().all().remove(0);
+    let local = host.partitions.all().remove(0);
     local.group.checkpoint().await.unwrap();
     host.close_replica(&local).await;
     state.hold(true);
     look().await;
     look().await;
-    assert_eq!((state.waiting(), host.partitions().all().len()), (1, 3));
+    assert_eq!((state.waiting(), host.partitions.all().len()), (1, 3));
     state.hold(false);
     let comes_back = async {
-        while host.partitions().get(local.id).is_none() {
+        while host.partitions.get(local.id).is_none() {
             look().await;
         }
     };
@@ -120,15 +120,15 @@ async fn the_only_replica_is_opened_again_however_often_it_stops() {
     let ingester = ingester(&state, &context).await;
     let (host, meta) = (ingester.host(), ingester.meta());
     let table = meta.group.machine().table();
-    let id = host.partitions().all()[0].id;
+    let id = host.partitions.all()[0].id;
     for _ in 0..2 {
-        let local = host.partitions().get(id).unwrap();
+        let local = host.partitions.get(id).unwrap();
         state.fail_flushes(Some(StorageError::Closed));
         local.group.checkpoint().await.unwrap_err();
         state.fail_flushes(None);
         let comes_back = async {
             let runs = |now: LocalPartition| !Arc::ptr_eq(&now.group, &local.group);
-            while !host.partitions().get(id).is_some_and(runs) {
+            while !host.partitions.get(id).is_some_and(runs) {
                 host.follow(&table, meta).await;
                 tokio::task::yield_now().await;
             }
@@ -145,7 +145,7 @@ async fn a_replica_that_cannot_be_read_stays_closed() {
     let state = HeldState::new(Arc::new(MemoryState::default()));
     let ingester = ingester(&state, &context).await;
     let (host, table) = (ingester.host(), ingester.meta().group.machine().table());
-    let local = host.partitions().all().remove(0);
+    let local = host.partitions.all().remove(0);
     for (refusal, closed) in [
         (Error::Failed("the disk is busy".to_owned()), vec![]),
         (Error::Unreadable("a table is damaged".to_owned()), vec![local.group.id().replica]),

@@ -64,8 +64,7 @@ fn voters_min(config: &ClusterConfig, table: &Table) -> usize {
 /// Whether another node still waits for copies of what it leads.
 async fn others_lack(meta: &MetaAccess, table: &Table) -> bool {
     let own = meta.group.id().replica;
-    let others = table.nodes.iter().filter(|node| node.duty != Duty::Gone);
-    let others = others.filter(|node| node.meta_replica != own).map(|node| node.id);
+    let others = table.members().filter(|node| node.meta_replica != own).map(|node| node.id);
     let answers = others.map(|node| overview::ask(&meta.transport, node));
     join_all(answers).await.into_iter().flatten().any(|answer| answer.lacks_copies)
 }

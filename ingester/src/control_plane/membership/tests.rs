@@ -30,7 +30,7 @@ fn an_address_is_what_was_said_or_what_others_can_use() {
 #[tokio::test]
 async fn flags_that_do_not_go_together_are_named_with_what_to_do() {
     let (alone, one) = (ClusterConfig::default(), listening("127.0.0.1:0"));
-    let (context, metrics) = (Context::system(), MessageMetrics::unregistered());
+    let (context, metrics) = (Context::system(), MessageMetrics::default());
     for (config, expected) in [
         (
             ClusterConfig { peers: vec!["a:1".to_owned()], ..alone.clone() },
@@ -73,7 +73,7 @@ async fn flags_that_do_not_go_together_are_named_with_what_to_do() {
 #[tokio::test]
 async fn a_member_says_so_from_its_first_answer_on() {
     let member = NodeIdentity { cluster: Uuid::from_bytes([7; 16]), node: 3 };
-    let (context, metrics) = (Context::system(), MessageMetrics::unregistered());
+    let (context, metrics) = (Context::system(), MessageMetrics::default());
     for (known, cluster) in [(Some(member), &[7_u8; 16][..]), (None, &[])] {
         let config = listening("127.0.0.1:0");
         let membership = ClusterMembership::listen(&config, known, &context, &metrics).await;
@@ -101,7 +101,7 @@ async fn who_proves_nothing_is_not_heard_and_counted() {
     let certificates = Some(folder.path().to_owned());
     let config =
         ClusterConfig { certificates, insecure_internal: false, ..listening("127.0.0.1:0") };
-    let (context, metrics) = (Context::system(), MessageMetrics::unregistered());
+    let (context, metrics) = (Context::system(), MessageMetrics::default());
     let membership = ClusterMembership::listen(&config, None, &context, &metrics).await;
     let membership = membership.unwrap().expect("it is to have others");
     let address = membership.server.local_address().to_string();

@@ -62,16 +62,17 @@ enum AuditResult {
 }
 
 /// Has every partition that `host` leads compared, one after the other.
-pub(super) async fn run(host: Arc<Host>, meta: MetaAccess) {
+pub(super) async fn run(host: Arc<Host>) {
+    let meta = &host.status.meta;
     let mut due = BTreeMap::new();
     // The entry at which all replicas of a partition were last alike.
     let mut alike_at = BTreeMap::new();
     loop {
-        let mut led = host.partitions().all();
+        let mut led = host.partitions.all();
         led.retain(|local| local.group.leads());
         due.retain(|id, _| led.iter().any(|local| local.id == *id));
         for local in &led {
-            replace_reverted(local, &meta, &host.metrics).await;
+            replace_reverted(local, meta, &host.metrics).await;
         }
         let count = u32::try_from(led.len()).unwrap_or(u32::MAX).max(1);
         for (place, local) in (1..).zip(&led) {
@@ -80,7 +81,7 @@ pub(super) async fn run(host: Arc<Host>, meta: MetaAccess) {
             if Instant::now() >= *due {
                 *due = Instant::now() + INTERVAL;
                 let is_idle = alike_at.get(&local.id) == Some(&local.group.applied_index());
-                if !is_idle && compare(local, &meta, &host.metrics).await {
+                if !is_idle && compare(local, meta, &host.metrics).await {
                     alike_at
                         .insert(local.id, local.group.machine().last_digest().map(|it| it.index));
                 }
@@ -88,7 +89,7 @@ pub(super) async fn run(host: Arc<Host>, meta: MetaAccess) {
         }
         // Replicas that have left must not be kept open.
         drop(led);
-        host.context().tasks.ticker().next(POLL_INTERVAL).await;
+        host.context.tasks.ticker().next(POLL_INTERVAL).await;
     }
 }
 
@@ -202,8 +203,7 @@ async fn replace_reverted(local: &LocalPartition, meta: &MetaAccess, metrics: &R
     }
     let table = meta.group.machine().table();
     // Until this one can be replaced, the others would be again and again.
-    let is_own = |known: &&Partition| known.id == local.id && known.leaving.is_empty();
-    let own = table.partitions.iter().find(is_own);
+    let own = table.partition(local.id).filter(|known| known.leaving.is_empty());
     let mut listed = own.into_iter().flat_map(|partition| &partition.replicas);
     let Some(lost) = listed.find(|replica| reverted.contains(&replica.id)) else { return };
     let on_node = |partition: &Partition| Some((partition.id, partition.replica_on(lost.node)?));

@@ -14,7 +14,6 @@ use super::disk;
 use crate::control_plane::host::Host;
 use crate::meta::access::MetaAccess;
 use crate::meta::clock::is_wrong;
-use crate::meta::table::Duty;
 use crate::status::overview;
 
 /// Between two checks: for so long, a leader may refuse what it should take.
@@ -45,12 +44,13 @@ impl Compared {
 }
 
 /// Looks after what this node leads, for as long as it runs.
-pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
+pub(super) async fn watch(host: Arc<Host>) {
+    let meta = &host.status.meta;
     let (mut was_wrong, mut last) = (false, None::<Compared>);
     loop {
         let (at, clock_ms) = (Instant::now(), meta.clock.now_ms());
         if was_wrong || !last.is_some_and(|last| last.is_valid(at, clock_ms)) {
-            last = compare(&meta, host.node()).await.then_some(Compared { at, clock_ms });
+            last = compare(meta, host.node()).await.then_some(Compared { at, clock_ms });
         }
         let ahead_ms = meta.clock.ahead_ms();
         host.metrics.set_clock_ahead(ahead_ms);
@@ -67,9 +67,7 @@ pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
         }
         was_wrong = is_wrong;
         if is_wrong
-            && tokio::time::timeout(RELIEF_TIMEOUT, disk::relieve(&host, &meta, true))
-                .await
-                .is_err()
+            && tokio::time::timeout(RELIEF_TIMEOUT, disk::relieve(&host, true)).await.is_err()
         {
             warn!("leadership transfer timed out; retrying");
         }
@@ -80,10 +78,8 @@ pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
 /// Holds this node's clock against those of the next nodes on the list, around which everybody is asked by as many.
 /// Returns whether there were enough for a majority, and all have answered and agree.
 async fn compare(meta: &MetaAccess, own: u64) -> bool {
-    let (before, after): (Vec<u64>, Vec<u64>) = meta.group.machine().with_table(|table| {
-        let others = table.nodes.iter().filter(|node| node.duty != Duty::Gone && node.id != own);
-        others.map(|node| node.id).partition(|node| *node < own)
-    });
+    let others = meta.group.machine().with_table(|table| table.other_nodes(own));
+    let (before, after): (Vec<u64>, Vec<u64>) = others.into_iter().partition(|node| *node < own);
     let asked = after.into_iter().chain(before).take(WITNESSES);
     let ahead_of_ms = asked.map(|node| async move {
         let told_ms = overview::ask_briefly(&meta.transport, node).await?.clock_ms;

@@ -18,7 +18,6 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::control_plane::host::Host;
-use crate::meta::access::MetaAccess;
 use crate::meta::clock::is_wrong;
 use crate::meta::table::Table;
 use crate::status::overview;
@@ -46,16 +45,17 @@ struct Volunteers<'a> {
 }
 
 /// Looks after what this node leads, for as long as it runs.
-pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
+pub(super) async fn watch(host: Arc<Host>) {
+    let meta = &host.status.meta;
     let (mut was_slow, mut timeout_before) = (false, ElectionTimeout::default());
     loop {
-        host.context().tasks.ticker().next(POLL_INTERVAL).await;
+        host.context.tasks.ticker().next(POLL_INTERVAL).await;
         // Without others, waiting is all that is left.
         if meta.group.machine().with_table(|table| table.nodes.len() > 1) {
             host.storage().abort_if_sync_hangs(WAIT_MAX);
         }
         let (latency, now) = (host.storage().disk_latency(), Instant::now());
-        if host.gate().is_closed() {
+        if host.gate.is_closed() {
             latency.avoid_leading_until(now + AVOID_LEADING_FOR);
         }
         let is_slow = latency.is_slow(now);
@@ -81,7 +81,7 @@ pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
             );
         }
         timeout_before = timeout;
-        let relief = relieve(&host, &meta, !latency.is_only_slow(now));
+        let relief = relieve(&host, !latency.is_only_slow(now));
         if latency.should_not_lead(now)
             && tokio::time::timeout(RELIEF_TIMEOUT, relief).await.is_err()
         {
@@ -92,9 +92,10 @@ pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
 
 /// Has other nodes lead what this one does, as far as they may. One that does not have to go stays where writes would
 /// have to wait for a slow disk all the same.
-pub(super) async fn relieve(host: &Host, meta: &MetaAccess, must_go: bool) {
+pub(super) async fn relieve(host: &Host, must_go: bool) {
+    let meta = &host.status.meta;
     let mut volunteers = Volunteers { transport: &meta.transport, must_go, asked: BTreeMap::new() };
-    for local in host.partitions().all() {
+    for local in host.partitions.all() {
         volunteers.relieve(&local.group).await;
     }
     volunteers.relieve(&meta.group).await;
@@ -116,19 +117,14 @@ pub(super) struct Unfit {
 }
 
 /// Asks the nodes to which `plan` would give new replicas how their disks are.
-pub(super) async fn unfit(
-    plan: &[Placement],
-    table: &Table,
-    host: &Host,
-    meta: &MetaAccess,
-) -> Unfit {
+pub(super) async fn unfit(plan: &[Placement], table: &Table, host: &Host) -> Unfit {
     let asked: BTreeSet<u64> = plan.iter().flat_map(|one| newcomers(one, table)).collect();
     let answers = asked.into_iter().map(|node| async move {
         if node == host.node() {
             let (latency, now) = (host.storage().disk_latency(), Instant::now());
             return (node, latency.should_not_lead(now), latency.is_only_slow(now));
         }
-        let answer = overview::ask_briefly(&meta.transport, node).await;
+        let answer = overview::ask_briefly(&host.status.meta.transport, node).await;
         answer.map_or((node, true, false), |it| (node, it.has_slow_disk, it.slow_sync_ms > 0))
     });
     let mut unfit = Unfit::default();
@@ -143,7 +139,7 @@ pub(super) async fn unfit(
 
 /// The nodes that would get a replica of a partition that they do not have.
 fn newcomers((id, nodes): &Placement, table: &Table) -> Vec<u64> {
-    let partition = table.partitions.iter().find(|known| known.id == *id);
+    let partition = table.partition(*id);
     let has_one = |node: u64| partition.is_some_and(|known| known.replica_on(node).is_some());
     nodes.iter().copied().filter(|node| !has_one(*node)).collect()
 }

@@ -18,7 +18,6 @@ use super::sizes::Sizes;
 use super::stragglers::Stragglers;
 use crate::control_plane::founders;
 use crate::control_plane::host::Host;
-use crate::meta::access::MetaAccess;
 use crate::meta::placement::{self, Presence};
 use crate::meta::table::{Duty, Node, Table};
 use crate::meta::{Meta, MetaCommand};
@@ -60,13 +59,8 @@ impl MetaLeader {
 
     /// Takes one step for the group itself, and plans what is missing for partitions. Nodes that were silent for
     /// `replace_after` are not waited for.
-    pub(super) async fn lead(
-        &mut self,
-        meta: &MetaAccess,
-        host: &Host,
-        replace_after: Duration,
-    ) -> Outcome {
-        let group = &meta.group;
+    pub(super) async fn lead(&mut self, host: &Host, replace_after: Duration) -> Outcome {
+        let group = &host.status.meta.group;
         let term = group.status().vote.term;
         // A leader that has been confirmed in this term has the newest table, unless it is cut off. Then nodes are silent,
         // and the next pass asks again; a proposal needs a quorum in any case.
@@ -81,10 +75,9 @@ impl MetaLeader {
             let candidates = Candidates { own, absent: &presence.absent, has_caught_up };
             next(&table, &group.members(), &candidates)
         };
-        let is_silent =
-            |node: &Node| node.duty != Duty::Gone && !presence.answering.contains(&node.id);
+        let is_silent = |node: &Node| !presence.answering.contains(&node.id);
         let mut outcome = match step {
-            MetaGroupStep::Done => Outcome::waiting_if(table.nodes.iter().any(is_silent)),
+            MetaGroupStep::Done => Outcome::waiting_if(table.members().any(is_silent)),
             _ => Outcome::Advanced,
         };
         let done = match step {
@@ -105,36 +98,30 @@ impl MetaLeader {
             outcome = Outcome::Waiting;
         }
         self.losses.limit(Instant::now(), &table, &mut presence.absent);
-        self.stragglers.find(&table, &mut presence, host, meta).await;
+        self.stragglers.find(&table, &mut presence, host).await;
         presence.chosen = self.preferences.update(&table);
-        let outcome = outcome.max(self.place(&table, presence, host, meta).await);
+        let outcome = outcome.max(self.place(&table, presence, host).await);
         self.settled_in = (outcome == Outcome::Settled).then_some(term);
         outcome
     }
 
     /// Has the table say where partitions should live.
-    async fn place(
-        &mut self,
-        table: &Table,
-        mut presence: Presence,
-        host: &Host,
-        meta: &MetaAccess,
-    ) -> Outcome {
+    async fn place(&mut self, table: &Table, mut presence: Presence, host: &Host) -> Outcome {
         // Sizes only allow more moves at once, so nobody is asked for them unless there is one.
         presence.small = table.partitions.iter().map(|partition| partition.id).collect();
         if placement::plan(table, &presence).is_empty() {
             return Outcome::Settled;
         }
-        presence.small = self.sizes.small(&presence.answering, host, meta).await;
-        let plan = plan(table, &mut presence, host, meta).await;
-        let (ready, expected) = (presence.answering.len(), host.config().cluster.peers.len());
+        presence.small = self.sizes.small(&presence.answering, host).await;
+        let plan = plan(table, &mut presence, host).await;
+        let (ready, expected) = (presence.answering.len(), host.config.cluster.peers.len());
         if placement::is_unplaced(table) {
             if self.arrivals.are_awaited(ready, expected, Instant::now()) {
                 return Outcome::Waiting;
             }
             Box::pin(founders::start_at_older_founders(table, host)).await;
         }
-        let group = &meta.group;
+        let group = &host.status.meta.group;
         for (partition, nodes) in plan {
             // Nodes were asked meanwhile. What has changed is planned anew by the next look.
             if !group.machine().with_table(|now| now.is_as_planned(partition, table)) {
@@ -159,15 +146,10 @@ impl MetaLeader {
 }
 
 /// Where partitions should live. A node whose disk is not well gets nothing that another one can take.
-async fn plan(
-    table: &Table,
-    presence: &mut Presence,
-    host: &Host,
-    meta: &MetaAccess,
-) -> Vec<disk::Placement> {
+async fn plan(table: &Table, presence: &mut Presence, host: &Host) -> Vec<disk::Placement> {
     loop {
         let plan = placement::plan(table, presence);
-        let Unfit { unable, slow } = disk::unfit(&plan, table, host, meta).await;
+        let Unfit { unable, slow } = disk::unfit(&plan, table, host).await;
         if unable.is_empty() && slow.is_subset(&presence.slow) {
             return plan;
         }
@@ -229,7 +211,7 @@ struct Candidates<'a> {
 }
 
 fn next(table: &Table, members: &Members, candidates: &Candidates<'_>) -> MetaGroupStep {
-    let present: Vec<&Node> = table.nodes.iter().filter(|node| node.duty != Duty::Gone).collect();
+    let present: Vec<&Node> = table.members().collect();
     // A founder is not in the table before it has said where it is.
     let own = table.nodes.iter().find(|node| node.meta_replica == candidates.own);
     let Some(own) = own else { return MetaGroupStep::Done };

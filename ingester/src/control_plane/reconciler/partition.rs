@@ -78,9 +78,7 @@ pub(super) async fn lead(
     leadership: &mut Leadership,
     forwarding: &ForwardingProgress,
 ) -> Outcome {
-    let Some(partition) = table.partitions.iter().find(|partition| partition.id == local.id) else {
-        return Outcome::Waiting;
-    };
+    let Some(partition) = table.partition(local.id) else { return Outcome::Waiting };
     let group = &local.group;
     let own = group.id().replica;
     // A node that has just started may not know yet who was taken in last. By its old table it would let them go.

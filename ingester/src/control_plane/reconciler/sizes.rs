@@ -9,7 +9,6 @@ use proto::meta::ReplicaReport;
 use tokio::time::Instant;
 
 use crate::control_plane::host::Host;
-use crate::meta::access::MetaAccess;
 use crate::status::overview;
 
 /// How long the answers of the nodes are used.
@@ -32,10 +31,9 @@ impl Sizes {
         &mut self,
         answering: &BTreeSet<u64>,
         host: &Host,
-        meta: &MetaAccess,
     ) -> BTreeSet<PartitionId> {
         if self.asked.is_none_or(|asked| asked.elapsed() >= VALID_FOR) {
-            self.small = small(&reports(answering, host, meta).await);
+            self.small = small(&reports(answering, host).await);
             self.asked = Some(Instant::now());
         }
         self.small.clone()
@@ -43,17 +41,14 @@ impl Sizes {
 }
 
 /// The reports of the replicas that are here or on other nodes, if these answer.
-pub(super) async fn reports(
-    answering: &BTreeSet<u64>,
-    host: &Host,
-    meta: &MetaAccess,
-) -> Vec<ReplicaReport> {
+pub(super) async fn reports(answering: &BTreeSet<u64>, host: &Host) -> Vec<ReplicaReport> {
     let mut others = answering.clone();
     others.remove(&host.node());
     let answers =
-        join_all(others.into_iter().map(|node| overview::ask(&meta.transport, node))).await;
+        join_all(others.into_iter().map(|node| overview::ask(&host.status.meta.transport, node)))
+            .await;
     let others = answers.into_iter().flatten().flat_map(|answer| answer.replicas);
-    others.chain(host.partitions().all().iter().map(overview::report)).collect()
+    others.chain(host.partitions.all().iter().map(overview::report)).collect()
 }
 
 /// A replica that does not vote may not have its data yet.

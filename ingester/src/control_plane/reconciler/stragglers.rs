@@ -13,7 +13,6 @@ use tracing::warn;
 
 use super::sizes::reports;
 use crate::control_plane::host::Host;
-use crate::meta::access::MetaAccess;
 use crate::meta::placement::Presence;
 use crate::meta::table::{Duty, Partition, Table};
 
@@ -33,13 +32,7 @@ pub(super) struct Stragglers {
 
 impl Stragglers {
     /// Adds to `presence` who is behind.
-    pub(super) async fn find(
-        &mut self,
-        table: &Table,
-        presence: &mut Presence,
-        host: &Host,
-        meta: &MetaAccess,
-    ) {
+    pub(super) async fn find(&mut self, table: &Table, presence: &mut Presence, host: &Host) {
         let serving = table.nodes.iter().filter(|node| node.duty == Duty::Serves).count();
         if serving <= usize::from(table.replication) {
             return;
@@ -47,7 +40,7 @@ impl Stragglers {
         let now = Instant::now();
         if self.asked.is_none_or(|asked| now - asked >= INTERVAL) {
             self.asked = Some(now);
-            let reports = reports(&presence.answering, host, meta).await;
+            let reports = reports(&presence.answering, host).await;
             let told = reports.into_iter().flat_map(|report| report.stragglers).collect();
             self.update(now, told, table);
         }

@@ -63,7 +63,7 @@ fn unheard(log: &dyn LogRead, state: &dyn StateStore) -> Result<Vec<MetaCommand>
     };
     let has_settled = |id: PartitionId| {
         let is_making = table.splits.get(&id).is_some_and(|split| split.origin.is_some());
-        !is_making && table.partitions.iter().any(|known| known.id == id)
+        !is_making && table.partition(id).is_some()
     };
     let mut news = Vec::new();
     for group in log.groups()? {

@@ -9,14 +9,14 @@ use model::storage::{StateStore, StorageError};
 use uuid::Uuid;
 
 use super::gone::stored_table;
-use crate::meta::table::{Duty, META_REPLICA};
+use crate::meta::table::META_REPLICA;
 
 /// Writes down what `log` lacks of it, for a node without others.
 pub(super) fn restore(log: &dyn LogStore, state: &dyn StateStore) -> Result<(), StorageError> {
     let meta = GroupId { partition: GroupId::META_PARTITION, replica: META_REPLICA };
     restore_records(log, state, None, [meta])?;
     let Some(table) = stored_table(log, state)? else { return Ok(()) };
-    let mut nodes = table.nodes.iter().filter(|node| node.duty != Duty::Gone);
+    let mut nodes = table.members();
     let node = nodes.next().map_or(FIRST_NODE, |node| node.id);
     if table.cluster == [0; 16] || nodes.next().is_some() {
         return Ok(());

@@ -13,18 +13,16 @@ impl Host {
     /// Whether a replica here has come to the entry at which a partition is split, and not yet further.
     pub(crate) fn is_at_split(&self) -> bool {
         let parts = |local: &LocalPartition| local.group.machine().ownership().split.is_some();
-        self.partitions().all().iter().any(parts)
+        self.partitions.all().iter().any(parts)
     }
 
     /// Has each replica that has all that it came for begin the group of its own partition.
     pub(crate) async fn fork_partitions(&self, table: &Table) {
-        let local = self.partitions().all();
+        let local = self.partitions.all();
         let is_ready = |local: &&LocalPartition| {
             // One that the split was begun anew without is deleted.
-            let is_listed = table.partitions.iter().any(|known| {
-                known.id == local.id
-                    && known.replica_on(self.node()) == Some(local.group.id().replica)
-            });
+            let replica = table.partition(local.id).and_then(|it| it.replica_on(self.node()));
+            let is_listed = replica == Some(local.group.id().replica);
             let applied = local.group.machine().applied();
             is_listed && local.group.has_all() && local.group.checkpointed_index() == Some(applied)
         };

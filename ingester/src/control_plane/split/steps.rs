@@ -82,8 +82,7 @@ pub(crate) async fn lead(
     meta: &MetaAccess,
     waits: &mut SplitWaits,
 ) -> bool {
-    let found = table.partitions.iter().find(|partition| partition.id == local.id);
-    let Some(partition) = found else { return false };
+    let Some(partition) = table.partition(local.id) else { return false };
     let (group, ownership) = (&local.group, local.group.machine().ownership());
     let (members, is_caught_up) = (group.members(), |replica| group.is_caught_up(replica));
     let (members, is_caught_up) = (&members, &is_caught_up);

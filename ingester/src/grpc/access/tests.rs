@@ -52,7 +52,7 @@ impl Guarded {
     async fn start(certificates: Option<&Certificates>) -> Self {
         let context = Context::system();
         let address = "127.0.0.1:0".parse().unwrap();
-        let (metrics, reached) = (MessageMetrics::unregistered(), Arc::new(AtomicU64::new(0)));
+        let (metrics, reached) = (MessageMetrics::default(), Arc::new(AtomicU64::new(0)));
         let tls = certificates.map(|certificates| MutualTls {
             certificates: certificates.clone(),
             refused: metrics.unproven(),

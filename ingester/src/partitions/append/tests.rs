@@ -135,7 +135,7 @@ async fn start_group(sync_delay: Duration, gate: &Gate, tasks: &Tasks) -> Arc<Gr
     let environment = NodeEnvironment::new(
         topology,
         gate.clone(),
-        MessageMetrics::unregistered(),
+        MessageMetrics::default(),
         Problems::default(),
     );
     let dialer = Dialer::new(tasks.clone(), None);

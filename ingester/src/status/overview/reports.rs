@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use consensus::Transport;
 use futures::future::join_all;
 use proto::meta::meta_client::MetaClient;
@@ -61,17 +62,10 @@ pub(super) async fn ask_all(status: &NodeStatus, is_brief: bool) -> BTreeMap<u64
     let (meta, node) = (&status.meta, status.health.node);
     let machine = meta.group.machine();
     let ids = |table: &Table| table.nodes.iter().map(|other| other.id).collect::<Vec<_>>();
-    let others = machine.with_table(ids).into_iter().filter(|other| *other != node);
+    let mut others = machine.with_table(ids);
+    others.retain(|other| *other != node);
     let of_sources = status.report_of_sources();
-    let retention = of_sources.retention.clone();
-    let request = &ReportRequest { is_brief, retention, ..status.health.request(&meta.transport) };
-    let answers = others.map(|other| async move {
-        let answer = ask_at(meta.transport.channel(other).ok()?, request.clone()).await?;
-        let is_it = answer.health.as_ref().is_none_or(|health| health.node == other);
-        is_it.then_some((other, answer))
-    });
-    let mut reports: BTreeMap<u64, ReportAnswer> =
-        join_all(answers).await.into_iter().flatten().collect();
+    let mut reports = ask_each(status, &others, is_brief, of_sources.retention.clone()).await;
     machine.with_table(|table| status.health.note_if_forgotten(table, reports.values()));
     let own = ReportAnswer {
         health: Some(status.health.report(meta)),
@@ -79,6 +73,24 @@ pub(super) async fn ask_all(status: &NodeStatus, is_brief: bool) -> BTreeMap<u64
     };
     reports.insert(node, own);
     reports
+}
+
+/// The reports of those of `nodes` that answer. The request carries this node's `retention`.
+pub(crate) async fn ask_each(
+    status: &NodeStatus,
+    nodes: &[u64],
+    is_brief: bool,
+    retention: Bytes,
+) -> BTreeMap<u64, ReportAnswer> {
+    let transport = &status.meta.transport;
+    let request = &ReportRequest { is_brief, retention, ..status.health.request(transport) };
+    let answers = nodes.iter().copied().map(|node| async move {
+        let answer = ask_at(transport.channel(node).ok()?, request.clone()).await?;
+        // Another node may have taken its address.
+        let is_it = answer.health.as_ref().is_none_or(|health| health.node == node);
+        is_it.then_some((node, answer))
+    });
+    join_all(answers).await.into_iter().flatten().collect()
 }
 
 /// What a node says of itself; `None` if it does not answer in time.

@@ -33,7 +33,7 @@ async fn a_replica_is_not_opened_while_its_last_run_holds_the_storage() {
     let ingester = ingester(&state, &context).await;
     let (host, meta) = (ingester.host(), ingester.meta());
     let table = meta.group.machine().table();
-    let local = host.partitions().all().remove(0);
+    let local = host.partitions.all().remove(0);
     // A full chunk, and some more.
     local.group.execute(samples((0..150).map(|i| 2 * i)).into()).await.unwrap();
     state.hold(true);
@@ -42,12 +42,12 @@ async fn a_replica_is_not_opened_while_its_last_run_holds_the_storage() {
     until("being applied", async || state.waiting() == 1).await;
     host.close_replica(&local).await;
     host.follow(&table, meta).await;
-    let is_open = host.partitions().get(local.id).is_some();
+    let is_open = host.partitions.get(local.id).is_some();
     assert_eq!((state.waiting(), is_open), (1, false), "two runs on one storage");
     state.hold(false);
     until("opened again", async || {
         host.follow(&table, meta).await;
-        host.partitions().get(local.id).is_some()
+        host.partitions.get(local.id).is_some()
     })
     .await;
     drop(late);
@@ -60,7 +60,7 @@ async fn a_replica_that_is_read_is_not_deleted() {
     let state = HeldState::new(Arc::new(MemoryState::default()));
     let ingester = ingester(&state, &context).await;
     let (host, meta) = (ingester.host(), ingester.meta());
-    let local = host.partitions().all().remove(0);
+    let local = host.partitions.all().remove(0);
     local.group.execute(samples(0..500).into()).await.unwrap();
     local.group.checkpoint().await.unwrap();
     let mut table = meta.group.machine().table();
@@ -68,7 +68,7 @@ async fn a_replica_that_is_read_is_not_deleted() {
     // A query that has begun.
     let head = Arc::clone(local.group.machine());
     host.follow(&table, meta).await;
-    assert!(host.partitions().get(local.id).is_none(), "no other begins");
+    assert!(host.partitions.get(local.id).is_none(), "no other begins");
     let content = read(&head, &[], TimeRange::ALL);
     assert_eq!((content.len(), content.values().flatten().count()), (1, 500));
     drop(head);

@@ -14,7 +14,7 @@ async fn a_leader_knows_that_its_partition_was_split_before_it_moves_anything() 
     let context = Context::new(Arc::new(ManualClock::new(BASE_MS)));
     let state = HeldState::new(Arc::new(MemoryState::default()));
     let ingester = ingester(&state, &context).await;
-    let local = ingester.host().partitions().all().remove(0);
+    let local = ingester.host().partitions.all().remove(0);
     // A full chunk, and some more.
     local.group.execute(samples((0..150).map(|i| 2 * i)).into()).await.unwrap();
     assert!(is_whole(&local).await.unwrap());

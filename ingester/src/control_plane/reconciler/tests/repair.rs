@@ -76,7 +76,7 @@ impl Trio {
             until("a leader whom others follow", || term().is_some()).await;
             let before = term();
             for node in &self.nodes {
-                disk::relieve(node.ingester.host(), node.ingester.meta(), true).await;
+                disk::relieve(node.ingester.host(), true).await;
             }
             if before.is_some() && term() == before {
                 return;
@@ -320,7 +320,7 @@ async fn a_node_with_a_full_disk_leads_nothing_and_gets_no_replicas_unless_all_a
     let plan = [(PartitionId(0), ids)];
     let planner = &trio.nodes.iter().find(|node| node.is_leader()).unwrap().ingester;
     // By this table nobody has a replica yet.
-    let unfit = disk::unfit(&plan, &Table::default(), planner.host(), planner.meta()).await;
+    let unfit = disk::unfit(&plan, &Table::default(), planner.host()).await;
     assert_eq!(unfit.unable, BTreeSet::from([full.ingester.host().node()]));
     trio.nodes.iter().for_each(|node| node.volume.fill());
     let rests = |node: &Node| node.storage().disk_latency().should_not_lead(Instant::now());
