@@ -165,8 +165,8 @@ async fn ask(calls: &mut Calls<Channel>, cluster: &Bytes) -> Option<ClusterView>
     let request = pb::LocateRequest { cluster: cluster.clone(), partitions: Vec::new() };
     match tokio::time::timeout(TIMEOUT, calls.locate(request)).await {
         Ok(Ok(reply)) => read(reply.into_inner()),
-        Ok(Err(error)) => {
-            debug!(%error, "failed to get the cluster topology from a node");
+        Ok(Err(status)) => {
+            debug!(error = describe(&status), "failed to get the cluster topology from a node");
             None
         }
         Err(_) => None,
