@@ -324,11 +324,12 @@ impl From<Error> for Failure {
 
 /// What tables and files say of an error of their store: one line, with what to do if it does not pass.
 pub(crate) fn summary(error: &object_store::Error) -> String {
-    let said = error.to_string();
-    match refusal(&said) {
-        Some((code, remedy)) => format!("{code}: {remedy}{}", quoted(message(&said).as_deref())),
-        None => condense(&said),
-    }
+    let (code, remedy, message) = match Error::of("", error) {
+        Error::Refused { code, remedy, message, .. } => (code, remedy, message),
+        Error::RoleRejected { code, remedy, message, .. } => (code, remedy, Some(message)),
+        _ => return condense(&error.to_string()),
+    };
+    format!("{code}: {remedy}{}", quoted(message.as_deref()))
 }
 
 /// Its immutable id, and what a caller can do.
