@@ -10,7 +10,7 @@ use flate2::read::MultiGzDecoder;
 use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-use super::page::{BODY_LIMIT, Page, PageError};
+use super::page::{Page, PageError};
 use super::target::Target;
 use crate::exposition::Format;
 
@@ -59,7 +59,7 @@ impl BodyRoom {
 impl BodyLease<'_> {
     /// Waits until there is room for so many bytes more. Bodies that have half of what they need cannot block each other,
     /// because one of them always goes on.
-    async fn extend(&mut self, bytes: usize, deadline: Instant) -> Result<(), String> {
+    async fn extend(&mut self, bytes: usize, deadline: Instant) -> Result<(), PageError> {
         if self.beyond.is_some() {
             return Ok(());
         }
@@ -71,24 +71,27 @@ impl BodyLease<'_> {
                 (held, taken) => *held = taken.ok(),
             },
             beyond = self.room.beyond.lock() => self.beyond = Some(beyond),
-            () = tokio::time::sleep_until(deadline) => return Err(DEADLINE.to_owned()),
+            () = tokio::time::sleep_until(deadline) => return Err(no_page(DEADLINE)),
         }
         Ok(())
     }
 }
 
 /// Asks a target for its page, within its timeout.
-pub(super) async fn fetch(target: &Target, lease: &mut BodyLease<'_>) -> Result<Page, String> {
+pub(super) async fn fetch(target: &Target, lease: &mut BodyLease<'_>) -> Result<Page, PageError> {
     let deadline = Instant::now() + target.timeout;
-    let client = target.job.client()?;
+    let client = target.job.client().map_err(no_page)?;
     let answer = client.send_by(target.request(), deadline).await;
-    let mut response = answer.map_err(|error| error.to_string())?;
+    let mut response = answer.map_err(no_page)?;
     if response.status != StatusCode::OK {
         let hint = match expects_tls(&mut response).await {
             true => "; the target expects TLS, so set `scheme: https`",
             false => "",
         };
-        return Err(format!("server returned HTTP status {}{hint}", response.status_text()));
+        return Err(no_page(format!(
+            "server returned HTTP status {}{hint}",
+            response.status_text()
+        )));
     }
     let encoding = response.headers.get(header::CONTENT_ENCODING);
     let is_gzip = encoding.is_some_and(|encoding| encoding == "gzip");
@@ -103,9 +106,9 @@ pub(super) async fn fetch(target: &Target, lease: &mut BodyLease<'_>) -> Result<
         // A page without a byte needs no format: the target exposes nothing.
         Err(_) if is_empty(&body, is_gzip) => Ok(Page { body, is_gzip, format: Format::Text }),
         Err(error) if content_type.as_deref().is_some_and(|it| it.starts_with("text/html")) => {
-            Err(format!("{error}; this is a web page, so check the port and metrics_path"))
+            Err(no_page(format!("{error}; this is a web page, so check the port and metrics_path")))
         }
-        Err(error) => Err(error),
+        Err(error) => Err(no_page(error)),
     }
 }
 
@@ -139,34 +142,36 @@ async fn read_body(
     limit: BodyLimit,
     lease: &mut BodyLease<'_>,
     deadline: Instant,
-) -> Result<Bytes, String> {
+) -> Result<Bytes, PageError> {
     let page_bytes_max = lease.room.page_bytes_max;
     let declared = response.headers.get(header::CONTENT_LENGTH);
     let declared = declared.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
     // Whoever declares more than comes takes no more room for that.
     let mut body = Vec::with_capacity(declared.unwrap_or_default().min(DECLARED_BYTES_MAX));
     let mut memory = lease.room.memory.lease();
-    while let Some(chunk) = response.chunk().await.map_err(|error| error.to_string())? {
+    while let Some(chunk) = response.chunk().await.map_err(no_page)? {
         let bytes = (body.len() + chunk.len()) as u64;
         if limit.is_exceeded(bytes) {
-            return Err(BODY_LIMIT.to_owned());
+            return Err(PageError::BodyLimit);
         }
         if bytes > page_bytes_max {
-            return Err(format!(
+            return Err(no_page(format!(
                 "page is larger than {page_bytes_max} bytes: raise --gateway.in-flight-bytes-max, or have the target \
                  expose less"
-            ));
+            )));
         }
         // A buffer that grows is copied.
-        memory
-            .cover(body.len() + chunk.len())
-            .map_err(|error| PageError::Memory(error).to_string())?;
+        memory.cover(body.len() + chunk.len())?;
         lease.extend(chunk.len(), deadline).await?;
         body.extend_from_slice(&chunk);
     }
     // The page is kept until the next one comes.
     body.shrink_to_fit();
     Ok(Bytes::from(body))
+}
+
+fn no_page(reason: impl ToString) -> PageError {
+    PageError::NoPage(reason.to_string())
 }
 
 fn is_empty(body: &[u8], is_gzip: bool) -> bool {

@@ -48,9 +48,6 @@ use crate::distribute::Distributor;
 use crate::exposition::Format;
 use crate::metrics::GatewayMetrics;
 
-/// Why a scrape fails whose body is as long as `body_size_limit` or longer.
-pub(crate) const BODY_LIMIT: &str = "body size limit exceeded";
-
 /// How often a target's metadata is stored; often enough for ingesters to know that it is still there.
 const METADATA_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -101,7 +98,7 @@ pub(crate) struct Scrape {
     /// `body_size_limit`; 0 for none.
     pub(crate) body_bytes_max: u64,
     /// Why there is no page, or the page.
-    pub(crate) page: Result<Page, String>,
+    pub(crate) page: Result<Page, PageError>,
     /// Where to report samples that turn out not to be stored.
     pub(crate) loss: StorageLoss,
 }
@@ -128,11 +125,11 @@ pub(crate) struct ScrapeReport {
 
 /// Why a scrape has failed, in Prometheus' words.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum PageError {
-    /// The target has not answered.
+pub(crate) enum PageError {
+    /// The target has not answered with a page.
     #[error("{0}")]
     NoPage(String),
-    #[error("{BODY_LIMIT}")]
+    #[error("body size limit exceeded")]
     BodyLimit,
     #[error("body has more than {limit} bytes, the limit of --gateway.in-flight-bytes-max")]
     NoRoom { limit: usize },
@@ -191,8 +188,7 @@ impl PageStore {
         let room = PageRoom { bytes_max: scrape.body_bytes_max, bytes: expected + expected / 8 };
         let read = match &scrape.page {
             Ok(page) => self.comparer.read_new(&pending, page, room).await,
-            Err(text) if text == BODY_LIMIT => Err(PageError::BodyLimit),
-            Err(text) => Err(PageError::NoPage(text.clone())),
+            Err(error) => Err(error.clone()),
         };
         let now = read.as_ref().ok();
         let compared = self.comparer.compare(&pending, now, memory.last.as_ref()).await;

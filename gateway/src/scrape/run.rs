@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Shared;
 use super::fetch::fetch;
 use super::instants::{Action, Due};
-use super::page::Scrape;
+use super::page::{PageError, Scrape};
 use super::target::{Health, Target};
 
 /// Asks all targets at their instants, until the node stops.
@@ -53,7 +53,7 @@ async fn scrape(shared: &Shared, target: &Target, at_ms: TimestampMs) {
     shared.metrics.observe_late(begun_ms - at_ms);
     let mut lease = shared.room.lease();
     let page = match target.job.over_limit() {
-        Some(error) => Err(error),
+        Some(text) => Err(PageError::NoPage(text)),
         None => tokio::select! {
             page = fetch(target, &mut lease) => page,
             // The scrape has not failed: whoever takes the target over, or this node after its start, goes on.

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use chassis::Context;
 use model::TimestampMs;
 
-use super::page::BODY_LIMIT;
 use super::report::{TargetFilter, TargetHealth};
 use super::testing::{Pages, START_MS, Site, schedule, settings, until};
 
@@ -100,7 +99,7 @@ const BROKEN: [(&str, &str, &str); 10] = [
     (
         "/large",
         "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 20\r\n\r\na 11111111111111111\n",
-        BODY_LIMIT,
+        "body size limit exceeded",
     ),
     // Nothing is exposed, so nothing has a wrong format.
     ("/empty", "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n", ""),

@@ -133,7 +133,7 @@ fn scrape(at_ms: TimestampMs, page: Result<&str, &str>) -> Scrape {
         duration: Duration::from_millis(20),
         timeout: Duration::from_secs(10),
         body_bytes_max: 0,
-        page: page.map_err(str::to_owned),
+        page: page.map_err(|text| PageError::NoPage(text.to_owned())),
         loss: StorageLoss::default(),
     }
 }
@@ -340,7 +340,7 @@ async fn targets_of_a_kind_travel_together_and_their_metadata_is_stored_once_a_m
 async fn a_body_has_one_byte_less_than_its_limit_and_waits_for_room() {
     let bench = Bench::with_config(&Config { in_flight_bytes_max: 20, ..Config::default() });
     let mut memory = target(&[], &PageSettings { has_extra_metrics: true, ..settings() });
-    for (limit, error) in [(7, None), (6, Some(BODY_LIMIT.to_owned()))] {
+    for (limit, error) in [(7, None), (6, Some(PageError::BodyLimit.to_string()))] {
         let limited = Scrape { body_bytes_max: limit, ..scrape(1_000, Ok("m_a 1\n")) };
         assert_eq!(bench.store.store(&mut memory, limited).await.error, error);
     }
