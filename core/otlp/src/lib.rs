@@ -21,6 +21,7 @@ mod messages;
 mod names;
 mod options;
 mod point;
+#[cfg(test)]
 mod text;
 mod translator;
 
@@ -28,7 +29,8 @@ pub use batch::{OtlpBatch, OtlpExemplar, OtlpMetadata, OtlpSample, OtlpValue};
 pub use error::{InvalidPoint, OtlpError, RejectedPoint};
 pub use merged::{MergeDetector, MergedResources, ResourceSample, SentResources};
 pub use options::{Options, TranslationFlags};
-pub use text::to_text;
+#[cfg(test)]
+use text::to_text;
 pub use translator::{OtlpLimits, Translator};
 
 /// The maximum depth of arrays and maps in an attribute value.

@@ -1,4 +1,4 @@
-//! The translation of a whole request as text, for tests and fuzzing.
+//! The translation of a whole request as text, for tests.
 
 use exposition::ByteRange;
 use model::Histogram;
@@ -14,7 +14,7 @@ const LIMITS: OtlpLimits = OtlpLimits { samples_max: 10_000, buckets_max: 256 };
 ///
 /// # Errors
 /// When the request is malformed or has more than 10,000 samples.
-pub fn to_text(body: &[u8], options: &Options) -> Result<String, OtlpError> {
+pub(crate) fn to_text(body: &[u8], options: &Options) -> Result<String, OtlpError> {
     let (mut translator, mut batch) =
         (Translator::new(body, options, LIMITS), OtlpBatch::default());
     let (mut lines, mut more) = (Vec::new(), true);

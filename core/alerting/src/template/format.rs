@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 pub(super) use float::short_float;
+pub(super) use scan::printf;
 
 use super::clock::duration_text;
 use super::limits::Sink;
@@ -61,11 +62,6 @@ pub(super) fn println(sink: &mut Sink, values: &[Value]) {
         DEFAULT.write(sink, value);
     }
     sink.push('\n');
-}
-
-/// `fmt.Fprintf`
-pub(super) fn printf(sink: &mut Sink, format: &str, values: &[Value]) {
-    scan::printf(sink, format, values);
 }
 
 impl Flags {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use model::histogram::GoFloat;
 use model::labels::is_legacy_name;
 use model::{Histogram, Labels};
 use promql::parse::series_notation;
@@ -184,17 +185,10 @@ impl fmt::Display for ShownSample {
 
 /// `6.15E+01`, as Go writes it.
 fn scientific(number: f64) -> String {
-    if number.is_nan() {
-        return "NaN".to_owned();
-    }
-    if number.is_infinite() {
-        return if number > 0.0 { "+Inf" } else { "-Inf" }.to_owned();
+    if !number.is_finite() {
+        return GoFloat(number).to_string();
     }
     let text = format!("{number:E}");
     let (digits, exponent) = text.split_once('E').unwrap_or((&text, "0"));
-    let (sign, exponent) = match exponent.strip_prefix('-') {
-        Some(exponent) => ('-', exponent),
-        None => ('+', exponent),
-    };
-    format!("{digits}E{sign}{exponent:0>2}")
+    format!("{digits}E{:+03}", exponent.parse::<i32>().unwrap_or(0))
 }

@@ -13,7 +13,9 @@ struct Digits(String);
 
 /// `%.4g`, as the functions that show numbers to people have it.
 pub(in crate::template) fn short_float(value: f64) -> String {
-    general(value.abs(), Some(4), 'e').signed(value, "")
+    let digits =
+        if value.is_finite() { general(value.abs(), Some(4), 'e') } else { special(value) };
+    digits.signed(value, "")
 }
 
 impl Digits {
@@ -34,6 +36,7 @@ impl Verb {
         let size = value.abs();
         let exponent = if self.letter.is_ascii_uppercase() { 'E' } else { 'e' };
         let digits = match self.letter {
+            letter if !value.is_finite() && "vgGeEfFxXb".contains(letter) => special(size),
             'v' | 'g' | 'G' => general(size, self.precision, exponent),
             'e' | 'E' => scientific(size, Some(self.precision.unwrap_or(6)), exponent),
             'f' | 'F' => fixed(size, self.precision.unwrap_or(6)),
@@ -95,9 +98,6 @@ impl Verb {
 
 /// `%g`: with an exponent if that is below -4, or has as many digits as are shown.
 fn general(size: f64, precision: Option<usize>, letter: char) -> Digits {
-    if !size.is_finite() {
-        return special(size);
-    }
     let precision = precision.map(|precision| precision.max(1));
     let Digits(text) = scientific(size, precision.map(|precision| precision - 1), 'e');
     let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
@@ -124,9 +124,6 @@ fn general(size: f64, precision: Option<usize>, letter: char) -> Digits {
 
 /// `%e`
 fn scientific(size: f64, precision: Option<usize>, letter: char) -> Digits {
-    if !size.is_finite() {
-        return special(size);
-    }
     let text = match precision {
         Some(precision) => format!("{size:.*e}", precision.min(DIGITS_MAX)),
         None => format!("{size:e}"),
@@ -139,18 +136,12 @@ fn scientific(size: f64, precision: Option<usize>, letter: char) -> Digits {
 
 /// `%f`
 fn fixed(size: f64, precision: usize) -> Digits {
-    if !size.is_finite() {
-        return special(size);
-    }
     let zeros = "0".repeat(precision.saturating_sub(DIGITS_MAX));
     Digits(format!("{size:.*}{zeros}", precision.min(DIGITS_MAX)))
 }
 
 /// `%b`: the mantissa, and the power of two that it is multiplied by.
 fn binary(size: f64) -> Digits {
-    if !size.is_finite() {
-        return special(size);
-    }
     let (mantissa, exponent) = parts(size);
     Digits(format!("{mantissa}p{exponent:+}"))
 }
@@ -159,9 +150,6 @@ fn binary(size: f64) -> Digits {
 fn hexadecimal(size: f64, precision: Option<usize>, letter: char) -> Digits {
     /// Where the digit before the point is.
     const POINT: u32 = 60;
-    if !size.is_finite() {
-        return special(size);
-    }
     let (mut mantissa, mut exponent) = parts(size);
     exponent = if mantissa == 0 { 0 } else { exponent + 52 };
     mantissa <<= POINT - 52;

@@ -28,7 +28,7 @@ struct Index {
     is_last: bool,
 }
 
-pub(super) fn printf(sink: &mut Sink, format: &str, values: &[Value]) {
+pub(in crate::template) fn printf(sink: &mut Sink, format: &str, values: &[Value]) {
     let mut scan = Scan {
         rest: format,
         values,

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use model::histogram::GoFloat;
 
 use super::Problem;
 use super::escape::replaced;
@@ -80,14 +81,7 @@ fn quoted(sink: &mut Sink, text: &str) {
 /// Only numbers of very many digits have an exponent.
 fn float(sink: &mut Sink, value: f64) -> Result<(), Problem> {
     if !value.is_finite() {
-        let shown = if value.is_nan() {
-            "NaN"
-        } else if value > 0.0 {
-            "+Inf"
-        } else {
-            "-Inf"
-        };
-        return Err(format!("json: unsupported value: {shown}").into());
+        return Err(format!("json: unsupported value: {}", GoFloat(value)).into());
     }
     let size = value.abs();
     if size != 0.0 && !(1e-6..1e21).contains(&size) {
