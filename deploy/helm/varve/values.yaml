@@ -112,7 +112,7 @@ ingress:
 dashboards:
   enabled: false
 
-# Further settings of all processes, by their names in docs/reference/flags.md. They override those that the chart sets.
+# Further settings of all processes, as variables (docs/reference/flags.md). They override those that the chart sets.
 # A value is a string, a number, a boolean, or {valueFrom: …}. A null is ignored.
 env: {}               # {VARVE_STORAGE_RETENTION_TIME: 30d}
 
