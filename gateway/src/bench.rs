@@ -7,12 +7,13 @@ mod pages;
 use std::sync::Arc;
 
 use cluster::{PartitionRoute, RoutingTable};
+use config::scrape_job::HistogramSettings;
 use model::{PartitionId, SeriesRef, SlotMap, TenantId};
 
 use crate::batch::{Batch, BatchSource};
 use crate::distribute::WriteOutcome;
 use crate::distribute::sharder::{PartitionBuffers, Sharder};
-use crate::exposition::{Format, HistogramForms, PageEntry, PageReader};
+use crate::exposition::{Format, PageEntry, PageReader};
 use crate::labels::LabelLimits;
 use crate::rejections::Rejections;
 use crate::remote_write::recent_metadata::RecentMetadata;
@@ -172,7 +173,7 @@ impl Stages {
     pub fn read_page(&self, page: &[u8], guesses: bool) -> usize {
         let hasher = self.cache.hasher(&self.tenant);
         let format = if page.ends_with(b"# EOF\n") { Format::OpenMetrics } else { Format::Text };
-        let mut reader = PageReader::new(page, format, HistogramForms::default());
+        let mut reader = PageReader::new(page, format, HistogramSettings::default());
         let mut samples = 0;
         while let Some(entry) = reader.next(guesses).expect("a page") {
             if let PageEntry::Sample(sample) = entry {

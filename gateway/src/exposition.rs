@@ -16,6 +16,7 @@ mod format;
 pub(crate) mod lint;
 mod protobuf;
 
+use config::scrape_job::HistogramSettings;
 pub(crate) use exposition::{
     ExposedLabels, HistogramEntry, MetadataEntry, MetadataText, MetricKind, PageEntry, SampleEntry,
     SeriesText, SyntaxError,
@@ -29,15 +30,6 @@ use created_lines::CreatedLines;
 use custom_buckets::CustomBuckets;
 pub(crate) use format::{Format, accept_header};
 use protobuf::Families;
-
-/// Which forms of histograms the entries have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "the configuration has three switches")]
-pub(crate) struct HistogramForms {
-    pub(crate) native: bool,
-    pub(crate) always_classic: bool,
-    pub(crate) converts_classic: bool,
-}
 
 /// A page, and how far it has been read. A clone goes on from the same place.
 #[derive(Debug, Clone)]
@@ -60,7 +52,7 @@ enum Rest<'p> {
 }
 
 impl<'p> PageReader<'p> {
-    pub(crate) fn new(page: &'p [u8], format: Format, forms: HistogramForms) -> Self {
+    pub(crate) fn new(page: &'p [u8], format: Format, forms: HistogramSettings) -> Self {
         let rest = match format {
             Format::Text => Rest::Text(Lines::new(page)),
             Format::OpenMetrics => Rest::OpenMetrics(Lines::new(page)),

@@ -195,10 +195,7 @@ impl WriteApi {
     ) -> Result<WriteOutcome, Failure> {
         let (body, v2, partitions) = buffers.decompressed()?;
         let mut reserve = |bytes| lease.extend(bytes);
-        let limits = RequestLimits {
-            samples_max: self.config.request_samples_max,
-            buckets_max: self.buckets_max(tenant),
-        };
+        let limits = self.request_limits(tenant);
         let recent = &self.recent_metadata;
         let mut source = decoder(version, body, limits, v2, recent, &mut reserve)?;
         let mut pair_warning = None;
@@ -237,9 +234,9 @@ impl WriteApi {
         Ok(outcome)
     }
 
-    /// The most buckets of a tenant's native histograms.
-    fn buckets_max(&self, tenant: &TenantId) -> usize {
-        self.distributor.limits().of(tenant).histogram_buckets_max()
+    fn request_limits(&self, tenant: &TenantId) -> RequestLimits {
+        let buckets_max = self.distributor.limits().of(tenant).histogram_buckets_max();
+        RequestLimits { samples_max: self.config.request_samples_max, buckets_max }
     }
 
     /// Reports the warnings about a stored request, and logs what was rejected of it.
@@ -277,7 +274,7 @@ impl Append for WriteApi {
     async fn append(&self, tenant: &TenantId, series: &[TimeSeries]) -> Result<Appended, Failure> {
         self.rule_rates.check(tenant).map_err(|too_fast| too_fast.rule_failure())?;
         let mut buffers = self.buffers.borrow();
-        let mut source = TimeSeriesSource::new(series, self.buckets_max(tenant));
+        let mut source = TimeSeriesSource::new(series, self.request_limits(tenant).buckets_max);
         let mut appended = Appended { written: Some(Written::default()), ..Appended::default() };
         while source.begin_write() {
             let mut lease = body::Lease::new(&self.in_flight, self.config.in_flight_bytes_max);

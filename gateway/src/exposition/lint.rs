@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use super::{Format, HistogramForms, MetadataText, MetricKind, PageEntry, PageReader, SeriesText};
+use config::scrape_job::HistogramSettings;
+
+use super::{Format, MetadataText, MetricKind, PageEntry, PageReader, SeriesText};
 
 /// Something that others would name or write in another way.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,7 +94,7 @@ pub fn lint_page(page: &[u8]) -> Result<LintReport, String> {
 
 fn families(page: &[u8]) -> Result<BTreeMap<String, Family>, String> {
     let mut families = BTreeMap::<String, Family>::new();
-    let mut reader = PageReader::new(page, Format::Text, HistogramForms::default());
+    let mut reader = PageReader::new(page, Format::Text, HistogramSettings::default());
     while let Some(entry) = reader.next(false).map_err(|error| error.to_string())? {
         let text = |text: SeriesText| String::from_utf8_lossy(reader.text(text)).into_owned();
         let sample = match entry {

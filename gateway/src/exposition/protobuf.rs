@@ -15,17 +15,18 @@ mod histogram;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use config::scrape_job::HistogramSettings;
 use exposition::protobuf::{MessageReader, ProtobufError};
 use exposition::{Fault, check_unit, put_label, put_series};
 use model::TimestampMs;
 use model::histogram::OpenMetricsFloat;
 
 use super::{
-    HistogramEntry, HistogramForms, MetadataEntry, MetadataText, MetricKind, PageEntry,
-    SampleEntry, SeriesText,
+    HistogramEntry, MetadataEntry, MetadataText, MetricKind, PageEntry, SampleEntry, SeriesText,
 };
 use crate::batch::ByteRange;
 use crate::exemplar::SentExemplar;
+use crate::remote_write::v1::read_label;
 
 /// How much longer than a page the texts of its series may be. A histogram of 200 buckets with 1,000 bytes of labels comes
 /// to 60.
@@ -41,7 +42,7 @@ const NUMBER_LABELS_MAX: usize = 1_000;
 #[derive(Debug, Clone)]
 pub(super) struct Families<'p> {
     page: MessageReader<'p>,
-    forms: HistogramForms,
+    forms: HistogramSettings,
     family: Family<'p>,
     metric: Metric,
     number_labels: NumberLabels,
@@ -106,7 +107,7 @@ enum Part {
 }
 
 impl<'p> Families<'p> {
-    pub(super) fn new(page: &'p [u8], forms: HistogramForms) -> Self {
+    pub(super) fn new(page: &'p [u8], forms: HistogramSettings) -> Self {
         let none = MessageReader::new(&[], 0);
         Self {
             page: MessageReader::new(page, 0),
@@ -275,7 +276,7 @@ impl Metric {
         &mut self,
         mut metric: MessageReader<'_>,
         kind: MetricKind,
-        forms: HistogramForms,
+        forms: HistogramSettings,
     ) -> Result<(), Fault> {
         self.labels.clear();
         (self.timestamp_ms, self.start_ms, self.told) = (None, None, 0);
@@ -295,7 +296,7 @@ impl Metric {
         while let Some(tag) = metric.tag()? {
             match tag.field {
                 1 => {
-                    let (name, label) = label(metric.message(tag)?)?;
+                    let (name, label) = read_label(metric.message(tag)?)?;
                     let [name, label] = [utf8(name)?, utf8(label)?];
                     if name.is_empty() {
                         return Err(Fault::whole("invalid label name: \"\""));
@@ -375,7 +376,7 @@ pub(super) fn read_exemplar<'p>(
     let (mut sent, mut at_ms) = (SentExemplar::default(), None);
     while let Some(tag) = exemplar.tag()? {
         match tag.field {
-            1 => sent.push_label(label(exemplar.message(tag)?)?),
+            1 => sent.push_label(read_label(exemplar.message(tag)?)?),
             2 => sent.value = f64::from_bits(exemplar.fixed64(tag)?),
             3 => at_ms = Some(timestamp(exemplar.message(tag)?)?),
             _ => exemplar.skip(tag)?,
@@ -394,19 +395,6 @@ fn quantile(mut message: MessageReader<'_>) -> Result<Point, ProtobufError> {
         }
     }
     Ok(Point { part: Part::Quantile(quantile), value, exemplar: None })
-}
-
-/// `LabelPair  1 name  2 value`
-fn label<'p>(mut pair: MessageReader<'p>) -> Result<(&'p [u8], &'p [u8]), ProtobufError> {
-    let (mut name, mut value): (&[u8], &[u8]) = (b"", b"");
-    while let Some(tag) = pair.tag()? {
-        match tag.field {
-            1 => name = pair.bytes(tag)?,
-            2 => value = pair.bytes(tag)?,
-            _ => pair.skip(tag)?,
-        }
-    }
-    Ok((name, value))
 }
 
 /// `Timestamp  1 seconds int64  2 nanos int32`

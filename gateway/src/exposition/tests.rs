@@ -24,7 +24,7 @@ pub(crate) fn histogram_page() -> Vec<u8> {
 }
 
 /// What a page says, a line an entry.
-fn read(page: &[u8], format: Format, forms: HistogramForms) -> Result<String, SyntaxError> {
+fn read(page: &[u8], format: Format, forms: HistogramSettings) -> Result<String, SyntaxError> {
     let mut reader = PageReader::new(page, format, forms);
     let mut said = String::new();
     while let Some(entry) = reader.next(false)? {

@@ -27,7 +27,6 @@ use crate::lines::influx::InfluxSource;
 use crate::lines::text::TextSource;
 use crate::lines::{Push, comments};
 use crate::rejections::{MILLISECOND_REMEDY, Reason};
-use crate::remote_write::RequestLimits;
 use databases::Databases;
 use parameters::Parameters;
 
@@ -131,10 +130,7 @@ impl LinesApi {
             extra: &parameters.extra,
             default_ms: parameters.timestamp_ms.unwrap_or_else(|| self.clock.now_ms()),
             is_default_now: parameters.timestamp_ms.is_none(),
-            limits: RequestLimits {
-                samples_max: writes.config.request_samples_max,
-                buckets_max: writes.buckets_max(tenant),
-            },
+            limits: writes.request_limits(tenant),
         };
         let comment_warning = comments::check(push.body)?;
         if endpoint.is_influx() {

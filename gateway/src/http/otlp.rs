@@ -25,7 +25,6 @@ use super::{WriteApi, body, warnings};
 use crate::distribute::WriteOutcome;
 use crate::labels::LabelLimits;
 use crate::otlp::OtlpSource;
-use crate::remote_write::RequestLimits;
 
 /// The standard path, Prometheus' and Mimir's.
 const PATHS: [&str; 3] = ["/v1/metrics", "/api/v1/otlp/v1/metrics", "/otlp/v1/metrics"];
@@ -96,10 +95,7 @@ impl WriteApi {
             transcode(&mut received, sizes.decoded_bytes_max).await?;
         }
         let (tenant, body, partitions, lease) = received.parts();
-        let limits = RequestLimits {
-            samples_max: self.config.request_samples_max,
-            buckets_max: self.buckets_max(tenant),
-        };
+        let limits = self.request_limits(tenant);
         let options = self.otlp_options.get();
         let label_limits = LabelLimits::of(&self.distributor.limits().of(tenant));
         let mut source =

@@ -3,6 +3,7 @@
 //!
 //! Unlike a scrape, text is parsed line by line, so that an unclosed quote cannot affect the next line.
 
+use config::scrape_job::HistogramSettings;
 use exposition::{BYTE_ORDER_MARK, Fault, Lines};
 use model::{Failure, FailureKind, TimestampMs};
 
@@ -15,8 +16,7 @@ use crate::batch::{
 };
 use crate::exemplar::SentExemplar;
 use crate::exposition::{
-    Format, HistogramForms, MetadataEntry, MetadataText, MetricKind, PageEntry, PageReader,
-    SeriesText, SyntaxError,
+    Format, MetadataEntry, MetadataText, MetricKind, PageEntry, PageReader, SeriesText, SyntaxError,
 };
 use crate::labels::{SentLabels, shown};
 use crate::origins::short_origin;
@@ -35,8 +35,8 @@ const MILLISECONDS_MIN: TimestampMs = 1 << 31;
 const MILLISECONDS_MAX: TimestampMs = 100_000_000_000_000;
 
 /// Nothing that was pushed is dropped.
-const FORMS: HistogramForms =
-    HistogramForms { native: true, always_classic: true, converts_classic: false };
+const FORMS: HistogramSettings =
+    HistogramSettings { native: true, always_classic: true, converts_classic: false };
 
 /// Reads a pushed page.
 #[derive(Debug)]

@@ -22,6 +22,7 @@ use model::TimestampMs;
 use model::histogram::{
     BucketSpan, DeltaSide, Histogram, HistogramError, IntegerHistogram, ResetHint, Side,
 };
+use model::varint::unzigzag;
 
 use crate::batch::SentHistogram;
 use crate::rejections::InvalidHistogram;
@@ -182,13 +183,13 @@ impl Bounded {
     ) -> Result<(), ProtobufError> {
         if tag.wire_type == VARINT {
             let one = message.varint_field(tag)?;
-            self.push(list, sint64(one));
+            self.push(list, unzigzag(one));
             return Ok(());
         }
         let mut packed = message.message(tag)?;
         while !packed.rest().is_empty() {
             let one = packed.varint()?;
-            self.push(list, sint64(one));
+            self.push(list, unzigzag(one));
         }
         Ok(())
     }
@@ -238,10 +239,6 @@ pub(crate) fn span(mut message: MessageReader<'_>) -> Result<BucketSpan, Protobu
 pub(crate) const fn sint32(varint: u64) -> i32 {
     let zigzag = low32(varint);
     (zigzag >> 1).cast_signed() ^ -((zigzag & 1).cast_signed())
-}
-
-const fn sint64(varint: u64) -> i64 {
-    (varint >> 1).cast_signed() ^ -((varint & 1).cast_signed())
 }
 
 #[cfg(test)]

@@ -293,7 +293,7 @@ fn lone_sample(body: &[u8], start: usize, series: &[u8]) -> Option<((i64, f64), 
 }
 
 /// Reads one label. Its fields may come in any order, and the last one counts if one comes twice.
-pub(super) fn read_label(mut message: MessageReader<'_>) -> Result<SentLabel<'_>, ProtobufError> {
+pub(crate) fn read_label(mut message: MessageReader<'_>) -> Result<SentLabel<'_>, ProtobufError> {
     let (mut name, mut value): SentLabel<'_> = Default::default();
     while let Some(tag) = message.tag()? {
         match tag.field {

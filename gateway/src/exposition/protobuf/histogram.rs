@@ -10,13 +10,14 @@
 
 use std::sync::Arc;
 
+use config::scrape_job::HistogramSettings;
 use exposition::Fault;
 use exposition::protobuf::MessageReader;
 use model::histogram::ResetHint;
 
 use super::{Metric, Part, Point, given, timestamp};
 use crate::batch::ByteRange;
-use crate::exposition::{HistogramEntry, HistogramForms, MetricKind, SeriesText};
+use crate::exposition::{HistogramEntry, MetricKind, SeriesText};
 use crate::remote_write::histogram::{Bounded, RawHistogram, sint32, span};
 
 /// Points before the buckets: count and sum.
@@ -27,7 +28,7 @@ impl Metric {
         &mut self,
         message: MessageReader<'_>,
         kind: MetricKind,
-        forms: HistogramForms,
+        forms: HistogramSettings,
     ) -> Result<(), Fault> {
         let (mut raw, exemplars) = self.read_histogram(message)?;
         raw.is_float = raw.count > 0.0 || raw.zero.float > 0.0;

@@ -134,7 +134,7 @@ const EXEMPLARS_AND_BYTES: &[&str] = &[
 fn check(format: Format, pages: &[&str], expected: &Expect) {
     let mut errors = String::new();
     for page in pages {
-        let said = read(page.as_bytes(), format, HistogramForms::default());
+        let said = read(page.as_bytes(), format, HistogramSettings::default());
         let error = said.expect_err(page);
         writeln!(errors, "{page:?}: {error}").expect("a string");
     }
@@ -198,7 +198,7 @@ fn pages_that_are_not_utf8() {
         (Format::OpenMetrics, b"a{b=\"\xff\"} 1\n# EOF\n"),
         (Format::OpenMetrics, b"a 1 # {b=\"\xff\"} 1\n# EOF\n"),
     ] {
-        let said = read(page, format, HistogramForms::default());
+        let said = read(page, format, HistogramSettings::default());
         assert!(said.is_err(), "{}", String::from_utf8_lossy(page));
     }
 }

@@ -5,8 +5,8 @@ use expect_test::{Expect, expect};
 use super::message::{HISTOGRAM, Histogram, Metric, classic, family, histogram, page};
 use super::*;
 
-const CONVERTED: HistogramForms =
-    HistogramForms { native: true, always_classic: false, converts_classic: true };
+const CONVERTED: HistogramSettings =
+    HistogramSettings { native: true, always_classic: false, converts_classic: true };
 
 fn check(page: &str, expected: &Expect) {
     let said = read(page.as_bytes(), Format::OpenMetrics, CONVERTED);
@@ -121,7 +121,7 @@ fn a_native_histogram_is_worth_more_than_lines() {
         let said = read(
             &page,
             Format::Protobuf,
-            HistogramForms { native: true, always_classic, converts_classic },
+            HistogramSettings { native: true, always_classic, converts_classic },
         );
         let said = said.expect("a page without mistakes");
         let found = ["classic", "both", "native"].map(|name| {
@@ -145,7 +145,7 @@ fn a_native_histogram_is_worth_more_than_lines() {
         ]
     );
     // Where nobody wants native histograms as they are, the lines of both forms are converted.
-    let said = read(&page, Format::Protobuf, HistogramForms { native: false, ..CONVERTED });
+    let said = read(&page, Format::Protobuf, HistogramSettings { native: false, ..CONVERTED });
     expect![[r##"
         # classic: "About classic."
         # classic is Histogram

@@ -56,7 +56,7 @@ something_bucket{le="+Inf"} 18
 "#;
 
 fn check(page: &str, expected: &Expect) {
-    let said = read(page.as_bytes(), Format::OpenMetrics, HistogramForms::default());
+    let said = read(page.as_bytes(), Format::OpenMetrics, HistogramSettings::default());
     expected.assert_eq(&said.expect("a page without mistakes"));
 }
 
@@ -207,7 +207,7 @@ g_created 30
         };
         entries.filter_map(start).collect::<Vec<_>>()
     };
-    assert_eq!(starts(HistogramForms::default()), [0, 10_500, 0, 20_000, 20_000, 0]);
-    let converted = HistogramForms { converts_classic: true, ..HistogramForms::default() };
+    assert_eq!(starts(HistogramSettings::default()), [0, 10_500, 0, 20_000, 20_000, 0]);
+    let converted = HistogramSettings { converts_classic: true, ..HistogramSettings::default() };
     assert_eq!(starts(converted), [0, 10_500, 0, 20_000, 0]);
 }

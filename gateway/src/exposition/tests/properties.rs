@@ -27,7 +27,7 @@ fn entries(
     format: Format,
     guesses: bool,
 ) -> Result<(Vec<PageEntry>, bool), SyntaxError> {
-    let mut reader = PageReader::new(page, format, HistogramForms::default());
+    let mut reader = PageReader::new(page, format, HistogramSettings::default());
     let (mut entries, mut are_series) = (Vec::new(), true);
     while let Some(mut entry) = reader.next(guesses)? {
         if let PageEntry::Sample(sample) = &mut entry
@@ -63,7 +63,7 @@ proptest! {
         forms in any::<[bool; 3]>(),
     ) {
         let [native, always_classic, converts_classic] = forms;
-        let forms = HistogramForms { native, always_classic, converts_classic };
+        let forms = HistogramSettings { native, always_classic, converts_classic };
         let metric = message::Metric { histogram: Some(message::histogram()), ..message::Metric::default() };
         let family = message::family("a", message::HISTOGRAM, vec![metric.clone(), metric]);
         for (format, mut page) in [

@@ -9,10 +9,10 @@ use super::message::{
 };
 use super::*;
 
-const NATIVE: HistogramForms =
-    HistogramForms { native: true, always_classic: false, converts_classic: false };
+const NATIVE: HistogramSettings =
+    HistogramSettings { native: true, always_classic: false, converts_classic: false };
 
-fn check(families: &[Family], forms: HistogramForms, expected: &Expect) {
+fn check(families: &[Family], forms: HistogramSettings, expected: &Expect) {
     let said = read(&page(families), Format::Protobuf, forms);
     expected.assert_eq(&said.expect("a page without mistakes"));
 }
@@ -175,7 +175,7 @@ fn histograms_are_native_where_they_can_be() {
 fn both_forms_are_told_if_they_are_wanted() {
     check(
         &histograms()[..2],
-        HistogramForms { always_classic: true, ..NATIVE },
+        HistogramSettings { always_classic: true, ..NATIVE },
         &expect![[r##"
         # both: "About both."
         # both is Histogram
@@ -209,7 +209,7 @@ fn both_forms_are_told_if_they_are_wanted() {
 fn the_classic_form_is_told_where_native_ones_are_not_wanted() {
     check(
         &histograms()[..1],
-        HistogramForms::default(),
+        HistogramSettings::default(),
         &expect![[r##"
         # both: "About both."
         # both is Histogram

@@ -5,7 +5,7 @@ use expect_test::{Expect, expect};
 use super::*;
 
 fn check(page: &str, expected: &Expect) {
-    let said = read(page.as_bytes(), Format::Text, HistogramForms::default());
+    let said = read(page.as_bytes(), Format::Text, HistogramSettings::default());
     expected.assert_eq(&said.expect("a page without mistakes"));
 }
 

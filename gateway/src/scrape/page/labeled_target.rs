@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::hash::Hash;
 
-use config::scrape_job::PageSettings;
+use config::scrape_job::{HistogramSettings, PageSettings};
 use config::sections::global::ValidationScheme;
 use model::TenantId;
 use model::labels::{LABEL_BYTES_MAX, METRIC_NAME, is_legacy_name, put_text};
@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::PageError;
 use crate::batch::ByteRange;
-use crate::exposition::{Format, HistogramForms, MetricKind, PageReader, SeriesText};
+use crate::exposition::{Format, MetricKind, PageReader, SeriesText};
 
 /// What a label that a target exposes is called if the target has one of that name itself.
 const EXPORTED: &str = "exported_";
@@ -47,16 +47,6 @@ impl LabeledTarget {
         self.tenant == other.tenant && self.labels == other.labels
     }
 
-    /// Which forms of histograms are read.
-    pub(super) const fn histogram_forms(&self) -> HistogramForms {
-        let settings = self.settings.histograms;
-        HistogramForms {
-            native: settings.native,
-            always_classic: settings.always_classic,
-            converts_classic: settings.converts_classic,
-        }
-    }
-
     /// The labels of a series that is not exposed, such as `up`.
     pub(super) fn report_labels(&self, name: &str) -> LabelMap {
         let mut labels = self.labels.clone();
@@ -74,7 +64,7 @@ impl LabeledTarget {
         at: ByteRange,
         kind: MetricKind,
     ) -> Result<Option<LabelMap>, PageError> {
-        let reader = PageReader::new(bytes, Format::Text, HistogramForms::default());
+        let reader = PageReader::new(bytes, Format::Text, HistogramSettings::default());
         self.series_labels(&reader.labels(SeriesText { at, is_made: false }, kind)?)
     }
 

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use config::scrape_job::HistogramSettings;
 use model::metadata::{FAMILY_KINDS, FamilyMetadata};
 
-use crate::exposition::{Format, HistogramForms, MetadataText, PageEntry, PageReader};
+use crate::exposition::{Format, MetadataText, PageEntry, PageReader};
 
 /// Type, help and unit of all families of a page, by name; up to the fault if it has one.
 pub(super) fn families(body: &[u8], format: Format) -> Vec<FamilyMetadata> {
     let mut families = BTreeMap::new();
-    let mut reader = PageReader::new(body, format, HistogramForms::default());
+    let mut reader = PageReader::new(body, format, HistogramSettings::default());
     while let Ok(Some(entry)) = reader.next(true) {
         if let PageEntry::Metadata(entry) = entry {
             let text = |text| String::from_utf8_lossy(reader.text(text)).into_owned();

@@ -84,7 +84,7 @@ pub(super) async fn read(
         is_over_buckets: false,
         new_label_bytes: 0,
     };
-    let mut reader = PageReader::new(&body, format, target.histogram_forms());
+    let mut reader = PageReader::new(&body, format, target.settings.histograms);
     if target.settings.reads_created_lines {
         reader.read_created_lines();
     }
