@@ -123,7 +123,11 @@ pub(crate) fn put_list_body(
         out.extend_from_slice(br#","infos":"#);
         put_texts(out, infos);
     }
-    put_end(out, warnings);
+    if !warnings.is_empty() {
+        out.extend_from_slice(br#","warnings":"#);
+        put_strings(out, warnings.iter().copied());
+    }
+    out.push(b'}');
 }
 
 /// Writes a list of strings.
@@ -133,19 +137,27 @@ pub(crate) fn put_texts(out: &mut Vec<u8>, texts: &[String]) {
 
 /// Writes a list of label sets.
 pub(crate) fn put_series(out: &mut Vec<u8>, series: &[Labels]) {
+    put_array(out, series, put_labels);
+}
+
+/// Writes a list, each item by `put`.
+pub(crate) fn put_array<T>(
+    out: &mut Vec<u8>,
+    items: impl IntoIterator<Item = T>,
+    put: impl Fn(&mut Vec<u8>, T),
+) {
     out.push(b'[');
-    for (i, labels) in series.iter().enumerate() {
+    for (i, item) in items.into_iter().enumerate() {
         put_comma(out, i);
-        put_labels(out, labels);
+        put(out, item);
     }
     out.push(b']');
 }
 
 /// The body of an answer whose data `put` writes.
 pub(crate) fn data_body(warnings: &[&str], put: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
-    let mut out = HEAD.as_bytes().to_vec();
-    put(&mut out);
-    put_end(&mut out, warnings);
+    let mut out = Vec::new();
+    put_list_body(&mut out, warnings, &[], put);
     out
 }
 
@@ -182,14 +194,6 @@ fn put_details(out: &mut Vec<u8>, details: &AnswerDetails) {
     }
     if let Some(trace) = &details.trace {
         put_trace(out, trace);
-    }
-    out.push(b'}');
-}
-
-fn put_end(out: &mut Vec<u8>, warnings: &[&str]) {
-    if !warnings.is_empty() {
-        out.extend_from_slice(br#","warnings":"#);
-        put_strings(out, warnings.iter().copied());
     }
     out.push(b'}');
 }

@@ -366,6 +366,28 @@ impl BinaryOp {
 }
 
 impl AggregateOp {
+    /// The operator that is spelled `word`, in lower case.
+    #[must_use]
+    pub const fn named(word: &[u8]) -> Option<Self> {
+        Some(match word {
+            b"sum" => Self::Sum,
+            b"avg" => Self::Avg,
+            b"count" => Self::Count,
+            b"min" => Self::Min,
+            b"max" => Self::Max,
+            b"group" => Self::Group,
+            b"stddev" => Self::Stddev,
+            b"stdvar" => Self::Stdvar,
+            b"topk" => Self::Topk,
+            b"bottomk" => Self::Bottomk,
+            b"count_values" => Self::CountValues,
+            b"quantile" => Self::Quantile,
+            b"limitk" => Self::Limitk,
+            b"limit_ratio" => Self::LimitRatio,
+            _ => return None,
+        })
+    }
+
     /// Its spelling.
     #[must_use]
     pub const fn as_str(self) -> &'static str {

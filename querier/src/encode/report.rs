@@ -11,8 +11,8 @@ use std::time::Duration;
 use promql::observe::ArchivePart;
 
 use super::number::put_timestamp;
-use super::put_comma;
 use super::text::put_string;
+use super::{put_array, put_comma};
 use crate::query::report::{Statistics, StepStatistics, Trace};
 
 /// Writes `,"stats":{…}`, which stands beside the result.
@@ -44,12 +44,8 @@ pub(super) fn put_statistics(out: &mut Vec<u8>, statistics: &Statistics) {
     put_number(out, "peakSamples", statistics.samples_peak);
     out.push(b'}');
     if !statistics.archive.is_empty() {
-        out.extend_from_slice(br#","archive":["#);
-        for (i, part) in statistics.archive.iter().enumerate() {
-            put_comma(out, i);
-            put_archive(out, part);
-        }
-        out.push(b']');
+        out.extend_from_slice(br#","archive":"#);
+        put_array(out, &statistics.archive, put_archive);
     }
     out.push(b'}');
 }
@@ -104,12 +100,8 @@ fn put_phase(out: &mut Vec<u8>, trace: &Trace) {
         }
     }
     if !trace.children.is_empty() {
-        out.extend_from_slice(br#","children":["#);
-        for (i, child) in trace.children.iter().enumerate() {
-            put_comma(out, i);
-            put_phase(out, child);
-        }
-        out.push(b']');
+        out.extend_from_slice(br#","children":"#);
+        put_array(out, &trace.children, put_phase);
     }
     out.push(b'}');
 }

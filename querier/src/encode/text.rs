@@ -54,12 +54,7 @@ fn put_escaped(out: &mut Vec<u8>, bytes: &[u8]) {
 
 /// Writes a list of strings.
 pub(crate) fn put_strings<'a>(out: &mut Vec<u8>, texts: impl IntoIterator<Item = &'a str>) {
-    out.push(b'[');
-    for (i, text) in texts.into_iter().enumerate() {
-        super::put_comma(out, i);
-        put_string(out, text);
-    }
-    out.push(b']');
+    super::put_array(out, texts, put_string);
 }
 
 #[cfg(test)]

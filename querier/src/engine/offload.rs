@@ -4,11 +4,11 @@
 //! the runtime, which others need, nor its own connection, which has to notice that the client has gone.
 
 use std::future::poll_fn;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
+use futures::future::BoxFuture;
 use model::{Failure, FailureKind};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -51,7 +51,7 @@ pub(super) fn run_offloadable<T: Send + 'static>(
 }
 
 async fn run_boxed<T: Send + 'static>(
-    mut work: Pin<Box<impl Future<Output = Result<T, Failure>> + Send + 'static>>,
+    mut work: BoxFuture<'static, Result<T, Failure>>,
     offload: Offload,
     stop: CancellationToken,
 ) -> Result<T, Failure> {

@@ -18,7 +18,7 @@ use super::list_reads::ListReads;
 use super::query::time_or;
 use super::{QueryApi, bad_data, respond};
 use crate::encode::number::{put_float, put_timestamp};
-use crate::encode::{put_comma, put_labels};
+use crate::encode::{put_array, put_labels};
 use crate::federation::global::lists::exemplars_bytes;
 use crate::federation::tenants::SeriesQuery;
 use crate::usage::{ReaderKind, UsageReader};
@@ -65,14 +65,11 @@ async fn find(api: &QueryApi, request: Request) -> Result<Option<Body>, Failure>
 }
 
 fn put_exemplars(out: &mut Vec<u8>, series: &[SeriesExemplars]) {
-    out.push(b'[');
-    for (i, series) in series.iter().enumerate() {
-        put_comma(out, i);
+    put_array(out, series, |out, series| {
         out.extend_from_slice(br#"{"seriesLabels":"#);
         put_labels(out, &series.labels);
-        out.extend_from_slice(br#","exemplars":["#);
-        for (i, exemplar) in series.exemplars.iter().enumerate() {
-            put_comma(out, i);
+        out.extend_from_slice(br#","exemplars":"#);
+        put_array(out, &series.exemplars, |out, exemplar| {
             out.extend_from_slice(br#"{"labels":"#);
             put_labels(out, &exemplar.labels);
             out.extend_from_slice(br#","value":"#);
@@ -80,8 +77,7 @@ fn put_exemplars(out: &mut Vec<u8>, series: &[SeriesExemplars]) {
             out.extend_from_slice(br#","timestamp":"#);
             put_timestamp(out, exemplar.timestamp_ms);
             out.push(b'}');
-        }
-        out.extend_from_slice(b"]}");
-    }
-    out.push(b']');
+        });
+        out.push(b'}');
+    });
 }

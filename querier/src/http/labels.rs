@@ -27,7 +27,6 @@ use crate::encode::{put_series, put_texts};
 use crate::federation::global::lists::text_bytes;
 use crate::federation::tenants::SeriesQuery;
 use crate::names::unescape;
-use crate::query::limiter::QueryLimiter;
 use crate::usage::{ReaderKind, UsageReader};
 
 /// The series that a request is about, and how many entries it wants of them.
@@ -42,7 +41,7 @@ pub(super) async fn series(State(api): State<Arc<QueryApi>>, request: Request) -
 }
 
 pub(super) async fn names(State(api): State<Arc<QueryApi>>, request: Request) -> Response {
-    respond(list_names(&api, request).await)
+    respond(list_texts(&api, None, request).await)
 }
 
 pub(super) async fn values(
@@ -51,7 +50,7 @@ pub(super) async fn values(
     request: Request,
 ) -> Response {
     let answer = match name {
-        Ok(Path(name)) => list_values(&api, &name, request).await,
+        Ok(Path(name)) => list_texts(&api, Some(&name), request).await,
         Err(_) => Err(bad_data(format!("invalid label name: {}", quoted_name(&request)))),
     };
     respond(answer)
@@ -99,69 +98,43 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> 
     answer.await
 }
 
-async fn list_names(api: &QueryApi, request: Request) -> Result<Body, Failure> {
+/// The values of the label `name`, or without it the names of labels.
+async fn list_texts(api: &QueryApi, name: Option<&str>, request: Request) -> Result<Body, Failure> {
     let tenants = &api.tenants(&request)?;
     let consistency = ConsistencyHeader::of_list(request.headers());
     let reader = UsageReader::of(ReaderKind::List, request.headers());
-    let form = Form::read(request).await?;
-    let mut query = LabelQuery::read(&form, identity)?;
-    api.engine.check_selectors(tenants, &query.series.matcher_sets, 0)?;
-    let settings = ReadSettings::new(api, consistency, &form)?;
-    // Outside dashboards, lists of label and metric names serve autocompletion, and would mark everything as used.
-    if reader.dashboard.is_some() {
-        api.engine.usage().record_list(tenants, &query.series.matcher_sets, None, &reader);
-    }
-    query.series.matcher_sets = settings.filter.narrow_all(query.series.matcher_sets)?;
-    let answer = api.engine.as_query(tenants, |limiter| async move {
-        let reads = ListReads::with_archive(api, &settings, &limiter, query.series.range).await?;
-        let incomplete = api.engine.watch_restore(query.series.range.start_ms);
-        let names = api.gather_list(reads.index(tenants).label_names(&query.series)).await?;
-        list(api, names, query.limit, &reads, incomplete(), &limiter)
-    });
-    answer.await
-}
-
-async fn list_values(api: &QueryApi, name: &str, request: Request) -> Result<Body, Failure> {
-    let tenants = &api.tenants(&request)?;
-    let consistency = ConsistencyHeader::of_list(request.headers());
-    let reader = UsageReader::of(ReaderKind::List, request.headers());
-    let name = unescape(name);
-    if name.is_empty() {
+    let name = name.map(unescape);
+    let name = name.as_deref();
+    if name == Some("") {
         return Err(bad_data("invalid label name: \"\""));
     }
     let form = Form::read(request).await?;
     let mut query = LabelQuery::read(&form, identity)?;
     api.engine.check_selectors(tenants, &query.series.matcher_sets, 0)?;
     let settings = ReadSettings::new(api, consistency, &form)?;
-    if reader.dashboard.is_some() || name != METRIC_NAME {
-        api.engine.usage().record_list(tenants, &query.series.matcher_sets, Some(&*name), &reader);
+    // Outside dashboards, lists of label and metric names serve autocompletion, and would mark everything as used.
+    if reader.dashboard.is_some() || name.is_some_and(|name| name != METRIC_NAME) {
+        api.engine.usage().record_list(tenants, &query.series.matcher_sets, name, &reader);
     }
     query.series.matcher_sets = settings.filter.narrow_all(query.series.matcher_sets)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::with_archive(api, &settings, &limiter, query.series.range).await?;
         let incomplete = api.engine.watch_restore(query.series.range.start_ms);
-        let values =
-            api.gather_list(reads.index(tenants).label_values(&name, &query.series)).await?;
-        list(api, values, query.limit, &reads, incomplete(), &limiter)
+        let mut texts = match name {
+            Some(name) => {
+                api.gather_list(reads.index(tenants).label_values(name, &query.series)).await?
+            }
+            None => api.gather_list(reads.index(tenants).label_names(&query.series)).await?,
+        };
+        limiter.reserve(texts.iter().map(String::as_str).map(text_bytes).sum())?;
+        let incomplete = incomplete().map(IncompleteReason::warning);
+        let warnings = [truncate(&mut texts, query.limit), incomplete.as_slice()].concat();
+        let bytes = texts.iter().map(|text| text.len() + r#""","#.len()).sum();
+        api.encode_list(&limiter, bytes, |out| {
+            reads.put_body(out, &warnings, |out| put_texts(out, &texts));
+        })
     });
     answer.await
-}
-
-fn list(
-    api: &QueryApi,
-    mut texts: Vec<String>,
-    limit: usize,
-    reads: &ListReads<'_>,
-    incomplete: Option<IncompleteReason>,
-    limiter: &QueryLimiter,
-) -> Result<Body, Failure> {
-    limiter.reserve(texts.iter().map(String::as_str).map(text_bytes).sum())?;
-    let incomplete = incomplete.map(IncompleteReason::warning);
-    let warnings = [truncate(&mut texts, limit), incomplete.as_slice()].concat();
-    let bytes = texts.iter().map(|text| text.len() + r#""","#.len()).sum();
-    api.encode_list(limiter, bytes, |out| {
-        reads.put_body(out, &warnings, |out| put_texts(out, &texts));
-    })
 }
 
 impl LabelQuery {

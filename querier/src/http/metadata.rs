@@ -17,8 +17,8 @@ use super::form::Form;
 use super::limit::read_integer;
 use super::list_reads::ListReads;
 use super::{QueryApi, bad_data, respond};
-use crate::encode::put_comma;
 use crate::encode::text::put_string;
+use crate::encode::{put_array, put_comma};
 use crate::federation::global::lists::{record_bytes, text_bytes};
 use crate::federation::tenants::SeriesQuery;
 
@@ -87,9 +87,7 @@ fn put_families(out: &mut Vec<u8>, families: &BTreeMap<&str, Vec<&FamilyMetadata
 }
 
 fn put_records(out: &mut Vec<u8>, records: &[&FamilyMetadata]) {
-    out.push(b'[');
-    for (i, record) in records.iter().enumerate() {
-        put_comma(out, i);
+    put_array(out, records, |out, record| {
         let fields = [
             (r#"{"type":"#, record.kind),
             (r#","unit":"#, &record.unit),
@@ -100,8 +98,7 @@ fn put_records(out: &mut Vec<u8>, records: &[&FamilyMetadata]) {
             put_string(out, value);
         }
         out.push(b'}');
-    }
-    out.push(b']');
+    });
 }
 
 /// The most entries wanted. Prometheus takes anything below 1 as no limit for entries of a family,

@@ -65,7 +65,7 @@ use lru::{CachedExtent, LruCache};
 use source_answer::{AnswerCollector, SourceAnswer, bytes_of};
 
 /// Answers to fragments, and the client that is asked for those that are not here.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Cache {
     client: ArchiveClient,
     /// The engine's own client, which knows what has left the partitions even if `client` bypasses it.
@@ -116,24 +116,13 @@ impl Cache {
 
     /// The same cache for a query that may lack partitions. Once it does, its answers are not kept.
     pub(crate) fn omitting(&self, omissions: &Arc<Omissions>) -> Self {
-        Self {
-            client: self.client.omitting(omissions),
-            origin: self.origin.clone(),
-            lru: Arc::clone(&self.lru),
-            omissions: Some(Arc::clone(omissions)),
-            metrics: Arc::clone(&self.metrics),
-        }
+        let client = self.client.omitting(omissions);
+        Self { client, omissions: Some(Arc::clone(omissions)), ..self.clone() }
     }
 
     /// The same cache in front of [`ArchiveClient::bulk`].
     pub(crate) fn bulk(&self) -> Self {
-        Self {
-            client: self.client.bulk(),
-            origin: self.origin.clone(),
-            lru: Arc::clone(&self.lru),
-            omissions: self.omissions.clone(),
-            metrics: Arc::clone(&self.metrics),
-        }
+        Self { client: self.client.bulk(), ..self.clone() }
     }
 
     /// Waits for one of the archive's query slots, if a read from `start_ms` on may need the archive.

@@ -32,23 +32,6 @@ const REGEX_BYTES: usize = 8 << 10;
 /// A matcher that compiles to more matches every value in reports.
 const REGEX_BYTES_MAX: usize = 64 << 10;
 
-const AGGREGATIONS: [AggregateOp; 14] = [
-    AggregateOp::Sum,
-    AggregateOp::Avg,
-    AggregateOp::Count,
-    AggregateOp::Min,
-    AggregateOp::Max,
-    AggregateOp::Group,
-    AggregateOp::Stddev,
-    AggregateOp::Stdvar,
-    AggregateOp::Topk,
-    AggregateOp::Bottomk,
-    AggregateOp::CountValues,
-    AggregateOp::Quantile,
-    AggregateOp::Limitk,
-    AggregateOp::LimitRatio,
-];
-
 /// The interface through which series were read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -188,8 +171,7 @@ impl EntryKey {
             matcher.or_else(|_| Matcher::new(name, MatchOp::Regex, "(.*)")).ok()
         });
         let matchers: Vec<Matcher> = matchers.collect();
-        let aggregation =
-            AGGREGATIONS.into_iter().find(|op| self.aggregation.as_deref() == Some(op.as_str()));
+        let aggregation = self.aggregation.and_then(|name| AggregateOp::named(name.as_bytes()));
         let names = BTreeSet::from_iter(self.labels);
         let labels = if self.without { LabelUse::AllExcept(names) } else { LabelUse::Only(names) };
         let selector = SelectorUse { matchers: Cow::Owned(matchers), labels, aggregation };

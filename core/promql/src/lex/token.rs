@@ -88,7 +88,7 @@ pub(crate) fn keyword(word: &str) -> Option<TokenKind> {
         b"inf" | b"nan" => TokenKind::Number,
         lower => operator(lower)
             .map(TokenKind::Binary)
-            .or_else(|| aggregate(lower).map(TokenKind::Aggregate))
+            .or_else(|| AggregateOp::named(lower).map(TokenKind::Aggregate))
             .or_else(|| modifier(lower).map(TokenKind::Keyword))
             .or_else(|| preprocessor(lower).map(TokenKind::Preprocessor))?,
     })
@@ -100,26 +100,6 @@ const fn operator(word: &[u8]) -> Option<BinaryOp> {
         b"or" => BinaryOp::Or,
         b"unless" => BinaryOp::Unless,
         b"atan2" => BinaryOp::Atan2,
-        _ => return None,
-    })
-}
-
-const fn aggregate(word: &[u8]) -> Option<AggregateOp> {
-    Some(match word {
-        b"sum" => AggregateOp::Sum,
-        b"avg" => AggregateOp::Avg,
-        b"count" => AggregateOp::Count,
-        b"min" => AggregateOp::Min,
-        b"max" => AggregateOp::Max,
-        b"group" => AggregateOp::Group,
-        b"stddev" => AggregateOp::Stddev,
-        b"stdvar" => AggregateOp::Stdvar,
-        b"topk" => AggregateOp::Topk,
-        b"bottomk" => AggregateOp::Bottomk,
-        b"count_values" => AggregateOp::CountValues,
-        b"quantile" => AggregateOp::Quantile,
-        b"limitk" => AggregateOp::Limitk,
-        b"limit_ratio" => AggregateOp::LimitRatio,
         _ => return None,
     })
 }

@@ -17,7 +17,7 @@ use model::sample::is_stale;
 use model::{TimeRange, TimestampMs};
 use promql::source::{SampleBlock, SeriesSamples};
 
-use crate::storage::archive::merge;
+use crate::storage::archive::merge::{self, positions, within};
 
 /// The interval is estimated from this many distances of each replica. A local estimate follows a change of the interval,
 /// and does not depend on the range of the query.
@@ -247,17 +247,6 @@ impl Timeline {
     fn last_live_ms(&self) -> Option<TimestampMs> {
         self.values_ms.last().filter(|t| Some(*t) > self.markers_ms.last()).copied()
     }
-}
-
-/// The samples in `range`.
-pub(super) fn within(samples: SeriesSamples<'_>, range: TimeRange) -> SeriesSamples<'_> {
-    let floats = positions(samples.timestamps_ms, range);
-    samples.slice(floats, positions(samples.histograms.timestamps_ms, range))
-}
-
-fn positions(times: &[TimestampMs], range: TimeRange) -> std::ops::Range<usize> {
-    let start = times.partition_point(|t| *t < range.start_ms);
-    start..start + times[start..].partition_point(|t| *t <= range.end_ms)
 }
 
 fn have_same_value(a: SeriesSamples<'_>, b: SeriesSamples<'_>, t: TimestampMs) -> bool {

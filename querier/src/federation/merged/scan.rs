@@ -15,7 +15,7 @@ use promql::source::{SampleBlock, SampleScan, SampleSource, Selection, SeriesSam
 use promql::tile::{SamplesView, TileView, is_absent};
 use sources::FetchedSeries;
 
-use super::dedup::{Deduplicator, Fallback, within};
+use super::dedup::{Deduplicator, Fallback};
 use crate::query::failure::cut_off;
 use crate::storage::archive::{BLOCK_SAMPLES_MAX, LocalRuntime, merge};
 
@@ -208,7 +208,7 @@ impl SampleScan for MergedScan<'_> {
         block.clear();
         for replicas in self.replicas[self.next..].chunk_by(|a, b| a.series == b.series) {
             let samples = self.buffers.merge(replicas, self.source)?;
-            merge::append_run(within(samples, self.range), false, block);
+            merge::append_run(merge::within(samples, self.range), false, block);
             block.close_series(series_index(replicas[0].series));
             self.next += replicas.len();
             if block.len() + block.series.len() >= samples_hint.min(BLOCK_SAMPLES_MAX) {
@@ -234,7 +234,7 @@ impl SeriesBuffers {
             TimeRange::new(TimestampMs::MIN, until_ms(first).unwrap_or(TimestampMs::MAX));
         for (previous, replica) in replicas.iter().zip(&replicas[1..]) {
             replica.read(&mut self.other, source.rt)?;
-            let preferred = within(self.merged.series_samples(0), usable);
+            let preferred = merge::within(self.merged.series_samples(0), usable);
             let samples = self.other.series_samples(0);
             let is_history = until_ms(replica).is_some() && replica.input != previous.input;
             // Single samples do not show whether two scrapers ran at the same time.
@@ -255,7 +255,7 @@ impl SeriesBuffers {
             self.charge(source.rt)?;
             source.rt.check()?;
         }
-        Ok(within(self.merged.series_samples(0), usable))
+        Ok(merge::within(self.merged.series_samples(0), usable))
     }
 
     /// Charges the query for the largest series so far.

@@ -1,7 +1,7 @@
 //! The samples of one series from several places.
 
-use model::TimestampMs;
 use model::histogram::ResetHint;
+use model::{TimeRange, TimestampMs};
 use promql::source::{HistogramSamples, SampleBlock, SeriesSamples};
 use std::sync::Arc;
 
@@ -12,6 +12,18 @@ struct Place {
     part: usize,
     is_histogram: bool,
     at: usize,
+}
+
+/// The samples in `range`.
+pub(crate) fn within(samples: SeriesSamples<'_>, range: TimeRange) -> SeriesSamples<'_> {
+    let floats = positions(samples.timestamps_ms, range);
+    samples.slice(floats, positions(samples.histograms.timestamps_ms, range))
+}
+
+/// Where ascending `times` are in `range`.
+pub(crate) fn positions(times: &[TimestampMs], range: TimeRange) -> std::ops::Range<usize> {
+    let start = times.partition_point(|t| *t < range.start_ms);
+    start..start + times[start..].partition_point(|t| *t <= range.end_ms)
 }
 
 /// Appends the samples of all `parts` in order of time, without closing the series. Of several for one timestamp that of

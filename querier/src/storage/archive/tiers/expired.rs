@@ -174,7 +174,7 @@ impl ExpiredScan<'_> {
             return Ok(0);
         }
         // What a distribution has must not count twice. Some samples may be kept longer than those of other series.
-        let parts = sampled.iter().map(|range| part_of(&samples, *range)).chain([thinned]);
+        let parts = sampled.iter().map(|range| merge::within(samples, *range)).chain([thinned]);
         merge::append(&parts.collect::<Vec<_>>(), block);
         Ok(buckets)
     }
@@ -193,18 +193,11 @@ fn add_late(
         false => Rollup::of_samples(t, values).into(),
     };
     for Stretch { tier, range } in gone {
-        let (late, width_ms) = (part_of(samples, *range), tier.resolution_ms().unwrap_or(1));
+        let (late, width_ms) = (merge::within(*samples, *range), tier.resolution_ms().unwrap_or(1));
         numbers.add_samples(of, late.timestamps_ms, late.values, width_ms);
         let HistogramSamples { timestamps_ms, values, .. } = late.histograms;
         histograms.add_samples(HistogramRollup::of_samples, timestamps_ms, values, width_ms);
     }
-}
-
-fn part_of<'a>(samples: &SeriesSamples<'a>, range: TimeRange) -> SeriesSamples<'a> {
-    let places = |t: &[TimestampMs]| {
-        t.partition_point(|t| *t < range.start_ms)..t.partition_point(|t| *t <= range.end_ms)
-    };
-    samples.slice(places(samples.timestamps_ms), places(samples.histograms.timestamps_ms))
 }
 
 impl Thinned {

@@ -1,7 +1,6 @@
 //! The joined rollups of partitions and archive, as the kernels read them.
 
 use std::cell::RefCell;
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -18,6 +17,7 @@ use promql::source::{
 use promql::tile::RollupsView;
 
 use super::super::local_run::ArchivedSource;
+use super::super::merge;
 use super::super::partition_answers::PartitionAnswers;
 use super::super::read_ahead::PageReader;
 use super::super::scan::{BLOCK_SAMPLES_MAX, JoinedSamples};
@@ -271,11 +271,6 @@ fn sent<'a>(
     })
 }
 
-/// Where ascending timestamps are in `range`.
-fn places(t: &[TimestampMs], range: TimeRange) -> Range<usize> {
-    t.partition_point(|t| *t < range.start_ms)..t.partition_point(|t| *t <= range.end_ms)
-}
-
 impl<'a> SampleCursor<'a> {
     /// Scans `samples`, whose roster is the last one of `union`.
     pub(super) fn new(
@@ -314,7 +309,8 @@ impl<R: Shares> JoinedRollups<R> {
     ) {
         let RollupForm { cuts, cut_until_ms, sampled, added, .. } = form;
         for Stretch { tier, range } in added {
-            let (places, width_ms) = (places(t, *range), tier.resolution_ms().unwrap_or(1));
+            let (places, width_ms) =
+                (merge::positions(t, *range), tier.resolution_ms().unwrap_or(1));
             self.rolled.add_samples(R::of_samples, &t[places.clone()], &values[places], width_ms);
         }
         self.all.clear();
@@ -336,7 +332,7 @@ impl<R: Shares> JoinedRollups<R> {
         range: TimeRange,
         cuts: &CutGrid,
     ) {
-        let places = places(t, range);
+        let places = merge::positions(t, range);
         self.part.clear();
         self.part.roll_up(&t[places.clone()], &values[places], cuts);
         for (end_ms, rollup) in self.part.ends_ms.iter().zip(&self.part.rollups) {
