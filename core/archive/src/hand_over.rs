@@ -23,6 +23,7 @@
 //! compactor. The store itself tells everybody what is closed and merged. What a partition's log itself decides is in [`model::closed_days`], since a head applies it.
 //! `docs/internals/decisions/archive.md` tells why, and `hand_over/tests.rs` tries it in random order.
 
+mod json;
 mod merge;
 mod shipment;
 mod time;

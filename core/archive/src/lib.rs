@@ -39,6 +39,7 @@
 //! [`raw::FILE_BYTES`]. Writing a file takes the memory of a row group, reading one that of some pages, and a snapshot
 //! of the largest table 100 MB.
 
+mod as_text;
 pub mod backup;
 mod blocking;
 mod checksum;

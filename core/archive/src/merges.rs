@@ -29,8 +29,10 @@ use model::closed_days::ClosedSpan;
 use model::{Day, TenantId};
 use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _, PutMode};
+use serde::{Deserialize, Serialize};
 
 use self::record::Record;
+use crate::as_text;
 use crate::deletes::PurgeStep;
 use crate::error::ArchiveError;
 use crate::hand_over::{FinishedMerge, PartitionLog};
@@ -54,7 +56,7 @@ pub struct Merges {
 }
 
 /// What a merge takes: `merges/<number>.json`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergePlan {
     /// Its number; the first one is 1.
     pub number: u64,
@@ -65,15 +67,18 @@ pub struct MergePlan {
     /// What it takes, in the order in which values count.
     pub inputs: Vec<MergeInput>,
     /// The imported days that it takes after these.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub imports: Vec<ImportInput>,
     /// The objects of a lost cluster that it takes. No partition gets a receipt for them.
+    #[serde(default, with = "as_text::paths", skip_serializing_if = "Vec::is_empty")]
     pub recovered: Vec<Path>,
     /// The step of a purge that it takes instead of merging a day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub purge: Option<PurgeStep>,
 }
 
 /// An imported day that a merge takes.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ImportInput {
     /// Whose samples it has.
     pub tenant: TenantId,
@@ -82,13 +87,16 @@ pub struct ImportInput {
 }
 
 /// An object of the inbox that a merge takes.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergeInput {
     /// Where it is.
+    #[serde(with = "as_text")]
     pub path: Path,
     /// Whose log has fixed its samples.
+    #[serde(flatten)]
     pub log: PartitionLog,
     /// Which samples of the day it has.
+    #[serde(flatten)]
     pub span: ClosedSpan,
 }
 

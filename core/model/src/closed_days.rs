@@ -26,6 +26,8 @@ mod codec;
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::day::Day;
 use crate::series::SeriesRef;
 use crate::time::TimestampMs;
@@ -34,7 +36,8 @@ use crate::time::TimestampMs;
 pub const KEPT_SERIES_MAX: usize = 100;
 
 /// The samples that one `close` has fixed. Of two in one log the later one has all that the earlier one has.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "(u64, TimestampMs)", into = "(u64, TimestampMs)")]
 pub struct Closing {
     /// They came by this entry.
     pub entry: u64,
@@ -43,7 +46,7 @@ pub struct Closing {
 }
 
 /// What the archive got of a day: the samples of `to` without those of `from`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ClosedSpan {
     /// What it has already, or gets otherwise.
     pub from: Closing,
@@ -122,6 +125,18 @@ impl Closing {
     #[must_use]
     pub const fn is_past(self, day: Day) -> bool {
         self.before_ms > day.end_ms()
+    }
+}
+
+impl From<(u64, TimestampMs)> for Closing {
+    fn from((entry, before_ms): (u64, TimestampMs)) -> Self {
+        Self { entry, before_ms }
+    }
+}
+
+impl From<Closing> for (u64, TimestampMs) {
+    fn from(closing: Closing) -> Self {
+        (closing.entry, closing.before_ms)
     }
 }
 

@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
 use crate::calendar::{civil, day_number};
 use crate::time::{TimeRange, TimestampMs};
 
@@ -49,7 +52,7 @@ impl Day {
     /// The times of its samples.
     #[must_use]
     pub const fn range(self) -> TimeRange {
-        TimeRange::new(self.previous().end_ms() + 1, self.end_ms())
+        TimeRange::new(self.previous().end_ms().saturating_add(1), self.end_ms())
     }
 
     /// The day before.
@@ -93,6 +96,19 @@ impl fmt::Display for Day {
             _ => write!(f, "{year:+05}")?,
         }
         write!(f, "-{month:02}-{day:02}")
+    }
+}
+
+impl Serialize for Day {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Day {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        Self::parse(&text).ok_or_else(|| D::Error::custom(format!("invalid value {text:?}")))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::labels::METRIC_NAME;
@@ -18,7 +19,7 @@ const SLOT_SEED: u64 = 0x5641_5256_4500_0001; // "VARVE", version 1
 pub struct Slot(pub u16);
 
 /// One Raft group's share of the slots.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PartitionId(pub u32);
 
 /// The metric family: the name without `_bucket`, `_sum` or `_count`.

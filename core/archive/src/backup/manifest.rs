@@ -5,10 +5,11 @@ use std::num::NonZeroUsize;
 use model::{Failure, TimestampMs};
 use object_store::path::Path;
 use object_store::{ObjectMeta, PutMode};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use super::census::Census;
 use super::{FOLDER, incomplete, list, top};
+use crate::as_text;
 use crate::deletes::LISTS;
 use crate::error::ArchiveError;
 use crate::raw::FileTail;
@@ -47,7 +48,7 @@ pub(super) struct Manifest {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
     /// Its name in the archive.
-    #[serde(serialize_with = "write_path", deserialize_with = "read_path")]
+    #[serde(with = "as_text")]
     pub(super) path: Path,
     pub(super) bytes: u64,
     /// When it was written to the archive.
@@ -56,8 +57,7 @@ pub(super) struct Entry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) crc32c: Option<u32>,
     /// Its name in the backup, if another generation had other contents under `path`. Otherwise empty.
-    #[serde(default, skip_serializing_if = "Path::is_root")]
-    #[serde(serialize_with = "write_path", deserialize_with = "read_path")]
+    #[serde(default, with = "as_text", skip_serializing_if = "Path::is_root")]
     pub(super) stored_as: Path,
     /// Whether the archive's object did not match its own checksums.
     #[serde(default, rename = "damaged", skip_serializing_if = "std::ops::Not::not")]
@@ -173,12 +173,4 @@ pub(super) fn contested(store: &ArchiveStore) -> Failure {
     incomplete(format!(
         "another command changed the generations at {store} while this backup was running; run one at a time"
     ))
-}
-
-fn write_path<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(path.as_ref())
-}
-
-fn read_path<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Path, D::Error> {
-    Path::parse(String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
 }

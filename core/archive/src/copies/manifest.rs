@@ -47,7 +47,7 @@ pub struct CopyManifest {
 #[derive(Debug, Serialize, Deserialize)]
 struct Object {
     format: u32,
-    partition: u32,
+    partition: PartitionId,
     generation: u64,
     entry: u64,
     taken_ms: i64,
@@ -56,7 +56,7 @@ struct Object {
     newest_ms: i64,
     unreadable: BTreeSet<(i64, i64)>,
     merge: u64,
-    shipped: BTreeMap<String, [(u64, i64); 2]>,
+    shipped: BTreeMap<Day, [Closing; 2]>,
     base: (u64, u64),
     #[serde(default, skip_serializing_if = "Option::is_none")]
     orphans_before: Option<u64>,
@@ -101,12 +101,10 @@ impl CopyManifest {
 
     pub(super) fn encode(&self) -> Result<Vec<u8>, ArchiveError> {
         let names = self.objects.iter().filter_map(|(path, _)| path.filename());
-        let shipped = self.shipped.iter().map(|(day, span)| {
-            (day.to_string(), [span.from, span.to].map(|it| (it.entry, it.before_ms)))
-        });
+        let shipped = self.shipped.iter().map(|(day, span)| (*day, [span.from, span.to]));
         let object = Object {
             format: FORMAT,
-            partition: self.log.partition.0,
+            partition: self.log.partition,
             generation: self.log.generation,
             entry: self.entry,
             taken_ms: self.taken_ms,
@@ -132,14 +130,10 @@ impl CopyManifest {
     }
 
     fn of(path: &Path, object: Object) -> Option<Self> {
-        let partition = PartitionId(object.partition);
-        let log = PartitionLog { partition, generation: object.generation };
+        let log = PartitionLog { partition: object.partition, generation: object.generation };
         let paths = object.objects.into_iter().map(|file| name::directory_of(log).join(file));
         let objects = paths.map(|path| CopiedDay::of(&path).map(|copy| (path, copy)));
-        let shipped = object.shipped.into_iter().map(|(day, span)| {
-            let [from, to] = span.map(|(entry, before_ms)| Closing { entry, before_ms });
-            Some((Day::parse(&day)?, ClosedSpan { from, to }))
-        });
+        let shipped = object.shipped.into_iter();
         Some(Self {
             log,
             number: name::number_of(path)?,
@@ -150,7 +144,7 @@ impl CopyManifest {
             newest_ms: object.newest_ms,
             unreadable: object.unreadable,
             merge: object.merge,
-            shipped: shipped.collect::<Option<_>>()?,
+            shipped: shipped.map(|(day, [from, to])| (day, ClosedSpan { from, to })).collect(),
             base: object.base,
             orphans_before: object.orphans_before.unwrap_or_default(),
             objects: objects.collect::<Option<_>>()?,

@@ -26,7 +26,7 @@ const ERASED: &str = "erased.json";
 const FILES_MAX: usize = 1_000;
 
 /// The part of a merge's plan or record that belongs to a purge.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PurgeStep {
     /// The number of a stored list. All later merges apply its irreversible deletes to their inputs.
     pub list: u64,

@@ -15,8 +15,11 @@ use model::closed_days::{ClosedSpan, Closing, Receipt};
 use model::shard::SLOT_COUNT;
 use model::{Day, SlotSet, TenantId, TimestampMs};
 use object_store::path::Path;
+use serde::{Deserialize, Serialize};
 
+use super::json;
 use super::shipment::{PartitionLog, Shipment};
+use crate::as_text;
 use crate::deletes::PurgeStep;
 
 /// How often a tenant's part of a merge is tried. After that it is set aside, and the merge ends without it.
@@ -44,7 +47,7 @@ pub struct NextMerge {
 }
 
 /// How a merge has ended: `merges/<number>.done`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinishedMerge {
     /// Its number; the first one is 1.
     pub number: u64,
@@ -53,31 +56,40 @@ pub struct FinishedMerge {
     /// The newest day that partitions have handed over. Imports and restores never change it.
     pub archived: Day,
     /// What the archive has by it; nothing if it had to be given up.
+    #[serde(with = "json::received")]
     pub received: Vec<(PartitionLog, ClosedSpan)>,
     /// Tenants' days that cannot be read until somebody has repaired them. Their part of the inbox is kept. Partitions
     /// give the samples up all the same, so that part has to be read whole before the merge ends.
     pub set_aside: BTreeSet<(TenantId, Day)>,
     /// What the tables have after it. A table whose log has less has lost commits. Empty if an older version has ended
     /// the merge.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tables: BTreeMap<TenantId, TableMerges>,
     /// The newest sample that any import or restore has added; [`TimestampMs::MIN`] without any. It never falls.
+    #[serde(default = "json::no_reach", skip_serializing_if = "json::is_no_reach")]
     pub reach_ms: TimestampMs,
     /// The id of the cluster that has last restored the archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
     /// The lineage of that cluster's generations; 0 without a restore.
+    #[serde(default, skip_serializing_if = "json::is_zero")]
     pub lineage: u32,
     /// Whether a restore has samples left to merge.
+    #[serde(default, rename = "restoring", skip_serializing_if = "std::ops::Not::not")]
     pub is_restoring: bool,
     /// The imported days that this merge has taken.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub imported: Vec<ImportOutcome>,
     /// The objects of a lost cluster that this merge has taken.
+    #[serde(default, with = "as_text::paths", skip_serializing_if = "Vec::is_empty")]
     pub recovered: Vec<Path>,
     /// The newest step of a purge, by this merge or an earlier one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub purge: Option<PurgeStep>,
 }
 
 /// The result of merging an imported day.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportOutcome {
     /// Whose samples it has.
     pub tenant: TenantId,
@@ -90,6 +102,7 @@ pub struct ImportOutcome {
     /// Samples that were left out because they are past retention.
     pub expired: u64,
     /// Why it was rejected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 

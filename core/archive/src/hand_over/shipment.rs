@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use model::closed_days::{ClosedDay, ClosedDays, ClosedSpan, Closing};
 use model::{Day, PartitionId, SlotSet};
+use serde::{Deserialize, Serialize};
 
 /// The log of a partition from the beginning of a generation on. Entries of two logs cannot be compared.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PartitionLog {
     /// Which partition.
     pub partition: PartitionId,

@@ -7,7 +7,7 @@ use model::{Day, Matcher, Tier, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use super::PieceId;
-use crate::tables::days::{read_matchers, write_matchers};
+use crate::as_text::{self, Text as _};
 
 /// What an import has to know about a tenant's archive to make its plan. Days and tiers in maps are text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,7 +18,6 @@ pub struct ImportTarget {
     /// Whether tenancy is enabled. The HTTP route sets it.
     pub has_tenants: bool,
     /// The newest day that partitions have handed over. They may still have this one and later ones.
-    #[serde(with = "as_text")]
     pub archived: Day,
     /// The size limit of the archive.
     pub bytes_max: Option<u64>,
@@ -135,62 +134,5 @@ impl AddAssign for ImportCounts {
         self.added += other.added;
         self.dropped += other.dropped;
         self.expired += other.expired;
-    }
-}
-
-/// A type of `model` that is a string in JSON.
-pub(super) trait Text: Sized {
-    fn to_text(&self) -> String;
-    fn from_text(text: &str) -> Option<Self>;
-}
-
-impl Text for Day {
-    fn to_text(&self) -> String {
-        self.to_string()
-    }
-
-    fn from_text(text: &str) -> Option<Self> {
-        Self::parse(text)
-    }
-}
-
-impl Text for Tier {
-    fn to_text(&self) -> String {
-        self.name().to_owned()
-    }
-
-    fn from_text(text: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|tier| tier.name() == text)
-    }
-}
-
-impl Text for Vec<Vec<Matcher>> {
-    fn to_text(&self) -> String {
-        write_matchers(self)
-    }
-
-    fn from_text(text: &str) -> Option<Self> {
-        read_matchers(text)
-    }
-}
-
-pub(super) mod as_text {
-    use serde::de::Error as _;
-    use serde::{Deserialize as _, Deserializer, Serializer};
-
-    use super::Text;
-
-    pub(in crate::imports) fn serialize<S: Serializer>(
-        value: &impl Text,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&value.to_text())
-    }
-
-    pub(in crate::imports) fn deserialize<'de, D: Deserializer<'de>, T: Text>(
-        deserializer: D,
-    ) -> Result<T, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        T::from_text(&text).ok_or_else(|| D::Error::custom(format!("invalid value {text:?}")))
     }
 }

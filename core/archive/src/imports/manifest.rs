@@ -9,8 +9,8 @@ use model::{Day, Failure, Labels, Tier, TimestampMs};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
-use super::api::as_text;
 use super::{Overlap, invalid};
+use crate::as_text;
 use crate::delta::DataFile;
 use crate::digest::SeriesDigest;
 use crate::raw::{FileContents, FileTail};
@@ -41,7 +41,6 @@ pub struct PieceManifest {
     /// Random, and part of each file name.
     pub upload: PieceId,
     /// The day of all samples.
-    #[serde(with = "as_text")]
     pub day: Day,
     /// The tier whose format the files have.
     #[serde(with = "as_text")]

@@ -15,7 +15,7 @@ use chassis::Context;
 use compactor::Compactor;
 use futures::{StreamExt, TryStreamExt, stream};
 use model::{Day, TenantId, Tier};
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 use uuid::Uuid;
 
 /// Logs and records that are read at once.
@@ -41,7 +41,6 @@ pub(super) struct ArchiveOverview {
     pub(super) archive: String,
     pub(super) cluster: String,
     /// The newest archived day; none before the first merge.
-    #[serde(serialize_with = "as_date_if_any")]
     pub(super) archived: Option<Day>,
     /// The merge that has begun and not ended.
     pub(super) merging: Option<Merging>,
@@ -61,7 +60,6 @@ pub(super) struct ArchiveOverview {
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Merging {
     pub(super) number: u64,
-    #[serde(serialize_with = "as_date")]
     pub(super) day: Day,
     /// Objects of the inbox.
     pub(super) shipments: usize,
@@ -69,7 +67,6 @@ pub(super) struct Merging {
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Waiting {
-    #[serde(serialize_with = "as_date")]
     pub(super) day: Day,
     pub(super) shipments: u64,
     pub(super) bytes: u64,
@@ -78,13 +75,11 @@ pub(super) struct Waiting {
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct SetAside {
     pub(super) tenant: String,
-    #[serde(serialize_with = "as_date")]
     pub(super) day: Day,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct ArchivedDay {
-    #[serde(serialize_with = "as_date")]
     pub(super) day: Day,
     pub(super) bytes: u64,
     pub(super) files: u64,
@@ -96,9 +91,7 @@ pub(super) struct ArchivedDay {
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct ArchivedRollups {
     pub(super) tier: &'static str,
-    #[serde(serialize_with = "as_date")]
     pub(super) first: Day,
-    #[serde(serialize_with = "as_date")]
     pub(super) last: Day,
     pub(super) bytes: u64,
     pub(super) files: u64,
@@ -108,9 +101,7 @@ pub(super) struct ArchivedRollups {
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct ArchivedFile {
     /// Its first day. Only files of rollups have several.
-    #[serde(serialize_with = "as_date")]
     pub(super) first: Day,
-    #[serde(serialize_with = "as_date")]
     pub(super) last: Day,
     pub(super) tenant: String,
     pub(super) table: &'static str,
@@ -292,15 +283,4 @@ fn rollups(tier: Tier, files: &[ArchivedFile]) -> Option<ArchivedRollups> {
         bytes: files().map(|file| file.bytes).sum(),
         files: files().count() as u64,
     })
-}
-
-fn as_date<S: Serializer>(day: &Day, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(day)
-}
-
-fn as_date_if_any<S: Serializer>(day: &Option<Day>, serializer: S) -> Result<S::Ok, S::Error> {
-    match day {
-        Some(day) => serializer.collect_str(day),
-        None => serializer.serialize_none(),
-    }
 }
