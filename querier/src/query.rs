@@ -4,6 +4,7 @@ pub(crate) mod admission;
 pub(crate) mod cache_use;
 pub(crate) mod failure;
 pub(crate) mod limiter;
+pub(crate) mod lists;
 pub(crate) mod pool;
 pub(crate) mod recorder;
 pub(crate) mod report;

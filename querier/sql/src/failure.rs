@@ -16,8 +16,8 @@ const LISTED_COLUMNS_MAX: usize = 20;
 const SUGGESTED_BYTES_MAX: usize = 256;
 
 /// Wraps `failure` so that it passes through DataFusion unchanged.
-pub(crate) fn to_datafusion(failure: Failure) -> DataFusionError {
-    DataFusionError::External(Box::new(failure))
+pub(crate) fn to_datafusion(failure: impl Into<Failure>) -> DataFusionError {
+    DataFusionError::External(Box::new(failure.into()))
 }
 
 /// The failure inside `error`, or one that describes it.

@@ -25,7 +25,7 @@ use std::sync::{Arc, OnceLock};
 
 use datafusion::catalog::TableProvider;
 use datafusion::common::ScalarValue;
-use datafusion::error::{DataFusionError, Result as DataFusionResult};
+use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::LogicalPlan;
 use model::labels::METRIC_NAME;
 use model::{Failure, FailureKind, Matcher, TimeRange, TimestampMs};
@@ -175,9 +175,4 @@ fn with_selected(mut labels: Vec<String>, matchers: &[Matcher]) -> Vec<String> {
         labels.dedup();
     }
     labels
-}
-
-fn external(failure: impl Into<Failure>) -> DataFusionError {
-    let failure: Failure = failure.into();
-    DataFusionError::External(Box::new(failure))
 }

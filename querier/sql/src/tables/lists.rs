@@ -16,8 +16,9 @@ use datafusion::physical_plan::ExecutionPlan;
 use model::Failure;
 use model::metadata::FamilyMetadata;
 
+use super::Tables;
 use super::columns::TIME_ZONE;
-use super::{Tables, external};
+use crate::failure::to_datafusion;
 use crate::source::UsageRow;
 
 /// What the name of a metric may add to that of its family.
@@ -84,7 +85,7 @@ impl TableProvider for ListTable {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let (_, columns): (Vec<_>, Vec<_>) =
-            self.read().await.map_err(external)?.into_iter().unzip();
+            self.read().await.map_err(to_datafusion)?.into_iter().unzip();
         let batch = RecordBatch::try_new(self.schema(), columns)?;
         let table = MemTable::try_new(batch.schema(), vec![vec![batch]])?;
         table.scan(state, projection, &[], limit).await

@@ -14,12 +14,13 @@ use datafusion::physical_plan::ExecutionPlan;
 use model::calendar::rfc3339;
 use model::{Failure, FailureKind, Matcher, TimeRange};
 
+use super::Tables;
 use super::columns::Columns;
 use super::pushdown::{bounds, exact_range, is_on_labels, matchers};
 use super::rows::RowLayout;
 use super::scan::SeriesScanExec;
 use super::value_filter::ValueFilter;
-use super::{Tables, external};
+use crate::failure::to_datafusion;
 use crate::source::{ALL_TIME, TileSource};
 
 /// Where the rows come from.
@@ -199,7 +200,7 @@ impl TableProvider for SeriesTable {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let layout = self.layout(state, projection, filters)?;
-        let (tiles, description) = self.open(filters).await.map_err(external)?;
+        let (tiles, description) = self.open(filters).await.map_err(to_datafusion)?;
         let limit = limit.filter(|_| self.tables.pushdown);
         Ok(Arc::new(SeriesScanExec::new(tiles, description, layout, limit)))
     }

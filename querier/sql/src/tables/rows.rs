@@ -24,8 +24,8 @@ use promql::roster::series_index;
 use promql::tile::SamplesView;
 
 use super::columns::{Columns, Content, TIME_ZONE};
-use super::external;
 use super::value_filter::ValueFilter;
+use crate::failure::to_datafusion;
 use crate::source::LabeledTile;
 
 /// What a scan returns.
@@ -84,14 +84,14 @@ impl Rows {
         }
         let mut samples = vec![];
         if let Some(tile) = &tile.samples {
-            let view = SamplesView::new(tile).map_err(external)?;
+            let view = SamplesView::new(tile).map_err(to_datafusion)?;
             for number in series.drain(..) {
                 let row = part.start + number as usize;
                 samples.push(Samples::of_floats(number, view.samples(row)).filtered(layout.values));
                 if layout.values.is_none() && !view.histogram_times(row).is_empty() {
                     samples.push(Samples::of_histograms(
                         number,
-                        view.histograms(row).map_err(external)?,
+                        view.histograms(row).map_err(to_datafusion)?,
                     ));
                 }
             }

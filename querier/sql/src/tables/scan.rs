@@ -18,8 +18,8 @@ use futures::stream::{self, BoxStream, StreamExt};
 use model::Failure;
 use model::time::format_duration;
 
-use super::external;
 use super::rows::{RowLayout, Rows};
+use crate::failure::to_datafusion;
 use crate::source::{LabeledTile, TileSource};
 
 /// Batches of wide tables have fewer rows. A cell takes at most 16 bytes.
@@ -79,7 +79,7 @@ impl Cursor {
             tokio::task::yield_now().await;
             if self.next_series == self.tile.series.len() {
                 let Some(tile) = self.tiles.next().await else { break };
-                (self.tile, self.next_series) = (tile.map_err(external)?, 0);
+                (self.tile, self.next_series) = (tile.map_err(to_datafusion)?, 0);
             }
             let end = self.tile.series.len().min(self.next_series + self.batch_rows);
             self.memory.try_resize(

@@ -17,6 +17,7 @@ use sources::{Endpoint, Source, SourceError, SourceType};
 
 use super::{Member, SourceView};
 use crate::federation::external_labels::{ExternalLabels, rewrite_sets};
+use crate::query::lists::sort_distinct;
 use store::{ChargedList, LabeledStore, Store, list_local};
 
 /// The lists of this cluster, and of the sources in `view`.
@@ -176,15 +177,6 @@ fn normalize(answer: &mut IndexAnswer, limit: usize) {
     for series in &mut answer.exemplars {
         series.exemplars.sort_by_key(identity);
         series.exemplars.dedup_by_key(|it| identity(it));
-    }
-}
-
-fn sort_distinct<T: Ord>(entries: &mut Vec<T>, limit: usize) {
-    // The stable sort merges runs that are already sorted.
-    entries.sort();
-    entries.dedup();
-    if limit > 0 {
-        entries.truncate(limit);
     }
 }
 

@@ -8,6 +8,7 @@ use model::{Failure, Labels, Matcher, Tenants, TimeRange};
 
 use super::FederatedTenant;
 use crate::federation::global::lists::GlobalIndex;
+use crate::query::lists::sort_distinct;
 
 /// Asks `stores` for each of `tenants`, and joins what they have.
 #[derive(Debug, Clone, Copy)]
@@ -140,9 +141,7 @@ impl FederatedIndex<'_> {
             return Ok(answers.pop().unwrap_or_default());
         }
         let mut all: Vec<T> = answers.into_iter().flatten().collect();
-        all.sort_unstable();
-        all.dedup();
-        all.truncate(if query.limit == 0 { usize::MAX } else { query.limit });
+        sort_distinct(&mut all, query.limit);
         Ok(all)
     }
 

@@ -29,6 +29,7 @@ use super::local_run::{LocalRuns, LocalRuntime, prefetch};
 use super::partition_answers::PartitionAnswers;
 use super::{Archive, Sharding, tiers};
 use crate::query::failure::cut_off;
+use crate::query::lists::sort_distinct;
 use crate::storage::selection::StoredSelection;
 
 pub(crate) use deletes::DeleteCounts;
@@ -376,9 +377,6 @@ async fn begin_with_archive(
 /// What both sides have, sorted, each once, at most `limit` (0 for no limit).
 fn joined<T: Ord>(mut all: Vec<T>, archived: Vec<T>, limit: usize) -> Vec<T> {
     all.extend(archived);
-    // The sort merges two runs that ascend already.
-    all.sort();
-    all.dedup();
-    all.truncate(if limit == 0 { usize::MAX } else { limit });
+    sort_distinct(&mut all, limit);
     all
 }
