@@ -6,21 +6,17 @@
 //! iteration takes the next of the scrape's 50 requests, so that bodies and cache entries are as cold
 //! as in a running gateway.
 
-#[path = "../tests/support/fleet.rs"]
-mod fleet;
-#[path = "../tests/support/request.rs"]
-mod request;
-
 use std::hint::black_box;
 use std::time::Duration;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use fleet::SAMPLES_PER_REQUEST;
 use gateway::bench::Stages;
+use testkit::remote_write;
+use testkit::remote_write::fleet::{self, SAMPLES_PER_REQUEST};
 
 fn stages(c: &mut Criterion) {
     let requests = fleet::scrape(1_700_000_000_000);
-    let compressed: Vec<_> = requests.iter().map(request::body).collect();
+    let compressed: Vec<_> = requests.iter().map(remote_write::body).collect();
     let mut stages = Stages::new(4);
     for body in &compressed {
         stages.decompress(body);

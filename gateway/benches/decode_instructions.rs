@@ -8,33 +8,27 @@
     reason = "the macros write public modules and a main that exits"
 )]
 
-#[path = "../tests/support/fleet.rs"]
-mod fleet;
-#[path = "../tests/support/request.rs"]
-mod request;
-#[path = "../tests/support/request_v2.rs"]
-mod request_v2;
-
 use std::hint::black_box;
 
 use gateway::bench::Stages;
 use gungraun::{library_benchmark, library_benchmark_group, main};
 use prost::Message;
+use testkit::remote_write::{self, fleet, v2};
 
 /// A gateway that has seen the request before, and the request.
 type Prepared = (Stages, Vec<u8>);
 
 fn warm(timestamp_ms: i64) -> Prepared {
     let requests = fleet::scrape(timestamp_ms);
-    let body = request::body(requests.first().expect("a scrape has requests"));
+    let body = remote_write::body(requests.first().expect("a scrape has requests"));
     prepare(Stages::new(4), body)
 }
 
 /// The same request in remote write 2.0.
 fn warm_v2(timestamp_ms: i64) -> Prepared {
     let requests = fleet::scrape(timestamp_ms);
-    let request = request_v2::request_v2(requests.first().expect("a scrape has requests"));
-    prepare(Stages::new_v2(4), request::snappy(&request.encode_to_vec()))
+    let request = v2::request_v2(requests.first().expect("a scrape has requests"));
+    prepare(Stages::new_v2(4), remote_write::snappy(&request.encode_to_vec()))
 }
 
 fn prepare(mut stages: Stages, body: Vec<u8>) -> Prepared {

@@ -60,12 +60,6 @@ mod warnings;
 #[cfg_attr(not(test), expect(dead_code, reason = "the fuzz targets use only a part"))]
 #[path = "../tests/support/partitions.rs"]
 mod partitions;
-#[cfg(test)]
-#[path = "../tests/support/request.rs"]
-mod request;
-#[cfg(test)]
-#[path = "../tests/support/request_v2.rs"]
-mod request_v2;
 
 pub use self::config::Config;
 pub use self::exposition::lint::{LintProblem, LintReport, lint_page};

@@ -301,7 +301,4 @@ fn failure(error: OtlpError) -> Failure {
 }
 
 #[cfg(test)]
-#[path = "../../core/otlp/src/tests/notation.rs"]
-pub(crate) mod notation;
-#[cfg(test)]
 mod tests;

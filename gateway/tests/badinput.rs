@@ -6,8 +6,6 @@ mod case;
 #[path = "support/partitions.rs"]
 #[expect(dead_code, reason = "the unit tests use the rest")]
 mod partitions;
-#[path = "support/request.rs"]
-mod request;
 
 use std::convert::Infallible;
 use std::io;
@@ -20,7 +18,7 @@ use chassis::{Context, Routes};
 use gateway::{Config, Gateway};
 use model::{Failure, FailureKind};
 use partitions::Partitions;
-use request::{Exemplar, Label, TimeSeries, WriteRequest, body, series};
+use testkit::remote_write::{Exemplar, Label, TimeSeries, WriteRequest, body, series};
 use tower::ServiceExt;
 
 fn gateway(config: Config, partitions: &Arc<Partitions>) -> (Routes, Context) {

@@ -11,9 +11,7 @@ use archive::raw::{
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use futures::FutureExt as _;
 use model::{Labels, Rollup, Tier};
-
-#[path = "../src/raw/tests/mix.rs"]
-mod mix;
+use testkit::mix;
 
 /// Series of a file; some pages of 32.
 const SERIES: u64 = 300;

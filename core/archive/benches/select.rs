@@ -24,10 +24,8 @@ use model::clock::ManualClock;
 use model::{Clock, Day, Failure, Labels, Matcher, TenantId, Tier, TimeRange};
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
+use testkit::mix;
 use tokio::runtime::Runtime;
-
-#[path = "../src/raw/tests/mix.rs"]
-mod mix;
 
 /// Series of the day; a hundred have the same metric and twenty metrics the same job.
 const SERIES: u64 = 4_000;

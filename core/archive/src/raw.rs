@@ -71,4 +71,4 @@ pub use verify::verify;
 pub use writer::{FILE_BYTES, FileContents, TableWriter};
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -1,14 +1,13 @@
 //! The table of translation cases, metric names, and limits.
 
-mod notation;
 mod properties;
 
 use config::sections::otlp::Otlp;
+use testkit::otlp::{self, request};
 
 use crate::{
     NESTING_MAX, Options, OtlpBatch, OtlpError, OtlpLimits, TranslationFlags, Translator, to_text,
 };
-use notation::request;
 
 /// Type, name and unit, and the name with underscores and suffixes, with underscores only, and with suffixes only.
 const NAMES: &str = "
@@ -140,9 +139,9 @@ fn generated_samples_count_against_the_limit() {
 #[test]
 fn the_deprecated_field_of_scopes_is_read() {
     let text = "gauge name:m\npoint value:1";
-    let mut old = notation::parse(text);
+    let mut old = otlp::parse(text);
     old.children[0].children[0].number = 1000;
-    assert_eq!(to_text(&notation::encode(&old), &Options::default()), translate(text));
+    assert_eq!(to_text(&otlp::encode(&old), &Options::default()), translate(text));
 }
 
 #[test]

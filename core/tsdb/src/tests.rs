@@ -3,7 +3,6 @@
 mod chunks;
 mod downsampled;
 mod fuzz;
-mod mutation;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -10,11 +10,11 @@ use cluster::{Appended, Written};
 use model::labels::put_text;
 use model::{FailureKind, Labels, Sample, TenantId};
 use proptest::prelude::{Strategy, prop, prop_assert_eq, proptest};
+use testkit::remote_write::{WriteRequest, body, series};
 use tower::ServiceExt;
 
 use super::*;
 use crate::partitions::Partitions;
-use crate::request::{WriteRequest, body, series};
 use crate::{Config, Gateway};
 
 struct Bench {

@@ -6,14 +6,14 @@ mod spelling;
 
 use chassis::limits::TenantLimits;
 use prost::Message;
+use testkit::remote_write::{
+    BucketSpan, Count, Exemplar, Histogram, Label, WriteRequest, ZeroCount, series,
+};
 
 use super::*;
 use crate::partitions::Partitions;
 use crate::remote_write::RequestLimits;
 use crate::remote_write::v1::DecoderV1;
-use crate::request::{
-    BucketSpan, Count, Exemplar, Histogram, Label, WriteRequest, ZeroCount, series,
-};
 
 const REQUEST: RequestLimits = RequestLimits { samples_max: 1 << 21, buckets_max: 160 };
 
@@ -258,7 +258,7 @@ async fn routes_without_partitions_are_a_reason_to_retry() {
 #[tokio::test]
 async fn metadata_reaches_one_partition() {
     let mut bench = Bench::new(4);
-    let metadata = crate::request::Metadata {
+    let metadata = testkit::remote_write::Metadata {
         kind: 1,
         family: "http_requests".to_owned(),
         help: "Requests.".to_owned(),

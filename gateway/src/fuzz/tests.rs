@@ -1,11 +1,8 @@
 //! A few mutated requests for each target. `cargo xtask fuzz --decoders` runs more, guided by coverage.
 
-#[path = "../../../core/tsdb/src/tests/mutation.rs"]
-mod mutation;
-
 use proptest::prelude::proptest;
+use testkit::mutation::mutated;
 
-use self::mutation::mutated;
 use super::*;
 use crate::lines::tests::{FAMILIES_TYPE, OPEN_METRICS, families};
 

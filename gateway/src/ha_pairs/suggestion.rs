@@ -225,12 +225,12 @@ pub(crate) fn lacks_cluster(limits: &TenantLimits) -> Warning {
 #[cfg(test)]
 mod tests {
     use prost::Message;
+    use testkit::remote_write::{WriteRequest, series};
 
     use super::*;
     use crate::partitions::Partitions;
     use crate::remote_write::RequestLimits;
     use crate::remote_write::v1::DecoderV1;
-    use crate::request::{WriteRequest, series};
     use crate::series_cache::SeriesCache;
 
     const LIMITS: RequestLimits = RequestLimits { samples_max: 100, buckets_max: 160 };

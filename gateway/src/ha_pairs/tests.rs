@@ -14,13 +14,13 @@ use cluster::origins::{OriginSample, OriginTable};
 use cluster::{Topology, TopologyWatch};
 use model::clock::ManualClock;
 use prost::Message;
+use testkit::remote_write::v2::request_v2;
+use testkit::remote_write::{Metadata, WriteRequest, body, series, snappy};
 use tonic::Status;
 use tower::ServiceExt;
 
 use super::*;
 use crate::partitions::Partitions;
-use crate::request::{Metadata, WriteRequest, body, series, snappy};
-use crate::request_v2::request_v2;
 use crate::{Config, Gateway};
 
 const MEDIA_TYPE_V2: &str = "application/x-protobuf;proto=io.prometheus.write.v2.Request";

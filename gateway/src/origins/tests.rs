@@ -12,12 +12,12 @@ use cluster::client::HaPairsClient;
 use cluster::topology::{Topology, TopologyWatch};
 use model::clock::ManualClock;
 use prost::Message;
+use testkit::otlp;
+use testkit::remote_write::{WriteRequest, series};
 use tower::ServiceExt;
 
 use crate::ha_pairs::tests::Leader;
-use crate::otlp::notation;
 use crate::partitions::Partitions;
-use crate::request::{WriteRequest, series};
 use crate::{Config, Gateway};
 
 /// Sends the bodies to two gateways in turn. Returns whether a response had a warning, and the problems of both.
@@ -63,7 +63,7 @@ async fn resources_and_processes_on_different_gateways_get_a_warning() {
         let body = |i: usize| {
             let (resource, start) = (resources[i % 2], starts[i % 2]);
             let point = format!("point start:{start} t:{}000", i + 1);
-            notation::request(&format!("resource {resource}\ncounter name:c\n{point}"))
+            otlp::request(&format!("resource {resource}\ncounter name:c\n{point}"))
         };
         let bodies: Vec<Vec<u8>> = (0..5).map(body).collect();
         let problems = Vec::from_iter(is_merged.then_some(ProblemKind::OtlpResourcesMerged));

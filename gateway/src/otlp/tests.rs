@@ -10,9 +10,9 @@ use chassis::Context;
 use config::ConfigFile;
 use parking_lot::Mutex;
 use serde_json::json;
+use testkit::otlp::request;
 use tower::ServiceExt;
 
-use super::notation::request;
 use crate::partitions::Partitions;
 use crate::{Config, Gateway};
 

@@ -131,10 +131,10 @@ fn texts<'a>(body: &'a [u8], symbols: &[u32]) -> Result<Vec<&'a [u8]>, ProtobufE
 #[cfg(test)]
 mod tests {
     use prost::Message;
+    use testkit::remote_write::v2::request_v2;
+    use testkit::remote_write::{WriteRequest, series};
 
     use super::*;
-    use crate::request::{WriteRequest, series};
-    use crate::request_v2::request_v2;
 
     fn request() -> WriteRequest {
         let labels = [("__name__", "up"), ("cluster", "a"), ("empty", "")];

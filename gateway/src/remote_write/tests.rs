@@ -6,15 +6,15 @@ use model::{SlotMap, TenantId};
 use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest};
 use prost::Message;
 use std::sync::Arc;
+use testkit::remote_write::{
+    Exemplar, Histogram, Label, Metadata, Sample, TimeSeries, WriteRequest, series, snappy,
+};
 
 use super::v1::DecoderV1;
 use super::*;
 use crate::batch::{Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange};
 use crate::labels::LabelLimits;
 use crate::rejections::Rejections;
-use crate::request::{
-    Exemplar, Histogram, Label, Metadata, Sample, TimeSeries, WriteRequest, series, snappy,
-};
 use crate::series_cache::{Fingerprint, SeriesCache};
 
 const SAMPLES_MAX: usize = 10_000;

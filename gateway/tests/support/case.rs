@@ -18,7 +18,7 @@
 //!
 //! A text may be repeated: `"x"*300`. `+65` stands for 65 labels `l00="v"` and so on.
 
-use super::request::snappy;
+use testkit::remote_write::snappy;
 
 /// Headers of a Prometheus, by the version of remote write that it speaks.
 const HEADERS_V1: [(&str, &str); 3] = [

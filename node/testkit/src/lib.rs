@@ -1,4 +1,4 @@
-//! What tests and load tests share: processes, ports, polling, clients, and servers that stand in for other systems.
+//! What tests and load tests share: processes, ports, polling, clients, inputs, and servers that stand in for other systems.
 //!
 //! It depends on no role, so it compiles early and once. The program under test is found at run time
 //! ([`command::program`]). Everything listens on loopback.
@@ -17,11 +17,15 @@ pub mod http;
 pub mod installed;
 pub mod listener;
 pub mod mail;
+pub mod mix;
 pub mod moto;
+pub mod mutation;
+pub mod otlp;
 pub mod peer;
 pub mod ports;
 pub mod process;
 pub mod query;
+pub mod remote_write;
 pub mod samples;
 pub mod terminal;
 pub mod thanos;

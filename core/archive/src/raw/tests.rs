@@ -3,7 +3,6 @@
 mod damage;
 mod golden;
 mod histogram_rollups;
-pub(crate) mod mix;
 mod packed;
 mod rollups;
 mod size;

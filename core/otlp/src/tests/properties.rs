@@ -7,8 +7,8 @@ use std::sync::LazyLock;
 use proptest::prelude::{ProptestConfig, any, prop, prop_assert, prop_assert_eq, proptest};
 use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
+use testkit::otlp::{Field, encode, parse, request};
 
-use super::notation::{Field, encode, parse, request};
 use super::{Case, cases};
 use crate::{Options, OtlpBatch, OtlpLimits, Translator, text, to_text};
 

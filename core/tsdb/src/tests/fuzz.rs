@@ -5,10 +5,10 @@ use std::sync::LazyLock;
 use model::chunk::prometheus::encode_series;
 use model::varint::put_uvarint;
 use proptest::prelude::proptest;
+use testkit::mutation::mutated;
 
 use super::chunks::{histograms, stale_histograms, xor2};
 use super::downsampled::aggregated;
-use super::mutation::mutated;
 use super::{Memory, SEGMENT, example, record};
 use crate::{BlockMeta, DownsampledSeries, read_all};
 

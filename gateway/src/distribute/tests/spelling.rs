@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::{Strategy, any, prop, prop_assert_eq, proptest};
+use testkit::remote_write::{Sample, TimeSeries};
 
 use super::*;
-use crate::request::{Sample, TimeSeries};
 
 /// One way to write the labels of a series: empty values among them, any order, some of them behind the
 /// sample, value before name, a name that is corrected by a second one.

@@ -2,9 +2,9 @@
 
 use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, proptest};
 use prost::Message;
+use testkit::remote_write::{BucketSpan, Count, Histogram as Sent, ZeroCount};
 
 use super::*;
-use crate::request::{BucketSpan, Count, Histogram as Sent, ZeroCount};
 
 const BUCKETS_MAX: usize = 20;
 

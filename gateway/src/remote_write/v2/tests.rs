@@ -6,6 +6,8 @@ use chassis::limits::LimitsWatch;
 use proptest::prelude::{Strategy, any, prop, prop_assert_eq, proptest};
 use prost::Message;
 use proto::remote_write_v2::{Histogram, Metadata, Request, Sample, TimeSeries};
+use testkit::remote_write::v2::request_v2;
+use testkit::remote_write::{self, Exemplar, Label, WriteRequest, series};
 
 use super::*;
 use crate::distribute::sharder::PartitionBuffers;
@@ -14,8 +16,6 @@ use crate::metrics::GatewayMetrics;
 use crate::partitions::Partitions;
 use crate::remote_write::Version;
 use crate::remote_write::decoder;
-use crate::request::{self, Exemplar, Label, WriteRequest, series};
-use crate::request_v2::request_v2;
 
 const LIMITS: RequestLimits = RequestLimits { samples_max: 10_000, buckets_max: 160 };
 
@@ -70,19 +70,21 @@ fn label() -> impl Strategy<Value = Label> {
 }
 
 /// Series as somebody might send them; some without a name, with a label twice or in any order.
-fn time_series() -> impl Strategy<Value = request::TimeSeries> {
+fn time_series() -> impl Strategy<Value = remote_write::TimeSeries> {
     let name = Label { name: "__name__".to_owned(), value: "up".to_owned() };
     let labels = prop::collection::vec(label(), 0..4).prop_map(move |mut labels| {
         labels.insert(labels.len() / 2, name.clone());
         labels
     });
-    let sample = (0..20_i64, any::<u64>())
-        .prop_map(|(timestamp, bits)| request::Sample { value: f64::from_bits(bits), timestamp });
-    let histogram = (0..20_i64, 0..3_u64).prop_map(|(timestamp, count)| request::Histogram {
-        count: Some(request::Count::Int(count)),
-        zero_count: Some(request::ZeroCount::Int(1)),
+    let sample = (0..20_i64, any::<u64>()).prop_map(|(timestamp, bits)| remote_write::Sample {
+        value: f64::from_bits(bits),
         timestamp,
-        ..request::Histogram::default()
+    });
+    let histogram = (0..20_i64, 0..3_u64).prop_map(|(timestamp, count)| remote_write::Histogram {
+        count: Some(remote_write::Count::Int(count)),
+        zero_count: Some(remote_write::ZeroCount::Int(1)),
+        timestamp,
+        ..remote_write::Histogram::default()
     });
     let exemplar = prop::collection::vec(label(), 0..3).prop_map(|labels| Exemplar {
         labels,
@@ -95,7 +97,7 @@ fn time_series() -> impl Strategy<Value = request::TimeSeries> {
         prop::collection::vec(histogram, 0..3),
         prop::collection::vec(exemplar, 0..3),
     )
-        .prop_map(|(labels, samples, histograms, exemplars)| request::TimeSeries {
+        .prop_map(|(labels, samples, histograms, exemplars)| remote_write::TimeSeries {
             labels,
             samples,
             exemplars,

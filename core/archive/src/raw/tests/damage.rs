@@ -1,6 +1,7 @@
 //! Files that are not as they were written: an error that says so, and never another number.
 
 use object_store::ObjectStoreExt as _;
+use testkit::mix;
 
 use super::*;
 

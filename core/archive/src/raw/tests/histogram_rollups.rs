@@ -1,6 +1,7 @@
 //! Rollups of native histograms there and back.
 
 use model::rollup::{HistogramRollup, SampleRollup};
+use testkit::mix;
 
 use super::*;
 

@@ -3,6 +3,7 @@
 use model::Rollup;
 use model::rollup::{CutGrid, DetailedRollup, Distribution, RolledValues};
 use proptest::prelude::prop_assert;
+use testkit::mix;
 
 use super::*;
 

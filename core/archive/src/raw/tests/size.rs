@@ -1,6 +1,7 @@
 //! What a sample takes on disk, and what a window of a tier does.
 
 use model::rollup::DetailedRollup;
+use testkit::mix;
 
 use super::*;
 

@@ -13,11 +13,11 @@ use model::rollup::RolledSeries;
 use model::sample::{is_stale, stale_nan};
 use model::{Day, Histogram, Labels, Rollup, Tier, TimestampMs};
 use serde_json::{Value as Json, json};
+use testkit::mix;
 
 use super::world::{NOW_MS, Random, Samples, Value, World, histogram};
 use super::{DAY_MS, START_MS, labels};
 use crate::day_files::{DayWriter, replace_rollups};
-use crate::raw::tests::mix;
 use crate::raw::{Floats, Rollups, Table};
 use crate::store::{ArchiveStore, Config};
 use crate::tables::Partition;

@@ -11,13 +11,13 @@ use model::{Day, Histogram, Labels, TenantId, Tier, TimestampMs};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
 use tempfile::TempDir;
+use testkit::mix;
 
 use super::super::{ArchiveReader, ArchivedSamples, SelectionLimit};
 use crate::day_files::{DayWriter, delete_files, replace_rollups};
 use crate::delta::{DataFile, DeltaTable, TableChange, TableOperation};
 use crate::hand_over::FinishedMerge;
 use crate::merges::Merges;
-use crate::raw::tests::mix;
 use crate::raw::{
     DayBuffer, Floats, HistogramRollups, Histograms, LabelColumns, Rollups, SampleTable, Table,
     TableWriter, compare_series, schema,

@@ -2,88 +2,93 @@
 //!
 //! Field numbers are those of Prometheus' `prompb/types.proto` and `prompb/remote.proto`.
 
+#![expect(missing_docs, reason = "the messages and fields are those of `prompb`")]
+
+pub mod fleet;
+pub mod v2;
+
 use prost::Message;
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct WriteRequest {
+pub struct WriteRequest {
     #[prost(message, repeated, tag = "1")]
-    pub(crate) timeseries: Vec<TimeSeries>,
+    pub timeseries: Vec<TimeSeries>,
     #[prost(message, repeated, tag = "3")]
-    pub(crate) metadata: Vec<Metadata>,
+    pub metadata: Vec<Metadata>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct TimeSeries {
+pub struct TimeSeries {
     #[prost(message, repeated, tag = "1")]
-    pub(crate) labels: Vec<Label>,
+    pub labels: Vec<Label>,
     #[prost(message, repeated, tag = "2")]
-    pub(crate) samples: Vec<Sample>,
+    pub samples: Vec<Sample>,
     #[prost(message, repeated, tag = "3")]
-    pub(crate) exemplars: Vec<Exemplar>,
+    pub exemplars: Vec<Exemplar>,
     #[prost(message, repeated, tag = "4")]
-    pub(crate) histograms: Vec<Histogram>,
+    pub histograms: Vec<Histogram>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Label {
+pub struct Label {
     #[prost(string, tag = "1")]
-    pub(crate) name: String,
+    pub name: String,
     #[prost(string, tag = "2")]
-    pub(crate) value: String,
+    pub value: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct Sample {
+pub struct Sample {
     #[prost(double, tag = "1")]
-    pub(crate) value: f64,
+    pub value: f64,
     #[prost(int64, tag = "2")]
-    pub(crate) timestamp: i64,
+    pub timestamp: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Exemplar {
+pub struct Exemplar {
     #[prost(message, repeated, tag = "1")]
-    pub(crate) labels: Vec<Label>,
+    pub labels: Vec<Label>,
     #[prost(double, tag = "2")]
-    pub(crate) value: f64,
+    pub value: f64,
     #[prost(int64, tag = "3")]
-    pub(crate) timestamp: i64,
+    pub timestamp: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Histogram {
+pub struct Histogram {
     #[prost(oneof = "Count", tags = "1, 2")]
-    pub(crate) count: Option<Count>,
+    pub count: Option<Count>,
     #[prost(double, tag = "3")]
-    pub(crate) sum: f64,
+    pub sum: f64,
     #[prost(sint32, tag = "4")]
-    pub(crate) schema: i32,
+    pub schema: i32,
     #[prost(double, tag = "5")]
-    pub(crate) zero_threshold: f64,
+    pub zero_threshold: f64,
     #[prost(oneof = "ZeroCount", tags = "6, 7")]
-    pub(crate) zero_count: Option<ZeroCount>,
+    pub zero_count: Option<ZeroCount>,
     #[prost(message, repeated, tag = "8")]
-    pub(crate) negative_spans: Vec<BucketSpan>,
+    pub negative_spans: Vec<BucketSpan>,
     #[prost(sint64, repeated, tag = "9")]
-    pub(crate) negative_deltas: Vec<i64>,
+    pub negative_deltas: Vec<i64>,
     #[prost(double, repeated, tag = "10")]
-    pub(crate) negative_counts: Vec<f64>,
+    pub negative_counts: Vec<f64>,
     #[prost(message, repeated, tag = "11")]
-    pub(crate) positive_spans: Vec<BucketSpan>,
+    pub positive_spans: Vec<BucketSpan>,
     #[prost(sint64, repeated, tag = "12")]
-    pub(crate) positive_deltas: Vec<i64>,
+    pub positive_deltas: Vec<i64>,
     #[prost(double, repeated, tag = "13")]
-    pub(crate) positive_counts: Vec<f64>,
+    pub positive_counts: Vec<f64>,
     #[prost(int32, tag = "14")]
-    pub(crate) reset_hint: i32,
+    pub reset_hint: i32,
     #[prost(int64, tag = "15")]
-    pub(crate) timestamp: i64,
+    pub timestamp: i64,
     #[prost(double, repeated, tag = "16")]
-    pub(crate) custom_values: Vec<f64>,
+    pub custom_values: Vec<f64>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Oneof)]
-pub(crate) enum Count {
+pub enum Count {
     #[prost(uint64, tag = "1")]
     Int(u64),
     #[prost(double, tag = "2")]
@@ -91,7 +96,7 @@ pub(crate) enum Count {
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Oneof)]
-pub(crate) enum ZeroCount {
+pub enum ZeroCount {
     #[prost(uint64, tag = "6")]
     Int(u64),
     #[prost(double, tag = "7")]
@@ -99,27 +104,27 @@ pub(crate) enum ZeroCount {
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct BucketSpan {
+pub struct BucketSpan {
     #[prost(sint32, tag = "1")]
-    pub(crate) offset: i32,
+    pub offset: i32,
     #[prost(uint32, tag = "2")]
-    pub(crate) length: u32,
+    pub length: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Metadata {
+pub struct Metadata {
     #[prost(int32, tag = "1")]
-    pub(crate) kind: i32,
+    pub kind: i32,
     #[prost(string, tag = "2")]
-    pub(crate) family: String,
+    pub family: String,
     #[prost(string, tag = "4")]
-    pub(crate) help: String,
+    pub help: String,
     #[prost(string, tag = "5")]
-    pub(crate) unit: String,
+    pub unit: String,
 }
 
 /// A series with samples.
-pub(crate) fn series(labels: &[(&str, &str)], samples: &[(i64, f64)]) -> TimeSeries {
+pub fn series(labels: &[(&str, &str)], samples: &[(i64, f64)]) -> TimeSeries {
     let label = |(name, value): &(&str, &str)| Label {
         name: (*name).to_owned(),
         value: (*value).to_owned(),
@@ -133,11 +138,11 @@ pub(crate) fn series(labels: &[(&str, &str)], samples: &[(i64, f64)]) -> TimeSer
 }
 
 /// The request as it goes over the network.
-pub(crate) fn body(request: &WriteRequest) -> Vec<u8> {
+pub fn body(request: &WriteRequest) -> Vec<u8> {
     snappy(&request.encode_to_vec())
 }
 
 /// One snappy block.
-pub(crate) fn snappy(bytes: &[u8]) -> Vec<u8> {
+pub fn snappy(bytes: &[u8]) -> Vec<u8> {
     snap::raw::Encoder::new().compress_vec(bytes).expect("less than 4 GiB")
 }

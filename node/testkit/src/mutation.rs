@@ -1,4 +1,4 @@
-//! Random edits of valid input, for the fuzz targets of this crate and of the gateway.
+//! Random edits of valid input, for tests of parsers.
 
 use proptest::prelude::{Strategy, any, prop};
 
@@ -35,7 +35,7 @@ const TOKENS: &[&[u8]] = &[
 ];
 
 /// One of `seeds` with a few edits. Half of the edits keep the length, so that enclosing length prefixes stay valid.
-pub(super) fn mutated(seeds: Vec<Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
+pub fn mutated(seeds: Vec<Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
     let edits =
         prop::collection::vec((0_u8..8, any::<(u16, u8)>(), prop::sample::select(TOKENS)), 0..5);
     (prop::sample::select(seeds), edits).prop_map(|(mut bytes, edits)| {

@@ -4,7 +4,7 @@ use model::Labels;
 use model::rollup::{CutGrid, RolledValues, SampleRollup};
 
 /// Samples of a day at 15 s.
-pub(crate) const DAY_SAMPLES: usize = 5760;
+pub const DAY_SAMPLES: usize = 5760;
 
 /// Midnight of some day, and a scrape's place in its interval.
 const START_MS: i64 = 1_700_006_400_000 + 3_217;
@@ -28,7 +28,7 @@ fn bell(i: u64) -> f64 {
 }
 
 /// The times of some days: on a grid, as Prometheus has them, but for one series in 50.
-pub(crate) fn times(series: u64, days: u64) -> Vec<i64> {
+pub fn times(series: u64, days: u64) -> Vec<i64> {
     let jitter = |k: u64| if series % 50 == 7 { (mix(series << 20 | k) % 9) as i64 } else { 0 };
     let offset = (mix(series) % 15_000) as i64;
     (0..days * DAY_SAMPLES as u64)
@@ -38,7 +38,7 @@ pub(crate) fn times(series: u64, days: u64) -> Vec<i64> {
 
 /// The values of some days. Of 100 series, 45 are constant, 15 seldom count, 15 often, 7 count seconds of processors, 8 are
 /// memory, 10 less `noisy` small gauges, and `noisy` use all bits of their doubles.
-pub(crate) fn values(series: u64, noisy: u64, days: u64) -> Vec<f64> {
+pub fn values(series: u64, noisy: u64, days: u64) -> Vec<f64> {
     let at = |k: u64| series << 20 | k;
     // How often a counter counts differs widely between series: the median is 20 a scrape.
     let rate = 20.0 * bell(at(1 << 19)).exp();
@@ -71,7 +71,7 @@ pub(crate) fn values(series: u64, noisy: u64, days: u64) -> Vec<f64> {
 }
 
 /// What samples come to in windows of `width_ms`.
-pub(crate) fn roll_up<R: SampleRollup>(
+pub fn roll_up<R: SampleRollup>(
     timestamps_ms: &[i64],
     values: &[R::Sample],
     width_ms: i64,
@@ -85,7 +85,7 @@ pub(crate) fn roll_up<R: SampleRollup>(
 }
 
 /// Ten series of a metric on each of some machines.
-pub(crate) fn labels(series: u64) -> Labels {
+pub fn labels(series: u64) -> Labels {
     let metric = format!("metric_{:05}_total", series / 100);
     let instance = format!("10.0.{}.{}:9100", series % 100 / 10, series % 10);
     let pairs = [

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use prost::Message;
 use proto::remote_write_v2::{Exemplar, Histogram, Metadata, Request, Sample, TimeSeries};
 
-use super::request::{self, Label, WriteRequest};
+use super::{Label, WriteRequest};
 
 /// Texts that have their numbers.
 #[derive(Debug)]
@@ -15,7 +15,7 @@ struct Symbols {
 }
 
 /// The same series. Metadata goes with each series whose name is its family's.
-pub(crate) fn request_v2(request: &WriteRequest) -> Request {
+pub fn request_v2(request: &WriteRequest) -> Request {
     let mut symbols =
         Symbols { texts: vec![String::new()], numbers: HashMap::from([(String::new(), 0)]) };
     let mut timeseries = Vec::new();
@@ -28,18 +28,18 @@ pub(crate) fn request_v2(request: &WriteRequest) -> Request {
             help_ref: symbols.number(&metadata.help),
             unit_ref: symbols.number(&metadata.unit),
         });
-        let sample = |sample: &request::Sample| Sample {
+        let sample = |sample: &super::Sample| Sample {
             value: sample.value,
             timestamp: sample.timestamp,
             start_timestamp: 0,
         };
-        let exemplar = |exemplar: &request::Exemplar| Exemplar {
+        let exemplar = |exemplar: &super::Exemplar| Exemplar {
             labels_refs: symbols.refs(&exemplar.labels),
             value: exemplar.value,
             timestamp: exemplar.timestamp,
         };
         // The message is the same but for what 2.0 has added.
-        let histogram = |histogram: &request::Histogram| {
+        let histogram = |histogram: &super::Histogram| {
             Histogram::decode(&*histogram.encode_to_vec()).expect("the same message")
         };
         timeseries.push(TimeSeries {

@@ -4,25 +4,29 @@
 //! the level above; a missing resource or scope is implied. `key=value` is an attribute, whose value is JSON or a bare
 //! string. `key:value` is a field. Times are in milliseconds, and a point is at 1000 by default.
 
+#![expect(clippy::unwrap_used, reason = "a mistake in the notation fails the test")]
+
 use model::varint::put_uvarint;
 use serde_json::Value;
 
 /// A protobuf field. Its content is `bytes`, followed by `children`.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Field {
-    pub(crate) number: u64,
+pub struct Field {
+    /// Its field number.
+    pub number: u64,
     wire_type: u64,
     bytes: Vec<u8>,
-    pub(crate) children: Vec<Self>,
+    /// The fields of a message.
+    pub children: Vec<Self>,
 }
 
 /// The protobuf of a request.
-pub(crate) fn request(text: &str) -> Vec<u8> {
+pub fn request(text: &str) -> Vec<u8> {
     encode(&parse(text))
 }
 
 /// The content of a field.
-pub(crate) fn encode(field: &Field) -> Vec<u8> {
+pub fn encode(field: &Field) -> Vec<u8> {
     let mut out = field.bytes.clone();
     for child in &field.children {
         let content = encode(child);
@@ -35,7 +39,8 @@ pub(crate) fn encode(field: &Field) -> Vec<u8> {
     out
 }
 
-pub(crate) fn parse(text: &str) -> Field {
+/// The fields of a request.
+pub fn parse(text: &str) -> Field {
     let (mut root, mut kind) = (Field::default(), 0);
     for line in text.lines() {
         let words: Vec<&str> = line.split_whitespace().collect();
