@@ -133,7 +133,7 @@ pub struct ReplicaOverview {
     /// Whether it has long been behind although its node answers. Another node gets it, if there is one that can.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_straggler: bool,
-    /// Whether it lacks something that it had acknowledged, or did: it is made anew.
+    /// Whether it has ever lost entries that it had acknowledged. Such a replica is rebuilt.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_reverted: bool,
 }

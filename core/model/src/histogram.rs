@@ -48,17 +48,34 @@ pub use trim::Keep;
 pub const CUSTOM_SCHEMA: i32 = -53;
 
 /// Whether a counter histogram is known to have been reset before this sample.
+///
+/// The numbers are those of remote write, and are stored in chunks and archived files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum ResetHint {
     /// Nothing is known: compare with the sample before.
     #[default]
-    Unknown,
+    Unknown = 0,
     /// There was a reset between the sample before and this one.
-    Reset,
+    Reset = 1,
     /// There was none.
-    NotReset,
+    NotReset = 2,
     /// Not a counter: it may go down without a reset.
-    Gauge,
+    Gauge = 3,
+}
+
+impl ResetHint {
+    /// The hint that has this number, if any.
+    #[inline]
+    #[must_use]
+    pub const fn of_number(number: u64) -> Option<Self> {
+        match number {
+            0 => Some(Self::Unknown),
+            1 => Some(Self::Reset),
+            2 => Some(Self::NotReset),
+            3 => Some(Self::Gauge),
+            _ => None,
+        }
+    }
 }
 
 /// Buckets with consecutive indexes.

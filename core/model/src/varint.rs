@@ -21,6 +21,7 @@ pub fn put_varint(out: &mut Vec<u8>, value: i64) {
 #[inline]
 pub fn take_uvarint(bytes: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
+    // The compiler peels off the first byte and keeps the rest as a loop. Unrolled, this is too large to be inlined.
     for shift in (0..64).step_by(7) {
         let byte = *bytes.split_off_first()?;
         value |= u64::from(byte & 0x7f) << shift;

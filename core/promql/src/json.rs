@@ -5,7 +5,7 @@
 
 use std::fmt::{self, Display, Formatter, Write};
 
-use model::{MatchOp, Matcher};
+use model::Matcher;
 
 use crate::ast::{
     At, Binary, DurationExpr, DurationKind, Expr, ExprKind, MatchCardinality, Matching,
@@ -173,15 +173,9 @@ fn describe_selector(selector: &VectorSelector) -> Vec<(&'static str, Json)> {
 }
 
 fn describe_matcher(matcher: &Matcher) -> Json {
-    let op = match matcher.op() {
-        MatchOp::Equal => "=",
-        MatchOp::NotEqual => "!=",
-        MatchOp::Regex => "=~",
-        MatchOp::NotRegex => "!~",
-    };
     Json::Object(vec![
         ("name", text(matcher.name())),
-        ("type", text(op)),
+        ("type", text(matcher.op().symbol())),
         ("value", text(matcher.value())),
     ])
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::histogram::ResetHint;
+use model::matcher::satisfies;
 use model::{Histogram, Labels, TimeRange, TimestampMs};
 
 use crate::op::OpError;
@@ -94,10 +95,7 @@ impl MemorySource {
 
 impl SampleSource for MemorySource {
     fn select(&self, selection: &Selection<'_>) -> Result<Box<dyn SampleScan + '_>, OpError> {
-        let matches = |series: &&MemorySeries| {
-            let value = |name| series.labels.get(name).unwrap_or_default();
-            selection.matchers.iter().all(|matcher| matcher.matches(value(matcher.name())))
-        };
+        let matches = |series: &&MemorySeries| satisfies(&series.labels, selection.matchers);
         let series: Vec<&MemorySeries> = self.0.iter().filter(matches).collect();
         let roster = Roster::shared(series.iter().map(|series| series.labels.clone()).collect());
         Ok(Box::new(MemoryScan { roster, series, next: 0, range: selection.range }))

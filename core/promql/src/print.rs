@@ -3,6 +3,7 @@
 
 use std::fmt::{self, Display, Formatter, Write as _};
 
+use model::histogram::GoFloat;
 use model::labels::{METRIC_NAME, is_legacy_name};
 use model::{MatchOp, Matcher, TimestampMs};
 
@@ -141,19 +142,6 @@ pub(crate) fn decimal(value: f64) -> String {
     }
 }
 
-/// A number as Go's `%v` prints it: with an exponent where it is below -4 or above 5.
-fn exponential(value: f64) -> String {
-    let scientific = format!("{value:e}");
-    let Some((digits, exponent)) = scientific.split_once('e') else { return decimal(value) };
-    match exponent.parse::<i32>() {
-        Ok(exponent) if value != 0.0 && !(-4..6).contains(&exponent) => {
-            let sign = if exponent < 0 { '-' } else { '+' };
-            format!("{digits}e{sign}{:02}", exponent.unsigned_abs())
-        }
-        _ => decimal(value),
-    }
-}
-
 fn list<T>(
     f: &mut Formatter<'_>,
     items: &[T],
@@ -203,7 +191,7 @@ const fn is_grouped(matching: &Matching) -> bool {
 
 fn fill(f: &mut Formatter<'_>, word: &str, value: Option<f64>) -> fmt::Result {
     let Some(value) = value else { return Ok(()) };
-    write!(f, " {word} ({})", exponential(value))
+    write!(f, " {word} ({})", GoFloat(value))
 }
 
 /// The name and the matchers, sorted by their text.
@@ -246,12 +234,7 @@ pub fn selector_spellings(matchers: &[Matcher]) -> Vec<String> {
 }
 
 fn matcher(matcher: &Matcher) -> String {
-    let op = match matcher.op() {
-        MatchOp::Equal => "=",
-        MatchOp::NotEqual => "!=",
-        MatchOp::Regex => "=~",
-        MatchOp::NotRegex => "!~",
-    };
+    let op = matcher.op().symbol();
     let value = quote(matcher.value());
     if is_legacy_name(matcher.name()) {
         format!("{}{op}{value}", matcher.name())

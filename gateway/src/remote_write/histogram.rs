@@ -112,7 +112,9 @@ impl RawHistogram {
                 11 => bounded.push(&mut raw.positive.spans, span(message.message(tag)?)?),
                 12 => bounded.sint64s(&mut message, tag, &mut raw.positive.deltas)?,
                 13 => bounded.doubles(&mut message, tag, &mut raw.positive.counts)?,
-                14 => raw.hint = hint(message.varint_field(tag)?),
+                14 => {
+                    raw.hint = ResetHint::of_number(message.varint_field(tag)?).unwrap_or_default();
+                }
                 15 => raw.timestamp_ms = message.varint_field(tag)?.cast_signed(),
                 16 => bounded.doubles(&mut message, tag, &mut raw.custom)?,
                 17 => raw.start_ms = message.varint_field(tag)?.cast_signed(),
@@ -212,15 +214,6 @@ impl Bounded {
             self.push(list, f64::from_bits(one));
         }
         Ok(())
-    }
-}
-
-const fn hint(number: u64) -> ResetHint {
-    match number {
-        1 => ResetHint::Reset,
-        2 => ResetHint::NotReset,
-        3 => ResetHint::Gauge,
-        _ => ResetHint::Unknown,
     }
 }
 

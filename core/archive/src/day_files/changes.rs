@@ -56,12 +56,7 @@ pub fn replace_rest(
 /// Notes in the log's entries for new files which versions of days they have.
 #[must_use]
 pub fn mark_days(files: &[Arc<DataFile>], days: &BTreeMap<Day, DayVersion>) -> Vec<Arc<DataFile>> {
-    let mark = |file: &Arc<DataFile>| {
-        let mut file = DataFile::clone(file);
-        set_days(&mut file, days);
-        Arc::new(file)
-    };
-    files.iter().map(mark).collect()
+    marked(files, |file| set_days(file, days))
 }
 
 /// Notes in the log's entries for new files that retention has taken some series from their days. `kept` says which ones are
@@ -72,24 +67,16 @@ pub fn mark_rest(
     days: &BTreeMap<Day, DayVersion>,
     kept: &[Vec<Matcher>],
 ) -> Vec<Arc<DataFile>> {
-    let mark = |file: &Arc<DataFile>| {
-        let mut file = DataFile::clone(file);
-        set_days(&mut file, days);
-        set_kept(&mut file, kept);
-        Arc::new(file)
-    };
-    files.iter().map(mark).collect()
+    marked(files, |file| {
+        set_days(file, days);
+        set_kept(file, kept);
+    })
 }
 
 /// Notes in the log's entries for new files of which series they have distributions.
 #[must_use]
 pub fn mark_distributions(files: &[Arc<DataFile>], series: &[Vec<Matcher>]) -> Vec<Arc<DataFile>> {
-    let mark = |file: &Arc<DataFile>| {
-        let mut file = DataFile::clone(file);
-        set_distributions(&mut file, series);
-        Arc::new(file)
-    };
-    files.iter().map(mark).collect()
+    marked(files, |file| set_distributions(file, series))
 }
 
 /// Notes everything about `days` in the log's entries for new files. All days keep the same series and distributions.
@@ -97,21 +84,15 @@ pub fn mark_distributions(files: &[Arc<DataFile>], series: &[Vec<Matcher>]) -> V
 pub fn mark_as(files: &[Arc<DataFile>], days: &BTreeMap<Day, TableDay>) -> Vec<Arc<DataFile>> {
     let versions = days.iter().map(|(day, of)| (*day, of.version)).collect();
     let first = days.values().next().cloned().unwrap_or_default();
-    let mark = |file: &Arc<DataFile>| {
-        let mut file = DataFile::clone(file);
-        set_days(&mut file, &versions);
-        set_distributions(&mut file, &first.distributions);
-        set_estimated(
-            &mut file,
-            days.iter().filter(|(_, of)| of.is_estimated).map(|(day, _)| *day),
-        );
-        set_imports(&mut file, days);
+    marked(files, |file| {
+        set_days(file, &versions);
+        set_distributions(file, &first.distributions);
+        set_estimated(file, days.iter().filter(|(_, of)| of.is_estimated).map(|(day, _)| *day));
+        set_imports(file, days);
         if let Some(kept) = &first.kept {
-            set_kept(&mut file, kept);
+            set_kept(file, kept);
         }
-        Arc::new(file)
-    };
-    files.iter().map(mark).collect()
+    })
 }
 
 /// What takes files out of `table`.
@@ -143,4 +124,11 @@ fn replace<T: Table>(
         remove: old.iter().map(|file| file.path.clone()).collect(),
         transaction: None,
     }
+}
+
+/// Copies of `files` with changed tags.
+fn marked(files: &[Arc<DataFile>], mark: impl Fn(&mut DataFile)) -> Vec<Arc<DataFile>> {
+    let mut files = files.to_vec();
+    files.iter_mut().for_each(|file| mark(Arc::make_mut(file)));
+    files
 }

@@ -122,7 +122,7 @@ impl SampleTable for Histograms {
         self.bounds.append_unless_empty(&layout.custom_bounds);
         self.positive_spans.extend(pairs(&layout.positive.spans));
         self.negative_spans.extend(pairs(&layout.negative.spans));
-        self.hints.extend(values.iter().map(|value| hint_number(value.hint)));
+        self.hints.extend(values.iter().map(|value| value.hint as i32));
         self.sums.extend(values.iter().map(|value| value.sum));
         self.gather(values);
         let is_whole = self.numbers.iter().flatten().all(|number| is_whole(*number));
@@ -191,7 +191,7 @@ impl SampleTable for Histograms {
         }
         for at in places {
             let mut value = layout.clone();
-            value.hint = hint_of(hints[at])?;
+            value.hint = ResetHint::of_number(hints[at].try_into().ok()?)?;
             value.sum = sums[at];
             value.count = counts.get(0, at);
             value.zero_count = counts.get(1, at);
@@ -295,23 +295,4 @@ fn side(pairs: &[i32]) -> Option<Side> {
     let buckets = usize::try_from(buckets).ok()?;
     let is_possible = rest.is_empty() && buckets <= BUCKETS_MAX;
     is_possible.then(|| Side { spans, counts: vec![0.0; buckets] })
-}
-
-const fn hint_number(hint: ResetHint) -> i32 {
-    match hint {
-        ResetHint::Unknown => 0,
-        ResetHint::Reset => 1,
-        ResetHint::NotReset => 2,
-        ResetHint::Gauge => 3,
-    }
-}
-
-const fn hint_of(number: i32) -> Option<ResetHint> {
-    match number {
-        0 => Some(ResetHint::Unknown),
-        1 => Some(ResetHint::Reset),
-        2 => Some(ResetHint::NotReset),
-        3 => Some(ResetHint::Gauge),
-        _ => None,
-    }
 }

@@ -1,6 +1,6 @@
 //! Native histograms, which are alike in both versions.
 
-use model::histogram::{BucketSpan, ResetHint};
+use model::histogram::BucketSpan;
 use model::varint::zigzag;
 use model::{Histogram, TimestampMs};
 
@@ -40,13 +40,7 @@ pub(super) fn put(out: &mut MessageWriter, histogram: &Histogram, timestamp_ms: 
         Some(whole) => put_deltas(out, POSITIVE.deltas, &whole.positive.deltas),
         None => out.packed_doubles(POSITIVE.counts, &histogram.positive.counts),
     }
-    let hint = match histogram.hint {
-        ResetHint::Unknown => 0,
-        ResetHint::Reset => 1,
-        ResetHint::NotReset => 2,
-        ResetHint::Gauge => 3,
-    };
-    out.uint(14, hint);
+    out.uint(14, histogram.hint as u64);
     out.int(15, timestamp_ms);
     out.packed_doubles(16, &histogram.custom_bounds);
 }

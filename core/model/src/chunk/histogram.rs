@@ -145,7 +145,7 @@ impl HistogramChunk {
         let is_new = histogram.is_some_and(|histogram| !state.has_layout_of(histogram));
         let flags_at = out.len();
         out.push(0);
-        let mut flags = histogram.map_or(flag::STALE, |histogram| hint_bits(histogram.hint));
+        let mut flags = histogram.map_or(flag::STALE, |histogram| histogram.hint as u8);
         let delta_ms = timestamp_ms.wrapping_sub(state.timestamp_ms);
         put_varint(out, delta_ms.wrapping_sub(state.delta_ms));
         // The first difference would be the distance to 1970, which tells nothing about the next.
@@ -198,15 +198,6 @@ fn check(histogram: &Histogram) -> Result<(), HistogramError> {
 fn numbers(histogram: &Histogram) -> Vec<f64> {
     let counts = histogram.positive.counts.iter().chain(&histogram.negative.counts);
     [histogram.count, histogram.zero_count].iter().chain(counts).copied().collect()
-}
-
-const fn hint_bits(hint: ResetHint) -> u8 {
-    match hint {
-        ResetHint::Unknown => 0,
-        ResetHint::Reset => 1,
-        ResetHint::NotReset => 2,
-        ResetHint::Gauge => 3,
-    }
 }
 
 impl State {

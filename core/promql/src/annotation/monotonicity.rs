@@ -2,6 +2,7 @@
 //! and how much; so there is one for each metric.
 
 use model::TimestampMs;
+use model::calendar::rfc3339;
 use model::histogram::GoFloat;
 
 use crate::kernel::bucket::Raised;
@@ -64,25 +65,7 @@ fn two_digits(number: f64) -> String {
 
 /// `2006-01-02T15:04:05Z`.
 fn time(at_ms: TimestampMs) -> String {
-    let seconds = at_ms / 1_000;
-    let (year, month, day) = date(seconds.div_euclid(86_400));
-    let second = seconds.rem_euclid(86_400);
-    let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
-}
-
-/// Year, month and day of a day since 1970. Years begin in March here, so that the leap day is the
-/// last one.
-const fn date(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let (era, of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month + 2) / 5 + 1;
-    let is_next_year = month >= 10;
-    let (month, later) = if is_next_year { (month - 9, 1) } else { (month + 3, 0) };
-    (era * 400 + year + later, month, day)
+    rfc3339(at_ms - at_ms % 1_000).replace(".000", "")
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use crate::ast::Grouping;
 use crate::bind::{GroupMap, KeyIndex};
 use crate::meter::Meter;
 use crate::op::OpError;
+use crate::print::decimal;
 use crate::roster::{Roster, SharedRoster, labels_bytes};
 use crate::row::{Row, RowRef};
 use crate::series_set::SeriesSet;
@@ -95,7 +96,7 @@ impl<'a> ValueCounts<'a> {
         if let Some(known) = self.places.get(&(group, bits)) {
             return Ok(*known);
         }
-        let place = self.place_of_text(group, &text(f64::from_bits(bits)), meter)?;
+        let place = self.place_of_text(group, &decimal(f64::from_bits(bits)), meter)?;
         // A table has room for twice as many.
         meter.charge(2 * size_of::<((u32, u64), u32)>())?;
         self.places.insert((group, bits), place);
@@ -167,15 +168,6 @@ pub(crate) fn put_rows(
         builder.push_parts(series, &[&row]);
     }
     if builder.is_empty() { Ok(()) } else { out(builder.take()?) }
-}
-
-/// A number without an exponent, as Go's `%f` with as many digits as needed.
-fn text(number: f64) -> String {
-    match number {
-        f64::INFINITY => "+Inf".to_owned(),
-        f64::NEG_INFINITY => "-Inf".to_owned(),
-        number => number.to_string(),
-    }
 }
 
 #[cfg(test)]

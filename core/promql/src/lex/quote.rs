@@ -15,13 +15,7 @@ pub(crate) enum Unquoted {
 /// `text` in double quotes, readable by the lexer and by Go: `strconv.Quote`.
 #[must_use]
 pub fn quote(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() + 2);
-    out.push('"');
-    for c in text.chars() {
-        push_escaped(&mut out, c);
-    }
-    out.push('"');
-    out
+    quote_bytes(text.as_bytes())
 }
 
 /// `bytes` in double quotes; what is not UTF-8 becomes `\xff`.

@@ -7,6 +7,7 @@ use crate::ast::{
     At, DurationExpr, DurationKind, Expr, ExprKind, RangeExtension, Span, Subquery, VectorSelector,
 };
 use crate::lex::token::{Keyword, Preprocessor, TokenKind};
+use crate::print::decimal;
 
 const IN_BRACKET: &str = "number, duration, step(), or range()";
 
@@ -55,18 +56,18 @@ impl Parser<'_> {
     }
 
     fn matrix(&mut self, expr: Deep<Expr>, range: DurationExpr, brackets: Span) -> Deep<Expr> {
-        let (complaint, at) = match &expr.node.kind {
+        let complaint = match &expr.node.kind {
             ExprKind::Vector(selector) if is_set(selector.offset.as_ref()) => {
-                (Some("no offset modifiers allowed before range"), brackets)
+                Some("no offset modifiers allowed before range")
             }
             ExprKind::Vector(VectorSelector { at: Some(_), .. }) => {
-                (Some("no @ modifiers allowed before range"), brackets)
+                Some("no @ modifiers allowed before range")
             }
-            ExprKind::Vector(_) => (None, brackets),
-            _ => (Some(RANGE_OF_VECTOR), brackets),
+            ExprKind::Vector(_) => None,
+            _ => Some(RANGE_OF_VECTOR),
         };
         if let Some(complaint) = complaint {
-            self.log.add(at, complaint);
+            self.log.add(brackets, complaint);
         }
         let selector_span = expr.node.span;
         match expr.node.kind {
@@ -151,11 +152,8 @@ impl Parser<'_> {
 
     fn timestamp(&mut self, seconds: f64, blamed: Span) -> TimestampMs {
         if seconds.is_nan() || seconds.abs() >= TIMESTAMP_SECONDS_MAX {
-            let shown = match seconds {
-                f64::INFINITY => "+Inf".to_owned(),
-                f64::NEG_INFINITY => "-Inf".to_owned(),
-                other => format!("{other:.6}"),
-            };
+            let shown =
+                if seconds.is_finite() { format!("{seconds:.6}") } else { decimal(seconds) };
             self.log.add(blamed, format!("timestamp out of bounds for @ modifier: {shown}"));
             return 0;
         }
@@ -167,13 +165,9 @@ impl Parser<'_> {
     /// `anchored` or `smoothed` behind an expression.
     pub(super) fn extension(&mut self, expr: &mut Expr) {
         let word = self.bump();
-        let extension = match word.kind {
-            TokenKind::Keyword(Keyword::Anchored) => RangeExtension::Anchored,
-            _ => RangeExtension::Smoothed,
-        };
-        let name = match extension {
-            RangeExtension::Anchored => "anchored",
-            RangeExtension::Smoothed => "smoothed",
+        let (extension, name) = match word.kind {
+            TokenKind::Keyword(Keyword::Anchored) => (RangeExtension::Anchored, "anchored"),
+            _ => (RangeExtension::Smoothed, "smoothed"),
         };
         let span = expr.span;
         let selector = match &mut expr.kind {

@@ -13,7 +13,7 @@ use crate::kernel::select::WindowKernel;
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::SharedRoster;
 use crate::row::Row;
-use crate::source::{HistogramColumns, HistogramSamples, SeriesRollups, SeriesSamples};
+use crate::source::{HistogramColumns, HistogramSamples, SeriesSamples};
 use crate::tile::is_absent;
 
 /// Runs a window kernel over rows.
@@ -85,16 +85,12 @@ impl RowNode for WindowNode {
         let samples = SeriesSamples {
             timestamps_ms: &self.timestamps_ms,
             values: &self.values,
-            starts_ms: &[],
             histograms: HistogramSamples {
                 timestamps_ms: &self.histograms.timestamps_ms,
                 starts_ms: &[],
                 values: &self.histograms.values,
             },
-            rollups: SeriesRollups::default(),
-            histogram_rollups: SeriesRollups::default(),
-            detailed_rollups: SeriesRollups::default(),
-            is_summarized: false,
+            ..SeriesSamples::default()
         };
         row.reset(self.steps);
         let has_value = self.kernel.run_series(samples, row.as_mut(), rt)?;

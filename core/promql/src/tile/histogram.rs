@@ -130,12 +130,7 @@ fn item() -> Arc<Field> {
 }
 
 fn encode(histogram: &Histogram, out: &mut Vec<u8>) {
-    out.push(match histogram.hint {
-        ResetHint::Unknown => 0,
-        ResetHint::Reset => 1,
-        ResetHint::NotReset => 2,
-        ResetHint::Gauge => 3,
-    });
+    out.push(histogram.hint as u8);
     out.extend_from_slice(&histogram.schema.to_le_bytes());
     let Histogram { zero_threshold, zero_count, count, sum, .. } = histogram;
     put_floats(out, &[*zero_threshold, *zero_count, *count, *sum]);
@@ -168,13 +163,7 @@ pub(super) fn decode(mut bytes: &[u8]) -> Result<Histogram, OpError> {
 }
 
 fn decode_from(bytes: &mut &[u8]) -> Option<Histogram> {
-    let hint = match take::<1>(bytes)?[0] {
-        0 => ResetHint::Unknown,
-        1 => ResetHint::Reset,
-        2 => ResetHint::NotReset,
-        3 => ResetHint::Gauge,
-        _ => return None,
-    };
+    let hint = ResetHint::of_number(take::<1>(bytes)?[0].into())?;
     let schema =
         Some(i32::from_le_bytes(take(bytes)?)).filter(|schema| is_valid_schema(*schema))?;
     let mut float = || take(bytes).map(f64::from_le_bytes);

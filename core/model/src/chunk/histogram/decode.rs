@@ -168,11 +168,6 @@ fn read_sample(
     Some(())
 }
 
-const fn hint(flags: u8) -> ResetHint {
-    match flags & flag::HINT {
-        0 => ResetHint::Unknown,
-        1 => ResetHint::Reset,
-        2 => ResetHint::NotReset,
-        _ => ResetHint::Gauge,
-    }
+fn hint(flags: u8) -> ResetHint {
+    ResetHint::of_number((flags & flag::HINT).into()).unwrap_or_default()
 }

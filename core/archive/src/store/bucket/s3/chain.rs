@@ -5,7 +5,6 @@
 //! `--archive.aws-profile` hides nothing.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use aws::{
@@ -13,9 +12,9 @@ use aws::{
     DefaultRegion, RESPONSE_BYTES_MAX,
 };
 use bytes::Bytes;
+use chassis::clock::SystemClock;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Limited};
-use model::{Clock, TimestampMs};
 use object_store::aws::AwsCredential;
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::{ClientOptions, CredentialProvider};
@@ -54,9 +53,6 @@ struct Transport {
     local: HttpClient,
 }
 
-#[derive(Debug)]
-struct SigningClock;
-
 impl Access<'_> {
     pub(super) fn aws_chain(&self, bucket: &Bucket) -> Result<CredentialChain, Error> {
         let profile = self.config.aws_profile.clone().filter(|name| !name.is_empty());
@@ -79,7 +75,7 @@ impl Access<'_> {
             remote: self.connections.connect(&options).map_err(|error| self.unusable(&error))?,
             local: self.direct.connect(&options).map_err(|error| self.unusable(&error))?,
         };
-        Ok(CredentialChain::new(settings, environment, Arc::new(transport), Arc::new(SigningClock)))
+        Ok(CredentialChain::new(settings, environment, Arc::new(transport), Arc::new(SystemClock)))
     }
 
     fn hidden_variables(&self) -> Result<Vec<&'static str>, Error> {
@@ -161,16 +157,5 @@ impl AwsTransport for Transport {
         let (head, body) = response.map_err(|error| error.to_string())?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
         Ok(Response::from_parts(head, body.map_err(|error| error.to_string())?.to_bytes()))
-    }
-}
-
-impl Clock for SigningClock {
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "object_store signs with the machine's time, too"
-    )]
-    fn now_ms(&self) -> TimestampMs {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        TimestampMs::try_from(since.as_millis()).unwrap_or_default()
     }
 }
