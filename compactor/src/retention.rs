@@ -27,17 +27,18 @@ use std::fmt;
 use std::time::Duration;
 
 use config::{ArchiveRetention, RetentionOverride, TierAges};
+use model::matcher::satisfies;
 use model::tenant::TenantIdError;
 use model::tier::SeriesRetention;
-use model::time::format_duration;
-use model::{Day, Labels, MatchOp, Matcher, TenantId, Tier};
+use model::time::{format_duration, millis};
+use model::{Day, Labels, Matcher, TenantId, Tier};
 use promql::parse::MatchError;
 
 pub use self::first::EarlierRetention;
 pub(crate) use self::inventory::Inventory;
 pub use self::policy::RetentionSettings;
 use self::series::ChosenSeries;
-pub(crate) use self::series::{Distributions, intersection, satisfies};
+pub(crate) use self::series::{Distributions, intersection};
 pub use self::stored::{RetentionInEffect, StoredRetention};
 pub use self::summary::{PendingRetention, RetentionSummary};
 
@@ -149,7 +150,7 @@ impl Retention {
     /// What holds unless a configuration file says otherwise: raw samples are kept for `raw`.
     #[must_use]
     pub fn of_raw(raw: Duration) -> Self {
-        let mut longest_ms = i64::try_from(raw.as_millis()).unwrap_or(i64::MAX);
+        let mut longest_ms = millis(raw);
         let ages = Tier::ALL.map(|tier| {
             if tier != Tier::Raw {
                 longest_ms = longest_ms.max(tier.retention_default_ms());
@@ -373,22 +374,11 @@ impl KeptSeries<'_> {
 
 /// What satisfies one of the sets, and not all of `matchers`.
 fn without(sets: &[Vec<Matcher>], matchers: &[Matcher]) -> Vec<Vec<Matcher>> {
-    let opposites: Vec<Matcher> = matchers.iter().filter_map(opposite).collect();
+    let opposites: Vec<Matcher> = matchers.iter().map(Matcher::negated).collect();
     let apart = sets.iter().flat_map(|set| {
         opposites.iter().map(|opposite| [set.as_slice(), std::slice::from_ref(opposite)].concat())
     });
     apart.take(KEPT_SETS_MAX).collect()
-}
-
-/// What matches all other values.
-fn opposite(matcher: &Matcher) -> Option<Matcher> {
-    let op = match matcher.op() {
-        MatchOp::Equal => MatchOp::NotEqual,
-        MatchOp::NotEqual => MatchOp::Equal,
-        MatchOp::Regex => MatchOp::NotRegex,
-        MatchOp::NotRegex => MatchOp::Regex,
-    };
-    Matcher::new(matcher.name(), op, matcher.value()).ok()
 }
 
 #[cfg(test)]

@@ -151,14 +151,11 @@ fn both(first: &[Matcher], second: &[Matcher]) -> Vec<Matcher> {
 
 /// Each alternative without the series of those before it.
 fn disjoint(alternatives: &[Vec<Matcher>]) -> Result<Vec<Vec<Matcher>>, Failure> {
-    let negations =
-        alternatives.iter().map(|it| it.iter().map(negated).collect::<Result<Vec<_>, _>>());
-    let negations = negations.collect::<Result<Vec<_>, _>>()?;
     let mut parts = vec![];
     for (position, alternative) in alternatives.iter().enumerate() {
         let mut pieces = vec![alternative.clone()];
-        for (earlier, negation) in alternatives[..position].iter().zip(&negations) {
-            let rest = pieces.into_iter().flat_map(|piece| without(piece, earlier, negation));
+        for earlier in &alternatives[..position] {
+            let rest = pieces.into_iter().flat_map(|piece| without(piece, earlier));
             pieces = rest.take(PARTS_MAX + 1).collect();
             if parts.len() + pieces.len() > PARTS_MAX {
                 return Err(too_complex());
@@ -170,7 +167,7 @@ fn disjoint(alternatives: &[Vec<Matcher>]) -> Result<Vec<Vec<Matcher>>, Failure>
 }
 
 /// Divides the series of `piece` that do not match `other` by the first matcher that they fail.
-fn without(mut piece: Vec<Matcher>, other: &[Matcher], negation: &[Matcher]) -> Vec<Vec<Matcher>> {
+fn without(mut piece: Vec<Matcher>, other: &[Matcher]) -> Vec<Vec<Matcher>> {
     let contradict = |a: &Matcher, b: &Matcher| {
         a.op() == MatchOp::Equal && a.name() == b.name() && !b.matches(a.value())
     };
@@ -178,24 +175,13 @@ fn without(mut piece: Vec<Matcher>, other: &[Matcher], negation: &[Matcher]) -> 
         return vec![piece];
     }
     let mut pieces = vec![];
-    for (matcher, opposite) in other.iter().zip(negation) {
+    for matcher in other {
         if !piece.contains(matcher) {
-            pieces.push(both(&piece, std::slice::from_ref(opposite)));
+            pieces.push(both(&piece, &[matcher.negated()]));
             piece.push(matcher.clone());
         }
     }
     pieces
-}
-
-fn negated(matcher: &Matcher) -> Result<Matcher, Failure> {
-    let op = match matcher.op() {
-        MatchOp::Equal => MatchOp::NotEqual,
-        MatchOp::NotEqual => MatchOp::Equal,
-        MatchOp::Regex => MatchOp::NotRegex,
-        MatchOp::NotRegex => MatchOp::Regex,
-    };
-    Matcher::new(matcher.name(), op, matcher.value())
-        .map_err(|error| bad_parameter(EXTRA_FILTERS, error))
 }
 
 fn too_complex() -> Failure {

@@ -19,6 +19,7 @@ use archive::digest::Bits;
 use archive::raw::{DayBuffer, DaySamples, LabelColumns, Table, compare_series};
 use archive::tables::Partition;
 use archive::tables::days::{TableDay, days_of};
+use model::matcher::satisfies;
 use model::rollup::{RolledValues, SampleRollup};
 use model::{Day, Failure, Labels, Tier};
 use parking_lot::Mutex;
@@ -28,7 +29,6 @@ use super::tables::TableState;
 use crate::archive::Archive;
 use crate::day_rollups::RollUp;
 use crate::new_files::NewFiles;
-use crate::retention::satisfies;
 
 /// A table of rollups, and its files that have the day.
 pub(super) type RolledDay<'a> = (&'a TableState, &'a [Arc<DataFile>]);

@@ -7,6 +7,7 @@ use archive::raw::{
     DaySamples, DetailedRollups, Floats, HistogramRollups, Histograms, LabelColumns, Table,
 };
 use archive::tables::Partition;
+use model::matcher::satisfies_any;
 use model::rollup::{DetailedRollup, HistogramRollup, SampleRollup};
 use model::{Day, Labels, Rollup, Tier};
 
@@ -17,7 +18,6 @@ use crate::archive::Archive;
 use crate::day_rollups::{DayRollups, ROLLED_TIERS, RollUp};
 use crate::error::MergeError;
 use crate::new_files::{NewFiles, differs};
-use crate::retention::satisfies;
 
 /// The new files of a day.
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl<'a> NewDay<'a> {
         samples: &SeriesDay,
     ) -> Result<(), MergeError> {
         let day = self.part.day;
-        let is_detailed = self.part.distributions.iter().any(|set| satisfies(labels, set));
+        let is_detailed = satisfies_any(labels, &self.part.distributions);
         let of: RollUp<DetailedRollup, f64> = match is_detailed {
             true => DetailedRollup::of_samples,
             false => |t, values| Rollup::of_samples(t, values).into(),

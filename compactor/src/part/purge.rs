@@ -20,6 +20,7 @@ use archive::raw::{DayBuffer, Floats, Histograms, LabelColumns, Table};
 use archive::tables::days::days_of;
 use archive::tables::{Partition, merge_of};
 use model::deletes::Delete;
+use model::matcher::satisfies_any;
 use model::{Day, Failure, FailureKind, Labels, Tier, TimeRange};
 
 use self::series::{Coarsened, RolledUp, Samples, SeriesPurge};
@@ -31,7 +32,6 @@ use crate::archive::Archive;
 use crate::day_sets::{DaySet, day_sets};
 use crate::history::History;
 use crate::new_files::NewFiles;
-use crate::retention::satisfies;
 
 /// The days that a purge may rewrite. The hint of the next histogram, up to an hour later, refers to a deleted one.
 pub(crate) const fn purged_days(delete: &Delete) -> RangeInclusive<Day> {
@@ -262,8 +262,7 @@ impl SetPurge<'_> {
                 for edge in &mut edges {
                     edge.append(&labels, &mut finer).await?;
                 }
-                let is_detailed =
-                    self.set.distributions().iter().any(|set| satisfies(&labels, set));
+                let is_detailed = satisfies_any(&labels, self.set.distributions());
                 let derived = P::derive(finer.samples(), self.tier, is_detailed);
                 check_cuts(
                     &P::cut_windows(&values, &derived, self.tier, self.delete.range),

@@ -9,7 +9,7 @@ use archive::raw::LabelColumns;
 use archive::shared_ranges::{MergedRange, RangeOffer};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use model::deletes::DeleteList;
-use model::{Day, Matcher, TenantId, Tier, TimeRange};
+use model::{Day, Matcher, TenantId, Tier};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::OPENED_AT_ONCE;
@@ -84,16 +84,11 @@ impl RangeMerge {
         let all = MetricRange::default();
         for group in self.shipments.chunks(RUNS_MAX) {
             let runs = self.open(group, &all).await?;
-            let mut merge = SeriesMerge::new(runs, self.time_range()).await?;
+            let mut merge = SeriesMerge::new(runs, self.day.range()).await?;
             let mut day = SeriesDay::default();
             while merge.next(&mut day).await?.is_some() {}
         }
         Ok(())
-    }
-
-    /// The samples of the day.
-    const fn time_range(&self) -> TimeRange {
-        TimeRange::new(self.day.previous().end_ms().saturating_add(1), self.day.end_ms())
     }
 
     /// Opens shipments.
@@ -108,7 +103,7 @@ impl RangeMerge {
             let file = self.archive.inbox.open(object).await.map_err(&failed)?;
             let reader = file.series_in(&self.tenant, metrics).await.map_err(failed)?;
             let deleted = self.deletes.for_shipment(&self.tenant, file.deletes_version());
-            Ok(Run::shipment(*at, reader, deleted.within(self.time_range())))
+            Ok(Run::shipment(*at, reader, deleted.within(self.day.range())))
         });
         opened.buffered(OPENED_AT_ONCE).try_collect().await
     }
@@ -134,7 +129,7 @@ impl RangeMerge {
         columns: &LabelColumns,
         wanted: WantedRollups,
     ) -> Result<(DayFiles, u64), MergeError> {
-        let mut merge = SeriesMerge::new(runs, self.time_range()).await?;
+        let mut merge = SeriesMerge::new(runs, self.day.range()).await?;
         let mut new = NewDay::new(self, metrics, columns, wanted);
         let mut day = SeriesDay::default();
         while let Some(labels) = merge.next(&mut day).await? {

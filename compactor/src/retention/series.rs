@@ -3,7 +3,7 @@
 use std::fmt;
 
 use config::SeriesSetting;
-use model::{Labels, MatchOp, Matcher, TenantId};
+use model::{MatchOp, Matcher, TenantId};
 use promql::parse::parse_match;
 
 use super::{KEPT_SETS_MAX, Reason, RetentionError, SELECTOR_BYTES_MAX, SELECTORS_MAX};
@@ -20,11 +20,6 @@ pub(super) struct ChosenSeries {
 /// Of which series the archive keeps how their values are spread, beside what they come to.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct Distributions(Vec<ChosenSeries>);
-
-/// Whether a series satisfies all matchers.
-pub(crate) fn satisfies(labels: &Labels, matchers: &[Matcher]) -> bool {
-    matchers.iter().all(|it| it.matches(labels.get(it.name()).unwrap_or_default()))
-}
 
 /// Sets of matchers for the series that satisfy one of `old`, and one of `new`. `None` stands for all series.
 pub(crate) fn intersection(

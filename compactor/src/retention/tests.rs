@@ -1,6 +1,7 @@
 //! How long samples are kept by which settings, and which settings are refused.
 
 use config::SeriesSetting;
+use model::MatchOp;
 use model::time::parse_duration_ms;
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -141,4 +141,29 @@ impl<'a> FieldReader<'a> {
         let count = self.length(usize::MAX)?;
         self.text(count)
     }
+
+    /// Text that follows its length, which is a `u32`.
+    pub(crate) fn counted_text(&mut self) -> Result<&'a str, CodecError> {
+        let count = self.u32()? as usize;
+        self.text(count)
+    }
+
+    /// Items that follow their number, which is a `u32`.
+    pub(crate) fn counted<T>(
+        &mut self,
+        take: impl Fn(&mut Self) -> Result<T, CodecError>,
+    ) -> Result<Vec<T>, CodecError> {
+        (0..self.u32()?).map(|_| take(self)).collect()
+    }
+}
+
+/// Appends a number of items or bytes as a `u32`. All limits are far below its maximum.
+pub(crate) fn put_count(out: &mut Vec<u8>, count: usize) {
+    out.extend_from_slice(&u32::try_from(count).unwrap_or(u32::MAX).to_le_bytes());
+}
+
+/// Appends bytes after their length, which is a `u32`.
+pub(crate) fn put_counted(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_count(out, bytes.len());
+    out.extend_from_slice(bytes);
 }

@@ -119,6 +119,18 @@ impl Matcher {
         Self { name: name.into(), ..self }
     }
 
+    /// The matcher that matches all other values.
+    #[must_use]
+    pub fn negated(&self) -> Self {
+        let op = match self.op {
+            MatchOp::Equal => MatchOp::NotEqual,
+            MatchOp::NotEqual => MatchOp::Equal,
+            MatchOp::Regex => MatchOp::NotRegex,
+            MatchOp::NotRegex => MatchOp::Regex,
+        };
+        Self { op, ..self.clone() }
+    }
+
     /// The label's name.
     #[must_use]
     pub fn name(&self) -> &str {

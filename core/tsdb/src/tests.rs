@@ -11,6 +11,7 @@ use std::{fs, io};
 
 use bytes::Bytes;
 use expect_test::{expect, expect_file};
+use model::Labels;
 use model::chunk::prometheus::encode_series;
 use proptest::prelude::{ProptestConfig, any, prop, proptest};
 
@@ -59,6 +60,25 @@ impl Memory {
 
 fn ulid() -> Ulid {
     Ulid::new(1_700_000_000_000, 7)
+}
+
+/// Reads a block into memory, without deleted samples and series with invalid labels.
+fn read_all(files: &dyn BlockFiles) -> Result<Vec<(Labels, ChunkSamples)>, TsdbError> {
+    let tombstones = Tombstones::read(files)?;
+    let mut index = IndexReader::open(files, &BlockMeta::read(files)?)?;
+    let (mut segments, mut all) = (SegmentReader::new(files), Vec::new());
+    while let Some(series) = index.next_series()? {
+        let Ok(labels) = series.labels else { continue };
+        let mut samples = ChunkSamples::default();
+        for chunk in series.chunks {
+            segments.read(chunk, |encoding, bytes| samples.decode(encoding, bytes))?;
+        }
+        samples.sort();
+        let deleted = tombstones.of(series.id);
+        samples.retain(|t| !deleted.iter().any(|range| range.contains(t)));
+        all.push((labels, samples));
+    }
+    Ok(all)
 }
 
 fn named(name: &str) -> Labels {
@@ -237,7 +257,7 @@ proptest! {
         }
         let meta = writer.finish().unwrap().unwrap();
         assert_eq!(meta.stats.num_samples, expected.iter().map(|it| it.1.len() as u64).sum::<u64>());
-        assert_eq!(read_block(&parent.path().join(ulid().to_string())).unwrap(), expected);
+        assert_eq!(read_all(&BlockDirectory(parent.path().join(ulid().to_string()))).unwrap(), expected);
     }
 
     #[test]

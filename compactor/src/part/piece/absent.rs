@@ -11,13 +11,14 @@ use archive::day_files::DayReader;
 use archive::delta::DataFile;
 use archive::raw::{DayBuffer, Floats};
 use model::labels::METRIC_NAME;
+use model::matcher::{satisfies, satisfies_any};
 use model::{Failure, Labels, MatchOp, Matcher};
 use parking_lot::Mutex;
 
 use super::PieceMerge;
 use super::day_tables::{DayTier, Rewritten};
 use crate::error::rejected;
-use crate::retention::{KEPT_SETS_MAX, satisfies};
+use crate::retention::KEPT_SETS_MAX;
 
 /// A label with more bytes of values is not used, since the log repeats them for each file.
 const VALUES_BYTES_MAX: usize = 32 << 10;
@@ -99,7 +100,7 @@ impl AbsentSeries {
 
 impl Narrowing<'_> {
     fn keep(&mut self, labels: &Labels) {
-        if self.conflict.is_some() || self.sets.iter().any(|set| satisfies(labels, set)) {
+        if self.conflict.is_some() || satisfies_any(labels, &self.sets) {
             return;
         }
         let old = self.old.iter().find(|set| satisfies(labels, set));

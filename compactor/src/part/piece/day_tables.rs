@@ -10,6 +10,7 @@ use archive::imports::{ImportCounts, PieceManifest, PieceTable};
 use archive::raw::Table;
 use archive::tables::Partition;
 use archive::tables::days::{DayVersion, TableDay, days_of};
+use model::matcher::satisfies_any;
 use model::{Failure, Labels, Matcher, Tier};
 
 use super::PieceMerge;
@@ -18,7 +19,7 @@ use crate::archive::Archive;
 use crate::backlog::days_in;
 use crate::new_files::NewFiles;
 use crate::part::tables::TableState;
-use crate::retention::{intersection, satisfies};
+use crate::retention::intersection;
 
 /// The usual level of rollups would take over a third of the merge. `1h` and `1d`, which are kept longest, get it when upkeep
 /// joins their days.
@@ -185,7 +186,7 @@ impl DayTier {
 
     /// Whether queries expect a series here, provided that the table has the day.
     pub(super) fn covers(&self, labels: &Labels) -> bool {
-        self.kept().is_none_or(|sets| sets.iter().any(|set| satisfies(labels, set)))
+        self.kept().is_none_or(|sets| satisfies_any(labels, sets))
     }
 
     pub(super) fn new_files<T: Table<Value: Bits>>(&self, piece: &PieceMerge) -> NewFiles<T> {

@@ -3,6 +3,7 @@
 use archive::day_files::{MetricRange, MetricRanges};
 use archive::imports::{PieceManifest, check_labels, invalid};
 use archive::raw::{Floats, Histograms, compare_series};
+use model::matcher::satisfies_any;
 use model::rollup::SampleRollup as _;
 use model::{Failure, Labels, Tier, TimeRange, TimestampMs};
 
@@ -13,7 +14,7 @@ use crate::day_rollups::RollUp;
 use crate::error::{of_upload, rejected};
 use crate::new_files::NewFiles;
 use crate::part::series_reader::{DayInTable, SeriesReader};
-use crate::retention::{KeptSeries, satisfies};
+use crate::retention::KeptSeries;
 
 /// Series after which other tasks run, such as the renewal of the claim.
 const SERIES_AT_ONCE: u64 = 256;
@@ -197,7 +198,7 @@ impl<'a, K: Kind> KindMerge<'a, K> {
     }
 
     fn is_detailed(&self, labels: &Labels) -> bool {
-        self.tables.distributions.iter().any(|set| satisfies(labels, set))
+        satisfies_any(labels, &self.tables.distributions)
     }
 
     /// Validates the imported series, and returns how many samples it has.

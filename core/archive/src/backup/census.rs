@@ -98,7 +98,7 @@ impl Backup {
         let mut counted = Counted::by_merges(&Merges::new(archive.clone())).await?;
         for object in &shipments {
             let Shipment { log, day, span, .. } = object.shipment;
-            let range = TimeRange::new(day.previous().end_ms().saturating_add(1), day.end_ms());
+            let range = day.range();
             let is_new = !counted.has(&object.path, (log, day), |to| span.to <= to);
             objects.push((object.clone(), range, is_new));
         }

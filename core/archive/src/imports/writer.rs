@@ -5,6 +5,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use model::matcher::satisfies_any;
 use model::rollup::{DetailedRollup, HistogramRollup, SampleRollup};
 use model::{Day, Histogram, Labels, Matcher, Rollup, Tier, TimestampMs};
 
@@ -122,9 +123,7 @@ impl PieceWriter {
         labels: &Labels,
         samples: DaySamples<'_, f64>,
     ) -> Result<(), PieceError> {
-        let matches = |it: &Matcher| it.matches(labels.get(it.name()).unwrap_or_default());
-        let is_detailed =
-            self.piece.options.distributions.iter().any(|set| set.iter().all(matches));
+        let is_detailed = satisfies_any(labels, &self.piece.options.distributions);
         let of: fn(&[TimestampMs], &[f64]) -> DetailedRollup = match is_detailed {
             true => DetailedRollup::of_samples,
             false => |t, values| Rollup::of_samples(t, values).into(),

@@ -134,7 +134,7 @@ impl ArchiveSnapshot {
         let days = self.tier_days(tenant, matchers).await?;
         for day in days.days().filter(|day| (first..=last).contains(day)) {
             let tier = PREFERRED.into_iter().find(|tier| days.has(*tier, day));
-            let of_day = TimeRange::new(day.previous().end_ms().saturating_add(1), day.end_ms());
+            let of_day = day.range();
             tiers.entry(tier.unwrap_or(Tier::Raw)).or_default().push(of_day);
         }
         let tables = tiers.into_iter().flat_map(|(tier, of)| {

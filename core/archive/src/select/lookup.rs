@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use model::rollup::{HistogramRollup, RolledHistograms, RolledValues};
 use model::{
-    Day, Failure, Histogram, Labels, MatchOp, Matcher, Rollup, TenantId, Tier, TimeRange,
-    TimestampMs,
+    Day, Failure, Histogram, Labels, MatchOp, Matcher, Rollup, TenantId, Tier, TimestampMs,
 };
 
 use super::rolled::Stretch;
@@ -76,7 +75,7 @@ impl ArchiveSnapshot {
         day: Day,
         sought: &mut SoughtSeries,
     ) -> Result<(), Failure> {
-        let range = TimeRange::new(day.previous().end_ms() + 1, day.end_ms());
+        let range = day.range();
         let (matchers, mut cost) = (matchers_of(sought), ReadCost::default());
         let cover = [Stretch { tier: Tier::OneDay, range }];
         let rolled = self.select_rolled(tenant, &matchers, &cover).await?;

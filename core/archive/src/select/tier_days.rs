@@ -118,7 +118,7 @@ impl ArchiveSnapshot {
         let mut complete = candidates;
         for (coarsest, checks) in checks {
             for check in checks.into_values() {
-                let ranges = check.days.iter().map(|(day, _)| range_of(*day));
+                let ranges = check.days.iter().map(|(day, _)| day.range());
                 let tables = &[((of.kind)(coarsest), ranges.collect::<Arc<[TimeRange]>>())];
                 let wanted = Wanted { tenant, matcher_sets: &[matchers], tables };
                 let groups = self.shared.row_groups(&self.archived, wanted).await?;
@@ -173,10 +173,6 @@ impl ArchiveSnapshot {
 /// Whether a day of a table comes from the current version of its samples.
 fn is_current(tables: &[Arc<TableFiles>], day: Day, of: &TableDay) -> bool {
     tables[Tier::Raw as usize].days.get(&day).is_none_or(|samples| samples.version == of.version)
-}
-
-const fn range_of(day: Day) -> TimeRange {
-    TimeRange::new(day.previous().end_ms().saturating_add(1), day.end_ms())
 }
 
 impl KindDays {

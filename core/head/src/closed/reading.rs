@@ -124,7 +124,7 @@ impl Head {
         from_page: u32,
     ) -> Result<(Vec<ClosedSeries>, Option<u32>), Failure> {
         let mut buffer = Vec::new();
-        self.series_in(range_of(day), from_page, |state, series, pairs| {
+        self.series_in(day.range(), from_page, |state, series, pairs| {
             let (tenant, labels) = state.tenant_and_labels(pairs, &mut buffer)?;
             Some(ClosedSeries { tenant, labels, series })
         })
@@ -171,7 +171,7 @@ impl Head {
         span: ClosedSpan,
         visit: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<Vec<UnreadableSamples>, Failure> {
-        let (mut chunks, range) = (FoundChunks::default(), range_of(day));
+        let (mut chunks, range) = (FoundChunks::default(), day.range());
         let state = self.read();
         let sorted = (0..).zip(series).map(|(place, closed)| {
             let metric = MetricHash::of_name(closed.labels.metric_name());
@@ -405,9 +405,4 @@ impl FoundChunks {
             visit(chunk.place, &self.bytes[chunk.start..chunk.end]);
         }
     }
-}
-
-/// The instants of a day.
-const fn range_of(day: Day) -> TimeRange {
-    TimeRange::new(day.previous().end_ms().saturating_add(1), day.end_ms())
 }

@@ -9,7 +9,7 @@
 //! ```
 
 use super::{ClosedDay, ClosedDays, ClosedSpan, Closing, KeptWindow, Receipt};
-use crate::codec::{CodecError, FieldReader};
+use crate::codec::{CodecError, FieldReader, put_count};
 use crate::day::Day;
 use crate::series::SeriesRef;
 use crate::time::TimestampMs;
@@ -101,8 +101,4 @@ impl ClosedDays {
         }
         Ok(closed)
     }
-}
-
-fn put_count(out: &mut Vec<u8>, count: usize) {
-    out.extend_from_slice(&u32::try_from(count).unwrap_or(u32::MAX).to_le_bytes());
 }

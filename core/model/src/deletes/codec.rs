@@ -5,7 +5,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{ArchivePurge, Delete, DeleteList, DeleteState, PurgeCounts};
-use crate::codec::{CodecError, FieldReader};
+use crate::codec::{CodecError, FieldReader, put_count, put_counted};
 use crate::{MatchOp, Matcher, TenantId, TimeRange};
 
 const FORMAT: u8 = 1;
@@ -42,7 +42,7 @@ impl DeleteList {
         Ok(Self {
             version: fields.u64()?,
             last_id: fields.u64()?,
-            deletes: take_all(&mut fields, |fields| take_delete(fields).map(Arc::new))?,
+            deletes: fields.counted(|fields| take_delete(fields).map(Arc::new))?,
         })
     }
 }
@@ -63,15 +63,15 @@ fn checksum(bytes: &[u8]) -> u32 {
 fn put_delete(out: &mut Vec<u8>, delete: &Delete) {
     out.extend(delete.id.to_le_bytes());
     put_variant(out, &DeleteState::ALL, &delete.state);
-    put_text(out, delete.tenant.as_str());
-    put_text(out, &delete.user);
+    put_counted(out, delete.tenant.as_str().as_bytes());
+    put_counted(out, delete.user.as_bytes());
     put_count(out, delete.selectors.len());
     for selector in &delete.selectors {
         put_count(out, selector.len());
         for matcher in selector {
             put_variant(out, &MatchOp::ALL, &matcher.op());
-            put_text(out, matcher.name());
-            put_text(out, matcher.value());
+            put_counted(out, matcher.name().as_bytes());
+            put_counted(out, matcher.value().as_bytes());
         }
     }
     for range in [delete.range, delete.requested_range] {
@@ -94,9 +94,9 @@ fn take_delete(fields: &mut FieldReader<'_>) -> Result<Delete, CodecError> {
     Ok(Delete {
         id: fields.u64()?,
         state: take_variant(fields, &DeleteState::ALL)?,
-        tenant: TenantId::new(take_text(fields)?).map_err(|_| CodecError::Cut)?,
-        user: take_text(fields)?.to_owned(),
-        selectors: take_all(fields, |fields| take_all(fields, take_matcher))?,
+        tenant: TenantId::new(fields.counted_text()?).map_err(|_| CodecError::Cut)?,
+        user: fields.counted_text()?.to_owned(),
+        selectors: fields.counted(|fields| fields.counted(take_matcher))?,
         range: TimeRange::new(fields.i64()?, fields.i64()?),
         requested_range: TimeRange::new(fields.i64()?, fields.i64()?),
         requested_ms: fields.i64()?,
@@ -115,7 +115,7 @@ fn take_delete(fields: &mut FieldReader<'_>) -> Result<Delete, CodecError> {
 
 fn take_matcher(fields: &mut FieldReader<'_>) -> Result<Matcher, CodecError> {
     let op = take_variant(fields, &MatchOp::ALL)?;
-    Matcher::new(take_text(fields)?, op, take_text(fields)?).map_err(|_| CodecError::Cut)
+    Matcher::new(fields.counted_text()?, op, fields.counted_text()?).map_err(|_| CodecError::Cut)
 }
 
 fn put_purge_counts(out: &mut Vec<u8>, counts: PurgeCounts) {
@@ -134,26 +134,4 @@ fn put_variant<T: PartialEq>(out: &mut Vec<u8>, all: &[T], variant: &T) {
 fn take_variant<T: Copy>(fields: &mut FieldReader<'_>, all: &[T]) -> Result<T, CodecError> {
     let [number] = fields.take()?;
     all.get(usize::from(number)).copied().ok_or(CodecError::Kind(number))
-}
-
-fn put_count(out: &mut Vec<u8>, count: usize) {
-    out.extend(u32::try_from(count).unwrap_or(u32::MAX).to_le_bytes());
-}
-
-fn take_all<T>(
-    fields: &mut FieldReader<'_>,
-    take: impl Fn(&mut FieldReader<'_>) -> Result<T, CodecError>,
-) -> Result<Vec<T>, CodecError> {
-    let count = fields.u32()?;
-    (0..count).map(|_| take(fields)).collect()
-}
-
-fn put_text(out: &mut Vec<u8>, text: &str) {
-    put_count(out, text.len());
-    out.extend_from_slice(text.as_bytes());
-}
-
-fn take_text<'a>(fields: &mut FieldReader<'a>) -> Result<&'a str, CodecError> {
-    let bytes = fields.u32()? as usize;
-    fields.text(bytes)
 }

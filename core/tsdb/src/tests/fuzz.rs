@@ -9,8 +9,8 @@ use testkit::mutation::mutated;
 
 use super::chunks::{histograms, stale_histograms, xor2};
 use super::downsampled::aggregated;
-use super::{Memory, SEGMENT, example, record};
-use crate::{BlockMeta, DownsampledSeries, read_all};
+use super::{Memory, SEGMENT, example, read_all, record};
+use crate::{BlockMeta, DownsampledSeries};
 
 /// The symbols `a` and `b`.
 const SYMBOLS: &[u8] = b"\0\0\0\x02\x01a\x01b";
