@@ -9,48 +9,60 @@ import { revision, tenant } from "./session";
 export interface Asked<T> {
   /** The last good answer. It stays when a later request for the same thing fails. */
   answer?: Answer<T>;
+  /** When that answer was requested. */
+  askedMs?: number;
   failure?: Failure;
   isLoading: boolean;
 }
 
 interface Asking {
-  /** The pause between an answer and the next request. */
+  /** The pause between an answer and the next request. While the tab is hidden, that request waits. */
   everyMs?: number;
+  /** What to request if that depends on the time. Then `path` only identifies the subject. */
+  pathAt?: (nowMs: number) => string;
   /** Sends the parameters as a form, since proxies limit the length of URLs. */
   asForm?: boolean;
   /** A new number asks again. */
   round?: number;
 }
 
+interface Known<T> extends Omit<Asked<T>, "isLoading"> {
+  subject?: string;
+  attempt?: string;
+}
+
 /** Asks nothing without a path. A request that nobody waits for any more is aborted. */
-export function useAnswer<T>(path: string | undefined, { everyMs, asForm, round }: Asking = {}): Asked<T> {
+export function useAnswer<T>(path: string | undefined, { everyMs, pathAt, asForm, round }: Asking = {}): Asked<T> {
   const subject = `${useStore(tenant)} ${path}`;
   const attempt = `${subject} ${useStore(revision)} ${round}`;
-  const [known, setKnown] = useState<{ subject?: string; attempt?: string; answer?: Answer<T>; failure?: Failure }>({});
+  const [known, setKnown] = useState<Known<T>>({});
 
   useEffect(() => {
     if (path === undefined) return;
     const ending = new AbortController();
     const { signal } = ending;
-    const [route = "", search] = path.split("?");
     let timer: number | undefined;
-    const askLater = () => {
-      if (everyMs) timer = window.setTimeout(() => (document.hidden ? askLater() : ask()), everyMs);
+    const askWhenVisible = () => {
+      if (document.hidden) document.addEventListener("visibilitychange", askWhenVisible, { once: true, signal });
+      else void ask();
     };
     const ask = async () => {
+      const askedMs = Date.now();
+      const current = pathAt?.(askedMs) ?? path;
+      const [route = "", search] = current.split("?");
       try {
         const answer = await (asForm
           ? request<T>(route, { method: "POST", body: new URLSearchParams(search), signal })
-          : request<T>(path, { signal }));
+          : request<T>(current, { signal }));
         if (signal.aborted) return;
-        setKnown({ subject, attempt, answer });
+        setKnown({ subject, attempt, answer, askedMs });
       } catch (error) {
         if (signal.aborted) return;
         const failure = asFailure(error);
-        setKnown((old) => ({ subject, attempt, failure, answer: old.subject === subject ? old.answer : undefined }));
+        setKnown((old) => ({ ...(old.subject === subject && old), subject, attempt, failure }));
         if (failure.isLasting) return;
       }
-      askLater();
+      if (everyMs) timer = window.setTimeout(askWhenVisible, everyMs);
     };
     void ask();
     return () => {
@@ -60,5 +72,6 @@ export function useAnswer<T>(path: string | undefined, { everyMs, asForm, round 
   }, [attempt, everyMs]);
 
   const isLoading = path !== undefined && known.attempt !== attempt;
-  return known.subject === subject ? { answer: known.answer, failure: known.failure, isLoading } : { isLoading };
+  const { answer, askedMs, failure } = known;
+  return known.subject === subject ? { answer, askedMs, failure, isLoading } : { isLoading };
 }

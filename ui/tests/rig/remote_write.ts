@@ -8,6 +8,8 @@ export interface SentSeries {
   labels: Record<string, string>;
   /** A number, or the counts in the buckets (0.5, 1], (1, 2], (2, 4]… of a native histogram. */
   value: number | { buckets: number[]; sum: number };
+  /** A minute ago, unless it is given. */
+  atMs?: number;
   /** An exemplar of a number. */
   exemplar?: { traceId: string; value: number };
 }
@@ -54,14 +56,14 @@ function encode({ labels, value, exemplar }: SentSeries, atMs: number): Buffer {
   return nested(1, ...pairs, nested(4, ...histogram));
 }
 
-/** Each series gets one sample of a minute ago, which the last step of a graph sees, too. */
+/** Each series gets one sample. The last step of a graph sees one of a minute ago, too. */
 export async function remoteWrite(
   node: Varve,
   series: SentSeries[],
   headers: Record<string, string> = {},
 ): Promise<void> {
   const atMs = Date.now() - 60_000;
-  const message = Buffer.concat(series.map((one) => encode(one, atMs)));
+  const message = Buffer.concat(series.map((one) => encode(one, one.atMs ?? atMs)));
   // Snappy allows a block to be one literal, whose length follows its tag in four bytes.
   const literal = Buffer.from([63 << 2, 0, 0, 0, 0]);
   literal.writeUInt32LE(message.length - 1, 1);

@@ -36,7 +36,7 @@ test("the link of an alert opens the table", () => {
 test("panels come back from the address as they were", () => {
   const panels: PanelState[] = [
     { ...GRAPH, expr: 'a{b="&=#+%"}\n/ 2', endMs: NOON, resolution: 500, displayMode: "stacked", isFromZero: true },
-    { ...GRAPH, displayMode: "heatmap", hasExemplars: true },
+    { ...GRAPH, displayMode: "heatmap", hasExemplars: true, refresh: "30s" },
     { ...GRAPH, tab: "trace", resolution: "high" },
     ...Array(10).fill(NEW_PANEL),
     GRAPH,
@@ -47,7 +47,7 @@ test("panels come back from the address as they were", () => {
 test("nonsense in the address has the default, and panels are limited", () => {
   const nonsense =
     "?g7.expr=&g7.tab=constructor&g7.range_input=-1&g7.end_input=x&g7.res_step=0&g7.res_density=toString";
-  for (const search of ["", nonsense]) assert.deepEqual(readPanels(search), [NEW_PANEL]);
+  for (const search of ["", nonsense, "?g0.refresh=1ms"]) assert.deepEqual(readPanels(search), [NEW_PANEL]);
   assert.equal(readPanels(writePanels(Array(100).fill(GRAPH))).length, PANELS_MAX);
 });
 

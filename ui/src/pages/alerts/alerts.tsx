@@ -18,6 +18,7 @@ import { isFound } from "../../text/search";
 import { parseValue } from "../query/result";
 import type { AlertGroup, PostedAlert, Rule, RuleAlert, RuleGroup } from "./answers";
 import { useBuiltinAlerts } from "./builtin";
+import { AlertHistory } from "./history";
 import { keptBy } from "./kept";
 
 const EVERY_MS = 5000;
@@ -31,21 +32,22 @@ export function stateTone(state = ""): Tone {
 
 export function AlertsPage() {
   const [by, receiver, filter] = [useParameter("by"), useParameter("receiver"), useParameter("filter")];
-  const isByReceiver = by === "receiver" || receiver !== "" || filter !== "";
+  const view = by === "history" ? by : by === "receiver" || receiver !== "" || filter !== "" ? "receiver" : "";
   return (
     <>
       <div class="row">
         <Search label="Search names and labels" />
         <Switch
-          label="Grouping"
-          value={isByReceiver ? "receiver" : ""}
+          label="View"
+          value={view}
           options={[
             ["", "By rule"],
             ["receiver", "By receiver"],
+            ["history", "History"],
           ]}
-          onChange={(chosen) => setParameters({ by: chosen, receiver: "", filter: "" })}
+          onChange={(chosen) => setParameters({ by: chosen, receiver: "", filter: "", alert: "" })}
         />
-        {!isByReceiver && (
+        {view === "" && (
           <ParameterSwitch
             name="state"
             label="State"
@@ -58,7 +60,9 @@ export function AlertsPage() {
           />
         )}
       </div>
-      {isByReceiver ? <ByReceiver receiver={receiver} filter={filter} /> : <ByRule />}
+      {view === "" && <ByRule />}
+      {view === "receiver" && <ByReceiver receiver={receiver} filter={filter} />}
+      {view === "history" && <AlertHistory />}
     </>
   );
 }

@@ -1,17 +1,9 @@
 // When a query is evaluated, and how its graph is drawn.
 
-import { Switch, TextField } from "../../parts/fields";
-import { useZone } from "../../shell/preferences";
+import { Select, Switch, TextField } from "../../parts/fields";
+import { TimeControls } from "../../parts/time_controls";
 import { formatDuration, parseDuration } from "../../text/duration";
-import { formatTime, parseTime } from "../../text/time";
-import { type DisplayMode, gridOf, type PanelState } from "./panel_state";
-
-const RANGES_MS = "1m 5m 15m 30m 1h 2h 6h 12h 1d 2d 1w 2w 30d 90d 180d 1y 2y 5y"
-  .split(" ")
-  .map((it) => parseDuration(it)!);
-
-/** How far the arrows move an instant query. A range query moves by half of its range. */
-const INSTANT_MOVE_MS = 600_000;
+import { type DisplayMode, gridOf, type PanelState, REFRESH_INTERVALS } from "./panel_state";
 
 interface ControlsProps {
   state: PanelState;
@@ -33,9 +25,16 @@ export function Controls({ state, onChange }: ControlsProps) {
           onChange={(kind) => onChange({ isRange: kind === "range" })}
         />
       )}
-      {isRange && <Range state={state} onChange={onChange} />}
-      <End state={state} onChange={onChange} />
+      <TimeControls state={state} onChange={onChange} />
       {isRange && <Step state={state} onChange={onChange} />}
+      {(tab === "table" || tab === "graph") && (
+        <Select
+          label="Refresh"
+          value={state.refresh}
+          options={[["", "Off"], ...REFRESH_INTERVALS.map((it) => [it, it] as const)]}
+          onChange={(refresh) => onChange({ refresh })}
+        />
+      )}
       {tab === "graph" && <Display state={state} onChange={onChange} />}
     </div>
   );
@@ -56,55 +55,6 @@ function Display({ state: { displayMode, isFromZero, hasExemplars }, onChange }:
       </button>
       <button aria-pressed={hasExemplars} onClick={() => onChange({ hasExemplars: !hasExemplars })}>
         Exemplars
-      </button>
-    </div>
-  );
-}
-
-function Range({ state: { rangeMs }, onChange }: ControlsProps) {
-  const commit = (text: string) => {
-    const parsed = parseDuration(text);
-    return parsed ? onChange({ rangeMs: parsed }) : "Enter a duration, such as 1h30m.";
-  };
-  const choose = (chosen = rangeMs) => onChange({ rangeMs: chosen });
-  return (
-    <div class="joined">
-      <TextField label="Range" value={formatDuration(rangeMs)} size={6} onCommit={commit} />
-      <button aria-label="Shorter range" onClick={() => choose(RANGES_MS.findLast((ms) => ms < rangeMs))}>
-        −
-      </button>
-      <button aria-label="Longer range" onClick={() => choose(RANGES_MS.find((ms) => ms > rangeMs))}>
-        +
-      </button>
-    </div>
-  );
-}
-
-function End({ state: { endMs, isRange, rangeMs }, onChange }: ControlsProps) {
-  const zone = useZone();
-  const commit = (text: string) => {
-    const parsed = parseTime(text, zone);
-    if (parsed === undefined && !["", "now"].includes(text.trim())) return "Enter a time, such as 2026-01-31 12:00.";
-    return onChange({ endMs: parsed });
-  };
-  const move = (sign: number) => {
-    const moved = (endMs ?? Date.now()) + sign * (isRange ? rangeMs / 2 : INSTANT_MOVE_MS);
-    onChange({ endMs: moved < Date.now() ? moved : undefined });
-  };
-  return (
-    <div class="joined">
-      <TextField
-        label={isRange ? "End" : "Time"}
-        value={endMs === undefined ? "" : formatTime(endMs, zone)}
-        size={18}
-        placeholder="now"
-        onCommit={commit}
-      />
-      <button aria-label="Earlier" onClick={() => move(-1)}>
-        ‹
-      </button>
-      <button aria-label="Later" onClick={() => move(1)}>
-        ›
       </button>
     </div>
   );

@@ -22,8 +22,10 @@ type ExemplarsAnswer = { seriesLabels: Labels; exemplars: { labels: Labels; valu
 /** The exemplars of `expr`, highest value first. Without an expression, nothing is requested. */
 export function useExemplars(expr: string | undefined, grid: Grid): { exemplars?: Exemplar[]; failure?: Failure } {
   const parameters = { query: expr, start: grid.startMs / 1000, end: grid.endMs / 1000 };
-  const path = expr && withParameters("api/v1/query_exemplars", parameters);
-  const { answer, failure } = useAnswer<ExemplarsAnswer>(path, { asForm: true });
+  const pathAt = () => withParameters("api/v1/query_exemplars", parameters);
+  // The exemplars stay while those of a refreshed graph are requested.
+  const subject = expr && `exemplars of ${expr}`;
+  const { answer, failure } = useAnswer<ExemplarsAnswer>(subject, { pathAt, asForm: true, round: grid.endMs });
   const exemplars = useMemo(
     () =>
       answer?.value

@@ -6,7 +6,7 @@ import { Notice } from "../../parts/notice";
 import { SeriesName } from "../../parts/values";
 import { isDark } from "../../shell/preferences";
 import { useStore } from "../../store";
-import type { Labels } from "../../text/labels";
+import { formatSeries, type Labels } from "../../text/labels";
 import { counted, formatValue } from "../../text/number";
 import { Canvas, type Drawing } from "./canvas";
 import { type Series, stack, valuesOnGrid } from "./result";
@@ -30,15 +30,17 @@ export function Graph({ series, isStacked, isFromZero, ...drawing }: GraphProps)
   const lines = useMemo(
     () =>
       shown.map((one, i) => ({
+        name: formatSeries(one.labels),
         labels: one.labels,
         colour: colours[i % colours.length]!,
         values: valuesOnGrid(one, drawing.grid),
       })),
     [shown, colours],
   );
-  /** The positions of the lines that are drawn; none stands for all. */
-  const [chosen, setChosen] = useState<number[]>([]);
-  const drawn = useMemo(() => lines.filter((_, i) => isDrawn(chosen, i)), [lines, chosen]);
+  /** The names of the lines that are drawn; none stands for all. A refresh can add, move and remove lines. */
+  const [names, setChosen] = useState<string[]>([]);
+  const chosen = useMemo(() => names.filter((name) => lines.some((line) => line.name === name)), [lines, names]);
+  const drawn = useMemo(() => lines.filter(({ name }) => isDrawn(chosen, name)), [lines, chosen]);
   const content = useMemo(() => {
     const values = drawn.map((line) => line.values);
     const heights = isStacked ? stack(values) : values;
@@ -67,29 +69,29 @@ export function Graph({ series, isStacked, isFromZero, ...drawing }: GraphProps)
   );
 }
 
-function isDrawn(chosen: number[], line: number): boolean {
-  return chosen.length === 0 || chosen.includes(line);
+function isDrawn(chosen: string[], name: string): boolean {
+  return chosen.length === 0 || chosen.includes(name);
 }
 
 interface LegendProps {
-  lines: { labels: Labels; colour: string; values: (number | null)[] }[];
-  chosen: number[];
-  setChosen: (chosen: number[]) => void;
+  lines: { name: string; labels: Labels; colour: string; values: (number | null)[] }[];
+  chosen: string[];
+  setChosen: (chosen: string[]) => void;
 }
 
 function Legend({ lines, chosen, setChosen }: LegendProps) {
-  const choose = (event: MouseEvent, i: number) => {
-    const others = chosen.filter((other) => other !== i);
-    if (event.ctrlKey || event.metaKey || event.shiftKey) setChosen(chosen.includes(i) ? others : [...chosen, i]);
-    else setChosen(chosen.length === 1 && chosen[0] === i ? [] : [i]);
+  const choose = (event: MouseEvent, name: string) => {
+    const others = chosen.filter((other) => other !== name);
+    if (event.ctrlKey || event.metaKey || event.shiftKey) setChosen(chosen.includes(name) ? others : [...chosen, name]);
+    else setChosen(chosen.length === 1 && chosen[0] === name ? [] : [name]);
   };
   return (
     <div class="legend" role="group" aria-label="Legend">
-      {lines.map(({ labels, colour, values }, i) => (
+      {lines.map(({ name, labels, colour, values }) => (
         <button
-          aria-pressed={isDrawn(chosen, i)}
+          aria-pressed={isDrawn(chosen, name)}
           title="Click to draw only this series; Shift+click adds one"
-          onClick={(event) => choose(event, i)}
+          onClick={(event) => choose(event, name)}
         >
           <span class="swatch" style={{ background: colour }} />
           <SeriesName labels={labels} />

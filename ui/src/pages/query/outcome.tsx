@@ -7,8 +7,10 @@ import { useAnswer } from "../../api/use_answer";
 import { CsvButton } from "../../parts/export";
 import { Empty } from "../../parts/layout";
 import { Annotations, FailureNotice } from "../../parts/notice";
-import { formatElapsed } from "../../text/duration";
+import { Time } from "../../parts/values";
+import { formatElapsed, parseDuration } from "../../text/duration";
 import { counted } from "../../text/number";
+import { EmptyResult } from "./empty_result";
 import { ExemplarTable, useExemplars } from "./exemplars";
 import { Explain, type Explanation } from "./explain";
 import { Graph } from "./graph";
@@ -34,12 +36,16 @@ function pathOf({ expr, tab, isRange, endMs }: PanelState, grid: Grid): string {
 }
 
 export function Outcome({ state, round, onChange }: OutcomeProps) {
-  const { expr, tab, rangeMs, endMs, resolution } = state;
-  const grid = useMemo(() => gridOf(state, Date.now()), [expr, rangeMs, endMs, resolution, round]);
-  const path = pathOf(state, grid);
+  const { expr, tab } = state;
+  const pathAt = (nowMs: number) => pathOf(state, gridOf(state, nowMs));
+  // The same for each refresh, so that a result stays until the next one has come.
+  const path = pathAt(0);
+  const everyMs = tab === "table" || tab === "graph" ? parseDuration(state.refresh) : undefined;
   const [stopped, setStopped] = useState("");
   const isStopped = stopped === `${round} ${path}`;
-  const { answer, failure, isLoading } = useAnswer<unknown>(isStopped ? undefined : path, { asForm: true, round });
+  const asking = { pathAt, everyMs, asForm: true, round };
+  const { answer, askedMs = 0, failure, isLoading } = useAnswer<unknown>(isStopped ? undefined : path, asking);
+  const grid = useMemo(() => gridOf(state, askedMs), [answer]);
   if (isStopped) return <Empty>The query was stopped.</Empty>;
   if (isLoading) {
     return (
@@ -48,9 +54,16 @@ export function Outcome({ state, round, onChange }: OutcomeProps) {
       </p>
     );
   }
-  if (failure || !answer) return failure ? <QueryFailure expr={expr} failure={failure} /> : null;
+  if (!answer || (failure && !everyMs)) return failure ? <QueryFailure expr={expr} failure={failure} /> : null;
   return (
     <>
+      {failure && (
+        <FailureNotice failure={failure}>
+          <p>
+            The result below is from <Time at={askedMs} />.
+          </p>
+        </FailureNotice>
+      )}
       <Annotations answer={answer} />
       {tab === "explain" ? (
         <Explain explanation={answer.value as Explanation} />
@@ -70,13 +83,7 @@ function Result(props: Omit<OutcomeProps, "round"> & { answer: Answer<QueryResul
     onChange?.({ endMs, rangeMs: Math.max(1, Math.round((endMs - startMs) / 1000)) * 1000 });
   const view = () => {
     if (state.tab === "trace") return answer.trace && <Trace root={answer.trace} />;
-    if (series.length === 0) {
-      return (
-        <Empty>
-          The result is empty. Try another time, or look for the metric in <a href="explore">Explore</a>.
-        </Empty>
-      );
-    }
+    if (series.length === 0) return <EmptyResult expr={state.expr} atMs={state.isRange ? grid.endMs : state.endMs} />;
     if (state.tab === "table") return <ResultTable series={series} type={answer.value.resultType} />;
     const drawing = { series, grid, exemplars, onZoom: onChange && zoom };
     if (state.displayMode === "heatmap") return <HeatmapGraph {...drawing} />;

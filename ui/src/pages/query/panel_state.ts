@@ -27,7 +27,12 @@ export interface PanelState {
   displayMode: DisplayMode;
   isFromZero: boolean;
   hasExemplars: boolean;
+  /** One of `REFRESH_INTERVALS`, or empty for no automatic refresh. */
+  refresh: string;
 }
+
+/** A link must not repeat its queries at any rate. */
+export const REFRESH_INTERVALS = ["5s", "15s", "30s", "1m", "5m", "15m"];
 
 export const NEW_PANEL: PanelState = {
   expr: "",
@@ -40,6 +45,7 @@ export const NEW_PANEL: PanelState = {
   displayMode: "lines",
   isFromZero: false,
   hasExemplars: false,
+  refresh: "",
 };
 
 /** A link must not start any number of queries. */
@@ -87,6 +93,7 @@ function readPanel(get: (key: string) => string): PanelState {
     displayMode: mode === "stacked" || mode === "heatmap" ? mode : "lines",
     isFromZero: get("y_axis_min") === "0",
     hasExemplars: get("show_exemplars") === "1",
+    refresh: REFRESH_INTERVALS.includes(get("refresh")) ? get("refresh") : "",
   };
 }
 
@@ -107,6 +114,7 @@ export function writePanels(panels: PanelState[]): string {
     if (displayMode !== "lines") set("display_mode", displayMode);
     if (hasExemplars) set("show_exemplars", "1");
     if (isFromZero) set("y_axis_min", "0");
+    if (panel.refresh !== "") set("refresh", panel.refresh);
   }
   return `?${parameters}`;
 }
@@ -125,7 +133,10 @@ const ROUND_STEPS_S = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 
  * A step that the page chooses is round, and the instants are multiples of it. Such a grid fits the archive's tiers and
  * the result cache. A step that the user has named is taken as it is.
  */
-export function gridOf({ rangeMs, endMs, resolution }: PanelState, nowMs: number): Grid {
+export function gridOf(
+  { rangeMs, endMs, resolution }: Pick<PanelState, "rangeMs" | "endMs" | "resolution">,
+  nowMs: number,
+): Grid {
   const wantedEndMs = endMs ?? nowMs;
   if (typeof resolution === "number") return { startMs: wantedEndMs - rangeMs, endMs: wantedEndMs, stepMs: resolution };
   const wantedS = rangeMs / 1000 / STEPS[resolution];
