@@ -33,15 +33,20 @@ interface Tier {
   spans: Span[];
 }
 
-const STATES: Record<ArchiveStatus["state"], [Tone, string]> = {
+const STATES: Record<ArchiveStatus["state"], [Tone, label: string, meaning: string]> = {
   none: [
     "plain",
+    "none",
     "This cluster has no archive. The ingesters keep all samples; set --archive.url to archive older ones.",
   ],
-  joining: ["warn", "Object storage has not responded yet."],
-  used: ["good", "Samples are uploaded and queried."],
-  "read-only": ["warn", "Queries read it, but uploads are paused: it is a local directory on one of several nodes."],
-  refused: ["bad", "The node does not use it."],
+  joining: ["warn", "connecting", "Object storage has not responded yet."],
+  used: ["good", "active", "Samples are uploaded and queried."],
+  "read-only": [
+    "warn",
+    "read-only",
+    "Queries read it, but uploads are paused: it is a local directory on one of several nodes.",
+  ],
+  refused: ["bad", "rejected", "The node does not use it."],
 };
 
 const DAY_S = 86_400;
@@ -57,7 +62,7 @@ const TIER_COLUMNS: Column<Tier>[] = [
   {
     title: "Retention",
     kind: "tight",
-    cell: ({ retentionSeconds: kept }) => (kept ? formatDuration(kept * 1000) : "ever"),
+    cell: ({ retentionSeconds: kept }) => (kept ? formatDuration(kept * 1000) : "unlimited"),
   },
   { title: "First day", kind: "tight", cell: ({ spans }) => (spans[0] ? day(spans[0].start) : "–") },
   { title: "Last day", kind: "tight", cell: ({ spans }) => (spans[0] ? lastDay(spans.at(-1)!) : "–") },
@@ -82,7 +87,7 @@ export function ArchivePage() {
         </Loaded>
       </Card>
       <div class="columns">
-        <Card title="Store">
+        <Card title="Storage">
           <Loaded asked={status}>{(value) => <StoreState {...value} />}</Loaded>
         </Card>
         <Card title="Tasks">
@@ -94,7 +99,7 @@ export function ArchivePage() {
 }
 
 function StoreState({ archive, state, error, damaged = [] }: ArchiveStatus) {
-  const [tone, meaning] = STATES[state];
+  const [tone, label, meaning] = STATES[state];
   return (
     <>
       <Facts
@@ -103,7 +108,7 @@ function StoreState({ archive, state, error, damaged = [] }: ArchiveStatus) {
           [
             "State",
             <>
-              <Badge tone={tone}>{state}</Badge> {meaning}
+              <Badge tone={tone}>{label}</Badge> {meaning}
             </>,
           ],
         ]}

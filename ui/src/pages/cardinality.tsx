@@ -73,7 +73,7 @@ export function CardinalityPage() {
           options={LIMITS.map((it) => [it, it])}
           onChange={(it) => setParameters({ limit: it })}
         />
-        {(selector || label) && <a href="cardinality">Show everything</a>}
+        {(selector || label) && <a href="cardinality">Clear filters</a>}
       </div>
       {isWhole && <Loaded asked={tsdb}>{({ headStats }) => <Totals {...headStats} />}</Loaded>}
       <LabelValues selector={selector} label={label || "__name__"} />
@@ -112,7 +112,7 @@ function WholeHead({ headStats, seriesCountByLabelValuePair, memoryInBytesByLabe
           name={name}
         />
       </Card>
-      <Card title="Labels that take the most memory">
+      <Card title="Labels with the highest memory usage">
         <Counts
           heads={["Label", "Bytes"]}
           counts={memoryInBytesByLabelName}

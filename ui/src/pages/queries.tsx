@@ -45,10 +45,10 @@ const RUN_COLUMNS: Column<RunQuery>[] = [
     title: "Range",
     kind: "tight",
     cell: ({ start, end, step }) =>
-      step > 0 ? `${formatDuration((end - start) * 1000)} by ${formatDuration(step * 1000)}` : "instant",
+      step > 0 ? `${formatDuration((end - start) * 1000)}, step ${formatDuration(step * 1000)}` : "instant",
   },
-  { title: "Begun", kind: "tight", cell: ({ since }) => <Time at={since * 1000} />, order: ({ since }) => since },
-  { title: "Time", kind: "number", cell: ({ seconds }) => formatElapsed(seconds), order: ({ seconds }) => seconds },
+  { title: "Started", kind: "tight", cell: ({ since }) => <Time at={since * 1000} />, order: ({ since }) => since },
+  { title: "Duration", kind: "number", cell: ({ seconds }) => formatElapsed(seconds), order: ({ seconds }) => seconds },
 ];
 
 function costColumn(title: string, of: (cost: Cost) => number, format: (number: number) => string): Column<Cost> {
@@ -59,7 +59,7 @@ const COST_COLUMNS = [
   costColumn("Runs", (cost) => cost.count, formatCount),
   costColumn("Failed", (cost) => cost.failed, formatCount),
   costColumn("Average", (cost) => cost.seconds / cost.count, formatElapsed),
-  costColumn("Longest", (cost) => cost.secondsMax, formatElapsed),
+  costColumn("Maximum", (cost) => cost.secondsMax, formatElapsed),
   costColumn("Total", (cost) => cost.seconds, formatElapsed),
 ];
 
@@ -94,7 +94,7 @@ function Active({ isWanted }: { isWanted: (query: Origin) => boolean }) {
     setCanceled(await change(`api/v1/status/active_queries/${encodeURIComponent(id)}`, { method: "DELETE" }));
   const columns: Column<ActiveQuery>[] = [
     ...RUN_COLUMNS,
-    { title: "Action", cell: (query) => <button onClick={() => cancel(query)}>Cancel</button> },
+    { title: "Actions", cell: (query) => <button onClick={() => cancel(query)}>Cancel</button> },
   ];
   return (
     <Card title="Active queries">
@@ -109,7 +109,7 @@ function Active({ isWanted }: { isWanted: (query: Origin) => boolean }) {
           />
         )}
       </Loaded>
-      {isCanceled && <Notice tone="good" title="The query is canceled." />}
+      {isCanceled && <Notice tone="good" title="The query was canceled." />}
       {failure &&
         (failure.status === 404 ? (
           <Notice tone="info" title="The query had already finished." />
@@ -167,7 +167,7 @@ function Slow({ queries, slowerThanSeconds }: { queries: SlowQuery[]; slowerThan
   const columns: Column<SlowQuery>[] = [
     ...RUN_COLUMNS,
     {
-      title: "Outcome",
+      title: "Result",
       cell: ({ outcome }) => <Badge tone={outcome === "success" ? "good" : "warn"}>{outcome}</Badge>,
     },
   ];

@@ -4,7 +4,7 @@ import { useAnswer } from "../api/use_answer";
 import { CopyButton } from "../parts/export";
 import { Search } from "../parts/fields";
 import { Badge, Card, Facts } from "../parts/layout";
-import { Loaded, Notice } from "../parts/notice";
+import { Loaded } from "../parts/notice";
 import { type Column, Table } from "../parts/table";
 import { Time } from "../parts/values";
 import { useParameter } from "../shell/address";
@@ -27,20 +27,10 @@ interface Runtime {
 export function StatusPage() {
   const build = useAnswer<{ version: string; applicationVersion: string }>("api/v1/status/buildinfo");
   const runtime = useAnswer<Runtime>("api/v1/status/runtimeinfo", { everyMs: 10_000 });
-  const notifications = useAnswer<{ text: string; date: string; active: boolean }[]>("api/v1/notifications", {
-    everyMs: 10_000,
-  });
   const config = useAnswer<{ yaml: string }>("api/v1/status/config");
   const limits = useAnswer<Record<string, unknown>>("api/v1/user_limits");
   return (
     <>
-      {notifications.answer?.value
-        .filter(({ active }) => active)
-        .map(({ text, date }) => (
-          <Notice tone="warn" title={text}>
-            <Time at={date} />
-          </Notice>
-        ))}
       <div class="columns">
         <div class="stack">
           <Card title="Build">
@@ -50,7 +40,7 @@ export function StatusPage() {
                   facts={[
                     ["Varve", applicationVersion],
                     ["Prometheus API version", version],
-                    ["UI libraries", <a href="assets/licenses.txt">Licences</a>],
+                    ["UI libraries", <a href="assets/licenses.txt">Licenses</a>],
                   ]}
                 />
               )}
@@ -88,14 +78,14 @@ export function StatusPage() {
 
 function RuntimeFacts(runtime: Runtime) {
   const { reloadConfigSuccess: isLoaded, GOMEMLIMIT: memory } = runtime;
-  const reload = <Badge tone={isLoaded ? "good" : "bad"}>{isLoaded ? "in use" : "the last reload failed"}</Badge>;
+  const reload = <Badge tone={isLoaded ? "good" : "bad"}>{isLoaded ? "loaded" : "reload failed"}</Badge>;
   return (
     <Facts
       facts={[
         ["Host", runtime.hostname],
-        ["Folder", <code>{runtime.CWD}</code>],
+        ["Working directory", <code>{runtime.CWD}</code>],
         ["Started", <Time at={runtime.startTime} />],
-        ["Clock", <Time at={runtime.serverTime} />],
+        ["Server time", <Time at={runtime.serverTime} />],
         [
           "Configuration",
           <>

@@ -72,7 +72,7 @@ export function Confirmation({ question, onClose }: { question: Question; onClos
       <div>{consequence}</div>
       {failure && <FailureNotice failure={failure} />}
       <div class="row end">
-        <button onClick={onClose}>Leave it</button>
+        <button onClick={onClose}>Cancel</button>
         <button
           class="danger"
           aria-disabled={isBusy}

@@ -23,6 +23,29 @@ export function Card({ title, aside, children }: CardProps) {
   );
 }
 
+interface FoldProps {
+  title: string;
+  badges: ComponentChildren;
+  isOpen: boolean;
+  onToggle: (isOpen: boolean) => void;
+  children: ComponentChildren;
+}
+
+/** A section that collapses, in a card with the class `folds`. */
+export function Fold({ title, badges, isOpen, onToggle, children }: FoldProps) {
+  return (
+    <div>
+      <h2>
+        <button class="fold" aria-expanded={isOpen} onClick={() => onToggle(!isOpen)}>
+          <span class="text">{title}</span>
+          {badges}
+        </button>
+      </h2>
+      {isOpen && <div class="stack">{children}</div>}
+    </div>
+  );
+}
+
 export function Badge({ tone, children }: { tone: Tone; children: ComponentChildren }) {
   return <span class={`badge ${tone}`}>{children}</span>;
 }

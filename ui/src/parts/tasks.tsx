@@ -40,7 +40,7 @@ function Progress({ task, unit, done, total, since }: Task) {
           {amount}
           {since && (
             <>
-              , begun <Time at={since} isRelative />
+              , started <Time at={since} isRelative />
             </>
           )}
         </span>

@@ -41,7 +41,7 @@ export function KeysDialog() {
   if (!useStore(areKeysShown)) return null;
   const keys = [...KEYS, ...PAGES.map(({ key, title }) => [`g ${key}`, title] as const)];
   return (
-    <Dialog title="Keys" onClose={() => areKeysShown.set(false)}>
+    <Dialog title="Keyboard shortcuts" onClose={() => areKeysShown.set(false)}>
       <Facts facts={keys.map(([names, effect]) => [effect, names.split(" ").map((name) => <kbd>{name}</kbd>)])} />
     </Dialog>
   );

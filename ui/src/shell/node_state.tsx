@@ -1,12 +1,12 @@
-// What every page says when the node starts, stops, is gone, has a worry, or does not know the user any more.
+// What every page says when the node starts, stops, is gone, has a problem, or does not know the user any more.
 
 import { readiness } from "../api/readiness";
 import { isLoggedOut } from "../api/session";
-import { useBuiltinAlerts } from "../pages/alerts/builtin";
 import { Card } from "../parts/layout";
 import { Notice } from "../parts/notice";
 import { useStore } from "../store";
 import { address } from "./address";
+import { ProblemBanner } from "./problems";
 
 export function NodeNotices() {
   const { phase, text } = useStore(readiness);
@@ -30,18 +30,8 @@ export function NodeNotices() {
         </Notice>
       )}
       {phase === "ready" && text.includes(", but ") && <Notice tone="warn" title={text} />}
-      {phase === "ready" && page !== "alerts" && <BuiltinNotice />}
+      {phase === "ready" && <ProblemBanner page={page} />}
     </>
-  );
-}
-
-function BuiltinNotice() {
-  const alerts = useBuiltinAlerts(30_000).filter((alert) => !alert.silencedBy);
-  if (alerts.length === 0) return null;
-  return (
-    <Notice tone="warn" title="Built-in alerts are firing:">
-      <a href="alerts">{alerts.map(({ labels }) => labels.alertname).join(", ")}</a>
-    </Notice>
   );
 }
 

@@ -64,7 +64,7 @@ function Navigation({ current, skip }: { current: Page; skip: () => void }) {
   return (
     <header class="side">
       <button class="skip" onClick={skip}>
-        Skip to the page
+        Skip to content
       </button>
       <a class="brand" href="query">
         <img src="assets/icon.svg" alt="" width="26" height="26" />
@@ -91,7 +91,7 @@ function Navigation({ current, skip }: { current: Page; skip: () => void }) {
           Documentation
         </a>
         <button class="quiet keys" onClick={() => areKeysShown.set(true)}>
-          Keys <kbd>?</kbd>
+          Shortcuts <kbd>?</kbd>
         </button>
       </nav>
     </header>

@@ -150,7 +150,7 @@ visit("an alert is silenced, and the silence is edited and expired", {}, async (
   await assertOnlyText(page);
   await assertAccessible(page);
 
-  await page.getByRole("link", { name: "Its alerts" }).click();
+  await page.getByRole("link", { name: "Show alerts" }).click();
   await page.getByRole("link", { name: "silenced" }).click();
   await page.goto(`${node.pages}/alerts`);
   await page.getByRole("link", { name: "silenced" }).click();
@@ -161,7 +161,7 @@ visit("an alert is silenced, and the silence is edited and expired", {}, async (
 
   await button(page, "Expire").click();
   await assertAccessible(page);
-  await button(page, "Leave it").click();
+  await button(page, "Cancel").click();
   assert.deepEqual(await silences(), [["active", "known"]]);
   await button(page, "Expire").click();
   await button(page.getByRole("dialog"), "Expire").click();

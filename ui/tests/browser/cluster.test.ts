@@ -38,7 +38,7 @@ async function order(page: Page, opener: string, verb: string): Promise<string> 
   });
   if (!response.ok()) await shows(dialog, "The request was rejected.");
   const refusal = response.ok() ? "" : await dialog.getByRole("alert").innerText();
-  if (refusal) await button(dialog, "Leave it").click();
+  if (refusal) await button(dialog, "Cancel").click();
   await dialog.waitFor({ state: "detached" });
   return refusal;
 }
@@ -81,7 +81,9 @@ visit("a leader is transferred once the user has confirmed it", { failures: /sta
     return replicas[1]!;
   });
   assert.equal(await order(page, `Transfer partition 0 to node ${node}`, "Transfer"), "");
-  await haveTexts(card(page, "Partitions").locator(`tbody tr:first-child td:nth-child(${2 + node}) .badge`), ["leads"]);
+  await haveTexts(card(page, "Partitions").locator(`tbody tr:first-child td:nth-child(${2 + node}) .badge`), [
+    "leader",
+  ]);
 });
 
 visit(
@@ -108,7 +110,7 @@ visit(
     assert.equal(await order(page, `Resume node ${drained}`, "Resume"), "");
     await haveTexts(
       card(page, "Nodes").locator(".badge"),
-      nodes.map(() => "serves"),
+      nodes.map(() => "up"),
     );
   },
 );

@@ -163,9 +163,21 @@ visit("the explorer finds a metric, and its labels lead to their cardinality", {
 
 visit("the timeline has a lane for each tier, with the days that it has", {}, async (page) => {
   await page.goto(`${demo.pages}/archive`);
-  for (const tier of ["5m", "1h", "1d"])
+  for (const tier of ["raw", "5m", "1h", "1d"])
     await page.getByRole("img", { name: new RegExp(`^Tier ${tier} has [1-9]`) }).waitFor();
-  await shows(card(page, "Store"), "used");
+  await shows(card(page, "Storage"), "active");
+});
+
+visit("the demo has a firing alert, and no problem", {}, async (page) => {
+  await page.goto(`${demo.pages}/alerts?by=receiver`);
+  await shows(card(page, "on-call"), "PluginFails");
+  await page.getByRole("link", { name: "Cluster" }).click();
+  await shows(page, "The cluster is healthy.");
+  // Scrapes must not begin before the past is stored, or it would be too old.
+  const { result } = await demo.ask(
+    `api/v1/query?query=${encodeURIComponent('count(up{job!="varve"} offset 5h) / count(up{job!="varve"})')}`,
+  );
+  assert.equal(result[0].value[1], "1");
 });
 
 visit(

@@ -6,7 +6,7 @@ import { withParameters } from "../../api/request";
 import { useAnswer } from "../../api/use_answer";
 import { Bounded } from "../../parts/bounded";
 import { ParameterSwitch, Search, Switch } from "../../parts/fields";
-import { Badge, Card, Empty, Facts, type Tone } from "../../parts/layout";
+import { Badge, Card, Empty, Facts, Fold, type Tone } from "../../parts/layout";
 import { Loaded, Notice } from "../../parts/notice";
 import { AnnotationList, Expression, LabelChips, Time, WebLink } from "../../parts/values";
 import { setParameters, useParameter } from "../../shell/address";
@@ -129,45 +129,39 @@ function ByRule() {
 function AlertingRule({ group, rule }: { group: RuleGroup; rule: Rule }) {
   const alerts = rule.alerts ?? [];
   const [choice, setChoice] = useState<boolean>();
-  const isOpen = choice ?? rule.state === "firing";
+  const badges = (
+    <>
+      <Badge tone={stateTone(rule.state)}>
+        {alerts.length > 1 && `${formatCount(alerts.length)} `}
+        {rule.state}
+      </Badge>
+      {alerts.some((alert) => keptBy(rule, alert)) && <Badge tone="warn">kept</Badge>}
+      {alerts.length > 0 && alerts.every((alert) => alert.silencedBy) && <Badge tone="info">silenced</Badge>}
+      {rule.health === "err" && <Badge tone="bad">error</Badge>}
+      <span class="muted">{group.name}</span>
+    </>
+  );
   return (
-    <div>
-      <h2>
-        <button class="fold" aria-expanded={isOpen} onClick={() => setChoice(!isOpen)}>
-          <span class="text">{rule.name}</span>
-          <Badge tone={stateTone(rule.state)}>
-            {alerts.length > 1 && `${formatCount(alerts.length)} `}
-            {rule.state}
-          </Badge>
-          {alerts.some((alert) => keptBy(rule, alert)) && <Badge tone="warn">kept</Badge>}
-          {alerts.length > 0 && alerts.every((alert) => alert.silencedBy) && <Badge tone="info">silenced</Badge>}
-          {rule.health === "err" && <Badge tone="bad">fails</Badge>}
-          <span class="muted">{group.name}</span>
-        </button>
-      </h2>
-      {isOpen && (
-        <div class="stack">
-          <p>
-            <Expression expr={rule.query} />{" "}
-            {!!rule.duration && <span class="muted">for {formatDuration(rule.duration * 1000)}</span>}
-          </p>
-          {rule.lastError && (
-            <Notice tone="bad" title="The rule cannot be evaluated.">
-              {rule.lastError}
-            </Notice>
-          )}
-          {alerts.length === 0 && (
-            <>
-              <LabelChips labels={rule.labels} />
-              <AnnotationList annotations={rule.annotations ?? {}} />
-            </>
-          )}
-          <Bounded items={alerts} portion={10} noun="alerts">
-            {(alert) => <Active alert={alert} rule={rule} />}
-          </Bounded>
-        </div>
+    <Fold title={rule.name} badges={badges} isOpen={choice ?? rule.state === "firing"} onToggle={setChoice}>
+      <p>
+        <Expression expr={rule.query} />{" "}
+        {!!rule.duration && <span class="muted">for {formatDuration(rule.duration * 1000)}</span>}
+      </p>
+      {rule.lastError && (
+        <Notice tone="bad" title="The rule cannot be evaluated.">
+          {rule.lastError}
+        </Notice>
       )}
-    </div>
+      {alerts.length === 0 && (
+        <>
+          <LabelChips labels={rule.labels} />
+          <AnnotationList annotations={rule.annotations ?? {}} />
+        </>
+      )}
+      <Bounded items={alerts} portion={10} noun="alerts">
+        {(alert) => <Active alert={alert} rule={rule} />}
+      </Bounded>
+    </Fold>
   );
 }
 
@@ -188,7 +182,7 @@ function Active({ alert, rule }: { alert: RuleAlert; rule?: Rule }) {
       )}
       {keepFiringSince && (
         <span class="muted">
-          left the result <Time at={keepFiringSince} isRelative />
+          not returned since <Time at={keepFiringSince} />
         </span>
       )}
     </Alert>
@@ -292,7 +286,7 @@ function Alert({ labels, annotations, since, tone, children }: AlertProps) {
         <div class="row">
           {children}
           <span class="muted">
-            began <Time at={since} isRelative />
+            started <Time at={since} isRelative />
           </span>
         </div>
         <a class="button" href={withParameters("silences", { new: 1, filter: formatMatchers(matchersOf(labels)) })}>

@@ -30,10 +30,10 @@ const COLUMNS: Column<Rule>[] = [
       </div>
     ),
   },
-  { title: "State", cell: ({ state }) => <Badge tone={stateTone(state)}>{state ?? "records"}</Badge> },
+  { title: "State", cell: ({ state }) => <Badge tone={stateTone(state)}>{state ?? "recording"}</Badge> },
   { title: "Health", cell: ({ health }) => <Badge tone={HEALTH_TONES[health]}>{health}</Badge> },
   {
-    title: "Took",
+    title: "Duration",
     kind: "number",
     cell: (rule) => formatElapsed(rule.evaluationTime),
     order: (rule) => rule.evaluationTime,
@@ -69,7 +69,7 @@ export function RulesPage() {
         <Search label="Search groups, names and expressions" />
         <ParameterSwitch
           name="show"
-          label="Kind"
+          label="Type"
           options={[
             ["", "All"],
             ["alerting", "Alerting"],
@@ -88,7 +88,7 @@ function Group({ name, file, rules, interval, evaluationTime, lastEvaluation }: 
     <>
       {evaluationTime > interval && <Badge tone="warn">takes longer than its interval</Badge>}
       <span class="muted">
-        every {formatDuration(interval * 1000)}, last <Time at={lastEvaluation} isRelative />, took{" "}
+        every {formatDuration(interval * 1000)}, last run <Time at={lastEvaluation} isRelative />, took{" "}
         {formatElapsed(evaluationTime)}
       </span>
     </>

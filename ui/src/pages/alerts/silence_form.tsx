@@ -45,13 +45,13 @@ export function SilenceForm({ old, filter, comment }: { old?: Silence; filter: s
   };
   return (
     <div class="columns">
-      <Card title={old ? "Edit the silence" : "New silence"}>
+      <Card title={old ? "Edit silence" : "New silence"}>
         <form class="stack" onSubmit={submit}>
           <Fields draft={draft} zone={zone} onChange={(typed) => setDraft((now) => ({ ...now, ...typed }))} />
           {mistake ? <Notice tone="bad" title={mistake} /> : failure && <FailureNotice failure={failure} />}
           <div class="row end">
             <a class="button" href="silences">
-              Back
+              Cancel
             </a>
             <button class="primary" aria-disabled={isBusy}>
               {old ? "Save" : "Create"}

@@ -121,10 +121,10 @@ function Entry({ silence, onExpire }: { silence: Silence; onExpire: () => void }
           </span>
         </div>
         <div class="row">
-          <a href={withParameters("alerts", { filter })}>Its alerts</a>
+          <a href={withParameters("alerts", { filter })}>Show alerts</a>
           {state === "expired" ? (
             <a class="button" href={withParameters("silences", { new: 1, filter, comment })}>
-              Create again
+              Recreate
             </a>
           ) : (
             <>

@@ -1,9 +1,9 @@
-// The cluster page: nodes, the replicas of each partition, running tasks, and the orders drain, resume and transfer.
+// The cluster page: nodes, the replicas of each partition, running tasks, and the actions drain, resume and transfer.
 
 import { useState } from "preact/hooks";
 import { useAnswer } from "../../api/use_answer";
 import { Confirmation, type Question } from "../../parts/dialog";
-import { Badge, Card, Facts } from "../../parts/layout";
+import { Badge, Card, Facts, type Tone } from "../../parts/layout";
 import { Loaded, Notice } from "../../parts/notice";
 import { type Column, Table } from "../../parts/table";
 import { Tasks } from "../../parts/tasks";
@@ -12,7 +12,14 @@ import { formatElapsed } from "../../text/duration";
 import { counted, formatCount } from "../../text/number";
 import { type ClusterNode, lacksQuorum, type Overview, type Partition, type Replica, troubles } from "./overview";
 
-const TONES = { leads: "good", follows: "plain", lags: "warn", joins: "info", leaves: "info", silent: "bad" } as const;
+const REPLICA_STATES: Record<Replica["state"], [Tone, string]> = {
+  leads: ["good", "leader"],
+  follows: ["plain", "follower"],
+  lags: ["warn", "lagging"],
+  joins: ["info", "joining"],
+  leaves: ["info", "leaving"],
+  silent: ["bad", "down"],
+};
 
 interface PartProps {
   overview: Overview;
@@ -30,7 +37,7 @@ export function ClusterPage() {
         facts={[
           ["Nodes up", `${overview.nodes.filter(({ answers }) => answers).length} of ${overview.nodes.length}`],
           ["Partitions", formatCount(overview.partitions.length)],
-          ["Replicas of each", overview.replication_factor],
+          ["Replication factor", overview.replication_factor],
           ["Series", formatCount(overview.partitions.reduce((sum, { series }) => sum + series, 0))],
         ]}
       />
@@ -71,7 +78,7 @@ function Verdict({ overview }: { overview: Overview }) {
   );
 }
 
-function nodeOrder({ node, drains, replicas }: ClusterNode): Question {
+function nodeAction({ node, drains, replicas }: ClusterNode): Question {
   return {
     title: `${drains ? "Resume" : "Drain"} node ${node}?`,
     consequence: drains
@@ -86,14 +93,14 @@ function nodeOrder({ node, drains, replicas }: ClusterNode): Question {
 function Nodes({ overview, ask }: PartProps) {
   const state = ({ answers, drains }: ClusterNode) =>
     !answers ? (
-      <Badge tone="bad">silent</Badge>
+      <Badge tone="bad">down</Badge>
     ) : drains ? (
-      <Badge tone="warn">drains</Badge>
+      <Badge tone="warn">draining</Badge>
     ) : (
-      <Badge tone="good">serves</Badge>
+      <Badge tone="good">up</Badge>
     );
-  const order = (node: ClusterNode) => {
-    const question = nodeOrder(node);
+  const action = (node: ClusterNode) => {
+    const question = nodeAction(node);
     return (
       <button aria-label={`${question.verb} node ${node.node}`} onClick={() => ask(question)}>
         {question.verb}
@@ -106,17 +113,17 @@ function Nodes({ overview, ask }: PartProps) {
       kind: "tight",
       cell: ({ node }) => (
         <>
-          <strong>{node}</strong> {node === overview.node && <span class="muted">this one</span>}
+          <strong>{node}</strong> {node === overview.node && <span class="muted">this node</span>}
         </>
       ),
     },
     { title: "State", cell: state },
-    { title: "Order", cell: order },
+    { title: "Actions", cell: action },
     { title: "Address", kind: "tight", cell: ({ address }) => <code>{address || "–"}</code> },
     { title: "Zone", cell: ({ zone }) => zone || "–" },
-    { title: "Level", kind: "number", cell: ({ answers, level }) => (answers ? level : "–") },
+    { title: "Feature level", kind: "number", cell: ({ answers, level }) => (answers ? level : "–") },
     { title: "Replicas", kind: "number", cell: ({ replicas }) => replicas },
-    { title: "Leads", kind: "number", cell: ({ leads }) => leads },
+    { title: "Leaders", kind: "number", cell: ({ leads }) => leads },
   ];
   return (
     <Card title="Nodes">
@@ -137,9 +144,9 @@ function transfer(partition: number, node: number): Question {
 
 function Partitions({ overview, ask }: PartProps) {
   const replica = (partition: number, { node, state, applied, copied_percent: copied }: Replica) => (
-    <span class="replica" title={applied === null ? undefined : `It has applied entry ${formatCount(applied)}`}>
-      <Badge tone={TONES[state]}>
-        {state}
+    <span class="replica" title={applied === null ? undefined : `Applied index: ${formatCount(applied)}`}>
+      <Badge tone={REPLICA_STATES[state][0]}>
+        {REPLICA_STATES[state][1]}
         {copied !== undefined && ` ${copied}%`}
       </Badge>
       {state === "follows" && (
@@ -172,7 +179,7 @@ function Partitions({ overview, ask }: PartProps) {
 function Services({ overview: { cluster, level, scraping, rules, forwarding } }: { overview: Overview }) {
   const list = (texts: string[] = []) => (texts.length > 0 ? <Chips texts={texts} /> : "none");
   return (
-    <Card title="About the cluster">
+    <Card title="Cluster details">
       <Facts
         facts={[
           ["ID", <code>{cluster}</code>],

@@ -1,4 +1,4 @@
-// A cluster as `/api/v1/status/cluster` has it, and what is amiss with it.
+// A cluster as `/api/v1/status/cluster` has it, and what is wrong with it.
 
 import { formatElapsed } from "../../text/duration";
 import { counted } from "../../text/number";
@@ -55,28 +55,49 @@ export function lacksQuorum({ replicas }: Partition): boolean {
   return voters.length > 0 && 2 * voters.filter(({ state }) => state === "silent").length >= voters.length;
 }
 
-/** A sentence for each thing that is not as it should be. */
+/** Something that lasts until an operator acts. */
+export interface Problem {
+  /** The cause and the remedy. */
+  text: string;
+  /** As in the metric `varve_problem`, if a process reports it. */
+  kind?: string;
+}
+
+export function problems(overview: Overview): Problem[] {
+  const texts = [nodeProblems, serviceProblems].flatMap((find) => find(overview));
+  return [...processProblems(overview), ...texts.map((text) => ({ text }))];
+}
+
+/** A sentence for each problem, and for each unusual state that the cluster ends by itself or was told to have. */
 export function troubles(overview: Overview): string[] {
-  return [nodeTroubles, partitionTroubles, serviceTroubles, processTroubles].flatMap((find) => find(overview));
+  const drained = overview.nodes.filter(({ drains }) => drains);
+  return [
+    ...problems(overview).map(({ text }) => text),
+    ...(overview.lacks_meta_quorum ? ["The meta group has no quorum."] : []),
+    ...drained.map(
+      ({ node, replicas }) => `Node ${node} is ${replicas > 0 ? "draining" : "drained, and takes no replicas"}.`,
+    ),
+    ...partitionTroubles(overview),
+  ];
 }
 
 /** All processes report refused writes and a lost quorum, so each of these is shown once. */
-function processTroubles({ problems = [], lacks_meta_quorum }: Overview): string[] {
-  const texts = new Map<string, string>();
+function processProblems({ problems = [] }: Overview): Problem[] {
+  const distinct = new Map<string, Problem>();
   for (const { process, kind, message } of problems) {
     const key = kind === "writes_refused" || kind === "quorum_lost" ? kind : `${kind} ${message}`;
-    if (!texts.has(key)) texts.set(key, `Reported by ${process}: ${message}`);
+    if (!distinct.has(key)) distinct.set(key, { kind, text: `Reported by ${process}: ${message}` });
   }
-  return [...(lacks_meta_quorum ? ["The meta group has no quorum."] : []), ...texts.values()];
+  return [...distinct.values()];
 }
 
-function nodeTroubles({ nodes }: Overview): string[] {
-  return nodes.flatMap(({ node, answers, drains, replicas, clock_ahead_s: ahead, shortage }) => [
-    ...(answers ? [] : [`Node ${node} is unreachable.`]),
-    ...(drains ? [replicas > 0 ? `Node ${node} is draining.` : `Node ${node} is drained, and takes no replicas.`] : []),
-    ...(ahead ? [`The clock of node ${node} is ${Math.abs(ahead)} s ${ahead > 0 ? "ahead" : "behind"}.`] : []),
-    ...(shortage ? [`Node ${node} rejects writes: ${shortage}`] : []),
+function nodeProblems({ nodes }: Overview): string[] {
+  const findings = nodes.flatMap(({ node, answers, clock_ahead_s: ahead, shortage }) => [
+    !answers && `Node ${node} is unreachable. Start it, or run varve cluster forget if it will not return.`,
+    ahead && `The clock of node ${node} is ${Math.abs(ahead)} s ${ahead > 0 ? "ahead" : "behind"}. Synchronize it.`,
+    shortage && `Node ${node} rejects writes: ${shortage}`,
   ]);
+  return findings.flatMap((finding) => finding || []);
 }
 
 function partitionTroubles({ partitions, replication_factor: wanted, nodes }: Overview): string[] {
@@ -99,7 +120,7 @@ function partitionTroubles({ partitions, replication_factor: wanted, nodes }: Ov
   );
 }
 
-function serviceTroubles({ archive, scraping, rules, forwarding = [], nodes }: Overview): string[] {
+function serviceProblems({ archive, scraping, rules, forwarding = [], nodes }: Overview): string[] {
   const findings = [
     archive?.node !== undefined &&
       nodes.length > 1 &&

@@ -1,19 +1,21 @@
-// The targets page: what all gateways scrape, how that goes, and which targets relabeling has dropped.
+// The targets page: every scrape job with its targets on all gateways, or with the reason why it has none.
 
 import { useState } from "preact/hooks";
 import { withParameters } from "../../api/request";
+import { tenant } from "../../api/session";
 import { useAnswer } from "../../api/use_answer";
 import { Bounded } from "../../parts/bounded";
-import { ParameterSwitch, Search } from "../../parts/fields";
-import { Badge, Card, Empty } from "../../parts/layout";
-import { Loaded } from "../../parts/notice";
+import { ParameterSwitch, Search, Select } from "../../parts/fields";
+import { Badge, Empty, Fold } from "../../parts/layout";
+import { Loaded, Notice } from "../../parts/notice";
 import { type Column, Table } from "../../parts/table";
 import { LabelChips, Time, WebLink } from "../../parts/values";
-import { useParameter } from "../../shell/address";
+import { setParameters, useParameter } from "../../shell/address";
 import { formatElapsed } from "../../text/duration";
 import { formatSeries, type Labels } from "../../text/labels";
-import { formatCount } from "../../text/number";
+import { counted, formatCount } from "../../text/number";
 import { isFound } from "../../text/search";
+import { Dropped } from "./dropped";
 import { type DiscoveredTarget, RelabelDialog } from "./relabel";
 
 interface ActiveTarget extends DiscoveredTarget {
@@ -29,25 +31,38 @@ interface ActiveTarget extends DiscoveredTarget {
 
 interface Targets {
   activeTargets: ActiveTarget[];
-  droppedTargets: DiscoveredTarget[];
+  /** `null` for a request with a tenant. */
   droppedTargetCounts: Record<string, number> | null;
+}
+
+/** Needs the permission `cluster`. */
+interface ScrapePools {
+  scrapePools: string[];
+  discoveryErrors?: Record<string, string>;
+}
+
+interface Pool {
+  name: string;
+  targets: ActiveTarget[];
+  dropped: number;
+  error?: string;
 }
 
 /** No pool has this name, so the answer has only the number of dropped targets of each pool. */
 const COUNTS_PATH = "api/v1/targets?state=dropped&scrapePool=__none__";
-/** With more dropped targets than this, a pool's list is loaded only on request. */
-const LOADED_AT_ONCE_MAX = 2000;
+
+const EVERY_MS = 5000;
 
 const TONES = { up: "good", down: "bad", unknown: "plain" } as const;
 
-const ACTIVE_COLUMNS: Column<ActiveTarget>[] = [
+const COLUMNS: Column<ActiveTarget>[] = [
   {
-    title: "Health",
+    title: "State",
     cell: ({ health }) => <Badge tone={TONES[health]}>{health}</Badge>,
     order: ({ health }) => health,
   },
   {
-    title: "Target",
+    title: "Endpoint",
     kind: "wide",
     order: ({ scrapeUrl }) => scrapeUrl,
     cell: ({ scrapeUrl, globalUrl, labels, lastError }) => (
@@ -60,28 +75,27 @@ const ACTIVE_COLUMNS: Column<ActiveTarget>[] = [
       </div>
     ),
   },
-  { title: "Every", kind: "number", cell: ({ scrapeInterval }) => scrapeInterval },
+  { title: "Interval", kind: "number", cell: ({ scrapeInterval }) => scrapeInterval },
   { title: "Last scrape", kind: "number", cell: ({ lastScrape }) => <Time at={lastScrape} isRelative /> },
   {
-    title: "Took",
+    title: "Duration",
     kind: "number",
     cell: (it) => formatElapsed(it.lastScrapeDuration),
     order: (it) => it.lastScrapeDuration,
   },
 ];
 
-const DROPPED_COLUMNS: Column<DiscoveredTarget>[] = [
-  {
-    title: "Discovered labels",
-    kind: "wide",
-    cell: ({ discoveredLabels }) => <LabelChips labels={discoveredLabels} />,
-  },
-];
-
 export function TargetsPage() {
-  const state = useParameter("state");
+  const [state, chosen] = [useParameter("state"), useParameter("pool")];
   const isDropped = state === "dropped";
-  const asked = useAnswer<Targets>(isDropped ? COUNTS_PATH : "api/v1/targets?state=active", { everyMs: 5000 });
+  const activePath = withParameters("api/v1/targets", { state: "active", scrapePool: chosen });
+  const active = useAnswer<Targets>(isDropped ? undefined : activePath, { everyMs: EVERY_MS });
+  const dropped = useAnswer<Targets>(COUNTS_PATH, { everyMs: 2 * EVERY_MS });
+  const jobs = useAnswer<ScrapePools>("api/v1/scrape_pools", { everyMs: 2 * EVERY_MS });
+  const counts = dropped.answer?.value.droppedTargetCounts ?? {};
+  const pools = poolsOf(active.answer?.value.activeTargets ?? [], counts, jobs.answer?.value);
+  const names = [...new Set([chosen, "", ...pools.map(({ name }) => name)])].sort();
+  const [areOpen, setOpen] = useState(true);
   const [opened, setOpened] = useState<DiscoveredTarget>();
   const steps: Column<DiscoveredTarget> = {
     title: "Relabeling",
@@ -90,8 +104,15 @@ export function TargetsPage() {
   };
   return (
     <>
-      <div class="row">
+      <div class="row targets">
         <Search label="Search pools, URLs and labels" />
+        <Select
+          label="Scrape pool"
+          isLabelHidden
+          value={chosen}
+          options={names.map((name) => [name, name || "All scrape pools"])}
+          onChange={(pool) => setParameters({ pool })}
+        />
         <ParameterSwitch
           name="state"
           label="State"
@@ -102,119 +123,95 @@ export function TargetsPage() {
             ["dropped", "Dropped"],
           ]}
         />
+        {!isDropped && <button onClick={() => setOpen(!areOpen)}>{areOpen ? "Collapse all" : "Expand all"}</button>}
       </div>
-      <Loaded asked={asked}>
-        {(targets) =>
-          isDropped ? (
-            <Dropped counts={targets.droppedTargetCounts ?? {}} steps={steps} />
-          ) : (
-            <Active targets={targets.activeTargets} health={state} steps={steps} />
-          )
-        }
-      </Loaded>
+      {isDropped ? (
+        <Loaded asked={dropped}>{() => <Dropped counts={counts} steps={steps} />}</Loaded>
+      ) : (
+        <Loaded asked={active}>{() => <Active key={areOpen} pools={pools} areOpen={areOpen} steps={steps} />}</Loaded>
+      )}
       {opened && <RelabelDialog target={opened} onClose={() => setOpened(undefined)} />}
     </>
   );
 }
 
-function byPool<T extends DiscoveredTarget>(targets: T[]): Map<string, T[]> {
-  const pools = new Map<string, T[]>();
-  for (const target of targets) {
-    if (!pools.has(target.scrapePool)) pools.set(target.scrapePool, []);
-    pools.get(target.scrapePool)!.push(target);
-  }
-  return pools;
+/** Every pool that one of the answers names. Those with an error come first. */
+function poolsOf(targets: ActiveTarget[], counts: Record<string, number>, jobs?: ScrapePools): Pool[] {
+  const pools = new Map<string, Pool>();
+  const pool = (name: string) => pools.get(name) ?? pools.set(name, { name, targets: [], dropped: 0 }).get(name)!;
+  for (const name of jobs?.scrapePools ?? []) pool(name);
+  for (const [name, error] of Object.entries(jobs?.discoveryErrors ?? {})) pool(name).error = error;
+  for (const [name, count] of Object.entries(counts)) pool(name).dropped = count;
+  for (const target of targets) pool(target.scrapePool).targets.push(target);
+  return [...pools.values()].sort((a, b) => Number(!a.error) - Number(!b.error) || (a.name < b.name ? -1 : 1));
 }
 
-function Active({
-  targets,
-  health,
-  steps,
-}: {
-  targets: ActiveTarget[];
-  health: string;
+interface ListProps {
+  areOpen: boolean;
   steps: Column<DiscoveredTarget>;
-}) {
-  const search = useParameter("search");
+}
+
+function Active({ pools, ...list }: ListProps & { pools: Pool[] }) {
+  const [search, state, chosen] = [useParameter("search"), useParameter("state"), useParameter("pool")];
   const isWanted = (it: ActiveTarget) =>
-    ["", it.health].includes(health) && isFound(search, it.scrapePool, it.scrapeUrl, formatSeries(it.labels));
-  const [all, found] = [byPool(targets), byPool(targets.filter(isWanted))];
-  if (found.size === 0) {
-    const text =
-      all.size > 0 ? "No target matches." : "There are no targets. Add them with scrape_configs in the configuration.";
-    return (
-      <div class="card">
-        <Empty>{text}</Empty>
-      </div>
-    );
-  }
-  const summary = (pool: ActiveTarget[]) => {
-    const up = pool.filter((target) => target.health === "up").length;
-    const tone = pool.some((target) => target.health === "down") ? "bad" : up === pool.length ? "good" : "plain";
-    return (
-      <Badge tone={tone}>
-        {formatCount(up)} of {formatCount(pool.length)} up
-      </Badge>
-    );
-  };
+    ["", it.health].includes(state) && isFound(search, it.scrapePool, it.scrapeUrl, formatSeries(it.labels));
+  const isWantedItself = ({ name, error }: Pool) =>
+    (state === "" || (state === "down" && !!error)) && isFound(search, name);
+  const found = pools
+    .filter(({ name }) => ["", name].includes(chosen))
+    .map((pool) => ({ pool, rows: pool.targets.filter(isWanted) }))
+    .filter(({ pool, rows }) => rows.length > 0 || isWantedItself(pool));
+  const empty =
+    pools.length > 0
+      ? "No target matches."
+      : "No scrape job is loaded. Jobs come from scrape_configs in --config.file.";
   return (
-    <Bounded items={[...found]} portion={30} noun="scrape pools">
-      {([pool, rows]) => (
-        <Card key={pool} title={pool} aside={summary(all.get(pool)!)}>
-          <Table<ActiveTarget> noun="targets" columns={[...ACTIVE_COLUMNS, steps]} rows={rows} portion={25} />
-        </Card>
-      )}
-    </Bounded>
+    <div class="card folds">
+      {found.length === 0 && <Empty>{empty}</Empty>}
+      <Bounded items={found} portion={30} noun="scrape pools">
+        {(entry) => <ActivePool key={entry.pool.name} {...entry} {...list} />}
+      </Bounded>
+    </div>
   );
 }
 
-function Dropped({ counts, steps }: { counts: Record<string, number>; steps: Column<DiscoveredTarget> }) {
-  const pools = Object.entries(counts).filter(([, count]) => count > 0);
-  if (pools.length === 0)
-    return (
-      <div class="card">
-        <Empty>There are no dropped targets, or you lack the permission to see them.</Empty>
-      </div>
-    );
-  const isFew = pools.reduce((sum, [, count]) => sum + count, 0) <= LOADED_AT_ONCE_MAX;
-  return (
-    <Bounded items={pools} portion={30} noun="scrape pools">
-      {([pool, count]) => <DroppedPool key={pool} pool={pool} count={count} isFew={isFew} steps={steps} />}
-    </Bounded>
-  );
-}
-
-/** The list is loaded once, because it can have hundreds of megabytes. Only the count is kept up to date. */
-function DroppedPool({
-  pool,
-  count,
-  isFew,
-  steps,
-}: {
-  pool: string;
-  count: number;
-  isFew: boolean;
-  steps: Column<DiscoveredTarget>;
-}) {
-  const search = useParameter("search");
-  const [isOpen, setOpen] = useState(isFew);
-  const asked = useAnswer<Targets>(
-    isOpen ? withParameters("api/v1/targets", { state: "dropped", scrapePool: pool }) : undefined,
-  );
-  const show = ({ droppedTargets }: Targets) => {
-    const rows = droppedTargets.filter((it) => isFound(search, pool, formatSeries(it.discoveredLabels)));
-    if (rows.length === 0) return <Empty>No dropped target matches.</Empty>;
-    return <Table noun="dropped targets" columns={[...DROPPED_COLUMNS, steps]} rows={rows} portion={25} />;
-  };
-  return (
-    <Card title={pool} aside={<Badge tone="plain">{formatCount(count)} dropped</Badge>}>
-      {isOpen ? (
-        <Loaded asked={asked}>{show}</Loaded>
+function ActivePool({ pool, rows, areOpen, steps }: ListProps & { pool: Pool; rows: ActiveTarget[] }) {
+  const { name, targets, error } = pool;
+  const [isOpen, setOpen] = useState(areOpen);
+  const up = targets.filter(({ health }) => health === "up").length;
+  const tone = targets.some(({ health }) => health === "down") ? "bad" : up === targets.length ? "good" : "plain";
+  const badges = (
+    <>
+      {targets.length === 0 ? (
+        <Badge tone="warn">no targets</Badge>
       ) : (
-        <Empty>
-          <button onClick={() => setOpen(true)}>Load targets</button>
-        </Empty>
+        <Badge tone={tone}>{`${formatCount(up)} of ${formatCount(targets.length)} up`}</Badge>
       )}
-    </Card>
+      {error && <Badge tone="bad">discovery error</Badge>}
+    </>
+  );
+  return (
+    <Fold title={name} badges={badges} isOpen={isOpen} onToggle={setOpen}>
+      {error && (
+        <Notice tone="bad" title="Targets may be missing or out of date.">
+          <p class="text">{error}</p>
+        </Notice>
+      )}
+      {targets.length === 0 && !error && <NoTargets {...pool} />}
+      {rows.length > 0 && <Table<ActiveTarget> noun="targets" columns={[...COLUMNS, steps]} rows={rows} portion={25} />}
+    </Fold>
+  );
+}
+
+function NoTargets({ name, dropped }: Pool) {
+  if (tenant.get()) return <p class="muted">This job has no targets of this tenant.</p>;
+  if (dropped === 0) return <p class="muted">Service discovery has found no targets. Check its files or filters.</p>;
+  return (
+    <p class="muted">
+      Relabeling has dropped every target.{" "}
+      <a href={withParameters("targets", { state: "dropped", pool: name })}>
+        Show {counted(dropped, "dropped target")}
+      </a>
+    </p>
   );
 }
