@@ -17,6 +17,8 @@ use ::archive::store::{Activity, ArchiveStore, Config, open_for_reading, open_st
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use model::Day;
+use tokio::runtime::Runtime;
+use url::form_urlencoded::byte_serialize;
 
 use self::contents::{ArchivedFile, Contents};
 use crate::commands::arguments::absolute_url;
@@ -121,19 +123,16 @@ pub(crate) struct ArchiveArgs {
 
 impl Archive {
     pub(crate) fn run(self) -> anyhow::Result<()> {
-        if let Self::Move(order) = self {
-            return order.run();
+        match self {
+            Self::Move(order) => order.run(),
+            Self::Release(args) => args.give("release-archive"),
+            Self::Retention { apply, args, server } if args.config.place().is_none() => {
+                retention::ask(&server, args.output, apply)
+            }
+            command => Runtime::new()
+                .context("failed to start the async runtime")?
+                .block_on(command.answer()),
         }
-        if let Self::Release(args) = &self {
-            return args.give("release-archive");
-        }
-        if let Self::Retention { apply, args, server } = &self
-            && args.config.place().is_none()
-        {
-            return retention::ask(server, args.output, *apply);
-        }
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-        runtime.context("failed to start the async runtime")?.block_on(self.answer())
     }
 
     async fn answer(self) -> anyhow::Result<()> {
@@ -216,23 +215,13 @@ impl MoveArgs {
         match &self.to {
             None => self.args.give_at_once("move-archive"),
             Some(url) => {
-                let command = format!("move-archive?url={}", escape(url));
+                let escaped: String = byte_serialize(url.as_bytes()).collect();
+                let command = format!("move-archive?url={escaped}");
                 let before = overview(self.args.server())?;
                 self.args.give(&command, |now| progress::archive_move(&before, now, url))
             }
         }
     }
-}
-
-/// As a part of a URL.
-fn escape(text: &str) -> String {
-    let escaped = text.bytes().map(|byte| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'/' | b':' => {
-            char::from(byte).to_string()
-        }
-        other => format!("%{other:02X}"),
-    });
-    escaped.collect()
 }
 
 impl ArchiveArgs {
@@ -275,15 +264,4 @@ fn nothing_there(store: &ArchiveStore) -> String {
 fn parse_day(text: &str) -> Result<Day, String> {
     let day = Day::parse(text).filter(|day| *day != Day::NONE);
     day.ok_or_else(|| "expected a date such as 2026-11-22".to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_url_arrives_as_it_was_typed() {
-        assert_eq!(escape("/mnt/a b"), "/mnt/a%20b");
-        assert_eq!(escape("s3://b/ä?region=eu&x"), "s3://b/%C3%A4%3Fregion%3Deu%26x");
-    }
 }

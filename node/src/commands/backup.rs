@@ -16,7 +16,7 @@ use chassis::Context;
 use clap::Args;
 use model::calendar::rfc3339;
 use model::size::short;
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, Runtime};
 use transfer::backup::count_samples;
 
 use self::generations::GenerationCommand;
@@ -75,8 +75,7 @@ struct DestinationFlags {
 
 impl BackupArgs {
     pub(crate) fn run(self) -> anyhow::Result<()> {
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-        let runtime = runtime.context("failed to start the async runtime")?;
+        let runtime = Runtime::new().context("failed to start the async runtime")?;
         match &self.command {
             Some(command) => runtime.block_on(Box::pin(command.run())),
             None => runtime.block_on(Box::pin(self.take())),

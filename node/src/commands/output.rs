@@ -30,6 +30,13 @@ pub(crate) fn table(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> 
     lines.iter().map(padded).collect::<Vec<_>>().join("\n")
 }
 
+/// Escapes control characters: text from other users must not control the terminal.
+pub(crate) fn printable(text: &str) -> String {
+    let escaped =
+        |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
+    text.chars().map(escaped).collect()
+}
+
 /// Writes a message to standard error.
 pub(crate) fn report(text: &str) {
     // A closed standard error is no reason to stop.

@@ -26,7 +26,6 @@ use chassis::{Context, blocking};
 use config::ConfigFile;
 use config::scrape_job::ScrapeSettings;
 use forward::ForwardSettings;
-use futures::future::select;
 use model::TimestampMs;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Unit;
@@ -70,12 +69,15 @@ pub(crate) struct LoadedConfig {
 #[derive(Debug, Clone)]
 pub(crate) struct Reloader {
     requests: mpsc::Sender<oneshot::Sender<Result<(), String>>>,
-    loaded: watch::Receiver<LoadedConfig>,
-    scraping: watch::Receiver<Arc<ScrapeSettings>>,
-    rules: watch::Receiver<Arc<RulerSettings>>,
-    forwarding: watch::Receiver<Arc<ForwardSettings>>,
-    limits: LimitsWatch,
-    sources: Sources,
+    pub(crate) loaded: watch::Receiver<LoadedConfig>,
+    pub(crate) scraping: watch::Receiver<Arc<ScrapeSettings>>,
+    /// The rules, and who is notified.
+    pub(crate) rules: watch::Receiver<Arc<RulerSettings>>,
+    pub(crate) forwarding: watch::Receiver<Arc<ForwardSettings>>,
+    /// The current limits of each tenant.
+    pub(crate) limits: LimitsWatch,
+    /// The other systems that queries currently read.
+    pub(crate) sources: Sources,
 }
 
 /// Reads the file whenever it is time.
@@ -178,10 +180,7 @@ impl Reloader {
         let (loaded, scraping) = (task.loaded.subscribe(), task.scraping.subscribe());
         let (rules, forwarding) = (task.rules.subscribe(), task.forwarding.subscribe());
         let auto = config.auto_reload().filter(|_| task.has_files());
-        let stopping = context.tasks.stopping();
-        context.tasks.spawn("reload-config", async move {
-            select(std::pin::pin!(task.run(requests, auto)), std::pin::pin!(stopping)).await;
-        });
+        context.tasks.spawn_until_stopping("reload-config", task.run(requests, auto));
         let limits = current_limits;
         Ok(Self { requests: sender, loaded, scraping, rules, forwarding, limits, sources })
     }
@@ -200,36 +199,6 @@ impl Reloader {
     /// The same for what is no request, such as a signal. The result is logged.
     pub(crate) async fn reload_for(&self, cause: &str) {
         record(cause, &self.reload().await);
-    }
-
-    /// The configuration and its changes.
-    pub(crate) fn loaded(&self) -> watch::Receiver<LoadedConfig> {
-        self.loaded.clone()
-    }
-
-    /// What is scraped, and its changes.
-    pub(crate) fn scraping(&self) -> watch::Receiver<Arc<ScrapeSettings>> {
-        self.scraping.clone()
-    }
-
-    /// Which rules there are, who is notified, and their changes.
-    pub(crate) fn rules(&self) -> watch::Receiver<Arc<RulerSettings>> {
-        self.rules.clone()
-    }
-
-    /// What each tenant may do, always current.
-    pub(crate) const fn limits(&self) -> &LimitsWatch {
-        &self.limits
-    }
-
-    /// The other systems that queries read, always current.
-    pub(crate) const fn sources(&self) -> &Sources {
-        &self.sources
-    }
-
-    /// Who gets a copy of what is stored, and its changes.
-    pub(crate) fn forwarding(&self) -> watch::Receiver<Arc<ForwardSettings>> {
-        self.forwarding.clone()
     }
 }
 

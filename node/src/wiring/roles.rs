@@ -156,7 +156,7 @@ impl Node {
         ingesters.health_monitor(&archive.process, &context, &readiness).start().await;
         let ingester = ingesters.own().cloned();
         if let Some(ingester) = &ingester {
-            ingester.forward(reloader.forwarding());
+            ingester.forward(reloader.forwarding.clone());
         }
         let (port, discovery) = (server.local_address().port(), Discovery::new(&context));
         let enlisted = || EnlistedGateway::new(&ingesters, &reloader, port, &discovery, &context);
@@ -365,7 +365,7 @@ async fn routes_over(
     let gateway = Gateway::new(parts.gateway, context, Arc::clone(&client))?;
     clients.appender = Some(gateway.appender());
     if writes {
-        let loaded = parts.ruler.reloader.loaded();
+        let loaded = parts.ruler.reloader.loaded.clone();
         gateway.follow_config_file(move || Arc::clone(&loaded.borrow().file));
         gateway.elect_ha_replicas(parts.ha_pairs);
         routes = routes.merge(gateway.router()).merge(gateway::influx_ready(server.readiness()));

@@ -21,7 +21,7 @@ use chassis::{Context, Routes, process, status};
 use compactor::StoredRetention;
 use model::calendar::rfc3339;
 use model::size::format_size;
-use model::time::format_duration;
+use model::time::{format_duration, millis};
 use model::{Clock, TenantId, TimestampMs};
 use serde::Serialize;
 use tokio::runtime::Handle;
@@ -134,10 +134,10 @@ impl Status {
             started_ms: clock.now_ms(),
             clock,
             flags: config.flags.values.clone(),
-            config: reloader.loaded(),
+            config: reloader.loaded.clone(),
             // As in Go, the greatest number is no limit.
             memory_limit_bytes: i64::try_from(ingester.memory_limit_bytes()).unwrap_or(i64::MAX),
-            limits: UserLimitsApi::new(config, reloader.limits(), retention.clone()),
+            limits: UserLimitsApi::new(config, &reloader.limits, retention.clone()),
             retention,
             has_ruler: config.target.evaluates_rules(),
         }
@@ -205,7 +205,7 @@ async fn runtime(State(node): State<Arc<Status>>) -> Response {
 
 /// `15d or 10GiB`.
 fn retention(time: Duration, bytes: u64) -> String {
-    let time = format_duration(i64::try_from(time.as_millis()).unwrap_or(i64::MAX));
+    let time = format_duration(millis(time));
     match bytes {
         0 => time,
         bytes => format!("{time} or {}", format_size(bytes)),

@@ -104,7 +104,9 @@ impl NodeApi {
 fn reason(response: &ApiResponse) -> String {
     let message = response.message();
     let remedy = match response.status {
-        _ if message == "admin APIs disabled" => "start the node with --web.enable-admin-api",
+        _ if response.has_error_id("err-varve-admin-disabled") => {
+            "start the node with --web.enable-admin-api"
+        }
         StatusCode::UNAUTHORIZED => "provide valid credentials with --http.config.file",
         StatusCode::NOT_FOUND => {
             "check --url, and upgrade the node if it is older than this program"

@@ -17,7 +17,7 @@ use transfer::api::ApiRequest;
 
 use super::api::{QueryApi, RequestFlags};
 use crate::commands::export::is_closed_pipe;
-use crate::commands::output::report;
+use crate::commands::output::{printable, report};
 use crate::commands::promql::from_standard_input;
 
 const PATH: &str = "/api/v1/sql";
@@ -161,19 +161,6 @@ fn cell(value: &RawValue) -> String {
         Ok(None) => "NULL".to_owned(),
         Err(_) => value.get().to_owned(),
     }
-}
-
-/// Label values must not control the terminal.
-fn printable(text: &str) -> String {
-    let mut shown = String::new();
-    for character in text.chars() {
-        if character.is_control() {
-            shown.extend(character.escape_default());
-        } else {
-            shown.push(character);
-        }
-    }
-    shown
 }
 
 /// Sends the query, and reports the warnings in the headers of its response.

@@ -4,7 +4,7 @@ use model::calendar::rfc3339;
 use serde_json::Value;
 
 use crate::commands::dashboard::{elements, text};
-use crate::commands::output::table;
+use crate::commands::output::{self, table};
 
 /// Unused labels in a row.
 const LABELS_MAX: usize = 8;
@@ -102,7 +102,5 @@ fn abridged(names: &[Value], count: u64, max: usize) -> String {
 
 /// Names come from other users, and must not control the terminal.
 pub(super) fn printable(name: &Value) -> String {
-    let escaped =
-        |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
-    text(name).chars().map(escaped).collect()
+    output::printable(text(name))
 }

@@ -38,7 +38,7 @@ impl Site {
     }
 
     fn jobs(&self) -> Vec<String> {
-        self.reloader.scraping().borrow().jobs.iter().map(|job| job.name.clone()).collect()
+        self.reloader.scraping.borrow().jobs.iter().map(|job| job.name.clone()).collect()
     }
 
     fn is_successful(&self) -> bool {
@@ -78,7 +78,7 @@ async fn a_file_that_is_not_valid_changes_nothing() {
     let reason = site.reloader.reload().await.unwrap_err();
     assert!(reason.contains("did you mean `honor_labels`?"), "{reason}");
     assert!(site.jobs() == ["a"] && !site.is_successful());
-    assert!(site.reloader.loaded().borrow().failed_ms.is_some());
+    assert!(site.reloader.loaded.borrow().failed_ms.is_some());
     let problem = site.problem().unwrap();
     let end = "prometheus.yml:1:32: unknown key `honor_label`; did you mean `honor_labels`?";
     assert!(problem.ends_with(end) && !problem.contains(['\n', '|']), "{problem}");
@@ -86,7 +86,7 @@ async fn a_file_that_is_not_valid_changes_nothing() {
     site.write("scrape_configs: [{job_name: b}, {job_name: c}]\n");
     site.reloader.reload().await.unwrap();
     assert!(site.jobs() == ["b", "c"] && site.is_successful() && site.problem().is_none());
-    assert!(site.reloader.loaded().borrow().file.shown().contains("job_name: c"));
+    assert!(site.reloader.loaded.borrow().file.shown().contains("job_name: c"));
 }
 
 #[tokio::test]
@@ -128,9 +128,9 @@ async fn a_changed_file_is_found_and_one_that_is_not_valid_is_tried_again() {
     let site = Site::new(&["--config.auto-reload", "--config.auto-reload-interval=5s"], VALID);
     // The task has looked at the file when it answers.
     site.reloader.reload().await.unwrap();
-    let mut scraping = site.reloader.scraping();
+    let mut scraping = site.reloader.scraping.clone();
     scraping.mark_unchanged();
-    let mut loaded = site.reloader.loaded();
+    let mut loaded = site.reloader.loaded.clone();
     loaded.mark_unchanged();
     site.write(INVALID);
     for _ in 0..2 {
@@ -147,7 +147,7 @@ async fn a_changed_file_is_found_and_one_that_is_not_valid_is_tried_again() {
 async fn a_problem_ends_when_the_previous_file_is_back() {
     let site = Site::new(&["--config.auto-reload"], VALID);
     site.reloader.reload().await.unwrap();
-    let mut loaded = site.reloader.loaded();
+    let mut loaded = site.reloader.loaded.clone();
     std::fs::remove_file(site.folder.path().join("prometheus.yml")).unwrap();
     loaded.wait_for(|loaded| loaded.failed_ms.is_some()).await.unwrap();
     assert!(site.problem().unwrap().contains("cannot read"));
@@ -174,7 +174,7 @@ async fn an_invalid_template_is_reported_and_does_not_stop_a_reload() {
     assert!(site.jobs() == ["b"] && !site.is_successful());
 
     std::fs::write(&template, "fixed").unwrap();
-    let mut loaded = site.reloader.loaded();
+    let mut loaded = site.reloader.loaded.clone();
     let reloaded = async { loaded.wait_for(|loaded| loaded.failed_ms.is_none()).await.is_ok() };
     assert_eq!(tokio::time::timeout(Duration::from_secs(600), reloaded).await, Ok(true));
 }
@@ -189,6 +189,6 @@ async fn an_invalid_otlp_section_does_not_replace_a_valid_one() {
     assert_eq!(site.reloader.reload().await, Ok(()));
     site.write(invalid);
     assert!(site.reloader.reload().await.unwrap_err().contains("promote_scope"));
-    let file = Arc::clone(&site.reloader.loaded().borrow().file);
+    let file = Arc::clone(&site.reloader.loaded.borrow().file);
     assert_eq!(file.otlp().unwrap().promote_scope_metadata, Some(true));
 }

@@ -62,12 +62,9 @@ pub(super) fn find(
     context: &Context,
 ) -> watch::Receiver<Arc<Alertmanagers>> {
     let (sender, found) = watch::channel(Arc::default());
-    let (stopping, own) = (context.tasks.stopping(), context.clone());
-    context.tasks.spawn("find-alertmanagers", async move {
-        tokio::select! {
-            () = follow(config, &discovery, &own, &sender) => {}
-            () = stopping => {}
-        }
+    let own = context.clone();
+    context.tasks.spawn_until_stopping("find-alertmanagers", async move {
+        follow(config, &discovery, &own, &sender).await;
     });
     found
 }

@@ -19,7 +19,7 @@ pub(super) fn connect(
     tenancy_enabled: bool,
     context: &Context,
 ) -> Routes {
-    let sources = reloader.sources().clone();
+    let sources = reloader.sources.clone();
     sources.start(cluster_id, discovery, context);
     querier.read_from(sources.clone());
     let list = move |request: Request| {

@@ -1,6 +1,5 @@
 //! Connects the retention settings of a process to the archive's record and to that of the ingesters, and serves both.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +14,6 @@ use chassis::routes::AdminScope;
 use chassis::{Context, Routes, status};
 use compactor::{EarlierRetention, RetentionInEffect, RetentionSummary, StoredRetention};
 use config::ConfigFile;
-use futures::future::select;
 use ingester::{ClusterRetention, Ingester, RawRetention};
 use model::calendar::rfc3339;
 use model::{Failure, FailureKind, Tier};
@@ -73,14 +71,14 @@ pub(super) fn follow(
     reloader: &Reloader,
     context: &Context,
 ) {
-    let (mut loaded, limits) = (reloader.loaded(), reloader.limits().clone());
+    let (mut loaded, limits) = (reloader.loaded.clone(), reloader.limits.clone());
     let mut in_effect = stored.in_effect();
     let mut nodes = ingester.as_ref().map(|ingester| ingester.cluster_retention());
     let mut tenants_ms = limits.retention_ms();
     let records = Records { stored, flags, ingester, limits };
     records.configure(&loaded.borrow_and_update().file);
     records.exchange();
-    let (ticker, stopping) = (context.tasks.ticker(), context.tasks.stopping());
+    let ticker = context.tasks.ticker();
     let following = async move {
         loop {
             let nodes_changed = async { nodes.as_mut()?.changed().await.ok() };
@@ -100,9 +98,7 @@ pub(super) fn follow(
             }
         }
     };
-    context.tasks.spawn("follow-retention", async move {
-        select(pin!(following), pin!(stopping)).await;
-    });
+    context.tasks.spawn_until_stopping("follow-retention", following);
 }
 
 impl Records {

@@ -1,6 +1,5 @@
 //! The ruler of this process among those of the cluster.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +9,6 @@ use cluster::client::RulerMembership;
 use cluster::{Append, Evaluate};
 use discovery::Discovery;
 use futures::FutureExt;
-use futures::future::select;
 use ruler::{Ruler, RulerParts};
 
 use super::alertmanagers;
@@ -43,7 +41,7 @@ pub(super) struct RunningRuler {
 impl RulerPlan {
     /// Refuses to start a ruler that could notify nobody because its `alertmanager.yml` is invalid.
     pub(super) async fn check(&self) -> Result<(), ruler::Error> {
-        let settings = Arc::clone(&self.reloader.rules().borrow());
+        let settings = Arc::clone(&self.reloader.rules.borrow());
         Ruler::check_notifications(&settings, &self.config, &self.ingesters.records()).await
     }
 
@@ -61,7 +59,7 @@ impl RulerPlan {
         }
         // Several processes may run on a machine. After a restart, each gets its groups back by its name.
         let name: Arc<str> = format!("{}:{}", process::hostname(), self.port).into();
-        let loaded = self.reloader.loaded();
+        let loaded = self.reloader.loaded.clone();
         let membership = RulerMembership::start(&name, &client, context);
         let parts = RulerParts {
             config: Arc::new(self.config),
@@ -70,7 +68,7 @@ impl RulerPlan {
             node: self.ingesters.own().map(|ingester| ingester.node_id()),
             records: Arc::new(client),
             lease: Arc::<RulerMembership>::clone(&membership),
-            settings: self.reloader.rules(),
+            settings: self.reloader.rules.clone(),
         };
         let found = alertmanagers::find(loaded, self.discovery, context);
         let ruler = Ruler::start(&parts, evaluator, appender, found)?;
@@ -82,10 +80,7 @@ impl RulerPlan {
         let routes = ruler.router();
         let running = RunningRuler { ruler, membership };
         let leaving = running.clone().leave_if_forgotten(context.clone());
-        let stopping = context.tasks.stopping();
-        context.tasks.spawn("ruler-forgotten", async move {
-            select(pin!(leaving), pin!(stopping)).await;
-        });
+        context.tasks.spawn_until_stopping("ruler-forgotten", leaving);
         Ok((Some(running), routes))
     }
 }

@@ -28,7 +28,7 @@ impl EnlistedGateway {
     ) -> Self {
         // Several processes may run on a machine. After a restart, each gets its targets back by its name.
         let name: Arc<str> = format!("{}:{port}", process::hostname()).into();
-        let (settings, client) = (reloader.scraping(), ingesters.scrapers());
+        let (settings, client) = (reloader.scraping.clone(), ingesters.scrapers());
         let registration = Registration::start(&name, settings.clone(), &client, context);
         let scraping = Scraping {
             name,
