@@ -65,14 +65,9 @@ pub(crate) struct Network {
 /// One other replica.
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
-    group: GroupId,
+    network: Network,
     target: u64,
     node: u64,
-    transport: Transport,
-    acknowledged: Acknowledged,
-    ballots: Ballots,
-    liveness: ReplicaLiveness,
-    sessions: GroupSessions,
     /// Whether what is appended are signs of life, which go by the lane for small things.
     is_for_heartbeats: bool,
 }
@@ -103,43 +98,27 @@ impl Network {
     pub(crate) const fn acknowledged(&self) -> &Acknowledged {
         &self.acknowledged
     }
-
-    fn peer(&self, target: u64, member: &Member, is_for_heartbeats: bool) -> Peer {
-        let Self { group, transport, acknowledged, ballots, liveness, sessions } = self.clone();
-        let node = member.node;
-        Peer {
-            group,
-            target,
-            node,
-            transport,
-            acknowledged,
-            ballots,
-            liveness,
-            sessions,
-            is_for_heartbeats,
-        }
-    }
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Peer {
-        self.peer(target, member, false)
+        Peer { network: self.clone(), target, node: member.node, is_for_heartbeats: false }
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, member: &Member) -> Peer {
-        self.peer(target, member, true)
+        Peer { network: self.clone(), target, node: member.node, is_for_heartbeats: true }
     }
 }
 
 impl Peer {
     fn way(&self) -> proto::raft::Way {
-        message::way(self.transport.cluster(), self.group, self.target)
+        message::way(self.network.transport.cluster(), self.network.group, self.target)
     }
 
     fn link(&self) -> Result<Arc<PeerLink>, Unreachable<TypeConfig>> {
-        self.transport.to(self.node).map_err(|error| Unreachable::new(&error))
+        self.network.transport.to(self.node).map_err(|error| Unreachable::new(&error))
     }
 
     /// Asks within the time that openraft gives.
@@ -161,12 +140,12 @@ impl Peer {
         option: &RPCOption,
     ) -> Result<Answer, Failed> {
         let question = Question::Vote(message::put_vote_request(request));
-        let ballot = self.ballots.ask(&request.vote);
+        let ballot = self.network.ballots.ask(&request.vote);
         let (control, way) = (self.link()?.control(), self.way());
         let (vote_times, (sender, answer)) =
-            (self.transport.vote_times().clone(), oneshot::channel());
-        let stopping = self.transport.tasks().stopping();
-        self.transport.tasks().spawn("raft-vote", async move {
+            (self.network.transport.vote_times().clone(), oneshot::channel());
+        let stopping = self.network.transport.tasks().stopping();
+        self.network.transport.tasks().spawn("raft-vote", async move {
             let asked = Instant::now();
             let answer = tokio::time::timeout(LATE_VOTE_TIMEOUT, control.ask(way, question));
             let (answer, stopping) = (pin!(answer), pin!(stopping));
@@ -195,7 +174,7 @@ impl Peer {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(lost)) => Err(unreachable(lost)),
             Err(_) => {
-                let (id, target) = (self.group.replica, self.target);
+                let (id, target) = (self.network.group.replica, self.target);
                 Err(Timeout { action, id, target, timeout }.into())
             }
         }
@@ -206,15 +185,15 @@ impl Peer {
         request: AppendEntriesRequest<TypeConfig>,
         option: &RPCOption,
     ) -> Appended {
-        if self.liveness.is_muted(request.vote.leader_id) {
+        if self.network.liveness.is_muted(request.vote.leader_id) {
             return Err(unreachable("the leader lost its quorum and is allowing a new election"));
         }
-        self.acknowledged.lead_by(&request.vote);
+        self.network.acknowledged.lead_by(&request.vote);
         let question = Question::Heartbeat(message::put_append(self.way(), &request));
         match self.ask(question, RPCTypes::AppendEntries, option).await? {
             Answer::Heartbeat(answer) => {
                 let answer = message::take_appended(answer).map_err(unreachable)?;
-                self.acknowledged.note(self.group, self.target, &answer);
+                self.network.acknowledged.note(self.network.group, self.target, &answer);
                 Ok(answer)
             }
             _ => Err(other_answer()),
@@ -243,10 +222,10 @@ impl NetStreamAppend<TypeConfig> for Peer {
             let opened = async {
                 let link = peer.link()?;
                 let (mut shared, window) = (link.shared_stream(), link.window.clone());
-                let acknowledged = peer.acknowledged.clone();
+                let acknowledged = peer.network.acknowledged.clone();
                 let input = input.inspect(move |request| acknowledged.lead_by(&request.vote));
                 let answers = if shared.is_supported().await.map_err(unreachable)? {
-                    shared.append(peer.way(), input, window, &peer.sessions).boxed()
+                    shared.append(peer.way(), input, window, &peer.network.sessions).boxed()
                 } else {
                     let input = commit_notices::without_needless(input);
                     let answers = append::append(link.data.clone(), peer.way(), input, window);
@@ -254,7 +233,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
                 };
                 let heard = answers.map(|answer| {
                     let answer = answer.map_err(unreachable)?;
-                    peer.acknowledged.note(peer.group, peer.target, &answer);
+                    peer.network.acknowledged.note(peer.network.group, peer.target, &answer);
                     Ok(answer)
                 });
                 Ok(heard.boxed())
@@ -263,7 +242,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
             if opened.is_err() {
                 // openraft backs off as it takes entries from `input`, which nobody has begun to read.
                 jitter::sleep(RETRY_DELAY).await;
-                peer.liveness.await_connection(peer.target).await;
+                peer.network.liveness.await_connection(peer.target).await;
             }
             opened
         })
@@ -301,7 +280,7 @@ impl NetTransferLeader<TypeConfig> for Peer {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, Failed> {
-        self.liveness.begin_transfer(request.from_leader().leader_id);
+        self.network.liveness.begin_transfer(request.from_leader().leader_id);
         let question = Question::Transfer(message::put_transfer(&request));
         match self.ask(question, RPCTypes::TransferLeader, &option).await? {
             Answer::Transfer(answer) => {
@@ -328,8 +307,8 @@ impl NetSnapshot<TypeConfig> for Peer {
             self.way(),
             vote,
             snapshot.snapshot,
-            self.transport.snapshot_rate(),
-            Arc::clone(self.transport.environment()),
+            self.network.transport.snapshot_rate(),
+            Arc::clone(self.network.transport.environment()),
         );
         tokio::select! {
             installed = installed => Ok(SnapshotResponse::new(installed?)),
