@@ -66,12 +66,11 @@ impl ClientError {
 /// What the system says: `connection refused`.
 pub(super) fn system_text(error: &io::Error) -> String {
     let text = error.to_string();
-    if error.raw_os_error().is_none() {
-        return text;
-    }
-    let text = text.split(" (os error").next().unwrap_or_default();
+    let Some((text, number)) = text.split_once(" (os error") else { return text };
+    // The error for a missing file may end with a hint.
+    let hint = number.split_once(')').unwrap_or_default().1;
     let (first, rest) = text.split_at(text.chars().next().map_or(0, char::len_utf8));
-    first.to_lowercase() + rest
+    first.to_lowercase() + rest + hint
 }
 
 /// The words after a status: the server's own, or the usual ones.
@@ -112,5 +111,6 @@ mod tests {
             assert_eq!(system_text(&io::Error::from_raw_os_error(code)), text);
         }
         assert_eq!(system_text(&io::Error::other("Odd")), "Odd");
+        assert_eq!(system_text(&io::Error::other("Gone (os error 2); why")), "gone; why");
     }
 }

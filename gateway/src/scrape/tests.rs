@@ -62,7 +62,7 @@ async fn each_instant_of_a_target_makes_one_sample() {
 }
 
 /// Answers of broken targets by path, and what is told of them. `URL` stands for the target's.
-const BROKEN: [(&str, &str, &str); 10] = [
+const BROKEN: [(&str, &str, &str); 11] = [
     (
         "/404",
         "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n",

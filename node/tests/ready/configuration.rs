@@ -74,6 +74,8 @@ fn assert_wrong_locations_are_explained(node: &Varve) {
         let error = ask(&arguments).expect_err("it is a mistake");
         assert!(error.contains(expected), "{error}");
     }
+    let misspelled = node.request("GET /prometheus/api/v1/lables", "", b"");
+    assert!(misspelled.text().contains("lists the endpoints"), "{}", misspelled.text());
     for request in ["POST /", "POST /api/v1/writes"] {
         let reply = node.request(request, "X-Prometheus-Remote-Write-Version: 0.1.0\r\n", b"");
         assert!(reply.text().contains("remote write to /api/v1/write"), "{}", reply.text());

@@ -266,7 +266,8 @@ const fn described(command: &MetaCommand) -> &'static str {
     match command {
         MetaCommand::ConfirmReplicas { .. } => "replicas have copied the partition",
         MetaCommand::AssignSlots { .. } => "the new partition receives its series",
-        _ => "the new partition is placed on other nodes",
+        MetaCommand::Place { .. } => "the new partition is placed on other nodes",
+        _ => "the cluster's table has changed",
     }
 }
 
