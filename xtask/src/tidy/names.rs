@@ -9,8 +9,9 @@ use super::sources::{declared, production};
 /// What every role or service has one of. They are written with their module, as `io::Error` is.
 const ONE_PER_MODULE: &[&str] = &["Config", "Error"];
 
-/// Settings have the names that Prometheus gives them, and are written with their section.
-const SETTINGS: [&str; 2] = ["core/config/src/sections/", "core/config/src/values.rs"];
+/// Settings and protocol messages have the names that Prometheus gives them, and are written with their module.
+const PROMETHEUS_NAMES: [&str; 3] =
+    ["core/config/src/sections/", "core/config/src/values.rs", "node/testkit/src/remote_write.rs"];
 
 /// Names that still stand for several things. Give one of them another name and take the line away;
 /// none is added.
@@ -19,9 +20,9 @@ const TO_BE_RENAMED: &[&str] = &[];
 pub(super) fn check(files: &[TextFile]) -> Vec<String> {
     let mut places: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     let mut breaches = Vec::new();
-    let is_setting = |path: &str| SETTINGS.iter().any(|settings| path.starts_with(settings));
+    let is_exempt = |path: &str| PROMETHEUS_NAMES.iter().any(|prefix| path.starts_with(prefix));
     let sources = files.iter().filter(|file| file.path.contains("/src/"));
-    for file in sources.filter(|file| !is_setting(&file.path)) {
+    for file in sources.filter(|file| !is_exempt(&file.path)) {
         for (at, line) in production(file).enumerate().filter(|(_, line)| line.starts_with("pub "))
         {
             if let Some(name) = declared(line) {
