@@ -39,6 +39,7 @@ export function lanesOf(all: Series[], stepMs: number, endMs: number): Lane[] {
     let period: Period | undefined;
     for (const [seconds, value] of samples) {
       const startMs = Math.round(seconds * 1000) - stepMs;
+      if (startMs >= endMs) break;
       if (period?.endMs !== startMs) lane.periods.push((period = { state, startMs, endMs, count: 0 }));
       period.endMs = Math.min(startMs + stepMs, endMs);
       period.count = Math.max(period.count, Number(value));
@@ -46,5 +47,5 @@ export function lanesOf(all: Series[], stepMs: number, endMs: number): Lane[] {
     }
   }
   for (const { periods } of lanes.values()) periods.sort((a, b) => a.startMs - b.startMs);
-  return [...lanes.values()].sort((a, b) => b.lastMs - a.lastMs);
+  return [...lanes.values()].filter(({ periods }) => periods.length > 0).sort((a, b) => b.lastMs - a.lastMs);
 }

@@ -16,7 +16,7 @@ export function Controls({ state, onChange }: ControlsProps) {
     <div class="row controls">
       {(tab === "explain" || tab === "trace") && (
         <Switch
-          label="Kind of query"
+          label="Query type"
           value={isRange ? "range" : "instant"}
           options={[
             ["instant", "Instant"],

@@ -69,7 +69,7 @@ function StageView({ name, plan, steps, series, memoryBytes, fragments, archive 
       <Table noun="fragments" columns={FRAGMENT_COLUMNS} rows={fragments} empty="This stage reads no samples." />
       {archive && <Table noun="parts of the archive" columns={ARCHIVE_COLUMNS} rows={archive} />}
       <details>
-        <summary>What the querier executes</summary>
+        <summary>Execution plan</summary>
         <pre>{plan}</pre>
       </details>
     </>

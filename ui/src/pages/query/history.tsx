@@ -40,7 +40,7 @@ export function HistoryDialog({ onChoose, onClose }: { onChoose: (expr: string) 
       </div>
       {queries.length > 0 && (
         <div class="row end">
-          <button onClick={() => kept.set("")}>Clear the history</button>
+          <button onClick={() => kept.set("")}>Clear history</button>
         </div>
       )}
     </Dialog>

@@ -35,7 +35,7 @@ export function QueryPage() {
       ))}
       <div class="row apart">
         <button disabled={panels.length >= PANELS_MAX} onClick={() => edit((now) => [...now, NEW_PANEL])}>
-          Add a query
+          Add query
         </button>
         <CopyButton label="Copy link" text={sharedLink} />
       </div>

@@ -35,8 +35,8 @@ export function Trace({ root }: { root: TraceNode }) {
   };
   const count = (number?: number) => (number === undefined ? "" : formatCount(number));
   const columns: Column<TraceRow>[] = [
-    { title: "Part", kind: "wide", cell: message },
-    { title: "Time", kind: "number", cell: ({ node }) => formatElapsed(node.duration_msec / 1000) },
+    { title: "Operation", kind: "wide", cell: message },
+    { title: "Duration", kind: "number", cell: ({ node }) => formatElapsed(node.duration_msec / 1000) },
     { title: "Share", cell: ({ node }) => <Bar share={node.duration_msec / root.duration_msec} /> },
     { title: "Rows", kind: "number", cell: ({ node }) => count(node.rows) },
     { title: "Samples", kind: "number", cell: ({ node }) => count(node.samples) },
