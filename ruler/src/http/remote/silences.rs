@@ -96,7 +96,7 @@ impl RulesApi {
     /// Handles a request if it names this ruler.
     pub(super) async fn handle(&self, forwarded: ForwardedRequest) -> Option<RemoteAnswer> {
         let ForwardedRequest { ruler, method, uri, tenant, content_type, body } = forwarded;
-        if *ruler != *self.name {
+        if *ruler != *self.dispatcher.name {
             return None;
         }
         // The header would be ignored, and the caller would reach the silences of another tenant.
