@@ -12,6 +12,7 @@ pub(crate) mod remote;
 mod rule_filter;
 mod rules;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +27,7 @@ use chassis::status::api_error;
 use chassis::{Routes, tenant};
 use cluster::records::{Records, RulerLease};
 use model::{Failure, FailureKind, TenantId};
+use parking_lot::Mutex;
 use serde::Serialize;
 use tracing::warn;
 
@@ -53,6 +55,8 @@ pub(crate) struct RulesApi {
     pub(crate) schedule: Arc<Schedule>,
     pub(crate) alertmanagers: Arc<AlertmanagerQueues>,
     pub(crate) dispatcher: Arc<Dispatcher>,
+    /// The ids of the last forwarded POSTs, newest first.
+    pub(crate) forwarded_posts: Mutex<VecDeque<u64>>,
 }
 
 /// A group with what is known of it.

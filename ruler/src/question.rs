@@ -23,6 +23,8 @@ pub(crate) enum RulerQuestion {
 /// A request to Alertmanager's API, whose caller has the permission for it and for the tenant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ForwardedRequest {
+    /// Random. A question is delivered again if the leader that relays it changes.
+    pub(crate) id: u64,
     pub(crate) ruler: String,
     pub(crate) method: String,
     /// The path with its parameters.

@@ -145,6 +145,7 @@ impl Ruler {
             schedule,
             alertmanagers,
             dispatcher,
+            forwarded_posts: <_>::default(),
         };
         Ok(Self { api: Arc::new(api), stopping })
     }

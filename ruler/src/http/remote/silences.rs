@@ -1,8 +1,8 @@
 //! Silences on a process without a ruler, and the lists of alerts that they apply to. The server has checked the caller's
 //! permission and origin, and the tenant is checked here; then a ruler handles the request.
 //!
-//! Every ruler hears every question. So a request names the one that handles it, and is never repeated: each attempt could
-//! create another silence.
+//! Every ruler hears every question. So a request names the one that handles it, and that one ignores a POST that it has
+//! seen: each attempt could create another silence.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use chassis::access::Right;
 use chassis::audit::AuditDetail;
 use chassis::routes::RouteAccess;
 use chassis::status::json_text;
-use chassis::{Routes, tenant};
+use chassis::{Routes, jitter, tenant};
 use cluster::records::RulerLease;
 use model::{Failure, FailureKind, TenantId};
 use serde_json::Value;
@@ -28,6 +28,9 @@ use crate::records::packed::{pack, unpack};
 
 /// The largest body of a request, in bytes. The record of a silence is far smaller.
 const BODY_BYTES_MAX: usize = 1 << 20;
+
+/// How many POSTs a ruler remembers. A repeat comes within seconds.
+const REMEMBERED_POSTS_MAX: usize = 256;
 
 /// The routes of [`alertmanager::forwarded_router`], with the permissions that a ruler demands.
 pub(super) fn router(rulers: Arc<dyn RulerLease>, tenancy_enabled: bool) -> Routes {
@@ -63,6 +66,7 @@ async fn forward(
     let ruler: Option<String> = answer(rulers, &RulerQuestion::Name).await?;
     let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok());
     let question = pack(&RulerQuestion::Forward(ForwardedRequest {
+        id: jitter::number(),
         ruler: ruler.ok_or_else(|| unavailable(NO_RULER.to_owned()))?,
         method: parts.method.to_string(),
         uri: parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default(),
@@ -95,8 +99,8 @@ fn audit_detail(answer: &RemoteAnswer, tenant: &TenantId) -> String {
 impl RulesApi {
     /// Handles a request if it names this ruler.
     pub(super) async fn handle(&self, forwarded: ForwardedRequest) -> Option<RemoteAnswer> {
-        let ForwardedRequest { ruler, method, uri, tenant, content_type, body } = forwarded;
-        if *ruler != *self.dispatcher.name {
+        let ForwardedRequest { id, ruler, method, uri, tenant, content_type, body } = forwarded;
+        if *ruler != *self.dispatcher.name || (method == "POST" && !self.is_new_post(id)) {
             return None;
         }
         // The header would be ignored, and the caller would reach the silences of another tenant.
@@ -110,6 +114,15 @@ impl RulesApi {
         let routes = alertmanager::forwarded_router(&self.dispatcher);
         RemoteAnswer::read(routes.oneshot(request).await.into_response()).await
     }
+
+    /// Remembers `id`.
+    fn is_new_post(&self, id: u64) -> bool {
+        let mut known = self.forwarded_posts.lock();
+        let is_new = !known.contains(&id);
+        known.push_front(id);
+        known.truncate(REMEMBERED_POSTS_MAX);
+        is_new
+    }
 }
 
 #[cfg(test)]
@@ -121,19 +134,21 @@ mod tests {
         "endsAt": "2100-01-01T00:00:00Z", "matchers": [{"name": "a", "value": "b", "isRegex": false}]}"#;
 
     #[tokio::test(start_paused = true)]
-    async fn only_the_named_ruler_handles_a_request_and_only_for_silences() {
+    async fn only_the_named_ruler_handles_a_request_once_and_only_for_silences() {
         let site = RulerSite::start("groups: []");
         site.at(1).await;
-        for (ruler, tenant, call, expected) in [
-            ("ruler:9009", "anonymous", "POST /api/v2/silences", Some(200)),
-            ("other:9009", "anonymous", "POST /api/v2/silences", None),
-            ("ruler:9009", "a", "POST /api/v2/silences", Some(503)),
-            ("ruler:9009", "anonymous", "POST /api/v2/alerts", Some(405)),
-            ("ruler:9009", "anonymous", "GET /api/v2/status", Some(404)),
-            ("ruler:9009", "anonymous", "GET /alerting/api/v1/alerts", Some(404)),
+        for (id, ruler, tenant, call, expected) in [
+            (1, "ruler:9009", "anonymous", "POST /api/v2/silences", Some(200)),
+            (1, "ruler:9009", "anonymous", "POST /api/v2/silences", None),
+            (2, "other:9009", "anonymous", "POST /api/v2/silences", None),
+            (3, "ruler:9009", "a", "POST /api/v2/silences", Some(503)),
+            (4, "ruler:9009", "anonymous", "POST /api/v2/alerts", Some(405)),
+            (5, "ruler:9009", "anonymous", "GET /api/v2/status", Some(404)),
+            (6, "ruler:9009", "anonymous", "GET /alerting/api/v1/alerts", Some(404)),
         ] {
             let (method, uri) = call.split_once(' ').unwrap();
             let question = RulerQuestion::Forward(ForwardedRequest {
+                id,
                 ruler: ruler.to_owned(),
                 method: method.to_owned(),
                 uri: uri.to_owned(),
