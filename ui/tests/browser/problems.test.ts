@@ -76,6 +76,7 @@ visit("a login without the permission cluster gets only the built-in alerts", as
   await page.goto(`${querier.pages}/targets`);
   await shows(banner(page), "the service discovery of job registry has failed");
   await haveTexts(pools(page), ["dropping", "empty", "listed", "registry"]);
+  await shows(page, "To see its errors, you need the cluster permission.");
   assert.doesNotMatch(await page.locator("main").innerText(), /static_config/);
 });
 

@@ -46,6 +46,8 @@ interface Pool {
   targets: ActiveTarget[];
   dropped: number;
   error?: string;
+  /** Whether the login could see an error. */
+  isErrorKnown: boolean;
 }
 
 /** No pool has this name, so the answer has only the number of dropped targets of each pool. */
@@ -88,8 +90,8 @@ const COLUMNS: Column<ActiveTarget>[] = [
 export function TargetsPage() {
   const [state, chosen] = [useParameter("state"), useParameter("pool")];
   const isDropped = state === "dropped";
-  const activePath = withParameters("api/v1/targets", { state: "active", scrapePool: chosen });
-  const active = useAnswer<Targets>(isDropped ? undefined : activePath, { everyMs: EVERY_MS });
+  // All pools are requested, since some logins learn their names only from their targets.
+  const active = useAnswer<Targets>(isDropped ? undefined : "api/v1/targets?state=active", { everyMs: EVERY_MS });
   const dropped = useAnswer<Targets>(COUNTS_PATH, { everyMs: 2 * EVERY_MS });
   const jobs = useAnswer<ScrapePools>("api/v1/scrape_pools", { everyMs: 2 * EVERY_MS });
   const counts = dropped.answer?.value.droppedTargetCounts ?? {};
@@ -138,7 +140,8 @@ export function TargetsPage() {
 /** Every pool that one of the answers names. Those with an error come first. */
 function poolsOf(targets: ActiveTarget[], counts: Record<string, number>, jobs?: ScrapePools): Pool[] {
   const pools = new Map<string, Pool>();
-  const pool = (name: string) => pools.get(name) ?? pools.set(name, { name, targets: [], dropped: 0 }).get(name)!;
+  const pool = (name: string) =>
+    pools.get(name) ?? pools.set(name, { name, targets: [], dropped: 0, isErrorKnown: !!jobs }).get(name)!;
   for (const name of jobs?.scrapePools ?? []) pool(name);
   for (const [name, error] of Object.entries(jobs?.discoveryErrors ?? {})) pool(name).error = error;
   for (const [name, count] of Object.entries(counts)) pool(name).dropped = count;
@@ -203,9 +206,10 @@ function ActivePool({ pool, rows, areOpen, steps }: ListProps & { pool: Pool; ro
   );
 }
 
-function NoTargets({ name, dropped }: Pool) {
+function NoTargets({ name, dropped, isErrorKnown }: Pool) {
   if (tenant.get()) return <p class="muted">This job has no targets of this tenant.</p>;
-  if (dropped === 0) return <p class="muted">Service discovery has found no targets. Check its files or filters.</p>;
+  const hint = isErrorKnown ? "Check its files or filters." : "To see its errors, you need the cluster permission.";
+  if (dropped === 0) return <p class="muted">Service discovery has found no targets. {hint}</p>;
   return (
     <p class="muted">
       Relabeling has dropped every target.{" "}
