@@ -37,7 +37,7 @@ use crate::labels::LabelLimits;
 use crate::metrics::GatewayMetrics;
 use crate::rejections::{Reason, Rejections};
 use crate::remote_write::Reserve;
-use crate::series_cache::{CacheSize, Fingerprint, SeriesCache, SeriesLocation};
+use crate::series_cache::{Fingerprint, SeriesCache, SeriesLocation};
 use crate::warnings::Warning;
 use partition_buffer::Frame;
 use sharder::{PartitionBuffers, Sharder};
@@ -214,11 +214,6 @@ impl Distributor {
         let evicted =
             self.cache.learn(routes, position, None, dropped.map(|print| (print, series)));
         self.metrics.count_evictions(evicted);
-    }
-
-    /// The size of the series cache.
-    pub(crate) fn cache_size(&self) -> CacheSize {
-        self.cache.size()
     }
 
     /// A sharder for all partitions, or for `only` one, whose series all go with their labels then.

@@ -51,7 +51,6 @@ use crate::remote_write::{RequestLimits, Version, decoder};
 use buffers::{BufferPool, RequestBuffers};
 use decompression::Codec;
 use ha_pairs::{Admission, ElectedReplica};
-use media_type::MediaError;
 use plain::Received;
 use rate::Rates;
 use rejection_log::{RejectionLog, Sender};
@@ -69,7 +68,7 @@ pub(crate) struct WriteApi {
     config: Config,
     distributor: Arc<Distributor>,
     in_flight: Arc<Semaphore>,
-    metrics: Arc<GatewayMetrics>,
+    pub(crate) metrics: Arc<GatewayMetrics>,
     rates: Rates,
     rule_rates: Rates,
     rejections: RejectionLog,
@@ -112,15 +111,14 @@ impl WriteApi {
     async fn write(
         &self,
         request: Request,
-        version: Result<Version, MediaError>,
+        version: Result<Version, Failure>,
         tenant: Result<TenantId, Failure>,
     ) -> Result<WriteOutcome, RequestError> {
         if request.method() != Method::POST {
             return Err(RequestError::Method);
         }
         check_web_page(request.headers(), self.config.cors_origin.as_ref())?;
-        let version = version.map_err(|error| error.failure())?;
-        let tenant = tenant?;
+        let (version, tenant) = (version?, tenant?);
         self.check_origin(request.headers())?;
         let declares_zstd = media_type::declares_zstd(request.headers());
         let ignored = [self.tenant_warning(&request), warnings::extra_label(&request)];
@@ -202,7 +200,7 @@ impl WriteApi {
         match replica {
             None => pair_warning = self.pair_warning(version, tenant, body, &mut *source),
             Some(ElectedReplica { label, covered_ms, .. }) => {
-                source = Box::new(WithoutReplicaLabel::new(source, label, *covered_ms));
+                source = Box::new(WithoutReplicaLabel { source, label, covered_ms: *covered_ms });
             }
         }
         let mut outcome = self.distribute(tenant, &mut *source, partitions, lease).await?;

@@ -98,7 +98,7 @@ impl Gateway {
             &self.config.ha_tracker,
             client.clone(),
             Arc::clone(clock),
-            self.handler.ha_metrics(),
+            self.handler.metrics.ha_pairs.clone(),
         );
         let tracker = Arc::new(tracker);
         if self.handler.ha_pairs.set(Arc::clone(&tracker)).is_err() {

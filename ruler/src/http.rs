@@ -23,7 +23,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use chassis::access::Right;
 use chassis::problems::{ProblemKind, Problems};
-use chassis::status::api_error;
+use chassis::status::{Success, api_error};
 use chassis::{Routes, tenant};
 use cluster::records::{Records, RulerLease};
 use model::{Failure, FailureKind, TenantId};
@@ -65,15 +65,6 @@ struct ShownGroup {
     held: Arc<HeldGroup>,
     /// `None` if its owner does not answer.
     status: GroupStatus,
-}
-
-/// Prometheus' envelope around an answer.
-#[derive(Serialize)]
-struct Success<T> {
-    status: &'static str,
-    data: T,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
 }
 
 /// The routes of rules and alerts, and Alertmanager's API.
@@ -134,7 +125,7 @@ impl RulesApi {
 /// Prometheus' JSON around an answer with warnings, or an error.
 fn answer<T: Serialize>(answer: Result<(T, Vec<String>), Failure>) -> Response {
     match answer {
-        Ok((data, warnings)) => Json(Success { status: "success", data, warnings }).into_response(),
+        Ok((data, warnings)) => Json(Success::new(data, &warnings)).into_response(),
         Err(failure) => api_error(&failure),
     }
 }

@@ -46,10 +46,19 @@ const CONFLICT: &str = "err-varve-delete-state";
 const CLIENT_CLOSED_REQUEST: u16 = 499;
 
 /// Prometheus' envelope around an answer.
-#[derive(Serialize)]
-struct Success<T> {
+#[derive(Debug, Serialize)]
+pub struct Success<'a, T> {
     status: &'static str,
     data: T,
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    warnings: &'a [String],
+}
+
+impl<'a, T> Success<'a, T> {
+    /// The envelope of `data`, with `warnings` if there are any.
+    pub const fn new(data: T, warnings: &'a [String]) -> Self {
+        Self { status: "success", data, warnings }
+    }
 }
 
 /// Prometheus' error envelope, in its field order.
@@ -112,7 +121,7 @@ pub fn text(failure: &Failure) -> Response {
 #[must_use]
 pub fn api<T: Serialize>(answer: Result<T, Failure>) -> Response {
     match answer {
-        Ok(data) => Json(Success { status: "success", data }).into_response(),
+        Ok(data) => Json(Success::new(data, &[])).into_response(),
         Err(failure) => api_error(&failure),
     }
 }

@@ -17,7 +17,7 @@ pub(crate) struct CacheSizeCollector(pub(crate) Weak<Distributor>);
 impl Collector for CacheSizeCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let Some(distributor) = self.0.upgrade() else { return Ok(()) };
-        let size = distributor.cache_size();
+        let size = distributor.cache().size();
         for (name, help, unit, value) in [
             ("series_cache_entries", "Series in the series cache", None, size.entries),
             (

@@ -13,20 +13,11 @@ use crate::series_cache::CacheView;
 
 /// A request of the elected replica of an HA pair.
 pub(crate) struct WithoutReplicaLabel<'a> {
-    source: Box<dyn BatchSource + 'a>,
-    label: &'a str,
-    covered_ms: Option<TimestampMs>,
-}
-
-impl<'a> WithoutReplicaLabel<'a> {
-    /// What `source` has, without `label`. `covered_ms` is as in [`cluster::Destination`].
-    pub(crate) const fn new(
-        source: Box<dyn BatchSource + 'a>,
-        label: &'a str,
-        covered_ms: Option<TimestampMs>,
-    ) -> Self {
-        Self { source, label, covered_ms }
-    }
+    pub(crate) source: Box<dyn BatchSource + 'a>,
+    /// The label that is removed.
+    pub(crate) label: &'a str,
+    /// As in [`cluster::Destination`].
+    pub(crate) covered_ms: Option<TimestampMs>,
 }
 
 impl BatchSource for WithoutReplicaLabel<'_> {

@@ -23,7 +23,6 @@ use super::body::Lease;
 use super::buffers::RequestBuffers;
 use crate::batch::BatchSource;
 use crate::distribute::WriteOutcome;
-use crate::ha_pairs::metrics::HaPairMetrics;
 use crate::ha_pairs::suggestion::lacks_cluster;
 use crate::ha_pairs::{Decision, HaOutcome, HaSender, HeldRequest, Recovery};
 use crate::remote_write::first_series::FirstSeries;
@@ -140,10 +139,6 @@ impl WriteApi {
         let (pairs, now_ms) = (tracker.list(tenant).await?, tracker.now_ms());
         let pairs = pairs.into_iter().map(|pair| ShownPair::new(pair, now_ms));
         Ok(ShownPairs { pairs: pairs.collect() })
-    }
-
-    pub(crate) fn ha_metrics(&self) -> HaPairMetrics {
-        self.metrics.ha_pairs.clone()
     }
 
     async fn recover_one(

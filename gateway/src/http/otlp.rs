@@ -18,7 +18,8 @@ use otlp::json::{JsonError, Transcoder};
 
 use self::encoding::Encoding;
 use super::buffers::RequestBuffers;
-use super::plain::{Compression, Received};
+use super::decompression::Codec;
+use super::plain::Received;
 use super::rejection_log::Sender;
 use super::response::RequestError;
 use super::{WriteApi, body, warnings};
@@ -113,7 +114,7 @@ impl WriteApi {
         request: Request,
         tenant: Result<TenantId, Failure>,
     ) -> Result<Received<'_>, RequestError> {
-        let declared = Compression::of(request.headers(), GRPC_ENCODING)?;
+        let declared = Codec::of(request.headers(), GRPC_ENCODING)?;
         let sizes = self.config.otlp_sizes();
         let mut received = self.receive_compressed(request, tenant, sizes).await?;
         let compression = remove_grpc_prefix(&mut received.buffers.compressed, declared)?;
@@ -123,7 +124,10 @@ impl WriteApi {
 }
 
 /// Returns the compression of the message. A client may send it uncompressed, whatever it has `declared`.
-fn remove_grpc_prefix(body: &mut Vec<u8>, declared: Compression) -> Result<Compression, Failure> {
+fn remove_grpc_prefix(
+    body: &mut Vec<u8>,
+    declared: Option<Codec>,
+) -> Result<Option<Codec>, Failure> {
     let Some((&[flag, a, b, c, d], message)) = body.split_first_chunk::<GRPC_PREFIX_BYTES>() else {
         return Err(not_otlp("the gRPC call has no message"));
     };
@@ -132,8 +136,8 @@ fn remove_grpc_prefix(body: &mut Vec<u8>, declared: Compression) -> Result<Compr
     }
     body.drain(..GRPC_PREFIX_BYTES);
     match (flag, declared) {
-        (0, _) => Ok(Compression::None),
-        (1, Compression::With(_)) => Ok(declared),
+        (0, _) => Ok(None),
+        (1, Some(_)) => Ok(declared),
         _ => Err(not_otlp("the compression flag of the gRPC message does not match grpc-encoding")),
     }
 }
@@ -169,11 +173,10 @@ fn not_otlp(text: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::decompression::Codec;
 
     #[test]
     fn a_grpc_body_is_exactly_one_message() {
-        let (plain, gzip) = (Compression::None, Compression::With(Codec::Gzip));
+        let (plain, gzip) = (None, Some(Codec::Gzip));
         for (mut body, declared, expected) in [
             (vec![0, 0, 0, 0, 0], plain, Some((plain, vec![]))),
             (vec![0, 0, 0, 0, 1, 7], gzip, Some((plain, vec![7]))),

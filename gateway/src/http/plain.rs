@@ -23,26 +23,19 @@ pub(super) struct Received<'a> {
     pub(super) lease: Lease<'a>,
 }
 
-/// How a body is compressed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Compression {
-    None,
-    With(Codec),
-}
-
-impl Compression {
-    /// Reads the header `name`.
-    pub(super) fn of(headers: &HeaderMap, name: HeaderName) -> Result<Self, Failure> {
+impl Codec {
+    /// Reads the header `name`; `None` if the body is not compressed.
+    pub(super) fn of(headers: &HeaderMap, name: HeaderName) -> Result<Option<Self>, Failure> {
         let value = headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
         let is = |known: &str| value.eq_ignore_ascii_case(known.as_bytes());
         if is("") || is("identity") {
-            return Ok(Self::None);
+            return Ok(None);
         }
         if is("gzip") || is("x-gzip") {
-            return Ok(Self::With(Codec::Gzip));
+            return Ok(Some(Self::Gzip));
         }
         if is("zstd") {
-            return Ok(Self::With(Codec::Zstd));
+            return Ok(Some(Self::Zstd));
         }
         let remedy = match is("snappy") {
             true => {
@@ -74,7 +67,7 @@ impl WriteApi {
         tenant: Result<TenantId, Failure>,
         sizes: RequestSizes,
     ) -> Result<Received<'_>, RequestError> {
-        let compression = Compression::of(request.headers(), CONTENT_ENCODING)?;
+        let compression = Codec::of(request.headers(), CONTENT_ENCODING)?;
         let mut received = self.receive_compressed(request, tenant, sizes).await?;
         self.decompress(&mut received, compression, sizes).await?;
         Ok(received)
@@ -95,19 +88,19 @@ impl WriteApi {
     pub(super) async fn decompress(
         &self,
         received: &mut Received<'_>,
-        compression: Compression,
+        compression: Option<Codec>,
         sizes: RequestSizes,
     ) -> Result<(), Failure> {
         let RequestBuffers { compressed, decoded, .. } = &mut *received.buffers;
         let (sent_bytes, bytes_max) = (compressed.len(), sizes.decoded_bytes_max);
         match compression {
-            Compression::With(codec) => {
+            Some(codec) => {
                 codec.decompress(compressed, bytes_max, &mut received.lease, decoded).await?;
             }
-            Compression::None if sent_bytes > bytes_max => {
+            None if sent_bytes > bytes_max => {
                 return Err(body::decoded_too_large(bytes_max));
             }
-            Compression::None => std::mem::swap(compressed, decoded),
+            None => std::mem::swap(compressed, decoded),
         }
         self.metrics.count_bytes(sent_bytes, decoded.len());
         Ok(())

@@ -59,7 +59,7 @@ struct Tally {
 }
 
 /// Writes the lines. Clones are the same log.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub(super) struct RejectionLog {
     tasks: Tasks,
     troubles: Arc<Mutex<HashMap<Trouble, Option<Tally>>>>,
@@ -145,12 +145,6 @@ impl RejectionLog {
                 return;
             }
         }
-    }
-}
-
-impl fmt::Debug for RejectionLog {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RejectionLog").field("troubles", &self.troubles.lock().len()).finish()
     }
 }
 

@@ -8,6 +8,7 @@ use axum::extract::{Request, State};
 use axum::http::header;
 use axum::response::Response;
 use bytes::Bytes;
+use chassis::status::Success;
 use chassis::tenant;
 use model::labels::METRIC_NAME;
 use model::time::parse_duration_ms;
@@ -33,14 +34,6 @@ const IGNORED_MATCHERS_MAX: usize = 128;
 
 /// VictoriaMetrics' default.
 const RECORDS_LIMIT: usize = 1000;
-
-#[derive(Serialize)]
-struct Envelope<'a, T> {
-    status: &'static str,
-    data: &'a T,
-    #[serde(skip_serializing_if = "<[String]>::is_empty")]
-    warnings: &'a [String],
-}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -80,7 +73,7 @@ async fn report_body(api: &QueryApi, request: Request) -> Result<Body, Failure> 
         let report = api.engine.usage_report(&tenant, &usage, api.clock.now_ms(), &limiter);
         let mut report = api.gather_list(Box::pin(report)).await?;
         report.metrics.truncate(limit);
-        encode(&Envelope { status: "success", data: &report, warnings: &report.warnings }, &limiter)
+        encode(&Success::new(&report, &report.warnings), &limiter)
     });
     answer.await
 }
@@ -93,7 +86,7 @@ async fn check_body(api: &QueryApi, request: Request) -> Result<Body, Failure> {
         let check =
             api.engine.check_drop_rules(&tenant, &usage, rules, api.clock.now_ms(), &limiter);
         let check = api.gather_list(Box::pin(check)).await?;
-        encode(&Envelope { status: "success", data: &check, warnings: &check.warnings }, &limiter)
+        encode(&Success::new(&check, &check.warnings), &limiter)
     });
     answer.await
 }

@@ -70,5 +70,5 @@ async fn dropped_series_leave_room_in_the_cache() {
     bench.distributor = Distributor::new(client, 640, LimitsWatch::default(), Arc::default());
     set_rules(&bench, &[DROP_UP]);
     assert_eq!(bench.write(&scrape(3_000, 1)).await.unwrap().dropped.samples(), 3_000);
-    assert_eq!(bench.distributor.cache_size().entries, 480);
+    assert_eq!(bench.distributor.cache().size().entries, 480);
 }

@@ -149,7 +149,7 @@ impl PageComparer {
     /// Series that the cache knows, for tests.
     #[cfg(test)]
     pub(super) fn cached_series(&self) -> usize {
-        self.distributor.cache_size().entries
+        self.distributor.cache().size().entries
     }
 
     async fn read(
