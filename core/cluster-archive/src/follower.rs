@@ -183,7 +183,7 @@ impl Follower {
                 member.nodes = [*node].into();
                 store.join(&member).await?;
                 if let Some(ingester) = own {
-                    ingester.service.folder.set(store.clone());
+                    ingester.service.folder.get_or_init(|| store.clone());
                 }
             }
             // The node that has it takes care of it. Without an owner it is not there, and queries would find nothing.
@@ -245,7 +245,7 @@ impl Follower {
             let holds = matches!(last, Some(Standing::Holds { .. }));
             keeper.is_accepted = !holds && ingester.is_accepted().boxed().await;
             let polled = keeper.poll(self.cluster_leases(ingester).boxed()).await;
-            *ingester.report.original_alive_until.lock() = keeper.holder_alive_until();
+            *ingester.report.original_alive_until.lock() = keeper.holder_alive_until;
             match polled {
                 Ok(standing) if last.as_ref() == Some(&standing) => {}
                 Ok(standing) => {

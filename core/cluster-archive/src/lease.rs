@@ -92,7 +92,8 @@ pub(crate) struct LeaseKeeper {
     /// In a copy: the holder's lease at the last poll.
     holder: Option<Lease>,
     /// In a copy that has seen the holder renew its lease: when the next renewal is overdue.
-    holder_alive_until: Option<Instant>,
+    /// Meaningful while the standing is [`Standing::Outdated`].
+    pub(crate) holder_alive_until: Option<Instant>,
 }
 
 impl LeaseKeeper {
@@ -214,12 +215,6 @@ impl LeaseKeeper {
     /// How long the next poll may wait while the archive is idle: until a holder has to renew its lease.
     pub(crate) fn idle_pause(&self) -> Duration {
         self.renewed.map_or(Duration::ZERO, |at| RENEWAL_INTERVAL.saturating_sub(at.elapsed()))
-    }
-
-    /// Until when this copy has evidence that its original is running. Meaningful while the standing is
-    /// [`Standing::Outdated`].
-    pub(crate) const fn holder_alive_until(&self) -> Option<Instant> {
-        self.holder_alive_until
     }
 
     /// A holder responds to a contender by renewing its lease. Without a contender, it does so only when a renewal is due.

@@ -49,9 +49,9 @@ const ROUNDS_MAX: usize = 16;
 /// Moves the archive, if that is this node's business.
 #[derive(Debug)]
 pub(crate) struct Mover {
-    ingester: Arc<ArchiveNode>,
-    stores: Stores,
-    may_move: Arc<AtomicBool>,
+    pub(crate) ingester: Arc<ArchiveNode>,
+    pub(crate) stores: Stores,
+    pub(crate) may_move: Arc<AtomicBool>,
 }
 
 /// The destination of a move.
@@ -75,14 +75,6 @@ struct Done {
 }
 
 impl Mover {
-    pub(crate) const fn new(
-        ingester: Arc<ArchiveNode>,
-        stores: Stores,
-        may_move: Arc<AtomicBool>,
-    ) -> Self {
-        Self { ingester, stores, may_move }
-    }
-
     pub(crate) async fn run(self) {
         let (mut topology, mut done) = (self.ingester.topology.subscribe(), Done::default());
         loop {

@@ -118,7 +118,8 @@ impl ArchiveNode {
             (Some(ArchiveLocation::Url(now)), Some(url)) if is_same_place(now, url) => Ok(false),
             (Some(location), _) => {
                 if let Some(url) = &url {
-                    self.check_move(location, self.service.folder.path(), url)?;
+                    let own_place = self.service.folder.get().map(ToString::to_string);
+                    self.check_move(location, own_place, url)?;
                 }
                 self.meta.propose(ArchiveCommand::Move { url }).await
             }

@@ -122,8 +122,8 @@ impl ProcessArchive {
         users: Box<dyn ArchiveUsers>,
         context: &Context,
     ) {
-        let mover =
-            Mover::new(Arc::clone(&ingester), self.stores.clone(), Arc::clone(&self.may_move));
+        let (stores, may_move) = (self.stores.clone(), Arc::clone(&self.may_move));
+        let mover = Mover { ingester: Arc::clone(&ingester), stores, may_move };
         context.tasks.spawn_until_stopping("move-archive", mover.run());
         let (watcher, stores) = (Arc::clone(&ingester), self.stores.clone());
         context.tasks.spawn_until_stopping("watch-archive", async move {

@@ -8,6 +8,7 @@ use archive::store::remote::{ListQuery, ObjectList, PART_BYTES_MAX};
 use async_trait::async_trait;
 use chassis::grpc;
 use cluster::TopologyWatch;
+use cluster::service::check_cluster;
 use model::{Failure, FailureKind};
 use proto::archive::archive_server::{Archive, ArchiveServer};
 use proto::archive::{
@@ -22,36 +23,20 @@ use crate::backup::staging::BackupStaging;
 pub(crate) const MESSAGE_BYTES_MAX: usize = 4 << 20;
 const _: () = assert!(PART_BYTES_MAX < MESSAGE_BYTES_MAX as u64);
 
-/// The archive that this node has for others, once it has one. Clones are the same.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct SharedFolder(Arc<OnceLock<ArchiveStore>>);
-
 /// Answers other processes of the cluster. Clones are the same.
 #[derive(Debug, Clone)]
 pub struct ArchiveService {
-    pub(crate) folder: SharedFolder,
+    /// The archive in this node's directory, once it has had one. Others may read it also after it has moved: its records say so.
+    pub(crate) folder: Arc<OnceLock<ArchiveStore>>,
     pub(crate) staging: BackupStaging,
     topology: TopologyWatch,
-}
-
-impl SharedFolder {
-    /// Others may read it from now on, also after the archive has moved: its records say so.
-    pub(crate) fn set(&self, store: ArchiveStore) {
-        // There is one folder in a storage path.
-        _ = self.0.set(store);
-    }
-
-    /// Its path, if this node has had an archive since its start.
-    pub(crate) fn path(&self) -> Option<String> {
-        self.0.get().map(ToString::to_string)
-    }
 }
 
 impl ArchiveService {
     /// That of a node that has no archive in its directory yet.
     #[must_use]
     pub fn new(topology: TopologyWatch) -> Self {
-        Self { folder: SharedFolder::default(), staging: BackupStaging::default(), topology }
+        Self { folder: Arc::default(), staging: BackupStaging::default(), topology }
     }
 
     /// The service, ready to be mounted.
@@ -62,23 +47,15 @@ impl ArchiveService {
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    fn check_cluster(&self, cluster: &[u8]) -> Result<(), Status> {
-        if *cluster != self.topology.current().cluster {
-            let text = "the call is for another cluster than this node belongs to";
-            return Err(reject(FailureKind::Invalid, "err-varve-foreign-cluster", text));
-        }
-        Ok(())
-    }
-
     fn store(&self, cluster: &[u8], backup: &[u8]) -> Result<ArchiveStore, Status> {
-        self.check_cluster(cluster)?;
+        check_cluster(cluster, &self.topology)?;
         if !backup.is_empty() {
             return self
                 .staging
                 .store(backup_id(backup)?)
                 .map_err(|failure| grpc::status(&failure));
         }
-        self.folder.0.get().cloned().ok_or_else(|| {
+        self.folder.get().cloned().ok_or_else(|| {
             let text = "this node has not opened the archive in its directory; please retry";
             reject(FailureKind::Unavailable, "err-varve-archive-away", text)
         })
@@ -109,7 +86,7 @@ impl Archive for ArchiveService {
 
     async fn stage(&self, request: Request<StageRequest>) -> Result<Response<StageReply>, Status> {
         let StageRequest { cluster, backup, is_release } = request.into_inner();
-        self.check_cluster(&cluster)?;
+        check_cluster(&cluster, &self.topology)?;
         let reply = self.staging.stage(backup_id(&backup)?, is_release).await;
         reply.map(Response::new).map_err(|failure| grpc::status(&failure))
     }

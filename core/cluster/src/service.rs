@@ -193,7 +193,10 @@ impl Ingester for IngesterService {
 }
 
 /// Refuses callers of another cluster before anything else is looked at.
-pub(crate) fn check_cluster(cluster: &[u8], topology: &TopologyWatch) -> Result<(), Status> {
+///
+/// # Errors
+/// When `cluster` is not the ID in `topology`.
+pub fn check_cluster(cluster: &[u8], topology: &TopologyWatch) -> Result<(), Status> {
     if *cluster == topology.current().cluster {
         return Ok(());
     }

@@ -229,7 +229,7 @@ impl HandOver {
     fn note(&mut self, archiver: &Archiver, failure: Option<HandOverError>) {
         let archive = &self.store.to_string();
         if failure.is_some() {
-            self.status.failed();
+            self.status.failures.inc();
         }
         match self.obstacle.note(failure.as_ref()) {
             Some(Some(reason)) => {
@@ -239,8 +239,8 @@ impl HandOver {
             None => {}
         }
         let reason = self.obstacle.reason();
-        self.status.set_failure(reason);
-        self.status.set_store_failure(failure.and_then(HandOverError::into_store_failure));
+        *self.status.failure.write() = reason.map(str::to_owned);
+        *self.status.store_failure.write() = failure.and_then(HandOverError::into_store_failure);
         archiver.node.gate.set_relief(match reason {
             Some(reason) => {
                 format!("samples are kept until they are in the archive {archive}: {reason}")

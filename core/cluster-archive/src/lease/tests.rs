@@ -23,7 +23,7 @@ fn copy_of(folder: &TempDir) -> TempDir {
 }
 
 fn is_holder_silent(copy: &LeaseKeeper) -> bool {
-    copy.holder_alive_until().is_none_or(|until| until <= Instant::now())
+    copy.holder_alive_until.is_none_or(|until| until <= Instant::now())
 }
 
 async fn start(node: &NodeLease, folder: &TempDir) -> LeaseKeeper {

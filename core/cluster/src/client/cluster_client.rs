@@ -77,13 +77,7 @@ impl ClusterClient {
     /// The client of a single node, which has all partitions of `routes` and no way to other nodes.
     #[must_use]
     pub fn of_one(routes: RoutingTableWatch, node: Arc<dyn IngesterNode>) -> Self {
-        Self {
-            routes,
-            cluster: Cluster::One(node),
-            options: ReadOptions::default(),
-            barrier: Arc::default(),
-            fan_in: Arc::default(),
-        }
+        Self::of(routes, Cluster::One(node))
     }
 
     /// What reaches the records of the same cluster.
@@ -99,13 +93,12 @@ impl ClusterClient {
         timeout: Duration,
     ) -> Self {
         let router = Arc::new(PartitionRouter::new(topology, nodes, timeout));
-        Self {
-            routes,
-            cluster: Cluster::Many(router),
-            options: ReadOptions::default(),
-            barrier: Arc::default(),
-            fan_in: Arc::default(),
-        }
+        Self::of(routes, Cluster::Many(router))
+    }
+
+    fn of(routes: RoutingTableWatch, cluster: Cluster) -> Self {
+        let options = ReadOptions::default();
+        Self { routes, cluster, options, barrier: Arc::default(), fan_in: Arc::default() }
     }
 
     /// All partitions, by `routes`.

@@ -141,7 +141,7 @@ impl Member {
                 obstacle(&status).into_iter().for_each(|obstacle| self.log_obstacle(obstacle));
             }
             if self.end.is_leaving() {
-                return self.end.finish();
+                return;
             }
             if self.has_jobs() {
                 jitter::sleep(RETRY_INTERVAL).await;
@@ -231,13 +231,9 @@ async fn follow(
     loop {
         let scrapers = topology.borrow_and_update().scrapers.clone();
         let next = scrapers.shared(&known_since.borrow_and_update());
-        schedule.send_if_modified(|current| {
-            let has_changed = **current != next;
-            if has_changed {
-                *current = Arc::new(next);
-            }
-            has_changed
-        });
+        if **schedule.borrow() != next {
+            schedule.send_replace(Arc::new(next));
+        }
         tokio::select! {
             Ok(()) = topology.changed() => {}
             Ok(()) = known_since.changed() => {}

@@ -27,17 +27,13 @@ use crate::topology::{Topology, TopologyWatch};
 pub(super) const DISCOVERY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Asks about each partition once at a time, however many calls wait for it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LeaderDiscovery {
     /// When to ask again, by partition.
     next: Mutex<BTreeMap<PartitionId, Instant>>,
 }
 
 impl LeaderDiscovery {
-    pub(super) const fn new() -> Self {
-        Self { next: Mutex::new(BTreeMap::new()) }
-    }
-
     /// Asks the other replicas of `partitions` who leads them, and updates `topology`, until that `is_enough`. `silent`
     /// is the node that does not answer.
     pub(super) async fn ask_until(
@@ -107,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_partition_is_asked_about_once_at_a_time() {
-        let (inquiry, now) = (LeaderDiscovery::new(), Instant::now());
+        let (inquiry, now) = (LeaderDiscovery::default(), Instant::now());
         let [one, two] = [1, 2].map(PartitionId);
         assert_eq!(inquiry.take_due(&[one], now), [one]);
         assert_eq!(inquiry.take_due(&[one, two], now), [two]);

@@ -122,26 +122,12 @@ impl RecordsClient {
         let mut routed = routed.map_err(NodeError::into_failure)?;
         routed.answers.pop().ok_or_else(|| routed.failure())
     }
-
-    /// What the leader tells from now on.
-    async fn news(&self, prefix: &Arc<str>, known: Option<u64>) -> Result<RecordNews, Failure> {
-        let call = |node: Arc<dyn RecordsNode>| {
-            let prefix = Arc::clone(prefix);
-            async move { node.follow(&prefix, known).await }
-        };
-        self.call(call).await
-    }
 }
 
 #[async_trait]
 impl Records for RecordsClient {
     async fn read(&self, prefix: &str) -> Result<RecordSet, Failure> {
-        let prefix: Arc<str> = prefix.into();
-        let call = |node: Arc<dyn RecordsNode>| {
-            let prefix = Arc::clone(&prefix);
-            async move { node.read(&prefix).await }
-        };
-        self.call(call).await
+        self.call(|node: Arc<dyn RecordsNode>| async move { node.read(prefix).await }).await
     }
 
     async fn write(&self, write: RecordWrite) -> Result<u64, RecordWriteError> {
@@ -193,7 +179,12 @@ impl Follower {
     async fn hear(&mut self) -> Result<RecordEvent, Failure> {
         let mut news = match self.news.take() {
             Some(news) => news,
-            None => self.client.news(&self.prefix, self.known).await?,
+            None => {
+                let (prefix, known) = (&*self.prefix, self.known);
+                let call =
+                    |node: Arc<dyn RecordsNode>| async move { node.follow(prefix, known).await };
+                self.client.call(call).await?
+            }
         };
         let event = tokio::time::timeout(SILENCE_MAX, news.next()).await.ok().flatten();
         let event = event.ok_or_else(|| lost("it stopped responding"))??;

@@ -59,14 +59,9 @@ impl<T> Routed<T> {
 }
 
 impl PartitionRouter {
-    pub(super) const fn new(topology: TopologyWatch, nodes: Nodes, timeout: Duration) -> Self {
-        Self {
-            topology,
-            nodes,
-            budget: RetryBudget::new(),
-            discovery: LeaderDiscovery::new(),
-            timeout,
-        }
+    pub(super) fn new(topology: TopologyWatch, nodes: Nodes, timeout: Duration) -> Self {
+        let (budget, discovery) = (RetryBudget::new(), LeaderDiscovery::default());
+        Self { topology, nodes, budget, discovery, timeout }
     }
 
     /// The current view of the cluster.

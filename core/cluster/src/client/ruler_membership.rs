@@ -29,7 +29,7 @@ use super::records::{
     FRESH_TIME, NAME_TAKEN, RETRY_INTERVAL, RecordsClient, RecordsNode, SILENCE_MAX, lost,
 };
 use super::session::{self, Connection, Event, RoleEnd, TaskEnd, silent};
-use crate::records::{Records, RulerLease};
+use crate::records::RulerLease;
 use crate::wire::decode_units;
 
 /// Between two renewals.
@@ -104,12 +104,6 @@ impl RulerMembership {
         Arc::new(membership)
     }
 
-    /// What reads, writes and follows the records.
-    #[must_use]
-    pub fn records(&self) -> Arc<dyn Records> {
-        Arc::new(self.client.clone())
-    }
-
     /// Has `answer` answer what others ask from now on.
     pub fn answer_with(
         &self,
@@ -152,7 +146,7 @@ impl Member {
             let released = self.take_part().await;
             if self.end.is_leaving() {
                 self.units.send_replace(Arc::default());
-                return self.end.finish();
+                return;
             }
             if let Err(failure) = released {
                 debug!(%failure, "failed to renew this ruler's lease");
@@ -233,13 +227,9 @@ impl Member {
         if let Some(list) = units {
             renewals.known_list = list.number;
             let units = if self.end.is_leaving() { Units::new() } else { decode_units(list) };
-            self.units.send_if_modified(|known| {
-                let has_changed = **known != units;
-                if has_changed {
-                    *known = Arc::new(units);
-                }
-                has_changed
-            });
+            if **self.units.borrow() != units {
+                self.units.send_replace(Arc::new(units));
+            }
         }
         // Only now: until here the ruler may have had units that belong to others.
         while let Some((_, sent)) = renewals.sent.pop_front_if(|(sent, _)| *sent <= number) {

@@ -25,14 +25,13 @@ const REQUESTS_MAX: usize = 8;
 pub(super) struct RoleEnd {
     pub(super) answerer: Answerer,
     leaving: watch::Sender<bool>,
-    has_left: watch::Receiver<bool>,
 }
 
-/// The side of the task that runs the sessions.
+/// The side of the task that runs the sessions. Dropping it lets [`RoleEnd::leave`] return. A leaving member does not look for
+/// another leader, which notices its absence anyway.
 pub(super) struct TaskEnd {
     answerer: Answerer,
     pub(super) leaving: watch::Receiver<bool>,
-    has_left: watch::Sender<bool>,
 }
 
 /// A stream of requests `Q` to one leader, and of its replies `R`.
@@ -64,10 +63,8 @@ pub(super) enum Event<R> {
 
 /// The two sides of a new registration.
 pub(super) fn ends() -> (RoleEnd, TaskEnd) {
-    let (leaving, has_left) = (watch::channel(false), watch::channel(false));
-    let answerer = Answerer::default();
-    let role = RoleEnd { answerer: answerer.clone(), leaving: leaving.0, has_left: has_left.1 };
-    (role, TaskEnd { answerer, leaving: leaving.1, has_left: has_left.0 })
+    let ((sender, leaving), answerer) = (watch::channel(false), Answerer::default());
+    (RoleEnd { answerer: answerer.clone(), leaving: sender }, TaskEnd { answerer, leaving })
 }
 
 /// The requests of a new call, which start with `first`.
@@ -90,19 +87,13 @@ impl RoleEnd {
     /// Deregisters the member. Returns `false` if that takes longer than `limit`.
     pub(super) async fn leave(&self, limit: Duration) -> bool {
         self.leaving.send_replace(true);
-        let mut has_left = self.has_left.clone();
-        timeout(limit, has_left.wait_for(|it| *it)).await.is_ok()
+        timeout(limit, self.leaving.closed()).await.is_ok()
     }
 }
 
 impl TaskEnd {
     pub(super) fn is_leaving(&self) -> bool {
         *self.leaving.borrow()
-    }
-
-    /// Lets [`RoleEnd::leave`] return. A leaving member does not look for another leader, which notices its absence anyway.
-    pub(super) fn finish(self) {
-        self.has_left.send_replace(true);
     }
 
     /// Starts a session, which fails if the leader is silent for `silence_max`.

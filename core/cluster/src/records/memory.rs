@@ -92,13 +92,9 @@ impl MemoryRecords {
             Some((owner.key.strip_prefix(OWNER_PREFIX)?.into(), owner.revision))
         });
         let owned: BTreeMap<Arc<str>, u64> = owned.collect();
-        units.send_if_modified(|units| {
-            let has_changed = **units != owned;
-            if has_changed {
-                *units = Arc::new(owned);
-            }
-            has_changed
-        });
+        if **units.borrow() != owned {
+            units.send_replace(Arc::new(owned));
+        }
         revision.send_replace(newest);
         Ok(newest)
     }

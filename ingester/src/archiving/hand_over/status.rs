@@ -21,10 +21,10 @@ use crate::partitions::LocalPartitionsView;
 pub(crate) struct HandOverStatus {
     shipments: Counter,
     bytes: Counter,
-    failures: Counter,
+    pub(super) failures: Counter,
     archived: Arc<AtomicI64>,
-    failure: Arc<RwLock<Option<String>>>,
-    store_failure: Arc<RwLock<Option<Failure>>>,
+    pub(super) failure: Arc<RwLock<Option<String>>>,
+    pub(super) store_failure: Arc<RwLock<Option<Failure>>>,
     shipment: Arc<Mutex<Option<ShipmentProgress>>>,
 }
 
@@ -120,29 +120,14 @@ impl HandOverStatus {
         *self.shipment.lock()
     }
 
-    /// Counts one failure.
-    pub(super) fn failed(&self) {
-        self.failures.inc();
-    }
-
     /// Notes the newest day that the archive has.
     pub(super) fn set_archived(&self, day: Day) {
         self.archived.store(day.0, Ordering::Relaxed);
     }
 
-    /// Notes why nothing leaves for now.
-    pub(super) fn set_failure(&self, reason: Option<&str>) {
-        *self.failure.write() = reason.map(str::to_owned);
-    }
-
     /// Why nothing leaves for now, if so.
     pub(crate) fn failure(&self) -> Option<String> {
         self.failure.read().clone()
-    }
-
-    /// Notes why nothing leaves, if the store is the cause.
-    pub(super) fn set_store_failure(&self, failure: Option<Failure>) {
-        *self.store_failure.write() = failure;
     }
 
     /// Why nothing leaves, if the store is the cause.
