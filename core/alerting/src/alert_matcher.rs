@@ -106,15 +106,6 @@ impl From<Vec<Matcher>> for AlertMatchers {
     }
 }
 
-impl<'a> IntoIterator for &'a AlertMatchers {
-    type Item = &'a Matcher;
-    type IntoIter = std::slice::Iter<'a, Matcher>;
-
-    fn into_iter(self) -> Self::IntoIter {
-        self.iter()
-    }
-}
-
 impl fmt::Display for AlertMatchers {
     /// `{severity="page",team=~"a|b"}`
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

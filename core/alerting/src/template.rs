@@ -28,7 +28,7 @@ mod value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-pub(crate) use clock::duration_text;
+pub(crate) use clock::{DAYS, MONTHS, duration_text};
 pub(crate) use functions::escape_query;
 use functions::{Environment, FunctionSet};
 use html::{Cursor, Plan};

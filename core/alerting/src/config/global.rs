@@ -4,11 +4,11 @@ use std::path::Path;
 
 use config::inline::{Check, Checked};
 use config::sections::client::{TlsConfig, at_most_one};
-use config::values::{HttpUrl, Period, Secret, is_given, join_folder};
+use config::values::{HttpUrl, Period, Secret, join_folder};
 use serde::{Deserialize, Serialize};
 
 use super::receiver::slack;
-use super::receiver::values::{HostPort, HttpConfig, SecretUrl};
+use super::receiver::values::{HostPort, HttpConfig, SecretUrl, has_secret, not_both};
 
 /// What receivers of all kinds may take over.
 #[expect(missing_docs, reason = "these are Alertmanager's own keys; its manual describes them")]
@@ -98,10 +98,8 @@ impl Global {
 
     /// Slack's own tokens and the URLs of webhooks exclude each other, unless the URL is the one that takes tokens.
     fn check_slack(&self) -> Result<(), String> {
-        let has_url =
-            is_given(self.slack_api_url.as_ref()) || is_given(self.slack_api_url_file.as_ref());
-        let has_token =
-            is_given(self.slack_app_token.as_ref()) || is_given(self.slack_app_token_file.as_ref());
+        let has_url = has_secret(&self.slack_api_url, &self.slack_api_url_file);
+        let has_token = has_secret(&self.slack_app_token, &self.slack_app_token_file);
         let url = self.slack_api_url.as_ref().map(AsRef::as_ref);
         let app_url = self.slack_app_url.as_ref().map_or(slack::APP_URL, AsRef::as_ref);
         at_most_one(
@@ -113,32 +111,21 @@ impl Global {
 
 impl Check for Global {
     fn check(&self, (): &()) -> Result<(), String> {
-        let secret = |secret: &Option<Secret>| is_given(secret.as_ref());
-        let url = |url: &Option<SecretUrl>| is_given(url.as_ref());
-        let pairs = [
-            ("slack_app_token", secret(&self.slack_app_token), &self.slack_app_token_file),
-            ("slack_api_url", url(&self.slack_api_url), &self.slack_api_url_file),
-            ("opsgenie_api_key", secret(&self.opsgenie_api_key), &self.opsgenie_api_key_file),
-            ("victorops_api_key", secret(&self.victorops_api_key), &self.victorops_api_key_file),
-            ("telegram_bot_token", secret(&self.telegram_bot_token), &self.telegram_bot_token_file),
-            ("smtp_auth_password", secret(&self.smtp_auth_password), &self.smtp_auth_password_file),
-            ("rocketchat_token", secret(&self.rocketchat_token), &self.rocketchat_token_file),
-            (
-                "rocketchat_token_id",
-                secret(&self.rocketchat_token_id),
-                &self.rocketchat_token_id_file,
-            ),
-            ("smtp_auth_secret", secret(&self.smtp_auth_secret), &self.smtp_auth_secret_file),
-            ("wechat_api_secret", secret(&self.wechat_api_secret), &self.wechat_api_secret_file),
-            (
-                "mattermost_webhook_url",
-                url(&self.mattermost_webhook_url),
-                &self.mattermost_webhook_url_file,
-            ),
-        ];
-        for (key, is_inline, file) in pairs {
-            at_most_one(&format!("{key} & {key}_file"), &[is_inline, is_given(file.as_ref())])?;
-        }
+        not_both("slack_app_token", &self.slack_app_token, &self.slack_app_token_file)?;
+        not_both("slack_api_url", &self.slack_api_url, &self.slack_api_url_file)?;
+        not_both("opsgenie_api_key", &self.opsgenie_api_key, &self.opsgenie_api_key_file)?;
+        not_both("victorops_api_key", &self.victorops_api_key, &self.victorops_api_key_file)?;
+        not_both("telegram_bot_token", &self.telegram_bot_token, &self.telegram_bot_token_file)?;
+        not_both("smtp_auth_password", &self.smtp_auth_password, &self.smtp_auth_password_file)?;
+        not_both("rocketchat_token", &self.rocketchat_token, &self.rocketchat_token_file)?;
+        not_both("rocketchat_token_id", &self.rocketchat_token_id, &self.rocketchat_token_id_file)?;
+        not_both("smtp_auth_secret", &self.smtp_auth_secret, &self.smtp_auth_secret_file)?;
+        not_both("wechat_api_secret", &self.wechat_api_secret, &self.wechat_api_secret_file)?;
+        not_both(
+            "mattermost_webhook_url",
+            &self.mattermost_webhook_url,
+            &self.mattermost_webhook_url_file,
+        )?;
         self.check_slack()
     }
 }

@@ -9,6 +9,7 @@ use std::str::FromStr;
 use config::mistake::refused;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::template::{DAYS, MONTHS};
 use crate::zone::TimeZone;
 
 /// Intervals with the name by which routes know them. They hold together: a time is in one of them, or in none.
@@ -97,24 +98,6 @@ pub enum Location {
     /// A zone of the IANA database.
     Named(TimeZone),
 }
-
-const WEEKDAYS: [&str; 7] =
-    ["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"];
-
-const MONTHS: [&str; 12] = [
-    "january",
-    "february",
-    "march",
-    "april",
-    "may",
-    "june",
-    "july",
-    "august",
-    "september",
-    "october",
-    "november",
-    "december",
-];
 
 /// The days that each month has.
 const MONTH_DAYS_MIN: i32 = 28;
@@ -211,7 +194,7 @@ impl Serialize for Location {
 
 fn weekdays(text: &str) -> Result<WrittenRange, String> {
     let number = |day: &str| {
-        let at = WEEKDAYS.iter().zip(0..).find(|(name, _)| **name == day);
+        let at = DAYS.iter().zip(0..).find(|(name, _)| name.eq_ignore_ascii_case(day));
         at.map(|(_, number)| number).ok_or_else(|| format!("{day} is not a valid weekday"))
     };
     let range = read(text, number)?;
@@ -241,7 +224,7 @@ fn month_days(text: &str) -> Result<WrittenRange, String> {
 
 fn months(text: &str) -> Result<WrittenRange, String> {
     let number = |month: &str| {
-        let named = MONTHS.iter().zip(1..).find(|(name, _)| **name == month);
+        let named = MONTHS.iter().zip(1..).find(|(name, _)| name.eq_ignore_ascii_case(month));
         let number = named.map(|(_, number)| number).or_else(|| month.parse().ok());
         number.ok_or_else(|| format!("{month} is not a valid month"))
     };
@@ -249,7 +232,7 @@ fn months(text: &str) -> Result<WrittenRange, String> {
     let name = |month: i32| {
         let at = usize::try_from(month - 1).ok();
         at.and_then(|at| MONTHS.get(at))
-            .map_or_else(|| month.to_string(), |name| (*name).to_owned())
+            .map_or_else(|| month.to_string(), |name| name.to_lowercase())
     };
     match range.first <= range.last {
         true => Ok(range),

@@ -7,7 +7,8 @@ use super::answer::{FailureReason, shown};
 use super::endpoint::endpoint;
 use super::text::{Texts, truncate};
 use super::{HttpMessage, PayloadError, Rejection};
-use crate::config::receiver::rocketchat::{RocketChat, RocketChatAction, RocketChatField};
+use crate::config::receiver::rocketchat::{RocketChat, RocketChatAction};
+use crate::config::receiver::slack::SlackField;
 
 /// Where messages go, unless the configuration says otherwise.
 const API_URL: &str = "https://open.rocket.chat/";
@@ -111,7 +112,7 @@ impl Attachment {
     fn new(rocketchat: &RocketChat, texts: &Texts<'_>) -> Result<Self, PayloadError> {
         let get = |key, own: &Option<String>| texts.get(key, own.as_ref(), "");
         let fields = rocketchat.fields.iter().flatten().map(|field| {
-            let RocketChatField { title, value, short } = field;
+            let SlackField { title, value, short } = field;
             Ok::<_, PayloadError>(json!({
                 "short": short.or(rocketchat.short_fields).unwrap_or(false),
                 "title": get("fields: title", title)?,

@@ -63,7 +63,7 @@ impl SilenceIndex {
         self.version += 1;
         self.others.retain(|other| other.id != id);
         // It is filed under one of its labels.
-        for matcher in &silence.matchers {
+        for matcher in silence.matchers.iter() {
             let Some(by_value) = self.by_value.get_mut(matcher.name()) else { continue };
             for value in values(matcher).into_iter().flatten() {
                 let Some(filed) = by_value.get_mut(value) else { continue };

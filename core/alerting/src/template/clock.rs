@@ -8,7 +8,7 @@ use std::fmt;
 use chrono::{DateTime, Datelike as _, FixedOffset, NaiveDate, TimeDelta, Timelike as _, Utc};
 use model::TimestampMs;
 
-pub(super) use self::layout::{DAYS, MONTHS};
+pub(crate) use self::layout::{DAYS, MONTHS};
 use crate::zone::TimeZone;
 
 /// What Go shows for a time that was never set: the first second of year 1.

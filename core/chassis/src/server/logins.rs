@@ -13,7 +13,6 @@ use std::path::Path;
 
 use config::distinct::{Distinct, Named};
 use config::inline::{Check, Checked};
-use config::mistake::refused;
 use config::values::NonEmpty;
 use model::TenantId;
 use serde::{Deserialize, Deserializer};
@@ -74,12 +73,9 @@ struct WrittenLogin {
     certificate: Option<NonEmpty>,
     rights: Vec<Right>,
     #[serde(default, deserialize_with = "null_as_empty")]
-    tenants: Option<Vec<Tenant>>,
+    tenants: Option<Vec<TenantId>>,
     all_tenants: Option<bool>,
 }
-
-#[derive(Debug)]
-struct Tenant(TenantId);
 
 impl LoginFile {
     /// Reads a file.
@@ -128,7 +124,7 @@ impl LoginFile {
 /// `tenants:` without a value is a list that has lost its last entry, not an absent key.
 fn null_as_empty<'de, D: Deserializer<'de>>(
     deserializer: D,
-) -> Result<Option<Vec<Tenant>>, D::Error> {
+) -> Result<Option<Vec<TenantId>>, D::Error> {
     Ok(Some(Option::deserialize(deserializer)?.unwrap_or_default()))
 }
 
@@ -151,13 +147,12 @@ impl WrittenLogin {
         let proof = token.or_else(|| self.password.map(Proof::Password));
         let proof =
             proof.or_else(|| self.certificate.map(|NonEmpty(name)| Proof::Certificate(name)));
-        let tenants =
-            self.tenants.map(|tenants| tenants.into_iter().map(|Tenant(id)| id).collect());
+
         LoginSettings {
             name: self.name.0,
             proof: proof.expect("a login is checked for one as it is read"),
             rights: self.rights,
-            tenants,
+            tenants: self.tenants,
         }
     }
 }
@@ -196,13 +191,6 @@ impl Named for WrittenLogin {
 
     fn name(&self) -> Option<&str> {
         Some(&self.name.0)
-    }
-}
-
-impl<'de> Deserialize<'de> for Tenant {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let id = String::deserialize(deserializer)?;
-        TenantId::new(&id).map(Self).map_err(|error| refused(&error.to_string()))
     }
 }
 

@@ -87,16 +87,10 @@ impl Listing for Ec2Instances {
         }
         let mut parameters = self.filters();
         parameters.insert("MaxResults".to_owned(), PAGE_INSTANCES.to_owned());
-        let mut targets = Vec::new();
+        let (mut targets, port) = (Vec::new(), self.settings.port.unwrap_or(PORT));
         loop {
             let page: Instances = self.describe("DescribeInstances", &parameters).await?;
-            let zones = self
-                .zones
-                .iter()
-                .flatten()
-                .map(|(name, id)| (name.as_str(), id.as_str()))
-                .collect();
-            targets.extend(page.targets(&region, self.settings.port.unwrap_or(PORT), &zones));
+            targets.extend(page.targets(&region, port, self.zones.as_ref()));
             let Some(next) = page.next_token.filter(|token| !token.is_empty()) else { break };
             parameters.insert("NextToken".to_owned(), next);
         }

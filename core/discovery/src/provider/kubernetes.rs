@@ -98,7 +98,7 @@ impl KubernetesTargets {
         environment: &Environment,
     ) -> Result<Self, String> {
         let login = Login::new(settings, &environment.variables)?;
-        let server = ApiServer::new(login, &environment.context)?;
+        let server = ApiServer { client: environment.client(&login.client)?, login };
         let settings = settings.own.clone();
         let namespaces = settings.namespaces.as_ref();
         let mut names: BTreeSet<String> = namespaces

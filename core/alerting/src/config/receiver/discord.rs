@@ -1,7 +1,6 @@
 //! `discord_configs`: channels of Discord.
 
 use config::inline::Check;
-use config::values::is_given;
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
@@ -28,8 +27,7 @@ pub struct Discord {
 
 impl Check for Discord {
     fn check(&self, (): &()) -> Result<(), String> {
-        let is_inline = is_given(self.webhook_url.as_ref());
-        one_of("webhook_url", is_inline, self.webhook_url_file.as_ref())
+        one_of("webhook_url", &self.webhook_url, &self.webhook_url_file)
     }
 }
 

@@ -1,12 +1,11 @@
 //! `incidentio_configs`: alert sources of incident.io.
 
 use config::inline::Check;
-use config::sections::client::at_most_one;
-use config::values::{Count, HttpUrl, Period, Secret, is_given};
+use config::values::{Count, HttpUrl, Period, Secret};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
-use super::values::{HttpConfig, one_of, set_bearer_token};
+use super::values::{HttpConfig, has_secret, not_both, one_of, set_bearer_token};
 use crate::config::global::Global;
 
 /// An alert source, and the token with which it takes alerts.
@@ -29,19 +28,14 @@ pub struct IncidentIo {
 
 impl IncidentIo {
     fn has_token(&self) -> bool {
-        is_given(self.alert_source_token.as_ref())
-            || is_given(self.alert_source_token_file.as_ref())
+        has_secret(&self.alert_source_token, &self.alert_source_token_file)
     }
 }
 
 impl Check for IncidentIo {
     fn check(&self, (): &()) -> Result<(), String> {
-        one_of("url", is_given(self.url.as_ref()), self.url_file.as_ref())?;
-        let tokens = [
-            is_given(self.alert_source_token.as_ref()),
-            is_given(self.alert_source_token_file.as_ref()),
-        ];
-        at_most_one("alert_source_token & alert_source_token_file", &tokens)?;
+        one_of("url", &self.url, &self.url_file)?;
+        not_both("alert_source_token", &self.alert_source_token, &self.alert_source_token_file)?;
         match (&self.http_config, self.has_token()) {
             (Some(http), true) if http.inline.authorization.is_some() => {
                 Err("cannot specify alert_source_token or alert_source_token_file when using \

@@ -1,12 +1,11 @@
 //! `mattermost_configs`: channels of Mattermost, by incoming webhooks.
 
 use config::inline::{Check, Checked};
-use config::sections::client::at_most_one;
 use config::values::is_given;
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
-use super::values::{HttpConfig, SecretUrl, inherit_secret};
+use super::values::{HttpConfig, SecretUrl, has_secret, inherit_secret, not_both};
 use crate::config::global::Global;
 
 /// A channel, and what its messages look like. All texts are templates.
@@ -121,8 +120,7 @@ impl Mattermost {
 
 impl Check for Mattermost {
     fn check(&self, (): &()) -> Result<(), String> {
-        let urls = [is_given(self.webhook_url.as_ref()), is_given(self.webhook_url_file.as_ref())];
-        at_most_one("webhook_url & webhook_url_file", &urls)
+        not_both("webhook_url", &self.webhook_url, &self.webhook_url_file)
     }
 }
 
@@ -136,7 +134,7 @@ impl Settings for Mattermost {
             (&mut self.webhook_url, &mut self.webhook_url_file),
             (global.mattermost_webhook_url.as_ref(), global.mattermost_webhook_url_file.as_ref()),
         );
-        match is_given(self.webhook_url.as_ref()) || is_given(self.webhook_url_file.as_ref()) {
+        match has_secret(&self.webhook_url, &self.webhook_url_file) {
             true => Ok(()),
             false => Err("missing webhook_url or webhook_url_file on mattermost_config".to_owned()),
         }

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use config::inline::Check;
-use config::sections::client::at_most_one;
 use config::values::{HttpUrl, Secret, Text, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
-use super::values::{HttpConfig, inherit_secret};
+use super::values::{HttpConfig, has_secret, inherit_secret, not_both};
 use crate::config::global::Global;
 
 /// An account at Opsgenie, and who is told there. All texts are templates.
@@ -55,8 +54,7 @@ const RESPONDER_TYPES: [&str; 5] = ["team", "teams", "user", "escalation", "sche
 
 impl Check for Opsgenie {
     fn check(&self, (): &()) -> Result<(), String> {
-        let keys = [is_given(self.api_key.as_ref()), is_given(self.api_key_file.as_ref())];
-        at_most_one("api_key & api_key_file", &keys)?;
+        not_both("api_key", &self.api_key, &self.api_key_file)?;
         self.responders.iter().flatten().try_for_each(OpsgenieResponder::check)
     }
 }
@@ -74,7 +72,7 @@ impl Settings for Opsgenie {
             (&mut self.api_key, &mut self.api_key_file),
             (global.opsgenie_api_key.as_ref(), global.opsgenie_api_key_file.as_ref()),
         );
-        match is_given(self.api_key.as_ref()) || is_given(self.api_key_file.as_ref()) {
+        match has_secret(&self.api_key, &self.api_key_file) {
             true => Ok(()),
             false => Err("no global OpsGenie API Key set either inline or in a file".to_owned()),
         }

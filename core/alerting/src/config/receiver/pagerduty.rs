@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use config::inline::Check;
-use config::sections::client::at_most_one;
-use config::values::{HttpUrl, Period, Secret, is_given};
+use config::values::{HttpUrl, Period, Secret};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Settings;
-use super::values::HttpConfig;
+use super::values::{HttpConfig, has_secret, not_both};
 use crate::config::global::Global;
 
 /// An integration of a service at PagerDuty: `routing_key` for events of version 2, `service_key` for version 1. All texts
@@ -68,21 +67,17 @@ impl PagerDuty {
     /// Whether events have the old form.
     #[must_use]
     pub fn is_version_1(&self) -> bool {
-        is_given(self.service_key.as_ref()) || is_given(self.service_key_file.as_ref())
+        has_secret(&self.service_key, &self.service_key_file)
     }
 }
 
 impl Check for PagerDuty {
     fn check(&self, (): &()) -> Result<(), String> {
-        let routing =
-            [is_given(self.routing_key.as_ref()), is_given(self.routing_key_file.as_ref())];
-        let service =
-            [is_given(self.service_key.as_ref()), is_given(self.service_key_file.as_ref())];
-        if routing == [false; 2] && service == [false; 2] {
+        if !has_secret(&self.routing_key, &self.routing_key_file) && !self.is_version_1() {
             return Err("missing service or routing key in PagerDuty config".to_owned());
         }
-        at_most_one("routing_key & routing_key_file", &routing)?;
-        at_most_one("service_key & service_key_file", &service)
+        not_both("routing_key", &self.routing_key, &self.routing_key_file)?;
+        not_both("service_key", &self.service_key, &self.service_key_file)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use config::inline::Check;
 use config::sections::client::at_most_one;
-use config::values::{Period, Secret, is_given};
+use config::values::{Period, Secret};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
@@ -42,8 +42,8 @@ pub struct Pushover {
 
 impl Check for Pushover {
     fn check(&self, (): &()) -> Result<(), String> {
-        one_of("user_key", is_given(self.user_key.as_ref()), self.user_key_file.as_ref())?;
-        one_of("token", is_given(self.token.as_ref()), self.token_file.as_ref())?;
+        one_of("user_key", &self.user_key, &self.user_key_file)?;
+        one_of("token", &self.token, &self.token_file)?;
         at_most_one("monospace & html", &[self.monospace, self.html].map(|it| it == Some(true)))
     }
 }

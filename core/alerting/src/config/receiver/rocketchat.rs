@@ -1,13 +1,13 @@
 //! `rocketchat_configs`: channels of Rocket.Chat, where a user of one's own writes.
 
 use config::inline::Check;
-use config::sections::client::at_most_one;
-use config::values::{HttpUrl, Secret, is_given};
+use config::values::{HttpUrl, Secret};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Settings;
-use super::values::{HttpConfig, inherit, inherit_secret};
+use super::slack::SlackField;
+use super::values::{HttpConfig, has_secret, inherit, inherit_secret, not_both};
 use crate::config::global::Global;
 
 /// A channel, and what its messages look like. All texts are templates.
@@ -28,7 +28,7 @@ pub struct RocketChat {
     pub title: Option<String>,
     pub title_link: Option<String>,
     pub text: Option<String>,
-    pub fields: Option<Vec<RocketChatField>>,
+    pub fields: Option<Vec<SlackField>>,
     /// Whether fields are short that do not say it themselves.
     pub short_fields: Option<bool>,
     pub emoji: Option<String>,
@@ -38,16 +38,6 @@ pub struct RocketChat {
     /// Without effect, as in Alertmanager.
     pub link_names: Option<bool>,
     pub actions: Option<Vec<RocketChatAction>>,
-}
-
-/// A line in a table below the text.
-#[expect(missing_docs, reason = "these are Alertmanager's own keys; its manual describes them")]
-#[derive(Debug, Clone, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
-pub struct RocketChatField {
-    pub title: Option<String>,
-    pub value: Option<String>,
-    pub short: Option<bool>,
 }
 
 /// A button. Of its settings, Alertmanager sends `text`, `url` and `msg`; the others are accepted without effect.
@@ -68,10 +58,8 @@ pub struct RocketChatAction {
 
 impl Check for RocketChat {
     fn check(&self, (): &()) -> Result<(), String> {
-        let token = [is_given(self.token.as_ref()), is_given(self.token_file.as_ref())];
-        at_most_one("token & token_file", &token)?;
-        let id = [is_given(self.token_id.as_ref()), is_given(self.token_id_file.as_ref())];
-        at_most_one("token_id & token_id_file", &id)
+        not_both("token", &self.token, &self.token_file)?;
+        not_both("token_id", &self.token_id, &self.token_id_file)
     }
 }
 
@@ -90,8 +78,8 @@ impl Settings for RocketChat {
             (&mut self.token, &mut self.token_file),
             (global.rocketchat_token.as_ref(), global.rocketchat_token_file.as_ref()),
         );
-        let id = is_given(self.token_id.as_ref()) || is_given(self.token_id_file.as_ref());
-        let token = is_given(self.token.as_ref()) || is_given(self.token_file.as_ref());
+        let id = has_secret(&self.token_id, &self.token_id_file);
+        let token = has_secret(&self.token, &self.token_file);
         let missing = match (id, token) {
             (false, _) => "TokenID",
             (_, false) => "Token",

@@ -6,7 +6,9 @@ use config::values::{HttpUrl, Period, Secret, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
-use super::values::{HttpConfig, SecretUrl, inherit_secret, set_bearer_token};
+use super::values::{
+    HttpConfig, SecretUrl, has_secret, inherit_secret, not_both, set_bearer_token,
+};
 use crate::config::global::Global;
 
 /// A channel, and what its messages look like. All texts are templates.
@@ -101,11 +103,11 @@ impl Slack {
     }
 
     fn has_token(&self) -> bool {
-        is_given(self.app_token.as_ref()) || is_given(self.app_token_file.as_ref())
+        has_secret(&self.app_token, &self.app_token_file)
     }
 
     fn has_url(&self) -> bool {
-        is_given(self.api_url.as_ref()) || is_given(self.api_url_file.as_ref())
+        has_secret(&self.api_url, &self.api_url_file)
     }
 
     fn has_authorization(&self) -> bool {
@@ -128,9 +130,8 @@ impl Slack {
 
 impl Check for Slack {
     fn check(&self, (): &()) -> Result<(), String> {
-        let files = [&self.api_url_file, &self.app_token_file].map(|file| is_given(file.as_ref()));
-        at_most_one("api_url & api_url_file", &[is_given(self.api_url.as_ref()), files[0]])?;
-        at_most_one("app_token & app_token_file", &[is_given(self.app_token.as_ref()), files[1]])?;
+        not_both("api_url", &self.api_url, &self.api_url_file)?;
+        not_both("app_token", &self.app_token, &self.app_token_file)?;
         at_most_one(
             "api_url/api_url_file & app_token/app_token_file",
             &[self.has_url(), self.has_token()],

@@ -1,7 +1,6 @@
 //! `msteams_configs` and `msteamsv2_configs`: channels of Microsoft Teams, by the old connectors and by workflows.
 
 use config::inline::Check;
-use config::values::is_given;
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
@@ -39,8 +38,7 @@ pub struct TeamsV2 {
 
 impl Check for Teams {
     fn check(&self, (): &()) -> Result<(), String> {
-        let is_inline = is_given(self.webhook_url.as_ref());
-        one_of("webhook_url", is_inline, self.webhook_url_file.as_ref())
+        one_of("webhook_url", &self.webhook_url, &self.webhook_url_file)
     }
 }
 
@@ -52,8 +50,7 @@ impl Settings for Teams {
 
 impl Check for TeamsV2 {
     fn check(&self, (): &()) -> Result<(), String> {
-        let is_inline = is_given(self.webhook_url.as_ref());
-        one_of("webhook_url", is_inline, self.webhook_url_file.as_ref())
+        one_of("webhook_url", &self.webhook_url, &self.webhook_url_file)
     }
 }
 

@@ -6,7 +6,7 @@ use config::values::{HttpUrl, Period, Secret, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
-use super::values::{HttpConfig, inherit_secret};
+use super::values::{HttpConfig, has_secret, inherit_secret, not_both};
 use crate::config::global::Global;
 
 /// A chat, and the bot that writes there.
@@ -49,9 +49,8 @@ pub enum ParseMode {
 
 impl Check for Telegram {
     fn check(&self, (): &()) -> Result<(), String> {
-        let token = [is_given(self.bot_token.as_ref()), is_given(self.bot_token_file.as_ref())];
+        not_both("bot_token", &self.bot_token, &self.bot_token_file)?;
         let chat = [self.chat_id.is_some_and(|id| id != 0), is_given(self.chat_id_file.as_ref())];
-        at_most_one("bot_token & bot_token_file", &token)?;
         if chat == [false; 2] {
             return Err("missing chat_id or chat_id_file on telegram_config".to_owned());
         }
@@ -72,7 +71,7 @@ impl Settings for Telegram {
             (&mut self.bot_token, &mut self.bot_token_file),
             (global.telegram_bot_token.as_ref(), global.telegram_bot_token_file.as_ref()),
         );
-        match is_given(self.bot_token.as_ref()) || is_given(self.bot_token_file.as_ref()) {
+        match has_secret(&self.bot_token, &self.bot_token_file) {
             true => Ok(()),
             false => Err("missing bot_token or bot_token_file on telegram_config".to_owned()),
         }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use config::inline::{Check, Checked};
 use config::mistake::refused;
-use config::sections::client::{Authorization, Http, HttpClient};
+use config::sections::client::{Authorization, Http, HttpClient, at_most_one};
 use config::values::{HttpUrl, Period, Secret, is_given, parse_go_duration};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -38,12 +38,32 @@ pub struct HostPort {
     pub port: u16,
 }
 
-/// What Alertmanager says of a section that needs one of two settings, and has none or both.
-pub(super) fn one_of(key: &str, is_inline: bool, file: Option<&String>) -> Result<(), String> {
-    match (is_inline, is_given(file)) {
-        (false, false) => Err(format!("one of {key} or {key}_file must be configured")),
-        (true, true) => Err(format!("at most one of {key} & {key}_file must be configured")),
-        _ => Ok(()),
+/// Whether a secret is set, inline or as a file.
+pub(crate) fn has_secret<T: AsRef<str>>(inline: &Option<T>, file: &Option<String>) -> bool {
+    is_given(inline.as_ref()) || is_given(file.as_ref())
+}
+
+/// Rejects a secret that is set both as `key` and as `key_file`.
+pub(crate) fn not_both<T: AsRef<str>>(
+    key: &str,
+    inline: &Option<T>,
+    file: &Option<String>,
+) -> Result<(), String> {
+    at_most_one(
+        &format!("{key} & {key}_file"),
+        &[is_given(inline.as_ref()), is_given(file.as_ref())],
+    )
+}
+
+/// Requires exactly one of `key` and `key_file`.
+pub(super) fn one_of<T: AsRef<str>>(
+    key: &str,
+    inline: &Option<T>,
+    file: &Option<String>,
+) -> Result<(), String> {
+    match has_secret(inline, file) {
+        true => not_both(key, inline, file),
+        false => Err(format!("one of {key} or {key}_file must be configured")),
     }
 }
 
@@ -60,7 +80,7 @@ pub(super) fn inherit_secret<T: Clone + AsRef<str>>(
     global: (Option<&T>, Option<&String>),
 ) {
     let (secret, file) = own;
-    if !is_given(secret.as_ref()) && !is_given(file.as_ref()) {
+    if !has_secret(secret, file) {
         (*secret, *file) = (global.0.cloned(), global.1.cloned());
     }
 }

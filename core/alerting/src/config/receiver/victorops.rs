@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use config::inline::Check;
-use config::sections::client::at_most_one;
 use config::values::{HttpUrl, Secret, Text, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
-use super::values::{HttpConfig, inherit, inherit_secret};
+use super::values::{HttpConfig, has_secret, inherit, inherit_secret, not_both};
 use crate::config::global::Global;
 
 /// A route at Splunk On-Call. All texts are templates.
@@ -47,8 +46,7 @@ impl Check for VictorOps {
         if !is_given(self.routing_key.as_ref()) {
             return Err("missing Routing key in VictorOps config".to_owned());
         }
-        let keys = [is_given(self.api_key.as_ref()), is_given(self.api_key_file.as_ref())];
-        at_most_one("api_key & api_key_file", &keys)?;
+        not_both("api_key", &self.api_key, &self.api_key_file)?;
         let custom = self.custom_fields.iter().flatten().map(|(name, _)| name.as_str());
         match custom.into_iter().find(|name| OWN_FIELDS.contains(name)) {
             Some(name) => Err(format!(
@@ -71,7 +69,7 @@ impl Settings for VictorOps {
             (&mut self.api_key, &mut self.api_key_file),
             (global.victorops_api_key.as_ref(), global.victorops_api_key_file.as_ref()),
         );
-        match is_given(self.api_key.as_ref()) || is_given(self.api_key_file.as_ref()) {
+        match has_secret(&self.api_key, &self.api_key_file) {
             true => Ok(()),
             false => Err("no global VictorOps API Key set".to_owned()),
         }

@@ -1,7 +1,7 @@
 //! `webhook_configs`: a server of one's own, which gets all that is known.
 
 use config::inline::Check;
-use config::values::{Count, Period, is_given};
+use config::values::{Count, Period};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -28,7 +28,7 @@ pub struct Webhook {
 
 impl Check for Webhook {
     fn check(&self, (): &()) -> Result<(), String> {
-        one_of("url", is_given(self.url.as_ref()), self.url_file.as_ref())
+        one_of("url", &self.url, &self.url_file)
     }
 }
 

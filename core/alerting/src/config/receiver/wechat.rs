@@ -1,12 +1,11 @@
 //! `wechat_configs`: users, departments and tags of WeCom, which is WeChat for companies.
 
 use config::inline::Check;
-use config::sections::client::at_most_one;
 use config::values::{HttpUrl, Secret, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
-use super::values::{HttpConfig, inherit, inherit_secret};
+use super::values::{HttpConfig, has_secret, inherit, inherit_secret, not_both};
 use crate::config::global::Global;
 
 /// An application of a company, and whom it writes to. All texts are templates.
@@ -38,8 +37,7 @@ impl Check for WeChat {
                 "weChat message type {kind:?} does not match valid options ^(text|markdown)$"
             ));
         }
-        let secrets = [is_given(self.api_secret.as_ref()), is_given(self.api_secret_file.as_ref())];
-        at_most_one("api_secret & api_secret_file", &secrets)
+        not_both("api_secret", &self.api_secret, &self.api_secret_file)
     }
 }
 
@@ -55,7 +53,7 @@ impl Settings for WeChat {
             (&mut self.api_secret, &mut self.api_secret_file),
             (global.wechat_api_secret.as_ref(), global.wechat_api_secret_file.as_ref()),
         );
-        if !is_given(self.api_secret.as_ref()) && !is_given(self.api_secret_file.as_ref()) {
+        if !has_secret(&self.api_secret, &self.api_secret_file) {
             let why = "no global Wechat Api Secret set either inline or in a file";
             return Err(why.to_owned());
         }

@@ -6,7 +6,7 @@ use chrono::{Datelike as _, Timelike as _};
 
 use super::Time;
 
-pub(in crate::template) const MONTHS: [&str; 12] = [
+pub(crate) const MONTHS: [&str; 12] = [
     "January",
     "February",
     "March",
@@ -21,7 +21,7 @@ pub(in crate::template) const MONTHS: [&str; 12] = [
     "December",
 ];
 
-pub(in crate::template) const DAYS: [&str; 7] =
+pub(crate) const DAYS: [&str; 7] =
     ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
 /// The fields of a layout, and what `chrono` calls them. Of those that begin alike the longest comes first.

@@ -145,7 +145,7 @@ impl Instances {
         &self,
         region: &str,
         port: u16,
-        zones: &HashMap<&str, &str>,
+        zones: Option<&HashMap<String, String>>,
     ) -> Vec<LabelMap> {
         let reservations = self.reservation_set.item.iter();
         let instances = reservations.flat_map(|reservation| {
@@ -166,12 +166,13 @@ impl Instances {
 }
 
 impl Instance {
-    fn target(&self, port: u16, zones: &HashMap<&str, &str>) -> Option<LabelMap> {
+    fn target(&self, port: u16, zones: Option<&HashMap<String, String>>) -> Option<LabelMap> {
         let ipv6 = self.ipv6_addresses();
         let address = self.private_ip_address.as_deref().or(ipv6.first())?;
         let zone =
             self.placement.as_ref().and_then(|placement| placement.availability_zone.as_ref());
-        let zone_id = zone.map(|zone| zones.get(zone.as_str()).copied().unwrap_or_default());
+        let zone_id =
+            zone.map(|zone| zones.and_then(|ids| ids.get(zone)).map_or("", String::as_str));
 
         let mut target = LabelMap::from([(ADDRESS.to_owned(), join_host_port(address, port))]);
         let labels = &mut target;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use chassis::Context;
 use client::api::{get, read_body};
 use client::{ClientResponse, HttpClient};
 use http::{StatusCode, header};
@@ -16,7 +15,7 @@ use super::login::Login;
 #[derive(Debug, Clone)]
 pub(super) struct ApiServer {
     pub login: Login,
-    client: HttpClient,
+    pub client: HttpClient,
 }
 
 /// Why an API server does not give what it was asked for.
@@ -37,11 +36,6 @@ struct Status {
 }
 
 impl ApiServer {
-    pub(super) fn new(login: Login, context: &Context) -> Result<Self, String> {
-        let client = HttpClient::new(&login.client, context).map_err(|error| error.to_string())?;
-        Ok(Self { login, client })
-    }
-
     /// Asks for `path`, and returns when the answer begins. It has to end within `timeout`.
     pub(super) async fn ask(
         &self,
