@@ -35,7 +35,6 @@ impl Features {
             "promql-experimental-functions" => {
                 self.parse = parse.with(Feature::ExperimentalFunctions);
             }
-            "promql-duration-expr" => self.parse = parse.with(Feature::DurationExpressions),
             "promql-extended-range-selectors" => {
                 self.parse = parse.with(Feature::ExtendedRangeSelectors);
             }
@@ -43,10 +42,11 @@ impl Features {
             "promql-delayed-name-removal" => self.removal = NameRemoval::Delayed,
             "use-start-timestamps" => self.uses_starts = true,
             "type-and-unit-labels" => self.counters = CounterSign::Type,
-            // Other roles read the first two. The third is the default.
+            // Other roles read the first two. The others are the default.
             "created-timestamp-zero-ingestion"
             | "otlp-native-delta-ingestion"
             | "otlp-deltatocumulative"
+            | "promql-duration-expr"
             | "" => {}
             _ => warn!(feature = name, "no such feature for --enable-feature"),
         }
@@ -73,7 +73,6 @@ mod tests {
         let names = ["promql-binop-fill-modifiers, promql-delayed-name-removal".to_owned()];
         let features = Features::named(&names);
         assert!(features.parse.has(Feature::FillModifiers));
-        assert!(features.parse.has(Feature::DurationExpressions), "stable");
         assert!(!features.parse.has(Feature::ExperimentalFunctions));
         assert_eq!(features.removal, NameRemoval::Delayed);
         let unknown = Features::named(&["native-histograms".to_owned(), String::new()]);

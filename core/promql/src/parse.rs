@@ -52,16 +52,14 @@ pub const REGEXES_MAX: u32 = 128;
 pub enum Feature {
     /// `promql-experimental-functions`: `info`, `limitk`, `sort_by_label`, ….
     ExperimentalFunctions,
-    /// `[5m + step()]`; stable since 3.14.
-    DurationExpressions,
     /// `promql-extended-range-selectors`: `anchored`, `smoothed`.
     ExtendedRangeSelectors,
     /// `promql-binop-fill-modifiers`: `fill`, `fill_left`, `fill_right`.
     FillModifiers,
 }
 
-/// Which [`Feature`]s are on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// Which [`Feature`]s are on. The default is what Prometheus 3.14 accepts without flags.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ParseOptions {
     features: u8,
 }
@@ -161,12 +159,6 @@ impl ParseOptions {
         Self { features: u8::MAX }
     }
 
-    /// Everything that has ever been behind a flag is off.
-    #[must_use]
-    pub const fn none() -> Self {
-        Self { features: 0 }
-    }
-
     /// These options with `feature` on.
     #[must_use]
     pub const fn with(mut self, feature: Feature) -> Self {
@@ -178,13 +170,6 @@ impl ParseOptions {
     #[must_use]
     pub const fn has(&self, feature: Feature) -> bool {
         self.features & (1 << feature as u8) != 0
-    }
-}
-
-impl Default for ParseOptions {
-    /// What Prometheus 3.14 accepts without flags.
-    fn default() -> Self {
-        Self::none().with(Feature::DurationExpressions)
     }
 }
 

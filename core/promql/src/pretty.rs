@@ -16,12 +16,6 @@ const LINE_BYTES_MAX: usize = 100;
 #[derive(Debug, Clone, Copy)]
 pub struct Pretty<'a> {
     expr: &'a Expr,
-    line_bytes_max: usize,
-}
-
-/// A part of an expression that begins a line of its own.
-struct ExprLine<'a> {
-    expr: &'a Expr,
     level: usize,
     line_bytes_max: usize,
 }
@@ -38,21 +32,11 @@ impl<'a> Pretty<'a> {
     /// In lines of 100 bytes, as Prometheus.
     #[must_use]
     pub const fn new(expr: &'a Expr) -> Self {
-        Self::within(expr, LINE_BYTES_MAX)
-    }
-
-    const fn within(expr: &'a Expr, line_bytes_max: usize) -> Self {
-        Self { expr, line_bytes_max }
+        Self { expr, level: 0, line_bytes_max: LINE_BYTES_MAX }
     }
 }
 
 impl Display for Pretty<'_> {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        ExprLine { expr: self.expr, level: 0, line_bytes_max: self.line_bytes_max }.fmt(f)
-    }
-}
-
-impl Display for ExprLine<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (indent, expr) = (Indent(self.level), self.expr);
         match &expr.kind {
@@ -84,7 +68,7 @@ impl Display for ExprLine<'_> {
     }
 }
 
-impl<'a> ExprLine<'a> {
+impl<'a> Pretty<'a> {
     /// A child at the same level.
     const fn beside(&self, expr: &'a Expr) -> Self {
         Self { expr, level: self.level, line_bytes_max: self.line_bytes_max }

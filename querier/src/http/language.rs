@@ -65,7 +65,7 @@ fn parts(features: &Features, takes_writes: bool) -> Parts {
         ("fill", fill),
         ("fill_left", fill),
         ("fill_right", fill),
-        ("duration_expr", has(Feature::DurationExpressions)),
+        ("duration_expr", true),
         ("delayed_name_removal", features.removal == NameRemoval::Delayed),
     ];
     let operators = [("limitk", is_experimental), ("limit_ratio", is_experimental)];

@@ -89,21 +89,13 @@ impl Parser<'_> {
         if self.take(TokenKind::LeftParen).is_none() {
             return Err(self.report(Stop::Unexpected, "grouping opts", "\"(\""));
         }
-        if self.take(TokenKind::RightParen).is_some() {
-            return Ok(labels);
-        }
-        loop {
+        while self.take(TokenKind::RightParen).is_none() {
             labels.push(self.grouping_label()?);
-            if self.take(TokenKind::RightParen).is_some() {
-                return Ok(labels);
-            }
-            if self.take(TokenKind::Comma).is_none() {
+            if self.current.kind != TokenKind::RightParen && self.take(TokenKind::Comma).is_none() {
                 return Err(self.report(Stop::Unexpected, "grouping opts", "\",\" or \")\""));
             }
-            if self.take(TokenKind::RightParen).is_some() {
-                return Ok(labels);
-            }
         }
+        Ok(labels)
     }
 
     fn grouping_label(&mut self) -> Parsed<String> {

@@ -3,7 +3,7 @@
 //! Behind `offset` a bare literal ends the duration, so that `x offset 5m + y` is a sum of
 //! vectors; arithmetic needs parentheses there.
 
-use super::{Deep, Feature, Parsed, Parser, Stop};
+use super::{Deep, Parsed, Parser, Stop};
 use crate::ast::{BinaryOp, DurationExpr, DurationKind, DurationOp, Span};
 use crate::lex::token::{Preprocessor, Token, TokenKind};
 use crate::parse::expression::is_sign;
@@ -79,7 +79,6 @@ impl Parser<'_> {
                 let open = self.bump();
                 let inner = self.duration(0)?;
                 self.expect(TokenKind::RightParen)?;
-                self.gate(&inner.node);
                 let span = self.span_from(open.span);
                 self.above(
                     inner.depth,
@@ -112,9 +111,7 @@ impl Parser<'_> {
         };
         self.expect(TokenKind::RightParen)?;
         let span = self.span_from(start.span);
-        let node = DurationExpr { kind, span };
-        self.gate(&node);
-        self.above(depth, node)
+        self.above(depth, DurationExpr { kind, span })
     }
 
     fn signed_duration(
@@ -145,7 +142,6 @@ impl Parser<'_> {
         left: Deep<DurationExpr>,
         right: Deep<DurationExpr>,
     ) -> Parsed<Deep<DurationExpr>> {
-        self.gate(&left.node);
         let is_zero = matches!(right.node.kind, DurationKind::Number { value: 0.0, .. });
         let complaint = match op {
             DurationOp::Div if is_zero => Some("division by zero"),
@@ -169,13 +165,6 @@ impl Parser<'_> {
                 ZERO_FROM_NOWHERE
             }
             _ => literal,
-        }
-    }
-
-    /// Computed durations were experimental before they became stable.
-    fn gate(&mut self, part: &DurationExpr) {
-        if !self.options.has(Feature::DurationExpressions) {
-            self.log.add(part.span, "experimental duration expression is not enabled");
         }
     }
 }

@@ -36,21 +36,13 @@ impl Parser<'_> {
 
     /// Matchers up to the closing brace; the last comma may have nothing behind it.
     fn matchers(&mut self, matchers: &mut Vec<Matcher>) -> Parsed<()> {
-        if self.take(TokenKind::RightBrace).is_some() {
-            return Ok(());
-        }
-        loop {
+        while self.take(TokenKind::RightBrace).is_none() {
             matchers.push(self.matcher()?);
-            if self.take(TokenKind::RightBrace).is_some() {
-                return Ok(());
-            }
-            if self.take(TokenKind::Comma).is_none() {
+            if self.current.kind != TokenKind::RightBrace && self.take(TokenKind::Comma).is_none() {
                 return Err(self.unexpected_in_braces("\",\" or \"}\""));
             }
-            if self.take(TokenKind::RightBrace).is_some() {
-                return Ok(());
-            }
         }
+        Ok(())
     }
 
     fn matcher(&mut self) -> Parsed<Matcher> {

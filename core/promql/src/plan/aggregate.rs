@@ -20,10 +20,7 @@ impl Planner<'_> {
         let parameter = self.scalar(parameter)?;
         let operand = match self.operand(&aggregate.inner)? {
             Operand::Chain(mut fragment)
-                if op != AggregateOp::Quantile
-                    && fragment.aggregate.is_none()
-                    && fragment.can_aggregate()
-                    && self.is_pushing() =>
+                if op != AggregateOp::Quantile && self.takes_steps(&fragment) =>
             {
                 let (parameter, grouping) = (parameter.clone(), grouping.clone());
                 fragment.choice = Some(PartialTopk { op, parameter, grouping, spans });
@@ -44,11 +41,7 @@ impl Planner<'_> {
         operand: Operand,
     ) -> Operand {
         match operand {
-            Operand::Chain(mut fragment)
-                if fragment.aggregate.is_none()
-                    && fragment.can_aggregate()
-                    && self.is_pushing() =>
-            {
+            Operand::Chain(mut fragment) if self.takes_steps(&fragment) => {
                 fragment.aggregate =
                     Some(PartialAggregate { op, grouping, span, value_label: None });
                 Operand::Chain(fragment)

@@ -188,7 +188,7 @@ impl<'a> Planner<'a> {
     /// One step per series, where the series are if that hides nothing.
     pub(super) fn map(&mut self, operand: Operand, step: MapStep) -> Operand {
         match operand {
-            Operand::Chain(mut fragment) if self.takes_maps(&fragment) => {
+            Operand::Chain(mut fragment) if self.takes_steps(&fragment) => {
                 fragment.maps.push(step);
                 Operand::Chain(fragment)
             }
@@ -201,7 +201,7 @@ impl<'a> Planner<'a> {
 
     /// Whether a further step may be computed in the partitions. It may not once two series may be
     /// alike there: the final stage has to notice it before anything filters or changes them.
-    fn takes_maps(&self, fragment: &Fragment) -> bool {
+    pub(super) fn takes_steps(&self, fragment: &Fragment) -> bool {
         fragment.aggregate.is_none() && fragment.can_aggregate() && self.is_pushing()
     }
 

@@ -80,7 +80,7 @@ fn subqueries_keep_their_brackets_with_them() {
 /// Formats within ten bytes a line, so that small expressions show how large ones break.
 fn check_narrow(text: &str, expected: &Expect) {
     let expr = parse(text, &ParseOptions::all()).unwrap();
-    expected.assert_eq(&Pretty::within(&expr, 10).to_string());
+    expected.assert_eq(&Pretty { line_bytes_max: 10, ..Pretty::new(&expr) }.to_string());
 }
 
 #[test]

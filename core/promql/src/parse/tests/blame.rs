@@ -383,12 +383,4 @@ fn what_is_off() {
             &[("«x» anchored", "anchored modifier is experimental and not enabled")],
         ],
     );
-    let nothing = ParseOptions::none();
-    check_with(
-        nothing,
-        &[
-            &[("x[«5m»+1m]", "experimental duration expression is not enabled")],
-            &[("x[(«5m»)]", "experimental duration expression is not enabled")],
-        ],
-    );
 }
