@@ -97,6 +97,11 @@ impl History {
         self.newest.as_ref().map(|newest| newest.set_aside.clone()).unwrap_or_default()
     }
 
+    /// Whether any tenant's part of `day` is set aside.
+    pub(crate) fn is_set_aside(&self, day: Day) -> bool {
+        self.newest().is_some_and(|it| it.set_aside.iter().any(|(_, kept)| *kept == day))
+    }
+
     /// The merges that the tables of each tenant should have.
     pub(crate) fn tables(&self) -> BTreeMap<TenantId, TableMerges> {
         self.newest.as_ref().map(|newest| newest.tables.clone()).unwrap_or_default()
@@ -165,7 +170,7 @@ impl History {
         let again = again.map(|day| NextMerge { day, archived: self.archived() });
         let NextMerge { day, archived } = again.or_else(|| next_merge(self.archived(), &new))?;
         // Of days that are set aside the inbox still has everything, and all of it is taken again.
-        let is_kept = self.set_aside().iter().any(|(_, kept)| *kept == day);
+        let is_kept = self.is_set_aside(day);
         let inputs = inbox.iter().filter(|object| object.shipment.day == day);
         // A day is archived when its unmerged shipments are complete, so none of this cluster's is taken before.
         let inputs =

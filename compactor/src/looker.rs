@@ -114,7 +114,7 @@ impl Looker {
     /// them.
     async fn delete_local_shipments(&self, day: Day) -> Result<(), Failure> {
         let Archive { store, inbox, .. } = &self.resources.archive;
-        if store.is_shared() || self.history.set_aside().iter().any(|(_, kept)| *kept == day) {
+        if store.is_shared() || self.history.is_set_aside(day) {
             return Ok(());
         }
         for object in inbox.list_day(day).await? {

@@ -32,7 +32,7 @@ use std::sync::Arc;
 use archive::day_files::MetricRanges;
 use archive::inbox::ShipmentObject;
 use archive::merges::MergePlan;
-use archive::raw::LabelColumns;
+use archive::raw::{Floats, LabelColumns};
 use archive::shared_ranges::{RangeOffer, SharedRanges};
 use model::deletes::DeleteList;
 use model::{Failure, TenantId};
@@ -43,7 +43,7 @@ pub(crate) use self::purge::{TablePurge, purged_days};
 use self::range_merge::RangeMerge;
 use self::sharing::SharedMerge;
 use self::survey::Survey;
-use self::tables::{DayFiles, PartTables};
+use self::tables::{DayFiles, PartTables, TableState};
 use crate::archive::Archive;
 use crate::error::MergeError;
 use crate::history::History;
@@ -84,7 +84,8 @@ async fn record_gaps(
 impl Part<'_> {
     /// Whether the tenant's tables have this merge, or a later one.
     pub(crate) async fn is_committed(&self) -> Result<bool, MergeError> {
-        tables::is_committed(self).await
+        let numbers = TableState::read(self.resources.archive.tables.table::<Floats>(self.tenant));
+        Ok(numbers.await?.merge() >= Some(self.plan.number.cast_signed()))
     }
 
     /// Makes the part, which has failed `failures` times. Returns how many samples were written; 0 if it had been made
@@ -185,7 +186,7 @@ impl Part<'_> {
             shipments: self.inputs.iter().map(|at| (*at, self.objects[*at].clone())).collect(),
             old: old.unwrap_or_default(),
             wanted: wanted.unwrap_or_default(),
-            distributions: self.resources.distributions.of_tenant(self.tenant),
+            distributions: self.resources.retention.distributions.of_tenant(self.tenant),
         }
     }
 

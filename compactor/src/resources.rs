@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::archive::Archive;
 use crate::metrics::CompactorMetrics;
 use crate::progress::Progress;
-use crate::retention::{Distributions, Retention, StoredRetention};
+use crate::retention::{Retention, StoredRetention};
 use crate::workers::Workers;
 
 /// The input of one range, in bytes: about 20 seconds of work.
@@ -17,8 +17,7 @@ pub(crate) struct MergeResources {
     pub(crate) archive: Archive,
     pub(crate) metrics: CompactorMetrics,
     pub(crate) progress: Progress,
-    pub(crate) distributions: Distributions,
-    /// Decides which tiers get imported samples, unless there is a `stored` one.
+    /// Decides which series have distributions. Unless there is a `stored` one, it also decides which tiers get imports.
     pub(crate) retention: Retention,
     pub(crate) stored: Option<StoredRetention>,
     pub(crate) workers: Workers,
@@ -30,16 +29,13 @@ impl MergeResources {
     /// Works on `archive`. Nobody looks at its metrics yet.
     pub(crate) fn new(archive: Archive) -> Self {
         let progress = Progress::new(Arc::clone(&archive.clock));
-        let (metrics, distributions) = (CompactorMetrics::default(), Distributions::default());
-        let workers = Workers::default();
         Self {
             archive,
-            metrics,
+            metrics: CompactorMetrics::default(),
             progress,
-            distributions,
             retention: Retention::default(),
             stored: None,
-            workers,
+            workers: Workers::default(),
             range_bytes: RANGE_BYTES,
         }
     }

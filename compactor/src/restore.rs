@@ -14,7 +14,7 @@ use archive::hand_over::FinishedMerge;
 use archive::inbox::ShipmentObject;
 use archive::merges::MergePlan;
 use archive::restore::{RestoreLosses, reach_of, samples_of};
-use model::{Day, Failure, TimestampMs};
+use model::{Failure, TimestampMs};
 use tracing::{error, info};
 
 use crate::archive::Archive;
@@ -77,7 +77,7 @@ impl Inherited<'_> {
         let day = shipments.chain(&copies).map(|it| it.shipment.day).max();
         let Some(mut plan) = day.and_then(|day| history.plan(&inbox, Some(day))) else {
             // Before the end, because nodes begin another restore for any orphan that is left.
-            orphans.retain(|it| !self.is_set_aside(it.copy.day));
+            orphans.retain(|it| !self.history.is_set_aside(it.copy.day));
             RecoveryCopies::new(archive.store.clone()).delete_orphans(orphans).await?;
             return self.end().await;
         };
@@ -99,14 +99,10 @@ impl Inherited<'_> {
 
     /// A merge of a day that is set aside takes all of its inputs again, so also its copies.
     pub(crate) async fn with_kept_copies(&self, mut plan: MergePlan) -> Result<MergePlan, Failure> {
-        if self.is_set_aside(plan.day) {
+        if self.history.is_set_aside(plan.day) {
             take_copies(&mut plan, self.copies().await?);
         }
         Ok(plan)
-    }
-
-    fn is_set_aside(&self, day: Day) -> bool {
-        self.history.newest().is_some_and(|it| it.set_aside.iter().any(|(_, kept)| *kept == day))
     }
 
     /// The reach after the merge `plan` of these objects. A cluster may write for some seconds until it is fenced.
@@ -145,7 +141,7 @@ impl Inherited<'_> {
             return Ok(());
         }
         let copies = self.copies().await?;
-        if copies.iter().any(|it| self.is_set_aside(it.shipment.day)) {
+        if copies.iter().any(|it| self.history.is_set_aside(it.shipment.day)) {
             return Ok(());
         }
         for lineage in 0..self.history.lineage() {

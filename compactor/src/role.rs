@@ -36,19 +36,6 @@ pub struct Compactor {
     queued: Arc<Notify>,
 }
 
-/// What a node does for whichever archive its cluster has.
-#[derive(Debug)]
-struct ArchiveWork {
-    config: Config,
-    stored: Option<StoredRetention>,
-    problems: Problems,
-    clock: Arc<dyn Clock>,
-    metrics: CompactorMetrics,
-    progress: Progress,
-    workers: Workers,
-    queued: Arc<Notify>,
-}
-
 impl Compactor {
     /// A compactor without an archive. It has no thread and no metrics until it gets one.
     #[must_use]
@@ -89,22 +76,16 @@ impl Compactor {
 
     /// Registers the metrics and starts the thread, which ends with the context's tasks.
     fn start(&self) {
-        let (config, context) = (self.config.clone(), &self.context);
-        let metrics = CompactorMetrics::default();
+        let (compactor, context) = (self.clone(), &self.context);
+        let (metrics, workers) = (CompactorMetrics::default(), Workers::new(context));
         metrics.register(&mut context.metrics.lock());
-        let (clock, progress) = (Arc::clone(&context.clock), self.progress.clone());
-        let (stored, problems) = (self.stored.clone(), context.problems.clone());
-        let (workers, queued) = (Workers::new(context), Arc::clone(&self.queued));
-        let work =
-            ArchiveWork { config, stored, problems, clock, metrics, progress, workers, queued };
-        let stores = self.store.subscribe();
         let stopping = context.tasks.stopping();
         // Merging computes for hours, so it has a thread of its own: queries and writes keep all of theirs.
         let spawned = context.tasks.spawn_on_thread("compactor", move || async move {
             tokio::select! {
                 biased;
                 () = stopping => {}
-                () = work.follow(stores) => {}
+                () = compactor.follow(&metrics, &workers) => {}
             }
         });
         if let Err(error) = spawned {
@@ -164,46 +145,29 @@ impl Compactor {
             format!("merge {number} of the archive is in progress; retry when it has finished");
         Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-conflict", text))
     }
-}
 
-impl ArchiveWork {
-    /// Works on the newest of `stores`. What was begun on another one is broken off, as by a crash.
-    async fn follow(&self, mut stores: watch::Receiver<Option<ArchiveStore>>) {
+    /// Works on the newest store. What was begun on another one is broken off, as by a crash.
+    async fn follow(&self, metrics: &CompactorMetrics, workers: &Workers) {
+        let mut stores = self.store.subscribe();
         loop {
             let store = stores.borrow_and_update().clone();
-            let changed = async {
-                if stores.changed().await.is_err() {
-                    // Nobody is left who could say so.
-                    std::future::pending::<()>().await;
-                }
-            };
             tokio::select! {
-                () = changed => {}
-                () = self.run(store) => {}
+                _ = stores.changed() => {}
+                () = self.run(store, metrics.clone(), workers.clone()) => {}
             }
         }
     }
 
-    async fn run(&self, store: Option<ArchiveStore>) {
+    async fn run(&self, store: Option<ArchiveStore>, metrics: CompactorMetrics, workers: Workers) {
+        let Context { problems, clock, .. } = &self.context;
         // That was about another store.
-        self.problems.set(ProblemKind::RetentionStuck, None);
+        problems.set(ProblemKind::RetentionStuck, None);
         let Some(store) = store else { return std::future::pending().await };
-        let archive = Archive::new(store, Arc::clone(&self.clock));
-        let (metrics, progress) = (self.metrics.clone(), self.progress.clone());
-        let resources = MergeResources {
-            metrics,
-            progress,
-            workers: self.workers.clone(),
-            ..MergeResources::new(archive)
-        };
-        work(
-            self.config.clone(),
-            self.stored.clone(),
-            self.problems.clone(),
-            resources,
-            &self.queued,
-        )
-        .await;
+        let (archive, progress) = (Archive::new(store, Arc::clone(clock)), self.progress.clone());
+        let resources =
+            MergeResources { metrics, progress, workers, ..MergeResources::new(archive) };
+        let (config, stored) = (self.config.clone(), self.stored.clone());
+        work(config, stored, problems.clone(), resources, &self.queued).await;
     }
 }
 
@@ -215,10 +179,8 @@ async fn work(
     resources: MergeResources,
     queued: &Notify,
 ) {
-    let distributions = config.retention.distributions.clone();
     let retention = config.retention.clone();
-    let resources =
-        MergeResources { distributions, retention, stored: stored.clone(), ..resources };
+    let resources = MergeResources { retention, stored: stored.clone(), ..resources };
     let (archive, metrics) = (resources.archive.clone(), resources.metrics.clone());
     let store_failure = StoreFailure::new(problems.clone());
     let upkeep = Schedule::new(config, stored, archive, metrics, problems);

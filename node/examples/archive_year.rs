@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use archive::day_files::{DayWriter, replace_day, replace_rollups};
-use archive::delta::{DataFile, DeltaTable, TableChange, TransactionVersion};
+use archive::delta::{DataFile, DeltaTable};
 use archive::raw::{DayBuffer, Floats, LabelColumns, Rollups, Table, compare_series};
 use archive::store::{ArchiveStore, Config};
 use archive::tables::days::DayVersion;
@@ -128,10 +128,8 @@ impl Writer {
             });
             files.extend(of_day.await?);
         }
-        let first = TransactionVersion { application: String::new(), expected: None, version: 0 };
-        let change = replace_day::<Floats>(&self.columns, &[], &files, first);
-        // No merge has made them.
-        self.table(Tier::Raw).commit(&TableChange { transaction: None, ..change }).await?;
+        let change = replace_day::<Floats>(&self.columns, &[], &files);
+        self.table(Tier::Raw).commit(&change).await?;
         Ok(files)
     }
 

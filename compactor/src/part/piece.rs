@@ -74,7 +74,7 @@ impl PieceMerge {
         let mut numbers =
             DayTables::read::<DetailedRollups>(&archive, tables, &manifest, &manifest.numbers)
                 .await?;
-        numbers.choose_distributions(resources.distributions.of_tenant(tenant));
+        numbers.choose_distributions(resources.retention.distributions.of_tenant(tenant));
         let tables = Tier::ALL.map(|tier| archive.tables.histogram_tier(tenant, tier));
         let histograms =
             DayTables::read::<HistogramRollups>(&archive, tables, &manifest, &manifest.histograms)

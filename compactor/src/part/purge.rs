@@ -14,7 +14,7 @@ use archive::day_files::{
     DayReader, MetricRanges, delete_files, mark_as, replace_rest, replace_rollups,
 };
 use archive::deletes::{ReplacedFiles, edge_days};
-use archive::delta::{DataFile, DeltaTable, TableChange};
+use archive::delta::{DataFile, DeltaTable};
 use archive::digest::Bits;
 use archive::raw::{DayBuffer, Floats, Histograms, LabelColumns, Table};
 use archive::tables::days::days_of;
@@ -102,8 +102,7 @@ impl TablePurge<'_> {
         record_gaps(self.archive, self.history, &self.delete.tenant, found).await?;
         for state in &states {
             let Some(snapshot) = &state.snapshot else { continue };
-            let change =
-                |merge| TableChange { transaction: Some(merge), ..delete_files(snapshot, &[]) };
+            let change = delete_files(snapshot, &[]);
             state.commit(self.history.next_number().cast_signed(), change).await?;
         }
         if self.has_abandoned_merge().await? {
@@ -141,8 +140,7 @@ impl TablePurge<'_> {
                 Tier::Raw => replace_rollups::<K>(tier, columns, &days, &[], &[]),
                 _ => replace_rollups::<K::Rollups>(tier, columns, &days, &[], &[]),
             };
-            let change = |merge| TableChange { transaction: Some(merge), ..empty };
-            state.commit(self.history.next_number().cast_signed(), change).await?;
+            state.commit(self.history.next_number().cast_signed(), empty).await?;
         }
         Ok(())
     }

@@ -79,13 +79,6 @@ pub(super) struct TableState {
     pub(super) snapshot: Option<Arc<TableSnapshot>>,
 }
 
-/// Whether the tenant's tables have the merge of this part, or a later one.
-pub(super) async fn is_committed(part: &Part<'_>) -> Result<bool, MergeError> {
-    let numbers = part.resources.archive.tables.table::<Floats>(part.tenant);
-    let number = part.plan.number.cast_signed();
-    Ok(TableState::read(numbers).await?.merge() >= Some(number))
-}
-
 /// How many samples files have, or their rollups come from.
 pub(super) fn samples_in(files: &[Arc<DataFile>]) -> u64 {
     files.iter().filter_map(|file| samples_of(file)).sum()
@@ -173,17 +166,13 @@ impl PartTables {
             self.replace_rollups::<HistogramRollups>(histograms, columns, new.histograms).await?;
         let old = &histograms.old.samples;
         if !(old.is_empty() && new_histograms.is_empty()) {
-            self.commit(&histograms.samples, |merge| {
-                replace_day::<Histograms>(columns, old, &new_histograms, merge)
-            })
-            .await?;
+            let change = replace_day::<Histograms>(columns, old, &new_histograms);
+            histograms.samples.commit(self.number, change).await?;
         }
         let new_numbers =
             self.replace_rollups::<DetailedRollups>(numbers, columns, new.numbers).await?;
-        self.commit(&numbers.samples, |merge| {
-            replace_day::<Floats>(columns, &numbers.old.samples, &new_numbers, merge)
-        })
-        .await
+        let change = replace_day::<Floats>(columns, &numbers.old.samples, &new_numbers);
+        Ok(numbers.samples.commit(self.number, change).await?)
     }
 
     /// The same for the rollups of one kind of samples, unless those that are there are all that is left of the day. Returns
@@ -204,11 +193,7 @@ impl PartTables {
             let (old, new) = (&tables.old.tiers[at], &new.tiers[at]);
             if !(old.is_empty() && new.is_empty()) {
                 let change = replace_rollups::<R>(tier, columns, &days, old, new);
-                self.commit(&tables.tiers[at], |merge| TableChange {
-                    transaction: Some(merge),
-                    ..change
-                })
-                .await?;
+                tables.tiers[at].commit(self.number, change).await?;
             }
         }
         // An earlier attempt has committed these rollups, and the older samples of the day have expired since.
@@ -218,15 +203,6 @@ impl PartTables {
             return Ok(mark_rest(&new.samples, &days, &[]));
         }
         Ok(mark_days(&new.samples, &days))
-    }
-
-    /// Makes the change that follows from the number of the merge, and from that of the one before.
-    async fn commit(
-        &self,
-        state: &TableState,
-        change: impl FnOnce(TransactionVersion) -> TableChange,
-    ) -> Result<(), MergeError> {
-        Ok(state.commit(self.number, change).await?)
     }
 }
 
@@ -298,17 +274,12 @@ impl TableState {
     }
 
     /// Commits the change of the merge `version`, unless the table has it.
-    pub(super) async fn commit(
-        &self,
-        version: i64,
-        change: impl FnOnce(TransactionVersion) -> TableChange,
-    ) -> Result<(), Failure> {
+    pub(super) async fn commit(&self, version: i64, change: TableChange) -> Result<(), Failure> {
         let (application, expected) = (MERGE_APPLICATION.to_owned(), self.merge());
         // Another table's commit may have failed after this one.
         if expected < Some(version) {
-            self.table
-                .commit(&change(TransactionVersion { application, expected, version }))
-                .await?;
+            let transaction = Some(TransactionVersion { application, expected, version });
+            self.table.commit(&TableChange { transaction, ..change }).await?;
         }
         Ok(())
     }
@@ -325,7 +296,7 @@ impl TableState {
     }
 
     /// The newest merge that the table has.
-    fn merge(&self) -> Option<i64> {
+    pub(super) fn merge(&self) -> Option<i64> {
         self.snapshot.as_ref()?.transaction(MERGE_APPLICATION)
     }
 

@@ -81,8 +81,7 @@ async fn erase_in(
     if !is_affected(archive, delete, object).await? {
         return Ok(());
     }
-    let is_set_aside = history.set_aside().iter().any(|(_, day)| *day == object.shipment.day);
-    if history.merge_of(object).is_some() && !is_set_aside {
+    if history.merge_of(object).is_some() && !history.is_set_aside(object.shipment.day) {
         return archive.inbox.delete(object).await;
     }
     let mut decoder = ShippedChunks::default();

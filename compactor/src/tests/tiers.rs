@@ -231,8 +231,8 @@ async fn check_days(store: &TestStore, retention: &Retention, tier: Tier, archiv
 async fn each_series_is_kept_in_each_tier_for_its_time() {
     let (store, retention) = (TestStore::default(), retention());
     let inbox = archive(&store).inbox;
-    let distributions = retention.distributions.clone();
-    let resources = MergeResources { distributions, ..MergeResources::new(archive(&store)) };
+    let resources =
+        MergeResources { retention: retention.clone(), ..MergeResources::new(archive(&store)) };
     let (mut partition, mut compactor) = (Partition::new(0, 1), Looker::new(resources));
     let mut archived = Day::NONE;
     for day in 0..50 {

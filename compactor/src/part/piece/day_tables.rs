@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use archive::day_files::{mark_as, replace_rollups};
-use archive::delta::{DataFile, DeltaTable, TableChange};
+use archive::delta::{DataFile, DeltaTable};
 use archive::digest::{Bits, SeriesDigest};
 use archive::imports::{ImportCounts, PieceManifest, PieceTable};
 use archive::raw::Table;
@@ -212,7 +212,6 @@ impl DayTier {
         let files = mark_as(&files, &BTreeMap::from([(piece.name.day, day)]));
         let change =
             replace_rollups::<T>(self.tier, &piece.columns, &versions, &self.files, &files);
-        let change = |merge| TableChange { transaction: Some(merge), ..change };
         self.state.commit(piece.number.cast_signed(), change).await
     }
 }

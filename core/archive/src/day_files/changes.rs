@@ -6,22 +6,21 @@ use std::sync::Arc;
 use arrow_schema::{DataType, Field, Schema};
 use model::{Day, Matcher, Tier};
 
-use crate::delta::{DataFile, TableChange, TableOperation, TableSnapshot, TransactionVersion};
+use crate::delta::{DataFile, TableChange, TableOperation, TableSnapshot};
 use crate::raw::{LabelColumns, SampleTable, Table, schema};
 use crate::tables::days::{
     DayVersion, TableDay, set_days, set_distributions, set_estimated, set_imports, set_kept,
 };
 use crate::tables::{DAY_COLUMN, Partition};
 
-/// What puts new files of a day in the place of the old ones. `transaction` is the merge that has made them.
+/// The change that replaces the old files of a day with new ones.
 #[must_use]
 pub fn replace_day<T: SampleTable>(
     labels: &LabelColumns,
     old: &[Arc<DataFile>],
     new: &[Arc<DataFile>],
-    transaction: TransactionVersion,
 ) -> TableChange {
-    TableChange { transaction: Some(transaction), ..replace::<T>(labels, DAY_COLUMN, old, new) }
+    replace::<T>(labels, DAY_COLUMN, old, new)
 }
 
 /// What puts new files of a tier in the place of the old ones. Each has all of `days`, with the versions of the samples

@@ -4,7 +4,7 @@
 //! files may have several days; then a series counts for all of them. A deleted series is omitted where its deletes cover
 //! all that the request includes of these days.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::series::SeriesRequest;
@@ -12,6 +12,7 @@ use model::{Day, Failure, Labels, Matcher, Tier, TimeRange};
 
 use super::catalog::TableKind;
 use super::deleted::deleted_series;
+use super::rolled::{Stretch, by_tier, tables_of};
 use super::row_groups::{RowGroup, Wanted};
 use super::selection::{Gathered, Selection};
 use super::series_index::SeriesIndex;
@@ -126,22 +127,16 @@ impl ArchiveSnapshot {
     ) -> Result<Vec<(TableKind, Arc<[TimeRange]>)>, Failure> {
         let SeriesRequest { tenant, matcher_sets, range, .. } = request;
         let (first, last) = (Day::of(range.start_ms), Day::of(range.end_ms).min(self.archived.day));
-        let mut tiers: BTreeMap<Tier, Vec<TimeRange>> = BTreeMap::new();
         let matchers = match &matcher_sets[..] {
             [matchers] => matchers.as_slice(),
             _ => &[],
         };
         let days = self.tier_days(tenant, matchers).await?;
-        for day in days.days().filter(|day| (first..=last).contains(day)) {
+        let stretches = days.days().filter(|day| (first..=last).contains(day)).map(|day| {
             let tier = PREFERRED.into_iter().find(|tier| days.has(*tier, day));
-            let of_day = day.range();
-            tiers.entry(tier.unwrap_or(Tier::Raw)).or_default().push(of_day);
-        }
-        let tables = tiers.into_iter().flat_map(|(tier, of)| {
-            let of: Arc<[TimeRange]> = of.into();
-            [TableKind::Numbers, TableKind::Histograms].map(|kind| (kind(tier), Arc::clone(&of)))
+            Stretch { tier: tier.unwrap_or(Tier::Raw), range: day.range() }
         });
-        Ok(tables.collect())
+        Ok(tables_of(&by_tier(&stretches.collect::<Vec<_>>())))
     }
 }
 

@@ -112,7 +112,7 @@ impl ArchiveSnapshot {
     }
 }
 
-fn by_tier(stretches: &[Stretch]) -> Cover {
+pub(super) fn by_tier(stretches: &[Stretch]) -> Cover {
     let mut ranges: BTreeMap<Tier, Vec<TimeRange>> = BTreeMap::new();
     for stretch in stretches {
         ranges.entry(stretch.tier).or_default().push(stretch.range);
@@ -120,7 +120,7 @@ fn by_tier(stretches: &[Stretch]) -> Cover {
     ranges.into_iter().map(|(tier, ranges)| (tier, ranges.into())).collect()
 }
 
-fn tables_of(cover: &Cover) -> Vec<(TableKind, Arc<[TimeRange]>)> {
+pub(super) fn tables_of(cover: &Cover) -> Vec<(TableKind, Arc<[TimeRange]>)> {
     let tables = cover.iter().flat_map(|(tier, of)| {
         [TableKind::Numbers, TableKind::Histograms].map(|kind| (kind(*tier), Arc::clone(of)))
     });
