@@ -216,6 +216,13 @@ pub fn satisfies_any(labels: &Labels, selectors: &[Vec<Matcher>]) -> bool {
     selectors.iter().any(|matchers| satisfies(labels, matchers))
 }
 
+/// A regular expression that matches only `text`, as Go's `regexp.QuoteMeta` writes it.
+#[must_use]
+pub fn quote_meta(text: &str) -> String {
+    let escape = |c: char| r"\.+*?()|[]{}^$".contains(c).then_some('\\').into_iter().chain([c]);
+    text.chars().flat_map(escape).collect()
+}
+
 impl ValueRegex {
     fn new(text: &str, bytes_max: usize) -> Result<Self, MatcherError> {
         if let Some(set) = ValueSet::read(text) {

@@ -11,7 +11,7 @@ use archive::day_files::DayReader;
 use archive::delta::DataFile;
 use archive::raw::{DayBuffer, Floats};
 use model::labels::METRIC_NAME;
-use model::matcher::{satisfies, satisfies_any};
+use model::matcher::{quote_meta, satisfies, satisfies_any};
 use model::{Failure, Labels, MatchOp, Matcher};
 use parking_lot::Mutex;
 
@@ -89,7 +89,8 @@ impl AbsentSeries {
         let complete = self.labels.iter().filter(|(_, it)| it.bytes <= VALUES_BYTES_MAX);
         let matchers = complete.filter_map(|(name, known)| {
             let missing = (known.series < self.count).then(String::new);
-            let values: Vec<_> = known.values.iter().map(|it| escaped(it)).chain(missing).collect();
+            let values: Vec<_> =
+                known.values.iter().map(|it| quote_meta(it)).chain(missing).collect();
             Matcher::new(name, MatchOp::NotRegex, &values.join("|")).ok()
         });
         let mut matchers: Vec<Matcher> = matchers.collect();
@@ -203,10 +204,4 @@ impl PieceMerge {
 fn with(set: &[Matcher], matcher: Matcher) -> Vec<Matcher> {
     let is_new = !set.contains(&matcher);
     set.iter().cloned().chain(is_new.then_some(matcher)).collect()
-}
-
-/// A regular expression that matches only `value`.
-fn escaped(value: &str) -> String {
-    let escape = |c: char| r"\.+*?()|[]{}^$".contains(c).then_some('\\').into_iter().chain([c]);
-    value.chars().flat_map(escape).collect()
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use model::matcher::quote_meta;
 use model::{Labels, TimestampMs};
 
 use super::clock::{Time, ZERO_TIME_MS};
@@ -61,7 +62,8 @@ impl NotificationScope {
         let labels = alerts.iter().map(|alert| alert.labels.iter());
         let annotations = alerts.iter().map(|alert| alert.annotations.iter());
         let values = [
-            Value::from(quoted(&notification.receiver)),
+            // Links select receivers by regular expressions.
+            Value::from(quote_meta(&notification.receiver)),
             Value::text(status(!fires)),
             Value::records(ListKind::Alerts, records),
             Value::text(notification.reason.text()),
@@ -113,16 +115,4 @@ fn common<'p>(mut all: impl Iterator<Item = impl Iterator<Item = (&'p str, &'p s
         common.retain(|name, value| one.get(name) == Some(value));
     }
     pairs(common)
-}
-
-/// A name as a regular expression that matches it (`regexp.QuoteMeta`), since links select receivers by expressions.
-fn quoted(name: &str) -> String {
-    let mut out = String::with_capacity(name.len());
-    for c in name.chars() {
-        if "\\.+*?()|[]{}^$".contains(c) {
-            out.push('\\');
-        }
-        out.push(c);
-    }
-    out
 }

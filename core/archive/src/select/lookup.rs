@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use model::matcher::quote_meta;
 use model::rollup::{HistogramRollup, RolledHistograms, RolledValues};
 use model::{
     Day, Failure, Histogram, Labels, MatchOp, Matcher, Rollup, TenantId, Tier, TimestampMs,
@@ -121,16 +122,10 @@ fn matchers_of(sought: &SoughtSeries) -> Vec<Matcher> {
     let Some(first) = sought.keys().next() else { return Vec::new() };
     let matcher = |name: &str| {
         let values: Option<BTreeSet<&str>> = sought.keys().map(|it| it.get(name)).collect();
-        let values: Vec<String> = values?.into_iter().map(escaped).collect();
+        let values: Vec<String> = values?.into_iter().map(quote_meta).collect();
         Matcher::new(name, MatchOp::Regex, &values.join("|")).ok()
     };
     first.iter().filter_map(|(name, _)| matcher(name)).collect()
-}
-
-/// A regular expression that matches only `value`.
-fn escaped(value: &str) -> String {
-    let escape = |c: char| r"\.+*?()|[]{}^$".contains(c).then_some('\\').into_iter().chain([c]);
-    value.chars().flat_map(escape).collect()
 }
 
 /// Those of the `selected` series that are sought, and their places.

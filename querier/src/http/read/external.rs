@@ -13,7 +13,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use model::matcher::MatcherError;
+use model::matcher::{MatcherError, quote_meta};
 use model::{Labels, LabelsBuilder, MatchOp, Matcher};
 
 use crate::series_filter::SeriesFilter;
@@ -47,7 +47,7 @@ impl ExternalLabels {
         let Some(value) = self.labels.get(name) else { return Ok(vec![matcher]) };
         Ok(match (matcher.matches(value), matcher.matches_empty()) {
             (true, false) => match matcher.op() {
-                MatchOp::Equal => vec![or_empty(name, &literal(matcher.value()))?],
+                MatchOp::Equal => vec![or_empty(name, &quote_meta(matcher.value()))?],
                 MatchOp::Regex => vec![or_empty(name, matcher.value())?],
                 // `!=""`: to a reader the label is never absent.
                 MatchOp::NotEqual => vec![],
@@ -83,18 +83,6 @@ impl ExternalLabels {
 /// A matcher for the values of `expression`, and for series without the label.
 fn or_empty(name: &str, expression: &str) -> Result<Matcher, MatcherError> {
     Matcher::new(name, MatchOp::Regex, &format!("|{expression}"))
-}
-
-/// The expression that matches `text` and nothing else.
-fn literal(text: &str) -> String {
-    let mut expression = String::with_capacity(text.len());
-    for c in text.chars() {
-        if r"\.+*?()|[]{}^$".contains(c) {
-            expression.push('\\');
-        }
-        expression.push(c);
-    }
-    expression
 }
 
 #[cfg(test)]
