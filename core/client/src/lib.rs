@@ -267,10 +267,9 @@ impl HttpClient {
                 // The server may have closed an idle connection just as the request was sent.
                 SendFailure::Disconnected(_)
                     if is_reused && (self.is_read_only || request.method.is_safe()) => {}
+                SendFailure::Unprocessed(_) if retries == 0 => retries = 1,
                 SendFailure::Unprocessed(_) if retries < RETRIES_MAX => {
-                    if retries > 0 {
-                        backoff.sleep().await;
-                    }
+                    backoff.sleep().await;
                     retries += 1;
                 }
                 failure => return Err(failure),
