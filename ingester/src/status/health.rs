@@ -36,7 +36,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 /// Clones are the same.
 #[derive(Debug, Clone)]
 pub(crate) struct NodeHealth {
-    pub(super) node: u64,
+    pub(crate) node: u64,
     gate: Gate,
     topology: TopologyWatch,
     problems: Problems,
