@@ -221,6 +221,6 @@ mod tests {
     fn numbers_have_no_exponent() {
         let numbers = [1e21, 1e-7, -0.0, f64::NEG_INFINITY, f64::NAN, 2.5];
         let texts = ["1000000000000000000000", "0.0000001", "-0", "-Inf", "NaN", "2.5"];
-        assert_eq!(numbers.map(text), texts);
+        assert_eq!(numbers.map(decimal), texts);
     }
 }
