@@ -98,17 +98,21 @@ impl Network {
     pub(crate) const fn acknowledged(&self) -> &Acknowledged {
         &self.acknowledged
     }
+
+    fn peer(&self, target: u64, member: &Member, is_for_heartbeats: bool) -> Peer {
+        Peer { network: self.clone(), target, node: member.node, is_for_heartbeats }
+    }
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Peer {
-        Peer { network: self.clone(), target, node: member.node, is_for_heartbeats: false }
+        self.peer(target, member, false)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, member: &Member) -> Peer {
-        Peer { network: self.clone(), target, node: member.node, is_for_heartbeats: true }
+        self.peer(target, member, true)
     }
 }
 
