@@ -68,7 +68,7 @@ export function problems(overview: Overview): Problem[] {
   return [...processProblems(overview), ...texts.map((text) => ({ text }))];
 }
 
-/** A sentence for each problem, and for each unusual state that the cluster ends by itself or was told to have. */
+/** A sentence for each problem, and for each unusual state that is temporary or that an operator requested. */
 export function troubles(overview: Overview): string[] {
   const drained = overview.nodes.filter(({ drains }) => drains);
   return [
