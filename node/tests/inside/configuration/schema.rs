@@ -69,33 +69,10 @@ pub(super) fn keys(section: &str) -> Vec<&'static str> {
 
 /// The keys inside a key that has no effect, apart from those of the HTTP client.
 pub(super) fn ignored_keys(key: &str) -> Vec<&'static str> {
-    match key.trim_end_matches("_sd_configs") {
+    match key {
         "tracing" => fields::<tracing::Tracing>(),
         "runtime" => fields::<runtime::Runtime>(),
         "chunk_encoding" => fields::<storage::ChunkEncoding>(),
-        "aws" => fields::<aws::Aws>(),
-        "ecs" | "elasticache" | "msk" | "rds" => fields::<aws::Clusters>(),
-        "lightsail" => fields::<aws::Lightsail>(),
-        "digitalocean" => fields::<cloud::DigitalOcean>(),
-        "hetzner" => fields::<cloud::Hetzner>(),
-        "ionos" => fields::<cloud::Ionos>(),
-        "linode" => fields::<cloud::Linode>(),
-        "oci" => fields::<cloud::Oci>(),
-        "openstack" => fields::<cloud::OpenStack>(),
-        "outscale" => fields::<cloud::Outscale>(),
-        "ovhcloud" => fields::<cloud::OvhCloud>(),
-        "scaleway" => fields::<cloud::Scaleway>(),
-        "stackit" => fields::<cloud::Stackit>(),
-        "triton" => fields::<cloud::Triton>(),
-        "vultr" => fields::<cloud::Vultr>(),
-        "dockerswarm" => fields::<docker::Swarm>(),
-        "eureka" => fields::<registry::Eureka>(),
-        "kuma" => fields::<registry::Kuma>(),
-        "marathon" => fields::<registry::Marathon>(),
-        "nerve" | "serverset" => fields::<registry::ZooKeeper>(),
-        "nomad" => fields::<registry::Nomad>(),
-        "puppetdb" => fields::<registry::PuppetDb>(),
-        "uyuni" => fields::<registry::Uyuni>(),
         _ => unreachable!("add the type that reads the key {key:?}"),
     }
 }
