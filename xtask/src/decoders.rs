@@ -51,6 +51,8 @@ fn run(program: &Path, name: &str, directory: &Path, seconds: u32) -> Result<()>
     command.current_dir(root()).env("FUZZ_TARGET", name).env("FUZZ_CORPUS", &corpus).arg(&corpus);
     command.arg(format!("-artifact_prefix={}/", directory.display()));
     command.args([format!("-max_total_time={seconds}"), format!("-timeout={TIMEOUT_SECONDS}")]);
+    // Some seeds come from tests of limits, and take seconds.
+    command.arg("-entropic_scale_per_exec_time=1");
     let status = command.stderr(File::create(&log)?).status()?;
     ensure!(
         status.success(),

@@ -160,7 +160,12 @@ fn template(text: &str) {
             local_zone: &TimeZone::UTC,
             at_ms: 9_000,
         };
-        _ = (template.rule_mistakes(), template.expand_rule(&scope, &QueryAnswers::default()));
+        _ = template.rule_mistakes();
+        // A notification may take 200 times as many steps as a rule. With coverage counters, that exceeds the timeout.
+        let expansion = template.expand_rule(&scope, &QueryAnswers::default());
+        if expansion.is_err_and(|error| error.to_string().ends_with(" steps")) {
+            return;
+        }
     }
     let set = TemplateSet::notifications();
     for template in [set.parse("text", text), set.parse_html("html", text)].into_iter().flatten() {
