@@ -1,8 +1,8 @@
-//! Calls Cargo so that no dependency is compiled twice.
+//! Calls Cargo so that builds share their dependencies.
 //!
 //! There are two builds (docs/internals/decisions/code.md). The *shipped* one is the release profile. The *quick* one
-//! lays `.cargo/quick.toml` over it, which changes only the workspace's own crates. Both keep their intermediate output
-//! in one build folder outside the checkout, which all checkouts share; [`sources`] makes that safe.
+//! lays `.cargo/quick.toml` over it, which changes little besides the workspace's crates. Both keep their intermediate
+//! output in one build folder outside the checkout, which all checkouts share; [`sources`] makes that safe.
 
 mod rocksdb;
 mod sources;
