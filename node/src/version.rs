@@ -9,11 +9,11 @@ pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Build {
-    /// Fully optimized, with hardware checksums.
+    /// Optimized, with hardware checksums.
     Shipped,
-    /// Not fully optimized: for tests and development.
+    /// Hardly optimized: for tests and development.
     Quick,
-    /// Fully optimized, but RocksDB computes checksums in software, or may.
+    /// Optimized, but RocksDB computes checksums in software, or may.
     SlowChecksums,
 }
 

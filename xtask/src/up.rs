@@ -78,7 +78,7 @@ impl Up {
             "another process is listening on {address}; stop it, or choose another \
              --web.listen-address"
         );
-        println!("building; the first build on a machine takes 30 to 60 minutes on two cores");
+        println!("building; the first build on a machine takes about an hour on two cores");
         let varve = cargo.shipped()?.program("varve")?;
         let config = match std::env::var_os(CONFIG_VARIABLE) {
             Some(_) => None,

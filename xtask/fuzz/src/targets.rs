@@ -151,7 +151,8 @@ fn yaml(text: &str) {
 
 fn template(text: &str) {
     let labels = Labels::from_pairs([("alertname", "A"), ("instance", "<b>:9100")]);
-    if let Ok(template) = Template::parse_rule("rule", text) {
+    // A notification may use 200 times as much as a rule. With coverage counters, that can exceed the timeout.
+    let exceeds_limits = Template::parse_rule("rule", text).is_ok_and(|template| {
         let scope = RuleScope {
             labels: &labels,
             value: 1234.5,
@@ -161,16 +162,16 @@ fn template(text: &str) {
             at_ms: 9_000,
         };
         _ = template.rule_mistakes();
-        // A notification may take 200 times as many steps as a rule. With coverage counters, that exceeds the timeout.
         let expansion = template.expand_rule(&scope, &QueryAnswers::default());
-        if expansion.is_err_and(|error| error.to_string().ends_with(" steps")) {
-            return;
-        }
-    }
+        expansion.is_err_and(|error| error.to_string().contains("more than"))
+    });
     let set = TemplateSet::notifications();
     for template in [set.parse("text", text), set.parse_html("html", text)].into_iter().flatten() {
         let scope = NotificationScope::new(&notification(&labels), "http://a/b");
-        _ = (template.notification_mistakes(), template.expand(&scope));
+        _ = template.notification_mistakes();
+        if !exceeds_limits {
+            _ = template.expand(&scope);
+        }
     }
 }
 
