@@ -7,7 +7,8 @@ use config::RangeError;
 use consensus::{GroupError, OpenError};
 use head::HeadError;
 use model::storage::StorageError;
-use rustix::fs::{StatVfsMountFlags, statvfs};
+use rustix::fs::{Access, StatVfsMountFlags, access, statvfs};
+use rustix::io::Errno;
 use uuid::Uuid;
 
 /// Why an ingester cannot start, or did not stop cleanly.
@@ -35,6 +36,15 @@ pub enum Error {
         path.display()
     )]
     ReadOnly {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// The permissions of a data directory exclude this process.
+    #[error(
+        "this user may not write to {}; run Varve as the owner of its data, or change the owner with `chown -R`",
+        path.display()
+    )]
+    Denied {
         /// The directory.
         path: PathBuf,
     },
@@ -142,14 +152,16 @@ impl From<StorageError> for Error {
     }
 }
 
-/// Rejects a data directory on a read-only mount, which RocksDB would report like damage. It need not exist yet.
-pub(crate) fn check_writable_mount(path: &Path) -> Result<(), Error> {
+/// Rejects a data directory that cannot be written, which RocksDB would report like damage. It need not exist yet.
+pub(crate) fn check_writable(path: &Path) -> Result<(), Error> {
     let absolute = std::path::absolute(path).unwrap_or_default();
     let mount = absolute.ancestors().find_map(|it| statvfs(it).ok());
-    match mount.is_some_and(|it| it.f_flag.contains(StatVfsMountFlags::RDONLY)) {
-        true => Err(Error::ReadOnly { path: absolute }),
-        false => Ok(()),
+    if mount.is_some_and(|it| it.f_flag.contains(StatVfsMountFlags::RDONLY)) {
+        return Err(Error::ReadOnly { path: absolute });
     }
+    let directories = [absolute.clone(), absolute.join("raft"), absolute.join("state")];
+    let is_denied = |path: &PathBuf| access(path, Access::WRITE_OK) == Err(Errno::ACCESS);
+    directories.into_iter().find(is_denied).map_or(Ok(()), |path| Err(Error::Denied { path }))
 }
 
 impl From<OpenError> for Error {

@@ -7,13 +7,14 @@
 mod blocks;
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::AtomicBool;
 
 use loadtest::small_load;
 use loadtest::verify::verify;
-use testkit::command::{outcome, program};
+use testkit::command::{outcome, program, run_unprivileged};
 use testkit::varve::Varve;
 
 /// What is done to a file.
@@ -172,4 +173,21 @@ fn a_tail_that_was_never_acked_may_be_torn() {
     let torn = format!("never acknowledged are dropped\" file={} offset=", newest.display());
     assert!(node.log().contains(&torn), "it is dropped without a word:\n{}", node.log());
     small_load::assert_all_there(&node.url(), &ledger);
+}
+
+#[test]
+fn missing_permissions_are_not_reported_as_damage() {
+    for denied in ["data", "data/raft", "data/state"] {
+        let folder = tempfile::tempdir().unwrap();
+        let denied = folder.path().join(denied);
+        fs::create_dir_all(&denied).unwrap();
+        fs::set_permissions(&denied, fs::Permissions::from_mode(0o555)).unwrap();
+        let storage = format!("--storage.path={}", folder.path().join("data").display());
+
+        let (code, log) = run_unprivileged(&["run", &storage, "--web.listen-address=127.0.0.1:0"]);
+
+        assert_eq!(code, Some(1), "{log}");
+        assert!(log.contains(&format!("may not write to {};", denied.display())), "{log}");
+        assert!(!log.contains("varve recover"), "{log}");
+    }
 }

@@ -70,7 +70,7 @@ impl Ingester {
         progress: Readiness,
     ) -> Result<Arc<Self>, Error> {
         config.validate()?;
-        error::check_writable_mount(storage_path)?;
+        error::check_writable(storage_path)?;
         config.storage_path = Some(storage_path.to_owned());
         let configured = config.partitions;
         let has_others = config.cluster.listen_address.is_some();

@@ -1,5 +1,6 @@
 //! Commands that run to their end, and the program under test.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -29,6 +30,15 @@ pub fn succeed(command: &mut Command) -> String {
 /// The [`outcome`] of `varve` with these arguments.
 pub fn run(arguments: &[&str]) -> (Option<i32>, String) {
     outcome(Command::new(program()).args(arguments))
+}
+
+/// As [`run`], but the permissions of files apply even if root runs the test.
+pub fn run_unprivileged(arguments: &[&str]) -> (Option<i32>, String) {
+    if std::fs::metadata("/proc/self").expect("this is Linux").uid() != 0 {
+        return run(arguments);
+    }
+    let dropped = ["--bounding-set=-dac_override,-dac_read_search", "--inh-caps=-all"];
+    outcome(Command::new("setpriv").args(dropped).arg(program()).args(arguments))
 }
 
 /// The standard output of `varve` with these arguments. It has to succeed.

@@ -1,24 +1,14 @@
 //! Backups to locations that consoles, file systems and lifecycle rules change too.
 
 use std::fs::{self, DirBuilder};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
-use std::process::Command;
 
 use loadtest::archive::object_store::{ObjectStore, StoreProduct};
 use serde_json::Value;
-use testkit::command::{outcome, program, run};
+use testkit::command::{run, run_unprivileged};
 
 use crate::fixture::{days_ago, import_days, node, text};
-
-/// Runs a command to which the permissions of files apply, also if root runs the test.
-fn run_unprivileged(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
-    if fs::metadata(folder).expect("it exists").uid() != 0 {
-        return run(arguments);
-    }
-    let dropped = ["--bounding-set=-dac_override,-dac_read_search", "--inh-caps=-all"];
-    outcome(Command::new("setpriv").args(dropped).arg(program()).args(arguments))
-}
 
 #[test]
 fn lost_and_found_is_skipped_and_other_unreadable_directories_are_named() {
@@ -34,11 +24,11 @@ fn lost_and_found_is_skipped_and_other_unreadable_directories_are_named() {
     let restore = ["archive", "restore", "--from", back_up[1], "--apply", "--storage.path", &data];
     for command in [&back_up[..], &back_up, &[&restore[..], &["--archive.url", &archive]].concat()]
     {
-        let (code, said) = run_unprivileged(folder.path(), command);
+        let (code, said) = run_unprivileged(command);
         assert_eq!(code, Some(0), "{said}");
     }
     DirBuilder::new().mode(0o000).create(volume.join("private")).unwrap();
-    let (code, said) = run_unprivileged(folder.path(), &back_up);
+    let (code, said) = run_unprivileged(&back_up);
     assert!(code == Some(1) && said.contains("volume/private: Permission denied"), "{said}");
 }
 
