@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A sealed chunk is in a closing if its entry is, and its window. None is partly in one: samples that come for a closed
-//! window begin another chunk. What that means for the archive is told in [`model::closed_days`].
+//! window begin another chunk. [`model::closed_days`] explains what that means for the archive.
 
 mod changed;
 mod late_merges;

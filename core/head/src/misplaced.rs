@@ -5,8 +5,8 @@
 //!  their own partition                                  └─► merge: what it lacks ┘
 //! ```
 //!
-//! Who carries the frames is the ingester's business. Why a [`SeriesVersion`] is enough to tell whether a series has
-//! changed meanwhile is told in `docs/internals/decisions/replication.md`.
+//! The ingester transfers the frames. `docs/internals/decisions/replication.md` explains why a [`SeriesVersion`] is
+//! enough to detect that a series has changed meanwhile.
 
 mod copy;
 mod merge;

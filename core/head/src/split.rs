@@ -15,8 +15,8 @@
 //! back. Before that, the split can be called off, or begun anew, at any moment.
 //!
 //! Here is what each of the two partitions does about its own series: [`ownership`] says which are its, and
-//! `unseen_chunks` deletes what the others leave on disk. Who takes which step when is the ingester's business, and
-//! why each order of steps is the only one that is right is told in `docs/internals/decisions/replication.md`.
+//! `unseen_chunks` deletes what the others leave on disk. The ingester schedules the steps, and
+//! `docs/internals/decisions/replication.md` explains their order.
 
 pub(crate) mod ownership;
 

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! [`crate::meta::splits`] has what the meta group knows of it, and [`crate::data_path::split_reads`] keeps reads complete.
-//! [`head::split`] is what the two partitions do with their series. Why each order of steps is the only one that is
-//! right is told in `docs/internals/decisions/replication.md`.
+//! [`head::split`] is what the two partitions do with their series.
+//! `docs/internals/decisions/replication.md` explains the order of the steps.
 
 mod fork;
 mod learners;

@@ -217,7 +217,7 @@ impl Forwarding {
         self.commit().await;
     }
 
-    /// Tells all partitions that are led here.
+    /// Commits the progress of all partitions that this node leads.
     async fn commit(&self) {
         let partitions = self.partitions.all();
         join_all(partitions.iter().map(|local| self.progress.commit(local))).await;

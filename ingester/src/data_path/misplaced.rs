@@ -12,7 +12,7 @@
 //!
 //! Nobody keeps a list. A sample that is there already is not stored again, so whoever leads next, or the same node
 //! after a crash, begins anew with whatever is left. A partition forgets a series only as it was when it was copied
-//! ([`SeriesVersion`]). Why that is enough is told in `docs/internals/decisions/replication.md`.
+//! ([`SeriesVersion`]). `docs/internals/decisions/replication.md` explains why that is enough.
 //!
 //! Limits: a few series at a time, and then a rest three times as long as the work, so that writes hardly notice.
 

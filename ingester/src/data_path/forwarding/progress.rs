@@ -103,8 +103,7 @@ impl ForwardingProgress {
         known.is_enabled = is_enabled;
     }
 
-    /// Has a partition that is led here know how far its samples have got, if that is new. Whoever leads it next goes on
-    /// from there.
+    /// Records new progress in the log of a partition that this node leads, so that the next leader resumes from there.
     pub(crate) async fn commit(&self, local: &LocalPartition) {
         let error = match tokio::time::timeout(COMMAND_TIMEOUT, self.try_commit(local)).await {
             Ok(Ok(())) => return,
