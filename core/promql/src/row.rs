@@ -1,12 +1,13 @@
 //! The row: what one series (or group) is at every step of a grid; what nodes pass to each other.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use model::Histogram;
 use model::rollup::HistogramRollup;
 
 use crate::roster::series_index;
-use crate::tile::{ABSENT, count_present, is_absent};
+use crate::tile::{ABSENT, is_absent};
 
 /// One series over the steps of a grid.
 ///
@@ -129,7 +130,7 @@ impl<'a> RowRef<'a> {
     /// Whether there is a value at any step.
     #[must_use]
     pub fn has_value(self) -> bool {
-        !self.histograms.is_empty() || count_present(self.cells) > 0
+        !self.histograms.is_empty() || !live_steps(self.cells).is_empty()
     }
 
     /// Whether there is a value at `step`.
@@ -197,6 +198,28 @@ impl StepHistogram {
     }
 }
 
+/// The steps from the first number to the last one; `0..0` if there is none. Steps between them may be absent.
+///
+/// Under churn, most cells of a long row are absent, and kernels skip them. The range is not stored with a row, because
+/// every operator would have to maintain it, and absent cells are skipped here many times faster than they are computed.
+#[must_use]
+#[inline]
+pub fn live_steps(cells: &[f64]) -> Range<usize> {
+    const CHUNK: usize = 16;
+    let is_present = |cell: &f64| !is_absent(*cell);
+    if cells.first().is_some_and(is_present) && cells.last().is_some_and(is_present) {
+        return 0..cells.len();
+    }
+    let is_empty = |chunk: &&[f64; CHUNK]| {
+        chunk.iter().fold(0, |any, cell| any | (cell.to_bits() ^ ABSENT.to_bits())) == 0
+    };
+    let before = cells.as_chunks::<CHUNK>().0.iter().take_while(is_empty).count() * CHUNK;
+    let Some(first) = cells[before..].iter().position(is_present) else { return 0..0 };
+    let after = cells.as_rchunks::<CHUNK>().1.iter().rev().take_while(is_empty).count() * CHUNK;
+    let last = cells[..cells.len() - after].iter().rposition(is_present);
+    before + first..last.map_or(0, |last| last + 1)
+}
+
 /// About how much memory a histogram holds, in bytes.
 #[must_use]
 pub fn histogram_bytes(histogram: &Histogram) -> usize {
@@ -231,5 +254,17 @@ mod tests {
         assert!(row.has_value());
         row.reset(2);
         assert!(!row.has_value() && row.steps() == 2);
+    }
+
+    #[test]
+    fn live_steps_reach_from_the_first_number_to_the_last() {
+        for steps in [0, 1, 15, 16, 17, 50] {
+            assert_eq!(live_steps(&vec![ABSENT; steps]), 0..0);
+            for (first, last) in (0..steps).flat_map(|i| (i..steps).map(move |j| (i, j))) {
+                let mut cells = vec![ABSENT; steps];
+                (cells[first], cells[last]) = (f64::NAN, 0.0);
+                assert_eq!(live_steps(&cells), first..last + 1);
+            }
+        }
     }
 }
