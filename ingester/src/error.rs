@@ -159,7 +159,9 @@ pub(crate) fn check_writable(path: &Path) -> Result<(), Error> {
     if mount.is_some_and(|it| it.f_flag.contains(StatVfsMountFlags::RDONLY)) {
         return Err(Error::ReadOnly { path: absolute });
     }
-    let directories = [absolute.clone(), absolute.join("raft"), absolute.join("state")];
+    // The databases may be volumes of their own, below a directory of another user.
+    let or_parent = |path: PathBuf| if path.exists() { path } else { absolute.clone() };
+    let directories = ["raft", "state"].map(|name| or_parent(absolute.join(name)));
     let is_denied = |path: &PathBuf| access(path, Access::WRITE_OK) == Err(Errno::ACCESS);
     directories.into_iter().find(is_denied).map_or(Ok(()), |path| Err(Error::Denied { path }))
 }
