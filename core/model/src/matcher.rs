@@ -4,6 +4,7 @@
 //! (`model/labels/regexp.go`). An expression that only lists values is a set of them, so that an index can look
 //! each up instead of testing all that it has.
 
+mod automaton;
 mod dialect;
 mod go_regex;
 mod value_set;
@@ -11,6 +12,7 @@ mod value_set;
 use std::fmt;
 use std::sync::Arc;
 
+use automaton::Automaton;
 pub use go_regex::{GoCaptures, GoRegex, GoSearch, GoTemplate};
 use regex::{Regex, RegexBuilder};
 use value_set::ValueSet;
@@ -48,7 +50,7 @@ enum ValueRegex {
     Automaton {
         /// A text with which every match begins.
         prefix: Box<str>,
-        regex: Regex,
+        automaton: Automaton,
     },
 }
 
@@ -182,6 +184,21 @@ impl Matcher {
             Some(ValueRegex::Automaton { .. }) => None,
         }
     }
+
+    /// The result for every value that is not empty, if that is known without a value: `!=""`, `=~".+"`, `=~".*"`.
+    #[must_use]
+    pub fn matches_nonempty(&self) -> Option<bool> {
+        match &self.regex {
+            Some(ValueRegex::Set(set)) if set.has_all_nonempty() => Some(self.is_positive()),
+            _ => self.listed()?.iter().all(|it| it.is_empty()).then_some(!self.is_positive()),
+        }
+    }
+
+    /// Whether it has a large automaton, which can take long even for one value.
+    #[must_use]
+    pub const fn is_expensive(&self) -> bool {
+        matches!(&self.regex, Some(ValueRegex::Automaton { automaton, .. }) if automaton.is_large)
+    }
 }
 
 impl fmt::Display for Matcher {
@@ -228,14 +245,15 @@ impl ValueRegex {
         if let Some(set) = ValueSet::read(text) {
             return Ok(Self::Set(Arc::new(set)));
         }
-        Ok(Self::Automaton { prefix: prefix(text).into(), regex: compile(text, bytes_max)? })
+        let automaton = Automaton::new(text, bytes_max)?;
+        Ok(Self::Automaton { prefix: prefix(text).into(), automaton })
     }
 
     fn is_match(&self, value: &str) -> bool {
         match self {
             Self::Set(set) => set.contains(value),
-            Self::Automaton { prefix, regex } => {
-                value.starts_with(&**prefix) && regex.is_match(value)
+            Self::Automaton { prefix, automaton } => {
+                value.starts_with(&**prefix) && automaton.regex.is_match(value)
             }
         }
     }
@@ -251,11 +269,6 @@ fn prefix(text: &str) -> &str {
     // A repetition takes the last character with it.
     let repeated = plain.chars().next_back().filter(|_| rest.starts_with(['*', '?', '{']));
     &plain[..plain.len() - repeated.map_or(0, char::len_utf8)]
-}
-
-/// Compiles an expression of Go's that has to match a whole value, to so many bytes at most.
-fn compile(text: &str, bytes_max: usize) -> Result<Regex, MatcherError> {
-    compile_as(text, |ours| format!("^(?s:{ours})$"), bytes_max)
 }
 
 /// Compiles an expression of Go's in the form that `wrap` gives it.
@@ -325,6 +338,23 @@ mod tests {
     }
 
     #[test]
+    fn tests_for_presence_need_no_values() {
+        for (op, value, expected) in [
+            (MatchOp::NotEqual, "", Some(true)),
+            (MatchOp::Regex, ".+", Some(true)),
+            (MatchOp::Regex, "(.*)", Some(true)),
+            (MatchOp::Regex, "", Some(false)),
+            (MatchOp::Regex, "a.*", None),
+            (MatchOp::Regex, "|a", None),
+            (MatchOp::Equal, "a", None),
+        ] {
+            let matcher = Matcher::new("l", op, value).unwrap();
+            assert_eq!(matcher.matches_nonempty(), expected, "{matcher}");
+            assert_eq!(matcher.negated().matches_nonempty(), expected.map(|it| !it), "{matcher}");
+        }
+    }
+
+    #[test]
     fn a_list_of_machines_may_be_long() {
         let names: Vec<String> =
             (0..20_000).map(|i| format!("web-{i}.eu-1.example:9100")).collect();
@@ -380,6 +410,9 @@ mod tests {
             let translated = dialect::translate(&pattern).unwrap();
             let plain = Regex::new(&format!("^(?s:{translated})$")).unwrap();
             prop_assert_eq!(matcher.matches(&value), plain.is_match(&value));
+            if let Some(expected) = matcher.matches_nonempty().filter(|_| !value.is_empty()) {
+                prop_assert_eq!(matcher.matches(&value), expected);
+            }
             if let Some(values) = matcher.listed() {
                 prop_assert_eq!(matcher.matches(&value), values.contains(&value.into()));
             }

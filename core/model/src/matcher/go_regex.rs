@@ -10,8 +10,9 @@ use std::sync::{Arc, LazyLock};
 use regex::{Captures, Regex};
 pub use search::GoSearch;
 
+use super::automaton::Automaton;
 use super::value_set::ValueSet;
-use super::{MatcherError, REGEX_BYTES_MAX, compile};
+use super::{MatcherError, REGEX_BYTES_MAX};
 
 /// An expression of Go's dialect, which has to match a whole text.
 #[derive(Debug, Clone)]
@@ -27,7 +28,7 @@ enum Groups {
     /// So many, each of which takes the whole text.
     Whole(usize),
     /// The expression says what each takes.
-    Parts(Regex),
+    Parts(Arc<Regex>),
 }
 
 /// What the groups of an expression took of a text.
@@ -74,7 +75,7 @@ impl GoRegex {
         let set = ValueSet::read(text).map(Arc::new);
         let groups = match set.as_ref().and_then(|_| whole_groups(text)) {
             Some(groups) => Groups::Whole(groups),
-            None => Groups::Parts(compile(text, bytes_max)?),
+            None => Groups::Parts(Automaton::new(text, bytes_max)?.regex),
         };
         Ok(Self { set, groups })
     }
@@ -202,7 +203,7 @@ mod tests {
             let Ok(regex) = GoRegex::new(&expression) else { return Ok(()) };
             let parts = GoRegex {
                 set: None,
-                groups: Groups::Parts(compile(&expression, REGEX_BYTES_MAX).unwrap()),
+                groups: Groups::Parts(Automaton::new(&expression, REGEX_BYTES_MAX).unwrap().regex),
             };
             let expand = |regex: &GoRegex| regex.expand(&value, &regex.template("$0|$1|$2|$3|$name"));
             prop_assert_eq!(expand(&regex), expand(&parts), "{}", expression);

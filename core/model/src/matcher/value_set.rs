@@ -109,6 +109,11 @@ impl ValueSet {
         is_exact() || has_begun() || self.dotted.iter().any(|members| members.contain(value))
     }
 
+    /// Whether every value that is not empty is a member.
+    pub(super) fn has_all_nonempty(&self) -> bool {
+        self.beginnings.first().is_some_and(|beginning| beginning.is_empty())
+    }
+
     /// All members; `None` when there is more than can be listed.
     pub(super) fn members(&self) -> Option<&[Box<str>]> {
         (self.beginnings.is_empty() && self.dotted.is_empty()).then_some(&self.exact)
@@ -119,7 +124,8 @@ impl DottedMembers {
     fn contain(&self, value: &str) -> bool {
         let mut dots = self.dots.iter().peekable();
         let dot = |(i, c)| if dots.next_if(|dot| **dot == i).is_some() { '.' } else { c };
-        let text: String = value.chars().enumerate().map(dot).collect();
+        let mut text = String::with_capacity(value.len());
+        text.extend(value.chars().enumerate().map(dot));
         // A value that ends before the last dot is no text of theirs: they are all longer.
         self.texts.binary_search_by(|member| (**member).cmp(&text)).is_ok()
     }

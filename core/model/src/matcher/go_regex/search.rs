@@ -1,5 +1,7 @@
 //! Regular expressions that look for their matches anywhere in a text, as the templates of alerts need them.
 
+use std::sync::Arc;
+
 use regex::Regex;
 
 use super::{GoCaptures, GoRegex, Groups};
@@ -8,7 +10,7 @@ use crate::matcher::{MatcherError, REGEX_BYTES_MAX, compile_as};
 /// An expression of Go's dialect that may match parts of a text.
 #[derive(Debug, Clone)]
 pub struct GoSearch {
-    regex: Regex,
+    regex: Arc<Regex>,
     /// The same, for its groups.
     groups: GoRegex,
 }
@@ -19,8 +21,8 @@ impl GoSearch {
     /// # Errors
     /// When it is no regular expression, or one of absurd size.
     pub fn new(text: &str) -> Result<Self, MatcherError> {
-        let regex = compile_as(text, |ours| ours.to_owned(), REGEX_BYTES_MAX)?;
-        let groups = GoRegex { set: None, groups: Groups::Parts(regex.clone()) };
+        let regex = Arc::new(compile_as(text, |ours| ours.to_owned(), REGEX_BYTES_MAX)?);
+        let groups = GoRegex { set: None, groups: Groups::Parts(Arc::clone(&regex)) };
         Ok(Self { regex, groups })
     }
 
