@@ -143,3 +143,14 @@ fn move_archive(node: &Varve, to: &str) {
 fn day(number: i64) -> String {
     Day::of(T0_MS + 1 + number * 24 * HOUR_MS).to_string()
 }
+
+#[test]
+fn a_single_node_gives_an_archived_day_up_after_26_hours_and_answers_for_these_alone() {
+    let site = Site::new();
+    let node = with_history(site.node("first"));
+    write(&node, HISTORY.end..HISTORY.end + 3);
+    node.await_left(T0_MS + 96 * HOUR_MS);
+    await_all(&node, 0..123);
+    std::fs::rename(node.data.join("archive"), site.path("away")).expect("the folder is ours");
+    assert_eq!(count(&node, 97..123), Some(26), "{}", node.log());
+}

@@ -81,6 +81,9 @@ const SHIPMENTS_AT_A_TIME: usize = 16;
 /// a window cannot be opened again.
 const GAP_MS_MAX: i64 = 32 * 24 * 3_600_000;
 
+/// How much stays in the partitions beside a local archive: a day, and a window for the ranges of its first steps.
+const KEPT_MS: i64 = 26 * 3_600_000;
+
 /// Hands over what the partitions of one node have.
 pub(crate) struct HandOver {
     archiver: Weak<Archiver>,
@@ -90,9 +93,9 @@ pub(crate) struct HandOver {
     gaps: ArchiveGaps,
     state: ArchiveState,
     late_ms: i64,
-    /// Whether a day is shipped window by window, which copies samples off the node sooner. An archive in the data directory
-    /// gains nothing by that: it gets each day at once, so that its series are sorted, written and merged only once.
-    ships_partial_days: bool,
+    /// Whether the archive is in the data directory, where a second copy of a sample protects nothing. It gets each day at
+    /// once, so that its series are sorted and merged only once, and the partitions give that day up sooner.
+    is_local: bool,
     /// Up to where partitions were to close, at the last look at the store.
     close_before_ms: TimestampMs,
     /// Up to where the clock allowed them to close, at the last complete look.
@@ -152,7 +155,7 @@ impl HandOver {
             store: store.clone(),
             inbox: Inbox::new(store.clone()),
             gaps: ArchiveGaps::new(store.clone(), Arc::clone(&archiver.node.context.clock)),
-            ships_partial_days: store.is_shared(),
+            is_local: !store.is_shared(),
             merges: Merges::new(store),
             state: ArchiveState::default(),
             late_ms: archiver.node.config.archive_late_ms(),
@@ -271,6 +274,11 @@ impl HandOver {
         newest_ms.map_or(TimestampMs::MIN, |newest_ms| closed_before(newest_ms, self.late_ms))
     }
 
+    /// As [`PartitionInputs::kept_after_ms`].
+    fn kept_after_ms(&self, archiver: &Archiver) -> Option<TimestampMs> {
+        self.is_local.then(|| self.newest_closed(archiver).saturating_add(self.late_ms - KEPT_MS))
+    }
+
     /// Looks at the store and at all partitions that this node leads, and does what is missing. One that fails does not
     /// keep the others.
     async fn look(
@@ -366,7 +374,7 @@ impl HandOver {
         local: &LocalPartition,
         mut close_again_after_ms: TimestampMs,
     ) -> Result<Next, HandOverError> {
-        let mut last = None;
+        let (mut last, kept_after_ms) = (None, self.kept_after_ms(archiver));
         loop {
             let Some(log) = log_of(archiver, local) else { return Ok(Next::Soon) };
             let head = local.group.machine();
@@ -377,6 +385,7 @@ impl HandOver {
                 archive: &self.state,
                 close_before_ms: self.close_before_ms,
                 close_again_after_ms,
+                kept_after_ms,
                 is_splitting: head.ownership().split.is_some(),
             }
             .next();
@@ -434,7 +443,7 @@ impl HandOver {
         };
         let inbox = self.state.shipments_of(view.log, closed.days.merge());
         let due = shipments_due(view.log, &closed.days, &slots, self.state.archived(), &inbox);
-        let is_ready = |it: &Shipment| self.ships_partial_days || it.span.to.is_past(it.day);
+        let is_ready = |it: &Shipment| !self.is_local || it.span.to.is_past(it.day);
         due.into_iter().filter(is_ready).map(|shipment| (local.clone(), view, shipment)).collect()
     }
 }

@@ -21,6 +21,8 @@ use crate::sent::{HOUR_MS, Samples, Stored, text_of};
 
 /// The default of `--archive.late`.
 const LATE_MS: i64 = 12 * HOUR_MS;
+/// How much the partitions keep beside an archive in the data directory.
+const LOCAL_KEPT_MS: i64 = 26 * HOUR_MS;
 /// Longest wait for samples to get to the archive.
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// Matches regular expressions in remote read.
@@ -69,7 +71,9 @@ impl ArchivePlace {
         let days = days.into_iter().filter(|(day, _)| *day <= archived);
         let days: Vec<_> = days.map(|(day, samples)| (day.to_string(), samples)).collect();
         assert!(days.len() > 2, "some days can be archived: {days:?}");
-        let left_ms = archived.previous().end_ms();
+        let is_local = node.data.join("archive").as_os_str() == self.url.as_str();
+        let leaves_early = is_local && archived.end_ms() + LOCAL_KEPT_MS <= newest_ms;
+        let left_ms = if leaves_early { archived } else { archived.previous() }.end_ms();
         // A listing takes dozens of requests, and moto is slow: constant listings would keep the node from archiving.
         let is_listed = || {
             pause(LISTING_INTERVAL);

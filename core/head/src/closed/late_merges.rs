@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use model::Day;
-use model::closed_days::{ClosedDays, Receipt};
+use model::closed_days::{ClosedDay, ClosedDays, Closing, Receipt};
 use model::codec::FieldReader;
 
 use crate::record::{RecordError, RecordWriter};
@@ -21,9 +21,13 @@ pub(crate) struct LateMerges(BTreeMap<Day, u64>);
 impl LateMerges {
     /// Notes a receipt that `closed` has not applied yet.
     pub(crate) fn note(&mut self, receipt: &Receipt, closed: &ClosedDays) {
-        // The first merge of a day lets the day before it leave.
+        // The first merge of a day lets the day before it leave, unless that has left early.
         let is_late = receipt.day != Day::NONE && receipt.leaves <= closed.left();
-        if !is_late || receipt.merge <= closed.merge() {
+        let is_awaited = |(day, held): (Day, ClosedDay)| {
+            day == receipt.day && day > closed.left() && held.received == Closing::NONE
+        };
+        let is_first = !receipt.spans.is_empty() && closed.iter().any(is_awaited);
+        if !is_late || is_first || receipt.merge <= closed.merge() {
             return;
         }
         self.0.insert(receipt.day, receipt.merge);
@@ -56,6 +60,8 @@ impl LateMerges {
 
 #[cfg(test)]
 mod tests {
+    use model::closed_days::ClosedSpan;
+
     use super::*;
     use crate::command::encode_receipt;
     use crate::testing::TestHead;
@@ -78,6 +84,22 @@ mod tests {
         assert_eq!(rig.head.late_merges(), expected);
         rig.checkpoint();
         assert_eq!(crate::testing::restore(&rig.store).late_merges(), expected);
+    }
+
+    #[test]
+    fn a_first_merge_is_not_late_if_the_day_before_it_has_left_early() {
+        let (mut closed, mut merges) = (ClosedDays::default(), LateMerges::default());
+        let to = Closing { entry: 5, before_ms: Day(12).end_ms() };
+        closed.close(to, [Day(11)]);
+        closed.receive(&Receipt { merge: 1, leaves: Day(10), ..<_>::default() });
+        let noted = [2, 3].map(|merge| {
+            let spans = vec![ClosedSpan { from: Closing::NONE, to }];
+            let receipt = Receipt { merge, day: Day(11), spans, leaves: Day(10), ..<_>::default() };
+            merges.note(&receipt, &closed);
+            closed.receive(&receipt);
+            merges.by_day().get(&Day(11)).copied()
+        });
+        assert_eq!(noted, [None, Some(3)]);
     }
 
     #[test]

@@ -33,6 +33,8 @@ pub(super) struct PartitionInputs<'a> {
     /// A partition that has closed later windows than this did so while a clock was ahead, and closes them again now for its
     /// latecomers.
     pub(super) close_again_after_ms: TimestampMs,
+    /// The newest archived day leaves if it has ended by then. With `None`, it stays until the next one is archived.
+    pub(super) kept_after_ms: Option<TimestampMs>,
     /// While it is split, it closes nothing.
     pub(super) is_splitting: bool,
 }
@@ -64,6 +66,13 @@ impl PartitionInputs<'_> {
         }
         if let Some(merge) = archive.finished_after(closed.merge()) {
             return HandOverStep::Receive(merge.receipt(*log));
+        }
+        if let Some(newest) = archive.newest().filter(|newest| newest.number == closed.merge())
+            && newest.archived > closed.left()
+            && Some(newest.archived.end_ms()) <= self.kept_after_ms
+        {
+            let receipt = FinishedMerge::first_receipt(Some(newest), log.generation);
+            return HandOverStep::Receive(receipt);
         }
         if can_close {
             return HandOverStep::Close(self.close_before_ms);
@@ -117,6 +126,7 @@ mod tests {
                 archive,
                 close_before_ms,
                 close_again_after_ms: i64::MAX,
+                kept_after_ms: None,
                 is_splitting,
             }
             .next()
@@ -143,6 +153,29 @@ mod tests {
     }
 
     #[test]
+    fn the_newest_archived_day_leaves_once_it_is_older_than_what_is_kept() {
+        let (archive, mut closed) = (ArchiveState::of(vec![merge(1, 10)]), closed(2, 1, 28));
+        let next = |closed: &ClosedDays, kept_after_ms| {
+            PartitionInputs {
+                log: LOG,
+                closed,
+                archive: &archive,
+                close_before_ms: 28 * HOUR_MS,
+                close_again_after_ms: i64::MAX,
+                kept_after_ms,
+                is_splitting: false,
+            }
+            .next()
+        };
+        let leaves = Receipt { merge: 1, generation: 2, leaves: Day(0), ..<_>::default() };
+        assert_eq!(next(&closed, None), HandOverStep::Done);
+        assert_eq!(next(&closed, Some(24 * HOUR_MS - 1)), HandOverStep::Done);
+        assert_eq!(next(&closed, Some(24 * HOUR_MS)), HandOverStep::Receive(leaves.clone()));
+        closed.receive(&leaves);
+        assert_eq!(next(&closed, Some(i64::MAX)), HandOverStep::Done);
+    }
+
+    #[test]
     fn nothing_is_told_before_there_is_something_to_hand_over() {
         let (archive, closed) = (ArchiveState::default(), ClosedDays::default());
         let next = |close_before_ms| {
@@ -153,6 +186,7 @@ mod tests {
                 archive,
                 close_before_ms,
                 close_again_after_ms: i64::MAX,
+                kept_after_ms: None,
                 is_splitting,
             }
             .next()
@@ -181,6 +215,7 @@ mod tests {
                 archive,
                 close_before_ms,
                 close_again_after_ms: i64::MAX,
+                kept_after_ms: None,
                 is_splitting,
             };
             assert_eq!(inputs.next(), expected, "{entry} {log:?}");
