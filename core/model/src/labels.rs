@@ -8,6 +8,10 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
 
+mod derived;
+
+pub use derived::{NameFilter, SelectedLabels};
+
 /// The label that holds the metric name.
 pub const METRIC_NAME: &str = "__name__";
 
