@@ -32,6 +32,8 @@ pub struct Head {
     pub(crate) store: Arc<dyn StateStore>,
     pub(crate) state: RwLock<State>,
     pub(crate) compaction: CompactionLock,
+    /// Each running scan holds a clone, taken under the state's lock.
+    pub(crate) scans: Arc<()>,
     extent: AtomicExtent,
     /// What the log has last asked for. No part of the state: a restart begins without one.
     digest: Mutex<Option<StateDigest>>,
@@ -82,6 +84,7 @@ impl Head {
             store,
             state,
             compaction,
+            scans: Arc::default(),
             extent,
             digest,
             is_damaged,

@@ -2,9 +2,10 @@
 //! and those that left for the archive. Each replica deletes them for itself, a window at a time.
 //!
 //! Not before a checkpoint says that they are gone, since a replay looks at them again. And not while a query that has
-//! selected them may still read: that is for the caller to wait.
+//! selected them may still read: the caller waits for that, unless no scan is running.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use model::storage::{Column, StorageError, keys};
 
@@ -54,7 +55,27 @@ impl Head {
         is_any.then_some(state.progress.last_unseen)
     }
 
-    /// Deletes them from the next window, if there is one. Blocks.
+    /// Whether such chunks can be deleted only after another checkpoint.
+    #[must_use]
+    pub fn awaits_checkpoint(&self) -> bool {
+        !self.read().is_durable()
+    }
+
+    /// Deletes the next window that has left for the archive, unless a scan is running. Returns whether it did. Blocks.
+    ///
+    /// # Errors
+    /// As [`Head::delete_unseen_chunks`].
+    pub fn delete_left_chunks_if_idle(&self) -> Result<bool, StorageError> {
+        let _running = self.compaction.lock();
+        let state = self.read();
+        let state_id = self.state_id();
+        // A scan that begins after this check does not see the window.
+        let left = state.next_left().filter(|_| Arc::strong_count(&self.scans) == 1);
+        drop(state);
+        left.map_or(Ok(false), |left| self.delete_left(state_id, left).map(|()| true))
+    }
+
+    /// Deletes unseen chunks from the next window, if there is one. Blocks.
     ///
     /// # Errors
     /// When the store fails; the window is looked at again.

@@ -1,5 +1,6 @@
-//! Has partitions delete sealed chunks that nobody sees any more: of series that are elsewhere now, and of what has left
-//! for the archive.
+//! Deletes sealed chunks that new queries no longer see: those of series that moved to another partition, and those that
+//! left for the archive. The latter are deleted as soon as no scan is running, because a backfill would otherwise keep all
+//! its days on disk.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,16 +14,19 @@ use tracing::warn;
 
 use crate::partitions::LocalPartitions;
 
-/// Between two windows of a partition: a disk is there for others first.
+/// Between two checks of a partition.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The same after a window was deleted early. The pause leaves the disk to writes and queries.
+const BUSY_INTERVAL: Duration = Duration::from_millis(250);
 /// Since a partition has got something to delete. No query that still reads it runs for so long.
 const GRACE: Duration = Duration::from_secs(10 * 60);
 
 /// Deletes until it is dropped.
 pub(crate) async fn run(partitions: LocalPartitions, ticker: Ticker) {
-    let mut since = BTreeMap::<PartitionId, (u64, Instant)>::new();
+    let (mut since, mut is_busy) = (BTreeMap::<PartitionId, (u64, Instant)>::new(), false);
     loop {
-        ticker.next(POLL_INTERVAL).await;
+        ticker.next(if is_busy { BUSY_INTERVAL } else { POLL_INTERVAL }).await;
+        is_busy = false;
         for local in partitions.all() {
             let head = Arc::clone(local.group.machine());
             let Some(checkpoint) = head.unseen_chunks() else {
@@ -33,12 +37,16 @@ pub(crate) async fn run(partitions: LocalPartitions, ticker: Ticker) {
             if since.0 != checkpoint {
                 *since = (checkpoint, Instant::now());
             }
-            if since.1.elapsed() < GRACE {
-                continue;
-            }
-            let deleted = blocking::run(move || head.delete_unseen_chunks()).await;
-            if let Err(error) = deleted.unwrap_or(Err(StorageError::Closed)) {
-                warn!(partition = local.id.0, %error, "failed to delete data that moved in a split; will retry");
+            let is_overdue = since.1.elapsed() >= GRACE;
+            let deleted = blocking::run(move || match is_overdue {
+                true => head.delete_unseen_chunks().map(|()| false),
+                false => head.delete_left_chunks_if_idle(),
+            });
+            match deleted.await.unwrap_or(Err(StorageError::Closed)) {
+                Ok(is_early) => is_busy |= is_early,
+                Err(error) => {
+                    warn!(partition = local.id.0, %error, "failed to delete archived or moved data; will retry");
+                }
             }
         }
     }

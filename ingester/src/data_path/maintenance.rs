@@ -2,9 +2,9 @@
 //! idle series hold open, so it goes on where samples leave for an archive, and drops nothing that the archive lacks.
 //!
 //! Checkpoints of the partitions are spread over the interval; a partition that has logged much gets
-//! its own earlier, so that a restart never has much to replay. One at a time is written, whatever
-//! falls due: a checkpoint of many new series is held in memory twice until it is flushed. One that fails is
-//! taken again until there is one, or the log would grow forever.
+//! its own earlier, so that a restart never has much to replay, and so does one that has chunks to delete. One at a time
+//! is written, whatever falls due: a checkpoint of many new series is held in memory twice until it is flushed. One that
+//! fails is taken again until there is one, or the log would grow forever.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -105,7 +105,9 @@ impl Checkpointing {
             for (place, local) in (1..).zip(&partitions) {
                 let first = || Due::at(Instant::now() + interval / count * place);
                 let due = dues.entry(local.id).or_insert_with(first);
-                let has_much = local.group.logged_bytes() >= log_bytes;
+                let logged = local.group.logged_bytes();
+                let frees_disk = logged > 0 && local.group.machine().awaits_checkpoint();
+                let has_much = logged >= log_bytes || frees_disk;
                 if due.has_come(Instant::now(), has_much) {
                     let next = Due::at(Instant::now() + interval);
                     *due = checkpoint(local, *due).await.unwrap_or(next);

@@ -67,6 +67,8 @@ const HISTOGRAM_FLOATS: usize = 16;
 #[derive(Debug)]
 pub(crate) struct HeadScan<'a> {
     head: &'a Head,
+    /// Keeps the chunks of the snapshot on disk.
+    _running: Arc<()>,
     snapshot: ScanSnapshot,
     /// How many windows in its range had sealed samples at the start; at least 1.
     windows: usize,
@@ -188,6 +190,7 @@ impl<'a> HeadScan<'a> {
         let windows = hours.take_while(|(hour, _)| **hour <= last_hour).count().max(1);
         Self {
             head,
+            _running: Arc::clone(&head.scans),
             snapshot,
             windows,
             series,

@@ -207,8 +207,9 @@ fn a_block_has_no_chunks_from_both_sides_of_a_closing() {
         leaves: day,
         ..<_>::default()
     }));
+    assert!(rig.head.awaits_checkpoint() && !rig.head.delete_left_chunks_if_idle().unwrap());
     rig.checkpoint();
-    rig.head.delete_unseen_chunks().unwrap();
+    assert!(rig.head.delete_left_chunks_if_idle().unwrap());
     assert_eq!(rig.read(&[], TimeRange::ALL), by_series(scrapes([0], 510..530)));
 }
 

@@ -326,6 +326,8 @@ proptest! {
         let is_waited_for =
             |step: &&Step| !matches!(step, Step::Crash | Step::Clean | Step::Retain { .. });
         after.iter().filter(is_waited_for).for_each(|step| world.run(step));
+        world.rig.checkpoint();
+        prop_assert!(!head.awaits_checkpoint() && !head.delete_left_chunks_if_idle().unwrap());
         prop_assert_eq!(drain_mixed(scan), expected);
         prop_assert!(series < 20);
     }
