@@ -13,7 +13,7 @@
 use crate::bind::{GroupMap, roster_without_name};
 use crate::derive::ValueCounts;
 use crate::fragment::{Fragment, HistogramReading, PartialAggregate, RollupNeeds, Window};
-use crate::kernel::aggregate::{AggregateAnnotations, GroupStates, state_parts};
+use crate::kernel::aggregate::{AggregateAnnotations, GroupStates};
 use crate::kernel::annotation::SeriesAnnotations;
 use crate::kernel::count::WindowCounter;
 use crate::kernel::edge_values::EdgeValues;
@@ -23,7 +23,7 @@ use crate::kernel::stats::HistogramStats;
 use crate::meter::Meter;
 use crate::observe::StepCounts;
 use crate::op::{OpError, OperatorRuntime};
-use crate::roster::{SharedRoster, series_index};
+use crate::roster::SharedRoster;
 use crate::row::{Row, RowMut, RowRef};
 use crate::source::{
     BufferPool, HistogramColumns, PooledBuffer, SampleBlock, SampleScan, SampleSource,
@@ -380,9 +380,10 @@ fn run_groups(
     let mut rows = FragmentRows::new(fragment, blocks.rt);
     let mut annotations = AggregateAnnotations::default();
     fill_groups(&mut rows, group_of, blocks, &mut states, &mut annotations)?;
-    send_groups(aggregate, steps, &states, out)?;
+    let state_bytes = states.bytes();
+    states.send(|tile| out.tile(tile))?;
     annotations.annotate(aggregate.op, aggregate.span, blocks.rt);
-    blocks.rt.release(states.bytes());
+    blocks.rt.release(state_bytes);
     Ok(rows.finish())
 }
 
@@ -411,27 +412,6 @@ fn fill_groups(
             let group = group_of[*series as usize] as usize;
             states.add_row(group, row.as_ref(), metric, annotations, rt)?;
         }
-    }
-    Ok(())
-}
-
-fn send_groups(
-    aggregate: &PartialAggregate,
-    steps: usize,
-    states: &GroupStates,
-    out: &mut dyn FragmentSink,
-) -> Result<(), OpError> {
-    let mut builder = TileBuilder::new(steps, state_parts(aggregate.op)?);
-    for group in 0..states.groups() {
-        let Some(state) = states.state(group) else { continue };
-        if builder.is_full() {
-            out.tile(builder.take()?)?;
-        }
-        builder.reserve(states.groups() - group);
-        states.histograms(group, builder.push_parts(series_index(group), &state));
-    }
-    if !builder.is_empty() {
-        out.tile(builder.take()?)?;
     }
     Ok(())
 }

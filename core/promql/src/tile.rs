@@ -22,14 +22,14 @@ use std::sync::{Arc, LazyLock};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float64Type, UInt32Type};
 use arrow_array::{Array, ArrayRef, FixedSizeListArray, Float64Array, RecordBatch, UInt32Array};
-use arrow_buffer::{BooleanBuffer, NullBuffer, ScalarBuffer};
+use arrow_buffer::{BooleanBuffer, Buffer, NullBuffer, ScalarBuffer};
 use arrow_schema::{DataType, Field, FieldRef, Schema, SchemaRef};
 use model::FailureKind;
 use smallvec::SmallVec;
 
 use crate::kernel::lanes::may_have_nan;
 use crate::op::OpError;
-use crate::row::{Row, RowMut, StepHistogram};
+use crate::row::{Row, RowMut, StepHistogram, live_steps};
 use histogram::{HistogramsBuilder, HistogramsView};
 
 mod histogram;
@@ -95,6 +95,8 @@ pub struct TileBuilder {
     histograms: HistogramsBuilder,
     /// Those of the last row, until the next one comes.
     last: Vec<StepHistogram>,
+    /// The rows of the previous tile, for which the next one gets room at once.
+    taken_rows: usize,
 }
 
 /// Reads a series tile or a state tile.
@@ -126,6 +128,7 @@ impl TileBuilder {
             columns: columns.iter().map(|_| Vec::new()).collect(),
             histograms: HistogramsBuilder::default(),
             last: vec![],
+            taken_rows: 0,
         }
     }
 
@@ -156,16 +159,24 @@ impl TileBuilder {
 
     /// Appends a row without values to a series tile and lends it to be written.
     pub fn push_row(&mut self, series: u32) -> RowMut<'_> {
-        self.settle();
-        self.series.push(series);
+        self.start_row(series);
         let column = &mut self.columns[0];
         let start = column.len();
-        if column.capacity() < start + self.steps {
-            let rows = (self.series.len() * ROOM_GROWTH).min(rows_per_tile(self.steps));
-            column.reserve_exact((rows * self.steps).saturating_sub(start));
-        }
         column.resize(start + self.steps, ABSENT);
         RowMut { cells: &mut column[start..], histograms: &mut self.last }
+    }
+
+    /// Adds `series`, and makes room for its cells.
+    fn start_row(&mut self, series: u32) {
+        self.settle();
+        self.series.push(series);
+        for column in &mut self.columns {
+            if column.capacity() < column.len() + self.steps {
+                let rows = (self.series.len() * ROOM_GROWTH).max(self.taken_rows);
+                let cells = rows.min(rows_per_tile(self.steps)) * self.steps;
+                column.reserve_exact(cells.saturating_sub(column.len()));
+            }
+        }
     }
 
     /// Keeps the histograms of the last row, which nobody can write any more.
@@ -173,12 +184,6 @@ impl TileBuilder {
         if !self.last.is_empty() {
             self.histograms.append(self.series.len() - 1, &mut self.last);
         }
-    }
-
-    /// Makes room for `rows` more rows, as far as they fit into this tile.
-    pub(crate) fn reserve(&mut self, rows: usize) {
-        let cells = rows.min(rows_per_tile(self.steps).saturating_sub(self.len())) * self.steps;
-        self.columns.iter_mut().for_each(|column| column.reserve_exact(cells));
     }
 
     /// Takes the last row back.
@@ -194,12 +199,28 @@ impl TileBuilder {
     /// Appends a row to all columns; `parts` has a slice of cells for each. Lends the row's
     /// histograms to be written.
     pub fn push_parts(&mut self, series: u32, parts: &[&[f64]]) -> &mut Vec<StepHistogram> {
-        self.settle();
-        self.series.push(series);
+        self.start_row(series);
         for (column, part) in self.columns.iter_mut().zip(parts) {
             column.extend_from_slice(part);
         }
         &mut self.last
+    }
+
+    /// A tile of complete `columns`, which are not copied. `histograms` appends those of a series. The builder must be empty.
+    pub(crate) fn take_columns(
+        &mut self,
+        series: Vec<u32>,
+        columns: [Vec<f64>; STATE_PARTS_MAX],
+        histograms: impl Fn(u32, &mut Vec<StepHistogram>),
+    ) -> Result<RecordBatch, OpError> {
+        self.series.reserve_exact(series.len());
+        for series in series {
+            self.settle();
+            self.series.push(series);
+            histograms(series, &mut self.last);
+        }
+        self.columns.iter_mut().zip(columns).for_each(|(ours, theirs)| *ours = theirs);
+        self.take()
     }
 
     /// The gathered rows as a tile; the builder is empty afterwards.
@@ -209,6 +230,7 @@ impl TileBuilder {
     pub fn take(&mut self) -> Result<RecordBatch, OpError> {
         self.settle();
         let rows = self.series.len();
+        self.taken_rows = rows;
         let mut columns: Vec<ArrayRef> =
             vec![Arc::new(UInt32Array::from(std::mem::take(&mut self.series)))];
         for column in &mut self.columns {
@@ -334,12 +356,22 @@ fn list_size(len: usize) -> i32 {
 }
 
 fn cells_array(cells: Vec<f64>, steps: usize) -> Result<FixedSizeListArray, OpError> {
-    let nulls = has_absent(&cells).then(|| {
-        NullBuffer::new(BooleanBuffer::collect_bool(cells.len(), |i| !is_absent(cells[i])))
-    });
+    let nulls = has_absent(&cells).then(|| nulls_of(&cells));
     let values = Float64Array::new(ScalarBuffer::from(cells), nulls);
     FixedSizeListArray::try_new(item(), list_size(steps), Arc::new(values), None)
         .map_err(|e| malformed(&e))
+}
+
+/// Absent cells come in long runs, so most words of the bitmap are known without looking at each cell on its own.
+fn nulls_of(cells: &[f64]) -> NullBuffer {
+    let word = |cells: &[f64]| match is_absent(cells[0]) {
+        false if !may_have_nan(cells) => u64::MAX >> (64 - cells.len()),
+        true if live_steps(cells).is_empty() => 0,
+        _ => cells.iter().rfold(0, |word, cell| (word << 1) | u64::from(!is_absent(*cell))),
+    };
+    let words: Vec<u64> = cells.chunks(64).map(word).map(u64::to_le).collect();
+    let bytes = Buffer::from_vec(words).slice_with_length(0, cells.len().div_ceil(8));
+    NullBuffer::new(BooleanBuffer::new(bytes, 0, cells.len()))
 }
 
 /// A tile that went through foreign code may have lost what its null slots hold.
@@ -377,122 +409,4 @@ pub fn malformed(why: &dyn std::fmt::Display) -> OpError {
 }
 
 #[cfg(test)]
-mod tests {
-    use model::Histogram;
-    use model::histogram::{CUSTOM_SCHEMA, ResetHint, Side};
-
-    use super::*;
-
-    #[test]
-    fn rows_come_back_and_absent_cells_are_nulls() {
-        let mut builder = TileBuilder::for_series(3);
-        builder.push_row(7).cells.copy_from_slice(&[1.0, ABSENT, f64::NAN]);
-        builder.push_row(8);
-        builder.pop_row();
-        builder.push_row(9).cells.copy_from_slice(&[4.0, 5.0, 6.0]);
-        let tile = builder.take().unwrap();
-        assert!(builder.is_empty());
-
-        let view = TileView::new(&tile, 3).unwrap();
-        assert_eq!(view.series(), [7, 9]);
-        assert_eq!(view.cell(0, 0), Some(1.0));
-        assert_eq!(view.cell(0, 1), None);
-        assert!(view.cell(0, 2).unwrap().is_nan());
-        assert_eq!(view.row(1), [4.0, 5.0, 6.0]);
-        let cells = tile.column(1).as_fixed_size_list().values();
-        assert_eq!(cells.null_count(), 1);
-        assert!(cells.is_null(1));
-    }
-
-    #[test]
-    fn histograms_come_back_bit_by_bit() {
-        let value = Arc::new(Histogram {
-            hint: ResetHint::Gauge,
-            schema: CUSTOM_SCHEMA,
-            count: 3.5,
-            sum: f64::NAN,
-            positive: Side::consecutive(1, vec![1.0, 2.5]),
-            custom_bounds: Arc::from([0.5, 1.0, 2.0]),
-            ..Histogram::default()
-        });
-        let mut builder = TileBuilder::for_series(2);
-        builder.push_row(0);
-        builder.push_row(1).push_histogram(1, Arc::clone(&value));
-        builder.push_row(2).push_histogram(0, Arc::clone(&value));
-        builder.pop_row();
-        builder.push_row(3);
-        let schema = builder.full_schema();
-        let tile = builder.take().unwrap();
-        assert_eq!(tile.schema(), schema);
-        let view = TileView::new(&tile, 2).unwrap();
-        let mut row = Row::absent(2);
-        let mut of = |i| {
-            view.copy_row(i, &mut row).unwrap();
-            row.histograms.clone()
-        };
-        assert!(of(0).is_empty() && of(2).is_empty());
-        let [one] = &of(1)[..] else { panic!("one histogram") };
-        assert!(one.step == 1 && one.value.same_bits(&value) && one.value.hint == ResetHint::Gauge);
-
-        builder.push_row(4).cells.fill(1.0);
-        let tile = builder.take().unwrap();
-        assert_eq!(tile.num_columns(), 2);
-        assert!(!TileView::new(&tile, 2).unwrap().has_histograms());
-    }
-
-    #[test]
-    fn rows_outgrow_the_room_that_they_find() {
-        for rows in [1, 4, 5, 20, 21, 272, 273, 300] {
-            let mut builder = TileBuilder::for_series(240);
-            for series in 0..rows {
-                builder.push_row(series).cells.fill(f64::from(series));
-            }
-            let tile = builder.take().unwrap();
-            let view = TileView::new(&tile, 240).unwrap();
-            assert_eq!(view.len(), rows as usize);
-            for series in 0..rows {
-                assert_eq!(view.cell(series as usize, 239), Some(f64::from(series)));
-            }
-        }
-    }
-
-    #[test]
-    fn a_slice_of_a_tile_is_a_tile() {
-        let mut builder = TileBuilder::for_series(2);
-        for series in 0..4_u32 {
-            builder.push_row(series).cells.fill(f64::from(series));
-        }
-        let tile = builder.take().unwrap().slice(2, 2);
-        let view = TileView::new(&tile, 2).unwrap();
-        assert_eq!((view.series(), view.row(1)), (&[2, 3][..], &[3.0, 3.0][..]));
-    }
-
-    #[test]
-    fn a_tile_of_another_grid_is_refused() {
-        let mut builder = TileBuilder::for_series(2);
-        builder.push_row(0);
-        let tile = builder.take().unwrap();
-        let error = TileView::new(&tile, 3).unwrap_err().to_string();
-        assert_eq!(error, "malformed tile: a column of cells has another number of steps");
-        assert!(SamplesView::new(&tile).is_err());
-    }
-
-    #[test]
-    fn a_null_without_its_marker_is_noticed() {
-        let cells = Float64Array::from(vec![Some(1.0), None]);
-        let list = FixedSizeListArray::try_new(item(), 2, Arc::new(cells), None).unwrap();
-        let tile = RecordBatch::try_from_iter([
-            ("series", Arc::new(UInt32Array::from(vec![0])) as ArrayRef),
-            ("f", Arc::new(list) as ArrayRef),
-        ])
-        .unwrap();
-        assert!(TileView::new(&tile, 2).is_err());
-    }
-
-    #[test]
-    fn tiles_have_about_64_k_cells() {
-        assert_eq!(rows_per_tile(1), 8_192);
-        assert_eq!(rows_per_tile(240), 273);
-        assert_eq!(rows_per_tile(100_000), 1);
-    }
-}
+mod tests;

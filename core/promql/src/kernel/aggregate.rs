@@ -14,44 +14,50 @@
 //! The first part of a step without numbers is absent. Prometheus' average switches to an
 //! incremental mean where the sum would overflow; so does ours, and the sign of the count tells.
 
-use std::ops::Range;
-
-use model::{FailureKind, kahan};
+use arrow_array::RecordBatch;
+use model::FailureKind;
 use smallvec::SmallVec;
 
-use super::lanes::{LANES, add_finite};
 use crate::ast::AggregateOp;
 use crate::op::{OpError, OperatorRuntime};
-use crate::tile::{ABSENT, STATE_PARTS_MAX, TileView, has_absent, is_absent};
+use crate::roster::series_index;
+use crate::tile::{ABSENT, STATE_PARTS_MAX, TileBuilder, TileView, rows_per_tile};
 use histograms::Totals;
+use state::{GroupState, starts_as_row};
 
 mod histograms;
+mod state;
 
 pub use histograms::AggregateAnnotations;
 
-/// Steps that the general loop takes where the one for finite sums has stopped.
-const GENERAL_STEPS: usize = 2 * LANES;
-
 /// States of all groups of one aggregation, at all steps.
+///
+/// A group gets its cells with its first series, so they are still in the CPU's cache when they are computed. They are in
+/// blocks of the size of a tile: the allocator reuses those, and they are sent without a copy.
 #[derive(Debug)]
 pub struct GroupStates {
     op: AggregateOp,
     steps: usize,
-    groups: Vec<Filling>,
-    /// Each part has `groups × steps` cells.
-    parts: SmallVec<[Vec<f64>; STATE_PARTS_MAX]>,
+    parts: &'static [&'static str],
+    /// For each group that has a series, where its state is.
+    places: Vec<Option<StateLocation>>,
+    blocks: Vec<StateBlock>,
+    /// The rows of a full block.
+    block_rows: usize,
     totals: Totals,
 }
 
-/// How much of a group is known; decides which loop runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Filling {
-    /// No series yet.
-    Empty,
-    /// Some steps may be absent.
-    Mixed,
-    /// Every step has a value. Not tracked for sums and averages.
-    Full,
+#[derive(Debug, Clone, Copy)]
+struct StateLocation {
+    block: u32,
+    row: u32,
+}
+
+/// The columns of a state tile; parts that the operator does not have are empty.
+#[derive(Debug, Default)]
+struct StateBlock {
+    groups: Vec<u32>,
+    parts: [Vec<f64>; STATE_PARTS_MAX],
 }
 
 /// The names of the parts of a state, which are the columns of its tiles.
@@ -89,9 +95,8 @@ impl GroupStates {
         steps: usize,
         rt: &dyn OperatorRuntime,
     ) -> Result<Self, OpError> {
-        let parts = state_parts(op)?.len();
-        rt.reserve(state_bytes(parts, groups, steps))?;
-        Ok(Self::with_parts(op, parts, groups, steps))
+        rt.reserve(state_bytes(state_parts(op)?.len(), groups, steps))?;
+        Self::new(op, groups, steps)
     }
 
     /// Empty states that nobody is charged for.
@@ -99,20 +104,15 @@ impl GroupStates {
     /// # Errors
     /// When `op` has no state that merges.
     pub fn new(op: AggregateOp, groups: usize, steps: usize) -> Result<Self, OpError> {
-        Ok(Self::with_parts(op, state_parts(op)?.len(), groups, steps))
-    }
-
-    fn with_parts(op: AggregateOp, parts: usize, groups: usize, steps: usize) -> Self {
-        let initial = |part| if part == 0 { ABSENT } else { 0.0 };
-        let parts = (0..parts).map(|part| vec![initial(part); groups * steps]).collect();
-        let totals = Totals::new(groups);
-        Self { op, steps, groups: vec![Filling::Empty; groups], parts, totals }
+        let (parts, places) = (state_parts(op)?, vec![None; groups]);
+        let (block_rows, totals) = (rows_per_tile(steps), Totals::new(groups));
+        Ok(Self { op, steps, parts, places, blocks: vec![], block_rows, totals })
     }
 
     /// The number of groups.
     #[must_use]
     pub fn groups(&self) -> usize {
-        self.groups.len()
+        self.places.len()
     }
 
     /// What was charged for these states.
@@ -121,34 +121,56 @@ impl GroupStates {
         state_bytes(self.parts.len(), self.groups(), self.steps) + self.totals.reserved_bytes
     }
 
+    /// Whether a series or a state has been added to a group.
+    pub(crate) fn has_series(&self, group: usize) -> bool {
+        self.places[group].is_some()
+    }
+
     /// The state of a group to be sent on; `None` when it has no series.
     #[must_use]
     pub fn state(&self, group: usize) -> Option<SmallVec<[&[f64]; STATE_PARTS_MAX]>> {
-        let cells = group * self.steps..(group + 1) * self.steps;
-        (self.groups[group] != Filling::Empty)
-            .then(|| self.parts.iter().map(|part| &part[cells.clone()]).collect())
+        let StateLocation { block, row } = self.places[group]?;
+        let parts = &self.blocks[block as usize].parts[..self.parts.len()];
+        Some(parts.iter().map(|part| &part[row as usize * self.steps..][..self.steps]).collect())
+    }
+
+    /// The state of a group, which is empty if it has had no series.
+    #[inline]
+    fn state_mut(&mut self, group: usize) -> GroupState<'_> {
+        let place = self.places[group].unwrap_or_else(|| self.insert(group, &[]));
+        place.state_in(&mut self.blocks, self.steps)
+    }
+
+    /// Gives a group its cells. The first parts are `known`; the others are those of an empty state.
+    fn insert(&mut self, group: usize, known: &[&[f64]]) -> StateLocation {
+        let (parts, steps) = (self.parts.len(), self.steps);
+        if self.blocks.last().is_none_or(|block| block.groups.len() == self.block_rows) {
+            let rows = self.block_rows.min(self.groups() - self.blocks.len() * self.block_rows);
+            let mut block = StateBlock { groups: Vec::with_capacity(rows), ..Default::default() };
+            block.parts[..parts].iter_mut().for_each(|part| part.reserve_exact(rows * steps));
+            self.blocks.push(block);
+        }
+        let last = self.blocks.len() - 1;
+        let block = &mut self.blocks[last];
+        let row = series_index(block.groups.len());
+        block.groups.push(series_index(group));
+        for (i, part) in block.parts[..parts].iter_mut().enumerate() {
+            match known.get(i) {
+                Some(cells) => part.extend_from_slice(&cells[..steps]),
+                None => part.resize(part.len() + steps, if i == 0 { ABSENT } else { 0.0 }),
+            }
+        }
+        *self.places[group].insert(StateLocation { block: series_index(last), row })
     }
 
     /// Adds one series to a group.
     pub fn add(&mut self, group: usize, row: &[f64]) {
-        let cells = group * self.steps..(group + 1) * self.steps;
-        let mut parts = self.parts.iter_mut().map(|part| &mut part[cells.clone()]);
-        let mut state =
-            GroupState { parts: [(); STATE_PARTS_MAX].map(|()| parts.next().unwrap_or_default()) };
-        let filling = &mut self.groups[group];
-        if matches!(self.op, AggregateOp::Sum | AggregateOp::Avg) {
-            match std::mem::replace(filling, Filling::Mixed) {
-                Filling::Mixed if row.len() >= LANES => state.add_to_sums(self.op, row),
-                _ => state.add::<true>(self.op, row),
-            }
-            return;
+        let op = self.op;
+        if !self.has_series(group) && starts_as_row(op) {
+            self.insert(group, &[row]);
+        } else {
+            self.state_mut(group).add(op, row);
         }
-        let (is_dense, was_full) = (!has_absent(row), *filling == Filling::Full);
-        if is_dense && was_full {
-            return state.add::<false>(self.op, row);
-        }
-        state.add::<true>(self.op, row);
-        *filling = if is_dense || was_full { Filling::Full } else { Filling::Mixed };
     }
 
     /// Merges the state of a group from another partition.
@@ -156,39 +178,23 @@ impl GroupStates {
     /// # Errors
     /// When the number of parts is not the operator's.
     pub fn merge(&mut self, group: usize, state: &[&[f64]]) -> Result<(), OpError> {
-        if state.len() != self.parts.len() {
-            let message = format!(
-                "state of {} has {} parts instead of {}",
-                self.op.as_str(),
-                state.len(),
-                self.parts.len()
-            );
-            return Err(OpError::new(FailureKind::Internal, "err-varve-malformed-tile", message));
-        }
-        let filling = std::mem::replace(&mut self.groups[group], Filling::Mixed);
-        if filling == Filling::Empty {
-            let cells = group * self.steps..(group + 1) * self.steps;
-            for (part, theirs) in self.parts.iter_mut().zip(state) {
-                part[cells.clone()].copy_from_slice(theirs);
-            }
-            return Ok(());
-        }
-        let mut step = 0;
-        while step < self.steps {
-            if let (AggregateOp::Sum, [sums, compensations]) = (self.op, &mut self.parts[..]) {
-                let cells = group * self.steps + step..(group + 1) * self.steps;
-                let compensations = &mut compensations[cells.clone()];
-                let done = add_finite(&mut sums[cells], compensations, &state[0][step..]);
-                for (ours, theirs) in compensations[..done].iter_mut().zip(&state[1][step..]) {
-                    *ours += theirs;
-                }
-                step += done;
-            }
-            let end = self.steps.min(step + GENERAL_STEPS);
-            self.merge_steps(group, state, step..end);
-            step = end;
+        self.check_parts(state)?;
+        let op = self.op;
+        if self.has_series(group) {
+            self.state_mut(group).merge(op, state);
+        } else {
+            self.insert(group, state);
         }
         Ok(())
+    }
+
+    fn check_parts(&self, state: &[&[f64]]) -> Result<(), OpError> {
+        let (op, got, expected) = (self.op.as_str(), state.len(), self.parts.len());
+        if got == expected {
+            return Ok(());
+        }
+        let message = format!("state of {op} has {got} parts instead of {expected}");
+        Err(OpError::new(FailureKind::Internal, "err-varve-malformed-tile", message))
     }
 
     /// Merges the rows of a state tile into the groups that `group_of` names.
@@ -212,247 +218,42 @@ impl GroupStates {
         Ok(())
     }
 
-    fn merge_steps(&mut self, group: usize, state: &[&[f64]], steps: Range<usize>) {
-        for step in steps {
-            if is_absent(state[0][step]) {
-                continue;
-            }
-            let at = group * self.steps + step;
-            let theirs = cell_of(state, step);
-            let merged = if is_absent(self.parts[0][at]) {
-                theirs
-            } else {
-                merge_cells(self.op, cell_of(&self.parts, at), theirs)
-            };
-            for (part, merged) in self.parts.iter_mut().zip(merged) {
-                part[at] = merged;
-            }
-        }
-    }
-
     /// Writes the results of a group.
     pub fn finish(&self, group: usize, row: &mut [f64]) {
-        let Some(state) = self.state(group) else { return row.fill(ABSENT) };
-        let state = state.as_slice();
-        for (step, cell) in row.iter_mut().enumerate() {
-            let [first, second, third] = cell_of(state, step);
-            *cell = match self.op {
-                _ if is_absent(first) => ABSENT,
-                AggregateOp::Sum => first + second,
-                AggregateOp::Avg if third < 0.0 => first + second,
-                AggregateOp::Avg => first / third + second / third,
-                AggregateOp::Stdvar => third / first,
-                AggregateOp::Stddev => (third / first).sqrt(),
-                _ => first,
-            };
-        }
-    }
-}
-
-/// The parts of one group's state; parts that the operator does not have are empty.
-struct GroupState<'a> {
-    parts: [&'a mut [f64]; STATE_PARTS_MAX],
-}
-
-impl GroupState<'_> {
-    /// Adds a series to sums or averages. Only the steps around a gap or an overflow take the general loop.
-    fn add_to_sums(&mut self, op: AggregateOp, row: &[f64]) {
-        let is_incremental = self.parts[2].iter().fold(false, |any, count| any | (*count < 0.0));
-        if is_incremental {
-            return self.add::<true>(op, row);
-        }
-        let mut step = 0;
-        while step < row.len() {
-            let [sums, compensations, counts] = self.since(step).parts;
-            let done = add_finite(sums, compensations, &row[step..]);
-            counts.iter_mut().take(done).for_each(|count| *count += 1.0);
-            let general = step + done..row.len().min(step + done + GENERAL_STEPS);
-            step = general.end;
-            self.since(general.start).add::<true>(op, &row[general]);
+        match self.state(group) {
+            Some(parts) => state::finish(self.op, &parts, row),
+            None => row.fill(ABSENT),
         }
     }
 
-    /// The state from `step` on.
-    fn since(&mut self, step: usize) -> GroupState<'_> {
-        let parts = self.parts.each_mut().map(|part| part.get_mut(step..).unwrap_or_default());
-        GroupState { parts }
+    /// Writes the results of a state without histograms into which no other one has to be merged.
+    pub(crate) fn finish_alone(&self, parts: &[&[f64]], row: &mut [f64]) -> Result<(), OpError> {
+        self.check_parts(parts)?;
+        state::finish(self.op, parts, row);
+        Ok(())
     }
 
-    /// Sums that may overflow need a decision at each step.
-    fn add_to_averages(&mut self, row: &[f64]) {
-        let [sums, compensations, counts] = &mut self.parts;
-        let parts = sums.iter_mut().zip(compensations.iter_mut()).zip(counts.iter_mut());
-        for (((sum, compensation), count), value) in parts.zip(row) {
-            if !is_absent(*value) {
-                [*sum, *compensation, *count] =
-                    add_to_average([*sum, *compensation, *count], *value);
-            }
+    /// Sends the groups that have series as state tiles, in the order of their first series.
+    pub(crate) fn send(
+        mut self,
+        mut out: impl FnMut(RecordBatch) -> Result<(), OpError>,
+    ) -> Result<(), OpError> {
+        let mut builder = TileBuilder::new(self.steps, self.parts);
+        for StateBlock { groups, parts } in std::mem::take(&mut self.blocks) {
+            let histograms = |group: u32, row: &mut Vec<_>| self.histograms(group as usize, row);
+            out(builder.take_columns(groups, parts, histograms)?)?;
         }
-    }
-
-    /// Adds a series; unless `SPARSE`, neither it nor the state has an absent step.
-    ///
-    /// One loop for each operator, without branches inside, so that it becomes vector code.
-    fn add<const SPARSE: bool>(&mut self, op: AggregateOp, row: &[f64]) {
-        match op {
-            AggregateOp::Sum => self.two::<SPARSE>(row, -0.0, |[sum, compensation], value| {
-                <[f64; 2]>::from(kahan::add(sum, compensation, value))
-            }),
-            AggregateOp::Avg => self.add_to_averages(row),
-            AggregateOp::Count => self.one::<SPARSE>(row, 0.0, |count, _| count + 1.0),
-            AggregateOp::Min => self.one::<SPARSE>(row, f64::NAN, less),
-            AggregateOp::Max => self.one::<SPARSE>(row, f64::NAN, more),
-            AggregateOp::Stddev | AggregateOp::Stdvar => {
-                self.three::<SPARSE>(row, add_deviation);
-            }
-            // `group`; there is no state for any other.
-            _ => self.one::<SPARSE>(row, 1.0, |_, _| 1.0),
-        }
-    }
-
-    fn one<const SPARSE: bool>(&mut self, row: &[f64], empty: f64, add: impl Fn(f64, f64) -> f64) {
-        for (first, value) in self.parts[0].iter_mut().zip(row) {
-            let old = if SPARSE && is_absent(*first) { empty } else { *first };
-            let new = add(old, *value);
-            *first = if SPARSE && is_absent(*value) { *first } else { new };
-        }
-    }
-
-    fn two<const SPARSE: bool>(
-        &mut self,
-        row: &[f64],
-        empty: f64,
-        add: impl Fn([f64; 2], f64) -> [f64; 2],
-    ) {
-        let [first, second, _] = &mut self.parts;
-        for ((first, second), value) in first.iter_mut().zip(second.iter_mut()).zip(row) {
-            let old = if SPARSE && is_absent(*first) { empty } else { *first };
-            let new = add([old, *second], *value);
-            let keeps = SPARSE && is_absent(*value);
-            *first = if keeps { *first } else { new[0] };
-            *second = if keeps { *second } else { new[1] };
-        }
-    }
-
-    fn three<const SPARSE: bool>(&mut self, row: &[f64], add: impl Fn([f64; 3], f64) -> [f64; 3]) {
-        let [first, second, third] = &mut self.parts;
-        let parts = first.iter_mut().zip(second.iter_mut()).zip(third.iter_mut());
-        for (((first, second), third), value) in parts.zip(row) {
-            let old = if SPARSE && is_absent(*first) { 0.0 } else { *first };
-            let new = add([old, *second, *third], *value);
-            let keeps = SPARSE && is_absent(*value);
-            *first = if keeps { *first } else { new[0] };
-            *second = if keeps { *second } else { new[1] };
-            *third = if keeps { *third } else { new[2] };
-        }
+        Ok(())
     }
 }
 
-fn merge_cells(
-    op: AggregateOp,
-    ours: [f64; STATE_PARTS_MAX],
-    theirs: [f64; STATE_PARTS_MAX],
-) -> [f64; STATE_PARTS_MAX] {
-    match op {
-        AggregateOp::Sum => {
-            let (sum, compensation) = merge_sums(ours, theirs);
-            [sum, compensation, 0.0]
-        }
-        AggregateOp::Avg => merge_averages(ours, theirs),
-        AggregateOp::Count => [ours[0] + theirs[0], 0.0, 0.0],
-        AggregateOp::Stddev | AggregateOp::Stdvar => merge_deviations(ours, theirs),
-        AggregateOp::Min => [less(ours[0], theirs[0]), 0.0, 0.0],
-        AggregateOp::Max => [more(ours[0], theirs[0]), 0.0, 0.0],
-        _ => ours,
+impl StateLocation {
+    #[inline]
+    fn state_in(self, blocks: &mut [StateBlock], steps: usize) -> GroupState<'_> {
+        let start = self.row as usize * steps;
+        let parts = blocks[self.block as usize].parts.each_mut();
+        GroupState { parts: parts.map(|it| it.get_mut(start..start + steps).unwrap_or_default()) }
     }
-}
-
-fn merge_sums(ours: [f64; STATE_PARTS_MAX], theirs: [f64; STATE_PARTS_MAX]) -> (f64, f64) {
-    let (sum, compensation) = kahan::add(ours[0], ours[1], theirs[0]);
-    (sum, if sum.is_infinite() { 0.0 } else { compensation + theirs[1] })
-}
-
-fn add_to_average(
-    [sum, compensation, count]: [f64; STATE_PARTS_MAX],
-    value: f64,
-) -> [f64; STATE_PARTS_MAX] {
-    if count == 0.0 {
-        return [value, 0.0, 1.0];
-    }
-    let total = count.abs() + 1.0;
-    let (mut mean, mut compensation) = (sum, compensation);
-    if count > 0.0 {
-        let (new_sum, new_compensation) = kahan::add(sum, compensation, value);
-        if !new_sum.is_infinite() {
-            return [new_sum, new_compensation, total];
-        }
-        mean /= count;
-        compensation /= count;
-    }
-    let share = (total - 1.0) / total;
-    let (mean, compensation) = kahan::add(share * mean, share * compensation, value / total);
-    [mean, compensation, -total]
-}
-
-fn merge_averages(
-    ours: [f64; STATE_PARTS_MAX],
-    theirs: [f64; STATE_PARTS_MAX],
-) -> [f64; STATE_PARTS_MAX] {
-    let total = ours[2].abs() + theirs[2].abs();
-    if ours[2] > 0.0 && theirs[2] > 0.0 {
-        let (sum, compensation) = merge_sums(ours, theirs);
-        if !sum.is_infinite() {
-            return [sum, compensation, total];
-        }
-    }
-    // Both as means, each with its share of the count.
-    let weighted = |[sum, compensation, count]: [f64; STATE_PARTS_MAX]| {
-        let (share, divisor) = (count.abs() / total, if count > 0.0 { count } else { 1.0 });
-        (share * (sum / divisor), share * (compensation / divisor))
-    };
-    let ((mean, compensation), theirs) = (weighted(ours), weighted(theirs));
-    let (mean, compensation) = kahan::add(mean, compensation, theirs.0);
-    let compensation = if mean.is_infinite() { 0.0 } else { compensation + theirs.1 };
-    [mean, compensation, -total]
-}
-
-/// Welford's method. The first value is its own mean, from which it has no distance; a distance
-/// from something infinite or undefined is undefined.
-fn add_deviation(
-    [count, mean, squares]: [f64; STATE_PARTS_MAX],
-    value: f64,
-) -> [f64; STATE_PARTS_MAX] {
-    let count = count + 1.0;
-    let delta = value - mean;
-    let is_first = count == 1.0;
-    let mean = if is_first { value } else { mean + delta / count };
-    let first_squares = if value.is_finite() { 0.0 } else { f64::NAN };
-    let squares = if is_first { first_squares } else { squares + delta * (value - mean) };
-    [count, mean, squares]
-}
-
-/// Chan's method for two sets.
-fn merge_deviations(
-    ours: [f64; STATE_PARTS_MAX],
-    theirs: [f64; STATE_PARTS_MAX],
-) -> [f64; STATE_PARTS_MAX] {
-    let total = ours[0] + theirs[0];
-    let delta = theirs[1] - ours[1];
-    let mean = ours[1] + delta * (theirs[0] / total);
-    [total, mean, ours[2] + theirs[2] + delta * delta * (ours[0] * (theirs[0] / total))]
-}
-
-fn less(min: f64, value: f64) -> f64 {
-    if min > value || min.is_nan() { value } else { min }
-}
-
-fn more(max: f64, value: f64) -> f64 {
-    if max < value || max.is_nan() { value } else { max }
-}
-
-fn cell_of<P: AsRef<[f64]>>(parts: &[P], at: usize) -> [f64; STATE_PARTS_MAX] {
-    let part = |i: usize| parts.get(i).map_or(0.0, |part: &P| part.as_ref()[at]);
-    [part(0), part(1), part(2)]
 }
 
 const fn state_bytes(parts: usize, groups: usize, steps: usize) -> usize {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use arrow_array::{RecordBatch, UInt32Array};
 
+use super::FragmentSink;
 use super::choose::put;
-use super::{FragmentSink, send_groups};
 use crate::bind::GroupMap;
 use crate::fragment::Fragment;
 use crate::kernel::aggregate::{AggregateAnnotations, GroupStates};
@@ -89,9 +89,10 @@ impl<'a> ResultCombiner<'a> {
         }
         if let Some((aggregate, states)) = self.fragment.aggregate.as_ref().zip(self.states.take())
         {
-            send_groups(aggregate, self.fragment.grid.steps, &states, &mut self.out)?;
+            let state_bytes = states.bytes();
+            states.send(|tile| self.out.tile(tile))?;
             self.annotations.annotate(aggregate.op, aggregate.span, self.out.rt);
-            self.out.rt.release(states.bytes());
+            self.out.rt.release(state_bytes);
         }
         self.drop_unused_series()?;
         self.choose_again()?;

@@ -213,11 +213,10 @@ impl GroupStates {
         if self.op != AggregateOp::Avg {
             return;
         }
-        for (step, total) in self.totals.of(group) {
-            let at = group * self.steps + step;
-            if is_absent(self.parts[0][at]) {
-                self.parts[2][at] = total.count;
-            }
+        let Some(place) = self.places[group] else { return };
+        let [sums, _, counts] = place.state_in(&mut self.blocks, self.steps).parts;
+        for (step, total) in self.totals.of(group).filter(|(step, _)| is_absent(sums[*step])) {
+            counts[step] = total.count;
         }
     }
 

@@ -4,6 +4,7 @@ use proptest::prelude::{Just, Strategy, prop_oneof, proptest};
 use proptest::{collection, prop_assert};
 
 use super::*;
+use crate::tile::is_absent;
 
 const OPS: [AggregateOp; 8] = [
     AggregateOp::Sum,
@@ -100,6 +101,25 @@ fn groups_do_not_touch_each_other() {
     assert_eq!(row, [11.0, 22.0]);
     states.finish(2, &mut row);
     assert!(row[0] == 3.0 && is_absent(row[1]));
+}
+
+#[test]
+fn groups_with_series_are_sent_in_tiles() {
+    // Two rows fill a tile.
+    let steps = crate::tile::TILE_CELLS / 2;
+    let mut states = GroupStates::new(AggregateOp::Sum, 4, steps).unwrap();
+    for (group, value) in [(1, 1.0), (0, 2.0), (3, 4.0), (1, 8.0)] {
+        states.add(group, &vec![value; steps]);
+    }
+    let mut sent = vec![];
+    let keep = |tile: RecordBatch| {
+        let view = TileView::new(&tile, steps)?;
+        let rows = view.series().iter().enumerate();
+        sent.push(rows.map(|(i, group)| (*group, view.row(i)[steps - 1])).collect::<Vec<_>>());
+        Ok(())
+    };
+    states.send(keep).unwrap();
+    assert_eq!(sent, [vec![(1, 9.0), (0, 2.0)], vec![(3, 4.0)]]);
 }
 
 #[test]

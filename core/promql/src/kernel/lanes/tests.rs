@@ -1,7 +1,7 @@
 //! The kernels that use vector loops have the bits of the plain loops.
 
 use proptest::collection::vec;
-use proptest::prelude::{Strategy, prop_assert_eq, prop_oneof, proptest};
+use proptest::prelude::{Just, Strategy, prop_assert_eq, prop_oneof, proptest};
 use proptest::sample::select;
 
 use crate::ast::AggregateOp;
@@ -21,6 +21,16 @@ fn value() -> impl Strategy<Value = f64> {
         5 => select(&[1e100, -1e100, 0.0, -0.0, 1.5e308][..]),
         1 => select(ODD),
     ]
+}
+
+/// A row whose series may start late and end early.
+fn row() -> impl Strategy<Value = Vec<f64>> {
+    let absent = || prop_oneof![Just(0), 0..=43_usize];
+    (vec(value(), 43), absent(), absent()).prop_map(|(mut row, before, after)| {
+        row[..before].fill(ABSENT);
+        row[43 - after..].fill(ABSENT);
+        row
+    })
 }
 
 /// Arithmetic does not define which NaN it returns.
@@ -48,8 +58,9 @@ proptest! {
     }
 
     #[test]
-    fn steps_are_aggregated_as_if_each_were_alone(rows in vec(vec(value(), 43), 1..9)) {
-        for op in [AggregateOp::Sum, AggregateOp::Avg] {
+    fn steps_are_aggregated_as_if_each_were_alone(rows in vec(row(), 1..9)) {
+        use AggregateOp as Op;
+        for op in [Op::Sum, Op::Avg, Op::Max, Op::Count, Op::Stdvar] {
             let whole: Vec<&[f64]> = rows.iter().map(Vec::as_slice).collect();
             for (step, cell) in aggregate(op, &whole).into_iter().enumerate() {
                 let alone: Vec<&[f64]> = rows.iter().map(|row| &row[step..=step]).collect();

@@ -1,0 +1,132 @@
+//! Building and reading tiles.
+
+use model::Histogram;
+use model::histogram::{CUSTOM_SCHEMA, ResetHint, Side};
+
+use super::*;
+
+#[test]
+fn rows_come_back_and_absent_cells_are_nulls() {
+    let mut builder = TileBuilder::for_series(3);
+    builder.push_row(7).cells.copy_from_slice(&[1.0, ABSENT, f64::NAN]);
+    builder.push_row(8);
+    builder.pop_row();
+    builder.push_row(9).cells.copy_from_slice(&[4.0, 5.0, 6.0]);
+    let tile = builder.take().unwrap();
+    assert!(builder.is_empty());
+
+    let view = TileView::new(&tile, 3).unwrap();
+    assert_eq!(view.series(), [7, 9]);
+    assert_eq!(view.cell(0, 0), Some(1.0));
+    assert_eq!(view.cell(0, 1), None);
+    assert!(view.cell(0, 2).unwrap().is_nan());
+    assert_eq!(view.row(1), [4.0, 5.0, 6.0]);
+    let cells = tile.column(1).as_fixed_size_list().values();
+    assert_eq!(cells.null_count(), 1);
+    assert!(cells.is_null(1));
+}
+
+#[test]
+fn histograms_come_back_bit_by_bit() {
+    let value = Arc::new(Histogram {
+        hint: ResetHint::Gauge,
+        schema: CUSTOM_SCHEMA,
+        count: 3.5,
+        sum: f64::NAN,
+        positive: Side::consecutive(1, vec![1.0, 2.5]),
+        custom_bounds: Arc::from([0.5, 1.0, 2.0]),
+        ..Histogram::default()
+    });
+    let mut builder = TileBuilder::for_series(2);
+    builder.push_row(0);
+    builder.push_row(1).push_histogram(1, Arc::clone(&value));
+    builder.push_row(2).push_histogram(0, Arc::clone(&value));
+    builder.pop_row();
+    builder.push_row(3);
+    let schema = builder.full_schema();
+    let tile = builder.take().unwrap();
+    assert_eq!(tile.schema(), schema);
+    let view = TileView::new(&tile, 2).unwrap();
+    let mut row = Row::absent(2);
+    let mut of = |i| {
+        view.copy_row(i, &mut row).unwrap();
+        row.histograms.clone()
+    };
+    assert!(of(0).is_empty() && of(2).is_empty());
+    let [one] = &of(1)[..] else { panic!("one histogram") };
+    assert!(one.step == 1 && one.value.same_bits(&value) && one.value.hint == ResetHint::Gauge);
+
+    builder.push_row(4).cells.fill(1.0);
+    let tile = builder.take().unwrap();
+    assert_eq!(tile.num_columns(), 2);
+    assert!(!TileView::new(&tile, 2).unwrap().has_histograms());
+}
+
+#[test]
+fn rows_outgrow_the_room_that_they_find() {
+    for rows in [1, 4, 5, 20, 21, 272, 273, 300] {
+        let mut builder = TileBuilder::for_series(240);
+        for series in 0..rows {
+            builder.push_row(series).cells.fill(f64::from(series));
+        }
+        let tile = builder.take().unwrap();
+        let view = TileView::new(&tile, 240).unwrap();
+        assert_eq!(view.len(), rows as usize);
+        for series in 0..rows {
+            assert_eq!(view.cell(series as usize, 239), Some(f64::from(series)));
+        }
+    }
+}
+
+#[test]
+fn a_slice_of_a_tile_is_a_tile() {
+    let mut builder = TileBuilder::for_series(2);
+    for series in 0..4_u32 {
+        builder.push_row(series).cells.fill(f64::from(series));
+    }
+    let tile = builder.take().unwrap().slice(2, 2);
+    let view = TileView::new(&tile, 2).unwrap();
+    assert_eq!((view.series(), view.row(1)), (&[2, 3][..], &[3.0, 3.0][..]));
+}
+
+#[test]
+fn a_tile_of_another_grid_is_refused() {
+    let mut builder = TileBuilder::for_series(2);
+    builder.push_row(0);
+    let tile = builder.take().unwrap();
+    let error = TileView::new(&tile, 3).unwrap_err().to_string();
+    assert_eq!(error, "malformed tile: a column of cells has another number of steps");
+    assert!(SamplesView::new(&tile).is_err());
+}
+
+#[test]
+fn a_null_without_its_marker_is_noticed() {
+    let cells = Float64Array::from(vec![Some(1.0), None]);
+    let list = FixedSizeListArray::try_new(item(), 2, Arc::new(cells), None).unwrap();
+    let tile = RecordBatch::try_from_iter([
+        ("series", Arc::new(UInt32Array::from(vec![0])) as ArrayRef),
+        ("f", Arc::new(list) as ArrayRef),
+    ])
+    .unwrap();
+    assert!(TileView::new(&tile, 2).is_err());
+}
+
+#[test]
+fn tiles_have_about_64_k_cells() {
+    assert_eq!(rows_per_tile(1), 8_192);
+    assert_eq!(rows_per_tile(240), 273);
+    assert_eq!(rows_per_tile(100_000), 1);
+}
+
+#[test]
+fn exactly_the_absent_cells_are_nulls() {
+    for live in [0..0, 0..1, 0..64, 0..199, 1..200, 63..129, 64..128, 190..200] {
+        let mut builder = TileBuilder::for_series(200);
+        builder.push_row(0).cells[live.clone()].fill(f64::NAN);
+        builder.push_row(1).cells[live].fill(1.0);
+        let tile = builder.take().unwrap();
+        let cells = tile.column(1).as_fixed_size_list().values().as_primitive::<Float64Type>();
+        assert!((0..400).all(|i| cells.is_null(i) == is_absent(cells.value(i))));
+        assert_eq!(cells.null_count(), 400 - count_present(cells.values()));
+    }
+}
