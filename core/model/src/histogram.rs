@@ -25,6 +25,7 @@ mod integer;
 mod kahan;
 mod quantile;
 mod reset;
+mod runs;
 mod side;
 mod text;
 mod trim;
@@ -154,7 +155,10 @@ impl Clone for Histogram {
         self.sum = source.sum;
         self.positive.clone_from(&source.positive);
         self.negative.clone_from(&source.negative);
-        self.custom_bounds.clone_from(&source.custom_bounds);
+        // Threads would contend for the reference count of the empty slice.
+        if !Arc::ptr_eq(&self.custom_bounds, &source.custom_bounds) {
+            self.custom_bounds = Arc::clone(&source.custom_bounds);
+        }
     }
 }
 

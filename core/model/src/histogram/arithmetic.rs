@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::bounds::exponential_bound;
 use super::side::SideWriter;
-use super::{Histogram, HistogramError, ResetHint, Side};
+use super::{BucketSpan, Histogram, HistogramError, ResetHint, Side};
 
 /// What a query should warn about after two histograms were combined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -64,16 +64,20 @@ impl Histogram {
             combined.bounds_reconciled = !self.has_bounds_of(other);
             if combined.bounds_reconciled {
                 self.map_to_shared_bounds(other, sign);
-            } else {
+            } else if !self.positive.add_runs(&other.positive, sign) {
                 self.positive.add(other.positive.indexed().map(|(i, count)| (i, sign * count)));
             }
             return Ok(combined);
         }
         self.coarsen(self.schema.min(other.schema));
         for is_positive in [true, false] {
-            let buckets = other.outside_zero(is_positive, self.schema, self.zero_threshold);
+            let (schema, threshold) = (self.schema, self.zero_threshold);
             let own = if is_positive { &mut self.positive } else { &mut self.negative };
-            own.add(buckets.map(|(index, count)| (index, sign * count)));
+            let side = other.unchanged_side(is_positive, schema, threshold);
+            if !side.is_some_and(|side| own.add_runs(side, sign)) {
+                let buckets = other.outside_zero(is_positive, schema, threshold);
+                own.add(buckets.map(|(index, count)| (index, sign * count)));
+            }
         }
         Ok(combined)
     }
@@ -188,9 +192,26 @@ impl Histogram {
         side.merged(shift(self.schema, schema)).skip_while(move |(index, _)| is_inside(*index))
     }
 
+    /// One side, if [`Histogram::outside_zero`] would yield its buckets as they are.
+    #[inline]
+    pub(super) fn unchanged_side(
+        &self,
+        is_positive: bool,
+        schema: i32,
+        threshold: f64,
+    ) -> Option<&Side> {
+        let side = if is_positive { &self.positive } else { &self.negative };
+        let is_outside = |first: &BucketSpan| exponential_bound(first.offset, schema) > threshold;
+        (schema == self.schema && side.spans.first().is_none_or(is_outside)).then_some(side)
+    }
+
     /// The smallest zero threshold that cuts through no populated bucket of either histogram, and
     /// what `other`'s zero bucket would count with it.
+    #[inline]
     pub(super) fn common_zero(&self, other: &Self) -> (f64, f64) {
+        if self.zero_threshold == other.zero_threshold {
+            return (other.zero_count, self.zero_threshold);
+        }
         let mut threshold = self.zero_threshold.max(other.zero_threshold);
         loop {
             let (_, own) = self.zero_count_within(threshold);

@@ -3,6 +3,7 @@
 //! The compensation is itself a [`Histogram`] with the same layout, so that a mean can scale both.
 //! The sum is the histogram plus its compensation. Source: `FloatHistogram.KahanAdd`.
 
+use super::runs::visit_runs;
 use super::side::{SideWriter, join};
 use super::{CombineWarnings, Histogram, HistogramError, Side};
 use crate::kahan::add;
@@ -48,7 +49,7 @@ impl Histogram {
             combined.bounds_reconciled = !self.has_bounds_of(other);
             if combined.bounds_reconciled {
                 self.map_compensated(other, compensation);
-            } else {
+            } else if !add_runs(&mut self.positive, &mut compensation.positive, &other.positive) {
                 let buckets = other.positive.indexed();
                 add_side(&mut self.positive, &mut compensation.positive, buckets);
             }
@@ -56,14 +57,20 @@ impl Histogram {
         }
         let schema = self.schema.min(other.schema);
         let shift = super::arithmetic::shift(self.schema, schema);
-        reduce_side(&mut self.positive, &mut compensation.positive, shift);
-        reduce_side(&mut self.negative, &mut compensation.negative, shift);
+        if shift > 0 {
+            reduce_side(&mut self.positive, &mut compensation.positive, shift);
+            reduce_side(&mut self.negative, &mut compensation.negative, shift);
+        }
         (self.schema, compensation.schema) = (schema, schema);
-        for is_positive in [true, false] {
-            let buckets = other.outside_zero(is_positive, schema, self.zero_threshold);
-            let [sums, lost] = [&mut *self, &mut *compensation]
-                .map(|it| if is_positive { &mut it.positive } else { &mut it.negative });
-            add_side(sums, lost, buckets);
+        let threshold = self.zero_threshold;
+        for (is_positive, sums, lost) in [
+            (true, &mut self.positive, &mut compensation.positive),
+            (false, &mut self.negative, &mut compensation.negative),
+        ] {
+            let side = other.unchanged_side(is_positive, schema, threshold);
+            if !side.is_some_and(|side| add_runs(sums, lost, side)) {
+                add_side(sums, lost, other.outside_zero(is_positive, schema, threshold));
+            }
         }
         Ok(combined)
     }
@@ -116,6 +123,35 @@ fn pairs<'a>(sums: &'a Side, lost: &'a Side) -> impl Iterator<Item = (i32, (f64,
     sums.indexed().zip(&lost.counts).map(|((index, sum), lost)| (index, (sum, *lost)))
 }
 
+/// As [`Side::add_runs`].
+#[inline]
+fn add_runs(sums: &mut Side, lost: &mut Side, other: &Side) -> bool {
+    if other.is_empty() {
+        return true;
+    }
+    // Both have the same spans, so both change in the same way.
+    if !sums.contains(other) && [sums.include(other), lost.include(other)] != [true; 2] {
+        return false;
+    }
+    visit_runs(&sums.spans, other, |at, added| {
+        let (sums, lost) = (sums.counts.get_mut(at..), lost.counts.get_mut(at..));
+        add_all(sums.unwrap_or_default(), lost.unwrap_or_default(), added);
+    })
+}
+
+/// As [`add`] for each bucket, but with Knuth's 2Sum, which finds the same rounding error without comparing magnitudes.
+/// Inlined, it would need checks that the slices do not overlap.
+#[inline(never)]
+fn add_all(sums: &mut [f64], lost: &mut [f64], added: &[f64]) {
+    for ((sum, lost), x) in sums.iter_mut().zip(lost).zip(added) {
+        let total = *sum + x;
+        let of_x = total - *sum;
+        let error = (*sum - (total - of_x)) + (x - of_x);
+        // A sum that is not finite has no compensation.
+        (*sum, *lost) = (total, if error.is_nan() { 0.0 } else { *lost + error });
+    }
+}
+
 fn add_side(sums: &mut Side, lost: &mut Side, other: impl Iterator<Item = (i32, f64)>) {
     let mut writers = (SideWriter::default(), SideWriter::default());
     join(pairs(sums, lost), other, |index, own, other| {
@@ -130,9 +166,6 @@ fn add_side(sums: &mut Side, lost: &mut Side, other: impl Iterator<Item = (i32, 
 }
 
 fn reduce_side(sums: &mut Side, lost: &mut Side, shift: u32) {
-    if shift == 0 {
-        return;
-    }
     let mut merged: Vec<(i32, f64, f64)> = Vec::with_capacity(sums.counts.len());
     for (index, (sum, more)) in pairs(sums, lost) {
         let index = super::side::coarser_index(index, shift);

@@ -194,10 +194,7 @@ impl Side {
     }
 
     /// Adds `other` bucket by bucket; buckets that are missing here are inserted.
-    pub(super) fn add(&mut self, other: impl Iterator<Item = (i32, f64)> + Clone) {
-        if self.add_present(other.clone()) {
-            return;
-        }
+    pub(super) fn add(&mut self, other: impl Iterator<Item = (i32, f64)>) {
         let mut writer = SideWriter::with_capacity(self.counts.len() + 4);
         join(self.indexed(), other, |index, own, other| {
             let count = match (own, other) {
@@ -207,29 +204,6 @@ impl Side {
             writer.push(index, count);
         });
         *self = writer.finish();
-    }
-
-    /// The usual case: every bucket of `other` is present, so nothing has to move. Adds nothing
-    /// and says so if one is missing.
-    fn add_present(&mut self, other: impl Iterator<Item = (i32, f64)> + Clone) -> bool {
-        let mut own = self.indexed().map(|(index, _)| index);
-        if !other.clone().all(|(index, _)| own.by_ref().any(|candidate| candidate == index)) {
-            return false;
-        }
-        let mut other = other.peekable();
-        let Self { spans, counts } = self;
-        let mut counts = counts.iter_mut();
-        let mut index = 0_i32;
-        for span in spans.iter() {
-            index = index.wrapping_add(span.offset);
-            for count in counts.by_ref().take(span.length as usize) {
-                if let Some((_, added)) = other.next_if(|(at, _)| *at == index) {
-                    *count += added;
-                }
-                index = index.wrapping_add(1);
-            }
-        }
-        true
     }
 
     /// Removes empty buckets, but keeps or inserts them where at most `empty_max` of them lie
