@@ -118,11 +118,19 @@ impl SeriesIndex {
         }
         let of_metric = matchers.iter().zip(&conditions).filter(|(it, _)| it.name() == METRIC_NAME);
         let bounds = of_metric.filter_map(|(_, metric)| metric.bounds());
+        let between = self.series_between(bounds);
+        let is_open = |(matcher, condition): &(&Matcher, &PairCondition)| {
+            matcher.name() != METRIC_NAME || !condition.is_one_run()
+        };
+        let open: Vec<_> = matchers.iter().zip(&conditions).filter(is_open).collect();
+        if open.is_empty() {
+            return between.collect();
+        }
         let is_selected = |series: &u32| {
             let pairs = self.pairs_of(*series);
-            conditions.iter().all(|condition| condition.is_satisfied(pairs))
+            open.iter().all(|(_, condition)| condition.is_satisfied(pairs))
         };
-        self.series_between(bounds).filter(is_selected).collect()
+        between.filter(is_selected).collect()
     }
 
     /// The series that satisfy any of the sets, ascending; all without a set.
@@ -193,11 +201,12 @@ impl SeriesIndex {
     pub(super) fn values_of(&self, name: &str, series: &[u32]) -> impl Iterator<Item = &str> {
         let pairs = self.pairs_named(name);
         let pair = |series: &u32| self.pairs_of(*series).iter().find(|pair| pairs.contains(pair));
-        let mut found: Vec<u32> = series.iter().filter_map(pair).copied().collect();
-        // Adjacent series often have the same value.
-        found.dedup();
-        found.sort_unstable();
-        found.dedup();
+        let mut is_found = vec![false; pairs.len()];
+        let is_new =
+            |pair: &u32| !std::mem::replace(&mut is_found[(pair - pairs.start) as usize], true);
+        // The first series of a metric often have all values.
+        let found: Vec<u32> =
+            series.iter().filter_map(pair).copied().filter(is_new).take(pairs.len()).collect();
         found.into_iter().map(|pair| self.values.get(pair as usize))
     }
 
@@ -291,6 +300,12 @@ impl PairCondition {
         let last = self.satisfied.iter().rposition(|is_satisfied| *is_satisfied)?;
         let pair = |at| self.pairs.start + place(at);
         (!self.matches_absent).then(|| (pair(first), pair(last)))
+    }
+
+    /// Whether a series satisfies it exactly if its pair is within the [bounds](Self::bounds).
+    fn is_one_run(&self) -> bool {
+        !self.matches_absent
+            && self.satisfied.chunk_by(PartialEq::eq).filter(|it| it[0]).count() == 1
     }
 
     fn is_satisfied(&self, pairs: &[u32]) -> bool {
