@@ -109,6 +109,7 @@ impl<'a> EvictedSelection<'a> {
         let store = StoreView { state_id: self.state_id, ..self.head.store() };
         let (mut found, mut is_whole) = (Vec::new(), true);
         let filters_hash = self.filters_hash();
+        let is_exact = self.filters.iter().flatten().all(PairFilter::is_exact);
         for evicted in &self.pages {
             check()?;
             let (number, read) = (evicted.number(), self.read(evicted, filters_hash, &store));
@@ -142,8 +143,10 @@ impl<'a> EvictedSelection<'a> {
                 // The numbers of its pairs mean what they did as long as it lives.
                 let lives = state.has_series(series.series);
                 is_whole &= lives;
-                if lives && self.is_own(&state, page.pairs(*at)) {
-                    visit(&state, *series, page.pairs(*at))?;
+                let pairs = page.pairs(*at);
+                if lives && (is_exact || self.matches(&state, pairs)) && self.is_own(&state, pairs)
+                {
+                    visit(&state, *series, pairs)?;
                 }
             }
         }
@@ -157,7 +160,7 @@ impl<'a> EvictedSelection<'a> {
         Some(hasher.digest128())
     }
 
-    /// A page with only the series that pass the filters.
+    /// A page with only the series that may pass the filters.
     fn read(
         &self,
         evicted: &EvictedPage,
@@ -170,14 +173,14 @@ impl<'a> EvictedSelection<'a> {
             return Ok(page);
         }
         let mut page = evicted.read(store)?;
-        page.retain(|_, pairs| self.matches(pairs));
+        page.retain(|_, pairs| self.filters.iter().flatten().any(|it| it.may_match(pairs)));
         let page = Arc::new(page);
         RECENT_MATCHES.put(key, &page, page.heap_bytes());
         Ok(page)
     }
 
-    fn matches(&self, pairs: &[u32]) -> bool {
-        self.filters.as_ref().is_none_or(|filters| filters.iter().any(|it| it.matches(pairs)))
+    fn matches(&self, state: &State, pairs: &[u32]) -> bool {
+        self.filters.iter().flatten().any(|filter| filter.matches(&state.index, pairs))
     }
 
     fn is_own(&self, state: &State, pairs: &[u32]) -> bool {

@@ -12,11 +12,12 @@ use model::{FailureKind, TimeRange};
 use promql::op::OpError;
 
 use crate::head::Head;
-use crate::index::{NameId, PairId, TenantNumber};
+use crate::index::{Index, NameId, PairId, TenantNumber};
 use crate::select::evicted::{EvictedSelection, SERIES_UNDER_LOCK, visit_found};
 use crate::select::hidden::HiddenSeries;
 use crate::select::labels::{Charge, matching_refs, quick_searches, searches, truncate};
-use crate::select::scan::in_range;
+use crate::select::matching::Search;
+use crate::select::scan::{has_moved, in_range};
 use crate::state::State;
 
 /// Series and texts that may be checked for a list at once, in all heads together. Each takes some 30 ns.
@@ -30,6 +31,9 @@ const GATHERED_MIN: usize = 16_384;
 
 /// Pairs that are remembered as checked.
 const CHECKED_PAIRS: usize = 1024;
+
+/// Series that a search must have for each value of the label, for it to pay to find out which values are still missing.
+const CANDIDATES_PER_VALUE_MIN: u64 = 4;
 
 /// Label names or values while they are gathered.
 struct Texts<'a> {
@@ -48,6 +52,17 @@ struct Texts<'a> {
     unread: BTreeSet<u32>,
     /// Its series that do not count.
     hidden: HiddenSeries,
+}
+
+/// What is wanted of one head's series.
+struct HeadTexts {
+    /// Of the state in which the numbers are valid.
+    state_id: u64,
+    tenant: TenantNumber,
+    /// The label whose values are wanted; `None` for names.
+    name: Option<NameId>,
+    /// Pairs that are of another label, or whose text has been added. One that is displaced is checked again.
+    checked: [u32; CHECKED_PAIRS],
 }
 
 /// Label names of the series that a request asks for.
@@ -144,34 +159,39 @@ impl<'a> Texts<'a> {
         if self.label.is_some() && name.is_none() {
             return Ok(());
         }
-        let mut refs = Vec::new();
+        let (state_id, checked) = (head.state_id(), [u32::MAX; CHECKED_PAIRS]);
+        let (mut wanted, mut refs) = (HeadTexts { state_id, tenant, name, checked }, Vec::new());
         let evicted = if request.matcher_sets.is_empty() {
             self.add_indexed(&state, tenant, name)?;
             let unread = std::mem::take(&mut self.unread);
             EvictedSelection::of_pages(head, &state, unread, request.range)
         } else {
-            if name.map_or(Ok(false), |name| self.has_all_values(&state, name))? {
-                return Ok(());
-            }
-            let searches = match self.looks_left {
-                Some(_) => quick_searches(&state, request).ok_or_else(needs_thread)?,
+            let mut searches = match self.looks_left {
+                Some(mut left) => {
+                    quick_searches(&state, request, &mut left).ok_or_else(needs_thread)?
+                }
                 None => searches(&state, request),
             };
-            for search in &searches {
-                self.look(search.series_to_check())?;
-            }
+            self.hint_missing(&state.index, name, &mut searches)?;
+            searches.iter().try_for_each(|search| self.look(search.checks()))?;
             refs = matching_refs(&state, &searches);
             refs.retain(|series| !self.hidden.contains(*series));
-            let first = refs.len().min(SERIES_UNDER_LOCK);
-            self.add_matching(&state, refs.drain(..first), name)?;
+            let (first, range) = (refs.len().min(SERIES_UNDER_LOCK), self.range);
+            for series in refs.drain(..first) {
+                let is_in_range = || has_samples(&state, series, range);
+                self.add_series(&state.index, state.pages.pairs(series), is_in_range, &mut wanted)?;
+            }
             if !refs.is_empty() && self.looks_left.is_some() {
                 return Err(needs_thread());
             }
-            refs.retain(|series| has_samples(&state, *series, self.range));
+            refs.retain(|series| has_samples(&state, *series, range));
+            if first > 0 && state.evicted.may_overlap(range) {
+                self.hint_missing(&state.index, name, &mut searches)?;
+            }
             EvictedSelection::new(head, &state, &searches, request.range)
         };
         drop(state);
-        self.add_rest(head, &refs, evicted, tenant)
+        self.add_rest(head, &refs, evicted, &mut wanted)
     }
 
     /// Without matchers, the index has the texts: all names, or the values of `name`.
@@ -192,44 +212,49 @@ impl<'a> Texts<'a> {
         pairs.iter().try_for_each(|pair| self.add_if_in_range(state, index.value(*pair), &[*pair]))
     }
 
-    /// Whether a head has no value of `name` that is not found yet.
-    fn has_all_values(&mut self, state: &State, name: NameId) -> Result<bool, OpError> {
-        for pair in state.index.pairs_of(name) {
-            self.look(1)?;
-            if !self.found.contains(state.index.value(*pair)) {
-                return Ok(false);
-            }
+    /// Lets `searches` skip the series and evicted pages that have only values of `name` that are found already.
+    fn hint_missing(
+        &mut self,
+        index: &Index,
+        name: Option<NameId>,
+        searches: &mut [Search],
+    ) -> Result<(), OpError> {
+        let Some(name) = name.filter(|_| !self.found.is_empty()) else { return Ok(()) };
+        let pairs = index.pairs_of(name);
+        let candidates_min = pairs.len() as u64 * CANDIDATES_PER_VALUE_MIN;
+        for search in searches.iter_mut().filter(|it| it.candidates() >= candidates_min) {
+            self.look(pairs.len() as u64)?;
+            let missing = pairs.iter().filter(|pair| !self.found.contains(index.value(**pair)));
+            search.hint(index, missing.copied().collect());
         }
-        Ok(true)
+        Ok(())
     }
 
-    /// Adds the texts of those of `refs` that are in range: all names, or the values of `name`.
-    fn add_matching(
+    /// Adds the wanted texts of a series with these pairs, if it is in range.
+    #[inline]
+    fn add_series(
         &mut self,
-        state: &State,
-        refs: impl Iterator<Item = u32>,
-        name: Option<NameId>,
+        index: &Index,
+        pairs: &[u32],
+        is_in_range: impl Fn() -> bool,
+        wanted: &mut HeadTexts,
     ) -> Result<(), OpError> {
-        // Pairs that are of another label, or whose text has been added. One that is displaced is checked again.
-        let (index, mut checked) = (&state.index, [u32::MAX; CHECKED_PAIRS]);
-        for series in refs {
-            // The first pair is the root.
-            for pair in state.pages.pairs(series).get(1..).unwrap_or_default() {
-                let (at, pair) = (*pair as usize % CHECKED_PAIRS, PairId(*pair));
-                if checked[at] == pair.0 {
-                    continue;
-                }
-                let text = match name {
-                    None => Some(index.name_text(index.name(pair))),
-                    Some(name) => (index.name(pair) == name).then(|| index.value(pair)),
-                };
-                match text.filter(|text| !self.found.contains(*text)) {
-                    Some(text) if has_samples(state, series, self.range) => self.insert(text)?,
-                    Some(_) => break,
-                    None => {}
-                }
-                checked[at] = pair.0;
+        // The first pair is the root.
+        for pair in pairs.get(1..).unwrap_or_default() {
+            let (at, pair) = (*pair as usize % CHECKED_PAIRS, PairId(*pair));
+            if wanted.checked[at] == pair.0 {
+                continue;
             }
+            let text = match wanted.name {
+                None => Some(index.name_text(index.name(pair))),
+                Some(name) => (index.name(pair) == name).then(|| index.value(pair)),
+            };
+            match text.filter(|text| !self.found.contains(*text)) {
+                Some(text) if is_in_range() => self.insert(text)?,
+                Some(_) => break,
+                None => {}
+            }
+            wanted.checked[at] = pair.0;
         }
         Ok(())
     }
@@ -240,7 +265,7 @@ impl<'a> Texts<'a> {
         head: &Head,
         refs: &[u32],
         evicted: EvictedSelection<'_>,
-        tenant: TenantNumber,
+        wanted: &mut HeadTexts,
     ) -> Result<(), OpError> {
         if refs.is_empty() && evicted.is_empty() {
             return Ok(());
@@ -248,16 +273,16 @@ impl<'a> Texts<'a> {
         if self.looks_left.is_some() {
             return Err(needs_thread());
         }
+        // These series have all existed since the search, so equal numbers still mean equal pairs and names.
         visit_found(head, refs, evicted, &mut |state, series, pairs| {
+            if head.state_id() != wanted.state_id {
+                return Err(has_moved());
+            }
             // Tenants share pages.
-            if state.index.tenant_of(pairs) != Some(tenant) || self.hidden.contains(series) {
+            if state.index.tenant_of(pairs) != Some(wanted.tenant) || self.hidden.contains(series) {
                 return Ok(());
             }
-            let mut texts = state.index.texts(pairs);
-            let Some(label) = self.label else {
-                return texts.try_for_each(|(name, _)| self.add(name));
-            };
-            texts.find(|(name, _)| *name == label).map_or(Ok(()), |(_, value)| self.add(value))
+            self.add_series(&state.index, pairs, || true, wanted)
         })
     }
 
@@ -267,10 +292,6 @@ impl<'a> Texts<'a> {
             *left = left.checked_sub(looks).ok_or_else(needs_thread)?;
         }
         Ok(())
-    }
-
-    fn add(&mut self, text: &str) -> Result<(), OpError> {
-        if self.found.contains(text) { Ok(()) } else { self.insert(text) }
     }
 
     fn insert(&mut self, text: &str) -> Result<(), OpError> {
@@ -340,7 +361,7 @@ mod tests {
     use model::{Matcher, TenantId};
 
     use super::*;
-    use crate::testing::{BASE_MS, TestHead, load, loaded_heads};
+    use crate::testing::{BASE_MS, TestHead, labels, load, loaded_heads};
 
     fn everything() -> SeriesRequest {
         let (tenant, range) = (TenantId::anonymous(), TimeRange::ALL);
@@ -359,7 +380,7 @@ mod tests {
     fn texts_beyond_the_limit_are_dropped_early() {
         let request = SeriesRequest { limit: 2, ..everything() };
         let mut texts = Texts::new(&request, None);
-        (0..2 * GATHERED_MIN).try_for_each(|i| texts.add(&format!("{i:05}"))).unwrap();
+        (0..2 * GATHERED_MIN).try_for_each(|i| texts.insert(&format!("{i:05}"))).unwrap();
         assert!(texts.found.len() <= GATHERED_MIN);
         assert_eq!(texts.take_sorted(), ["00000", "00001"]);
     }
@@ -371,6 +392,33 @@ mod tests {
         let matcher_sets = vec![vec![Matcher::equal("__name__", "load")]];
         let request = SeriesRequest { matcher_sets, ..everything() };
         assert_eq!(label_values(&[rig.head], "id", &request).unwrap().len(), series);
+    }
+
+    #[test]
+    fn later_heads_are_searched_only_for_missing_values() {
+        let head = |partition, instances: &[&str]| {
+            let sample = |i: usize| {
+                let (id, instance) = (format!("{partition}-{i}"), instances[i % instances.len()]);
+                let name = if instance == "other" { "up" } else { "load" };
+                (labels(&[("__name__", name), ("id", &id), ("instance", instance)]), BASE_MS, 0)
+            };
+            let mut rig = TestHead::new();
+            rig.write(&(0..60).map(sample).collect::<Vec<_>>());
+            rig.head
+        };
+        let heads = [head(0, &["a", "b"]), head(1, &["a", "b", "c", "other"]), head(2, &["b"])];
+        let matcher_sets = vec![vec![Matcher::equal("__name__", "load")]];
+        let request = SeriesRequest { matcher_sets, ..everything() };
+        assert_eq!(label_values(&heads, "instance", &request).unwrap(), ["a", "b", "c"]);
+
+        let mut texts = Texts::new(&request, Some("instance"));
+        texts.add_head(&heads[0]).unwrap();
+        let state = heads[1].read();
+        let tenant = state.index.find_tenant(request.tenant.as_str()).unwrap();
+        let (name, mut searches) =
+            (state.index.find_name(tenant, "instance"), searches(&state, &request));
+        texts.hint_missing(&state.index, name, &mut searches).unwrap();
+        assert_eq!(matching_refs(&state, &searches).len(), 15);
     }
 
     #[test]

@@ -11,11 +11,12 @@ use promql::roster::labels_bytes;
 use crate::head::Head;
 use crate::select::evicted::{EvictedSelection, SERIES_UNDER_LOCK, visit_found};
 use crate::select::hidden::HiddenSeries;
-use crate::select::matching::{Search, name_values};
+use crate::select::matching::Search;
 use crate::select::scan::in_range;
 use crate::state::State;
 
-/// Series that may be checked for a list at once, in all heads together. Listing one takes about a microsecond.
+/// Series and label values that may be checked for a list at once, in all heads together. Listing a series takes about a
+/// microsecond.
 const SERIES_AT_ONCE_MAX: u64 = 512;
 
 /// Sets of matchers that a request for such a list may have.
@@ -86,9 +87,7 @@ pub fn series_at_once(
         if HiddenSeries::may_exist(head, request) {
             return None;
         }
-        for search in quick_searches(&head.read(), request)? {
-            left = left.checked_sub(search.series_to_check())?;
-        }
+        quick_searches(&head.read(), request, &mut left)?;
     }
     series(heads, request, bytes_max).ok()
 }
@@ -137,16 +136,26 @@ pub(super) fn searches(state: &State, request: &SeriesRequest) -> Vec<Search> {
     }
 }
 
-/// As [`searches`], if they need neither a pass over label values nor evicted pages.
-pub(super) fn quick_searches(state: &State, request: &SeriesRequest) -> Option<Vec<Search>> {
-    let sets = &request.matcher_sets;
-    if sets.len() > SETS_AT_ONCE_MAX || !sets.iter().all(|set| name_values(set)) {
+/// As [`searches`], if they need no evicted pages, and no more [checks](Search::checks) than are `left`. Subtracts those.
+pub(super) fn quick_searches(
+    state: &State,
+    request: &SeriesRequest,
+    left: &mut u64,
+) -> Option<Vec<Search>> {
+    let (sets, range) = (&request.matcher_sets, state.held(request.range));
+    if range.is_empty() {
+        return Some(Vec::new());
+    }
+    if !(1..=SETS_AT_ONCE_MAX).contains(&sets.len()) {
         return None;
     }
-    let searches = searches(state, request);
-    let has_evicted = state.evicted.may_overlap(state.held(request.range))
-        && searches.iter().any(|search| search.may_find_evicted(state));
-    (!has_evicted).then_some(searches)
+    let search = |set: &Vec<Matcher>| {
+        let search = Search::quick(state, &request.tenant, set, *left)?;
+        *left -= search.checks();
+        let has_evicted = state.evicted.may_overlap(range) && search.may_find_evicted(state);
+        (!has_evicted).then_some(search)
+    };
+    sets.iter().map(search).collect()
 }
 
 fn in_memory(state: &State, searches: &[Search], range: TimeRange) -> Vec<u32> {

@@ -1,30 +1,34 @@
 //! From matchers to refs.
 //!
 //! The matcher whose label pairs have the fewest series gives the candidates. Those are looked for in the next
-//! postings lists as long as these are short, too; every other matcher is then asked about each candidate's own pairs,
-//! which are a few numbers side by side. So a long postings list is never walked to find a few series, and no text is
-//! looked at once a pair.
+//! postings lists as long as these are short, too; every other matcher is then tested on each candidate's own pairs,
+//! which are a few numbers side by side. So a long postings list is never walked to find a few series.
+//!
+//! A matcher such as `image!=""` has to inspect all values of its label to find its pairs. If there are far fewer
+//! candidates than values, it is *deferred* instead: it is tested on the value of each candidate.
 
-use model::{MatchOp, Matcher, TenantId};
+use std::hash::{Hash, Hasher};
 
-use crate::index::{NameId, PairId, TenantNumber};
+use model::{Matcher, TenantId};
+
+use crate::dirty_pages::PAGE_LEN;
+use crate::index::{Index, NameId, PairId};
 use crate::state::State;
 
 /// How many refs of a postings list are walked while the pairs of one series are looked at: these are mostly not in the
 /// processor's cache.
 const WALKED_PER_LOOK: u64 = 8;
 
+/// Testing a deferred matcher on one candidate costs as much as inspecting this many values.
+const VALUES_PER_CANDIDATE: u64 = 2;
+
 /// What one matcher says about a series, by its pairs.
 #[derive(Debug)]
 enum PairCondition {
-    /// One of these pairs must be there.
-    Needs { pairs: Vec<PairId>, series: u64 },
+    /// One of these pairs must be there; `series` in memory have one. A hint only saves work, and is not part of filters.
+    Needs { pairs: Vec<PairId>, series: u64, is_hint: bool },
     /// None of these pairs may be there.
     Forbids { pairs: Vec<PairId> },
-    /// Every series satisfies it.
-    Always,
-    /// No series satisfies it.
-    Never,
 }
 
 /// A set of pairs that is quick to ask.
@@ -34,9 +38,17 @@ enum PairSet {
     Many(Vec<u64>),
 }
 
-/// Conditions in the form in which they are asked about one series after the other: pairs, and whether one of them is wanted.
-#[derive(Debug, Hash)]
-pub(crate) struct PairFilter(Vec<(PairSet, bool)>);
+/// Conditions in the form in which they are tested on one series after the other.
+#[derive(Debug)]
+pub(crate) struct PairFilter {
+    /// Pairs, and whether one of them is wanted.
+    sets: Vec<(PairSet, bool)>,
+    deferred: DeferredMatchers,
+}
+
+/// Matchers that are tested on the values of candidates, each with its label.
+#[derive(Debug, Default, Clone)]
+struct DeferredMatchers(Vec<(NameId, Matcher)>);
 
 /// The matchers of one selection, looked up in the index. The default finds nothing.
 #[derive(Debug, Default)]
@@ -45,6 +57,11 @@ pub(crate) struct Search {
     root: Option<PairId>,
     /// The fewest series first, and behind them what gives no candidates.
     conditions: Vec<PairCondition>,
+    deferred: DeferredMatchers,
+    /// At most so many series satisfy the conditions, including evicted ones.
+    candidates: u64,
+    /// Label values that were inspected for the conditions.
+    inspected: u64,
 }
 
 /// Refs of the tenant's series in memory that satisfy all matchers, ascending.
@@ -52,33 +69,102 @@ pub(crate) fn find(state: &State, tenant: &TenantId, matchers: &[Matcher]) -> Ve
     Search::new(state, tenant, matchers).find(state)
 }
 
-/// Whether each matcher names the value that it wants, so that no values have to be looked at.
-pub(crate) fn name_values(matchers: &[Matcher]) -> bool {
-    matchers.iter().all(|matcher| matcher.op() == MatchOp::Equal && !matcher.matches_empty())
-}
-
 impl Search {
     pub(crate) fn new(state: &State, tenant: &TenantId, matchers: &[Matcher]) -> Self {
-        let tenant = state.index.find_tenant(tenant.as_str());
-        let Some((tenant, root)) = tenant.and_then(|it| Some((it, state.index.root(it)?))) else {
-            return Self::default();
-        };
-        let mut conditions: Vec<PairCondition> =
-            matchers.iter().map(|matcher| condition(state, tenant, matcher)).collect();
-        conditions.sort_by_key(|condition| match condition {
-            PairCondition::Never => 0,
-            // A pair may have only evicted series.
-            PairCondition::Needs { series, .. } => *series + 1,
-            PairCondition::Forbids { .. } | PairCondition::Always => u64::MAX,
-        });
-        Self { root: Some(root), conditions }
+        Self::within(state, tenant, matchers, u64::MAX).expect("there is no limit")
     }
 
-    /// How many series [`Search::find`] has to look at, at most, if all matchers name their values.
-    pub(crate) fn series_to_check(&self) -> u64 {
+    /// As [`Search::new`], if [`Search::checks`] are at most `checks_max`, and none of them is expensive.
+    pub(crate) fn quick(
+        state: &State,
+        tenant: &TenantId,
+        matchers: &[Matcher],
+        checks_max: u64,
+    ) -> Option<Self> {
+        if matchers.iter().any(Matcher::is_expensive) {
+            return None;
+        }
+        Self::within(state, tenant, matchers, checks_max).filter(|it| it.checks() <= checks_max)
+    }
+
+    /// `None` if more than `values_max` label values would have to be inspected.
+    fn within(
+        state: &State,
+        tenant: &TenantId,
+        matchers: &[Matcher],
+        values_max: u64,
+    ) -> Option<Self> {
+        let index = &state.index;
+        let tenant = index.find_tenant(tenant.as_str());
+        let Some((tenant, root)) = tenant.and_then(|it| Some((it, index.root(it)?))) else {
+            return Some(Self::default());
+        };
+        let mut named = Vec::with_capacity(matchers.len());
+        for matcher in matchers {
+            let matches_absent = matcher.matches_empty();
+            // The empty name is the root's, which is no label.
+            let name = index.find_name(tenant, matcher.name()).filter(|it| *it != index.name(root));
+            match name.filter(|_| matcher.matches_nonempty() != Some(matches_absent)) {
+                Some(name) => named.push((values_to_inspect(index, name, matcher), name, matcher)),
+                // The result is the same for every series.
+                None if matches_absent => {}
+                None => return Some(Self::default()),
+            }
+        }
+        named.sort_by_key(|(values, ..)| *values);
+        let candidates = candidates(index, &[root]);
+        let mut search = Self { root: Some(root), candidates, ..Self::default() };
+        for (values, name, matcher) in named {
+            if values / VALUES_PER_CANDIDATE > search.candidates {
+                search.deferred.0.push((name, matcher.clone()));
+                continue;
+            }
+            search.inspected += values;
+            if search.inspected > values_max {
+                return None;
+            }
+            // A series without the label has no pair of that name. So only those pairs matter that change the answer.
+            let matches_absent = matcher.matches_empty();
+            let pairs = pairs_where(index, name, matcher, !matches_absent);
+            match (pairs.is_empty(), matches_absent) {
+                (true, true) => {}
+                (true, false) => {
+                    return Some(Self { inspected: search.inspected, ..Self::default() });
+                }
+                (false, true) => search.conditions.push(PairCondition::Forbids { pairs }),
+                (false, false) => search.need(index, pairs, false),
+            }
+        }
+        Some(search)
+    }
+
+    /// Allows the search to omit series that have none of `pairs`, which are of one name.
+    pub(crate) fn hint(&mut self, index: &Index, pairs: Vec<PairId>) {
+        self.need(index, pairs, true);
+    }
+
+    fn need(&mut self, index: &Index, pairs: Vec<PairId>, is_hint: bool) {
+        let series = pairs.iter().map(|pair| u64::from(index.postings(*pair).len())).sum::<u64>();
+        self.candidates = self.candidates.min(candidates(index, &pairs));
+        let has_fewer = |it: &PairCondition| match it {
+            PairCondition::Needs { series: other, .. } => *other <= series,
+            PairCondition::Forbids { .. } => false,
+        };
+        let at = self.conditions.partition_point(has_fewer);
+        self.conditions.insert(at, PairCondition::Needs { pairs, series, is_hint });
+    }
+
+    /// At most so many series are found, including evicted ones.
+    pub(crate) const fn candidates(&self) -> u64 {
+        self.candidates
+    }
+
+    /// The label values that were inspected, plus the most series that [`Search::find`] checks. `u64::MAX` if that is
+    /// every series.
+    pub(crate) fn checks(&self) -> u64 {
         match (self.root, self.conditions.first()) {
-            (None, _) | (_, Some(PairCondition::Never)) => 0,
-            (_, Some(PairCondition::Needs { series, .. })) => *series,
+            (None, _) => self.inspected,
+            (_, Some(PairCondition::Needs { series, .. })) => self.inspected + *series,
             _ => u64::MAX,
         }
     }
@@ -87,14 +173,16 @@ impl Search {
     pub(crate) fn find(&self, state: &State) -> Vec<u32> {
         let Some(root) = self.root else { return Vec::new() };
         let (mut refs, rest) = match self.conditions.as_slice() {
-            [PairCondition::Never, ..] => return Vec::new(),
             [PairCondition::Needs { pairs, .. }, rest @ ..] => (union(state, pairs), rest),
             all => (union(state, &[root]), all),
         };
         let rest = narrow(state, &mut refs, rest);
-        let filter = PairFilter::new(rest);
-        if !filter.0.is_empty() {
-            refs.retain(|series| filter.matches(state.pages.pairs(*series)));
+        if !refs.is_empty() && (!rest.is_empty() || !self.deferred.0.is_empty()) {
+            let filter = PairFilter::new(rest, DeferredMatchers::default());
+            refs.retain(|series| {
+                let pairs = state.pages.pairs(*series);
+                filter.may_match(pairs) && self.deferred.matches(&state.index, pairs)
+            });
         }
         state.retain_own(&mut refs);
         refs
@@ -125,10 +213,7 @@ impl Search {
             match pairs {
                 _ if pages.is_empty() => break,
                 [pair] => list(pair).intersect(&mut pages),
-                _ => {
-                    let listed = all_of(pairs);
-                    pages.retain(|page| listed.binary_search(page).is_ok());
-                }
+                _ => retain_listed(&state.index, pairs, &mut pages),
             }
         }
         pages
@@ -136,49 +221,75 @@ impl Search {
 
     /// What tells of any series whether it is found, be it another tenant's; `None` if none is.
     pub(crate) fn filter(&self) -> Option<PairFilter> {
-        let root = self.root.filter(|_| self.needed().is_some())?;
-        let mut filter = PairFilter::new(&self.conditions);
-        filter.0.push((PairSet::One(root.0), true));
+        let root = self.root?;
+        let mut filter = PairFilter::new(&self.conditions, self.deferred.clone());
+        filter.sets.push((PairSet::One(root.0), true));
         Some(filter)
     }
 
     /// The sets of pairs of each of which a series needs one, with the root; `None` if no series will do.
     fn needed(&self) -> Option<impl Iterator<Item = &[PairId]>> {
-        let is_never = |condition: &PairCondition| matches!(condition, PairCondition::Never);
-        let root = self.root.as_ref().filter(|_| !self.conditions.iter().any(is_never))?;
+        let root = self.root.as_ref()?;
         let needed = self.conditions.iter().filter_map(|condition| match condition {
             PairCondition::Needs { pairs, .. } => Some(pairs.as_slice()),
-            _ => None,
+            PairCondition::Forbids { .. } => None,
         });
         Some(needed.chain([std::slice::from_ref(root)]))
     }
 }
 
-fn condition(state: &State, tenant: TenantNumber, matcher: &Matcher) -> PairCondition {
-    let matches_absent = matcher.matches_empty();
-    let Some(name) = state.index.find_name(tenant, matcher.name()) else {
-        return if matches_absent { PairCondition::Always } else { PairCondition::Never };
+/// How many label values [`pairs_where`] inspects, beyond the one of an equality.
+fn values_to_inspect(index: &Index, name: NameId, matcher: &Matcher) -> u64 {
+    let (listed, all) = (matcher.listed(), index.pairs_of(name).len());
+    let values = match listed {
+        Some(listed) if matcher.is_positive() != matcher.matches_empty() => {
+            listed.len().saturating_sub(1)
+        }
+        _ => all + listed.map_or(0, <[_]>::len),
     };
-    // A series without the label has no pair of that name. So only those pairs matter that change the answer.
-    let pairs = pairs_where(state, name, matcher, !matches_absent);
-    match (pairs.is_empty(), matches_absent) {
-        (true, true) => PairCondition::Always,
-        (true, false) => PairCondition::Never,
-        (false, true) => PairCondition::Forbids { pairs },
-        (false, false) => {
-            let series = |pair: &PairId| u64::from(state.index.postings(*pair).len());
-            PairCondition::Needs { series: pairs.iter().map(series).sum(), pairs }
+    values as u64
+}
+
+/// At most so many series have one of `pairs`, including evicted ones.
+fn candidates(index: &Index, pairs: &[PairId]) -> u64 {
+    let of_pair = |pair: &PairId| {
+        let pages = u64::from(index.evicted_pages(*pair).len());
+        u64::from(index.postings(*pair).len()) + pages * u64::from(PAGE_LEN)
+    };
+    pairs.iter().map(of_pair).sum()
+}
+
+/// Keeps those of the ascending `pages` that are listed under one of `pairs`.
+fn retain_listed(index: &Index, pairs: &[PairId], pages: &mut Vec<u32>) {
+    let (Some(first), Some(last)) = (pages.first().copied(), pages.last().copied()) else { return };
+    let mut is_listed = vec![false; pages.len()];
+    let mut missing = pages.len();
+    let lists = pairs.iter().map(|pair| index.evicted_pages(*pair).iter());
+    for page in lists.flat_map(|list| list.take_while(move |page| *page <= last)) {
+        if page >= first
+            && let Ok(at) = pages.binary_search(&page)
+        {
+            missing -= usize::from(!std::mem::replace(&mut is_listed[at], true));
+        }
+        // Nearly every page has a pair of a matcher such as `container!=""`.
+        if missing == 0 {
+            return;
         }
     }
+    let mut is_listed = is_listed.into_iter();
+    pages.retain(|_| is_listed.next() == Some(true));
 }
 
 /// The pairs of a name whose values satisfy `matcher`; if not `satisfy`, those whose values do not.
-fn pairs_where(state: &State, name: NameId, matcher: &Matcher, satisfy: bool) -> Vec<PairId> {
-    let all = state.index.pairs_of(name).iter().copied();
+fn pairs_where(index: &Index, name: NameId, matcher: &Matcher, satisfy: bool) -> Vec<PairId> {
+    let all = index.pairs_of(name).iter().copied();
+    if matcher.matches_nonempty() == Some(satisfy) {
+        return all.collect();
+    }
     let Some(listed) = matcher.listed() else {
-        return all.filter(|pair| matcher.matches(state.index.value(*pair)) == satisfy).collect();
+        return all.filter(|pair| matcher.matches(index.value(*pair)) == satisfy).collect();
     };
-    let found = listed.iter().filter_map(|value| state.index.find_pair(name, value));
+    let found = listed.iter().filter_map(|value| index.find_pair(name, value));
     let found: Vec<PairId> = found.collect();
     if matcher.is_positive() == satisfy {
         return found;
@@ -207,7 +318,7 @@ fn narrow<'a>(
     conditions: &'a [PairCondition],
 ) -> &'a [PairCondition] {
     let mut rest = conditions;
-    while let [PairCondition::Needs { pairs, series }, others @ ..] = rest
+    while let [PairCondition::Needs { pairs, series, .. }, others @ ..] = rest
         && let [pair] = pairs.as_slice()
         && *series <= refs.len() as u64 * WALKED_PER_LOOK
     {
@@ -218,19 +329,46 @@ fn narrow<'a>(
 }
 
 impl PairFilter {
-    fn new(conditions: &[PairCondition]) -> Self {
-        let tests = conditions.iter().filter_map(|condition| match condition {
+    fn new(conditions: &[PairCondition], deferred: DeferredMatchers) -> Self {
+        let sets = conditions.iter().filter_map(|condition| match condition {
+            PairCondition::Needs { is_hint: true, .. } => None,
             PairCondition::Needs { pairs, .. } => Some((PairSet::new(pairs), true)),
             PairCondition::Forbids { pairs } => Some((PairSet::new(pairs), false)),
-            PairCondition::Always | PairCondition::Never => None,
         });
-        Self(tests.collect())
+        Self { sets: sets.collect(), deferred }
     }
 
-    /// Whether all conditions are true of a series with these pairs.
+    /// Whether a series with these pairs satisfies all but the deferred matchers. Needs no lock.
     #[inline]
-    pub(crate) fn matches(&self, pairs: &[u32]) -> bool {
-        self.0.iter().all(|(set, wanted)| pairs.iter().any(|pair| set.has(*pair)) == *wanted)
+    pub(crate) fn may_match(&self, pairs: &[u32]) -> bool {
+        self.sets.iter().all(|(set, wanted)| set.has_any(pairs) == *wanted)
+    }
+
+    /// Whether [`PairFilter::may_match`] is all there is to test.
+    pub(crate) const fn is_exact(&self) -> bool {
+        self.deferred.0.is_empty()
+    }
+
+    /// Whether a series that has existed since the search was made is found.
+    pub(crate) fn matches(&self, index: &Index, pairs: &[u32]) -> bool {
+        self.may_match(pairs) && self.deferred.matches(index, pairs)
+    }
+}
+
+/// Covers what [`PairFilter::may_match`] depends on.
+impl Hash for PairFilter {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.sets.hash(hasher);
+    }
+}
+
+impl DeferredMatchers {
+    #[inline]
+    fn matches(&self, index: &Index, pairs: &[u32]) -> bool {
+        self.0.iter().all(|(name, matcher)| {
+            let pair = pairs.iter().map(|pair| PairId(*pair)).find(|it| index.name(*it) == *name);
+            matcher.matches(pair.map_or("", |pair| index.value(pair)))
+        })
     }
 }
 
@@ -248,6 +386,14 @@ impl PairSet {
     }
 
     #[inline]
+    fn has_any(&self, pairs: &[u32]) -> bool {
+        match self {
+            Self::One(one) => pairs.contains(one),
+            Self::Many(_) => pairs.iter().any(|pair| self.has(*pair)),
+        }
+    }
+
+    #[inline]
     fn has(&self, pair: u32) -> bool {
         match self {
             Self::One(one) => *one == pair,
@@ -259,45 +405,4 @@ impl PairSet {
 }
 
 #[cfg(test)]
-mod tests {
-    use model::{Labels, TimeRange};
-    use proptest::prelude::{prop, prop_assert_eq, proptest};
-
-    use super::*;
-    use crate::testing::{BASE_MS, TestHead, labels};
-
-    const NAMES: [&str; 4] = ["__name__", "host", "mode", "id"];
-    const OPS: [MatchOp; 4] =
-        [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex];
-    const VALUES: [&str; 9] = ["", "0", "1", "2", "1|2", ".+", "|1|9", "(1|2).*", "[12]?"];
-
-    /// Few have some labels, many have others, and not all have a mode.
-    fn series(i: usize) -> Labels {
-        let [name, host, mode, id] = [i % 2, i % 7, i % 3, i].map(|value| value.to_string());
-        let mode = if mode == "0" { "" } else { &mode };
-        labels(&[("__name__", &name), ("host", &host), ("id", &id), ("mode", mode)])
-    }
-
-    proptest! {
-        #[test]
-        fn series_are_found_by_their_labels(
-            wanted in prop::collection::vec((0..4_usize, 0..4_usize, 0..VALUES.len()), 0..5),
-        ) {
-            let mut rig = TestHead::new();
-            let all: Vec<Labels> = (0..100).map(series).collect();
-            rig.write(&all.iter().map(|labels| (labels.clone(), BASE_MS, 0)).collect::<Vec<_>>());
-            let matcher = |(name, op, value): (usize, usize, usize)| {
-                Matcher::new(NAMES[name], OPS[op], VALUES[value]).unwrap()
-            };
-            let matchers: Vec<Matcher> = wanted.into_iter().map(matcher).collect();
-            let matches = |labels: &Labels| {
-                let value = |name| labels.get(name).unwrap_or_default();
-                matchers.iter().all(|matcher| matcher.matches(value(matcher.name())))
-            };
-            let mut expected: Vec<Labels> = all.into_iter().filter(matches).collect();
-            expected.sort();
-            let found = rig.read(&matchers, TimeRange { start_ms: BASE_MS, end_ms: BASE_MS });
-            prop_assert_eq!(found.into_keys().collect::<Vec<_>>(), expected);
-        }
-    }
-}
+mod tests;

@@ -16,7 +16,7 @@ use promql::source::{SampleScan, SampleSource, Selection};
 
 use crate::head::Head;
 use crate::select::evicted::EvictedSelection;
-use crate::select::matching::{self, Search};
+use crate::select::matching::Search;
 use crate::select::plan::ScanPlan;
 use crate::select::scan::{HeadScan, ScanCost};
 use crate::state::State;
@@ -86,7 +86,7 @@ impl<'a> RemainingFragment<'a> {
     }
 
     /// As [`RemainingFragment::new`], if all that matters is at hand then: the newest sample of each series, or a few
-    /// chunks and blocks in memory. `None` also when more than `checked_max` series would have to be looked at to find out.
+    /// chunks and blocks in memory. `None` also when more than `checked_max` series and label values would have to be checked.
     #[must_use]
     pub fn at_hand(
         head: &'a Head,
@@ -202,15 +202,14 @@ impl SampleSource for RemainingFragment<'_> {
     }
 }
 
-/// The matchers of `fragment`, if at most `checked_max` series have to be looked at for them, no values, and no disk.
+/// The matchers of `fragment`, if they need at most `checked_max` [checks](Search::checks), and no disk.
 fn quick_search(state: &State, fragment: &Fragment, checked_max: u64) -> Option<Search> {
-    let matchers = &fragment.selector.matchers;
-    if fragment.page().is_some() || !matching::name_values(matchers) {
+    if fragment.page().is_some() {
         return None;
     }
-    let search = Search::new(state, &fragment.tenant, matchers);
+    let search = Search::quick(state, &fragment.tenant, &fragment.selector.matchers, checked_max)?;
     let has_evicted = state.evicted.may_overlap(fragment.needs()) && search.may_find_evicted(state);
-    (search.series_to_check() <= checked_max && !has_evicted).then_some(search)
+    (!has_evicted).then_some(search)
 }
 
 /// How many of the first steps the caller has as they would be computed now.

@@ -61,7 +61,8 @@ fn what_has_to_be_read_or_looked_for_is_not_at_hand() {
         (&newest, 3, false, "there are four series"),
         (&of(Matcher::equal("id", "0-1")), 1, true, "one series has this id"),
         (&of(Matcher::equal("id", "none")), 0, true, "no series has"),
-        (&of(regex), 4, false, "all names have to be looked at"),
+        (&of(regex.clone()), 5, true, "there are one name and four series"),
+        (&of(regex), 4, false, "names count as series do"),
         (&earlier, 4, true, "the samples before the newest ones are in chunks in memory"),
         (&rate, 4, true, "so are those of ten minutes"),
     ] {

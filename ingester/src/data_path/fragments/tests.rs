@@ -185,9 +185,9 @@ async fn a_page_has_the_samples_of_its_series_only() {
     assert_eq!(read, 4 * 40, "nothing else was decoded");
 }
 
-/// The same series, for which a worker has to look at all names.
+/// The same series, selected by an automaton that is too large for the caller's task.
 fn by_worker(fragment: Fragment) -> Fragment {
-    let name = Matcher::new("__name__", MatchOp::Regex, "lo.d").unwrap();
+    let name = Matcher::new("__name__", MatchOp::Regex, "lo.d|.{200}").unwrap();
     Fragment { selector: Selector::new(vec![name]), ..fragment }
 }
 
