@@ -29,13 +29,16 @@ pub struct FuzzArgs {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Engine to test: `local:4`, the product's planner and kernels over four partitions in memory;
-    /// `local:4:whole`, the same without aggregating in them; `head:chunks`, `head:blocks` and `head:mixed`,
+    /// `local:4:whole`, the same without pushdown and rewrites; `head:chunks`, `head:blocks` and `head:mixed`,
     /// real heads with that layout; `reference`, the naive evaluator. Can be repeated.
     #[arg(long = "engine", value_name = "ENGINE", default_values = [&LOCAL[..], &HEADS].concat())]
     engines: Vec<String>,
     /// Draw eight hours of samples instead of 15 minutes, and long windows and steps.
     #[arg(long, conflicts_with = "oracle")]
     hours: bool,
+    /// Draw joins of Kubernetes pods, which the planner rewrites, and remove metric names as a node does by default.
+    #[arg(long, conflicts_with_all = ["oracle", "hours"])]
+    joins: bool,
     /// The engine that provides the expected results.
     #[arg(long, value_enum, default_value = "reference")]
     oracle: Oracle,
@@ -63,34 +66,36 @@ impl FuzzArgs {
     /// When an engine does not take the data, or a script cannot be written.
     pub fn run(&self, start: StartEngine, out: &mut impl Write) -> anyhow::Result<ExitCode> {
         let mut fuzzer = self.fuzzer(start)?;
-        let generator = match self.hours {
-            true => CaseGenerator::of_hours(),
-            false => CaseGenerator::new(self.oracle.language()),
+        let generator = match (self.hours, self.joins) {
+            (true, _) => CaseGenerator::of_hours(),
+            (_, true) => CaseGenerator::of_joins(),
+            _ => CaseGenerator::new(self.oracle.language()),
         };
         let names: Vec<_> = fuzzer.engines.iter().map(|(name, _)| name.as_str()).collect();
         writeln!(out, "{} against the oracle {:?}", names.join(", "), self.oracle)?;
         let (watch, mut told) = (Stopwatch::start(), Duration::ZERO);
-        let (mut pairs, mut undecided_pairs, mut findings, mut seed) = (0, 0, 0, self.seed);
-        while pairs < self.pairs && findings < self.findings {
-            let SeedReport { agreed, undecided, mismatch } = fuzzer.run(&generator, seed)?;
-            pairs += agreed;
-            undecided_pairs += undecided;
-            if let Some(mismatch) = mismatch {
+        let (mut total, mut findings, mut seed) = (SeedReport::default(), 0, self.seed);
+        while total.agreed < self.pairs && findings < self.findings {
+            let report = fuzzer.run(&generator, seed)?;
+            total.add_counts(&report);
+            if let Some(mismatch) = report.mismatch {
                 findings += 1;
                 self.keep(&mismatch, out)?;
             }
             if watch.elapsed() >= told + PROGRESS_PAUSE {
                 told = watch.elapsed();
-                writeln!(out, "{pairs} pairs in {} s, at seed {seed}", told.as_secs())?;
+                writeln!(out, "{} pairs in {} s, at seed {seed}", total.agreed, told.as_secs())?;
             }
             seed += 1;
         }
         let (first, last, seconds) = (self.seed, seed - 1, watch.elapsed().as_secs());
         writeln!(out, "seeds {first} to {last}, {seconds} s")?;
-        if undecided_pairs > 0 {
-            writeln!(out, "{undecided_pairs} pairs differ where the result depends on rounding")?;
+        let SeedReport { agreed, narrowed, failed, undecided, .. } = total;
+        if undecided > 0 {
+            writeln!(out, "{undecided} pairs differ where the result depends on rounding")?;
         }
-        writeln!(out, "{pairs} pairs agree, {findings} differ")?;
+        writeln!(out, "{narrowed} queries get propagated matchers, {failed} fail in all engines")?;
+        writeln!(out, "{agreed} pairs agree, {findings} differ")?;
         for (name, engine) in &fuzzer.engines {
             engine.proves_something().map_err(|reason| anyhow::anyhow!("{name}: {reason}"))?;
         }
@@ -98,7 +103,10 @@ impl FuzzArgs {
     }
 
     fn fuzzer(&self, start: StartEngine) -> anyhow::Result<Fuzzer> {
-        let name_removal = self.oracle.name_removal();
+        let name_removal = match self.joins {
+            true => MetricNameRemoval::Immediate,
+            false => self.oracle.name_removal(),
+        };
         let mut engines = Vec::new();
         for name in &self.engines {
             engines.push((name.clone(), start(name, name_removal)?));

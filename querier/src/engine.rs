@@ -410,6 +410,13 @@ impl QueryEngine {
             context.pushdown = Pushdown::Nothing;
             program = Program::plan(&query.text, expr, &context)?;
         }
+        let is_interpreted = |name: &str| {
+            view.as_ref().is_some_and(|view| view.interprets_matchers_on(&query.tenants, name))
+        };
+        if program.rewrites.added().any(|matcher| is_interpreted(matcher.name())) {
+            context.pushdown = Pushdown::Operators;
+            program = Program::plan(&query.text, expr, &context)?;
+        }
         program.annotations.iter().for_each(|annotation| limiter.annotate(annotation.clone()));
         let mut shared = self.shared.clone();
         if let Some(client) = &query.client {

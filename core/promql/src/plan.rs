@@ -43,6 +43,7 @@ mod invariant;
 mod needed;
 mod planner;
 mod range;
+mod rewrite;
 mod scalar;
 mod selector;
 mod sort;
@@ -51,6 +52,7 @@ mod subquery;
 
 pub use error::PlanError;
 use planner::Planner;
+pub use rewrite::Rewrites;
 pub use stage_results::StageResults;
 
 /// How a query will be answered.
@@ -68,6 +70,8 @@ pub struct Program {
     pub numbers: usize,
     /// How many values it looks at for each series: one at each step, or all in a subquery's windows.
     pub looks: usize,
+    /// How it differs from the text of the query.
+    pub rewrites: Rewrites,
 }
 
 /// A part of a program that leaves a slot.
@@ -133,13 +137,15 @@ pub enum ResultPlan {
     Matrix(Body),
 }
 
-/// Whether partitions compute more than windows.
+/// Whether partitions compute more than windows, and whether the query is rewritten.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Pushdown {
-    /// Everything that can be.
+    /// Operators are pushed down to the partitions, and matchers across joins.
     #[default]
     All,
-    /// No.
+    /// Only operators: selectors stay as they are written.
+    Operators,
+    /// Neither, and nothing is rewritten.
     Nothing,
 }
 
@@ -180,9 +186,12 @@ impl Program {
     /// When a duration cannot be computed, or nothing can be planned for a part of `expr`.
     pub fn plan(text: &str, expr: &Expr, context: &PlanContext<'_>) -> Result<Self, Failure> {
         let mut planner = Planner::new(context);
+        if context.pushdown == Pushdown::All {
+            planner.rewrites = Rewrites::propagate(expr, context.counters);
+        }
         let result = planner.result_plan(expr).map_err(|error| error.failure(text))?;
-        let Planner { stages, annotations, numbers, looks, .. } = planner;
-        Ok(Self { stages, result, annotations, removal: context.removal, numbers, looks })
+        let Planner { stages, annotations, numbers, looks, rewrites, .. } = planner;
+        Ok(Self { stages, result, annotations, removal: context.removal, numbers, looks, rewrites })
     }
 }
 

@@ -18,7 +18,7 @@ use promql::plan::{Program, Stage};
 use promql::roster::{Roster, SharedRoster, labels_bytes};
 
 /// The prefix of a stored label that conflicts with an external one.
-const ORIGINAL: &str = "original_";
+pub(super) const ORIGINAL: &str = "original_";
 
 /// The external labels of one store.
 #[derive(Debug, Clone, Default)]

@@ -27,6 +27,7 @@ use sources::varve::ServeOptions;
 use sources::{Source, SourceSet};
 use tokio::time::Instant;
 
+use crate::federation::external_labels::ORIGINAL;
 use crate::federation::merged::Merger;
 use crate::storage::cache::Cache;
 use failures::Outcomes;
@@ -143,6 +144,17 @@ impl SourceView {
         let mut sources = tenants.ids().iter().flat_map(|tenant| self.sources(tenant));
         self.global_set().is_some_and(|set| set.labels.get(name).is_some())
             || sources.any(|source| source.labels.get(name).is_some())
+    }
+
+    /// Whether a matcher on the label `name` may do more than filter the series that a selector returns.
+    ///
+    /// It chooses among replicas, whose label is then removed; a source can have replica labels of its own, and
+    /// `required_matchers`. A matcher on a renamed label may see the stored value.
+    pub(crate) fn interprets_matchers_on(&self, tenants: &Tenants, name: &str) -> bool {
+        let configured = self.set.as_ref().map_or(&[][..], |set| &set.replica_labels);
+        self.options.replica_labels(configured).iter().any(|it| it == name)
+            || name.starts_with(ORIGINAL)
+            || tenants.ids().iter().any(|tenant| self.has_sources(tenant))
     }
 
     /// Whether `tenant` sees any source.

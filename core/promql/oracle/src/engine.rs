@@ -102,6 +102,11 @@ pub trait Engine: Debug {
         false
     }
 
+    /// Whether it may skip series that have no partner in a join, and so lack their annotations.
+    fn propagates_matchers(&self) -> bool {
+        true
+    }
+
     /// Evaluates at one time.
     ///
     /// # Errors

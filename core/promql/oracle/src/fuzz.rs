@@ -15,6 +15,7 @@ pub mod comparison;
 
 mod expression;
 mod hours;
+mod joins;
 mod series;
 mod shrink;
 
@@ -26,10 +27,11 @@ use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
 use crate::api::shown_value;
 use crate::engine::{Engine, MetricNameRemoval, QueryRange, QueryResult, Series};
+use crate::product::is_narrowed;
 use crate::promqltest::script::EvalTime;
 use crate::promqltest::write;
 use crate::reference::ReferenceEngine;
-use comparison::{Comparison, EngineAnswer, ask, without_chunk_hints};
+use comparison::{Comparison, EngineAnswer, ask, omit_unread_annotations, without_chunk_hints};
 use series::Period;
 
 /// Queries over the same series: drawing those costs as much as some queries.
@@ -92,6 +94,10 @@ pub struct Fuzzer {
 pub struct SeedReport {
     /// Queries that all engines answered as the oracle did.
     pub agreed: usize,
+    /// Those of them to whose selectors the planner adds matchers.
+    pub narrowed: usize,
+    /// Those of them that fail.
+    pub failed: usize,
     /// Queries whose answers hang on last bits, and differed.
     pub undecided: usize,
     /// The first that an engine answered otherwise; no later one was asked.
@@ -125,6 +131,16 @@ impl TimedQuery {
     }
 }
 
+impl SeedReport {
+    /// Adds the counts of `other`.
+    pub const fn add_counts(&mut self, other: &Self) {
+        self.agreed += other.agreed;
+        self.narrowed += other.narrowed;
+        self.failed += other.failed;
+        self.undecided += other.undecided;
+    }
+}
+
 impl CaseGenerator {
     /// Cases for engines of that language.
     #[must_use]
@@ -138,6 +154,12 @@ impl CaseGenerator {
         let series = |has_starts| series::all(Language::Whole, Period::Hours { has_starts });
         let series = prop_oneof![3 => series(false), 1 => series(true)].boxed();
         Self { series, query: hours::query() }
+    }
+
+    /// Joins of pods, many of which the planner rewrites. They suit both ways of removing metric names.
+    #[must_use]
+    pub fn of_joins() -> Self {
+        Self { series: joins::all_series(), query: joins::query() }
     }
 
     /// The series and queries of one seed.
@@ -191,6 +213,8 @@ impl Fuzzer {
                 engines.position(|engine| try_out(engine, query, &wanted, self.compare).is_err());
             let Some(at) = differing else {
                 report.agreed += 1;
+                report.narrowed += usize::from(is_narrowed(&query.expr, query.time));
+                report.failed += usize::from(wanted.is_err());
                 continue;
             };
             let case = FuzzCase { series: series.clone(), query: query.clone() };
@@ -253,16 +277,18 @@ fn try_out(
     wanted: &EngineAnswer,
     compare: Comparison,
 ) -> Result<(), String> {
-    let found = ask(engine, query);
+    let (mut found, mut wanted) = (ask(engine, query), wanted.clone());
+    if engine.propagates_matchers() {
+        omit_unread_annotations(query, &mut found, &mut wanted);
+    }
     match wanted {
         Ok(QueryResult { value, annotations }) if engine.is_remote() => {
-            let (value, annotations) = (shown_value(value), annotations.clone());
-            compare(&found, &Ok(QueryResult { value, annotations }))
+            compare(&found, &Ok(QueryResult { value: shown_value(&value), annotations }))
         }
         _ if engine.cuts_chunks() => {
-            compare(&without_chunk_hints(found), &without_chunk_hints(wanted.clone()))
+            compare(&without_chunk_hints(found), &without_chunk_hints(wanted))
         }
-        _ => compare(&found, wanted),
+        _ => compare(&found, &wanted),
     }
 }
 

@@ -26,6 +26,7 @@ use crate::engine::{
 };
 use crate::histogram::FloatHistogram;
 use crate::labels::LabelSet;
+use crate::promqltest::script::EvalTime;
 
 mod convert;
 mod heads;
@@ -76,6 +77,29 @@ impl Evaluator {
         Self { pushdown, name_removal, uses_starts: true }
     }
 
+    fn context<'a>(
+        self,
+        tenant: &'a TenantId,
+        range: QueryRange,
+        is_range: bool,
+        rt: &'a Unlimited,
+    ) -> PlanContext<'a> {
+        PlanContext {
+            tenant,
+            grid: Grid::range(range.start_ms, range.end_ms, range.step_ms),
+            is_range,
+            end_ms: range.end_ms,
+            lookback_ms: 300_000,
+            subquery_step_ms: 60_000,
+            removal: self.name_removal,
+            uses_starts: self.uses_starts,
+            counters: CounterSign::Name,
+            pushdown: self.pushdown,
+            counted: None,
+            rt,
+        }
+    }
+
     fn evaluate(
         self,
         partitions: &[&dyn SampleSource],
@@ -90,20 +114,7 @@ impl Evaluator {
         let expr = parse(text, &ParseOptions::all()).map_err(|error| error.to_string())?;
         let tenant = TenantId::anonymous();
         let query = Unlimited::default();
-        let context = PlanContext {
-            tenant: &tenant,
-            grid: Grid::range(range.start_ms, range.end_ms, range.step_ms),
-            is_range,
-            end_ms: range.end_ms,
-            lookback_ms: 300_000,
-            subquery_step_ms: 60_000,
-            removal: self.name_removal,
-            uses_starts: self.uses_starts,
-            counters: CounterSign::Name,
-            pushdown: self.pushdown,
-            counted: None,
-            rt: &query,
-        };
+        let context = self.context(&tenant, range, is_range, &query);
         let program = Program::plan(text, &expr, &context).map_err(message)?;
         let local = Local { partitions, rt: &query };
         let result = local.run(&program).map_err(|error| message(error.failure))?;
@@ -139,6 +150,10 @@ impl Engine for LocalEngine {
         Ok(())
     }
 
+    fn propagates_matchers(&self) -> bool {
+        self.evaluator.pushdown == Pushdown::All
+    }
+
     fn instant(&mut self, query: &str, at_ms: i64) -> Result<QueryResult, String> {
         self.evaluator.evaluate(&self.sources(), query, QueryRange::instant(at_ms), false)
     }
@@ -166,6 +181,19 @@ impl OperatorRuntime for Unlimited {
     fn annotate(&self, annotation: Annotation) {
         self.annotations.add(annotation);
     }
+}
+
+/// Whether the planner adds matchers to a selector of the query.
+pub(crate) fn is_narrowed(text: &str, time: EvalTime) -> bool {
+    let (range, is_range) = match time {
+        EvalTime::Instant(at_ms) => (QueryRange::instant(at_ms), false),
+        EvalTime::Range(range) => (range, true),
+    };
+    let Ok(expr) = parse(text, &ParseOptions::all()) else { return false };
+    let (tenant, query) = (TenantId::anonymous(), Unlimited::default());
+    let evaluator = Evaluator::new(Pushdown::All, MetricNameRemoval::Immediate);
+    let program = Program::plan(text, &expr, &evaluator.context(&tenant, range, is_range, &query));
+    program.is_ok_and(|program| program.rewrites.added().next().is_some())
 }
 
 fn partition_of(labels: &LabelSet, partitions: usize) -> usize {

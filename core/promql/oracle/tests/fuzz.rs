@@ -29,16 +29,30 @@ fn engines(names: &[&str], name_removal: MetricNameRemoval) -> Vec<(String, Box<
 
 #[test]
 fn the_product_agrees_with_the_naive_evaluator() {
-    check(&LOCAL, &CaseGenerator::new(Language::Whole), 100);
+    check(&LOCAL, &CaseGenerator::new(Language::Whole), MetricNameRemoval::Delayed, 100);
 }
 
 #[test]
 fn chunks_blocks_and_a_mix_agree_with_the_naive_evaluator_over_hours() {
-    check(&HEADS, &CaseGenerator::of_hours(), 12);
+    check(&HEADS, &CaseGenerator::of_hours(), MetricNameRemoval::Delayed, 12);
 }
 
-fn check(names: &[&str], generator: &CaseGenerator, seeds: u64) {
-    let name_removal = MetricNameRemoval::Delayed;
+#[test]
+fn joins_agree_with_the_naive_evaluator_with_and_without_rewrites() {
+    let engines = ["local:4", "local:4:whole", "head:mixed"];
+    for name_removal in [MetricNameRemoval::Immediate, MetricNameRemoval::Delayed] {
+        let total = check(&engines, &CaseGenerator::of_joins(), name_removal, 5);
+        assert!(total.narrowed * 4 > total.agreed, "{total:?}");
+        assert!(total.failed > 0 && total.failed * 3 < total.agreed, "{total:?}");
+    }
+}
+
+fn check(
+    names: &[&str],
+    generator: &CaseGenerator,
+    name_removal: MetricNameRemoval,
+    seeds: u64,
+) -> SeedReport {
     let mut fuzzer = Fuzzer {
         oracle: Box::new(ReferenceEngine::new(name_removal)),
         engines: engines(names, name_removal),
@@ -50,14 +64,14 @@ fn check(names: &[&str], generator: &CaseGenerator, seeds: u64) {
     for seed in FIRST_SEED..FIRST_SEED + seeds {
         let report = fuzzer.run(generator, seed).expect("the engines take any data");
         assert!(report.mismatch.is_none(), "{}", report.mismatch.expect("there is one").script());
-        total.agreed += report.agreed;
-        total.undecided += report.undecided;
+        total.add_counts(&report);
     }
     // Were there many, the two would not be compared at all.
     assert!(total.undecided * 100 < total.agreed, "{total:?}");
     for (name, engine) in &fuzzer.engines {
         assert_eq!(engine.proves_something(), Ok(()), "{name}");
     }
+    total
 }
 
 /// 1 January 2026, in milliseconds.

@@ -1,12 +1,17 @@
 //! Aggregations.
 
 use super::planner::{Operand, Planned, Planner};
+use super::rewrite::is_redundant;
 use crate::ast::{Aggregate, AggregateOp, Grouping, Span};
 use crate::fragment::{PartialAggregate, PartialTopk};
 use crate::stage::FinalStage;
 
 impl Planner<'_> {
     pub(super) fn aggregate(&mut self, aggregate: &Aggregate, span: Span) -> Planned {
+        if self.is_pushing() && is_redundant(aggregate) {
+            self.rewrites.omitted.push(aggregate.op);
+            return self.operand(&aggregate.inner);
+        }
         let (op, grouping) = (aggregate.op, aggregate.grouping.clone());
         let operand_span = aggregate.inner.unparen().span;
         let Some(parameter) = &aggregate.param else {

@@ -1,4 +1,4 @@
-//! A program as text: one line a fragment, then the tree, stage by stage.
+//! A program as text: its rewrites, then one line for each fragment and the tree, stage by stage.
 
 use std::fmt;
 
@@ -6,6 +6,7 @@ use super::{Body, Program, ResultPlan, Stage};
 
 impl fmt::Display for Program {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.rewrites)?;
         for (slot, stage) in self.stages.iter().enumerate() {
             writeln!(f, "${slot} = {stage}")?;
         }

@@ -1,7 +1,7 @@
 //! One operator of the tree after the other, operands first.
 
 use super::needed::Needed;
-use super::{Body, PlanContext, PlanError, Pushdown, Stage};
+use super::{Body, PlanContext, PlanError, Pushdown, Rewrites, Stage};
 use crate::annotation::Annotation;
 use crate::ast::{Expr, ExprKind, Span};
 use crate::fragment::{Fragment, MapStep, ScalarOperand, Selector, Window};
@@ -43,6 +43,7 @@ pub(super) struct Planner<'a> {
     pub(super) numbers: usize,
     /// How many values are looked at for one series.
     pub(super) looks: usize,
+    pub(super) rewrites: Rewrites,
 }
 
 impl<'a> Planner<'a> {
@@ -57,6 +58,7 @@ impl<'a> Planner<'a> {
             stages: vec![],
             annotations: vec![],
             needed: Needed::Whole,
+            rewrites: Rewrites::default(),
         }
     }
 
@@ -207,7 +209,7 @@ impl<'a> Planner<'a> {
 
     /// Whether partitions compute what they can.
     pub(super) fn is_pushing(&self) -> bool {
-        self.context.pushdown == Pushdown::All
+        self.context.pushdown != Pushdown::Nothing
     }
 }
 

@@ -25,7 +25,7 @@ impl Planner<'_> {
             (None, _) => Edges::Extrapolated,
         };
         let selector = Selector {
-            matchers: selector.matchers.clone(),
+            matchers: [&selector.matchers[..], self.rewrites.added_at(span)].concat(),
             offset_ms: self.offset_ms(selector.offset.as_ref())?,
             at_ms: selector.at.map(|at| self.at_ms(at)),
             edges,

@@ -220,6 +220,24 @@ async fn thanos_parameters_choose_the_replica_labels() {
 }
 
 #[tokio::test]
+async fn a_matcher_that_chooses_a_replica_is_not_propagated() {
+    let replicas = || [x(&[("r", "1")], 2.0), x(&[("r", "2")], 4.0)].concat();
+    // Both operands are returned without `r`, so the left one keeps the value of the preferred replica.
+    let query = "x and x{r='2'}";
+    let local = global(replicas(), &[]);
+    let response = instant(&local, query, &[("replicaLabels[]", "r")]).await;
+    assert_eq!(vector(&response), ["region=a 2"]);
+
+    let remote = Remote::start(replicas()).await;
+    let entry = remote.entry("b", "varve", "labels: {region: b}, replica_labels: [r]");
+    assert_eq!(vector(&instant(&global(vec![], &[entry]), query, &[]).await), ["region=b 2"]);
+
+    let parameters = [("query", "x and x{region='a'}"), ("replicaLabels[]", "r")];
+    let explained = ask(&local, "query_explain", &parameters).await;
+    assert!(explained["data"]["program"].to_string().contains("rewrite: added"), "{explained}");
+}
+
+#[tokio::test]
 async fn each_federated_tenant_sees_only_its_own_sources() {
     let remote = Remote::start(x(&[], 2.0)).await;
     let tenants = ["a", "b", "c"].map(|tenant| (tenant, MemoryIngesters::new(1, x(&[], 1.0))));

@@ -1,5 +1,7 @@
 //! Statistics, traces and explanations of queries.
 
+use promql::plan::Pushdown;
+
 use super::*;
 
 /// The answer to a range query over the minute at 20 s steps, or an instant query at its end.
@@ -201,4 +203,21 @@ async fn an_explanation_names_series_and_reads_none() {
     assert!(body.contains(r#""steps":11"#), "{body}");
     let (status, _) = fixture.get("/api/v1/query_explain", &[("query", "up"), ("step", "0")]).await;
     assert_eq!(status, StatusCode::BAD_REQUEST);
+}
+
+#[tokio::test]
+async fn a_join_reads_and_is_limited_by_the_series_that_can_have_a_partner() {
+    let query = "http_total * on (instance) group_left () max by (instance) (up{instance='a'})";
+    for (pushdown, series, status) in [(Pushdown::All, 2, 200), (Pushdown::Nothing, 8, 422)] {
+        let config = Config { pushdown, samples_max: 7, ..Config::default() };
+        let fixture = Fixture::with_config(MemoryIngesters::new(1, usual_series()), config);
+        let time = ("time", "1767225660");
+        let data = &ask(&fixture, "/api/v1/query_explain", query, time).await["data"];
+        assert_eq!(data["stages"][0]["fragments"][0]["series"][0], series, "{data}");
+        let rewrite = "rewrite: added {instance=\"a\"} to http_total\n";
+        let is_shown = data["program"].as_str().unwrap().starts_with(rewrite);
+        assert_eq!(is_shown, pushdown == Pushdown::All, "{data}");
+        let (found, body) = fixture.get("/api/v1/query", &[("query", query), time]).await;
+        assert_eq!(found.as_u16(), status, "{body}");
+    }
 }

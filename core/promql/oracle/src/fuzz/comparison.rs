@@ -6,8 +6,12 @@ use super::TimedQuery;
 use crate::engine::{Engine, Point, QueryResult, QueryValue, SampleValue, Series, ShownAnnotation};
 use crate::histogram::{CounterResetHint, FloatHistogram};
 use crate::labels::LabelSet;
+use crate::product::is_narrowed;
 use crate::promqltest::script::EvalTime;
 use crate::promqltest::write::is_ordered;
+
+/// Histograms are added up until one comes that does not fit, or a number; then their sum is forgotten.
+const MIX: &str = "a mix of histograms";
 
 /// What an engine made of a query: a result, or why there is none.
 pub type EngineAnswer = Result<QueryResult, String>;
@@ -61,6 +65,25 @@ pub(super) fn without_chunk_hints(answer: EngineAnswer) -> EngineAnswer {
     Ok(result)
 }
 
+/// If the planner narrows `query`, removes from the `complete` answer the annotations that the `narrowed` one lacks: they
+/// may be about series that were not read.
+pub fn omit_unread_annotations(
+    query: &TimedQuery,
+    narrowed: &mut EngineAnswer,
+    complete: &mut EngineAnswer,
+) {
+    if let (Ok(narrowed), Ok(complete)) = (narrowed, complete)
+        && narrowed.annotations != complete.annotations
+        && is_narrowed(&query.expr, query.time)
+    {
+        // With a mix, the other annotations of aggregations have been left out of `complete`.
+        if complete.annotations.iter().any(|it| it.text.contains(MIX)) {
+            narrowed.annotations.retain(|it| !it.text.contains("aggregation"));
+        }
+        complete.annotations.retain(|it| narrowed.annotations.contains(it));
+    }
+}
+
 fn sort(vector: &mut [(LabelSet, SampleValue)]) {
     vector.sort_by(|(a, _), (b, _)| a.cmp(b));
 }
@@ -70,8 +93,6 @@ fn sort(vector: &mut [(LabelSet, SampleValue)]) {
 fn comparable(annotations: &[ShownAnnotation]) -> Vec<ShownAnnotation> {
     // Of the pairs of a step that a binary operator cannot combine, only the last is mentioned.
     const OF_PAIRS: [&str; 3] = ["binary operator", "addition", "subtraction"];
-    // Histograms are added up until one comes that does not fit, or a number; then their sum is forgotten.
-    const MIX: &str = "a mix of histograms";
     let is_mixed = annotations.iter().any(|it| it.text.contains(MIX));
     let mut kept = Vec::new();
     for ShownAnnotation { is_warning, text } in annotations {

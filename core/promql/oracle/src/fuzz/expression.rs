@@ -24,7 +24,7 @@ pub(super) fn expression(language: Language, depth: usize) -> BoxedStrategy<Stri
 }
 
 /// One of several strategies, by weight; a later one shrinks to an earlier one.
-fn weighted(choices: Vec<(u32, BoxedStrategy<String>)>) -> BoxedStrategy<String> {
+pub(super) fn weighted(choices: Vec<(u32, BoxedStrategy<String>)>) -> BoxedStrategy<String> {
     prop::strategy::Union::new_weighted(choices).boxed()
 }
 

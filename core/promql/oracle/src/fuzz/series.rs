@@ -13,7 +13,7 @@ use crate::histogram::{BucketCounts, CUSTOM_BUCKETS_SCHEMA, CounterResetHint, Fl
 use crate::labels::LabelSet;
 
 /// The time that [`Period::Minutes`] covers.
-const MINUTES_MS: i64 = 15 * 60_000;
+pub(super) const MINUTES_MS: i64 = 15 * 60_000;
 /// How many scrapes there are at least; the first is about time 0.
 const SCRAPES: usize = 60;
 /// Half a second behind whole ones, where the inner times of subqueries are: no sample lies at the
@@ -70,7 +70,7 @@ pub(super) fn all(language: Language, period: Period) -> BoxedStrategy<Vec<Serie
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum SeriesKind {
+pub(super) enum SeriesKind {
     Counter,
     Gauge,
     /// A gauge that is never equal to those with another number.
@@ -82,7 +82,7 @@ enum SeriesKind {
 }
 
 /// One series, or none.
-fn series(
+pub(super) fn series(
     language: Language,
     period: Period,
     labels: Vec<(&'static str, &'static str)>,
