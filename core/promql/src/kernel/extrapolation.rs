@@ -30,15 +30,21 @@ impl Extrapolation {
     /// Of samples at these positions.
     #[inline]
     pub(super) fn new(of: SamplePositions) -> Self {
-        let sampled = of.sampled_ms as f64 / 1000.0;
-        let mean = if of.intervals == 0 { 0.0 } else { sampled / of.intervals as f64 };
+        let times_ms = [of.to_start_ms, of.sampled_ms, of.to_end_ms].map(|ms| ms as f64);
+        Self::of_floats(times_ms, of.intervals as f64)
+    }
+
+    /// The same of the fields of [`SamplePositions`] as floats, so that a loop over windows becomes vector code.
+    #[inline]
+    pub(super) fn of_floats(
+        [to_start_ms, sampled_ms, to_end_ms]: [f64; 3],
+        intervals: f64,
+    ) -> Self {
+        let sampled = sampled_ms / 1000.0;
+        let mean = if intervals == 0.0 { 0.0 } else { sampled / intervals };
         let threshold = mean * THRESHOLD;
         let near = |to_edge: f64| if to_edge >= threshold { mean / 2.0 } else { to_edge };
-        Self {
-            sampled,
-            to_start: near(of.to_start_ms as f64 / 1000.0),
-            to_end: near(of.to_end_ms as f64 / 1000.0),
-        }
+        Self { sampled, to_start: near(to_start_ms / 1000.0), to_end: near(to_end_ms / 1000.0) }
     }
 
     /// Of a counter that is known to have started so long before its last sample.
@@ -56,6 +62,7 @@ impl Extrapolation {
     }
 
     /// By what an increase is multiplied.
+    #[inline]
     pub(super) fn factor(self) -> f64 {
         (self.sampled + self.to_start + self.to_end) / self.sampled
     }

@@ -203,6 +203,28 @@ fn samples(values: impl Strategy<Value = f64>) -> impl Strategy<Value = Vec<(i64
     })
 }
 
+/// Regular scrapes with jitter, of a constant or a counter. One may be missing or stale, and a stale marker may end them.
+fn scrapes() -> impl Strategy<Value = Vec<(i64, f64)>> {
+    let jitters = collection::vec(prop_oneof![Just(0_i64), -3_i64..4], 0..80);
+    let growth = prop_oneof![Just(0.0), Just(1.5)];
+    (jitters, growth, 0_usize..200, 0_usize..400, any::<bool>()).prop_map(
+        |(jitters, growth, missing, stale, has_ended)| {
+            let scrape = |(i, jitter): (i64, i64)| (i * 30_000 + jitter, 7.0 + growth * i as f64);
+            let mut samples: Vec<(i64, f64)> = (0_i64..).zip(jitters).map(scrape).collect();
+            let last = samples.len().saturating_sub(1);
+            for (i, (_, value)) in samples.iter_mut().enumerate() {
+                if i == stale || (i == last && has_ended) {
+                    *value = model::sample::stale_nan();
+                }
+            }
+            if missing < samples.len() {
+                samples.remove(missing);
+            }
+            samples
+        },
+    )
+}
+
 fn functions() -> impl Strategy<Value = RangeFunction> {
     prop_oneof![
         3 => Just(RangeFunction::Rate),
@@ -286,6 +308,19 @@ proptest! {
     ) {
         let grid = Grid { start_ms, step_ms, steps };
         check(&window_of(function, range_ms), grid, offset_ms, &samples)?;
+    }
+
+    #[test]
+    fn series_that_start_and_end_inside_the_grid_agree(
+        function in functions(),
+        samples in scrapes(),
+        start_ms in (-40_i64..10).prop_map(|it| it * 15_000),
+        step_ms in (1_i64..25).prop_map(|it| it * 5_000),
+        range_ms in (1_i64..12).prop_map(|it| it * 15_000),
+    ) {
+        let grid = Grid { start_ms, step_ms, steps: 70 };
+        check(&window_of(function, range_ms), grid, 0, &samples)?;
+        check(&Window::Instant { lookback_ms: range_ms }, grid, 0, &samples)?;
     }
 
     #[test]

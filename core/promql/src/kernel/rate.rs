@@ -1,17 +1,15 @@
 //! `rate`, `increase`, `delta`, `irate`, `idelta` (`extrapolatedRate`, `instantValue`).
 
-use std::ops::Range;
-
 use model::TimestampMs;
 
-use super::extrapolation::{Extrapolation, SamplePositions};
+use super::extrapolation::Extrapolation;
 use super::lanes::is_ascending;
 use super::select::Scratch;
-use super::window::{WindowSamples, Windows};
+use super::window::{Cursor, Windows};
 use crate::fragment::RangeFunction;
 use crate::roster::series_index;
 use crate::source::NumberSamples;
-use crate::tile::ABSENT;
+use crate::tile::{ABSENT, is_absent};
 
 /// Timestamps for each step beyond which comparing them with those of the previous series takes longer than finding
 /// the windows again.
@@ -53,59 +51,73 @@ impl RateFunction {
             find_resets(v, resets);
         }
         extrapolated.follow(self, windows, timestamps_ms, row.len());
-        let (mut filled, mut present) = (0, 0);
-        for steps in &extrapolated.runs {
-            row[filled..steps.start].fill(ABSENT);
-            self.fill(&extrapolated.windows[steps.clone()], v, resets, &mut row[steps.clone()]);
-            // What is computed never has the bits of an absent cell.
-            (filled, present) = (steps.end, present + steps.len());
+        self.fill(extrapolated, v, resets, row)
+    }
+
+    /// Returns how many windows have at least two samples. What is computed never has the bits of an absent cell.
+    fn fill(
+        self,
+        of: &ExtrapolatedWindows,
+        v: &[f64],
+        mut resets: &[u32],
+        row: &mut [f64],
+    ) -> usize {
+        let (mut next, mut present) = (0, row.len());
+        while let Some(cell) = row.get_mut(next) {
+            let (step, start, past) = (next, of.firsts[next], of.pasts[next]);
+            next += 1;
+            let Some([first, .., last]) = v.get(start as usize..past as usize) else {
+                (*cell, present) = (ABSENT, present - 1);
+                continue;
+            };
+            resets = &resets[resets.iter().take_while(|at| **at <= start).count()..];
+            let inside = resets.iter().take_while(|at| **at < past);
+            let difference = inside.fold(last - first, |sum, at| sum + v[*at as usize - 1]);
+            if self.may_reach_zero(difference, *first) {
+                let extrapolation = of.at(step).starting_at_zero(*first, difference);
+                *cell = difference * self.per_window(extrapolation.factor());
+                continue;
+            }
+            *cell = difference * of.factors[step];
+            let before_reset = resets.first().map_or(v, |at| &v[..*at as usize]);
+            if past as usize <= before_reset.len() {
+                next += self.fill_plain(of, next, before_reset, &mut row[next..]);
+            }
         }
-        row[filled..].fill(ABSENT);
         present
     }
 
-    /// Computes windows that have at least two samples each.
-    fn fill(self, windows: &[WindowExtrapolation], v: &[f64], mut resets: &[u32], row: &mut [f64]) {
-        let mut step = 0;
-        while let Some(window) = windows.get(step) {
-            resets = &resets[resets.iter().take_while(|at| **at <= window.first).count()..];
-            let next_reset = resets.first().copied().unwrap_or(u32::MAX);
-            let rest = &windows[step..];
-            if next_reset > window.last {
-                let plain = &rest[..rest.partition_point(|window| window.last < next_reset)];
-                for (cell, window) in row[step..].iter_mut().zip(plain) {
-                    *cell = self.value(window, v, &[]);
-                }
-                step += plain.len();
-            } else {
-                row[step] = self.value(window, v, resets);
-                step += 1;
+    /// Computes the steps from `start` on while their windows are inside `v`, have two samples, and need only the usual factor.
+    /// Returns how many were done.
+    #[inline(never)]
+    fn fill_plain(
+        self,
+        of: &ExtrapolatedWindows,
+        start: usize,
+        v: &[f64],
+        cells: &mut [f64],
+    ) -> usize {
+        let steps = cells.len();
+        let (firsts, pasts) = (&of.firsts[start..][..steps], &of.pasts[start..][..steps]);
+        let factors = &of.factors[start..][..steps];
+        for i in 0..steps {
+            let at = (pasts[i] as usize).wrapping_sub(1);
+            let Some(last) = v.get(at) else { return i };
+            let Some(first) = v[..at].get(firsts[i] as usize) else { return i };
+            let difference = last - first;
+            if self.may_reach_zero(difference, *first) {
+                return i;
             }
+            cells[i] = difference * factors[i];
         }
+        steps
     }
 
-    /// The value of one window; `resets` are those after its first sample.
+    /// Whether a counter may have been zero on the way to the start of its window. That way is at most 1.1 times as long as
+    /// the sampled time, which rules out most windows without a division.
     #[inline]
-    fn value(&self, window: &WindowExtrapolation, v: &[f64], resets: &[u32]) -> f64 {
-        let (first, last) = (v[window.first as usize], v[window.last as usize]);
-        let inside = resets.iter().take_while(|at| **at <= window.last);
-        let difference = inside.fold(last - first, |sum, at| sum + v[*at as usize - 1]);
-        if may_reach_zero(difference, first) && self.is_counter {
-            return difference * self.factor_from_zero(window, difference, first);
-        }
-        difference * window.factor
-    }
-
-    fn extrapolate(self, positions: SamplePositions) -> WindowExtrapolation {
-        let extrapolation = Extrapolation::new(positions);
-        let factor = self.per_window(extrapolation.factor());
-        WindowExtrapolation { first: 0, last: 0, factor, extrapolation }
-    }
-
-    /// By what the difference is multiplied where a counter may have been 0 in the window.
-    #[cold]
-    fn factor_from_zero(&self, of: &WindowExtrapolation, difference: f64, first: f64) -> f64 {
-        self.per_window(of.extrapolation.starting_at_zero(first, difference).factor())
+    fn may_reach_zero(self, difference: f64, first: f64) -> bool {
+        first < difference + difference && self.is_counter
     }
 
     pub(super) fn per_window(self, factor: f64) -> f64 {
@@ -113,81 +125,109 @@ impl RateFunction {
     }
 }
 
-/// The extrapolation of one window, which depends only on where its samples lie.
-#[derive(Debug, Clone, Copy, Default)]
-struct WindowExtrapolation {
-    /// The first sample inside.
-    first: u32,
-    /// The last sample inside.
-    last: u32,
-    factor: f64,
-    extrapolation: Extrapolation,
-}
-
-/// Whether a counter may have been zero on the way to the start of its window. That way is at most 1.1 times as long as
-/// the sampled time, which rules out most windows without a division.
-#[inline]
-fn may_reach_zero(difference: f64, first: f64) -> bool {
-    first < difference + difference
-}
-
-/// The extrapolations of all windows over samples at some timestamps.
+/// The extrapolations of all windows over samples at some timestamps, in columns with an entry for each step.
 ///
-/// The series of a target are sampled together, so that one series' timestamps are mostly the next
+/// The series of a target are sampled together, so that one series' timestamps are often the next
 /// one's, too: comparing timestamps is much cheaper than cursors and six divisions a window.
 /// One kernel has one function, so they need not remember whose they are.
 #[derive(Debug, Default)]
 pub(super) struct ExtrapolatedWindows {
     timestamps_ms: Vec<TimestampMs>,
-    windows: Vec<WindowExtrapolation>,
-    /// The steps whose windows have at least two samples.
-    runs: Vec<Range<usize>>,
+    /// The first sample inside, and one past the last one. With fewer than two samples, the other columns are meaningless.
+    firsts: Vec<u32>,
+    pasts: Vec<u32>,
+    /// The fields of an [`Extrapolation`].
+    to_starts: Vec<f64>,
+    sampled: Vec<f64>,
+    to_ends: Vec<f64>,
+    /// By what a difference is multiplied.
+    factors: Vec<f64>,
 }
 
 impl ExtrapolatedWindows {
+    fn at(&self, step: usize) -> Extrapolation {
+        let (to_start, to_end) = (self.to_starts[step], self.to_ends[step]);
+        Extrapolation { sampled: self.sampled[step], to_start, to_end }
+    }
+
     /// Makes these the windows over samples at `t`.
+    ///
+    /// With jitter, no window is like another. Three short loops are then twice as fast as one: their variables fit into
+    /// registers, and the divisions become vector code.
     fn follow(&mut self, of: RateFunction, windows: &Windows, t: &[TimestampMs], steps: usize) {
-        if !t.is_empty() && self.timestamps_ms == t && self.windows.len() == steps {
+        if !t.is_empty() && self.timestamps_ms == t && self.factors.len() == steps {
             return;
         }
         self.timestamps_ms.clear();
         if t.len() / COMPARED_PER_STEP_MAX <= steps {
             self.timestamps_ms.extend_from_slice(t);
         }
-        self.windows.resize(steps, WindowExtrapolation::default());
-        self.runs.clear();
-        // Where samples and steps are regular, one window is like the one before.
-        let (mut last, mut extrapolated) =
-            (SamplePositions::default(), WindowExtrapolation::default());
-        for (step, (window, span)) in self.windows.iter_mut().zip(windows.spans(t)).enumerate() {
-            let Some(positions) = positions(windows, span, t) else { continue };
-            if positions != last {
-                (last, extrapolated) = (positions, of.extrapolate(positions));
-            }
-            let (first, last) = (series_index(span.first), series_index(span.past - 1));
-            *window = WindowExtrapolation { first, last, ..extrapolated };
-            match self.runs.last_mut() {
-                Some(run) if run.end == step => run.end = step + 1,
-                _ => self.runs.push(step..step + 1),
-            }
+        let Self { firsts, pasts, to_starts, sampled, to_ends, factors, .. } = self;
+        firsts.resize(steps, 0);
+        pasts.resize(steps, 0);
+        for column in [&mut *to_starts, &mut *sampled, &mut *to_ends, &mut *factors] {
+            column.resize(steps, 0.0);
+        }
+        find_edges::<true>(*windows, t, firsts, to_starts);
+        find_edges::<false>(*windows, t, pasts, to_ends);
+        // Dividing by 1 changes nothing, and spares the loop a branch.
+        let (width_ms, per_s) = (windows.width_ms as f64, of.per_s.unwrap_or(1.0));
+        let edges = firsts.iter().zip(&*pasts).zip(to_starts.iter_mut().zip(to_ends));
+        for (((first, past), (to_start, to_end)), (sampled, factor)) in
+            edges.zip(sampled.iter_mut().zip(factors))
+        {
+            // Exact, since no window is longer than 2^53 ms.
+            let times_ms = [width_ms - *to_start, *to_start - *to_end, *to_end];
+            let intervals = past.wrapping_sub(*first).wrapping_sub(1).cast_signed();
+            let it = Extrapolation::of_floats(times_ms, f64::from(intervals));
+            (*to_start, *sampled, *to_end) = (it.to_start, it.sampled, it.to_end);
+            *factor = it.factor() / per_s;
         }
     }
 }
 
-/// Where the samples of a window lie, if it has at least two.
-#[inline]
-fn positions(windows: &Windows, span: WindowSamples, t: &[TimestampMs]) -> Option<SamplePositions> {
-    let [first_ms, .., last_ms] = span.of(t) else { return None };
-    Some(SamplePositions {
-        to_start_ms: first_ms - windows.start_ms(span.end_ms),
-        sampled_ms: last_ms - first_ms,
-        to_end_ms: span.end_ms - last_ms,
-        intervals: span.len() - 1,
-    })
+/// For each window, finds the position of its first sample, or else the one past its last sample, and how long before the end of
+/// the window that first or last sample was taken.
+#[inline(never)]
+fn find_edges<const FIRST: bool>(
+    windows: Windows,
+    t: &[TimestampMs],
+    positions: &mut [u32],
+    ages_ms: &mut [f64],
+) {
+    let (mut cursor, mut end_ms) = (Cursor::default(), windows.first_end_ms);
+    for (position, age_ms) in positions.iter_mut().zip(ages_ms) {
+        let [before_ms, after_ms] =
+            cursor.advance(t, if FIRST { windows.start_ms(end_ms) } else { end_ms });
+        #[expect(clippy::cast_possible_truncation, reason = "a block has fewer than 2^32 samples")]
+        let at = cursor.at as u32;
+        *position = at;
+        *age_ms = end_ms.wrapping_sub(if FIRST { after_ms } else { before_ms }) as f64;
+        end_ms = windows.next_ms(end_ms);
+    }
+}
+
+/// Fills the row of one series with [`instant_value`]; returns how many steps have a value.
+pub(super) fn instant_values(
+    windows: &Windows,
+    NumberSamples { timestamps_ms: t, values: v }: NumberSamples<'_>,
+    row: &mut [f64],
+    is_rate: bool,
+) -> usize {
+    let (mut past, mut end_ms, mut present) = (Cursor::default(), windows.first_end_ms, 0);
+    for cell in row {
+        past.advance(t, end_ms);
+        let first = past.at.checked_sub(2).filter(|i| t[*i] > windows.start_ms(end_ms));
+        *cell = first.map_or(ABSENT, |i| instant_value(&t[i..past.at], &v[i..past.at], is_rate));
+        present += usize::from(!is_absent(*cell));
+        end_ms = windows.next_ms(end_ms);
+    }
+    present
 }
 
 /// `irate` and `idelta`: from the last two samples alone.
 #[must_use]
+#[inline]
 pub fn instant_value(t: &[TimestampMs], v: &[f64], is_rate: bool) -> f64 {
     let ([.., t0, t1], [.., v0, v1]) = (t, v) else { return ABSENT };
     let sampled_ms = t1 - t0;
@@ -221,7 +261,6 @@ fn find_resets(v: &[f64], resets: &mut Vec<u32>) {
 mod tests {
     use super::*;
     use crate::grid::Grid;
-    use crate::tile::is_absent;
 
     const S: i64 = 1000;
 

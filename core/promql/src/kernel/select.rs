@@ -8,7 +8,7 @@ use super::annotation::{WindowAnnotation, WindowAnnotations};
 use super::distribution::{DistributionWindows, SlidingSketch};
 use super::mixed::{self, MixedWindows, RolledWindows};
 use super::over_time;
-use super::rate::{ExtrapolatedWindows, RateFunction, instant_value};
+use super::rate::{ExtrapolatedWindows, RateFunction, instant_values};
 use super::regression;
 use super::rollup::{self, SlidingRollup};
 use super::window::{Cursor, Windows};
@@ -23,7 +23,9 @@ use crate::source::{
 };
 use crate::tile::{ABSENT, has_absent, is_absent};
 
+mod constant;
 mod downsampled;
+mod instant;
 mod pieces;
 
 /// Computes rows; keeps scratch buffers from series to series.
@@ -144,9 +146,9 @@ impl WindowKernel {
         match self.function {
             Some(function) => self.run_mixed(function, samples, &mut row)?,
             None if self.edges == Edges::Extrapolated => {
-                let (t, v) = (samples.timestamps_ms, samples.values);
-                select_instant(&self.windows, t, v, row.cells);
-                select_histograms(&self.windows, t, samples.histograms, &mut row);
+                let (windows, numbers) = (&self.windows, samples.numbers());
+                instant::select(windows, numbers, row.cells);
+                select_histograms(windows, numbers.timestamps_ms, samples.histograms, &mut row);
             }
             None => self.run_smoothed(samples, &mut row),
         }
@@ -208,24 +210,24 @@ impl WindowKernel {
 
     /// Computes the row of a series of numbers; returns how many steps have a value.
     pub fn run(&mut self, timestamps_ms: &[TimestampMs], values: &[f64], row: &mut [f64]) -> usize {
-        let Some(function) = self.function else {
-            return select_instant(&self.windows, timestamps_ms, values, row);
-        };
-        // Stale markers and absent cells are the same bits.
-        let (timestamps_ms, values) = if has_absent(values) {
-            self.live.keep(timestamps_ms, values);
-            (&self.live.timestamps_ms[..], &self.live.values[..])
-        } else {
-            (timestamps_ms, values)
-        };
         let samples = NumberSamples { timestamps_ms, values };
+        let Some(function) = self.function else {
+            return instant::select(&self.windows, samples, row);
+        };
+        let samples = self.live.numbers(samples);
         let present = match function {
             RangeFunction::QuantileOverTime | RangeFunction::PredictLinear => {
                 let stepwise =
                     StepwiseFunction { function, args: &self.args, evaluated: self.evaluated };
                 stepwise.run(&self.windows, samples, row, &mut self.scratch, &mut self.annotations)
             }
-            _ => run_function(function, &self.windows, samples, row, &mut self.scratch),
+            _ => {
+                let live = self.windows.live_steps(samples.timestamps_ms, 1, row.len());
+                let (windows, row) = self.windows.narrow(row, live);
+                constant::fill(Some(function), windows, samples, row).unwrap_or_else(|| {
+                    run_function(function, &windows, samples, row, &mut self.scratch)
+                })
+            }
         };
         self.expect_counter(function, present);
         present
@@ -301,6 +303,18 @@ impl LiveSamples {
         live
     }
 
+    /// `samples` without stale markers, which have the bits of absent cells.
+    fn numbers<'a>(&'a mut self, samples: NumberSamples<'a>) -> NumberSamples<'a> {
+        // Most markers end their series, and need no copy.
+        let live = samples.values.iter().rposition(|it| !is_absent(*it)).map_or(0, |last| last + 1);
+        let (timestamps_ms, values) = (&samples.timestamps_ms[..live], &samples.values[..live]);
+        if !has_absent(values) {
+            return NumberSamples { timestamps_ms, values };
+        }
+        self.keep(timestamps_ms, values);
+        NumberSamples { timestamps_ms: &self.timestamps_ms, values: &self.values }
+    }
+
     fn keep(&mut self, timestamps_ms: &[TimestampMs], values: &[f64]) {
         self.timestamps_ms.clear();
         self.values.clear();
@@ -312,27 +326,6 @@ impl LiveSamples {
             start += live.len() + 1;
         }
     }
-}
-
-/// The newest sample of each window, unless it is a stale marker.
-fn select_instant(
-    windows: &Windows,
-    timestamps_ms: &[TimestampMs],
-    values: &[f64],
-    row: &mut [f64],
-) -> usize {
-    // Stale marker and absent cell are the same bits, so the marker ends the series by itself.
-    let (mut cursor, mut present) = (Cursor::default(), 0);
-    let mut end_ms = windows.first_end_ms;
-    for cell in row {
-        cursor.advance(timestamps_ms, end_ms);
-        let newest =
-            cursor.at.checked_sub(1).filter(|i| timestamps_ms[*i] > windows.start_ms(end_ms));
-        *cell = newest.map_or(ABSENT, |i| values[i]);
-        present += usize::from(!is_absent(*cell));
-        end_ms = windows.next_ms(end_ms);
-    }
-    present
 }
 
 /// The time of the newest sample of each window, unless that is a stale marker.
@@ -442,12 +435,8 @@ fn run_function(
         RangeFunction::Rate | RangeFunction::Increase | RangeFunction::Delta => {
             RateFunction::new(function, windows.width_ms).run(windows, samples, row, scratch)
         }
-        RangeFunction::Irate => {
-            windows.fill(t, row, |span| instant_value(span.of(t), span.of(v), true))
-        }
-        RangeFunction::Idelta => {
-            windows.fill(t, row, |span| instant_value(span.of(t), span.of(v), false))
-        }
+        RangeFunction::Irate => instant_values(windows, samples, row, true),
+        RangeFunction::Idelta => instant_values(windows, samples, row, false),
         RangeFunction::Changes => over_time::changes(windows, samples, row, scratch),
         RangeFunction::Resets => over_time::resets(windows, samples, row, scratch),
         RangeFunction::SumOverTime => over_time::sums(windows, samples, row, false),

@@ -1,5 +1,7 @@
 //! Which samples each step looks at: the window `(t − width, t]`, moved back by the offset.
 
+use std::ops::Range;
+
 use model::TimestampMs;
 
 use crate::grid::Grid;
@@ -29,8 +31,8 @@ pub struct WindowSamples {
 
 /// The first sample after a limit that only grows.
 ///
-/// Samples and steps are mostly regular, so a step moves as far as the one before; that guess costs
-/// two comparisons, however many samples are passed over.
+/// Samples and steps are mostly regular, so each step passes `stride` samples, or one more if it is no multiple of the
+/// scrape interval. That guess costs two comparisons, however many samples are passed over.
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct Cursor {
     /// The position of the sample; the number of samples when there is none.
@@ -50,13 +52,49 @@ impl Windows {
     /// of time.
     #[inline]
     pub(super) const fn start_ms(&self, end_ms: TimestampMs) -> TimestampMs {
-        end_ms.saturating_sub(self.width_ms)
+        // Widths and steps are not negative, which makes this shorter than `saturating_sub`.
+        let (start_ms, overflows) = end_ms.overflowing_sub(self.width_ms);
+        if overflows { TimestampMs::MIN } else { start_ms }
     }
 
     /// The end of the next window.
     #[inline]
     pub(super) const fn next_ms(&self, end_ms: TimestampMs) -> TimestampMs {
-        end_ms.saturating_add(self.step_ms)
+        let (next_ms, overflows) = end_ms.overflowing_add(self.step_ms);
+        if overflows { TimestampMs::MAX } else { next_ms }
+    }
+
+    /// How many of the first `steps` windows end before `ms`.
+    #[inline]
+    pub(super) fn ending_before(&self, ms: TimestampMs, steps: usize) -> usize {
+        if ms <= self.first_end_ms {
+            return 0;
+        }
+        if steps == 1 || self.step_ms == 0 {
+            return steps;
+        }
+        let windows = ms.abs_diff(self.first_end_ms).div_ceil(self.step_ms.unsigned_abs());
+        usize::try_from(windows).map_or(steps, |windows| windows.min(steps))
+    }
+
+    /// The steps from the first whose window ends at or after `count` samples to the last whose window starts before `count`
+    /// samples. No other window has that many. `count` is positive.
+    #[inline]
+    pub(super) fn live_steps(&self, t: &[TimestampMs], count: usize, steps: usize) -> Range<usize> {
+        let Some(last) = t.len().checked_sub(count) else { return 0..0 };
+        let start = self.ending_before(t[count - 1], steps);
+        let until_ms = t[last].checked_add(self.width_ms);
+        start..until_ms.map_or(steps, |ms| self.ending_before(ms, steps)).max(start)
+    }
+
+    /// Makes all cells of `row` absent but those of `steps`, and returns these with their windows.
+    #[inline]
+    pub(super) fn narrow(self, row: &mut [f64], steps: Range<usize>) -> (Self, &mut [f64]) {
+        row[..steps.start].fill(ABSENT);
+        row[steps.end..].fill(ABSENT);
+        let later_ms = self.step_ms.unsigned_abs().saturating_mul(steps.start as u64);
+        let first_end_ms = self.first_end_ms.saturating_add_unsigned(later_ms);
+        (Self { first_end_ms, ..self }, &mut row[steps])
     }
 
     /// Writes to each step of `row` what `of` makes of its window, which is never empty; steps whose
@@ -125,23 +163,33 @@ impl Windows {
 }
 
 impl Cursor {
-    /// Moves on to the first sample after `limit_ms`.
+    /// Moves on to the first sample after `limit_ms`. Returns the timestamp before that sample and its own, or the ends of
+    /// time for those that are missing.
     #[inline]
-    pub(super) fn advance(&mut self, timestamps_ms: &[TimestampMs], limit_ms: TimestampMs) {
+    pub(super) fn advance(&mut self, t: &[TimestampMs], limit_ms: TimestampMs) -> [TimestampMs; 2] {
         // Both are at most the length of a slice.
         let guess = self.at.wrapping_add(self.stride);
-        match timestamps_ms.get(guess.wrapping_sub(1)..guess.wrapping_add(1)) {
-            Some([before, at]) if *before <= limit_ms && *at > limit_ms => self.at = guess,
-            _ => {
-                self.stride = passed_over(&timestamps_ms[self.at..], limit_ms, self.stride);
-                self.at += self.stride;
+        if let Some(&[before, at, after]) = t.array_windows().nth(guess.wrapping_sub(1)) {
+            if at > limit_ms {
+                if before <= limit_ms {
+                    self.at = guess;
+                    return [before, at];
+                }
+            } else if after > limit_ms {
+                self.at = guess.wrapping_add(1);
+                return [at, after];
             }
         }
+        self.stride = passed_over(&t[self.at..], limit_ms, self.stride);
+        self.at += self.stride;
+        let before = self.at.checked_sub(1).map_or(TimestampMs::MIN, |before| t[before]);
+        [before, t.get(self.at).copied().unwrap_or(TimestampMs::MAX)]
     }
 }
 
 /// How many samples are not after `limit_ms`. With jitter, or a step that is no multiple of the scrape interval, that is
 /// close to `guess`.
+#[inline(never)]
 fn passed_over(timestamps_ms: &[TimestampMs], limit_ms: TimestampMs, guess: usize) -> usize {
     const NEAR: usize = 3;
     let start = guess.saturating_sub(NEAR);
@@ -198,6 +246,18 @@ mod tests {
             let windows = Windows::new(&grid, 1_000, offset_ms);
             assert_eq!(windows.fill(&[0], &mut row, |_| 1.0), 0);
         }
+    }
+
+    #[test]
+    fn live_steps_are_those_whose_windows_reach_the_samples() {
+        let windows = Windows::new(&Grid::range(100, 200, 10), 25, 0);
+        assert_eq!(windows.live_steps(&[], 1, 11), 0..0);
+        assert_eq!(windows.live_steps(&[120, 135], 1, 11), 2..6);
+        assert_eq!(windows.live_steps(&[121, 136], 1, 11), 3..7);
+        assert_eq!(windows.live_steps(&[120, 135], 2, 11), 4..5);
+        assert_eq!(windows.live_steps(&[i64::MIN, i64::MAX], 1, 11), 0..11);
+        assert!(windows.live_steps(&[75], 1, 11).is_empty());
+        assert!(windows.live_steps(&[201], 1, 11).is_empty());
     }
 
     #[test]
