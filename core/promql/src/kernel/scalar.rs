@@ -3,6 +3,7 @@
 use super::pow::pow;
 use crate::ast::BinaryOp;
 use crate::fragment::ScalarOperand;
+use crate::row::live_steps;
 use crate::tile::{ABSENT, is_absent};
 
 /// `left op right` on two scalars; comparisons yield 0 and 1.
@@ -79,7 +80,8 @@ struct StepsRow<'a> {
 
 impl Pairs for RowScalar<'_> {
     fn each(self, of: impl Fn(f64, f64) -> f64) {
-        for cell in self.row {
+        let live = live_steps(self.row);
+        for cell in &mut self.row[live] {
             *cell = if is_absent(*cell) { ABSENT } else { of(*cell, self.right) };
         }
     }
@@ -87,7 +89,8 @@ impl Pairs for RowScalar<'_> {
 
 impl Pairs for ScalarRow<'_> {
     fn each(self, of: impl Fn(f64, f64) -> f64) {
-        for cell in self.row {
+        let live = live_steps(self.row);
+        for cell in &mut self.row[live] {
             *cell = if is_absent(*cell) { ABSENT } else { of(self.left, *cell) };
         }
     }
@@ -95,7 +98,8 @@ impl Pairs for ScalarRow<'_> {
 
 impl Pairs for RowRow<'_> {
     fn each(self, of: impl Fn(f64, f64) -> f64) {
-        for (left, right) in self.left.iter_mut().zip(self.right) {
+        let live = live_steps(self.left);
+        for (left, right) in self.left[live.clone()].iter_mut().zip(&self.right[live.start..]) {
             let is_gap = is_absent(*left) || is_absent(*right);
             *left = if is_gap { ABSENT } else { of(*left, *right) };
         }
