@@ -46,7 +46,7 @@ mod broadcast;
 mod explain;
 mod histogram;
 mod join;
-mod limitk;
+mod limit_ratio;
 mod node;
 mod quantile;
 mod relate;

@@ -4,8 +4,15 @@
 //! NaN is worse than any number. Of equal values that of the earlier series is better, so that the
 //! choice does not depend on the order in which partitions answer.
 
+use std::cmp::Ordering;
+
+use smallvec::SmallVec;
+
 use crate::meter::Meter;
-use crate::op::OpError;
+use crate::op::{OpError, OperatorRuntime};
+use crate::roster::series_index;
+use crate::row::live_steps;
+use crate::tile::is_absent;
 
 /// What makes a value better than another one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,196 +26,251 @@ pub enum RankBy {
 }
 
 /// A value and whose it is.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Entry {
-    /// The value.
-    pub value: f64,
-    /// The series.
-    pub series: u32,
+#[derive(Debug, Clone, Copy)]
+struct Entry {
+    value: f64,
+    series: u32,
 }
 
-/// What became of an offer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Offer {
-    /// It is among the best, beside those that were.
-    Added,
-    /// It is among the best in place of another one.
-    Exchanged,
-    /// It is not.
-    Rejected,
-}
+/// Stands for an absent value. It is worse than any other entry in every order.
+const EMPTY: Entry = Entry { value: f64::NAN, series: u32::MAX };
+
+/// The heaps of one group, one for each step and with the worst entry on top, in one array: the first entries of all steps,
+/// then the second ones. So most values are rejected by one pass over adjacent entries. Each row that is offered adds an
+/// entry to every heap, until there are `k`.
+type Heaps = SmallVec<[Entry; 1]>;
 
 /// The best of each group at each step.
 #[derive(Debug)]
 pub struct Rankings {
     order: RankBy,
-    steps: usize,
-    /// Of each group at each step a heap, the worst on top.
-    heaps: Vec<Vec<Entry>>,
+    /// `k` at each step.
+    wanted: Vec<usize>,
+    wanted_max: usize,
+    groups: Vec<Heaps>,
+    reserved_bytes: usize,
 }
 
 /// Series that are among the best at some step.
 #[derive(Debug, Default)]
 pub struct TopSeries {
-    chosen: Vec<(usize, Entry)>,
-    /// Where each series begins in `chosen`.
+    series: Vec<u32>,
+    /// Steps and values, by series.
+    chosen: Vec<(usize, f64)>,
+    /// Where each series of the roster begins in `chosen`, and where the last one ends.
     starts: Vec<usize>,
 }
 
+/// The heap of one step.
+struct Heap<'a> {
+    order: RankBy,
+    /// From its first entry on.
+    entries: &'a mut [Entry],
+    /// The distance between its entries.
+    stride: usize,
+}
+
 impl TopSeries {
-    /// What each entry takes, in the rankings and here.
-    pub const ENTRY_BYTES: usize = size_of::<Entry>() + size_of::<(usize, Entry)>();
-
-    /// The number of series.
+    /// The series. When there is one step only, group by group with the best first; else they ascend.
     #[must_use]
-    pub const fn len(&self) -> usize {
-        self.starts.len()
+    pub fn series(&self) -> &[u32] {
+        &self.series
     }
 
-    /// Whether there is none.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.starts.is_empty()
-    }
-
-    /// Writes the `k`-th row, whose cells are absent, and returns its series.
-    pub fn write(&self, k: usize, row: &mut [f64]) -> u32 {
-        let end = self.starts.get(k + 1).copied().unwrap_or(self.chosen.len());
-        let chosen = &self.chosen[self.starts[k]..end];
-        for (step, entry) in chosen {
-            row[*step] = entry.value;
+    /// Writes the values of `series` that were chosen into `row`.
+    pub fn write(&self, series: u32, row: &mut [f64]) {
+        let series = series as usize;
+        for (step, value) in &self.chosen[self.starts[series]..self.starts[series + 1]] {
+            row[*step] = *value;
         }
-        chosen[0].1.series
     }
 }
 
 impl RankBy {
+    /// The better entry comes first.
+    #[inline]
+    fn compare(self, a: Entry, b: Entry) -> Ordering {
+        let by_value = match self {
+            Self::Greatest => b.value.partial_cmp(&a.value),
+            Self::Least => a.value.partial_cmp(&b.value),
+            Self::First => Some(Ordering::Equal),
+        };
+        let by_value = by_value.unwrap_or_else(|| a.value.is_nan().cmp(&b.value.is_nan()));
+        by_value.then_with(|| a.series.cmp(&b.series))
+    }
+
+    #[inline]
     fn is_worse(self, a: Entry, b: Entry) -> bool {
-        let is_later = a.series > b.series;
-        match self {
-            Self::First => is_later,
-            _ if a.value.is_nan() || b.value.is_nan() => {
-                (a.value.is_nan(), is_later) > (b.value.is_nan(), !is_later)
-            }
-            Self::Greatest if a.value != b.value => a.value < b.value,
-            Self::Least if a.value != b.value => a.value > b.value,
-            _ => is_later,
-        }
+        self.compare(a, b).is_gt()
     }
 }
 
 impl Rankings {
-    /// Nothing yet.
-    #[must_use]
-    pub fn new(order: RankBy, groups: usize, steps: usize) -> Self {
-        Self { order, steps, heaps: vec![vec![]; groups * steps] }
+    /// Empty rankings of the `wanted[step]` best values.
+    ///
+    /// # Errors
+    /// When the query has no memory left for them.
+    pub fn new(
+        order: RankBy,
+        groups: usize,
+        wanted: Vec<usize>,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<Self, OpError> {
+        let reserved_bytes = groups * size_of::<Heaps>();
+        rt.reserve(reserved_bytes)?;
+        let wanted_max = wanted.iter().copied().max().unwrap_or(0);
+        Ok(Self { order, wanted, wanted_max, groups: vec![Heaps::new(); groups], reserved_bytes })
     }
 
-    /// The number of steps.
-    #[must_use]
-    pub const fn steps(&self) -> usize {
-        self.steps
-    }
-
-    /// What empty rankings take.
-    #[must_use]
-    pub const fn bytes(groups: usize, steps: usize) -> usize {
-        groups * steps * size_of::<Vec<Entry>>()
-    }
-
-    /// Offers a value for the best `k` of a group at a step.
-    pub fn offer(&mut self, group: usize, step: usize, k: usize, entry: Entry) -> Offer {
-        let (order, heap) = (self.order, &mut self.heaps[group * self.steps + step]);
-        if heap.len() < k {
-            heap.push(entry);
-            rise(order, heap);
-            return Offer::Added;
-        }
-        match heap.first_mut() {
-            Some(worst) if order.is_worse(*worst, entry) => {
-                *worst = entry;
-                sink(order, heap);
-                Offer::Exchanged
+    /// Offers the values of a series of `group`. Returns whether any is among the best so far.
+    ///
+    /// # Errors
+    /// When the query has no memory left for them.
+    pub fn offer(
+        &mut self,
+        group: usize,
+        series: u32,
+        cells: &[f64],
+        rt: &dyn OperatorRuntime,
+    ) -> Result<bool, OpError> {
+        let (order, stride, heaps) = (self.order, cells.len(), &mut self.groups[group]);
+        let filled = heaps.len() / stride;
+        let steps = if filled < self.wanted_max {
+            if heaps.len() + stride > heaps.capacity() {
+                let more = filled.clamp(1, self.wanted_max - filled) * stride;
+                rt.reserve(more * size_of::<Entry>())?;
+                self.reserved_bytes += more * size_of::<Entry>();
+                heaps.reserve_exact(more);
             }
-            _ => Offer::Rejected,
+            heaps.extend(std::iter::repeat_n(EMPTY, stride));
+            0..stride
+        } else {
+            live_steps(cells)
+        };
+        let (heaps, mut is_kept) = (heaps.as_mut_slice(), false);
+        for step in steps {
+            let (value, wanted) = (cells[step], self.wanted[step]);
+            let entry = if is_absent(value) { EMPTY } else { Entry { value, series } };
+            if filled < wanted {
+                Heap { order, entries: &mut heaps[step..], stride }.push(filled, entry);
+                is_kept |= entry.series == series;
+            } else if wanted > 0 && order.is_worse(heaps[step], entry) {
+                Heap { order, entries: &mut heaps[step..], stride }.replace_top(wanted, entry);
+                is_kept = true;
+            }
         }
+        Ok(is_kept)
     }
 
-    /// The best as rows: of each series the steps at which it is among them. When there is one step
-    /// only, the best of a group come first; else series ascend.
+    /// The best as rows, of a roster of so many `series`. `meter` is charged for them.
     ///
     /// # Errors
     /// When the query may not go on.
-    pub fn winners(&self, meter: &mut Meter<'_>) -> Result<TopSeries, OpError> {
-        let mut chosen: Vec<(usize, Entry)> = vec![];
-        for (at, heap) in self.heaps.iter().enumerate().filter(|(_, heap)| !heap.is_empty()) {
-            meter.values(heap.len())?;
-            let (group, step) = (at / self.steps, at % self.steps);
-            chosen.extend(self.best(group, step).into_iter().map(|entry| (step, entry)));
-        }
-        if self.steps > 1 {
-            // A series is in one group, whose steps ascend already.
-            meter.sort_by(&mut chosen, |(_, a), (_, b)| a.series.cmp(&b.series))?;
-        }
-        let is_first = |i: &usize| *i == 0 || chosen[*i - 1].1.series != chosen[*i].1.series;
-        let starts = (0..chosen.len()).filter(is_first).collect();
-        Ok(TopSeries { chosen, starts })
-    }
-
-    /// The best of a group at a step, the very best first.
-    #[must_use]
-    pub fn best(&self, group: usize, step: usize) -> Vec<Entry> {
-        let mut best = self.heaps[group * self.steps + step].clone();
-        best.sort_unstable_by(|a, b| {
-            // No two entries are of one series, so that one of them is worse.
-            if self.order.is_worse(*a, *b) {
-                std::cmp::Ordering::Greater
-            } else {
-                std::cmp::Ordering::Less
+    pub fn winners(&mut self, series: usize, meter: &mut Meter<'_>) -> Result<TopSeries, OpError> {
+        let (order, steps) = (self.order, self.wanted.len());
+        meter.charge(series * (size_of::<usize>() + size_of::<u32>()))?;
+        // A counting sort. First `starts` has the end of each series, which then moves back to its start.
+        let mut starts = vec![0; series + 1];
+        self.visit(meter, |_, entry| starts[entry.series as usize] += 1)?;
+        let mut ordered = vec![];
+        if steps == 1 {
+            for heap in &mut self.groups {
+                meter.values(1 + heap.len())?;
+                heap.sort_unstable_by(|a, b| order.compare(*a, *b));
             }
-        });
-        best
-    }
-}
-
-fn rise(order: RankBy, heap: &mut [Entry]) {
-    let mut at = heap.len() - 1;
-    while at > 0 && order.is_worse(heap[at], heap[(at - 1) / 2]) {
-        heap.swap(at, (at - 1) / 2);
-        at = (at - 1) / 2;
-    }
-}
-
-fn sink(order: RankBy, heap: &mut [Entry]) {
-    let mut at = 0;
-    while let Some(left) = heap.get(2 * at + 1) {
-        let right_is_worse =
-            heap.get(2 * at + 2).is_some_and(|right| order.is_worse(*right, *left));
-        let child = 2 * at + 1 + usize::from(right_is_worse);
-        if !order.is_worse(heap[child], heap[at]) {
-            return;
+            self.visit(meter, |_, entry| ordered.push(entry.series))?;
+        } else {
+            ordered.extend((0..series).filter(|it| starts[*it] > 0).map(series_index));
         }
-        heap.swap(at, child);
-        at = child;
+        let mut total = 0;
+        for start in &mut starts {
+            total += *start;
+            *start = total;
+        }
+        meter.charge(total * size_of::<(usize, f64)>())?;
+        let mut chosen = vec![(0, 0.0); total];
+        self.visit(meter, |step, entry| {
+            let start = &mut starts[entry.series as usize];
+            *start -= 1;
+            chosen[*start] = (step, entry.value);
+        })?;
+        Ok(TopSeries { series: ordered, chosen, starts })
+    }
+
+    /// Gives back what was charged.
+    pub fn release(&mut self, rt: &dyn OperatorRuntime) {
+        self.groups = vec![];
+        rt.release(std::mem::take(&mut self.reserved_bytes));
+    }
+
+    /// Shows `visit` each of the best entries, with its step.
+    fn visit(
+        &self,
+        meter: &mut Meter<'_>,
+        mut visit: impl FnMut(usize, Entry),
+    ) -> Result<(), OpError> {
+        let steps = self.wanted.len().max(1);
+        for entries in self.groups.iter().flat_map(|heaps| heaps.chunks(steps)) {
+            meter.values(steps)?;
+            let best = entries.iter().enumerate().filter(|(_, it)| it.series != EMPTY.series);
+            best.for_each(|(step, entry)| visit(step, *entry));
+        }
+        Ok(())
+    }
+}
+
+impl Heap<'_> {
+    fn get(&self, at: usize) -> Entry {
+        self.entries[at * self.stride]
+    }
+
+    fn set(&mut self, at: usize, entry: Entry) {
+        self.entries[at * self.stride] = entry;
+    }
+
+    /// Adds an entry to a heap of `length` entries.
+    fn push(&mut self, length: usize, entry: Entry) {
+        let mut at = length;
+        while at > 0 && self.order.is_worse(entry, self.get((at - 1) / 2)) {
+            self.set(at, self.get((at - 1) / 2));
+            at = (at - 1) / 2;
+        }
+        self.set(at, entry);
+    }
+
+    /// Replaces the worst entry of a heap of `length` entries.
+    fn replace_top(&mut self, length: usize, entry: Entry) {
+        let mut at = 0;
+        while 2 * at + 1 < length {
+            let (left, right) = (2 * at + 1, 2 * at + 2);
+            let is_right = right < length && self.order.is_worse(self.get(right), self.get(left));
+            let child = if is_right { right } else { left };
+            if !self.order.is_worse(self.get(child), entry) {
+                break;
+            }
+            self.set(at, self.get(child));
+            at = child;
+        }
+        self.set(at, entry);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::Ledger;
 
     fn best(order: RankBy, k: usize, values: &[f64]) -> Vec<u32> {
-        let mut rankings = Rankings::new(order, 1, 1);
-        for (series, value) in (0..).zip(values) {
-            rankings.offer(0, 0, k, Entry { value: *value, series });
-        }
-        let best = rankings.best(0, 0).iter().map(|entry| entry.series).collect();
-        // The order of offers does not matter.
-        let mut reversed = Rankings::new(order, 1, 1);
-        for (series, value) in (0..).zip(values).collect::<Vec<_>>().into_iter().rev() {
-            reversed.offer(0, 0, k, Entry { value: *value, series });
-        }
-        assert_eq!(reversed.best(0, 0).iter().map(|it| it.series).collect::<Vec<_>>(), best);
+        let ledger = Ledger::default();
+        let rank = |offers: &mut dyn Iterator<Item = usize>| {
+            let mut rankings = Rankings::new(order, 1, vec![k], &ledger).unwrap();
+            for i in offers {
+                rankings.offer(0, series_index(i), &values[i..=i], &ledger).unwrap();
+            }
+            rankings.winners(values.len(), &mut Meter::new(&ledger)).unwrap().series
+        };
+        let best = rank(&mut (0..values.len()));
+        assert_eq!(rank(&mut (0..values.len()).rev()), best, "the order of offers does not matter");
         best
     }
 
@@ -227,12 +289,11 @@ mod tests {
 
     #[test]
     fn offers_tell_whether_they_count() {
-        let mut rankings = Rankings::new(RankBy::Greatest, 2, 3);
-        let mut offer = |value, series| rankings.offer(1, 2, 1, Entry { value, series });
-        assert_eq!(offer(1.0, 0), Offer::Added);
-        assert_eq!(offer(0.5, 1), Offer::Rejected);
-        assert_eq!(offer(2.0, 2), Offer::Exchanged);
-        assert!(rankings.best(0, 2).is_empty());
-        assert_eq!(rankings.best(1, 2), [Entry { value: 2.0, series: 2 }]);
+        let ledger = Ledger::default();
+        let mut rankings = Rankings::new(RankBy::Greatest, 2, vec![0, 1], &ledger).unwrap();
+        let mut offer = |value, series| rankings.offer(1, series, &[9.0, value], &ledger).unwrap();
+        assert_eq!([offer(1.0, 0), offer(0.5, 1), offer(2.0, 2)], [true, false, true]);
+        let winners = rankings.winners(3, &mut Meter::new(&ledger)).unwrap();
+        assert_eq!((winners.series, winners.chosen), (vec![2], vec![(1, 2.0)]));
     }
 }

@@ -9,7 +9,7 @@ use super::aggregate::AggregateNode;
 use super::binary::{BinaryNode, Operator};
 use super::broadcast::BroadcastNode;
 use super::histogram::HistogramNode;
-use super::limitk::{LimitRatioNode, LimitkNode};
+use super::limit_ratio::LimitRatioNode;
 use super::node::{MapNode, RowNode, Rows};
 use super::quantile::QuantileNode;
 use super::set::SetNode;
@@ -121,8 +121,5 @@ fn start_ranking(
         return Ok(Box::new(QuantileNode::new(parameter.clone(), operand_span, map, steps)));
     }
     let limit = Limit::number(parameter, steps);
-    Ok(match op {
-        AggregateOp::Limitk => Box::new(LimitkNode::new(limit, map, steps, rt)?),
-        _ => Box::new(TopkNode::new(op, span, limit, map, steps, rt)?),
-    })
+    Ok(Box::new(TopkNode::new(op, span, limit, map, steps, rt)?))
 }
