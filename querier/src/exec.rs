@@ -10,10 +10,10 @@
 //!  └ RemoteFragmentExec  fragment #1
 //! ```
 //!
-//! Fragments are polled together, so that a slow one delays no other. The nodes of a fragment are received in parallel
-//! ([`node_fan_in`]), but its sources are merged in their order,
-//! so that sums over the same data have the same bits each time. Dropping the stream drops the inputs, and
-//! with them the calls to the ingesters.
+//! Fragments are read in the stage's order, so that joins stream their many side. The partitions of later ones compute ahead
+//! until their backlogs are full. The nodes of a fragment are received in parallel ([`node_fan_in`]), but its sources are
+//! merged in their order, so that sums over the same data have the same bits each time. Dropping the stream drops the
+//! inputs, and with them the calls to the ingesters.
 
 pub(crate) mod answers;
 pub(crate) mod node_fan_in;
@@ -24,6 +24,7 @@ use std::any::type_name;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
+use std::task::Poll;
 
 use arrow_array::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -36,7 +37,7 @@ use datafusion::physical_plan::{
     ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties,
     ReplaceChildrenOptions,
 };
-use futures::stream::{BoxStream, StreamExt, select_all};
+use futures::stream::{BoxStream, Stream, StreamExt};
 use promql::stage::{BoundStage, RunningStage};
 use promql::tile::TileBuilder;
 
@@ -50,6 +51,8 @@ pub(crate) struct PromqlExec {
     stage: BoundStage,
     /// One for each fragment, in the order of their numbers.
     fragments: Vec<Arc<dyn ExecutionPlan>>,
+    /// For each of them, [`answers::FragmentAnswers::may_pause`].
+    may_pause: Vec<bool>,
     limiter: Arc<QueryLimiter>,
     properties: Arc<PlanProperties>,
 }
@@ -60,6 +63,12 @@ struct Message {
     source: usize,
     /// `None` at its end.
     tile: Option<RecordBatch>,
+}
+
+/// The messages of one fragment.
+struct Input<T> {
+    messages: BoxStream<'static, T>,
+    may_pause: bool,
 }
 
 /// A final stage that is being executed.
@@ -79,6 +88,7 @@ impl PromqlExec {
     pub(crate) fn new(
         stage: BoundStage,
         fragments: Vec<Arc<dyn ExecutionPlan>>,
+        may_pause: Vec<bool>,
         limiter: Arc<QueryLimiter>,
     ) -> Self {
         let schema = TileBuilder::for_series(stage.grid().steps).full_schema();
@@ -88,7 +98,7 @@ impl PromqlExec {
             EmissionType::Both,
             Boundedness::Bounded,
         ));
-        Self { stage, fragments, limiter, properties }
+        Self { stage, fragments, may_pause, limiter, properties }
     }
 
     /// The final stage.
@@ -133,7 +143,8 @@ impl ExecutionPlan for PromqlExec {
             let text = format!("{} needs {wanted} inputs, got {got}", type_name::<Self>());
             return Err(DataFusionError::Internal(text));
         }
-        Ok(Arc::new(Self::new(self.stage.clone(), children, Arc::clone(&self.limiter))))
+        let (stage, may_pause) = (self.stage.clone(), self.may_pause.clone());
+        Ok(Arc::new(Self::new(stage, children, may_pause, Arc::clone(&self.limiter))))
     }
 
     fn with_new_children(
@@ -151,8 +162,9 @@ impl ExecutionPlan for PromqlExec {
         _partition: usize,
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
-        let mut inputs = vec![];
-        for (fragment, plan) in self.fragments.iter().enumerate() {
+        let mut inputs = VecDeque::new();
+        for fragment in self.stage.read_order() {
+            let plan = &self.fragments[fragment];
             let sources = plan.properties().output_partitioning().partition_count();
             let tiles = (0..sources).map(|source| plan.execute(source, Arc::clone(&context)));
             let tiles = futures::stream::iter(tiles.collect::<Result<Vec<_>>>()?);
@@ -161,17 +173,15 @@ impl ExecutionPlan for PromqlExec {
                 let tiles = tiles.map(|tile| tile.map(Some)).chain(end);
                 tiles.map(move |tile| Ok(Message { fragment, source, tile: tile? }))
             });
-            inputs.push(messages.boxed());
+            inputs.push_back(Input {
+                messages: messages.boxed(),
+                may_pause: self.may_pause[fragment],
+            });
         }
-        let inputs = match inputs.pop() {
-            // There is nothing to choose from, which takes a task's bookkeeping for each message.
-            Some(only) if inputs.is_empty() => only,
-            last => select_all(inputs.into_iter().chain(last)).boxed(),
-        };
         let running = Running {
             running: self.stage.start(&*self.limiter).map_err(to_datafusion)?,
             stage: self.stage.clone(),
-            inputs,
+            inputs: in_order(inputs).boxed(),
             limiter: Arc::clone(&self.limiter),
             ready: VecDeque::new(),
             has_ended: false,
@@ -225,6 +235,22 @@ impl Running {
         }
         Ok(())
     }
+}
+
+/// The messages of `inputs`, one after the other. While the first one has none, those that may not pause are read, too.
+fn in_order<T>(mut inputs: VecDeque<Input<T>>) -> impl Stream<Item = T> {
+    futures::stream::poll_fn(move |context| {
+        let mut at = 0;
+        while let Some(input) = inputs.get_mut(at) {
+            let is_read = at == 0 || !input.may_pause;
+            match if is_read { input.messages.poll_next_unpin(context) } else { Poll::Pending } {
+                Poll::Ready(None) => drop(inputs.remove(at)),
+                Poll::Pending => at += 1,
+                message @ Poll::Ready(Some(_)) => return message,
+            }
+        }
+        if inputs.is_empty() { Poll::Ready(None) } else { Poll::Pending }
+    })
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! For tests: ingesters in memory, partition by partition, that run fragments as real ones do.
 
 mod counted;
+mod delays;
 mod tenant_ingesters;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arrow_array::RecordBatch;
@@ -32,6 +33,7 @@ use promql::op::{OpError, OperatorRuntime};
 use promql::roster::SharedRoster;
 use promql::run::{FragmentEnd, FragmentSink, run_fragment};
 
+pub(crate) use delays::JOINS;
 pub(crate) use tenant_ingesters::TenantIngesters;
 
 /// Every kind of fragment, and of operators over them.
@@ -103,6 +105,8 @@ pub(crate) struct MemoryIngesters {
     pub(crate) streams: Arc<AtomicUsize>,
     /// Fragments for the cache wait while a test holds this.
     pub(crate) gate: tokio::sync::RwLock<()>,
+    /// Unless it is 0, messages are delayed randomly.
+    pub(crate) delay_seed: AtomicU64,
     after_rosters: AfterRosters,
     /// Since when partitions have every sample.
     complete_since_ms: AtomicI64,
@@ -173,6 +177,7 @@ impl MemoryIngesters {
             stored_until_ms: AtomicI64::new(TimestampMs::MIN),
             streams: Arc::default(),
             gate: ().into(),
+            delay_seed: AtomicU64::new(0),
             after_rosters: AfterRosters::Tiles,
             complete_since_ms: AtomicI64::new(TimestampMs::MIN),
         }
@@ -320,7 +325,7 @@ impl MemoryIngesters {
             let _alive = &alive;
             message
         });
-        Ok(messages.boxed())
+        Ok(delays::delayed(messages.boxed(), self.delay_seed.load(Ordering::SeqCst), fragment))
     }
 }
 

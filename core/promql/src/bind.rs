@@ -10,7 +10,7 @@ use std::hash::BuildHasher;
 
 use hashbrown::{DefaultHashBuilder, HashTable};
 use model::Labels;
-use model::labels::METRIC_NAME;
+use model::labels::{METRIC_NAME, NameFilter, SelectedLabels};
 
 use crate::ast::{Grouping, Matching};
 use crate::meter::Meter;
@@ -25,7 +25,7 @@ mod sets;
 
 pub(crate) use duplicates::DuplicateMap;
 pub(crate) use histogram::BucketMap;
-pub(crate) use matching::{MatchGroup, MatchTable};
+pub(crate) use matching::MatchTable;
 pub use relabel::Relabel;
 pub(crate) use sets::SetTable;
 
@@ -36,6 +36,9 @@ pub const METADATA_LABELS: [&str; 3] = [METRIC_NAME, METRIC_TYPE, "__unit__"];
 /// The label that holds the metric's type.
 pub(crate) const METRIC_TYPE: &str = "__type__";
 
+/// What a [`KeyIndex`] takes for a key besides its labels, in bytes: a hash and a table entry, with room to grow.
+const KEY_BYTES: usize = 2 * (size_of::<u64>() + size_of::<u32>() + 1);
+
 /// Which group each series belongs to.
 #[derive(Debug, Clone)]
 pub struct GroupMap {
@@ -45,12 +48,13 @@ pub struct GroupMap {
     pub of: Vec<u32>,
 }
 
-/// Numbers distinct keys in order of appearance, without an allocation for a known one.
+/// Numbers distinct labels in order of appearance, without an allocation for known ones.
 #[derive(Debug, Default)]
 pub(crate) struct KeyIndex {
     table: HashTable<u32>,
-    ends: Vec<usize>,
-    bytes: Vec<u8>,
+    keys: Vec<Labels>,
+    /// The hash of each key, so that growing the table reads no labels.
+    hashes: Vec<u64>,
     hasher: DefaultHashBuilder,
 }
 
@@ -70,29 +74,12 @@ impl GroupMap {
             let series = if roster.is_empty() { vec![] } else { vec![Labels::empty()] };
             return Ok(Self { groups: Roster::shared(series), of: vec![0; roster.len()] });
         }
-        let is_without = grouping.is_without;
-        let keep = |name: &[u8]| {
-            let is_listed = grouping.labels.iter().any(|label| label.as_bytes() == name);
-            let is_kept =
-                if is_without { !is_listed && name != METRIC_NAME.as_bytes() } else { is_listed };
-            is_kept && !(drops_name && describes_metric(name))
-        };
-        let (mut index, mut groups, mut key) = (KeyIndex::default(), vec![], vec![]);
-        let of = roster.series.iter().map(|labels| {
-            key.clear();
-            put_labels(&mut key, labels, keep);
-            let group = index.get_or_insert(&key);
-            let mut bytes = 0;
-            if group as usize == groups.len() {
-                let labels = labels.retain_raw(keep);
-                bytes = 2 * labels_bytes(&labels);
-                groups.push(labels);
-            }
-            meter.series(bytes)?;
-            Ok(group)
-        });
-        let of = of.collect::<Result<Vec<u32>, OpError>>()?;
-        let groups = Roster { leaving: leaving(roster, &of), series: groups };
+        let listed = grouping.labels.iter().map(String::as_str);
+        let name = grouping.is_without.then_some(METRIC_NAME);
+        let mut filter = name_filter(listed.chain(name), !grouping.is_without, drops_name);
+        let mut index = KeyIndex::default();
+        let of = index.insert_all(roster, &mut filter, meter)?;
+        let groups = Roster { leaving: leaving(roster, &of), series: index.into_keys() };
         Ok(Self { groups: SharedRoster::new(groups), of })
     }
 
@@ -105,54 +92,61 @@ impl GroupMap {
         rosters: &[SharedRoster],
         meter: &mut Meter<'_>,
     ) -> Result<(SharedRoster, Vec<Vec<u32>>), OpError> {
-        let (mut index, mut merged) = (KeyIndex::default(), vec![]);
-        let mut place = |labels: &Labels| {
-            let group = index.get_or_insert(labels.encoded());
-            let mut bytes = size_of::<u32>();
-            if group as usize == merged.len() {
-                bytes += labels_bytes(labels);
-                merged.push(labels.clone());
-            }
-            meter.series(bytes)?;
-            Ok(group)
-        };
-        let maps = rosters.iter().map(|roster| roster.series.iter().map(&mut place).collect());
+        let (mut index, mut all) = (KeyIndex::default(), NameFilter::except([]));
+        let maps = rosters.iter().map(|roster| {
+            meter.charge(roster.len() * size_of::<u32>())?;
+            index.insert_all(roster, &mut all, meter)
+        });
         let maps = maps.collect::<Result<Vec<Vec<u32>>, OpError>>()?;
-        Ok((Roster::shared(merged), maps))
+        Ok((Roster::shared(index.into_keys()), maps))
     }
 }
 
 impl KeyIndex {
-    /// The number of `key`; the next free one when it is new.
-    pub(crate) fn get_or_insert(&mut self, key: &[u8]) -> u32 {
-        let hash = self.hasher.hash_one(key);
-        let (ends, bytes, hasher) = (&self.ends, &self.bytes, &self.hasher);
-        let key_of = |i: u32| {
-            let start = if i == 0 { 0 } else { ends[i as usize - 1] };
-            &bytes[start..ends[i as usize]]
-        };
-        if let Some(known) = self.table.find(hash, |i| key_of(*i) == key) {
-            return *known;
+    /// The number of `key`. A new key gets the next free one, and is charged.
+    pub(crate) fn get_or_insert(
+        &mut self,
+        key: SelectedLabels<'_>,
+        meter: &mut Meter<'_>,
+    ) -> Result<u32, OpError> {
+        let hash = self.hasher.hash_one(key.encoded());
+        if let Some(known) = self.find(hash, key.encoded()) {
+            return meter.series(0).map(|()| known);
         }
-        let next = series_index(ends.len());
-        self.table.insert_unique(hash, next, |i| hasher.hash_one(key_of(*i)));
-        self.bytes.extend_from_slice(key);
-        self.ends.push(self.bytes.len());
-        next
+        let (next, labels) = (series_index(self.keys.len()), key.to_labels());
+        meter.series(labels_bytes(&labels) + KEY_BYTES)?;
+        self.keys.push(labels);
+        self.hashes.push(hash);
+        self.table.insert_unique(hash, next, |known| self.hashes[*known as usize]);
+        Ok(next)
+    }
+
+    /// For each series of `roster`, the number of the labels that `filter` keeps.
+    fn insert_all(
+        &mut self,
+        roster: &Roster,
+        filter: &mut NameFilter<'_>,
+        meter: &mut Meter<'_>,
+    ) -> Result<Vec<u32>, OpError> {
+        let mut numbers = Vec::with_capacity(roster.len());
+        for labels in &roster.series {
+            numbers.push(self.get_or_insert(filter.select(labels), meter)?);
+        }
+        Ok(numbers)
     }
 
     /// The number of `key`, if it is known.
-    pub(crate) fn get(&self, key: &[u8]) -> Option<u32> {
-        let key_of = |i: u32| {
-            let start = if i == 0 { 0 } else { self.ends[i as usize - 1] };
-            &self.bytes[start..self.ends[i as usize]]
-        };
-        self.table.find(self.hasher.hash_one(key), |i| key_of(*i) == key).copied()
+    fn get(&self, key: &Labels) -> Option<u32> {
+        self.find(self.hasher.hash_one(key.encoded()), key.encoded())
     }
 
-    /// How many distinct keys there are.
-    pub(crate) fn len(&self) -> usize {
-        self.ends.len()
+    fn find(&self, hash: u64, key: &[u8]) -> Option<u32> {
+        self.table.find(hash, |known| self.keys[*known as usize].encoded() == key).copied()
+    }
+
+    /// The keys, in the order of their numbers.
+    pub(crate) fn into_keys(self) -> Vec<Labels> {
+        self.keys
     }
 }
 
@@ -171,11 +165,7 @@ fn leaving(roster: &Roster, group_of: &[u32]) -> Vec<bool> {
 /// The labels without the ones that describe a metric.
 #[must_use]
 pub fn without_name(labels: &Labels) -> Labels {
-    if labels.raw().any(|label| describes_metric(label.name)) {
-        labels.retain_raw(|name| !describes_metric(name))
-    } else {
-        labels.clone()
-    }
+    NameFilter::except(METADATA_LABELS).select(labels).to_labels()
 }
 
 /// The same series without the labels that describe a metric.
@@ -186,7 +176,7 @@ pub fn roster_without_name(
     roster: &Roster,
     meter: &mut Meter<'_>,
 ) -> Result<SharedRoster, OpError> {
-    renamed(roster.series.iter(), meter, without_name)
+    without_names(roster, meter, |_| true)
 }
 
 /// The same series after an operator has made another metric of all of them.
@@ -219,45 +209,57 @@ pub fn remove_leaving(
     if !roster.leaving.contains(&true) {
         return Ok(SharedRoster::clone(roster));
     }
-    let series = roster.series.iter().zip(&roster.leaving);
-    renamed(
-        series,
-        meter,
-        |(labels, is_leaving)| {
-            if *is_leaving { without_name(labels) } else { labels.clone() }
-        },
-    )
+    without_names(roster, meter, |series| roster.is_leaving(series))
 }
 
-/// Series with new labels, one for each of `from`.
-fn renamed<T>(
-    from: impl Iterator<Item = T>,
+/// The same series, of which those that `loses_name` lose the labels that describe a metric.
+fn without_names(
+    roster: &Roster,
     meter: &mut Meter<'_>,
-    name: impl Fn(T) -> Labels,
+    loses_name: impl Fn(usize) -> bool,
 ) -> Result<SharedRoster, OpError> {
-    let series = from.map(|one| {
-        let labels = name(one);
+    let mut filter = NameFilter::except(METADATA_LABELS);
+    let mut series = Vec::with_capacity(roster.len());
+    for (i, labels) in roster.series.iter().enumerate() {
+        let labels = if loses_name(i) { filter.select(labels).to_labels() } else { labels.clone() };
         meter.series(labels_bytes(&labels))?;
-        Ok(labels)
-    });
-    Ok(Roster::shared(series.collect::<Result<_, OpError>>()?))
+        series.push(labels);
+    }
+    Ok(Roster::shared(series))
 }
 
-/// Appends the labels that `keep` wants, in their encoding.
-pub(crate) fn put_labels(out: &mut Vec<u8>, labels: &Labels, keep: impl Fn(&[u8]) -> bool) {
-    for label in labels.raw().filter(|label| keep(label.name)) {
-        out.extend_from_slice(label.encoded);
+/// Keeps only the `listed` labels, or all others. With `drops_name`, it never keeps one that describes a metric.
+fn name_filter<'a>(
+    listed: impl Iterator<Item = &'a str>,
+    keeps_listed: bool,
+    drops_name: bool,
+) -> NameFilter<'a> {
+    let dropped: &[&'a str] = if drops_name { &METADATA_LABELS } else { &[] };
+    if keeps_listed {
+        NameFilter::only(listed.filter(|name| !dropped.contains(name)))
+    } else {
+        NameFilter::except(listed.chain(dropped.iter().copied()))
     }
 }
 
-fn describes_metric(name: &[u8]) -> bool {
-    METADATA_LABELS.iter().any(|label| label.as_bytes() == name)
+/// Keeps the labels that take part in a match.
+fn matched_labels(matching: &Matching) -> NameFilter<'_> {
+    let name = (!matching.is_on).then_some(METRIC_NAME);
+    name_filter(matching.labels.iter().map(String::as_str).chain(name), matching.is_on, false)
 }
 
-/// Whether `name` takes part in a match.
-fn is_matched(matching: &Matching, name: &[u8]) -> bool {
-    let is_listed = matching.labels.iter().any(|label| label.as_bytes() == name);
-    if matching.is_on { is_listed } else { !is_listed && name != METRIC_NAME.as_bytes() }
+/// The match group of each series of both operands, and the number of groups.
+fn match_groups(
+    matching: &Matching,
+    first: &Roster,
+    second: &Roster,
+    meter: &mut Meter<'_>,
+) -> Result<([Vec<u32>; 2], usize), OpError> {
+    meter.charge((first.len() + second.len()) * size_of::<u32>())?;
+    let (mut index, mut filter) = (KeyIndex::default(), matched_labels(matching));
+    let first = index.insert_all(first, &mut filter, meter)?;
+    let second = index.insert_all(second, &mut filter, meter)?;
+    Ok(([first, second], index.keys.len()))
 }
 
 #[cfg(test)]

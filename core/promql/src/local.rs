@@ -123,8 +123,8 @@ impl Local<'_> {
         let context = BindContext { grid, removal, rosters, oldest, sets, is_last };
         let bound = body.tree.bind(&context, self.rt)?;
         let (mut running, mut tiles) = (bound.start(self.rt)?, vec![]);
-        for (fragment, partitions) in inboxes.iter().enumerate() {
-            for (partition, inbox) in partitions.iter().enumerate() {
+        for fragment in bound.read_order() {
+            for (partition, inbox) in inboxes[fragment].iter().enumerate() {
                 let input = bound.input(fragment, partition);
                 for tile in &inbox.tiles {
                     running.push(input, tile, &mut tiles, self.rt)?;

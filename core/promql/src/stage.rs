@@ -48,6 +48,7 @@ mod histogram;
 mod join;
 mod limit_ratio;
 mod node;
+mod order;
 mod quantile;
 mod relate;
 mod running;

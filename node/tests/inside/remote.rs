@@ -277,6 +277,28 @@ async fn no_caller_can_tell_a_cluster_from_one_ingester() {
     bench.stop().await;
 }
 
+/// The two nodes have 14 MB of the many side, which is more than their backlogs and the windows of their streams hold while
+/// the one side is read.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_join_resumes_the_fragment_that_flow_control_has_stopped() {
+    let bench = Bench::start().await;
+    bench.append(frames(&*bench.local)).await;
+    let join = "sum(requests_total*on(instance)group_left()up)";
+    let query = format!("sum_over_time({join}%5B90s:1ms%5D)");
+    let path = format!("/api/v1/query?query={query}&time={}", T0_MS / 1000 + 120);
+    let clients: [Arc<dyn IngesterClient>; 2] =
+        [Arc::clone(&bench.local), Arc::new(bench.remote.clone())];
+    let mut answers = vec![];
+    for client in clients {
+        let own = Context { metrics: Arc::default(), ..bench.context.clone() };
+        let querier = Querier::new(querier::Config::default(), &own, client, None);
+        answers.push(answer(&querier.expect("it starts"), &path).await);
+    }
+    assert!(answers[0].contains(r#""value":["#), "{}", answers[0]);
+    assert_eq!(answers[1], answers[0]);
+    bench.stop().await;
+}
+
 /// As Grafana sends *All* of a variable: each name escaped, inside of a text, inside of a form.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_matcher_may_list_twenty_thousand_machines() {

@@ -7,9 +7,10 @@
 //!  number of a result = variant · (classic + series) + classic histogram | classic + series
 //! ```
 
-use model::{Labels, LabelsBuilder};
+use model::Labels;
+use model::labels::NameFilter;
 
-use super::{KeyIndex, describes_metric, put_labels};
+use super::{KeyIndex, name_filter};
 use crate::meter::Meter;
 use crate::op::OpError;
 use crate::roster::{NameRemoval, Roster, SharedRoster, labels_bytes};
@@ -64,8 +65,8 @@ impl BucketMap {
         variants: &[(String, String)],
         meter: &mut Meter<'_>,
     ) -> Result<Self, OpError> {
-        let (mut index, mut key) = (KeyIndex::default(), vec![]);
-        let mut classic: Vec<Labels> = vec![];
+        let (mut index, mut without_bound) =
+            (KeyIndex::default(), NameFilter::except([BUCKET_LABEL]));
         let mut buckets: Vec<Vec<Bucket>> = vec![];
         let mut of = Vec::with_capacity(roster.len());
         for (series, labels) in (0..).zip(&roster.series) {
@@ -74,11 +75,8 @@ impl BucketMap {
                 of.push(None);
                 continue;
             };
-            key.clear();
-            put_labels(&mut key, labels, |name| name != BUCKET_LABEL.as_bytes());
-            let histogram = index.get_or_insert(&key);
-            if histogram as usize == classic.len() {
-                classic.push(named(labels, removal, |name| name != BUCKET_LABEL.as_bytes()));
+            let histogram = index.get_or_insert(without_bound.select(labels), meter)?;
+            if histogram as usize == buckets.len() {
                 buckets.push(vec![]);
             }
             buckets[histogram as usize].push(Bucket { upper_bound, series });
@@ -88,15 +86,17 @@ impl BucketMap {
             buckets.sort_by(|a, b| a.upper_bound.total_cmp(&b.upper_bound));
         }
         let twin = |(series, labels): (u32, &Labels)| {
-            index.get(labels.encoded()).map(|classic| Twin { series, classic })
+            index.get(labels).map(|classic| Twin { series, classic })
         };
         let twins: Vec<Twin> = (0..).zip(&roster.series).filter_map(twin).collect();
-        let mut twin_series = vec![None; classic.len()];
+        let mut twin_series = vec![None; buckets.len()];
         for twin in &twins {
             twin_series[twin.classic as usize].get_or_insert(twin.series);
         }
-        let native = roster.series.iter().map(|labels| named(labels, removal, |_| true));
-        let plain: Vec<Labels> = classic.into_iter().chain(native).collect();
+        let classic = index.into_keys();
+        let mut kept = name_filter(std::iter::empty(), false, removal == NameRemoval::Immediate);
+        let plain = classic.iter().chain(&roster.series).map(|it| kept.select(it).to_labels());
+        let plain: Vec<Labels> = plain.collect();
         let roster_of_results = results(plain, removal, variants, meter)?;
         let series = SharedRoster::clone(roster);
         Ok(Self { roster: roster_of_results, buckets, of, twins, twin_series, series, removal })
@@ -132,28 +132,19 @@ impl BucketMap {
     }
 }
 
-fn named(labels: &Labels, removal: NameRemoval, keep: impl Fn(&[u8]) -> bool) -> Labels {
-    let drops_name = removal == NameRemoval::Immediate;
-    labels.retain_raw(|name| keep(name) && !(drops_name && describes_metric(name)))
-}
-
 fn results(
     plain: Vec<Labels>,
     removal: NameRemoval,
     variants: &[(String, String)],
     meter: &mut Meter<'_>,
 ) -> Result<SharedRoster, OpError> {
-    let with = |(name, value): &(String, String), labels: &Labels| {
-        let mut builder = LabelsBuilder::from_labels(labels);
-        builder.set(name, value);
-        builder.build()
-    };
+    let mut buffer = vec![];
     let series: Vec<Labels> = if variants.is_empty() {
         plain
     } else {
         let all = variants.iter().flat_map(|it| plain.iter().map(move |labels| (it, labels)));
-        let named = all.map(|(variant, labels)| {
-            let labels = with(variant, labels);
+        let named = all.map(|((name, value), labels)| {
+            let labels = labels.with(name, value, &mut buffer);
             meter.series(labels_bytes(&labels))?;
             Ok(labels)
         });

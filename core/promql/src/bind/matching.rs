@@ -11,10 +11,13 @@
 //! may. Those from which the same labels are copied are one variant: they have the same results.
 //! One-to-one matching is the same with the left operand as the many side and nothing copied.
 
-use model::{FailureKind, Labels, LabelsBuilder};
+use std::sync::Arc;
+
+use model::labels::NameFilter;
+use model::{FailureKind, Labels};
 use smallvec::SmallVec;
 
-use super::{DuplicateMap, KeyIndex, describes_metric, is_matched, put_labels};
+use super::{DuplicateMap, match_groups, matched_labels, name_filter};
 use crate::ast::{BinaryOp, MatchCardinality, Matching};
 use crate::meter::Meter;
 use crate::op::OpError;
@@ -23,7 +26,7 @@ use crate::roster::{NameRemoval, Roster, SharedRoster, labels_bytes, series_inde
 /// Series of both sides whose matching labels agree.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct MatchGroup {
-    /// Series of the many side.
+    /// Series of the many side, ascending.
     pub(crate) many: SmallVec<[u32; 1]>,
     /// Series of the one side.
     pub(crate) variants: SmallVec<[Variant; 1]>,
@@ -36,10 +39,11 @@ pub(crate) struct MatchGroup {
 }
 
 /// Series of the one side from which the same labels are copied.
-#[derive(Debug, Default, Clone)]
+#[derive(Debug, Clone)]
 pub(crate) struct Variant {
     /// The series; none for labels that only a missing one side has.
     pub(crate) ones: SmallVec<[u32; 1]>,
+    copied: Labels,
 }
 
 /// The match groups of a binary operation.
@@ -51,46 +55,41 @@ pub(crate) struct MatchTable {
     pub(crate) many: Vec<u32>,
     /// The group of each series of the one side.
     pub(crate) one: Vec<u32>,
-    /// Result labels. Those with the first variant are numbered as the many side.
+    /// Result labels. Those with the first variant come first, in the order of the many side. A series without a
+    /// partner has no result, so the operators above do nothing for it.
     pub(crate) roster: SharedRoster,
+    /// For each series of the many side that has a partner, its result with the first variant.
+    first_results: Vec<u32>,
     /// Whether some group has several series on its one side.
     pub(crate) has_several_ones: bool,
-    /// Whether some results have equal labels.
-    pub(crate) has_equal_results: bool,
+    /// The results that have equal labels, if there are any.
+    pub(crate) equal_results: Option<Arc<DuplicateMap>>,
     /// How they are matched.
     pub(crate) matching: Matching,
     ones: SharedRoster,
 }
 
 /// What a binary operation makes of labels.
-#[derive(Clone, Copy)]
 struct Naming<'a> {
     matching: &'a Matching,
-    drops_name: bool,
+    /// The labels that take part in the match, which are those of what is filled in.
+    matched: NameFilter<'a>,
+    /// What a result keeps of the many side.
+    kept: NameFilter<'a>,
+    /// What it copies from the one side.
+    copied: NameFilter<'a>,
+    buffer: Vec<u8>,
 }
 
 impl MatchGroup {
-    /// Whether each side has exactly one series, so that nothing can be ambiguous.
-    pub(crate) fn is_simple(&self) -> bool {
-        self.many.len() == 1 && self.filling.is_none() && self.has_one_series()
+    /// The series of the one side.
+    pub(crate) fn ones(&self) -> impl Iterator<Item = u32> {
+        self.variants.iter().flat_map(|variant| variant.ones.iter().copied())
     }
 
     /// Whether the one side has several series.
     pub(crate) fn has_several_ones(&self) -> bool {
-        self.variants.iter().map(|variant| variant.ones.len()).sum::<usize>() > 1
-    }
-
-    /// Whether the one side has exactly one series.
-    fn has_one_series(&self) -> bool {
-        matches!(&self.variants[..], [variant] if variant.ones.len() == 1)
-    }
-
-    /// The result of the `i`-th of the many with a variant.
-    pub(crate) fn result(&self, i: usize, variant: usize) -> u32 {
-        match variant.checked_sub(1) {
-            None => self.many[i],
-            Some(further) => self.further + series_index(further * self.many.len() + i),
-        }
+        self.ones().nth(1).is_some()
     }
 
     /// The result of a variant whose many side is missing.
@@ -114,41 +113,76 @@ impl MatchTable {
     ) -> Result<Self, OpError> {
         let [left, right] = operands;
         let (many, ones) = if is_swapped(matching) { (right, left) } else { (left, right) };
-        let (mut index, mut key) = (KeyIndex::default(), vec![]);
-        let mut group_of = |labels: &Labels| {
-            key.clear();
-            put_labels(&mut key, labels, |name| is_matched(matching, name));
-            meter.series(size_of::<MatchGroup>() + key.len())?;
-            Ok(index.get_or_insert(&key))
-        };
-        let many_groups = many.series.iter().map(&mut group_of);
-        let many_groups = many_groups.collect::<Result<Vec<u32>, OpError>>()?;
-        let one_groups = ones.series.iter().map(&mut group_of);
-        let one_groups = one_groups.collect::<Result<Vec<u32>, OpError>>()?;
-        let mut groups = vec![MatchGroup::default(); index.len()];
+        let ([many_groups, one_groups], groups) = match_groups(matching, many, ones, meter)?;
+        meter.charge(groups * size_of::<MatchGroup>() + 2 * many.len() * size_of::<u32>())?;
+        let mut groups = vec![MatchGroup::default(); groups];
         for (series, group) in (0..).zip(&many_groups) {
             groups[*group as usize].many.push(series);
         }
         let drops_name = op.makes_metric() || (is_bool && removal == NameRemoval::Immediate);
-        let naming = Naming { matching, drops_name };
-        let copied = naming.add_ones(&mut groups, &one_groups, many, ones, meter)?;
-        let roster = naming.results(&mut groups, &copied, many, ones, meter)?;
-        let has_equal_results = DuplicateMap::find(&roster, meter)?.is_some();
-        let leaving = if is_bool && removal == NameRemoval::Delayed {
-            vec![true; roster.len()]
-        } else {
-            vec![]
-        };
+        let mut naming = Naming::new(matching, drops_name);
+        naming.add_ones(&mut groups, &one_groups, many, ones, meter)?;
+        let (mut series, mut first_results) = (vec![], Vec::with_capacity(many.len()));
+        for (labels, group) in many.series.iter().zip(&many_groups) {
+            first_results.push(series_index(series.len()));
+            if let Some(variant) = groups[*group as usize].variants.first() {
+                series.push(naming.result(labels, variant, meter)?);
+            }
+        }
+        naming.add_further_results(&mut series, &mut groups, many, ones, meter)?;
+        let is_leaving = is_bool && removal == NameRemoval::Delayed;
+        let leaving = vec![true; if is_leaving { series.len() } else { 0 }];
+        let roster = SharedRoster::new(Roster { series, leaving });
         Ok(Self {
             has_several_ones: groups.iter().any(MatchGroup::has_several_ones),
-            has_equal_results,
+            equal_results: DuplicateMap::find(&roster, meter)?.map(Arc::new),
             groups,
             many: many_groups,
             one: one_groups,
-            roster: SharedRoster::new(Roster { series: roster.series, leaving }),
+            roster,
+            first_results,
             matching: matching.clone(),
             ones: SharedRoster::clone(ones),
         })
+    }
+
+    /// The group of a series of the many side.
+    pub(crate) fn group_of_many(&self, many: u32) -> &MatchGroup {
+        &self.groups[self.many[many as usize] as usize]
+    }
+
+    /// The result of a series of the many side with a variant of its group.
+    pub(crate) fn result(&self, many: u32, variant: usize) -> u32 {
+        let Some(further) = variant.checked_sub(1) else {
+            return self.first_results[many as usize];
+        };
+        let group = self.group_of_many(many);
+        let position = group.many.partition_point(|other| *other < many);
+        group.further + series_index(further * group.many.len() + position)
+    }
+
+    /// A number that is equal for those results of `group` that must not have values at the same step; `None` if `result`
+    /// conflicts with no other.
+    pub(crate) fn conflict_key(&self, group: &MatchGroup, result: u32) -> Option<u32> {
+        if group.many.len() < 2 {
+            return None;
+        }
+        if self.matching.cardinality == MatchCardinality::OneToOne {
+            return Some(0);
+        }
+        let equal = self.equal_results.as_ref()?;
+        Some(equal.of[result as usize]).filter(|place| equal.sharers[*place as usize] > 1)
+    }
+
+    /// Whether the row of a series of the one side can affect a result, or cause an error.
+    pub(crate) fn needs_one(&self, one: u32) -> bool {
+        let group = &self.groups[self.one[one as usize] as usize];
+        !group.many.is_empty() || group.has_several_ones() || self.matching.fill_left.is_some()
+    }
+
+    /// Whether missing values of either side are filled in.
+    pub(crate) const fn has_filling(&self) -> bool {
+        self.matching.fill_left.is_some() || self.matching.fill_right.is_some()
     }
 
     /// Whether the many side is the right operand.
@@ -166,7 +200,7 @@ impl MatchTable {
     /// step. Text of Prometheus (`VectorBinop`).
     pub(crate) fn duplicate_on_one_side(&self, duplicates: [u32; 2]) -> OpError {
         let labels = duplicates.map(|series| &self.ones.series[series as usize]);
-        let group = labels[0].retain_raw(|name| is_matched(&self.matching, name));
+        let group = matched_labels(&self.matching).select(labels[0]).to_labels();
         // Sorted, so that the text does not depend on the order in which they came.
         let mut texts = labels.map(ToString::to_string);
         texts.sort_unstable();
@@ -198,130 +232,101 @@ fn is_swapped(matching: &Matching) -> bool {
     matching.cardinality == MatchCardinality::OneToMany
 }
 
-/// For each variant of each group, what is copied from it.
-type Copied = Vec<SmallVec<[Vec<String>; 1]>>;
+impl<'a> Naming<'a> {
+    fn new(matching: &'a Matching, drops_name: bool) -> Self {
+        let names = |names: &'a [String]| names.iter().map(String::as_str);
+        let kept = match matching.cardinality {
+            MatchCardinality::OneToOne => {
+                name_filter(names(&matching.labels), matching.is_on, drops_name)
+            }
+            _ => name_filter(names(&matching.include), false, drops_name),
+        };
+        let copied = NameFilter::only(names(&matching.include));
+        Self { matching, matched: matched_labels(matching), kept, copied, buffer: vec![] }
+    }
 
-impl Naming<'_> {
     /// Gives the groups their variants.
     fn add_ones(
-        self,
+        &mut self,
         groups: &mut [MatchGroup],
         one_groups: &[u32],
         many: &Roster,
         ones: &Roster,
         meter: &mut Meter<'_>,
-    ) -> Result<Copied, OpError> {
-        let mut copied: Copied = vec![SmallVec::new(); groups.len()];
-        for (series, group) in (0..).zip(one_groups) {
-            let group = *group as usize;
-            let labels = &ones.series[series as usize];
-            meter.values(copied[group].len())?;
-            meter.series(if self.matching.include.is_empty() {
-                0
-            } else {
-                labels_bytes(labels)
-            })?;
-            let values = self.copied(labels);
-            let variant = variant_of(&mut groups[group], &mut copied[group], values);
-            groups[group].variants[variant].ones.push(series);
+    ) -> Result<(), OpError> {
+        for ((series, labels), group) in (0..).zip(&ones.series).zip(one_groups) {
+            let group = &mut groups[*group as usize];
+            let variant = self.variant_of(group, labels, meter)?;
+            group.variants[variant].ones.push(series);
         }
         if self.matching.fill_right.is_some() {
-            for (group, copied) in groups.iter_mut().zip(&mut copied) {
+            for group in groups {
                 let Some(first) = group.many.first() else { continue };
-                let values = self.copied(&self.matched(&many.series[*first as usize]));
-                group.filling = Some(series_index(variant_of(group, copied, values)));
+                let filled = self.matched.select(&many.series[*first as usize]).to_labels();
+                group.filling = Some(series_index(self.variant_of(group, &filled, meter)?));
             }
         }
-        Ok(copied)
+        Ok(())
     }
 
-    /// The labels of all results; numbers those that are no series of the many side.
-    fn results(
-        self,
+    /// The variant of `group` for a series of the one side; a new one if there is none.
+    fn variant_of(
+        &mut self,
+        group: &mut MatchGroup,
+        one: &Labels,
+        meter: &mut Meter<'_>,
+    ) -> Result<usize, OpError> {
+        meter.values(group.variants.len())?;
+        let copied = self.copied.select(one);
+        let is_equal = |known: &Variant| known.copied.encoded() == copied.encoded();
+        if let Some(known) = group.variants.iter().position(is_equal) {
+            return meter.series(size_of::<u32>()).map(|()| known);
+        }
+        let copied = copied.to_labels();
+        meter.series(labels_bytes(&copied))?;
+        group.variants.push(Variant { ones: SmallVec::new(), copied });
+        Ok(group.variants.len() - 1)
+    }
+
+    /// Appends and numbers the results with variants after the first, and those of a missing many side.
+    fn add_further_results(
+        &mut self,
+        results: &mut Vec<Labels>,
         groups: &mut [MatchGroup],
-        copied: &Copied,
         many: &Roster,
         ones: &Roster,
         meter: &mut Meter<'_>,
-    ) -> Result<Roster, OpError> {
-        let mut series = Vec::with_capacity(many.len());
-        if self.matching.include.is_empty() {
-            for labels in &many.series {
-                series.push(self.kept(labels));
-                meter.series(series.last().map_or(0, labels_bytes))?;
-            }
-        } else {
-            series.resize(many.len(), Labels::empty());
-        }
-        for (group, copied) in groups.iter_mut().zip(copied) {
-            group.further = series_index(series.len());
-            for (variant, values) in copied.iter().enumerate().filter(|(_, it)| !it.is_empty()) {
-                for i in group.many.iter().map(|i| *i as usize) {
-                    let labels = self.named(&many.series[i], values);
-                    meter.series(labels_bytes(&labels))?;
-                    match variant {
-                        0 => series[i] = labels,
-                        _ => series.push(labels),
-                    }
+    ) -> Result<(), OpError> {
+        for group in groups {
+            group.further = series_index(results.len());
+            for variant in group.variants.iter().skip(1) {
+                for series in &group.many {
+                    results.push(self.result(&many.series[*series as usize], variant, meter)?);
                 }
             }
-            group.missing = series_index(series.len());
-            let any = group.variants.iter().find_map(|variant| variant.ones.first());
-            if let (true, Some(one)) = (self.matching.fill_left.is_some(), any) {
-                let matched = self.matched(&ones.series[*one as usize]);
-                series.extend(copied.iter().map(|values| self.named(&matched, values)));
+            group.missing = series_index(results.len());
+            let Some(one) = self.matching.fill_left.and_then(|_| group.ones().next()) else {
+                continue;
+            };
+            let filled = self.matched.select(&ones.series[one as usize]).to_labels();
+            for variant in &group.variants {
+                results.push(self.result(&filled, variant, meter)?);
             }
         }
-        Ok(Roster { series, leaving: vec![] })
+        Ok(())
     }
 
-    /// What is copied from a series of the one side.
-    fn copied(self, one: &Labels) -> Vec<String> {
-        let value = |name: &String| one.get(name).unwrap_or_default().to_owned();
-        self.matching.include.iter().map(value).collect()
+    /// The labels of a result, which are charged.
+    fn result(
+        &mut self,
+        many: &Labels,
+        variant: &Variant,
+        meter: &mut Meter<'_>,
+    ) -> Result<Labels, OpError> {
+        let labels = self.kept.select(many).union(&variant.copied, &mut self.buffer);
+        meter.series(labels_bytes(&labels))?;
+        Ok(labels)
     }
-
-    /// The labels that take part in the match, which are those of what is filled in.
-    fn matched(self, labels: &Labels) -> Labels {
-        labels.retain_raw(|name| is_matched(self.matching, name))
-    }
-
-    /// What a result keeps of the many side.
-    fn kept(self, many: &Labels) -> Labels {
-        let is_one_to_one = self.matching.cardinality == MatchCardinality::OneToOne;
-        many.retain_raw(|name| {
-            let is_listed = self.matching.labels.iter().any(|label| label.as_bytes() == name);
-            let is_kept = !is_one_to_one || is_listed == self.matching.is_on;
-            is_kept && !(self.drops_name && describes_metric(name))
-        })
-    }
-
-    /// The labels of a result.
-    fn named(self, many: &Labels, copied: &[String]) -> Labels {
-        let kept = self.kept(many);
-        if copied.is_empty() {
-            return kept;
-        }
-        let mut builder = LabelsBuilder::from_labels(&kept);
-        for (name, value) in self.matching.include.iter().zip(copied) {
-            builder.set(name, value);
-        }
-        builder.build()
-    }
-}
-
-/// The variant of a group from which `values` are copied; a new one if there is none.
-fn variant_of(
-    group: &mut MatchGroup,
-    copied: &mut SmallVec<[Vec<String>; 1]>,
-    values: Vec<String>,
-) -> usize {
-    if let Some(known) = copied.iter().position(|known| *known == values) {
-        return known;
-    }
-    copied.push(values);
-    group.variants.push(Variant::default());
-    copied.len() - 1
 }
 
 #[cfg(test)]
@@ -395,14 +400,15 @@ mod tests {
         ];
         let bind = |m: &Matching| bind(BinaryOp::Add, m, &left, &right);
         let table = bind(&matching(true, &["a"]));
+        assert_eq!(results(&table), [r#"{a="2"}"#], "a series without a partner has no result");
+        assert_eq!((table.result(1, 0), table.has_several_ones), (0, false));
         assert_eq!((table.many, table.one), (vec![0, 1], vec![1, 2]));
-        assert!(table.groups[1].is_simple() && !table.has_several_ones);
         let table = bind(&matching(false, &["x"]));
         assert_eq!((table.many, table.one), (vec![0, 1], vec![1, 2]));
         let table = bind(&matching(false, &[]));
         assert_eq!((table.many, table.one), (vec![0, 1], vec![2, 3]));
         let table = bind(&matching(true, &[]));
-        assert!(table.has_several_ones && table.has_equal_results);
+        assert!(table.has_several_ones && table.equal_results.is_some());
         assert_eq!(
             table.duplicate_on_one_side([1, 0]).to_string(),
             "found duplicate series for the match group {} on the right hand-side of the \
@@ -425,8 +431,8 @@ mod tests {
         let group = &table.groups[0];
         assert_eq!((group.many.len(), group.variants.len()), (2, 2));
         assert_eq!(group.variants[0].ones[..], [0, 1]);
-        let numbers = [group.result(0, 0), group.result(1, 0), group.result(0, 1)];
-        assert_eq!(numbers, [0, 1, 2]);
+        let numbers = [(0, 0), (1, 0), (0, 1), (1, 1)].map(|(many, of)| table.result(many, of));
+        assert_eq!(numbers, [0, 1, 2, 3]);
         assert_eq!(
             results(&table),
             [
@@ -454,10 +460,10 @@ mod tests {
         assert_eq!((table.groups[1].filling, table.groups[2].filling), (Some(0), None));
         let name = |number: u32| results(&table)[number as usize].clone();
         let group = &table.groups[0];
-        assert_eq!(name(group.result(0, 0)), r#"{a="1", b="x", z="eu"}"#);
-        assert_eq!(name(group.result(0, 1)), r#"{a="1", b="x"}"#);
+        assert_eq!(name(table.result(0, 0)), r#"{a="1", b="x", z="eu"}"#);
+        assert_eq!(name(table.result(0, 1)), r#"{a="1", b="x"}"#);
         assert_eq!(name(group.result_of_missing(0)), r#"{a="1", z="eu"}"#);
-        assert_eq!(name(table.groups[1].result(0, 0)), r#"{a="2", b="x"}"#);
+        assert_eq!(name(table.result(1, 0)), r#"{a="2", b="x"}"#);
         assert_eq!(name(table.groups[2].result_of_missing(0)), r#"{a="3", z="us"}"#);
     }
 }

@@ -1,6 +1,6 @@
 //! `label_replace` and `label_join`: other labels for the same rows.
 
-use model::labels::{LabelsBuilder, METRIC_NAME};
+use model::labels::METRIC_NAME;
 use model::{FailureKind, GoRegex, GoTemplate, Labels};
 
 use crate::meter::Meter;
@@ -74,15 +74,13 @@ impl Relabel {
     /// # Errors
     /// When the query may not go on.
     pub fn apply(&self, roster: &Roster, meter: &mut Meter<'_>) -> Result<SharedRoster, OpError> {
-        let mut leaving = roster.leaving.clone();
+        let (mut leaving, mut buffer) = (roster.leaving.clone(), vec![]);
         let mut relabelled = |(i, labels): (usize, &Labels)| {
             let Some((destination, value)) = self.value(labels) else { return labels.clone() };
             if destination == METRIC_NAME && !leaving.is_empty() {
                 leaving[i] = false;
             }
-            let mut builder = LabelsBuilder::from_labels(labels);
-            builder.set(destination, &value);
-            builder.build()
+            labels.with(destination, &value, &mut buffer)
         };
         let series = roster.series.iter().enumerate().map(|one| {
             let labels = relabelled(one);

@@ -2,7 +2,7 @@
 
 use model::Labels;
 
-use super::{KeyIndex, is_matched, put_labels};
+use super::match_groups;
 use crate::ast::{BinaryOp, Matching};
 use crate::meter::Meter;
 use crate::op::OpError;
@@ -39,21 +39,15 @@ impl SetTable {
         right: &SharedRoster,
         meter: &mut Meter<'_>,
     ) -> Result<Self, OpError> {
-        let (mut index, mut key) = (KeyIndex::default(), vec![]);
-        let mut group_of = |labels: &Labels| {
-            key.clear();
-            put_labels(&mut key, labels, |name| is_matched(matching, name));
-            meter.series(size_of::<Labels>() + 2 * size_of::<u32>() + key.len())?;
-            Ok(index.get_or_insert(&key))
-        };
-        let lefts = left.series.iter().map(&mut group_of).collect::<Result<Vec<u32>, OpError>>()?;
-        let rights =
-            right.series.iter().map(&mut group_of).collect::<Result<Vec<u32>, OpError>>()?;
-        let mut sides = vec![Sides::default(); index.len()];
+        let ([lefts, rights], groups) = match_groups(matching, left, right, meter)?;
+        let mut sides = vec![Sides::default(); groups];
         lefts.iter().for_each(|group| sides[*group as usize].has_left = true);
         rights.iter().for_each(|group| sides[*group as usize].has_right = true);
         let roster = match op {
-            BinaryOp::Or => SharedRoster::new(joined(left, right)),
+            BinaryOp::Or => {
+                meter.charge((left.len() + right.len()) * size_of::<Labels>())?;
+                SharedRoster::new(joined(left, right))
+            }
             _ => SharedRoster::clone(left),
         };
         Ok(Self { left: lefts, right: rights, sides, roster })

@@ -6,15 +6,14 @@
 
 use arrow_array::RecordBatch;
 use hashbrown::HashMap;
-use model::labels::METRIC_NAME;
-use model::{Labels, LabelsBuilder};
+use model::labels::{METRIC_NAME, SelectedLabels};
 
 use crate::ast::Grouping;
 use crate::bind::{GroupMap, KeyIndex};
 use crate::meter::Meter;
 use crate::op::OpError;
 use crate::print::decimal;
-use crate::roster::{Roster, SharedRoster, labels_bytes};
+use crate::roster::{Roster, SharedRoster};
 use crate::row::{Row, RowRef};
 use crate::series_set::SeriesSet;
 use crate::tile::{ABSENT, TileBuilder, TileView, is_absent};
@@ -30,7 +29,6 @@ pub(crate) struct ValueCounts<'a> {
     places: HashMap<(u32, u64), u32>,
     /// The row of each series. Groups that differ only in what is now the value's label share theirs.
     index: KeyIndex,
-    series: Vec<Labels>,
     rows: Vec<Vec<f64>>,
 }
 
@@ -50,7 +48,6 @@ impl<'a> ValueCounts<'a> {
             steps,
             places: HashMap::new(),
             index: KeyIndex::default(),
-            series: vec![],
             rows: vec![],
         }
     }
@@ -84,7 +81,7 @@ impl<'a> ValueCounts<'a> {
 
     /// The series, and the row of each.
     pub(crate) fn finish(self) -> (SharedRoster, Vec<Vec<f64>>) {
-        (Roster::shared(self.series), self.rows)
+        (Roster::shared(self.index.into_keys()), self.rows)
     }
 
     fn count(&mut self, place: u32, step: usize) {
@@ -111,15 +108,11 @@ impl<'a> ValueCounts<'a> {
     ) -> Result<u32, OpError> {
         let mut labels = self.groups.series[group as usize].clone();
         if let Some(label) = self.label {
-            let mut builder = LabelsBuilder::from_labels(&labels);
-            builder.set(label, value);
-            labels = builder.build();
+            labels = labels.with(label, value, &mut vec![]);
         }
-        let place = self.index.get_or_insert(labels.encoded());
-        if place as usize == self.series.len() {
-            let row_bytes = size_of::<Vec<f64>>() + self.steps * size_of::<f64>();
-            meter.series(2 * labels_bytes(&labels) + row_bytes)?;
-            self.series.push(labels);
+        let place = self.index.get_or_insert(SelectedLabels::all(&labels), meter)?;
+        if place as usize == self.rows.len() {
+            meter.charge(size_of::<Vec<f64>>() + self.steps * size_of::<f64>())?;
             self.rows.push(vec![ABSENT; self.steps]);
         }
         Ok(place)

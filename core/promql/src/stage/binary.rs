@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::join::Join;
+use super::join::{Join, Partner};
 use super::node::{RowNode, Rows};
 use crate::ast::{BinaryOp, MatchCardinality, Span};
-use crate::bind::{MatchGroup, MatchTable};
+use crate::bind::MatchTable;
 use crate::downsampled::OldestRead;
 use crate::kernel::element::{OperatorAnnotations, combine};
 use crate::meter::Meter;
@@ -15,9 +15,9 @@ use crate::tile::is_absent;
 
 /// Joins the rows of two operands.
 ///
-/// Where both sides of a match group have one series, the result passes on as soon as the second
-/// row has come. Other groups wait for the end, because whether they are ambiguous is decided
-/// step by step.
+/// The one side [comes first](super::order), and is buffered. A row of the many side then passes at once if it has one
+/// partner and its result conflicts with no other. Other rows wait for the end, because whether they are ambiguous is
+/// decided step by step, and depends on which steps are downsampled.
 #[derive(Debug)]
 pub(super) struct BinaryNode {
     operator: Operator,
@@ -26,13 +26,15 @@ pub(super) struct BinaryNode {
     oldest: [OldestRead; 2],
     /// Rows that wait.
     rows: Sides,
+    /// The partner of each group; empty until the one side has ended.
+    partners: Vec<Partner>,
     /// What is computed at the end.
     pairs: Vec<Pair>,
     /// The group whose pairs are being computed.
     join: Option<Join>,
     scratch: Row,
-    /// What the pairs were charged.
-    pair_bytes: usize,
+    /// What the partners and pairs were charged.
+    reserved_bytes: usize,
 }
 
 /// What is done with two values.
@@ -50,8 +52,10 @@ pub(super) struct Operator {
 pub(super) struct Sides {
     pub(super) many: Rows,
     pub(super) one: Rows,
-    /// At which steps the many side has any value at all; kept only when the one side has
-    /// duplicates, which matter at no other steps.
+    /// The groups in which two series of the one side have values at the same step.
+    pub(super) overlapping: Vec<usize>,
+    /// At which steps the many side has any value at all; kept only when there are such groups, which
+    /// matter at no other steps.
     pub(super) many_steps: Vec<bool>,
     /// How many of the first steps of the many side are downsampled; known at the end.
     pub(super) many_approximate_steps: usize,
@@ -61,8 +65,8 @@ pub(super) struct Sides {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pair {
     pub(super) group: usize,
-    /// Which of the many; `None` where it is missing and filled in.
-    pub(super) many: Option<usize>,
+    /// The series of the many side; `None` where it is missing and filled in.
+    pub(super) many: Option<u32>,
     pub(super) variant: usize,
 }
 
@@ -97,11 +101,40 @@ impl BinaryNode {
         let rows = Sides {
             many: Rows::new(steps, table.many.len()),
             one: Rows::new(steps, table.one.len()),
-            many_steps: vec![false; if table.has_several_ones { steps } else { 0 }],
+            overlapping: vec![],
+            many_steps: vec![],
             many_approximate_steps: 0,
         };
-        let scratch = Row::absent(steps);
-        Self { operator, table, oldest, rows, pairs: vec![], join: None, scratch, pair_bytes: 0 }
+        let (partners, pairs, scratch) = (vec![], vec![], Row::absent(steps));
+        Self {
+            operator,
+            table,
+            oldest,
+            rows,
+            partners,
+            pairs,
+            join: None,
+            scratch,
+            reserved_bytes: 0,
+        }
+    }
+
+    /// Finds the partner of each group, unless that is done. The one side must have ended.
+    fn find_partners(&mut self, rt: &dyn OperatorRuntime) -> Result<(), OpError> {
+        if self.partners.len() == self.table.groups.len() {
+            return Ok(());
+        }
+        let mut meter = Meter::new(rt);
+        meter.charge(self.table.groups.len() * size_of::<Partner>())?;
+        self.partners.reserve_exact(self.table.groups.len());
+        for group in 0..self.table.groups.len() {
+            self.partners.push(Partner::find(&self.table, &mut self.rows, group, &mut meter)?);
+        }
+        if !self.rows.overlapping.is_empty() {
+            self.rows.many_steps = vec![false; self.scratch.steps()];
+        }
+        self.reserved_bytes += meter.finish()?;
+        Ok(())
     }
 
     fn take_many(
@@ -110,67 +143,30 @@ impl BinaryNode {
         row: &mut Row,
         rt: &dyn OperatorRuntime,
     ) -> Result<Option<u32>, OpError> {
+        self.find_partners(rt)?;
         if !self.rows.many_steps.is_empty() {
             for (seen, cell) in self.rows.many_steps.iter_mut().zip(&row.cells) {
                 *seen |= !is_absent(*cell);
             }
             row.histograms.iter().for_each(|at| self.rows.many_steps[at.step as usize] = true);
         }
-        let group = &self.table.groups[self.table.many[series as usize] as usize];
-        if group.variants.is_empty() {
-            return Ok(None);
-        }
-        if let Some(one) = self.only_one(group)
-            && let Some(one) = self.rows.one.get(one)
-        {
-            self.operator.annotations.set_series(series);
-            self.operator.apply(self.table.is_swapped(), row, one, &mut self.scratch);
-            return Ok(row.has_value().then_some(series));
+        let group = self.table.many[series as usize] as usize;
+        match self.partners[group] {
+            Partner::Missing => return Ok(None),
+            Partner::Known { variant, one } => {
+                let result = self.table.result(series, variant as usize);
+                if self.table.conflict_key(&self.table.groups[group], result).is_none()
+                    && let Some(one) = self.rows.one.get(one)
+                {
+                    self.operator.annotations.set_series(series);
+                    self.operator.apply(self.table.is_swapped(), row, one, &mut self.scratch);
+                    return Ok(row.has_value().then_some(result));
+                }
+            }
+            Partner::Undecided => {}
         }
         self.rows.many.insert(series, row.as_ref(), rt)?;
         Ok(None)
-    }
-
-    fn take_one(
-        &mut self,
-        series: u32,
-        row: &mut Row,
-        rt: &dyn OperatorRuntime,
-    ) -> Result<Option<u32>, OpError> {
-        let group = &self.table.groups[self.table.one[series as usize] as usize];
-        if self.only_one(group).is_some()
-            && let Some(many) = self.rows.many.get(group.many[0])
-        {
-            let is_swapped = self.table.is_swapped();
-            self.operator.annotations.set_series(group.many[0]);
-            if is_swapped {
-                combine(
-                    self.operator.op,
-                    self.operator.is_bool,
-                    row,
-                    many,
-                    &mut self.operator.annotations,
-                );
-            } else {
-                self.scratch.copy_from(many);
-                std::mem::swap(row, &mut self.scratch);
-                self.operator.apply(false, row, self.scratch.as_ref(), &mut Row::default());
-            }
-            return Ok(row.has_value().then_some(group.many[0]));
-        }
-        let is_needed = !group.many.is_empty()
-            || group.has_several_ones()
-            || self.table.matching.fill_left.is_some();
-        if is_needed {
-            self.rows.one.insert(series, row.as_ref(), rt)?;
-        }
-        Ok(None)
-    }
-
-    /// The only series of the one side, if nothing about the group can be ambiguous.
-    fn only_one(&self, group: &MatchGroup) -> Option<u32> {
-        let has_filling = self.table.matching.fill_left.is_some();
-        (group.is_simple() && !has_filling).then(|| group.variants[0].ones[0])
     }
 
     /// Where a side must be unique and is [downsampled](crate::downsampled), keeps one series of each group at each step.
@@ -182,34 +178,31 @@ impl BinaryNode {
             return Ok(());
         }
         let table = &self.table;
-        let is_one_to_one = table.matching.cardinality == MatchCardinality::OneToOne;
-        for group in &table.groups {
-            if is_one_to_one && group.many.len() > 1 {
+        if table.matching.cardinality == MatchCardinality::OneToOne {
+            for group in table.groups.iter().filter(|group| group.many.len() > 1) {
                 self.rows.many.keep_most_plausible(&group.many, many_steps, meter)?;
             }
-            if group.has_several_ones() {
-                let ones = group.variants.iter().flat_map(|variant| variant.ones.iter().copied());
-                let mut ones: Vec<u32> = ones.collect();
-                meter.sort_by(&mut ones, |a, b| table.compare_ones(*a, *b))?;
-                self.rows.one.keep_most_plausible(&ones, one_steps, meter)?;
-            }
+        }
+        for group in &self.rows.overlapping {
+            let mut ones: Vec<u32> = table.groups[*group].ones().collect();
+            meter.sort_by(&mut ones, |a, b| table.compare_ones(*a, *b))?;
+            self.rows.one.keep_most_plausible(&ones, one_steps, meter)?;
         }
         Ok(())
     }
 
-    /// Lists the results of a group; none of a simple one, whose result has passed on already.
+    /// Lists the results of a group that have not passed already.
     fn list(&mut self, group: usize, meter: &mut Meter<'_>) -> Result<(), OpError> {
         let of = &self.table.groups[group];
-        meter.values(1)?;
-        if self.only_one(of).is_some() {
-            return Ok(());
-        }
-        meter.charge((of.many.len() + 1) * of.variants.len() * size_of::<Pair>())?;
         for variant in 0..of.variants.len() {
-            let pairs = (0..of.many.len()).map(|many| Pair { group, many: Some(many), variant });
-            self.pairs.extend(pairs);
+            let before = self.pairs.len();
+            let waiting = of.many.iter().filter(|many| self.rows.many.get(**many).is_some());
+            self.pairs.extend(waiting.map(|many| Pair { group, many: Some(*many), variant }));
+            meter.values(1 + of.many.len())?;
+            meter.charge((self.pairs.len() - before) * size_of::<Pair>())?;
         }
         if self.table.matching.fill_left.is_some() {
+            meter.charge(of.variants.len() * size_of::<Pair>())?;
             let pairs = (0..of.variants.len()).map(|variant| Pair { group, many: None, variant });
             self.pairs.extend(pairs);
         }
@@ -225,21 +218,24 @@ impl RowNode for BinaryNode {
         row: &mut Row,
         rt: &dyn OperatorRuntime,
     ) -> Result<Option<u32>, OpError> {
-        if (operand == 0) == self.table.is_swapped() {
-            self.take_one(series, row, rt)
-        } else {
-            self.take_many(series, row, rt)
+        if operand == usize::from(self.table.is_swapped()) {
+            return self.take_many(series, row, rt);
         }
+        if self.table.needs_one(series) {
+            self.rows.one.insert(series, row.as_ref(), rt)?;
+        }
+        Ok(None)
     }
 
     fn close(&mut self, rt: &dyn OperatorRuntime) -> Result<usize, OpError> {
+        self.find_partners(rt)?;
         let mut meter = Meter::new(rt);
         self.resolve_overlaps(&mut meter)?;
         Join::check_ones(&self.table, &self.rows, &mut meter)?;
         for group in 0..self.table.groups.len() {
             self.list(group, &mut meter)?;
         }
-        self.pair_bytes = meter.finish()?;
+        self.reserved_bytes += meter.finish()?;
         Ok(self.pairs.len())
     }
 
@@ -261,13 +257,11 @@ impl RowNode for BinaryNode {
             return Ok(None);
         }
         let Some(one) = &join.variants[pair.variant] else { return Ok(None) };
-        let many = pair.many.map_or(u32::MAX, |many| self.table.groups[pair.group].many[many]);
-        self.operator.annotations.set_series(many);
+        self.operator.annotations.set_series(pair.many.unwrap_or(u32::MAX));
         self.operator.apply(self.table.is_swapped(), row, one.as_ref(), &mut self.scratch);
-        let group = &self.table.groups[pair.group];
         let result = match pair.many {
-            Some(many) => group.result(many, pair.variant),
-            None => group.result_of_missing(pair.variant),
+            Some(many) => self.table.result(many, pair.variant),
+            None => self.table.groups[pair.group].result_of_missing(pair.variant),
         };
         Ok(row.has_value().then_some(result))
     }
@@ -279,7 +273,7 @@ impl RowNode for BinaryNode {
         if let Some(join) = self.join.take() {
             join.release(rt);
         }
-        rt.release(std::mem::take(&mut self.pair_bytes));
+        rt.release(std::mem::take(&mut self.reserved_bytes));
         self.rows.many.release(rt);
         self.rows.one.release(rt);
     }

@@ -85,10 +85,10 @@ impl<'a> Binder<'a> {
         Ok((root.roster, root.oldest))
     }
 
-    /// So many rows of the present grid will be held together.
-    pub(super) const fn keeps(&mut self, rows: usize) {
+    /// An operator will hold so many rows of the present grid together. Another one may have released its own by then.
+    pub(super) fn keeps(&mut self, rows: usize) {
         let cells = rows.saturating_mul(self.grid.steps);
-        self.needs.bytes = self.needs.bytes.saturating_add(cells.saturating_mul(size_of::<f64>()));
+        self.needs.bytes = self.needs.bytes.max(cells.saturating_mul(size_of::<f64>()));
     }
 
     pub(super) fn bind(&mut self, stage: &FinalStage) -> Bound {
@@ -268,15 +268,21 @@ impl<'a> Binder<'a> {
 
     /// Lets series with equal labels become one, if there are any.
     pub(super) fn unique(&mut self, producer: Producer, refuses: bool) -> Bound {
-        match DuplicateMap::find(&producer.roster, &mut self.meter)? {
-            None => Ok(producer),
-            Some(map) => {
-                let roster = SharedRoster::clone(&map.roster);
-                let names = SharedRoster::clone(&producer.roster);
-                let kind = NodeKind::Unique { map: Arc::new(map), names, refuses };
-                Ok(self.node(&[producer], roster, kind))
-            }
-        }
+        let map = DuplicateMap::find(&producer.roster, &mut self.meter)?;
+        Ok(self.merge_equal(producer, map.map(Arc::new), refuses))
+    }
+
+    /// As [`Binder::unique`], where the equal series are known.
+    pub(super) fn merge_equal(
+        &mut self,
+        producer: Producer,
+        map: Option<Arc<DuplicateMap>>,
+        refuses: bool,
+    ) -> Producer {
+        let Some(map) = map else { return producer };
+        let roster = SharedRoster::clone(&map.roster);
+        let names = SharedRoster::clone(&producer.roster);
+        self.node(&[producer], roster, NodeKind::Unique { map, names, refuses })
     }
 
     /// The same series, all of which lose their names at the end.

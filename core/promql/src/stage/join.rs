@@ -1,13 +1,26 @@
-//! One match group of a binary operation in which something may be ambiguous or missing.
+//! One match group of a binary operation: its partner, or the join of a group in which something may be ambiguous or missing.
+
+use hashbrown::HashMap;
 
 use super::binary::{Operator, Pair, Sides};
-use crate::ast::MatchCardinality;
 use crate::bind::MatchTable;
 use crate::kernel::element::is_defined;
 use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
-use crate::row::{Cell, Row, RowRef};
+use crate::roster::series_index;
+use crate::row::{Cell, Row, RowRef, live_steps};
 use crate::tile::{ABSENT, is_absent};
+
+/// What the many side of a group is joined with, as far as the one side tells.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Partner {
+    /// Nothing, so the group has no result.
+    Missing,
+    /// The row of series `one`, which has the values of all series of `variant`. No other variant has any.
+    Known { variant: u32, one: u32 },
+    /// A [`Join`] decides it step by step, at the end.
+    Undecided,
+}
 
 /// The one side of a group, and what has been joined with it so far.
 #[derive(Debug)]
@@ -19,9 +32,53 @@ pub(super) struct Join {
     /// At which steps a missing many side is not filled in: there has been a result, or the one side
     /// is missing, too. Kept only where it would be.
     matched: Vec<bool>,
-    /// Results that must not meet at a step: the first of them, and at which steps there was one.
-    taken: Vec<(u32, Vec<bool>)>,
+    /// For each [`MatchTable::conflict_key`], at which steps there was a result.
+    taken: HashMap<u32, Vec<bool>>,
     reserved_bytes: usize,
+}
+
+impl Partner {
+    /// Looks at the one side of a group, which has ended, and adds the group to [`Sides::overlapping`] if it belongs there.
+    ///
+    /// # Errors
+    /// When the query may not go on.
+    pub(super) fn find(
+        table: &MatchTable,
+        rows: &mut Sides,
+        group: usize,
+        meter: &mut Meter<'_>,
+    ) -> Result<Self, OpError> {
+        let of = &table.groups[group];
+        meter.values(1)?;
+        let mut present = of.ones().filter_map(|one| Some((one, rows.one.get(one)?)));
+        let Some((one, first)) = present.next() else {
+            return Ok(if of.filling.is_some() { Self::Undecided } else { Self::Missing });
+        };
+        let mut merged: Option<Row> = None;
+        for (_, row) in present {
+            meter.values(row.cells.len())?;
+            let merged = merged.get_or_insert_with(|| owned(first));
+            if overlap(merged.as_ref(), row) {
+                rows.overlapping.push(group);
+                return Ok(Self::Undecided);
+            }
+            merge(merged, row);
+        }
+        let has_row = |variant: &usize| {
+            of.variants[*variant].ones.iter().any(|one| rows.one.get(*one).is_some())
+        };
+        let mut variants = (0..of.variants.len()).filter(has_row);
+        let (Some(variant), None, false) = (variants.next(), variants.next(), table.has_filling())
+        else {
+            return Ok(Self::Undecided);
+        };
+        if let Some(merged) = merged {
+            // Series that succeed each other, as after a restart of their exporter, are one partner.
+            rows.one.replace(one, merged.as_ref(), meter.runtime())?;
+            of.ones().filter(|other| *other != one).for_each(|other| rows.one.remove(other));
+        }
+        Ok(Self::Known { variant: series_index(variant), one })
+    }
 }
 
 impl Join {
@@ -35,11 +92,10 @@ impl Join {
         rows: &Sides,
         meter: &mut Meter<'_>,
     ) -> Result<(), OpError> {
-        let has_filling = table.matching.fill_left.is_some() || table.matching.fill_right.is_some();
         let mut duplicates = vec![];
-        for group in table.groups.iter().filter(|group| group.has_several_ones()) {
-            let ones = group.variants.iter().flat_map(|variant| variant.ones.iter().copied());
-            duplicates.extend(first_duplicate(table, rows, ones.collect(), has_filling, meter)?);
+        for group in &rows.overlapping {
+            let ones = table.groups[*group].ones().collect();
+            duplicates.extend(first_duplicate(table, rows, ones, meter)?);
         }
         let earlier = |a: &Duplicate, b: &Duplicate| {
             a.step.cmp(&b.step).then_with(|| table.compare_ones(a.later, b.later))
@@ -66,8 +122,7 @@ impl Join {
         rt.reserve(reserved_bytes)?;
         let merged = |ones: &[u32]| {
             let mut rows = ones.iter().filter_map(|series| rows.one.get(*series));
-            let mut merged = Row::default();
-            merged.copy_from(rows.next()?);
+            let mut merged = owned(rows.next()?);
             rows.for_each(|row| merge(&mut merged, row));
             Some(merged)
         };
@@ -88,7 +143,7 @@ impl Join {
                 }
             }
         }
-        Ok(Self { group, variants, matched, taken: vec![], reserved_bytes })
+        Ok(Self { group, variants, matched, taken: HashMap::new(), reserved_bytes })
     }
 
     /// Gives back what was charged.
@@ -118,7 +173,7 @@ impl Join {
             }
             return Ok(true);
         };
-        let Some(kept) = rows.many.get(group.many[many]) else { return Ok(false) };
+        let Some(kept) = rows.many.get(many) else { return Ok(false) };
         row.copy_from(kept);
         let defined = |step: &usize| {
             let (many, one) = (row.at(*step), one.at(*step));
@@ -128,17 +183,8 @@ impl Join {
         if !self.matched.is_empty() {
             (0..one.steps()).filter(defined).for_each(|step| self.matched[step] = true);
         }
-        let is_one_to_one = table.matching.cardinality == MatchCardinality::OneToOne;
-        if group.many.len() > 1 && (is_one_to_one || table.has_equal_results) {
-            let labels = |result: u32| &table.roster.series[result as usize];
-            let result = group.result(many, pair.variant);
-            let is_same = |first: u32| is_one_to_one || labels(first) == labels(result);
-            let known = self.taken.iter().position(|(first, _)| is_same(*first));
-            let place = known.unwrap_or(self.taken.len());
-            if known.is_none() {
-                self.taken.push((result, vec![false; one.steps()]));
-            }
-            let taken = &mut self.taken[place].1;
+        if let Some(key) = table.conflict_key(group, table.result(many, pair.variant)) {
+            let taken = self.taken.entry(key).or_insert_with(|| vec![false; one.steps()]);
             for step in (rows.many_approximate_steps..one.steps()).filter(defined) {
                 if std::mem::replace(&mut taken[step], true) {
                     return Err(table.several_matches());
@@ -163,7 +209,6 @@ fn first_duplicate(
     table: &MatchTable,
     rows: &Sides,
     mut ones: Vec<u32>,
-    has_filling: bool,
     meter: &mut Meter<'_>,
 ) -> Result<Option<Duplicate>, OpError> {
     meter.sort_by(&mut ones, |a, b| table.compare_ones(*a, *b))?;
@@ -175,7 +220,7 @@ fn first_duplicate(
         let is_present = |step: &usize| !matches!(row.at(*step), Cell::Absent);
         for step in (0..owners.len()).filter(is_present) {
             let earlier = owners[step].replace(later);
-            let matters = rows.many_steps[step] || has_filling;
+            let matters = rows.many_steps[step] || table.has_filling();
             let is_earlier = first.as_ref().is_none_or(|first| step < first.step);
             if let (Some(earlier), true, true) = (earlier, matters, is_earlier) {
                 first = Some(Duplicate { step, earlier, later });
@@ -185,12 +230,21 @@ fn first_duplicate(
     Ok(first)
 }
 
+fn owned(row: RowRef<'_>) -> Row {
+    Row { cells: row.cells.to_vec(), histograms: row.histograms.to_vec() }
+}
+
+/// Whether both rows have a value at some step.
+fn overlap(a: RowRef<'_>, b: RowRef<'_>) -> bool {
+    let histogram_steps = a.histograms.iter().chain(b.histograms).map(|at| at.step as usize);
+    let is_shared = |step: usize| a.has_value_at(step) && b.has_value_at(step);
+    live_steps(b.cells).chain(histogram_steps).any(is_shared)
+}
+
 /// Takes over the values of `other`, which has none where `row` has one.
 fn merge(row: &mut Row, other: RowRef<'_>) {
-    for (step, cell) in row.cells.iter_mut().enumerate() {
-        if !is_absent(other.cells[step]) {
-            *cell = other.cells[step];
-        }
+    for (cell, other) in row.cells.iter_mut().zip(other.cells) {
+        *cell = if is_absent(*other) { *cell } else { *other };
     }
     row.histograms.extend_from_slice(other.histograms);
     row.histograms.sort_by_key(|at| at.step);

@@ -59,7 +59,9 @@ pub(super) struct Rows {
     /// One more than the row of each series; 0 for none.
     places: Vec<u32>,
     rows: usize,
-    /// Blocks of [`rows_per_tile`] rows, so that growing never copies.
+    /// At most [`rows_per_tile`].
+    block_rows: usize,
+    /// Blocks of rows, so that growing never copies.
     blocks: Vec<Vec<f64>>,
     /// Of the rows that have any.
     histograms: HashMap<u32, Vec<StepHistogram>>,
@@ -76,6 +78,7 @@ impl Rows {
             steps,
             places: vec![0; series],
             rows: 0,
+            block_rows: rows_per_tile(steps).min(series.max(1)),
             blocks: vec![],
             histograms: HashMap::new(),
             reserved_bytes: 0,
@@ -124,7 +127,7 @@ impl Rows {
         row: RowRef<'_>,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
-        let in_block = rows_per_tile(self.steps);
+        let in_block = self.block_rows;
         if self.rows.is_multiple_of(in_block) {
             let places = if self.rows == 0 { self.places.len() } else { 0 };
             let bytes = in_block * self.steps * size_of::<f64>() + places * size_of::<u32>();
@@ -149,6 +152,12 @@ impl Rows {
         let Some(cells) = self.cells_mut(series) else { return self.insert(series, row, rt) };
         cells.copy_from_slice(row.cells);
         self.set_histograms(series, row.histograms, rt)
+    }
+
+    /// Forgets the row of `series`, if there is one. Its memory stays charged.
+    pub(super) fn remove(&mut self, series: u32) {
+        self.places[series as usize] = 0;
+        self.histograms.remove(&series);
     }
 
     fn set_histograms(
@@ -185,7 +194,7 @@ impl Rows {
 
     fn cells(&self, series: u32) -> Option<&[f64]> {
         let place = (self.places[series as usize] as usize).checked_sub(1)?;
-        let in_block = rows_per_tile(self.steps);
+        let in_block = self.block_rows;
         let start = place % in_block * self.steps;
         Some(&self.blocks[place / in_block][start..start + self.steps])
     }
@@ -194,7 +203,7 @@ impl Rows {
     /// a number to a step that has a histogram; [`Rows::replace`] can.
     pub(super) fn cells_mut(&mut self, series: u32) -> Option<&mut [f64]> {
         let place = (self.places[series as usize] as usize).checked_sub(1)?;
-        let in_block = rows_per_tile(self.steps);
+        let in_block = self.block_rows;
         let start = place % in_block * self.steps;
         Some(&mut self.blocks[place / in_block][start..start + self.steps])
     }

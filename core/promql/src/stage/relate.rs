@@ -13,7 +13,7 @@ use crate::bind::{BucketMap, GroupMap, MatchTable, SetTable};
 use crate::fragment::ScalarOperand;
 use crate::meter::Meter;
 use crate::op::OpError;
-use crate::roster::SharedRoster;
+use crate::roster::{SharedRoster, series_index};
 
 impl Binder<'_> {
     pub(super) fn bind_binary(
@@ -28,10 +28,14 @@ impl Binder<'_> {
         let (removal, meter) = (self.context.removal, &mut self.meter);
         let table = MatchTable::bind(op, is_bool, matching, removal, rosters, meter)?;
         let roster = SharedRoster::clone(&table.roster);
-        let has_equal_results = table.has_equal_results;
+        let equal_results = table.equal_results.clone();
+        // The rows of the one side are buffered, so a join that cannot fit is refused before it reads a sample.
+        let ones = &operands[usize::from(!table.is_swapped())];
+        let unused = (0..series_index(ones.roster.len())).filter(|one| !table.needs_one(*one));
+        self.keeps(ones.rows.saturating_sub(unused.count()));
         let kind = NodeKind::Binary { op, is_bool, span, table: Arc::new(table) };
         let result = self.node(&operands, roster, kind);
-        if has_equal_results { self.unique(result, false) } else { Ok(result) }
+        Ok(self.merge_equal(result, equal_results, false))
     }
 
     pub(super) fn bind_aggregate(

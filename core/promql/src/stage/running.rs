@@ -6,6 +6,7 @@ use std::sync::Arc;
 use arrow_array::RecordBatch;
 
 use super::node::RowNode;
+use super::order::EarlyRows;
 use super::traced::TracedNode;
 use super::{Bound, BoundNode, LeafKind, NodeKind, Target};
 use crate::ast::{AggregateOp, Span};
@@ -50,6 +51,8 @@ struct RunningNode {
     /// Operands that have not ended.
     open: usize,
     node: Box<dyn RowNode>,
+    /// Of a join, until its first operand has ended.
+    early: Option<EarlyRows>,
 }
 
 impl BoundNode {
@@ -91,7 +94,7 @@ impl RunningStage {
             if rt.observer().is_some() {
                 running = Box::new(TracedNode::new(number, running));
             }
-            Ok(RunningNode { open: node.operands.len(), node: running })
+            Ok(RunningNode { open: node.operands.len(), node: running, early: EarlyRows::of(node) })
         });
         let nodes = nodes.collect::<Result<_, OpError>>()?;
         let (row, output) = (Row::absent(steps), TileBuilder::for_series(steps));
@@ -134,6 +137,10 @@ impl RunningStage {
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
         while let Some(Target { node, operand }) = target {
+            if let Some(early) = self.nodes[node].early.as_mut().filter(|it| it.operand == operand)
+            {
+                return early.insert(&self.bound.nodes[node], series, &self.row, rt);
+            }
             match self.nodes[node].node.take(operand, series, &mut self.row, rt)? {
                 Some(passed) => series = passed,
                 None => return Ok(()),
@@ -209,6 +216,24 @@ impl RunningStage {
         self.close_operand(target, out, rt)
     }
 
+    /// The first operand of a join has ended, so the join takes the rows that have waited for that.
+    fn push_early(
+        &mut self,
+        node: usize,
+        early: EarlyRows,
+        out: &mut Vec<RecordBatch>,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        let (target, mut meter) = (Target { node, operand: early.operand }, Meter::new(rt));
+        for (series, row) in early.iter() {
+            meter.values(row.cells.len())?;
+            self.row.copy_from(row);
+            self.push_row(Some(target), series, out, rt)?;
+        }
+        early.release(rt);
+        Ok(())
+    }
+
     /// An operand of a node has ended; ends the node, too, when it was the last one.
     fn close_operand(
         &mut self,
@@ -216,7 +241,10 @@ impl RunningStage {
         out: &mut Vec<RecordBatch>,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
-        while let Some(Target { node, .. }) = target {
+        while let Some(Target { node, operand }) = target {
+            if let Some(early) = self.nodes[node].early.take_if(|it| it.operand != operand) {
+                self.push_early(node, early, out, rt)?;
+            }
             self.nodes[node].open -= 1;
             if self.nodes[node].open > 0 {
                 return Ok(());

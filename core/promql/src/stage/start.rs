@@ -64,7 +64,7 @@ impl NodeKind {
                 Box::new(BinaryNode::new(operator, Arc::clone(table), operands, steps))
             }
             Self::SetOperator { op, table } => {
-                Box::new(SetNode::new(*op, Arc::clone(table), steps))
+                Box::new(SetNode::new(*op, Arc::clone(table), steps, rt)?)
             }
             Self::Ranking { op, parameter, spans, map } => {
                 return start_ranking(*op, parameter, *spans, map, steps, rt);

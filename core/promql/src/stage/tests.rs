@@ -6,6 +6,8 @@ use crate::fragment::{RangeFunction, Window};
 use crate::memory::MemorySource;
 use crate::testing::{Sent, Series, finish, fragment, labels, partial, run};
 
+mod streaming;
+
 const SAME_LABELS: &str = "vector cannot contain metrics with the same labelset";
 const INSTANT: Window = Window::Instant { lookback_ms: 300_000 };
 

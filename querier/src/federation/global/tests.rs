@@ -19,7 +19,9 @@ use tower::util::ServiceExt;
 
 use crate::Querier;
 use crate::federation::tenants::tests::{T0, TENANT_QUERIES, answer, are_close, get, querier};
-use crate::testing::{MemoryIngesters, QUERIES, SERIES, Series, TenantIngesters, labels, series};
+use crate::testing::{
+    JOINS, MemoryIngesters, QUERIES, SERIES, Series, TenantIngesters, labels, series,
+};
 
 /// A querier that listens on loopback.
 struct Remote {
@@ -166,6 +168,22 @@ async fn sources_are_as_one_cluster_whose_series_have_their_labels() {
                 [ask(&global, route, &parameters).await, ask(&one, route, &parameters).await]
                     .map(normalized);
             assert!(are_close(&pair[0], &pair[1]), "{route} {query}:\n{}\n{}", pair[0], pair[1]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn delayed_fragments_change_no_bit_of_a_join_over_sources() {
+    let remote = Remote::start(stored("b")).await;
+    let sources = section(&[remote.entry("b", "varve", "labels: {region: b}")]);
+    let ingesters = Arc::new(MemoryIngesters::new(3, stored("a")));
+    let global = configured(querier(Arc::<MemoryIngesters>::clone(&ingesters), false), &sources);
+    for query in JOINS.map(|query| query.replace("on (instance)", "on (instance, region)")) {
+        let expected = instant(&global, &query, &[]).await;
+        assert_eq!(vector(&expected).len(), 1, "{query}");
+        for seed in [1, 2, 3, 0] {
+            ingesters.delay_seed.store(seed, Ordering::SeqCst);
+            assert_eq!(instant(&global, &query, &[]).await, expected, "{query}");
         }
     }
 }

@@ -46,6 +46,22 @@ async fn memory() {
     assert_eq!(status, 503, "{text}");
 }
 
+#[tokio::test]
+async fn a_join_whose_one_side_cannot_fit_is_refused_before_it_runs() {
+    let series = (0..400).map(|i: i32| {
+        (labels(&[("__name__", "m"), ("i", &i.to_string())]), vec![(T0 * 1000, 1.0)])
+    });
+    let config = Config { query_memory_bytes_max: 2 << 20, ..Config::default() };
+    let fixture = Fixture::with_config(MemoryIngesters::new(1, series), config);
+    let (start, end) = (T0.to_string(), (T0 + 999).to_string());
+    for (query, status) in [("sum(m * m)", 422), ("sum(m * on () group_left () count(m))", 200)] {
+        let parameters = [("query", query), ("start", &start), ("end", &end), ("step", "1")];
+        let (found, body) = fixture.get("/api/v1/query_range", &parameters).await;
+        assert_eq!(found.as_u16(), status, "{query}: {body:.300}");
+        assert_eq!(status == 422, body.contains("query needs at least "), "{body:.300}");
+    }
+}
+
 /// Metadata and exemplars that a mebibyte does not hold.
 fn with_much_beside(ingesters: MemoryIngesters) -> MemoryIngesters {
     let (family, help, unit) = ("m".to_owned(), "x".repeat(2 << 20), String::new());

@@ -8,6 +8,7 @@ use sources::Sources;
 use tokio::net::TcpListener;
 
 use super::*;
+use crate::testing::JOINS;
 
 const REPLICAS: &str = "query: {replica_labels: [replica, pod]}";
 
@@ -179,4 +180,23 @@ async fn downsampled_replicas_have_the_graph_of_one_replica_and_say_that_it_is_a
     }
     let recent = json(&answer(&pair, range("rate(http_total[1m])", 120, 5, 60)).await);
     assert_eq!((&recent["status"], &recent["infos"]), (&Value::from("success"), &Value::Null));
+}
+
+#[tokio::test]
+async fn delayed_fragments_change_no_bit_of_a_join_with_or_without_the_archive() {
+    let history = History::new(5);
+    let mut sides = Sides::new(&history, &history, 3, features(false));
+    sides.hand_over(&history, false).await;
+    // Queries that begin before midnight read the archive.
+    for (query, start) in JOINS.into_iter().flat_map(|query| [(query, -300), (query, 400)]) {
+        let mut answers = vec![];
+        for seed in 0..4 {
+            sides.ingesters.delay_seed.store(seed, Ordering::SeqCst);
+            let uncached = format!("{}&nocache=1", range(query, start, 40, STEP).uri());
+            let request = Request::get(uncached).body(Body::empty()).unwrap();
+            answers.push(answer(&sides.divided, request).await);
+        }
+        assert_eq!(answers[0].0, 200, "{query}: {}", text(&answers[0].1));
+        assert!(answers.iter().all(|it| *it == answers[0]), "{query} from {start}");
+    }
 }
