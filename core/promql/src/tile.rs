@@ -154,7 +154,7 @@ impl TileBuilder {
     /// Whether the tile should be taken before the next row.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.len() >= rows_per_tile(self.steps)
+        self.len() >= rows_per_tile(self.steps) || self.histograms.is_full()
     }
 
     /// Appends a row without values to a series tile and lends it to be written.

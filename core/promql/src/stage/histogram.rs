@@ -22,7 +22,7 @@ use crate::grid::Grid;
 use crate::kernel::bucket::{BucketCount, bucket_fraction, bucket_quantile};
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
-use crate::row::{Cell, Row, RowRef};
+use crate::row::{Cell, Row, RowRef, StepHistogram};
 use crate::tile::{ABSENT, count_present, is_absent};
 
 /// What is asked about histograms.
@@ -56,7 +56,7 @@ pub(super) enum HistogramStatistic {
     Fraction { lower: ScalarOperand, upper: ScalarOperand },
 }
 
-/// Keeps all rows until the last one has come.
+/// Keeps rows until the last one has come. Of most native histograms it keeps only the results.
 #[derive(Debug)]
 pub(super) struct HistogramNode {
     /// One for each variant of the results.
@@ -65,7 +65,10 @@ pub(super) struct HistogramNode {
     span: Span,
     grid: Grid,
     map: Arc<BucketMap>,
+    /// Buckets of classic histograms, and native histograms that may conflict with these.
     rows: Rows,
+    /// The results of the other native histograms, by question and series.
+    answers: Rows,
     /// Of one histogram at one step; recycled.
     counts: Vec<BucketCount>,
     /// Counts that had to be raised, by metric.
@@ -127,12 +130,14 @@ impl HistogramNode {
     ) -> Self {
         questions.iter().for_each(|question| question.check(grid.steps, rt));
         let rows = Rows::new(grid.steps, map.of.len());
+        let answers = Rows::new(grid.steps, questions.len() * map.of.len());
         Self {
             questions: questions.to_vec(),
             span,
             grid,
             map,
             rows,
+            answers,
             counts: vec![],
             raised: BTreeMap::new(),
             last: None,
@@ -179,6 +184,25 @@ impl HistogramNode {
         }
     }
 
+    /// Keeps the results of a series that is no bucket and has no classic twin. Overwrites the cells of `row`.
+    fn answer(
+        &mut self,
+        series: u32,
+        row: &mut Row,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        for question in 0..self.questions.len() {
+            self.put_native(question, series, &row.histograms, &mut row.cells, rt);
+            let answer = RowRef { cells: &row.cells, histograms: &[] };
+            self.answers.insert(self.answer_index(question, series), answer, rt)?;
+        }
+        Ok(())
+    }
+
+    fn answer_index(&self, question: usize, series: u32) -> u32 {
+        series_index(question * self.map.of.len()) + series
+    }
+
     fn emit_native(
         &mut self,
         question: usize,
@@ -186,12 +210,26 @@ impl HistogramNode {
         row: &mut Row,
         rt: &dyn OperatorRuntime,
     ) {
-        row.cells.fill(ABSENT);
-        let map = Arc::clone(&self.map);
-        let Some(kept) = self.rows.get(series) else { return };
-        let question = &self.questions[question];
+        if let Some(answer) = self.answers.get(self.answer_index(question, series)) {
+            return row.cells.copy_from_slice(answer.cells);
+        }
+        let kept = self.rows.get(series).map(|kept| kept.histograms.to_vec()).unwrap_or_default();
+        self.put_native(question, series, &kept, &mut row.cells, rt);
+    }
+
+    /// Writes the results of the native histograms of a series.
+    fn put_native(
+        &mut self,
+        question: usize,
+        series: u32,
+        histograms: &[StepHistogram],
+        cells: &mut [f64],
+        rt: &dyn OperatorRuntime,
+    ) {
+        cells.fill(ABSENT);
+        let (map, question) = (&self.map, &self.questions[question]);
         let twin = map.twin_of_series(series).map(|classic| &map.buckets[classic as usize]);
-        for at in kept.histograms {
+        for at in histograms {
             let step = at.step as usize;
             let has_bucket =
                 |series: u32| self.rows.get(series).is_some_and(|row| !is_absent(row.cells[step]));
@@ -199,7 +237,7 @@ impl HistogramNode {
                 rt.annotate(mixed_classic_native(self.span, map.metric(series)));
             } else if question.is_asked_at(step) {
                 let (value, effect) = question.of_native(&at.value, step);
-                row.cells[step] = value;
+                cells[step] = value;
                 let annotation = (effect, series);
                 if effect != NanEffect::None && self.last.replace(annotation) != Some(annotation) {
                     rt.annotate(annotation_of(effect, self.span, map.metric(series)));
@@ -222,8 +260,11 @@ impl RowNode for HistogramNode {
             let (metric, bound) = (self.map.metric(series), self.map.bound(series));
             rt.annotate(bad_bucket_label(self.span, metric, bound));
         }
-        if is_bucket || !row.histograms.is_empty() {
+        let is_native = !row.histograms.is_empty();
+        if is_bucket || (is_native && self.map.twin_of_series(series).is_some()) {
             self.rows.insert(series, row.as_ref(), rt)?;
+        } else if is_native {
+            self.answer(series, row, rt)?;
         }
         Ok(None)
     }
@@ -252,6 +293,7 @@ impl RowNode for HistogramNode {
             rt.annotate(forced_monotonicity(self.span, metric, monotonicity));
         }
         self.rows.release(rt);
+        self.answers.release(rt);
     }
 }
 

@@ -17,7 +17,7 @@ use arrow_array::builder::BinaryBuilder;
 use arrow_array::cast::AsArray;
 use arrow_array::types::UInt32Type;
 use arrow_array::{Array, ArrayRef, BinaryArray, ListArray, StructArray, UInt32Array};
-use arrow_buffer::{OffsetBuffer, ScalarBuffer};
+use arrow_buffer::{Buffer, OffsetBuffer, ScalarBuffer};
 use arrow_schema::{DataType, Field, FieldRef, Fields};
 use model::Histogram;
 use model::histogram::{BucketSpan, ResetHint, Side, is_valid_schema};
@@ -29,12 +29,18 @@ use crate::row::StepHistogram;
 /// The name of the column.
 pub(super) const COLUMN: &str = "h";
 
-/// Gathers the column.
+/// The bytes of histograms from which a tile counts as full: a histogram is about fifty times as large as a cell.
+const TILE_BYTES: usize = 1 << 20;
+
+/// Gathers the column. Rows are encoded at once, so that the allocator reuses their memory while it is in the CPU's cache.
 #[derive(Debug, Default)]
 pub(super) struct HistogramsBuilder {
     /// One past the last histogram of each row; rows behind the end have none.
     ends: Vec<i32>,
-    histograms: Vec<StepHistogram>,
+    steps: Vec<u32>,
+    /// One past the last byte of each histogram.
+    value_ends: Vec<usize>,
+    bytes: Vec<u8>,
 }
 
 /// Reads the column.
@@ -47,22 +53,34 @@ pub(super) struct HistogramsView<'a> {
 
 impl HistogramsBuilder {
     pub(super) const fn is_empty(&self) -> bool {
-        self.histograms.is_empty()
+        self.steps.is_empty()
+    }
+
+    pub(super) const fn is_full(&self) -> bool {
+        self.bytes.len() >= TILE_BYTES
     }
 
     /// Takes the histograms of row number `row`, the last one so far, from `of`.
     pub(super) fn append(&mut self, row: usize, of: &mut Vec<StepHistogram>) {
-        self.ends.resize(row, list_size(self.histograms.len()));
-        self.histograms.append(of);
-        self.ends.push(list_size(self.histograms.len()));
+        self.ends.resize(row, list_size(self.steps.len()));
+        for StepHistogram { step, value } in of.drain(..) {
+            encode(&value, &mut self.bytes);
+            self.steps.push(step);
+            self.value_ends.push(self.bytes.len());
+        }
+        self.ends.push(list_size(self.steps.len()));
     }
 
     /// The column for `rows` rows; the builder is empty afterwards.
     pub(super) fn take(&mut self, rows: usize) -> Result<ArrayRef, OpError> {
-        let Self { mut ends, histograms } = std::mem::take(self);
-        ends.resize(rows, list_size(histograms.len()));
-        let steps: Vec<u32> = histograms.iter().map(|at| at.step).collect();
-        let values = encode_all(histograms.iter().map(|at| &*at.value));
+        let Self { mut ends, steps, value_ends, mut bytes } = std::mem::take(self);
+        ends.resize(rows, list_size(steps.len()));
+        bytes.shrink_to_fit();
+        let offsets = std::iter::once(0).chain(value_ends).map(i32::try_from);
+        let offsets = offsets.collect::<Result<Vec<i32>, _>>().map_err(|e| malformed(&e))?;
+        let offsets = OffsetBuffer::new(ScalarBuffer::from(offsets));
+        let values = BinaryArray::try_new(offsets, Buffer::from_vec(bytes), None);
+        let values = values.map_err(|e| malformed(&e))?;
         let columns: Vec<ArrayRef> = vec![Arc::new(UInt32Array::from(steps)), Arc::new(values)];
         let items = StructArray::try_new(fields(), columns, None).map_err(|e| malformed(&e))?;
         let offsets: Vec<i32> = std::iter::once(0).chain(ends).collect();
@@ -148,8 +166,10 @@ fn encode(histogram: &Histogram, out: &mut Vec<u8>) {
 }
 
 fn put_floats(out: &mut Vec<u8>, floats: &[f64]) {
-    for float in floats {
-        out.extend_from_slice(&float.to_le_bytes());
+    let start = out.len();
+    out.resize(start + size_of_val(floats), 0);
+    for (bytes, float) in out[start..].as_chunks_mut().0.iter_mut().zip(floats) {
+        *bytes = float.to_le_bytes();
     }
 }
 
@@ -169,8 +189,11 @@ fn decode_from(bytes: &mut &[u8]) -> Option<Histogram> {
     let mut float = || take(bytes).map(f64::from_le_bytes);
     let (zero_threshold, zero_count, count, sum) = (float()?, float()?, float()?, float()?);
     let (positive, negative) = (take_side(bytes)?, take_side(bytes)?);
-    let bounds = take_length(bytes)?;
-    let custom_bounds = take_floats(bytes, bounds)?.into();
+    let custom_bounds = match take_length(bytes)? {
+        // This allocates nothing.
+        0 => Arc::default(),
+        bounds => take_floats(bytes, bounds)?.into(),
+    };
     Some(Histogram {
         hint,
         schema,
