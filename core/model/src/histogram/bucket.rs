@@ -18,6 +18,14 @@ pub struct Bucket {
     pub count: f64,
 }
 
+/// The side and the index of a bucket.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum BucketLocation {
+    Negative(i32),
+    Zero,
+    Positive(i32),
+}
+
 impl Histogram {
     /// The upper bound of positive bucket `index`, or of custom bucket `index`.
     #[inline]
@@ -56,17 +64,37 @@ impl Histogram {
     /// All present buckets ascending, the zero bucket only when it is populated. Buckets that
     /// overlap with the zero bucket begin (or end) at the zero threshold.
     pub fn buckets(&self) -> impl DoubleEndedIterator<Item = Bucket> + '_ {
+        self.located_counts().map(|(location, count)| self.bucket(location, count))
+    }
+
+    /// As [`Histogram::buckets`], without the bounds, which take far longer to compute than a count takes to add.
+    pub(super) fn located_counts(
+        &self,
+    ) -> impl DoubleEndedIterator<Item = (BucketLocation, f64)> + '_ {
+        let negative =
+            self.negative.indexed().map(|(i, count)| (BucketLocation::Negative(i), count));
+        let positive =
+            self.positive.indexed().map(|(i, count)| (BucketLocation::Positive(i), count));
+        let has_zero = !self.is_custom() && self.zero_count > 0.0;
+        let zero = has_zero.then_some((BucketLocation::Zero, self.zero_count));
+        negative.rev().chain(zero).chain(positive)
+    }
+
+    /// The bucket that [`Histogram::buckets`] yields for one of [`Histogram::located_counts`].
+    #[inline]
+    pub(super) fn bucket(&self, location: BucketLocation, count: f64) -> Bucket {
+        let mut bucket = match location {
+            BucketLocation::Negative(index) => self.negative_bucket(index, count),
+            BucketLocation::Zero => self.zero_bucket().unwrap_or_default(),
+            BucketLocation::Positive(index) => self.positive_bucket(index, count),
+        };
         let threshold = self.zero_threshold;
-        let negative = self.negative_buckets().rev();
-        let zero = self.zero_bucket().filter(|zero| zero.count > 0.0);
-        negative.chain(zero).chain(self.positive_buckets()).map(move |mut bucket| {
-            if bucket.upper < 0.0 && bucket.upper > -threshold {
-                bucket.upper = -threshold;
-            } else if bucket.lower > 0.0 && bucket.lower < threshold {
-                bucket.lower = threshold;
-            }
-            bucket
-        })
+        if bucket.upper < 0.0 && bucket.upper > -threshold {
+            bucket.upper = -threshold;
+        } else if bucket.lower > 0.0 && bucket.lower < threshold {
+            bucket.lower = threshold;
+        }
+        bucket
     }
 
     fn positive_bucket(&self, index: i32, count: f64) -> Bucket {

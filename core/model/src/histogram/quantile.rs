@@ -4,6 +4,7 @@
 //! exponential bucket they are taken to fill the buckets of any higher resolution evenly, so that
 //! interpolation is linear in the logarithm. Source: `promql/quantile.go`, `promql/functions.go`.
 
+use super::bucket::BucketLocation;
 use super::{Bucket, Histogram};
 use crate::kahan;
 
@@ -66,11 +67,12 @@ impl Histogram {
         let has_nans = self.sum.is_nan();
         let is_forward = has_nans || q < 0.5;
         let rank = if is_forward { q } else { 1.0 - q } * self.count;
-        let (mut bucket, mut reached) = if is_forward {
-            reach(self.buckets(), rank)
+        let (found, mut reached) = if is_forward {
+            reach(self.located_counts(), rank)
         } else {
-            reach(self.buckets().rev(), rank)
+            reach(self.located_counts().rev(), rank)
         };
+        let mut bucket = found.map(|(at, count)| self.bucket(at, count)).unwrap_or_default();
         if self.is_custom() {
             if bucket.lower == f64::NEG_INFINITY {
                 if bucket.upper <= 0.0 {
@@ -166,16 +168,18 @@ impl Histogram {
 
 /// The bucket in which the running count reaches `rank`, and the count there. Empty buckets are no
 /// candidates, but the last bucket of all is when the rank is never reached.
-fn reach(buckets: impl Iterator<Item = Bucket>, rank: f64) -> (Bucket, f64) {
-    let (mut last, mut count) = (Bucket::default(), 0.0);
-    for bucket in buckets {
-        last = bucket;
-        count += bucket.count;
-        if bucket.count != 0.0 && count >= rank {
-            break;
-        }
-    }
-    (last, count)
+fn reach(
+    mut counts: impl Iterator<Item = (BucketLocation, f64)>,
+    rank: f64,
+) -> (Option<(BucketLocation, f64)>, f64) {
+    let (mut last, mut reached) = (None, 0.0);
+    // Unlike `for`, this runs one loop for each part of a chain.
+    _ = counts.any(|(location, count)| {
+        last = Some((location, count));
+        reached += count;
+        count != 0.0 && reached >= rank
+    });
+    (last, reached)
 }
 
 impl Bucket {
