@@ -109,6 +109,13 @@ impl Histogram {
         self.negative.compact(empty_max);
     }
 
+    /// A copy without empty buckets.
+    #[must_use]
+    pub fn compacted(&self) -> Self {
+        let (positive, negative) = (self.positive.compacted(), self.negative.compacted());
+        Self { positive, negative, custom_bounds: Arc::clone(&self.custom_bounds), ..*self }
+    }
+
     /// The histogram at a lower resolution, without its reset hint: the buckets are not the same.
     ///
     /// # Errors
@@ -140,6 +147,25 @@ impl Histogram {
         let numbers = [self.zero_count, self.count, self.sum];
         let counts = self.positive.counts.iter().chain(&self.negative.counts);
         numbers.iter().chain(counts).any(|number| number.is_infinite())
+    }
+
+    /// Whether both have the same schema, zero threshold and custom bounds.
+    #[inline]
+    #[must_use]
+    pub fn has_resolution_of(&self, other: &Self) -> bool {
+        self.schema == other.schema
+            && self.zero_threshold == other.zero_threshold
+            && self.has_bounds_of(other)
+    }
+
+    /// Whether both have the same spans, and so their counts at the same positions.
+    #[inline]
+    #[must_use]
+    pub fn has_spans_of(&self, other: &Self) -> bool {
+        let is_same = |own: &Side, other: &Side| {
+            own.counts.len() == other.counts.len() && own.spans == other.spans
+        };
+        is_same(&self.positive, &other.positive) && is_same(&self.negative, &other.negative)
     }
 
     /// Changes all counts and the sum. Custom buckets have no zero bucket: its count stays 0, which

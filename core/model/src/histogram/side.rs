@@ -210,14 +210,22 @@ impl Side {
     /// between two populated ones, so that these share a span.
     pub(super) fn compact(&mut self, empty_max: usize) {
         if !self.is_compact(empty_max) {
-            let populated = self.indexed().filter(|(_, count)| *count != 0.0);
-            let mut writer = SideWriter::with_capacity(self.counts.len());
-            for (index, count) in populated {
-                writer.fill(index, empty_max);
-                writer.push(index, count);
-            }
-            *self = writer.finish();
+            *self = self.rewritten(empty_max);
         }
+    }
+
+    /// A copy without empty buckets.
+    pub(super) fn compacted(&self) -> Self {
+        if self.is_compact(0) { self.clone() } else { self.rewritten(0) }
+    }
+
+    fn rewritten(&self, empty_max: usize) -> Self {
+        let mut writer = SideWriter::with_capacity(self.counts.len());
+        for (index, count) in self.indexed().filter(|(_, count)| *count != 0.0) {
+            writer.fill(index, empty_max);
+            writer.push(index, count);
+        }
+        writer.finish()
     }
 
     pub(super) fn is_compact(&self, empty_max: usize) -> bool {
