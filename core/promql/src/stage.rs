@@ -8,7 +8,7 @@
 //! ```text
 //!  tiles of (fragment, partition) ─► leaf ─row─► node ─row─► node ─row─► output tiles
 //!                                    series: partition's index → roster's index
-//!                                    merge:  partial states → groups, rows at the end
+//!                                    merge:  partial states → a row for each group
 //! ```
 //!
 //! Each node has a grid of its own: below a [`FinalStage::Broadcast`] or a [`FinalStage::Subquery`]
@@ -47,6 +47,7 @@ mod explain;
 mod histogram;
 mod join;
 mod limit_ratio;
+mod merge;
 mod node;
 mod order;
 mod quantile;

@@ -197,23 +197,20 @@ impl GroupStates {
         Err(OpError::new(FailureKind::Internal, "err-varve-malformed-tile", message))
     }
 
-    /// Merges the rows of a state tile into the groups that `group_of` names.
-    pub(crate) fn merge_tile(
+    /// Merges row `i` of a state tile into a group.
+    pub(crate) fn merge_row(
         &mut self,
-        group_of: &[u32],
+        group: usize,
         tile: &TileView<'_>,
+        i: usize,
         annotations: &mut AggregateAnnotations,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
-        let mut histograms = vec![];
-        for (i, group) in tile.series().iter().enumerate() {
-            let (group, parts) = (group_of[*group as usize] as usize, tile.parts(i));
-            self.merge(group, &parts)?;
-            histograms.clear();
-            tile.histograms(i, &mut histograms)?;
-            if !histograms.is_empty() {
-                self.merge_histograms(group, &parts, &histograms, annotations, rt)?;
-            }
+        let (parts, mut histograms) = (tile.parts(i), vec![]);
+        self.merge(group, &parts)?;
+        tile.histograms(i, &mut histograms)?;
+        if !histograms.is_empty() {
+            self.merge_histograms(group, &parts, &histograms, annotations, rt)?;
         }
         Ok(())
     }

@@ -73,7 +73,11 @@ impl<'a> ResultCombiner<'a> {
         match &mut self.states {
             Some(states) => {
                 let tile = TileView::new(tile, self.fragment.grid.steps)?;
-                states.merge_tile(positions, &tile, &mut self.annotations, rt)
+                for (i, group) in tile.series().iter().enumerate() {
+                    let group = positions[*group as usize] as usize;
+                    states.merge_row(group, &tile, i, &mut self.annotations, rt)?;
+                }
+                Ok(())
             }
             None => self.out.tile(renumbered(tile, positions)?),
         }

@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 
+use super::merge::MergedGroups;
 use super::node::RowNode;
 use super::order::EarlyRows;
 use super::traced::TracedNode;
 use super::{Bound, BoundNode, LeafKind, NodeKind, Target};
-use crate::ast::{AggregateOp, Span};
-use crate::kernel::aggregate::{AggregateAnnotations, GroupStates};
 use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
@@ -35,16 +34,7 @@ struct RunningLeaf {
     /// Partitions that have not ended.
     open: usize,
     /// Of a leaf that merges.
-    merging: Option<Merging>,
-}
-
-/// The states of a fragment's groups, of all partitions together.
-struct Merging {
-    states: GroupStates,
-    op: AggregateOp,
-    /// Where the operand stands.
-    span: Span,
-    annotations: AggregateAnnotations,
+    merging: Option<MergedGroups>,
 }
 
 struct RunningNode {
@@ -73,10 +63,9 @@ impl RunningStage {
             LeafKind::Series { fragment, .. } => {
                 Ok(RunningLeaf { open: bound.partitions[*fragment], merging: None })
             }
-            LeafKind::Merge { fragment, op, span, metric, groups, .. } => {
-                let states = GroupStates::reserve(*op, *groups, leaf.steps, rt)?;
-                let annotations = AggregateAnnotations::of_metric(metric);
-                let merging = Merging { states, op: *op, span: *span, annotations };
+            LeafKind::Merge { fragment, op, span, metric, groups, of } => {
+                let merging =
+                    MergedGroups::new((*op, *span), metric, (*groups, leaf.steps), of, rt)?;
                 Ok(RunningLeaf { open: bound.partitions[*fragment], merging: Some(merging) })
             }
             LeafKind::Vector(_) | LeafKind::Set(_) | LeafKind::Nothing => {
@@ -150,10 +139,8 @@ impl RunningStage {
         if self.output.is_full() {
             out.push(self.output.take()?);
         }
-        let output = self.output.push_row(series);
-        output.cells.copy_from_slice(&self.row.cells);
         // The next row to come finds an empty list here, as it would after being copied.
-        output.histograms.append(&mut self.row.histograms);
+        self.output.push_parts(series, &[&self.row.cells]).append(&mut self.row.histograms);
         Ok(())
     }
 
@@ -174,6 +161,28 @@ impl RunningStage {
         Ok(())
     }
 
+    /// `of` has the number of each of the partition's groups among those of the leaf.
+    fn push_states(
+        &mut self,
+        leaf: usize,
+        of: &[u32],
+        tile: &TileView<'_>,
+        out: &mut Vec<RecordBatch>,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        let (target, mut meter) = (self.bound.leaves[leaf].target, Meter::new(rt));
+        for (i, group) in tile.series().iter().enumerate() {
+            meter.values(self.bound.leaves[leaf].steps)?;
+            let group = of[*group as usize];
+            if let Some(merging) = &mut self.leaves[leaf].merging
+                && merging.take(group as usize, tile, i, &mut self.row, rt)?
+            {
+                self.push_row(target, group, out, rt)?;
+            }
+        }
+        Ok(())
+    }
+
     /// All partitions of a leaf have ended.
     fn close_leaf(
         &mut self,
@@ -183,19 +192,14 @@ impl RunningStage {
     ) -> Result<(), OpError> {
         let bound = Arc::clone(&self.bound);
         let (target, mut meter) = (bound.leaves[leaf].target, Meter::new(rt));
-        if let Some(Merging { states, op, span, mut annotations }) =
-            self.leaves[leaf].merging.take()
-        {
-            for group in 0..states.groups() {
+        if let Some(mut merging) = self.leaves[leaf].merging.take() {
+            for group in 0..merging.groups() {
                 meter.values(bound.leaves[leaf].steps)?;
-                self.row.reset(bound.leaves[leaf].steps);
-                states.finish_row(group, self.row.as_mut(), &mut annotations);
-                if self.row.has_value() {
+                if merging.emit(group, &mut self.row) {
                     self.push_row(target, series_index(group), out, rt)?;
                 }
             }
-            annotations.annotate(op, span, rt);
-            rt.release(states.bytes());
+            merging.release(rt);
         }
         match &bound.leaves[leaf].kind {
             LeafKind::Vector(scalar) => {
@@ -290,11 +294,7 @@ impl RunningStage {
                     self.push_series(leaf, offsets[partition], &tile, out, rt)?;
                 }
                 LeafKind::Merge { of, .. } => {
-                    if let Some(Merging { states, annotations, .. }) =
-                        &mut self.leaves[leaf].merging
-                    {
-                        states.merge_tile(&of[partition], &tile, annotations, rt)?;
-                    }
+                    self.push_states(leaf, &of[partition], &tile, out, rt)?;
                 }
                 LeafKind::Vector(_) | LeafKind::Set(_) | LeafKind::Nothing => {}
             }

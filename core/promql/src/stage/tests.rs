@@ -96,6 +96,36 @@ fn partial_states_of_all_partitions_merge_by_labels() {
 }
 
 #[test]
+fn groups_of_one_partition_go_on_before_the_others_have_ended() {
+    let grid = Grid { start_ms: 0, step_ms: 1, steps: crate::tile::TILE_CELLS };
+    let mut fragment = fragment(grid, INSTANT, vec![]);
+    fragment.aggregate = Some(partial(AggregateOp::Sum, false, &["a"]));
+    let sent = [["shared", "1", "2"], ["3", "shared", "4"]].map(|groups| {
+        let series = groups.map(|a| (labels(&[("a", a)]), vec![(0, 1.0)]));
+        run(&fragment, &MemorySource::of_numbers(series)).unwrap()
+    });
+    let rosters = [sent.iter().map(|it| SharedRoster::clone(&it.roster)).collect()];
+    let (removal, oldest) = (NameRemoval::Immediate, &[OldestRead::NOTHING]);
+    let context =
+        BindContext { grid, removal, rosters: &rosters, oldest, sets: &[], is_last: true };
+    let ledger = crate::testing::Ledger::default();
+    let bound = FinalStage::of_fragment(0, &fragment).bind(&context, &ledger).unwrap();
+    let (mut running, mut tiles, mut counts) = (bound.start(&ledger).unwrap(), vec![], vec![]);
+    for (input, sent) in sent.iter().enumerate() {
+        sent.tiles.iter().for_each(|tile| running.push(input, tile, &mut tiles, &ledger).unwrap());
+        running.end(input, &mut tiles, &ledger).unwrap();
+        counts.push(tiles.len());
+    }
+    // Each row fills a tile, which is sent when the next row comes.
+    assert_eq!(counts, [1, 5]);
+    let rows = tiles.iter().map(|tile| {
+        let view = crate::tile::TileView::new(tile, grid.steps).unwrap();
+        (view.series()[0], view.row(0)[0])
+    });
+    assert_eq!(rows.collect::<Vec<_>>(), [(1, 1.0), (2, 1.0), (3, 1.0), (4, 1.0), (0, 2.0)]);
+}
+
+#[test]
 fn an_aggregation_over_nothing_is_nothing() {
     let stage = FinalStage::Aggregate {
         op: AggregateOp::Sum,
