@@ -8,7 +8,9 @@ use parquet::arrow::ArrowSchemaConverter;
 use parquet::basic::{Compression, Encoding, Type, ZstdLevel};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
+use parquet::file::properties::{
+    DeltaBinaryPackedEncoderOptions, EnabledStatistics, WriterProperties,
+};
 
 /// The version of the files that are written, and the newest that is read.
 pub(crate) const FORMAT_VERSION: u32 = 1;
@@ -43,6 +45,10 @@ pub struct ColumnEncodings {
 /// Distinct values for which a bloom filter has room; it shrinks to what there is.
 const BLOOM_VALUES: u64 = 1 << 16;
 
+/// Integers of a list that share their least difference: the fewest that Parquet allows. The step from one row to the next
+/// is a large difference, which widens all of them.
+const LIST_BLOCK_INTEGERS: usize = 128;
+
 /// Who wrote the file, in the form by which other readers tell whether to trust its statistics.
 pub(crate) const WRITER: &str = concat!("Varve version ", env!("CARGO_PKG_VERSION"));
 
@@ -52,6 +58,7 @@ pub(super) fn properties(
     encodings: ColumnEncodings,
 ) -> Result<WriterProperties, ParquetError> {
     let version = KeyValue::new(VERSION_KEY.to_owned(), FORMAT_VERSION.to_string());
+    let list_blocks = DeltaBinaryPackedEncoderOptions::try_new(LIST_BLOCK_INTEGERS, 2)?;
     let mut properties = WriterProperties::builder()
         .set_created_by(WRITER.to_owned())
         .set_key_value_metadata(Some(vec![version]))
@@ -65,6 +72,10 @@ pub(super) fn properties(
     for column in ArrowSchemaConverter::new().convert(schema)?.columns() {
         let path = column.path().clone();
         let is_list = column.max_rep_level() > 0;
+        if is_list && column.physical_type() == Type::INT64 {
+            properties = properties
+                .set_column_delta_binary_packed_encoder_options(path.clone(), list_blocks);
+        }
         properties = match column.physical_type() {
             Type::BYTE_ARRAY if is_list => properties.set_column_dictionary_enabled(path, true),
             Type::BYTE_ARRAY => properties

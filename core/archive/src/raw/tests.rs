@@ -162,6 +162,20 @@ fn a_file_of_many_short_series_has_several_row_groups() {
 }
 
 #[test]
+fn the_step_between_two_rows_widens_only_a_short_block_of_integers() {
+    // Steady counters take no bits, except in the block where one falls to the start of the next.
+    let counter = day((0..1_000).map(|i| (i * 1_000, (i << 20 | 1) as f64)));
+    let series: Vec<_> =
+        (0..32).map(|i| (labels(&[("i", &format!("{i:02}"))]), counter.clone())).collect();
+    let (bytes, contents) = write::<Floats>(columns(&["i"]), &series);
+    let file = open(bytes, contents.tail).unwrap();
+    let mut columns = file.file().metadata().row_group(0).columns().iter();
+    let ints = columns.find(|column| column.column_path().parts()[0] == "ints").unwrap();
+    // 31 blocks of 128 integers with 30 bits take 14,880 bytes.
+    assert!((14_880..20_000).contains(&ints.uncompressed_size()), "{}", ints.uncompressed_size());
+}
+
+#[test]
 fn a_day_of_more_numbers_than_a_row_may_have_is_one_series() {
     let many = (0..(1 << 20) + 10).map(|k| (k, if k % 300_000 == 0 { stale_nan() } else { 1.0 }));
     let series = vec![(labels(&[("a", "1")]), day(many)), (labels(&[("a", "2")]), day([(1, 2.0)]))];
