@@ -27,8 +27,8 @@ use super::lists::{ColumnMissing, numbers, timestamp};
 use super::places_in;
 use super::table::{RowsBuilder, Table};
 
-/// Rows that are encoded and decoded at a time.
-const BATCH_ROWS: usize = 8192;
+/// Rows that are encoded and decoded at a time. A page of doubles stays below 128 KiB, above which zstd takes larger tables.
+const BATCH_ROWS: usize = 7168;
 
 /// The tables `5m`, `1h` and `1d`. What stands at an instant is the rollup of a window that ends there.
 #[derive(Debug)]
@@ -120,7 +120,8 @@ impl Table for Rollups {
         zstd_level: 15,
         page_rows: 2 * BATCH_ROWS,
         list_page_rows: BATCH_ROWS,
-        label_page_rows: 1 << 17,
+        // The writer takes 8 bytes for each row and label of a page.
+        label_page_rows: 1 << 16,
         dictionary_bytes: 8 << 20,
     };
     const BATCH_ROWS: usize = BATCH_ROWS;

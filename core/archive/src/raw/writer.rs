@@ -24,8 +24,8 @@ use super::table::{RowsBuilder, Table, schema};
 /// Size at which a file is full, in bytes; the series at hand still goes in.
 pub const FILE_BYTES: u64 = 512 << 20;
 
-/// Encoded bytes after which a row group ends. The writer holds them until then.
-const ROW_GROUP_BYTES: usize = 64 << 20;
+/// Encoded bytes after which a row group ends. The writer holds them until then, and twice while it writes them.
+const ROW_GROUP_BYTES: usize = 16 << 20;
 
 /// Series after which a row group ends, however little they have. Readers hold the labels of all of them.
 const ROW_GROUP_SERIES_MAX: i32 = 1 << 16;
