@@ -46,21 +46,68 @@ pub fn bucket_quantile(phi: f64, buckets: &mut Vec<BucketCount>) -> (f64, Option
     }
     coalesce(buckets);
     let raised = make_monotonic(buckets);
-    let [.., before_last, last] = &buckets[..] else { return plain(f64::NAN) };
-    if last.count == 0.0 {
-        return plain(f64::NAN);
+    interpolate(phi, buckets.len(), |i| buckets[i]).map_or(plain(f64::NAN), |value| (value, raised))
+}
+
+/// The quantile of `buckets` distinct bounds whose counts ascend; `None` without observations or a finite bound.
+#[inline]
+fn interpolate(phi: f64, buckets: usize, bucket: impl Fn(usize) -> BucketCount) -> Option<f64> {
+    let finite = buckets.checked_sub(1).filter(|finite| *finite > 0)?;
+    let total = bucket(finite).count;
+    if total == 0.0 {
+        return None;
     }
-    let rank = phi * last.count;
-    let finite = &buckets[..buckets.len() - 1];
-    let at = first_where(finite.len(), |i| finite[i].count >= rank);
-    let Some(bucket) = finite.get(at) else { return (before_last.upper_bound, raised) };
-    if at == 0 && bucket.upper_bound <= 0.0 {
-        return (bucket.upper_bound, raised);
+    let rank = phi * total;
+    let at = first_where(finite, |i| bucket(i).count >= rank);
+    if at == finite {
+        return Some(bucket(finite - 1).upper_bound);
     }
-    let below =
-        at.checked_sub(1).map_or(BucketCount { upper_bound: 0.0, count: 0.0 }, |i| finite[i]);
-    let share = (rank - below.count) / (bucket.count - below.count);
-    (below.upper_bound + (bucket.upper_bound - below.upper_bound) * share, raised)
+    let above = bucket(at);
+    if at == 0 && above.upper_bound <= 0.0 {
+        return Some(above.upper_bound);
+    }
+    let below = at.checked_sub(1).map_or(BucketCount { upper_bound: 0.0, count: 0.0 }, bucket);
+    let share = (rank - below.count) / (above.count - below.count);
+    Some(below.upper_bound + (above.upper_bound - below.upper_bound) * share)
+}
+
+/// The buckets of a histogram at all steps.
+///
+/// At most steps, all buckets are there and need no correction. Those are found for whole rows at a time, and their quantiles
+/// then look only at the buckets that the bisection visits.
+#[derive(Debug)]
+pub(crate) struct BucketRows<'a> {
+    /// Ascending bounds with their counts.
+    rows: &'a [(f64, &'a [f64])],
+    /// Zero at the steps that need no correction. Masks as wide as the counts need no shuffles.
+    is_odd: Vec<u64>,
+}
+
+impl<'a> BucketRows<'a> {
+    pub(crate) fn new(rows: &'a [(f64, &'a [f64])], steps: usize) -> Self {
+        let is_complete = matches!(rows, [_, .., (last, _)] if *last == f64::INFINITY)
+            && rows.is_sorted_by(|(a, _), (b, _)| a < b);
+        let mut is_odd = vec![u64::from(!is_complete); steps];
+        for [(_, lower), (_, upper)] in rows.array_windows() {
+            for ((is_odd, a), b) in is_odd.iter_mut().zip(*lower).zip(*upper) {
+                // Beyond what `almost_equal` accepts. False for absent counts, as for any NaN.
+                let grows = b - a > (a.abs() + b.abs()) * (2.0 * TOLERANCE) + f64::MIN_POSITIVE;
+                *is_odd |= if grows || a == b { 0 } else { u64::MAX };
+            }
+        }
+        Self { rows, is_odd }
+    }
+
+    /// What [`bucket_quantile`] returns at `step`, unless it has more to do there than to interpolate.
+    #[inline]
+    pub(crate) fn quantile(&self, phi: f64, step: usize) -> Option<f64> {
+        let bucket = |i: usize| {
+            let (upper_bound, counts) = self.rows[i];
+            BucketCount { upper_bound, count: counts[step] }
+        };
+        let is_plain = self.is_odd[step] == 0 && (0.0..=1.0).contains(&phi);
+        is_plain.then(|| interpolate(phi, self.rows.len(), bucket).unwrap_or(f64::NAN))
+    }
 }
 
 /// The share of observations between two values in a histogram whose buckets ascend; interpolated
@@ -217,6 +264,31 @@ mod tests {
         assert_eq!(quantile(0.75, &broken), 2.0 + (15.0 - 10.0) / 10.0);
         let rounded = [(1.0, 10.0), (2.0, 10.000000000000002), (INF, 10.000000000000002)];
         assert_eq!(quantile(1.0, &rounded), 1.0);
+    }
+
+    #[test]
+    fn rows_have_the_quantiles_of_each_step_unless_it_needs_a_correction() {
+        let odd = [crate::tile::ABSENT, f64::NAN, INF, -1.0, 0.0, 5e-324, 1.0, 1.0 + 1e-13, 3.0];
+        let digit = |place: u32| (0..729).map(move |step| odd[step / 9_usize.pow(place) % 9]);
+        let [a, b, c]: [Vec<f64>; 3] = [0, 1, 2].map(|place| digit(place).collect());
+        for (bounds, is_complete) in [
+            ([1.0, 2.0, INF], true),
+            ([-1.0, 2.0, INF], true),
+            ([1.0, 1.0, INF], false),
+            ([1.0, 2.0, 3.0], false),
+        ] {
+            let rows = [(bounds[0], &a[..]), (bounds[1], &b[..]), (bounds[2], &c[..])];
+            let (all, mut plain) = (BucketRows::new(&rows, 729), 0);
+            for (phi, step) in (0..729).flat_map(|step| [0.0, 0.5, 1.0, 2.0].map(|it| (it, step))) {
+                let Some(value) = all.quantile(phi, step) else { continue };
+                let mut buckets = counts(&rows.map(|(bound, counts)| (bound, counts[step])));
+                let (expected, raised) = bucket_quantile(phi, &mut buckets);
+                assert!(value == expected || value.is_nan() && expected.is_nan(), "{buckets:?}");
+                assert_eq!(raised, None);
+                plain += 1;
+            }
+            assert_eq!(plain > 50, is_complete, "{bounds:?}: {plain}");
+        }
     }
 
     #[test]

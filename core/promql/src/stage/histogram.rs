@@ -19,7 +19,7 @@ use crate::ast::Span;
 use crate::bind::BucketMap;
 use crate::fragment::ScalarOperand;
 use crate::grid::Grid;
-use crate::kernel::bucket::{BucketCount, bucket_fraction, bucket_quantile};
+use crate::kernel::bucket::{BucketCount, BucketRows, bucket_fraction, bucket_quantile};
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
 use crate::row::{Cell, Row, RowRef, StepHistogram};
@@ -153,7 +153,18 @@ impl HistogramNode {
             .collect();
         let twin = map.twin_of_classic(classic).and_then(|series| self.rows.get(series));
         let question = &self.questions[question];
+        let plain = match question {
+            HistogramStatistic::Quantile { phi, .. } if twin.is_none() => {
+                Some((phi, BucketRows::new(&rows, row.steps())))
+            }
+            _ => None,
+        };
         for (step, cell) in row.cells.iter_mut().enumerate() {
+            let plain = plain.as_ref().filter(|_| question.is_asked_at(step));
+            if let Some(value) = plain.and_then(|(phi, rows)| rows.quantile(phi.at(step), step)) {
+                *cell = value;
+                continue;
+            }
             let counts = rows.iter().map(|(upper_bound, row)| BucketCount {
                 upper_bound: *upper_bound,
                 count: row[step],
