@@ -9,13 +9,17 @@
 //!
 //! In metrics, these samples count as received or discarded, but not as requests or bytes.
 
+use std::borrow::Cow;
+
 use cluster::TimeSeries;
+use model::histogram::SCHEMA_MAX;
 use model::{Failure, Histogram};
 
 use crate::batch::{Batch, BatchSeries, BatchSource, ByteRange, SentHistogram, offset32};
 use crate::exemplar::SentExemplar;
 use crate::labels::SentLabels;
 use crate::rejections::{InvalidHistogram, Rejections};
+use crate::remote_write::histogram::RawHistogram;
 use crate::series_cache::{CacheView, LabelHasher};
 
 /// Samples and histograms that are written at once, ten times what a Prometheus sends. A longer list takes several
@@ -119,7 +123,11 @@ impl BatchSource for TimeSeriesSource<'_> {
         SentLabels::gather(labels.map(|(name, value)| Ok((name.as_bytes(), value.as_bytes()))))
     }
 
-    fn histogram(&self, at: ByteRange) -> Result<Result<SentHistogram, InvalidHistogram>, Failure> {
+    fn histogram<'s>(
+        &'s self,
+        at: ByteRange,
+        _: &'s mut RawHistogram,
+    ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure> {
         let histograms = &self.series[at.start as usize].histograms;
         let (timestamp_ms, histogram) = &histograms[at.end as usize];
         let sent = |value| SentHistogram { timestamp_ms: *timestamp_ms, start_ms: None, value };
@@ -145,15 +153,17 @@ impl BatchSource for TimeSeriesSource<'_> {
 pub(crate) fn checked(
     histogram: &Histogram,
     buckets_max: usize,
-) -> Result<Histogram, InvalidHistogram> {
+) -> Result<Cow<'_, Histogram>, InvalidHistogram> {
     let Histogram { positive, negative, custom_bounds, .. } = histogram;
     let buckets = positive.counts.len() + negative.counts.len();
     let lists = [buckets, positive.spans.len(), negative.spans.len(), custom_bounds.len()];
     if lists.into_iter().any(|len| len > buckets_max) {
         return Err(InvalidHistogram::TooMany { limit: buckets_max });
     }
-    let mut histogram = histogram.clone();
-    histogram.fit_resolution()?;
+    let mut histogram = Cow::Borrowed(histogram);
+    if histogram.schema > SCHEMA_MAX {
+        histogram.to_mut().fit_resolution()?;
+    }
     histogram.validate()?;
     Ok(histogram)
 }

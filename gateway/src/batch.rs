@@ -12,6 +12,7 @@
 //!
 //! All buffers are used again, from batch to batch and from request to request.
 
+use std::borrow::Cow;
 use std::num::NonZeroU16;
 
 pub(crate) use exposition::ByteRange;
@@ -20,6 +21,7 @@ use model::{Failure, Histogram, TimestampMs};
 use crate::exemplar::SentExemplar;
 use crate::labels::{LabelLimits, SentLabels};
 use crate::rejections::{InvalidHistogram, Rejections};
+use crate::remote_write::histogram::RawHistogram;
 use crate::series_cache::{CacheView, Fingerprint, SeriesLocation};
 use crate::warnings::Warning;
 
@@ -62,11 +64,15 @@ pub(crate) trait BatchSource: Send {
         series: &BatchSeries,
     ) -> Result<SentLabels<'s>, Failure>;
 
-    /// A histogram of the batch. The inner error is why it is refused.
+    /// A histogram of the batch, which a source may decode into `buffer`. The inner error is why it is refused.
     ///
     /// # Errors
     /// As [`BatchSource::next_batch`].
-    fn histogram(&self, at: ByteRange) -> Result<Result<SentHistogram, InvalidHistogram>, Failure>;
+    fn histogram<'s>(
+        &'s self,
+        at: ByteRange,
+        buffer: &'s mut RawHistogram,
+    ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure>;
 
     /// An exemplar of the batch.
     ///
@@ -174,11 +180,11 @@ pub(crate) struct BatchMetadata {
 
 /// A native histogram that may be stored.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct SentHistogram {
+pub(crate) struct SentHistogram<'a> {
     pub(crate) timestamp_ms: TimestampMs,
     /// Since when it counts.
     pub(crate) start_ms: Option<TimestampMs>,
-    pub(crate) value: Histogram,
+    pub(crate) value: Cow<'a, Histogram>,
 }
 
 impl Batch {

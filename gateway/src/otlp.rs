@@ -3,6 +3,7 @@
 
 mod warnings;
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::fmt;
 use std::num::NonZeroU16;
@@ -24,6 +25,7 @@ use crate::labels::{LabelLimits, SentLabels, shown};
 use crate::origins::short_origin;
 use crate::rejections::{InvalidHistogram, Reason, Rejections};
 use crate::remote_write::RequestLimits;
+use crate::remote_write::histogram::RawHistogram;
 use crate::remote_write::recent_metadata::{MetadataPrint, RecentMetadata, RecentView};
 use crate::series_cache::{CacheView, Fingerprint, SeriesLocation};
 
@@ -253,12 +255,16 @@ impl BatchSource for OtlpSource<'_> {
         Ok(labels)
     }
 
-    fn histogram(&self, at: ByteRange) -> Result<Result<SentHistogram, InvalidHistogram>, Failure> {
+    fn histogram<'s>(
+        &'s self,
+        at: ByteRange,
+        _: &'s mut RawHistogram,
+    ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure> {
         let sample = &self.translated.samples[at.start as usize];
         Ok(Ok(SentHistogram {
             timestamp_ms: sample.timestamp_ms,
             start_ms: Some(start_column(sample)).filter(|start_ms| *start_ms != 0),
-            value: self.translated.histograms[at.end as usize].clone(),
+            value: Cow::Borrowed(&self.translated.histograms[at.end as usize]),
         }))
     }
 

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use model::append::RejectReason;
 use model::chunk::XorChunk;
-use model::chunk::histogram::{Columns, decode};
+use model::chunk::histogram::{DecodedSample, SampleReader};
 use model::chunk::xor::SAMPLES_MAX;
 use model::frame::{FrameRef, FrameView, OUT_OF_ORDER_WINDOW_MS};
-use model::{Histogram, SeriesRef, TimestampMs};
+use model::{SeriesRef, TimestampMs};
 
 use crate::applied_frame::{AppliedFrame, SampleOutcome};
 use crate::deletes::DeletedInFrame;
@@ -157,14 +157,14 @@ impl State {
         applied: &mut AppliedFrame,
         store: &StoreView<'_>,
     ) {
-        each_histogram(frame, |series, sample| {
-            let is_deleted = deleted.contains(series.encode(), sample.t);
+        each_borrowed_histogram(frame, |series, sample| {
+            let is_deleted = deleted.contains(series.encode(), sample.timestamp_ms);
             let (series, late_ms) = (applied.series(series), frame.out_of_order_window_ms());
             let outcome = match is_deleted {
                 true => SampleOutcome::Rejected(RejectReason::Deleted),
-                false => self.append_histogram(series.0, &sample, late_ms, store),
+                false => self.append_histogram(series.0, sample, late_ms, store),
             };
-            self.count(applied, outcome, series, sample.t);
+            self.count(applied, outcome, series, sample.timestamp_ms);
         });
     }
 
@@ -188,18 +188,18 @@ impl State {
     pub(crate) fn append_histogram(
         &mut self,
         series: u32,
-        sample: &HistogramSample,
+        sample: DecodedSample<'_>,
         late_ms: i64,
         store: &StoreView<'_>,
     ) -> SampleOutcome {
-        let (t, epoch, index) = (sample.t, self.progress.epoch, self.counters.applied);
+        let (t, epoch, index) = (sample.timestamp_ms, self.progress.epoch, self.counters.applied);
         let Some((page, at)) = self.pages.find_mut(series) else {
             return SampleOutcome::Rejected(why_missing(series));
         };
         let open = page.open_mut(at);
         if t <= open.last_ms() {
             let start_ms = sample.start_ms.unwrap_or_default();
-            let value = StoredValue::Histogram(Arc::clone(&sample.value));
+            let value = StoredValue::Histogram(Arc::new(sample.value.clone()));
             let sample = IncomingSample { t, start_ms, value };
             return self.append_at_or_before(series, sample, late_ms, store);
         }
@@ -322,22 +322,24 @@ impl State {
     }
 }
 
-/// Shows `visit` the histograms of a frame, each with its series.
+/// Calls `visit` with a copy of each histogram of a frame, and its series.
 pub fn each_histogram(frame: &FrameView<'_>, mut visit: impl FnMut(FrameRef, HistogramSample)) {
-    let mut columns = Columns::default();
+    each_borrowed_histogram(frame, |series, DecodedSample { timestamp_ms: t, start_ms, value }| {
+        visit(series, HistogramSample { t, start_ms, value: Arc::new(value.clone()) });
+    });
+}
+
+/// As [`each_histogram`], without an allocation per sample.
+fn each_borrowed_histogram(
+    frame: &FrameView<'_>,
+    mut visit: impl FnMut(FrameRef, DecodedSample<'_>),
+) {
+    let mut reader = SampleReader::default();
     for run in frame.histograms() {
-        columns.clear();
-        if let Err(error) = decode(run.chunk, &mut columns) {
+        let series = FrameRef::decode(run.series);
+        if let Err(error) = reader.each(run.chunk, |sample| visit(series, sample)) {
             // The leader checks before it proposes.
             tracing::error!(%error, "skipping histograms of a frame");
-            continue;
-        }
-        for i in 0..columns.len() {
-            let mut value = Histogram::default();
-            columns.get(i, &mut value);
-            let (t, start_ms) = (columns.timestamps_ms[i], columns.starts_ms[i]);
-            let sample = HistogramSample { t, start_ms, value: Arc::new(value) };
-            visit(FrameRef::decode(run.series), sample);
         }
     }
 }

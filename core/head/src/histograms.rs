@@ -5,12 +5,13 @@
 //! in order never overlap, whatever they hold. Where a series stands in time its float chunk knows
 //! ([`model::chunk::XorChunk::pass_over`]), so that floats need not ask here.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use model::chunk::HistogramChunk;
-use model::chunk::histogram::SAMPLES_MAX;
+use model::chunk::histogram::{DecodedSample, SAMPLES_MAX};
 use model::histogram::{HistogramError, ResetHint};
 use model::{Histogram, TimestampMs};
 
@@ -61,7 +62,7 @@ impl SeriesHistograms {
 
     /// The last sample of the open chunk.
     pub(crate) fn newest(&self) -> Option<Histogram> {
-        self.open.newest()
+        self.open.newest().map(Cow::into_owned)
     }
 
     /// The late samples, ascending.
@@ -84,19 +85,16 @@ impl SeriesHistograms {
 
     /// Appends a sample that is newer than all others of the series. What is known about a reset is
     /// written down here, where the sample before is at hand.
-    fn append(&mut self, sample: &HistogramSample) -> Result<(), HistogramError> {
+    fn append(&mut self, sample: DecodedSample<'_>) -> Result<(), HistogramError> {
+        let DecodedSample { timestamp_ms, start_ms, value } = sample;
         if self.open.samples() == 0 {
-            self.first_ms = sample.t;
+            self.first_ms = timestamp_ms;
         }
         let hint = match self.open.newest() {
-            Some(before) => sample.value.hint_after(&before),
-            None => first_hint(sample.value.hint),
+            Some(before) => value.hint_after(&before),
+            None => first_hint(value.hint),
         };
-        if hint == sample.value.hint {
-            return self.open.append(sample.t, sample.start_ms, Some(&sample.value));
-        }
-        let value = Histogram { hint, ..(*sample.value).clone() };
-        self.open.append(sample.t, sample.start_ms, Some(&value))
+        self.open.append_with_hint(timestamp_ms, start_ms, Some(value), hint)
     }
 
     fn seal_open(&mut self, series: u32, index: u64, sealed: &mut SealedChunks) {
@@ -161,7 +159,7 @@ impl Histograms {
     pub(crate) fn append(
         &mut self,
         series: u32,
-        sample: &HistogramSample,
+        sample: DecodedSample<'_>,
         window_start_ms: TimestampMs,
         index: u64,
         sealed: &mut SealedChunks,

@@ -142,7 +142,7 @@ impl PartitionBuffer {
     pub(super) fn push_histogram(
         &mut self,
         series: &mut BufferedSeries<'_>,
-        histogram: &SentHistogram,
+        histogram: &SentHistogram<'_>,
     ) -> Result<(), HistogramError> {
         let SentHistogram { timestamp_ms, start_ms, value } = histogram;
         let known = self.frame_ref(series);

@@ -5,6 +5,7 @@ use model::{Failure, TimestampMs};
 use super::partition_buffer::{BufferedSeries, PartitionBuffer};
 use crate::batch::{Batch, BatchSeries, BatchSource, ByteRange};
 use crate::rejections::{InvalidHistogram, MILLISECOND_REMEDY, Reason, Rejections};
+use crate::remote_write::histogram::RawHistogram;
 
 /// What is left of a batch's lists, from which each series takes its own.
 #[derive(Debug)]
@@ -32,6 +33,8 @@ pub(super) struct SeriesWriter<'a> {
     /// Labels of one exemplar after the other.
     pub(super) exemplar_labels: &'a mut Vec<u8>,
     pub(super) rejections: &'a mut Rejections,
+    /// The buffer for one histogram after the other; `None` until the batch has one.
+    pub(super) histogram: Option<RawHistogram>,
 }
 
 impl<'a> RemainingBatch<'a> {
@@ -76,7 +79,7 @@ impl SeriesWriter<'_> {
         }
         partition.push_samples(series, data.samples, data.starts);
         for at in data.histograms {
-            let sent = self.source.histogram(*at)?;
+            let sent = self.source.histogram(*at, self.histogram.get_or_insert_default())?;
             let pushed = sent.and_then(|histogram| {
                 partition.push_histogram(series, &histogram).map_err(InvalidHistogram::Malformed)
             });

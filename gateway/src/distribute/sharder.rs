@@ -138,7 +138,8 @@ impl Sharder<'_> {
             self.add_metadata(source, metadata, partitions, rejections)?;
         }
         let mut left = RemainingBatch::of(batch);
-        let mut writer = SeriesWriter { source, batch, exemplar_labels, rejections };
+        let mut writer =
+            SeriesWriter { source, batch, exemplar_labels, rejections, histogram: None };
         for (i, (series, location)) in batch.series.iter().zip(&batch.locations).enumerate() {
             let data = left.take(series);
             if let Some(SeriesLocation { position, series: known }) = location {

@@ -9,6 +9,7 @@ use crate::batch::{Batch, BatchSeries, BatchSource, ByteRange, SentHistogram};
 use crate::exemplar::SentExemplar;
 use crate::labels::SentLabels;
 use crate::rejections::{InvalidHistogram, Rejections};
+use crate::remote_write::histogram::RawHistogram;
 use crate::series_cache::CacheView;
 
 /// A request of the elected replica of an HA pair.
@@ -44,8 +45,12 @@ impl BatchSource for WithoutReplicaLabel<'_> {
         Ok(labels)
     }
 
-    fn histogram(&self, at: ByteRange) -> Result<Result<SentHistogram, InvalidHistogram>, Failure> {
-        self.source.histogram(at)
+    fn histogram<'s>(
+        &'s self,
+        at: ByteRange,
+        buffer: &'s mut RawHistogram,
+    ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure> {
+        self.source.histogram(at, buffer)
     }
 
     fn exemplar(&self, at: ByteRange) -> Result<SentExemplar<'_>, Failure> {

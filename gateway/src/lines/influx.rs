@@ -19,6 +19,7 @@ use crate::exemplar::SentExemplar;
 use crate::labels::{SentLabels, shown};
 use crate::origins::{Origins, PendingSample, Subject, shared_hash, short_origin};
 use crate::rejections::{InvalidHistogram, Rejections};
+use crate::remote_write::histogram::RawHistogram;
 use crate::series_cache::recent_points::PointIdentity;
 use crate::series_cache::{CacheView, SeriesLocation};
 use crate::warnings::Warning;
@@ -300,7 +301,11 @@ impl BatchSource for InfluxSource<'_> {
         gathered_labels(batch, series)
     }
 
-    fn histogram(&self, _: ByteRange) -> Result<Result<SentHistogram, InvalidHistogram>, Failure> {
+    fn histogram<'s>(
+        &'s self,
+        _: ByteRange,
+        _: &'s mut RawHistogram,
+    ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure> {
         let text = "Influx lines have no histograms; please report this";
         Err(Failure::new(FailureKind::Internal, "err-varve-internal", text))
     }

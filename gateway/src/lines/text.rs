@@ -3,6 +3,8 @@
 //!
 //! Unlike a scrape, text is parsed line by line, so that an unclosed quote cannot affect the next line.
 
+use std::borrow::Cow;
+
 use config::scrape_job::HistogramSettings;
 use exposition::{BYTE_ORDER_MARK, Fault, Lines};
 use model::{Failure, FailureKind, TimestampMs};
@@ -21,6 +23,7 @@ use crate::exposition::{
 use crate::labels::{SentLabels, shown};
 use crate::origins::short_origin;
 use crate::rejections::{InvalidHistogram, Rejections};
+use crate::remote_write::histogram::RawHistogram;
 use crate::remote_write::recent_metadata::{MetadataPrint, RecentView};
 use crate::series_cache::{CacheView, LabelHasher};
 use crate::warnings::Warning;
@@ -83,7 +86,7 @@ struct BatchLists {
     kinds: Vec<MetricKind>,
     /// Of each series.
     points: Vec<Point>,
-    histograms: Vec<Result<SentHistogram, InvalidHistogram>>,
+    histograms: Vec<Result<SentHistogram<'static>, InvalidHistogram>>,
     /// The position in the body, and the timestamp of the sample.
     exemplars: Vec<(ByteRange, TimestampMs)>,
 }
@@ -166,11 +169,15 @@ impl<'a> TextSource<'a> {
             }
             PageEntry::Histogram(entry) => {
                 let timestamp_ms = self.timestamp_ms(entry.timestamp_ms);
-                let sent = |value| SentHistogram { timestamp_ms, start_ms: entry.start_ms, value };
+                let value =
+                    checked(&entry.value, self.push.limits.buckets_max).map(Cow::into_owned);
+                let sent = |value| SentHistogram {
+                    timestamp_ms,
+                    start_ms: entry.start_ms,
+                    value: Cow::Owned(value),
+                };
                 batch.histograms.push(ByteRange::new(self.lists.histograms.len(), 0));
-                self.lists
-                    .histograms
-                    .push(checked(&entry.value, self.push.limits.buckets_max).map(sent));
+                self.lists.histograms.push(value.map(sent));
                 series.histograms = 1;
                 series.exemplars = self.add_exemplars(&entry.exemplars, timestamp_ms, batch);
                 (entry.series, timestamp_ms)
@@ -330,7 +337,11 @@ impl BatchSource for TextSource<'_> {
         gathered_labels(batch, series)
     }
 
-    fn histogram(&self, at: ByteRange) -> Result<Result<SentHistogram, InvalidHistogram>, Failure> {
+    fn histogram<'s>(
+        &'s self,
+        at: ByteRange,
+        _: &'s mut RawHistogram,
+    ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure> {
         Ok(self.lists.histograms[at.start as usize].clone())
     }
 

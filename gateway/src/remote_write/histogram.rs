@@ -15,50 +15,33 @@
 //! Numbers come packed or one by one. No list is longer than the limit of buckets, whatever the
 //! message holds, and nothing is allocated by what a span says about its length.
 
-use std::sync::Arc;
+use std::borrow::Cow;
 
 use exposition::protobuf::{FIXED64, MessageReader, ProtobufError, Tag, VARINT, low32};
 use model::TimestampMs;
-use model::histogram::{
-    BucketSpan, DeltaSide, Histogram, HistogramError, IntegerHistogram, ResetHint, Side,
-};
-use model::varint::unzigzag;
+use model::histogram::{BucketSpan, Histogram, HistogramError, ResetHint};
+use model::varint::{take_uvarint, unzigzag};
 
 use crate::batch::SentHistogram;
 use crate::rejections::InvalidHistogram;
 
-/// What a message says, unchecked. Histograms that targets expose are messages with the same fields in another order.
+/// The fields of a message, unchecked. Histograms that targets expose are messages with the same fields in another order.
+///
+/// Its buffers are reused from one message to the next.
 #[derive(Debug, Default)]
 pub(crate) struct RawHistogram {
-    pub(crate) timestamp_ms: TimestampMs,
-    /// 0 when it is not known.
-    pub(crate) start_ms: TimestampMs,
+    /// All fields of a float histogram, except for its custom bounds.
+    pub(crate) value: Histogram,
+    /// Whether the counts are those of `value`, and not the integers below.
     pub(crate) is_float: bool,
-    pub(crate) count_int: u64,
-    pub(crate) count: f64,
-    pub(crate) zero: Zero,
-    pub(crate) sum: f64,
-    pub(crate) schema: i32,
-    pub(crate) zero_threshold: f64,
-    pub(crate) hint: ResetHint,
-    pub(crate) positive: RawSide,
-    pub(crate) negative: RawSide,
-    pub(crate) custom: Vec<f64>,
-}
-
-/// The zero bucket's count in both forms; of a message that has both the last one counts.
-#[derive(Debug, Default)]
-pub(crate) struct Zero {
-    pub(crate) int: u64,
-    pub(crate) float: f64,
-}
-
-/// One side of zero in both forms.
-#[derive(Debug, Default)]
-pub(crate) struct RawSide {
-    pub(crate) spans: Vec<BucketSpan>,
-    pub(crate) deltas: Vec<i64>,
-    pub(crate) counts: Vec<f64>,
+    pub(crate) count: u64,
+    pub(crate) zero_count: u64,
+    pub(crate) positive_deltas: Vec<i64>,
+    pub(crate) negative_deltas: Vec<i64>,
+    custom_bounds: Vec<f64>,
+    timestamp_ms: TimestampMs,
+    /// 0 when it is not known.
+    start_ms: TimestampMs,
 }
 
 /// Lists that may grow to a limit.
@@ -68,103 +51,99 @@ pub(crate) struct Bounded {
     pub(crate) is_over: bool,
 }
 
-/// Reads a histogram. The inner error is why it is refused.
-///
-/// # Errors
-/// When the bytes are not such a message; nothing of the request is stored then.
-pub(crate) fn read(
-    message: MessageReader<'_>,
-    buckets_max: usize,
-) -> Result<Result<SentHistogram, InvalidHistogram>, ProtobufError> {
-    let mut bounded = Bounded { limit: buckets_max, is_over: false };
-    let raw = RawHistogram::read(message, &mut bounded)?;
-    if bounded.is_over || raw.buckets() > buckets_max {
-        return Ok(Err(InvalidHistogram::TooMany { limit: buckets_max }));
-    }
-    let (timestamp_ms, start_ms) = (raw.timestamp_ms, raw.start_ms);
-    let checked = raw.into_histogram();
-    let start_ms = Some(start_ms).filter(|start_ms| *start_ms != 0);
-    let sent = |value| SentHistogram { timestamp_ms, start_ms, value };
-    Ok(checked.map(sent).map_err(InvalidHistogram::Malformed))
-}
-
 impl RawHistogram {
-    fn read(mut message: MessageReader<'_>, bounded: &mut Bounded) -> Result<Self, ProtobufError> {
-        let mut raw = Self::default();
+    /// Reads a histogram of remote write. The inner error is why it is refused.
+    ///
+    /// # Errors
+    /// When the bytes are not such a message; nothing of the request is stored then.
+    pub(crate) fn read(
+        &mut self,
+        message: MessageReader<'_>,
+        buckets_max: usize,
+    ) -> Result<Result<SentHistogram<'_>, InvalidHistogram>, ProtobufError> {
+        let mut bounded = Bounded { limit: buckets_max, is_over: false };
+        self.clear();
+        self.read_fields(message, &mut bounded)?;
+        if bounded.is_over || self.buckets() > buckets_max {
+            return Ok(Err(InvalidHistogram::TooMany { limit: buckets_max }));
+        }
+        if let Err(error) = self.finish() {
+            return Ok(Err(InvalidHistogram::Malformed(error)));
+        }
+        Ok(Ok(SentHistogram {
+            timestamp_ms: self.timestamp_ms,
+            start_ms: Some(self.start_ms).filter(|start_ms| *start_ms != 0),
+            value: Cow::Borrowed(&self.value),
+        }))
+    }
+
+    /// Gives all fields the values of an empty message.
+    fn clear(&mut self) {
+        let value = &mut self.value;
+        (value.hint, value.schema, value.zero_threshold) = (ResetHint::Unknown, 0, 0.0);
+        (value.count, value.zero_count, value.sum) = (0.0, 0.0, 0.0);
+        for side in [&mut value.positive, &mut value.negative] {
+            side.spans.clear();
+            side.counts.clear();
+        }
+        (self.is_float, self.count, self.zero_count) = (false, 0, 0);
+        (self.timestamp_ms, self.start_ms) = (0, 0);
+        self.positive_deltas.clear();
+        self.negative_deltas.clear();
+        self.custom_bounds.clear();
+    }
+
+    fn read_fields(
+        &mut self,
+        mut message: MessageReader<'_>,
+        bounded: &mut Bounded,
+    ) -> Result<(), ProtobufError> {
+        let value = &mut self.value;
         while let Some(tag) = message.tag()? {
             match tag.field {
-                1 => {
-                    raw.count_int = message.varint_field(tag)?;
-                    raw.is_float = false;
+                // Of the two forms of a count, the later one applies.
+                1 => (self.count, self.is_float) = (message.varint_field(tag)?, false),
+                2 => (value.count, self.is_float) = (f64::from_bits(message.fixed64(tag)?), true),
+                3 => value.sum = f64::from_bits(message.fixed64(tag)?),
+                4 => value.schema = sint32(message.varint_field(tag)?),
+                5 => value.zero_threshold = f64::from_bits(message.fixed64(tag)?),
+                6 => (self.zero_count, value.zero_count) = (message.varint_field(tag)?, 0.0),
+                7 => {
+                    (self.zero_count, value.zero_count) = (0, f64::from_bits(message.fixed64(tag)?))
                 }
-                2 => {
-                    raw.count = f64::from_bits(message.fixed64(tag)?);
-                    raw.is_float = true;
-                }
-                3 => raw.sum = f64::from_bits(message.fixed64(tag)?),
-                4 => raw.schema = sint32(message.varint_field(tag)?),
-                5 => raw.zero_threshold = f64::from_bits(message.fixed64(tag)?),
-                6 => raw.zero = Zero { int: message.varint_field(tag)?, float: 0.0 },
-                7 => raw.zero = Zero { int: 0, float: f64::from_bits(message.fixed64(tag)?) },
-                8 => bounded.push(&mut raw.negative.spans, span(message.message(tag)?)?),
-                9 => bounded.sint64s(&mut message, tag, &mut raw.negative.deltas)?,
-                10 => bounded.doubles(&mut message, tag, &mut raw.negative.counts)?,
-                11 => bounded.push(&mut raw.positive.spans, span(message.message(tag)?)?),
-                12 => bounded.sint64s(&mut message, tag, &mut raw.positive.deltas)?,
-                13 => bounded.doubles(&mut message, tag, &mut raw.positive.counts)?,
+                8 => bounded.push(&mut value.negative.spans, span(message.message(tag)?)?),
+                9 => bounded.sint64s(&mut message, tag, &mut self.negative_deltas)?,
+                10 => bounded.doubles(&mut message, tag, &mut value.negative.counts)?,
+                11 => bounded.push(&mut value.positive.spans, span(message.message(tag)?)?),
+                12 => bounded.sint64s(&mut message, tag, &mut self.positive_deltas)?,
+                13 => bounded.doubles(&mut message, tag, &mut value.positive.counts)?,
                 14 => {
-                    raw.hint = ResetHint::of_number(message.varint_field(tag)?).unwrap_or_default();
+                    value.hint =
+                        ResetHint::of_number(message.varint_field(tag)?).unwrap_or_default();
                 }
-                15 => raw.timestamp_ms = message.varint_field(tag)?.cast_signed(),
-                16 => bounded.doubles(&mut message, tag, &mut raw.custom)?,
-                17 => raw.start_ms = message.varint_field(tag)?.cast_signed(),
+                15 => self.timestamp_ms = message.varint_field(tag)?.cast_signed(),
+                16 => bounded.doubles(&mut message, tag, &mut self.custom_bounds)?,
+                17 => self.start_ms = message.varint_field(tag)?.cast_signed(),
                 _ => message.skip(tag)?,
             }
         }
-        Ok(raw)
+        Ok(())
     }
 
     fn buckets(&self) -> usize {
-        let of = |side: &RawSide| side.deltas.len().max(side.counts.len());
-        of(&self.positive) + of(&self.negative)
+        self.positive_deltas.len().max(self.value.positive.counts.len())
+            + self.negative_deltas.len().max(self.value.negative.counts.len())
     }
 
-    /// The histogram, checked.
-    pub(crate) fn into_histogram(self) -> Result<Histogram, HistogramError> {
-        if self.is_float { self.into_checked() } else { self.into_integer().into_float() }
-    }
-
-    fn into_integer(self) -> IntegerHistogram {
-        let side = |side: RawSide| DeltaSide { spans: side.spans, deltas: side.deltas };
-        IntegerHistogram {
-            hint: self.hint,
-            schema: self.schema,
-            zero_threshold: self.zero_threshold,
-            zero_count: self.zero.int,
-            count: self.count_int,
-            sum: self.sum,
-            positive: side(self.positive),
-            negative: side(self.negative),
-            custom_bounds: Arc::from(self.custom),
+    /// Completes `value` from the other fields, and checks it.
+    pub(crate) fn finish(&mut self) -> Result<(), HistogramError> {
+        self.value.set_custom_bounds(self.custom_bounds.iter().copied());
+        if self.is_float {
+            self.value.fit_resolution()?;
+            return self.value.validate();
         }
-    }
-
-    fn into_checked(self) -> Result<Histogram, HistogramError> {
-        let side = |side: RawSide| Side { spans: side.spans, counts: side.counts };
-        let mut histogram = Histogram {
-            hint: self.hint,
-            schema: self.schema,
-            zero_threshold: self.zero_threshold,
-            zero_count: self.zero.float,
-            count: self.count,
-            sum: self.sum,
-            positive: side(self.positive),
-            negative: side(self.negative),
-            custom_bounds: Arc::from(self.custom),
-        };
-        histogram.fit_resolution()?;
-        histogram.validate()?;
-        Ok(histogram)
+        let (positive, negative) = (&self.positive_deltas, &self.negative_deltas);
+        self.value.set_integer_counts(self.count, self.zero_count, positive, negative)
     }
 }
 
@@ -189,8 +168,14 @@ impl Bounded {
             return Ok(());
         }
         let mut packed = message.message(tag)?;
-        while !packed.rest().is_empty() {
-            let one = packed.varint()?;
+        let mut rest = packed.rest();
+        list.reserve(rest.len().min(self.limit.saturating_sub(list.len())));
+        while !rest.is_empty() {
+            let left = rest.len();
+            let Some(one) = take_uvarint(&mut rest) else {
+                packed.advance(packed.rest().len() - left);
+                return Err(ProtobufError::Varint { offset: packed.offset() });
+            };
             self.push(list, unzigzag(one));
         }
         Ok(())
@@ -209,6 +194,7 @@ impl Bounded {
         }
         let mut packed = message.message(tag)?;
         let single = tag.of_fixed64();
+        list.reserve((packed.rest().len() / 8).min(self.limit.saturating_sub(list.len())));
         while !packed.rest().is_empty() {
             let one = packed.fixed64(single)?;
             self.push(list, f64::from_bits(one));

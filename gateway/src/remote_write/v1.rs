@@ -20,8 +20,9 @@
 use exposition::protobuf::{MessageReader, ProtobufError};
 use model::Failure;
 
+use super::histogram::RawHistogram;
 use super::sample::{self, SAMPLE_TAG, plain_sample};
-use super::{DecodeError, RequestLimits, histogram};
+use super::{DecodeError, RequestLimits};
 use crate::batch::{
     BATCH_FIELDS, Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, SentHistogram,
     offset32,
@@ -225,9 +226,13 @@ impl BatchSource for DecoderV1<'_> {
         Ok(SentLabels::gather(labels).map_err(DecodeError::Protobuf)?)
     }
 
-    fn histogram(&self, at: ByteRange) -> Result<Result<SentHistogram, InvalidHistogram>, Failure> {
+    fn histogram<'s>(
+        &'s self,
+        at: ByteRange,
+        buffer: &'s mut RawHistogram,
+    ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure> {
         let message = MessageReader::new(at.of(self.body), at.start as usize);
-        Ok(histogram::read(message, self.limits.buckets_max).map_err(DecodeError::Protobuf)?)
+        Ok(buffer.read(message, self.limits.buckets_max).map_err(DecodeError::Protobuf)?)
     }
 
     fn exemplar(&self, at: ByteRange) -> Result<SentExemplar<'_>, Failure> {

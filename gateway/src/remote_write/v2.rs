@@ -20,9 +20,10 @@ use cluster::Written;
 use exposition::protobuf::{LEN, MessageReader, ProtobufError, low32};
 use model::{Failure, shard};
 
+use super::histogram::RawHistogram;
 use super::recent_metadata::{MetadataPrint, RecentMetadata, RecentView};
 use super::sample::{self, plain_sample};
-use super::{DecodeError, RequestLimits, Reserve, histogram};
+use super::{DecodeError, RequestLimits, Reserve};
 use crate::batch::{
     BATCH_FIELDS, Batch, BatchMark, BatchMetadata, BatchSeries, BatchSource, ByteRange,
     SentHistogram, offset32,
@@ -312,9 +313,13 @@ impl BatchSource for DecoderV2<'_> {
         Ok(labels.map_err(DecodeError::ProtobufV2)?)
     }
 
-    fn histogram(&self, at: ByteRange) -> Result<Result<SentHistogram, InvalidHistogram>, Failure> {
+    fn histogram<'s>(
+        &'s self,
+        at: ByteRange,
+        buffer: &'s mut RawHistogram,
+    ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure> {
         let message = MessageReader::new(at.of(self.body), at.start as usize);
-        Ok(histogram::read(message, self.limits.buckets_max).map_err(DecodeError::ProtobufV2)?)
+        Ok(buffer.read(message, self.limits.buckets_max).map_err(DecodeError::ProtobufV2)?)
     }
 
     fn exemplar(&self, at: ByteRange) -> Result<SentExemplar<'_>, Failure> {

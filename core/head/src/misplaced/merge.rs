@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use model::chunk::histogram::DecodedSample;
 use model::chunk::xor::SAMPLES_MAX;
 use model::frame::OUT_OF_ORDER_WINDOW_MS;
 use model::frame::{FrameRef, FrameView};
@@ -129,10 +130,11 @@ impl State {
             StoredValue::Float(bits) => older.push(LateSample { t, bits: *bits }, start_ms),
             StoredValue::Histogram(value) => {
                 let start_ms = Some(start_ms).filter(|start_ms| *start_ms != 0);
-                let sample = HistogramSample { t, start_ms, value: Arc::clone(value) };
                 if t > last_ms {
-                    return self.append_histogram(series, &sample, OUT_OF_ORDER_WINDOW_MS, store);
+                    let sample = DecodedSample { timestamp_ms: t, start_ms, value };
+                    return self.append_histogram(series, sample, OUT_OF_ORDER_WINDOW_MS, store);
                 }
+                let sample = HistogramSample { t, start_ms, value: Arc::clone(value) };
                 let index = self.counters.applied;
                 self.histograms.add_late(series, &sample, index, &mut self.sealed);
             }

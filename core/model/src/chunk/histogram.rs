@@ -5,12 +5,17 @@
 //! as its difference to the sample before: whole counts as integers, others as xor. Runs of
 //! unchanged buckets cost one byte. The format is written down in `docs/internals/formats/histogram_chunk.md`.
 //!
-//! [`HistogramChunk`] appends, [`decode()`] reads all samples into columns.
+//! [`HistogramChunk`] appends, [`decode()`] reads samples into columns, and [`SampleReader`] reads them one by one.
+//! A chunk and a reader allocate only when their buffers grow, or when custom bounds change.
 
 mod bytes;
 mod decode;
 
-pub use decode::{Columns, HistogramChunkError, decode};
+pub(crate) use decode::first_ms;
+pub use decode::{Columns, DecodedSample, HistogramChunkError, SampleReader, decode, decode_range};
+
+use std::borrow::Cow;
+use std::sync::Arc;
 
 use crate::histogram::{Histogram, HistogramError, ResetHint};
 use crate::time::TimestampMs;
@@ -51,22 +56,28 @@ pub struct HistogramChunk {
     state: State,
 }
 
-/// What the next sample is a difference to. Both directions keep it alike.
+/// The previous sample, against which the next one is encoded. The writer and the reader update it in the same way.
 #[derive(Debug, Clone, Default)]
 struct State {
     samples: usize,
     timestamp_ms: TimestampMs,
     delta_ms: i64,
     start_ms: Option<TimestampMs>,
-    /// Schema, threshold, spans and bounds of the newest layout; its numbers mean nothing.
-    layout: Option<Histogram>,
-    /// Count, zero count, positive and negative buckets of the newest histogram.
-    numbers: Vec<f64>,
-    sum: f64,
+    /// The newest sample that is not a stale marker.
+    histogram: Histogram,
+    /// What its counts are; `None` before the first layout, when only its sum of 0 has a meaning.
+    numbers: Option<Numbers>,
     /// Whether the newest sample is a stale marker.
     is_stale: bool,
-    /// The hint of the newest histogram.
-    hint: ResetHint,
+}
+
+/// The kind of a histogram's count, zero count and buckets, which decides how they are encoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Numbers {
+    /// All are integers of at most 2^53.
+    Whole,
+    /// Any floats.
+    Floats,
 }
 
 impl Default for HistogramChunk {
@@ -81,8 +92,24 @@ impl HistogramChunk {
     /// # Errors
     /// When the bytes are no chunk.
     pub fn resume(chunk: &[u8]) -> Result<Self, HistogramChunkError> {
-        let state = decode::replay(chunk, &mut Columns::default())?;
+        let mut state = State::default();
+        decode::replay(chunk, &mut state, |_, _| true)?;
         Ok(Self { bytes: chunk.to_vec(), state })
+    }
+
+    /// Removes all samples and keeps the buffers.
+    pub(crate) fn clear(&mut self) {
+        self.bytes.truncate(1);
+        self.bytes.extend_from_slice(&[0, 0]);
+        self.state.clear();
+    }
+
+    /// Bytes of its buffers, roughly.
+    pub(crate) const fn capacity_bytes(&self) -> usize {
+        let Histogram { positive, negative, .. } = &self.state.histogram;
+        let spans = positive.spans.capacity() + negative.spans.capacity();
+        let counts = positive.counts.capacity() + negative.counts.capacity();
+        self.bytes.capacity() + (spans + counts) * size_of::<f64>()
     }
 
     /// Samples in the chunk.
@@ -100,22 +127,8 @@ impl HistogramChunk {
     /// The newest sample, as it was appended: the stale marker is a histogram whose sum is one.
     /// `None` when there is none.
     #[must_use]
-    pub fn newest(&self) -> Option<Histogram> {
-        if self.state.samples == 0 {
-            return None;
-        }
-        let stale = Histogram { sum: crate::sample::stale_nan(), ..Histogram::default() };
-        let layout = self.state.layout.as_ref().filter(|_| !self.state.is_stale);
-        let (Some(layout), [count, zero_count, buckets @ ..]) = (layout, &*self.state.numbers)
-        else {
-            return Some(stale);
-        };
-        let mut newest = layout.clone();
-        (newest.count, newest.zero_count) = (*count, *zero_count);
-        (newest.sum, newest.hint) = (self.state.sum, self.state.hint);
-        let sides = newest.positive.counts.iter_mut().chain(&mut newest.negative.counts);
-        sides.zip(buckets).for_each(|(count, bucket)| *count = *bucket);
-        Some(newest)
+    pub fn newest(&self) -> Option<Cow<'_, Histogram>> {
+        (self.state.samples > 0).then(|| self.state.newest())
     }
 
     /// The whole chunk.
@@ -138,14 +151,31 @@ impl HistogramChunk {
         start_ms: Option<TimestampMs>,
         histogram: Option<&Histogram>,
     ) -> Result<(), HistogramError> {
+        let hint = histogram.map_or(ResetHint::Unknown, |histogram| histogram.hint);
+        self.append_with_hint(timestamp_ms, start_ms, histogram, hint)
+    }
+
+    /// As [`HistogramChunk::append`], but stores `hint` instead of the histogram's own.
+    ///
+    /// # Errors
+    /// As [`HistogramChunk::append`].
+    ///
+    /// # Panics
+    /// As [`HistogramChunk::append`].
+    pub fn append_with_hint(
+        &mut self,
+        timestamp_ms: TimestampMs,
+        start_ms: Option<TimestampMs>,
+        histogram: Option<&Histogram>,
+        hint: ResetHint,
+    ) -> Result<(), HistogramError> {
         assert!(self.state.samples < SAMPLES_MAX, "the caller seals a full chunk");
         let histogram = histogram.filter(|histogram| !histogram.is_stale());
         histogram.map_or(Ok(()), check)?;
         let (state, out) = (&mut self.state, &mut self.bytes);
-        let is_new = histogram.is_some_and(|histogram| !state.has_layout_of(histogram));
         let flags_at = out.len();
         out.push(0);
-        let mut flags = histogram.map_or(flag::STALE, |histogram| histogram.hint as u8);
+        let mut flags = if histogram.is_some() { hint as u8 } else { flag::STALE };
         let delta_ms = timestamp_ms.wrapping_sub(state.timestamp_ms);
         put_varint(out, delta_ms.wrapping_sub(state.delta_ms));
         // The first difference would be the distance to 1970, which tells nothing about the next.
@@ -161,15 +191,18 @@ impl HistogramChunk {
         }
         state.is_stale = histogram.is_none();
         if let Some(histogram) = histogram {
-            state.hint = histogram.hint;
-            if is_new {
+            state.histogram.hint = hint;
+            if !state.has_layout_of(histogram) {
                 flags |= flag::LAYOUT;
                 state.set_layout(histogram);
                 bytes::put_layout(out, histogram);
             }
-            bytes::put_xor(out, state.sum, histogram.sum);
-            state.sum = histogram.sum;
-            if bytes::put_numbers(out, &mut state.numbers, &numbers(histogram)) {
+            bytes::put_xor(out, state.histogram.sum, histogram.sum);
+            state.histogram.sum = histogram.sum;
+            let was_whole = state.numbers == Some(Numbers::Whole);
+            let numbers = bytes::put_numbers(out, &mut state.histogram, was_whole, histogram);
+            state.numbers = Some(numbers);
+            if numbers == Numbers::Whole {
                 flags |= flag::WHOLE;
             }
         }
@@ -195,29 +228,54 @@ fn check(histogram: &Histogram) -> Result<(), HistogramError> {
     Ok(())
 }
 
-fn numbers(histogram: &Histogram) -> Vec<f64> {
-    let counts = histogram.positive.counts.iter().chain(&histogram.negative.counts);
-    [histogram.count, histogram.zero_count].iter().chain(counts).copied().collect()
+fn stale_marker() -> Histogram {
+    Histogram { sum: crate::sample::stale_nan(), ..Histogram::default() }
 }
 
 impl State {
-    fn has_layout_of(&self, histogram: &Histogram) -> bool {
-        let bits = |bounds: &[f64]| bounds.iter().map(|bound| bound.to_bits()).collect::<Vec<_>>();
-        self.layout.as_ref().is_some_and(|layout| {
-            layout.schema == histogram.schema
-                && layout.zero_threshold.to_bits() == histogram.zero_threshold.to_bits()
-                && layout.positive.spans == histogram.positive.spans
-                && layout.negative.spans == histogram.negative.spans
-                && bits(&layout.custom_bounds) == bits(&histogram.custom_bounds)
-        })
+    /// Returns to the state before the first sample, and keeps the buffers.
+    const fn clear(&mut self) {
+        (self.samples, self.timestamp_ms, self.delta_ms, self.start_ms) = (0, 0, 0, None);
+        (self.histogram.sum, self.numbers, self.is_stale) = (0.0, None, false);
     }
 
-    /// Takes a layout; numbers begin at 0 under it.
+    /// The newest sample, which must exist.
+    #[inline]
+    fn newest(&self) -> Cow<'_, Histogram> {
+        match self.is_stale || self.histogram.is_stale() {
+            true => Cow::Owned(stale_marker()),
+            false => Cow::Borrowed(&self.histogram),
+        }
+    }
+
+    fn has_layout_of(&self, histogram: &Histogram) -> bool {
+        let own = &self.histogram;
+        let bounds = own.custom_bounds.iter().map(|bound| bound.to_bits());
+        self.numbers.is_some()
+            && own.schema == histogram.schema
+            && own.zero_threshold.to_bits() == histogram.zero_threshold.to_bits()
+            && own.positive.spans == histogram.positive.spans
+            && own.negative.spans == histogram.negative.spans
+            && bounds.eq(histogram.custom_bounds.iter().map(|bound| bound.to_bits()))
+    }
+
     fn set_layout(&mut self, histogram: &Histogram) {
-        let buckets = histogram.positive.counts.len() + histogram.negative.counts.len();
-        self.numbers.clear();
-        self.numbers.resize(2 + buckets, 0.0);
-        self.layout = Some(histogram.clone());
+        copy_layout(histogram, &mut self.histogram);
+        self.numbers = Some(Numbers::Whole);
+    }
+}
+
+/// Gives `to` the layout of `from`, with counts of 0.
+fn copy_layout(from: &Histogram, to: &mut Histogram) {
+    (to.schema, to.zero_threshold) = (from.schema, from.zero_threshold);
+    (to.count, to.zero_count) = (0.0, 0.0);
+    for (from, to) in [(&from.positive, &mut to.positive), (&from.negative, &mut to.negative)] {
+        to.spans.clone_from(&from.spans);
+        bytes::reset_counts(&mut to.counts, from.counts.len());
+    }
+    // All threads share the reference count of empty bounds.
+    if !Arc::ptr_eq(&from.custom_bounds, &to.custom_bounds) {
+        to.custom_bounds = Arc::clone(&from.custom_bounds);
     }
 }
 

@@ -5,7 +5,7 @@
 
 use crate::TimestampMs;
 use crate::chunk::HistogramChunk;
-use crate::chunk::histogram::{Columns, SAMPLES_MAX, decode};
+use crate::chunk::histogram::{SAMPLES_MAX, SampleReader, first_ms};
 use crate::histogram::{Histogram, HistogramError};
 
 /// Bytes before a chunk: the series' ref and the chunk's length.
@@ -15,7 +15,10 @@ const HEADER_BYTES: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct HistogramsBuilder {
     closed: Vec<u8>,
-    open: Option<(u32, HistogramChunk)>,
+    /// The series of the open chunk, if there is one.
+    open_series: Option<u32>,
+    /// Its buffers are reused for each series.
+    open: HistogramChunk,
     pub(super) count: u32,
     pub(super) newest_ms: Option<TimestampMs>,
 }
@@ -32,7 +35,7 @@ pub struct HistogramRun<'a> {
 impl HistogramsBuilder {
     pub(super) fn clear(&mut self) {
         self.closed.clear();
-        (self.open, self.count, self.newest_ms) = (None, 0, None);
+        (self.open_series, self.count, self.newest_ms) = (None, 0, None);
     }
 
     pub(super) fn push(
@@ -42,38 +45,37 @@ impl HistogramsBuilder {
         start_ms: Option<TimestampMs>,
         histogram: &Histogram,
     ) -> Result<(), HistogramError> {
-        let fits =
-            |(own, chunk): &(u32, HistogramChunk)| *own == series && chunk.samples() < SAMPLES_MAX;
-        if !self.open.as_ref().is_some_and(fits) {
-            self.close();
+        if self.open_series != Some(series) || self.open.samples() == SAMPLES_MAX {
+            if let Some(previous) = self.open_series.replace(series) {
+                put(&mut self.closed, previous, self.open.bytes());
+            }
+            self.open.clear();
         }
-        let (_, chunk) = self.open.get_or_insert_with(|| (series, HistogramChunk::default()));
-        chunk.append(timestamp_ms, start_ms, Some(histogram))?;
+        self.open.append(timestamp_ms, start_ms, Some(histogram))?;
         self.count += 1;
         self.newest_ms = self.newest_ms.max(Some(timestamp_ms));
         Ok(())
     }
 
-    fn close(&mut self) {
-        if let Some((series, chunk)) = self.open.take() {
-            put(&mut self.closed, series, chunk.bytes());
-        }
+    /// The open chunk, unless it is empty.
+    fn open_run(&self) -> Option<HistogramRun<'_>> {
+        let series = self.open_series.filter(|_| self.open.samples() > 0)?;
+        Some(HistogramRun { series, chunk: self.open.bytes() })
     }
 
     /// The size of what [`HistogramsBuilder::write_to`] writes.
     pub(super) fn bytes(&self) -> usize {
-        let open = self.open.iter().filter(|(_, chunk)| chunk.samples() > 0);
-        self.closed.len() + open.map(|(_, chunk)| HEADER_BYTES + chunk.bytes().len()).sum::<usize>()
+        self.closed.len() + self.open_run().map_or(0, |run| HEADER_BYTES + run.chunk.len())
     }
 
     pub(super) const fn capacity_bytes(&self) -> usize {
-        self.closed.capacity()
+        self.closed.capacity() + self.open.capacity_bytes()
     }
 
     pub(super) fn write_to(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.closed);
-        for (series, chunk) in self.open.iter().filter(|(_, chunk)| chunk.samples() > 0) {
-            put(out, *series, chunk.bytes());
+        if let Some(run) = self.open_run() {
+            put(out, run.series, run.chunk);
         }
     }
 }
@@ -118,10 +120,26 @@ pub(super) fn check(mut section: &[u8], count: u32, new_series: u32) -> Result<(
 
 /// Checks that every chunk can be decoded.
 pub(super) fn check_chunks(mut section: &[u8]) -> Result<(), &'static str> {
-    let mut columns = Columns::default();
+    if section.is_empty() {
+        return Ok(());
+    }
+    let mut reader = SampleReader::default();
     while let Some(run) = take(&mut section) {
-        columns.clear();
-        decode(run.chunk, &mut columns).map_err(|_| "a histogram chunk cannot be decoded")?;
+        reader.each(run.chunk, |_| {}).map_err(|_| "a histogram chunk cannot be decoded")?;
     }
     Ok(())
+}
+
+/// The timestamps of the `count` samples in a section that has passed [`check_chunks`].
+pub(super) fn times(mut section: &[u8], count: usize) -> Vec<TimestampMs> {
+    let (mut reader, mut times) = (None, Vec::with_capacity(count));
+    while let Some(run) = take(&mut section) {
+        if run.samples() == 1 {
+            times.extend(first_ms(run.chunk));
+        } else {
+            let reader = reader.get_or_insert_with(SampleReader::default);
+            reader.each(run.chunk, |sample| times.push(sample.timestamp_ms)).ok();
+        }
+    }
+    times
 }

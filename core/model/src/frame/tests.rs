@@ -196,6 +196,8 @@ proptest! {
             .map(|(series, t, start, value)| (series, t, start, value.to_bits()))
             .collect();
         prop_assert_eq!(back, floats);
+        let times: Vec<_> = others.iter().map(|(_, t, _, _)| *t).collect();
+        prop_assert_eq!(view.histogram_times(), times);
         prop_assert_eq!(histograms(&view), others);
         let back: Vec<_> =
             view.exemplars().map(|e| (e.series, e.timestamp_ms, e.value.to_bits())).collect();

@@ -237,6 +237,12 @@ impl<'a> FrameView<'a> {
         std::iter::from_fn(move || histograms::take(&mut rest))
     }
 
+    /// The timestamps of section G, which has passed [`FrameView::check_histograms`].
+    #[must_use]
+    pub fn histogram_times(&self) -> Vec<TimestampMs> {
+        histograms::times(self.histograms, self.histogram_count())
+    }
+
     /// Section H.
     pub fn exemplars(&self) -> impl Iterator<Item = ExemplarRecord<'a>> {
         let mut rest = self.exemplars;

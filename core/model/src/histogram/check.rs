@@ -195,6 +195,14 @@ impl Histogram {
         Ok(())
     }
 
+    /// Replaces the custom bounds. Allocates only if they differ from the current ones.
+    pub fn set_custom_bounds(&mut self, bounds: impl Iterator<Item = f64> + Clone) {
+        let own = self.custom_bounds.iter().map(|bound| bound.to_bits());
+        if !own.eq(bounds.clone().map(f64::to_bits)) {
+            self.custom_bounds = bounds.collect();
+        }
+    }
+
     fn check_exponential(&self) -> Result<(), HistogramError> {
         if !(SCHEMA_MIN..=SCHEMA_MAX).contains(&self.schema) {
             return Err(HistogramError::Schema(self.schema));
@@ -272,6 +280,10 @@ fn check_spans(side: &Side, name: SideName) -> Result<(), HistogramError> {
 }
 
 fn check_counts(side: &Side, name: SideName) -> Result<(), HistogramError> {
+    // A loop without an early exit is vectorized.
+    if !side.counts.iter().fold(false, |is_negative, count| is_negative | (*count < 0.0)) {
+        return Ok(());
+    }
     match (1..).zip(&side.counts).find(|(_, count)| **count < 0.0) {
         Some((number, count)) => {
             Err(HistogramError::NegativeBucket { side: name, number, count: *count })

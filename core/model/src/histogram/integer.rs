@@ -38,24 +38,28 @@ pub struct IntegerHistogram {
     pub custom_bounds: Arc<[f64]>,
 }
 
-impl DeltaSide {
-    /// Absolute counts, and their sum.
-    fn into_side(self, name: SideName) -> Result<(Side, u64), HistogramError> {
-        let (mut count, mut total) = (0_i64, 0_u64);
-        let mut counts = Vec::with_capacity(self.deltas.len());
-        for (number, delta) in (1..).zip(self.deltas) {
-            count = count.wrapping_add(delta);
-            let Ok(absolute) = u64::try_from(count) else {
-                let count = to_float(count.unsigned_abs()).copysign(-1.0);
-                return Err(HistogramError::NegativeBucket { side: name, number, count });
-            };
-            total = total.saturating_add(absolute);
-            counts.push(to_float(absolute));
+/// Replaces `counts` with the absolute counts of `deltas`, and returns their sum.
+fn accumulate(
+    deltas: &[i64],
+    counts: &mut Vec<f64>,
+    name: SideName,
+) -> Result<u64, HistogramError> {
+    let (mut count, mut total) = (0_i64, 0_u64);
+    counts.resize(deltas.len(), 0.0);
+    for (i, (delta, absolute)) in deltas.iter().zip(counts).enumerate() {
+        count = count.wrapping_add(*delta);
+        *absolute = count as f64;
+        if count < 0 {
+            let (number, count) = (i + 1, *absolute);
+            return Err(HistogramError::NegativeBucket { side: name, number, count });
         }
-        Ok((Side { spans: self.spans, counts }, total))
+        total = total.saturating_add(count.cast_unsigned());
     }
+    Ok(total)
+}
 
-    /// Undoes [`DeltaSide::into_side`]; `None` when a count is not whole.
+impl DeltaSide {
+    /// The inverse of [`accumulate`]; `None` when a count is not whole.
     fn of_side(side: &Side) -> Option<(Self, u64)> {
         let (mut before, mut total) = (0_i64, 0_u64);
         let mut deltas = Vec::with_capacity(side.counts.len());
@@ -77,34 +81,49 @@ impl IntegerHistogram {
     /// When it is not valid. Unlike floats, integers must add up: the count is the number of
     /// observations in buckets, or more of them if the sum is NaN.
     pub fn into_float(self) -> Result<Histogram, HistogramError> {
-        let is_custom = self.schema == super::CUSTOM_SCHEMA;
-        let name = if is_custom { SideName::Custom } else { SideName::Positive };
-        let (positive, above) = self.positive.into_side(name)?;
-        let (negative, below) = self.negative.into_side(SideName::Negative)?;
         let mut histogram = Histogram {
             hint: self.hint,
             schema: self.schema,
             zero_threshold: self.zero_threshold,
-            zero_count: to_float(self.zero_count),
-            count: to_float(self.count),
+            zero_count: 0.0,
+            count: 0.0,
             sum: self.sum,
-            positive,
-            negative,
+            positive: Side { spans: self.positive.spans, counts: Vec::new() },
+            negative: Side { spans: self.negative.spans, counts: Vec::new() },
             custom_bounds: self.custom_bounds,
         };
-        histogram.fit_resolution()?;
-        histogram.validate()?;
-        let (found, count) =
-            (above.saturating_add(below).saturating_add(self.zero_count), self.count);
-        match self.sum.is_nan() {
-            true if found > count => Err(HistogramError::CountNotBigEnough { found, count }),
-            false if found != count => Err(HistogramError::CountMismatch { found, count }),
-            _ => Ok(histogram),
-        }
+        let (positive, negative) = (&self.positive.deltas, &self.negative.deltas);
+        histogram.set_integer_counts(self.count, self.zero_count, positive, negative)?;
+        Ok(histogram)
     }
 }
 
 impl Histogram {
+    /// [`IntegerHistogram::into_float`] in place, for a histogram that has all fields except for its counts.
+    ///
+    /// # Errors
+    /// As [`IntegerHistogram::into_float`].
+    pub fn set_integer_counts(
+        &mut self,
+        count: u64,
+        zero_count: u64,
+        positive_deltas: &[i64],
+        negative_deltas: &[i64],
+    ) -> Result<(), HistogramError> {
+        let name = if self.is_custom() { SideName::Custom } else { SideName::Positive };
+        let above = accumulate(positive_deltas, &mut self.positive.counts, name)?;
+        let below = accumulate(negative_deltas, &mut self.negative.counts, SideName::Negative)?;
+        (self.count, self.zero_count) = (to_float(count), to_float(zero_count));
+        self.fit_resolution()?;
+        self.validate()?;
+        let found = above.saturating_add(below).saturating_add(zero_count);
+        match self.sum.is_nan() {
+            true if found > count => Err(HistogramError::CountNotBigEnough { found, count }),
+            false if found != count => Err(HistogramError::CountMismatch { found, count }),
+            _ => Ok(()),
+        }
+    }
+
     /// The same histogram with integer counts. Only those have one whose counts are whole, at most
     /// 2^53, and add up as [`IntegerHistogram::into_float`] wants it: what was counted, not computed.
     #[must_use]

@@ -75,6 +75,17 @@ impl Histogram {
 
     /// Whether a bucket of one side counts less than it did.
     fn lost(&self, before: &Self, is_positive: bool) -> bool {
+        let (now, then) = match is_positive {
+            true => (&self.positive, &before.positive),
+            false => (&self.negative, &before.negative),
+        };
+        // The usual case needs no bucket indexes: the layout is the same, and no count is lower.
+        if self.schema == before.schema && has_same_buckets(now, then) {
+            let counts = now.counts.iter().zip(&then.counts);
+            if !counts.fold(false, |is_lower, (now, then)| is_lower | (now < then)) {
+                return false;
+            }
+        }
         let now = self.outside_zero(is_positive, self.schema, self.zero_threshold);
         let then = before.outside_zero(is_positive, self.schema, self.zero_threshold);
         let mut is_lost = false;
@@ -101,7 +112,15 @@ impl Histogram {
     }
 }
 
+fn has_same_buckets(left: &Side, right: &Side) -> bool {
+    left.counts.len() == right.counts.len() && left.spans == right.spans
+}
+
 fn same_side(left: &Side, right: &Side) -> bool {
+    let mut counts = left.counts.iter().zip(&right.counts);
+    if has_same_buckets(left, right) && counts.all(|(a, b)| a.to_bits() == b.to_bits()) {
+        return true;
+    }
     let populated = |(_, count): &(i32, f64)| *count != 0.0;
     let bits = |(index, count): (i32, f64)| (index, count.to_bits());
     left.indexed().filter(populated).map(bits).eq(right.indexed().filter(populated).map(bits))

@@ -5,6 +5,7 @@ use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, propte
 use super::*;
 
 mod forms;
+mod resets;
 
 /// An exponential histogram: (offset, counts) above and below zero, and the zero bucket's
 /// (threshold, count). Count and sum are those of the buckets.

@@ -5,6 +5,7 @@ use crate::batch::{BatchSeries, ByteRange, SentHistogram};
 use crate::exemplar::SentExemplar;
 use crate::labels::SentLabels;
 use crate::rejections::InvalidHistogram;
+use crate::remote_write::histogram::RawHistogram;
 use crate::series_cache::CacheView;
 
 /// Marks every other series as deltas.
@@ -34,8 +35,12 @@ impl BatchSource for HalfDeltas<'_> {
         self.0.labels(batch, series)
     }
 
-    fn histogram(&self, at: ByteRange) -> Result<Result<SentHistogram, InvalidHistogram>, Failure> {
-        self.0.histogram(at)
+    fn histogram<'s>(
+        &'s self,
+        at: ByteRange,
+        buffer: &'s mut RawHistogram,
+    ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure> {
+        self.0.histogram(at, buffer)
     }
 
     fn exemplar(&self, at: ByteRange) -> Result<SentExemplar<'_>, Failure> {

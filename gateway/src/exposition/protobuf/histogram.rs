@@ -31,21 +31,22 @@ impl Metric {
         forms: HistogramSettings,
     ) -> Result<(), Fault> {
         let (mut raw, exemplars) = self.read_histogram(message)?;
-        raw.is_float = raw.count > 0.0 || raw.zero.float > 0.0;
-        let count = either(raw.count, raw.count_int);
-        let has_native = !raw.positive.spans.is_empty()
-            || !raw.negative.spans.is_empty()
-            || raw.zero_threshold > 0.0
-            || raw.zero.int > 0;
+        raw.is_float = raw.value.count > 0.0 || raw.value.zero_count > 0.0;
+        let count = either(raw.value.count, raw.count);
+        let has_native = !raw.value.positive.spans.is_empty()
+            || !raw.value.negative.spans.is_empty()
+            || raw.value.zero_threshold > 0.0
+            || raw.zero_count > 0;
         if !forms.native || !has_native {
-            self.close_buckets(count, raw.sum);
+            self.close_buckets(count, raw.value.sum);
             return Ok(());
         }
-        let (has_buckets, sum) = (self.points.len() > TOTALS, raw.sum);
+        let (has_buckets, sum) = (self.points.len() > TOTALS, raw.value.sum);
         if kind == MetricKind::GaugeHistogram {
-            raw.hint = ResetHint::Gauge;
+            raw.value.hint = ResetHint::Gauge;
         }
-        let mut value = raw.into_histogram().map_err(|error| Fault::whole(error.to_string()))?;
+        raw.finish().map_err(|error| Fault::whole(error.to_string()))?;
+        let mut value = raw.value;
         value.compact(0);
         let exemplars = if exemplars.is_empty() {
             self.points.iter().filter_map(|point| point.exemplar).collect()
@@ -78,20 +79,20 @@ impl Metric {
         self.push_totals();
         while let Some(tag) = message.tag()? {
             match tag.field {
-                1 => raw.count_int = message.varint_field(tag)?,
-                2 => raw.sum = f64::from_bits(message.fixed64(tag)?),
+                1 => raw.count = message.varint_field(tag)?,
+                2 => raw.value.sum = f64::from_bits(message.fixed64(tag)?),
                 3 => self.push(bucket(message.message(tag)?)?),
-                4 => raw.count = f64::from_bits(message.fixed64(tag)?),
-                5 => raw.schema = sint32(message.varint_field(tag)?),
-                6 => raw.zero_threshold = f64::from_bits(message.fixed64(tag)?),
-                7 => raw.zero.int = message.varint_field(tag)?,
-                8 => raw.zero.float = f64::from_bits(message.fixed64(tag)?),
-                9 => lists.push(&mut raw.negative.spans, span(message.message(tag)?)?),
-                10 => lists.sint64s(&mut message, tag, &mut raw.negative.deltas)?,
-                11 => lists.doubles(&mut message, tag, &mut raw.negative.counts)?,
-                12 => lists.push(&mut raw.positive.spans, span(message.message(tag)?)?),
-                13 => lists.sint64s(&mut message, tag, &mut raw.positive.deltas)?,
-                14 => lists.doubles(&mut message, tag, &mut raw.positive.counts)?,
+                4 => raw.value.count = f64::from_bits(message.fixed64(tag)?),
+                5 => raw.value.schema = sint32(message.varint_field(tag)?),
+                6 => raw.value.zero_threshold = f64::from_bits(message.fixed64(tag)?),
+                7 => raw.zero_count = message.varint_field(tag)?,
+                8 => raw.value.zero_count = f64::from_bits(message.fixed64(tag)?),
+                9 => lists.push(&mut raw.value.negative.spans, span(message.message(tag)?)?),
+                10 => lists.sint64s(&mut message, tag, &mut raw.negative_deltas)?,
+                11 => lists.doubles(&mut message, tag, &mut raw.value.negative.counts)?,
+                12 => lists.push(&mut raw.value.positive.spans, span(message.message(tag)?)?),
+                13 => lists.sint64s(&mut message, tag, &mut raw.positive_deltas)?,
+                14 => lists.doubles(&mut message, tag, &mut raw.value.positive.counts)?,
                 15 => self.start_ms = given(timestamp(message.message(tag)?)?),
                 16 => exemplars.push(message.message(tag)?.range()),
                 _ => message.skip(tag)?,

@@ -9,8 +9,9 @@ use super::*;
 const BUCKETS_MAX: usize = 20;
 
 fn read_message(message: &Sent) -> Result<(TimestampMs, Histogram), InvalidHistogram> {
-    let sent = read(MessageReader::new(&message.encode_to_vec(), 0), BUCKETS_MAX);
-    sent.expect("prost's own bytes").map(|sent| (sent.timestamp_ms, sent.value))
+    let mut buffer = RawHistogram::default();
+    let sent = buffer.read(MessageReader::new(&message.encode_to_vec(), 0), BUCKETS_MAX);
+    sent.expect("prost's own bytes").map(|sent| (sent.timestamp_ms, sent.value.into_owned()))
 }
 
 fn spans(spans: &[(i32, u32)]) -> Vec<BucketSpan> {
@@ -186,6 +187,48 @@ fn a_resolution_that_is_too_fine_is_reduced() {
     assert_eq!(histogram.positive.counts.iter().sum::<f64>(), 3.0);
 }
 
+#[test]
+fn a_reused_buffer_keeps_nothing_of_the_previous_message() {
+    let float = Sent {
+        count: Some(Count::Float(1.5)),
+        zero_count: Some(ZeroCount::Float(0.5)),
+        positive_counts: vec![1.0, 0.0],
+        negative_counts: vec![0.0, 0.0],
+        reset_hint: 3,
+        ..integer()
+    };
+    let mut messages = [
+        integer(),
+        custom(),
+        float,
+        Sent::default(),
+        Sent { count: Some(Count::Float(0.0)), ..Sent::default() },
+        Sent { custom_values: vec![1.0, 3.0], ..custom() },
+        Sent { positive_deltas: vec![1, -2], ..integer() },
+        Sent { positive_deltas: vec![0; 30], ..integer() },
+    ]
+    .map(|message| message.encode_to_vec());
+    // A start timestamp of 5.
+    messages[0].extend([0x88, 1, 5]);
+    let read = |buffer: &mut RawHistogram, bytes: &[u8]| {
+        format!("{:?}", buffer.read(MessageReader::new(bytes, 0), BUCKETS_MAX))
+    };
+    for previous in &messages {
+        for next in &messages {
+            let mut buffer = RawHistogram::default();
+            read(&mut buffer, previous);
+            assert_eq!(read(&mut buffer, next), read(&mut RawHistogram::default(), next));
+        }
+    }
+}
+
+#[test]
+fn a_truncated_delta_is_reported_with_its_offset() {
+    let mut buffer = RawHistogram::default();
+    let read = buffer.read(MessageReader::new(&[0x62, 3, 2, 0x80, 0x80], 10), BUCKETS_MAX);
+    assert_eq!(read.unwrap_err(), ProtobufError::Varint { offset: 13 });
+}
+
 fn messages() -> impl Strategy<Value = Sent> {
     let side = || prop::collection::vec((0..9_i32, prop::collection::vec(0..99_i64, 0..4)), 0..3);
     (side(), side(), 0..99_u64, any::<u64>(), -4..9_i32, any::<i64>(), 0..4_i32).prop_map(
@@ -253,7 +296,8 @@ proptest! {
                 bytes[at] = byte;
             }
         }
-        let ours = read(MessageReader::new(&bytes, 0), BUCKETS_MAX);
+        let mut buffer = RawHistogram::default();
+        let ours = buffer.read(MessageReader::new(&bytes, 0), BUCKETS_MAX);
         if let Ok(Ok(SentHistogram { value: histogram, .. })) = &ours {
             prop_assert!(histogram.validate().is_ok());
         }

@@ -13,6 +13,7 @@ use crate::batch::{
 use crate::exemplar::SentExemplar;
 use crate::labels::{LabelLimits, SentLabels};
 use crate::rejections::{InvalidHistogram, Rejections};
+use crate::remote_write::histogram::RawHistogram;
 use crate::remote_write::recent_metadata::{MetadataPrint, RecentMetadata, RecentView};
 use crate::series_cache::CacheView;
 
@@ -183,7 +184,11 @@ impl BatchSource for SamplesSource<'_> {
         SentLabels::gather(std::iter::once(Ok((METRIC_NAME.as_bytes(), text))))
     }
 
-    fn histogram(&self, at: ByteRange) -> Result<Result<SentHistogram, InvalidHistogram>, Failure> {
+    fn histogram<'s>(
+        &'s self,
+        at: ByteRange,
+        _: &'s mut RawHistogram,
+    ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure> {
         let (target, row) = self.target(at)?;
         let details = target.rows.get(row).map(|row| target.details(row)).ok_or_else(gone)?;
         let histogram = details.histogram.and_then(|i| target.histograms.get(i as usize));

@@ -9,7 +9,6 @@
 use cluster::{FrameView, RejectReason};
 use head::Extent;
 use model::TimestampMs;
-use model::chunk::histogram::{Columns, decode};
 
 use crate::partitions::retention::{self, CurrentRetention, Horizon, RetentionLimits};
 
@@ -45,7 +44,7 @@ impl Bounds {
         retention: RetentionLimits,
     ) -> (Option<Self>, TimestampMs) {
         let latest_ms = moment.now_ms.saturating_add(FUTURE_MS_MAX);
-        let histograms = histogram_times(view);
+        let histograms = view.histogram_times();
         let samples = view.runs().map(|(t, _)| t).chain(histograms.iter().copied());
         let newest_ms = samples.clone().chain(moment.newest_ms).filter(|t| *t <= latest_ms).max();
         let own = Extent { newest_ms: newest_ms.unwrap_or(TimestampMs::MIN), ..Extent::NONE };
@@ -76,7 +75,7 @@ impl Bounds {
         } else {
             return false;
         };
-        let mut times = view.runs().map(|(t, _)| t).chain(histogram_times(view));
+        let mut times = view.runs().map(|(t, _)| t).chain(view.histogram_times());
         times.any(|t| (from_ms..self.horizon.oldest_ms).contains(&t))
     }
 
@@ -87,15 +86,4 @@ impl Bounds {
         }
         (timestamp_ms < self.horizon.oldest_ms).then_some(RejectReason::TooOld)
     }
-}
-
-pub(super) fn histogram_times(view: &FrameView<'_>) -> Vec<TimestampMs> {
-    let (mut columns, mut times) = (Columns::default(), Vec::new());
-    for run in view.histograms() {
-        columns.clear();
-        // The caller has checked that it decodes.
-        decode(run.chunk, &mut columns).ok();
-        times.extend_from_slice(&columns.timestamps_ms);
-    }
-    times
 }

@@ -12,7 +12,7 @@ use model::time::format_duration;
 use model::{Labels, SeriesRef, TenantId, TimestampMs};
 
 use super::admission::Terms;
-use super::bounds::{FUTURE_MS_MAX, histogram_times};
+use super::bounds::FUTURE_MS_MAX;
 use super::sift::{FirstRefused, Refused, sift};
 
 impl Terms<'_> {
@@ -26,7 +26,7 @@ impl Terms<'_> {
         let own = retention.by_series.iter();
         let own = own.filter(|it| it.tenant.as_ref().is_none_or(|own| own == tenant));
         let shortest_ms = own.clone().map(|it| it.age_ms).min()?;
-        let histograms = histogram_times(view);
+        let histograms = view.histogram_times();
         let times = view.runs().map(|(t, _)| t).chain(histograms.iter().copied());
         let newest_ms = times.clone().chain(self.moment.newest_ms);
         let newest_ms = newest_ms.fold(self.moment.extent.newest_ms, i64::max);

@@ -1,10 +1,10 @@
-//! Reading a histogram chunk into columns.
+//! Reads a histogram chunk, into columns or sample by sample.
 
-use super::{HEADER_BYTES, SAMPLES_MAX, State, VERSION, flag};
+use super::{HEADER_BYTES, Numbers, SAMPLES_MAX, State, VERSION, copy_layout, flag, stale_marker};
 use crate::codec::FieldReader;
 use crate::histogram::{Histogram, ResetHint};
 use crate::sample::stale_nan;
-use crate::time::TimestampMs;
+use crate::time::{TimeRange, TimestampMs};
 
 /// Why bytes are no histogram chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -49,6 +49,39 @@ pub struct Columns {
     pub numbers: Vec<f64>,
 }
 
+/// A sample whose histogram is borrowed.
+#[derive(Debug, Clone, Copy)]
+pub struct DecodedSample<'a> {
+    /// Its timestamp.
+    pub timestamp_ms: TimestampMs,
+    /// When counting began, if that is known.
+    pub start_ms: Option<TimestampMs>,
+    /// Its value. A stale marker is a histogram whose sum is one.
+    pub value: &'a Histogram,
+}
+
+/// Reads chunks sample by sample, and reuses its buffers from one chunk to the next.
+#[derive(Debug, Default)]
+pub struct SampleReader(State);
+
+impl SampleReader {
+    /// Calls `visit` with each sample of a chunk.
+    ///
+    /// # Errors
+    /// When the bytes are no chunk; the samples before the damage have been visited then.
+    pub fn each(
+        &mut self,
+        chunk: &[u8],
+        mut visit: impl FnMut(DecodedSample<'_>),
+    ) -> Result<(), HistogramChunkError> {
+        replay(chunk, &mut self.0, |state, flags| {
+            let (timestamp_ms, start_ms) = (state.timestamp_ms, start_ms(state, flags));
+            visit(DecodedSample { timestamp_ms, start_ms, value: &state.newest() });
+            true
+        })
+    }
+}
+
 impl Columns {
     /// Forgets all samples and keeps the buffers.
     pub fn clear(&mut self) {
@@ -80,11 +113,11 @@ impl Columns {
         let layout = self.layout_idx.get(i).and_then(|idx| self.layouts.get(*idx as usize));
         let numbers = self.first_number.get(i).and_then(|first| self.numbers.get(*first..));
         let (Some(layout), Some([count, zero_count, buckets @ ..])) = (layout, numbers) else {
-            *histogram = Histogram { sum: stale_nan(), ..Histogram::default() };
+            *histogram = stale_marker();
             return false;
         };
         if crate::sample::is_stale(self.sums[i]) {
-            *histogram = Histogram { sum: stale_nan(), ..Histogram::default() };
+            *histogram = stale_marker();
             return false;
         }
         histogram.clone_from(layout);
@@ -94,6 +127,26 @@ impl Columns {
         sides.zip(buckets).for_each(|(count, bucket)| *count = *bucket);
         true
     }
+
+    /// Appends the newest sample of `state`, under the last of the layouts.
+    #[inline]
+    fn push_newest(&mut self, state: &State, flags: u8) {
+        let Histogram { count, zero_count, sum, positive, negative, .. } = &state.histogram;
+        self.timestamps_ms.push(state.timestamp_ms);
+        self.starts_ms.push(start_ms(state, flags));
+        self.sums.push(if state.is_stale { stale_nan() } else { *sum });
+        self.hints.push(hint(flags));
+        let layout = self.layouts.len().saturating_sub(1);
+        self.layout_idx.push(u32::try_from(layout).unwrap_or(u32::MAX));
+        self.first_number.push(self.numbers.len());
+        if !state.is_stale {
+            self.numbers.extend([*count, *zero_count]);
+            self.numbers.extend_from_slice(&positive.counts);
+            if !negative.is_empty() {
+                self.numbers.extend_from_slice(&negative.counts);
+            }
+        }
+    }
 }
 
 /// Appends all samples of a chunk to `columns`; returns their number.
@@ -101,11 +154,50 @@ impl Columns {
 /// # Errors
 /// When the bytes are no chunk; `columns` may hold some of its samples then.
 pub fn decode(chunk: &[u8], columns: &mut Columns) -> Result<usize, HistogramChunkError> {
-    replay(chunk, columns).map(|state| state.samples)
+    let before = columns.len();
+    decode_range(chunk, TimeRange::ALL, columns)?;
+    Ok(columns.len() - before)
 }
 
-/// Decodes, and returns the state behind the last sample.
-pub(super) fn replay(chunk: &[u8], columns: &mut Columns) -> Result<State, HistogramChunkError> {
+/// Appends the samples in `range` to `columns`, and stops reading at the first later one.
+///
+/// # Errors
+/// As [`decode()`], for the part that is read.
+pub fn decode_range(
+    chunk: &[u8],
+    range: TimeRange,
+    columns: &mut Columns,
+) -> Result<(), HistogramChunkError> {
+    let mut has_new_layout = false;
+    replay(chunk, &mut State::default(), |state, flags| {
+        has_new_layout |= flags & flag::LAYOUT != 0;
+        if state.timestamp_ms > range.end_ms {
+            return false;
+        }
+        if state.timestamp_ms >= range.start_ms {
+            if !state.is_stale && std::mem::take(&mut has_new_layout) {
+                let mut layout = Histogram::default();
+                copy_layout(&state.histogram, &mut layout);
+                columns.layouts.push(layout);
+            }
+            columns.push_newest(state, flags);
+        }
+        true
+    })
+}
+
+/// The timestamp of a chunk's first sample, without reading its value.
+pub(crate) fn first_ms(chunk: &[u8]) -> Option<TimestampMs> {
+    // It follows the header and the sample's flags.
+    FieldReader(chunk.get(HEADER_BYTES + 1..)?).varint().ok()
+}
+
+/// Reads a chunk into `state`. After each sample, calls `visit` with the sample's flags, and stops if it returns false.
+pub(super) fn replay(
+    chunk: &[u8],
+    state: &mut State,
+    mut visit: impl FnMut(&State, u8) -> bool,
+) -> Result<(), HistogramChunkError> {
     let Some(([version, high, low], body)) = chunk.split_first_chunk::<HEADER_BYTES>() else {
         return Err(HistogramChunkError::Damaged { bytes: chunk.len(), sample: 0 });
     };
@@ -117,22 +209,22 @@ pub(super) fn replay(chunk: &[u8], columns: &mut Columns) -> Result<State, Histo
         return Err(HistogramChunkError::Samples(samples));
     }
     let mut reader = FieldReader(body);
-    let mut state = State::default();
+    state.clear();
     for sample in 0..samples {
         let damaged = HistogramChunkError::Damaged { bytes: chunk.len(), sample };
-        read_sample(&mut reader, &mut state, columns).ok_or(damaged)?;
+        let flags = read_sample(&mut reader, state).ok_or(damaged)?;
+        if !visit(state, flags) {
+            return Ok(());
+        }
     }
     match reader.left() {
-        0 => Ok(state),
+        0 => Ok(()),
         left => Err(HistogramChunkError::Trailing(left)),
     }
 }
 
-fn read_sample(
-    reader: &mut FieldReader<'_>,
-    state: &mut State,
-    columns: &mut Columns,
-) -> Option<()> {
+/// Advances `state` by one sample, and returns its flags.
+fn read_sample(reader: &mut FieldReader<'_>, state: &mut State) -> Option<u8> {
     let flags = reader.u8().ok().filter(|flags| flags & flag::UNUSED == 0)?;
     let delta_ms = state.delta_ms.wrapping_add(reader.varint().ok()?);
     state.timestamp_ms = state.timestamp_ms.wrapping_add(delta_ms);
@@ -140,32 +232,26 @@ fn read_sample(
     if flags & flag::NEW_START != 0 {
         state.start_ms = Some(state.timestamp_ms.wrapping_sub(reader.varint().ok()?));
     }
-    let start_ms = state.start_ms.filter(|_| flags & flag::START != 0);
-    let is_stale = flags & flag::STALE != 0;
-    state.is_stale = is_stale;
-    if !is_stale {
-        state.hint = hint(flags);
+    state.is_stale = flags & flag::STALE != 0;
+    if !state.is_stale {
+        state.histogram.hint = hint(flags);
         if flags & flag::LAYOUT != 0 {
-            let layout = reader.layout()?;
-            state.set_layout(&layout);
-            columns.layouts.push(layout);
+            reader.layout(&mut state.histogram)?;
+            state.numbers = Some(Numbers::Whole);
         }
-        state.layout.as_ref()?;
-        state.sum = reader.xor(state.sum)?;
-        reader.numbers(&mut state.numbers, flags & flag::WHOLE != 0)?;
-    }
-    columns.timestamps_ms.push(state.timestamp_ms);
-    columns.starts_ms.push(start_ms);
-    columns.sums.push(if is_stale { stale_nan() } else { state.sum });
-    columns.hints.push(hint(flags));
-    let layouts = u32::try_from(columns.layouts.len()).ok()?;
-    columns.layout_idx.push(layouts.saturating_sub(1));
-    columns.first_number.push(columns.numbers.len());
-    if !is_stale {
-        columns.numbers.extend_from_slice(&state.numbers);
+        let was_whole = state.numbers? == Numbers::Whole;
+        let numbers = if flags & flag::WHOLE == 0 { Numbers::Floats } else { Numbers::Whole };
+        state.histogram.sum = reader.xor(state.histogram.sum)?;
+        reader.numbers(&mut state.histogram, was_whole, numbers)?;
+        state.numbers = Some(numbers);
     }
     state.samples += 1;
-    Some(())
+    Some(flags)
+}
+
+#[inline]
+fn start_ms(state: &State, flags: u8) -> Option<TimestampMs> {
+    state.start_ms.filter(|_| flags & flag::START != 0)
 }
 
 fn hint(flags: u8) -> ResetHint {

@@ -5,6 +5,9 @@ use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, prop_o
 
 use super::*;
 use crate::histogram::{BucketSpan, Side};
+use crate::time::TimeRange;
+
+mod rows;
 
 type Samples = Vec<(i64, Option<i64>, Option<Histogram>)>;
 
@@ -19,12 +22,16 @@ fn encode(samples: &Samples) -> HistogramChunk {
 fn decode_all(chunk: &[u8]) -> Result<Samples, HistogramChunkError> {
     let mut columns = Columns::default();
     decode(chunk, &mut columns)?;
+    Ok(samples_of(&columns))
+}
+
+fn samples_of(columns: &Columns) -> Samples {
     let sample = |i: usize| {
         let mut histogram = Histogram::default();
         let is_histogram = columns.get(i, &mut histogram);
         (columns.timestamps_ms[i], columns.starts_ms[i], is_histogram.then_some(histogram))
     };
-    Ok((0..columns.len()).map(sample).collect())
+    (0..columns.len()).map(sample).collect()
 }
 
 /// Times, hints and every bit of the numbers.
@@ -112,6 +119,21 @@ fn what_does_not_fit_together_is_not_appended() {
     assert_eq!((chunk.samples(), chunk.bytes()), (0, &[VERSION, 0, 0][..]));
 }
 
+#[test]
+fn a_chunk_and_a_reader_reuse_their_buffers_for_other_series() {
+    let address = |it: &Histogram| (it.positive.spans.as_ptr(), it.positive.counts.as_ptr());
+    let (mut chunk, mut reader) = (HistogramChunk::default(), SampleReader::default());
+    let mut buffers = Vec::new();
+    for buckets in [40_u8, 10, 39, 1, 40] {
+        let positive = Side::consecutive(i32::from(buckets), vec![1.0; usize::from(buckets)]);
+        chunk.clear();
+        chunk.append(0, None, Some(&Histogram { positive, ..Histogram::default() })).unwrap();
+        let written = (chunk.capacity_bytes(), address(&chunk.state.histogram));
+        reader.each(chunk.bytes(), |read| buffers.push((written, address(read.value)))).unwrap();
+    }
+    assert_eq!(buffers, [buffers[0]; 5]);
+}
+
 fn numbers() -> impl Strategy<Value = f64> {
     prop_oneof![
         (0_u32..9).prop_map(f64::from),
@@ -183,11 +205,48 @@ proptest! {
         prop_assert_eq!(chunk.last_ms(), samples.last().map(|(t, _, _)| *t));
         let newest = |chunk: &HistogramChunk| chunk.newest().map(|newest| {
             let is_stale = newest.is_stale();
-            pictured(&vec![(0, None, Some(newest).filter(|_| !is_stale))])
+            pictured(&vec![(0, None, Some(newest.into_owned()).filter(|_| !is_stale))])
         });
         let last = samples.last().map(|(_, _, last)| pictured(&vec![(0, None, last.clone())]));
         prop_assert_eq!(newest(&chunk), last.clone());
         prop_assert_eq!(newest(&HistogramChunk::resume(chunk.bytes()).unwrap()), last);
+    }
+
+    #[test]
+    fn a_reused_chunk_and_reader_keep_nothing_of_earlier_samples(
+        earlier in samples(),
+        samples in samples(),
+    ) {
+        let (mut chunk, mut reader) = (encode(&earlier), SampleReader::default());
+        reader.each(chunk.bytes(), |_| {}).unwrap();
+        chunk.clear();
+        for (timestamp_ms, start_ms, histogram) in &samples {
+            chunk.append(*timestamp_ms, *start_ms, histogram.as_ref()).unwrap();
+        }
+        let fresh = encode(&samples);
+        prop_assert_eq!(chunk.bytes(), fresh.bytes());
+        let mut read = Vec::new();
+        let visit = |DecodedSample { timestamp_ms, start_ms, value }: DecodedSample<'_>| {
+            read.push((timestamp_ms, start_ms, Some(value.clone()).filter(|it| !it.is_stale())));
+        };
+        reader.each(chunk.bytes(), visit).unwrap();
+        prop_assert_eq!(pictured(&read), pictured(&samples));
+        prop_assert_eq!(first_ms(chunk.bytes()), samples.first().map(|(t, _, _)| *t));
+    }
+
+    #[test]
+    fn a_range_has_the_samples_within_it(samples in samples(), ends in any::<(i64, i64)>()) {
+        let mut samples = samples;
+        samples.sort_by_key(|(t, _, _)| *t);
+        let range = TimeRange::new(ends.0.min(ends.1), ends.0.max(ends.1));
+        let (chunk, mut columns) = (encode(&samples), Columns::default());
+        // The second call appends to columns that already have layouts.
+        for _ in 0..2 {
+            decode_range(chunk.bytes(), range, &mut columns).unwrap();
+        }
+        samples.retain(|(t, _, _)| range.contains(*t));
+        samples.extend_from_within(..);
+        prop_assert_eq!(pictured(&samples_of(&columns)), pictured(&samples));
     }
 
     #[test]
