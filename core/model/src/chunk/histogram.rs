@@ -9,6 +9,7 @@
 //! A chunk and a reader allocate only when their buffers grow, or when custom bounds change.
 
 mod bytes;
+mod columns;
 mod decode;
 
 pub(crate) use decode::first_ms;
