@@ -206,19 +206,13 @@ impl TileBuilder {
         &mut self.last
     }
 
-    /// A tile of complete `columns`, which are not copied. `histograms` appends those of a series. The builder must be empty.
+    /// A tile of complete `columns`, which are not copied. The builder must be empty.
     pub(crate) fn take_columns(
         &mut self,
         series: Vec<u32>,
         columns: [Vec<f64>; STATE_PARTS_MAX],
-        histograms: impl Fn(u32, &mut Vec<StepHistogram>),
     ) -> Result<RecordBatch, OpError> {
-        self.series.reserve_exact(series.len());
-        for series in series {
-            self.settle();
-            self.series.push(series);
-            histograms(series, &mut self.last);
-        }
+        self.series = series;
         self.columns.iter_mut().zip(columns).for_each(|(ours, theirs)| *ours = theirs);
         self.take()
     }

@@ -230,17 +230,25 @@ impl GroupStates {
         Ok(())
     }
 
-    /// Sends the groups that have series as state tiles, in the order of their first series.
+    /// Sends the groups that have series as state tiles.
     pub(crate) fn send(
-        mut self,
+        self,
         mut out: impl FnMut(RecordBatch) -> Result<(), OpError>,
     ) -> Result<(), OpError> {
         let mut builder = TileBuilder::new(self.steps, self.parts);
-        for StateBlock { groups, parts } in std::mem::take(&mut self.blocks) {
-            let histograms = |group: u32, row: &mut Vec<_>| self.histograms(group as usize, row);
-            out(builder.take_columns(groups, parts, histograms)?)?;
+        if self.totals.reserved_bytes == 0 {
+            let mut blocks = self.blocks.into_iter();
+            return blocks.try_for_each(|it| out(builder.take_columns(it.groups, it.parts)?));
         }
-        Ok(())
+        // Histograms fill a tile with fewer rows than a block has.
+        for group in 0..self.groups() {
+            let Some(state) = self.state(group) else { continue };
+            if builder.is_full() {
+                out(builder.take()?)?;
+            }
+            self.histograms(group, builder.push_parts(series_index(group), &state));
+        }
+        if builder.is_empty() { Ok(()) } else { out(builder.take()?) }
     }
 }
 
