@@ -16,6 +16,7 @@ pub(crate) mod edge_values;
 pub mod element;
 mod extrapolation;
 pub mod function;
+pub mod histogram_rate;
 pub(crate) mod lanes;
 pub(crate) mod limit;
 pub mod map;

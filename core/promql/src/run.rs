@@ -17,6 +17,7 @@ use crate::kernel::aggregate::{AggregateAnnotations, GroupStates};
 use crate::kernel::annotation::SeriesAnnotations;
 use crate::kernel::count::WindowCounter;
 use crate::kernel::edge_values::EdgeValues;
+use crate::kernel::histogram_rate::HistogramRateKernel;
 use crate::kernel::map::map_row;
 use crate::kernel::select::WindowKernel;
 use crate::kernel::stats::HistogramStats;
@@ -36,6 +37,7 @@ use model::FailureKind;
 
 mod choose;
 mod combine;
+mod histogram_rates;
 mod rollups;
 mod stored;
 mod values;
@@ -230,6 +232,8 @@ impl Blocks<'_> {
 /// Windows and maps of a fragment.
 struct FragmentRows<'a> {
     kernel: WindowKernel,
+    /// Computes most series of native histograms instead, if the function allows.
+    rates: Option<HistogramRateKernel>,
     annotations: SeriesAnnotations,
     stats: HistogramStats,
     counter: Option<WindowCounter>,
@@ -242,6 +246,7 @@ impl<'a> FragmentRows<'a> {
     fn new(fragment: &'a Fragment, rt: &'a dyn OperatorRuntime) -> Self {
         Self {
             kernel: WindowKernel::of_fragment(fragment),
+            rates: HistogramRateKernel::of_fragment(fragment),
             annotations: SeriesAnnotations::of_fragment(fragment),
             stats: HistogramStats::of_fragment(fragment),
             counter: WindowCounter::of_fragment(fragment),
@@ -252,7 +257,15 @@ impl<'a> FragmentRows<'a> {
     }
 
     /// Computes the row of the `i`-th series of a block; `false` when it has no value.
-    fn compute(
+    fn compute(&mut self, blocks: &Blocks<'_>, i: usize, row: RowMut<'_>) -> Result<bool, OpError> {
+        match self.prepare_rates(blocks, i) {
+            true => self.compute_rates(blocks, i, row),
+            false => self.compute_windows(blocks, i, row),
+        }
+    }
+
+    /// As [`Self::compute`], with the window kernel.
+    fn compute_windows(
         &mut self,
         blocks: &Blocks<'_>,
         i: usize,
@@ -395,22 +408,34 @@ fn fill_groups(
     annotations: &mut AggregateAnnotations,
 ) -> Result<(), OpError> {
     let rt = blocks.rt;
-    let names_are_dropped = rows.fragment.drops_name();
+    let (names_are_dropped, adds_rates) = (rows.fragment.drops_name(), rows.adds_rates());
     let mut row = Row::absent(rows.fragment.grid.steps);
     while blocks.next()? {
         let blocks = &*blocks;
         let Blocks { scan, block, .. } = blocks;
         for (i, series) in block.series.iter().enumerate() {
-            row.histograms.clear();
-            if !rows.compute(blocks, i, row.as_mut())? {
-                continue;
-            }
             let metric = || match names_are_dropped {
                 true => String::new(),
                 false => scan.roster().series[*series as usize].metric_name().to_owned(),
             };
             let group = group_of[*series as usize] as usize;
-            states.add_row(group, row.as_ref(), metric, annotations, rt)?;
+            row.histograms.clear();
+            let has_row = match rows.prepare_rates(blocks, i) {
+                true if adds_rates => {
+                    let added = rows.visit_rates(blocks, i, |step, rate| {
+                        states.add_histogram((group, step), rate, metric, annotations, rt)
+                    })?;
+                    if added {
+                        states.end_histograms(group);
+                    }
+                    continue;
+                }
+                true => rows.compute_rates(blocks, i, row.as_mut())?,
+                false => rows.compute_windows(blocks, i, row.as_mut())?,
+            };
+            if has_row {
+                states.add_row(group, row.as_ref(), metric, annotations, rt)?;
+            }
         }
     }
     Ok(())

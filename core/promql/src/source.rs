@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use model::chunk::histogram::Columns;
 use model::rollup::{DetailedRollup, HistogramRollup, RolledValues, Rollup};
 use model::{Histogram, Matcher, TenantId, TimeRange, TimestampMs};
 
@@ -14,8 +15,10 @@ use crate::op::OpError;
 use crate::roster::SharedRoster;
 use crate::row::{histogram_bytes, histogram_rollup_bytes};
 
+mod flat;
 mod pool;
 
+pub use flat::FlatHistograms;
 pub use pool::{BufferPool, PooledBuffer, ReusableBuffer, capacity_bytes};
 
 /// Samples of several whole series, column by column; recycled from call to call.
@@ -41,6 +44,8 @@ pub struct SampleBlock {
     pub starts_ms: Vec<TimestampMs>,
     /// The native histograms of the same series.
     pub histograms: HistogramColumns,
+    /// The native histograms of those that have none in `histograms`; see [`SampleBlock::push_flat_histograms`].
+    pub flat_histograms: FlatHistograms,
     /// What stands for the numbers of the same series.
     pub rollups: RollupColumns,
     /// What stands for their native histograms.
@@ -213,10 +218,17 @@ impl SampleBlock {
         self.values.clear();
         self.starts_ms.clear();
         self.histograms.clear();
+        self.flat_histograms.clear();
         self.rollups.clear();
         self.histogram_rollups.clear();
         self.detailed_rollups.clear();
         self.is_summarized = false;
+    }
+
+    /// Takes all histograms of the series that is closed next, and leaves empty columns. The scan must be one for a
+    /// fragment whose [`HistogramRate`](crate::kernel::histogram_rate::HistogramRate) accepts them.
+    pub fn push_flat_histograms(&mut self, columns: &mut Columns) {
+        self.flat_histograms.push(self.series.len(), columns);
     }
 
     /// Closes a series whose samples were appended since the last one was closed.
@@ -235,6 +247,7 @@ impl SampleBlock {
     pub const fn len(&self) -> usize {
         self.values.len()
             + self.histograms.values.len()
+            + self.flat_histograms.samples()
             + self.rollups.all.rollups.len()
             + self.histogram_rollups.all.rollups.len()
             + self.detailed_rollups.all.rollups.len()
@@ -262,6 +275,7 @@ impl SampleBlock {
         let of_histograms = self.histogram_rollups.all.rollups.iter().map(histogram_rollup_bytes);
         numbers * size_of::<f64>()
             + histograms.sum::<usize>()
+            + self.flat_histograms.bytes()
             + rollups
             + of_histograms.sum::<usize>()
             + self.detailed_rollups.all.rollups.iter().map(DetailedRollup::bytes).sum::<usize>()
@@ -316,6 +330,7 @@ impl ReusableBuffer for SampleBlock {
         // Their values are allocated one by one anyway.
         (self.histograms.values, self.histogram_rollups.all, self.detailed_rollups.all) =
             Default::default();
+        self.flat_histograms = FlatHistograms::default();
         let times = [
             &self.timestamps_ms,
             &self.starts_ms,

@@ -1,7 +1,7 @@
 //! From the chunks and blocks of one series to its samples: decoded, merged, and cut to the range.
 //!
 //! Floats go straight into the columns of the [`SampleBlock`]; only late samples have to be brought into order there.
-//! Histograms are gathered first, since a chunk of them holds several layouts.
+//! Histograms stay in columns if the plan allows that and none is late or deleted. Otherwise each gets an allocation.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -45,7 +45,10 @@ pub(crate) struct Decoder {
     early: (Vec<TimestampMs>, Vec<f64>),
     merged: Vec<(TimestampMs, f64, TimestampMs)>,
     runs: Vec<StartRun>,
+    /// Histograms that are not in `histograms` yet.
     columns: Columns,
+    /// For each chunk in `columns`, where its samples end, and its part.
+    chunk_ends: Vec<(usize, u32)>,
     histograms: Vec<GatheredHistogram>,
 }
 
@@ -80,6 +83,7 @@ impl Default for Decoder {
             merged: Vec::new(),
             runs: Vec::new(),
             columns: Columns::default(),
+            chunk_ends: Vec::new(),
             histograms: Vec::new(),
         }
     }
@@ -116,6 +120,8 @@ impl Decoder {
         self.start = block.values.len();
         self.parts = 0;
         self.has_late = false;
+        self.columns.clear();
+        self.chunk_ends.clear();
         self.histograms.clear();
     }
 
@@ -209,23 +215,49 @@ impl Decoder {
     }
 
     fn add_histograms(&mut self, chunk: &[u8]) -> Option<()> {
-        self.columns.clear();
-        histogram::decode(chunk, &mut self.columns).ok()?;
-        for i in 0..self.columns.len() {
-            let t = self.columns.timestamps_ms[i];
-            if self.range.contains(&t) {
-                let mut value = Histogram::default();
-                self.columns.get(i, &mut value);
-                let start_ms = self.columns.starts_ms[i];
-                let sample = HistogramSample { t, start_ms, value: Arc::new(value) };
-                self.histograms.push(GatheredHistogram { sample, part: self.parts });
-            }
+        let range = TimeRange::new(*self.range.start(), *self.range.end());
+        histogram::decode_range(chunk, range, &mut self.columns).ok()?;
+        self.chunk_ends.push((self.columns.len(), self.parts));
+        if self.plan.histogram_rate.is_none() {
+            self.expand_columns();
         }
         Some(())
     }
 
+    /// Moves the samples of `columns` to `histograms`.
+    fn expand_columns(&mut self) {
+        let mut start = 0;
+        for (end, part) in self.chunk_ends.drain(..) {
+            for i in std::mem::replace(&mut start, end)..end {
+                let mut value = Histogram::default();
+                self.columns.get(i, &mut value);
+                let (t, start_ms) = (self.columns.timestamps_ms[i], self.columns.starts_ms[i]);
+                let sample = HistogramSample { t, start_ms, value: Arc::new(value) };
+                self.histograms.push(GatheredHistogram { sample, part });
+            }
+        }
+        self.columns.clear();
+    }
+
+    /// Gives `columns` to the block, if the fragment can be computed from them.
+    fn finish_columns(&mut self, block: &mut SampleBlock) {
+        let floats = &block.values[self.start..];
+        if self.plan.histogram_rate.is_some_and(|rate| rate.accepts(floats, &self.columns)) {
+            // As in `push_histogram`.
+            let resets = self.columns.hints.iter_mut().filter(|hint| **hint == ResetHint::Reset);
+            resets.for_each(|hint| *hint = ResetHint::Unknown);
+            block.push_flat_histograms(&mut self.columns);
+        } else {
+            self.expand_columns();
+        }
+    }
+
     /// Adds the late samples that are not sealed yet.
     pub(crate) fn add_late(&mut self, late: &LateOfSeries, block: &mut SampleBlock) {
+        if !late.histograms.is_empty() {
+            // Of equal timestamps, the first one is kept.
+            self.expand_columns();
+        }
         let is_wanted = |sample: &&HistogramSample| self.range.contains(&sample.t);
         let histograms = late.histograms.iter().filter(is_wanted).cloned();
         self.histograms
@@ -254,6 +286,9 @@ impl Decoder {
 
     /// Ends the series.
     pub(crate) fn finish(&mut self, block: &mut SampleBlock) {
+        if self.has_late || self.deleted.is_some() {
+            self.expand_columns();
+        }
         if let Some(deleted) = &self.deleted {
             remove_histograms(&mut self.histograms, deleted);
         }
@@ -265,6 +300,9 @@ impl Decoder {
             remove_floats(block, self.start, deleted);
         }
         self.trim(block);
+        if !self.columns.is_empty() {
+            self.finish_columns(block);
+        }
         for GatheredHistogram { sample, .. } in self.histograms.drain(..) {
             push_histogram(&mut block.histograms, sample);
         }

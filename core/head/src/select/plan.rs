@@ -5,6 +5,7 @@
 use model::TimeRange;
 use model::rollup::CutGrid;
 use promql::fragment::{Fragment, NeededWindows, RangeFunction, Window};
+use promql::kernel::histogram_rate::HistogramRate;
 
 use crate::blocks::MetricHash;
 use crate::sealed_chunks::WINDOW_MS;
@@ -21,6 +22,8 @@ pub(crate) struct ScanPlan {
     pub(crate) windows: Option<NeededWindows>,
     /// `None` if no series may have rollups.
     pub(crate) rollups: Option<RollupPlan>,
+    /// `None` if no series may have its histograms in columns.
+    pub(crate) histogram_rate: Option<HistogramRate>,
 }
 
 /// The rollups that may replace the samples of a series.
@@ -33,8 +36,14 @@ pub(crate) struct RollupPlan {
 
 impl ScanPlan {
     /// All samples, as they were written.
-    pub(crate) const ALL: Self =
-        Self { newest_only: false, needs_starts: true, metric: None, windows: None, rollups: None };
+    pub(crate) const ALL: Self = Self {
+        newest_only: false,
+        needs_starts: true,
+        metric: None,
+        windows: None,
+        rollups: None,
+        histogram_rate: None,
+    };
 
     pub(crate) fn of(fragment: &Fragment) -> Self {
         let rollups = match fragment.window {
@@ -52,6 +61,7 @@ impl ScanPlan {
             metric: fragment.metric().map(MetricHash::of_name),
             windows: fragment.needed_windows(),
             rollups,
+            histogram_rate: HistogramRate::of_fragment(fragment),
         }
     }
 

@@ -359,3 +359,42 @@ fn cached_blocks_are_not_used_after_another_pass_over_their_window() {
         }
     }
 }
+
+#[test]
+fn histograms_stay_in_columns_unless_one_is_late() {
+    let mut rig = TestHead::new();
+    // Three chunks each. Buckets appear, and the counters are reset every 70 minutes.
+    let write = |rig: &mut TestHead, series: &str, minutes: Range<i64>, offset_ms: i64| {
+        let mut builder = FrameBuilder::default();
+        builder.start(&TenantId::anonymous());
+        let labels = labels(&[("__name__", "m"), ("i", series)]);
+        let series = FrameRef::New(builder.add_series(labels.encoded()));
+        for minute in minutes {
+            let counts: Vec<f64> =
+                (0..=minute % 70 / 9).map(|i| (minute % 70 + i) as f64).collect();
+            let (count, sum) = (counts.iter().sum(), minute as f64 * 0.3);
+            let positive = model::histogram::Side::consecutive(-2, counts);
+            let histogram = model::Histogram { count, sum, positive, ..Default::default() };
+            let t = BASE_MS + minute * MINUTE_MS + offset_ms;
+            builder.push_histogram(series, t, None, &histogram).unwrap();
+        }
+        rig.apply(frames(&[&builder.finish()]));
+    };
+    for start in (0..300).step_by(10) {
+        write(&mut rig, "ordered", start..start + 10, 0);
+        write(&mut rig, "late", start..start + 10, 0);
+    }
+    write(&mut rig, "late", 297..298, 1_000);
+    let grid = Grid { start_ms: BASE_MS + 50 * MINUTE_MS, step_ms: 4 * MINUTE_MS, steps: 63 };
+    let window = Window::range(RangeFunction::Rate, 10 * MINUTE_MS);
+    for (series, expected) in [("ordered", (258, 0)), ("late", (259, 259))] {
+        let fragment = fragment_of(vec![Matcher::equal("i", series)], grid, window.clone());
+        let mut block = SampleBlock::default();
+        rig.head.select_fragment(&fragment).unwrap().next(1, &mut block).unwrap();
+        assert_eq!((block.len(), block.histograms.values.len()), expected, "{series}");
+        // Statistics are only counted by the general kernel.
+        let general = Fragment { counted: Some(StepMapping::of_query(grid)), ..fragment.clone() };
+        let general = Outcome { counts: None, ..run(&general, &*rig.head) };
+        assert_agrees(&fragment, &run(&fragment, &*rig.head), &general);
+    }
+}

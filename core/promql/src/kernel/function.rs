@@ -103,7 +103,8 @@ fn of_date(function: MapFunction) -> Option<fn(&Date) -> i64> {
     })
 }
 
-fn of_histogram(function: MapFunction) -> Option<fn(&Histogram) -> f64> {
+/// What `function` makes of a histogram, if it is a function of histograms.
+pub(crate) fn of_histogram(function: MapFunction) -> Option<fn(&Histogram) -> f64> {
     Some(match function {
         MapFunction::HistogramCount => |histogram| histogram.count,
         MapFunction::HistogramSum => |histogram| histogram.sum,

@@ -1,6 +1,7 @@
 //! The native histograms in the states of an aggregation.
 
 use hashbrown::HashMap;
+use model::Histogram;
 
 use super::GroupStates;
 use crate::annotation::histogram::{Operation, conflicting_resets, reconciled};
@@ -10,7 +11,7 @@ use crate::ast::{AggregateOp, Span};
 use crate::kernel::total::{Added, Total};
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
-use crate::row::{RowMut, RowRef, StepHistogram};
+use crate::row::{RowMut, RowRef, StepHistogram, histogram_bytes};
 use crate::tile::{ABSENT, is_absent};
 
 /// Sums and means of all groups; empty lists for groups without histograms.
@@ -94,11 +95,12 @@ impl Totals {
     }
 
     /// The place for a group's total at a step, charged to the query when it is new.
+    #[inline]
     fn place(
         &mut self,
-        group: usize,
+        (group, step): (usize, usize),
         steps: usize,
-        at: &StepHistogram,
+        value: &Histogram,
         rt: &dyn OperatorRuntime,
     ) -> Result<&mut Option<Box<Total>>, OpError> {
         let totals = &mut self.groups[group];
@@ -107,10 +109,11 @@ impl Totals {
             self.reserved_bytes += steps * size_of::<Option<Box<Total>>>();
             totals.resize_with(steps, || None);
         }
-        let place = &mut totals[at.step as usize];
+        let place = &mut totals[step];
         if place.is_none() {
-            rt.reserve(2 * at.bytes())?;
-            self.reserved_bytes += 2 * at.bytes();
+            let bytes = 2 * histogram_bytes(value);
+            rt.reserve(bytes)?;
+            self.reserved_bytes += bytes;
         }
         Ok(place)
     }
@@ -153,21 +156,42 @@ impl GroupStates {
             }
         }
         for at in row.histograms {
-            let place = self.totals.place(group, self.steps, at, rt)?;
-            match place {
-                None => *place = Some(Box::new(Total::of(&at.value))),
-                Some(total) => {
-                    let added = total.add(&at.value, self.op == AggregateOp::Avg);
-                    annotations.note(added);
-                    if added.is_incompatible {
-                        let place = (group, at.step as usize);
-                        self.totals.incompatible.insert(place, metric());
-                    }
+            self.add_histogram((group, at.step as usize), &at.value, &metric, annotations, rt)?;
+        }
+        self.end_histograms(group);
+        Ok(())
+    }
+
+    /// Adds the histogram of a series to the sum or average of a group at a step. [`Self::end_histograms`] follows the last
+    /// one of the series.
+    #[inline]
+    pub(crate) fn add_histogram(
+        &mut self,
+        group_and_step: (usize, usize),
+        value: &Histogram,
+        metric: impl Fn() -> String,
+        annotations: &mut AggregateAnnotations,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        let place = self.totals.place(group_and_step, self.steps, value, rt)?;
+        match place {
+            None => *place = Some(Box::new(Total::of(value))),
+            Some(total) => {
+                let added = total.add(value, self.op == AggregateOp::Avg);
+                annotations.note(added);
+                if added.is_incompatible {
+                    self.totals.incompatible.insert(group_and_step, metric());
                 }
             }
         }
-        self.publish_counts(group);
         Ok(())
+    }
+
+    /// Completes the state of a group to which histograms were added.
+    pub(crate) fn end_histograms(&mut self, group: usize) {
+        // Only a group with cells is sent.
+        self.state_mut(group);
+        self.publish_counts(group);
     }
 
     /// The histograms of a group's state: of each step with any, the sum and what rounding took
@@ -198,7 +222,8 @@ impl GroupStates {
             let count = if is_mean { parts[2][sum.step as usize] } else { 1.0 };
             let lost = lost.first().map(|lost| &*lost.value);
             let theirs = Total::from_parts(&sum.value, lost, count);
-            let place = self.totals.place(group, self.steps, sum, rt)?;
+            let place =
+                self.totals.place((group, sum.step as usize), self.steps, &sum.value, rt)?;
             match place {
                 None => *place = Some(Box::new(theirs)),
                 Some(total) => annotations.note(total.merge(theirs, is_mean)),
