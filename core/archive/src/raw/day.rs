@@ -1,6 +1,9 @@
 //! The samples of one series and day, column by column.
 
-use model::TimestampMs;
+use std::sync::Arc;
+
+use model::chunk::histogram::Columns;
+use model::{Histogram, TimestampMs};
 
 /// Samples of one series, ascending and each time once.
 #[derive(Debug)]
@@ -57,6 +60,22 @@ impl<V> DaySamples<'_, V> {
 impl<V> Default for DayBuffer<V> {
     fn default() -> Self {
         Self { timestamps_ms: Vec::new(), values: Vec::new(), starts_ms: Vec::new() }
+    }
+}
+
+impl From<&Columns> for DayBuffer<Arc<Histogram>> {
+    fn from(columns: &Columns) -> Self {
+        let value = |i: usize| {
+            let mut value = Histogram::default();
+            columns.get(i, &mut value);
+            Arc::new(value)
+        };
+        let starts_ms = match columns.starts_ms.iter().any(Option::is_some) {
+            true => columns.starts_ms.iter().map(|start_ms| start_ms.unwrap_or(0)).collect(),
+            false => Vec::new(),
+        };
+        let values = (0..columns.len()).map(value).collect();
+        Self { timestamps_ms: columns.timestamps_ms.clone(), values, starts_ms }
     }
 }
 

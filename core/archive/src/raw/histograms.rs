@@ -3,6 +3,7 @@
 //! Buckets stand one after the other, each with its counts of the whole day: these grow alike, while the buckets of one
 //! sample have nothing in common.
 
+use std::iter::repeat_n;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use arrow_array::types::{Float64Type, Int32Type, Int64Type};
 use arrow_array::{ArrayRef, Float64Array, Int32Array, RecordBatch};
 use arrow_schema::{DataType, Field};
 use model::Histogram;
-use model::chunk::histogram::BUCKETS_MAX;
+use model::chunk::histogram::{BUCKETS_MAX, Columns};
 use model::histogram::{BucketSpan, ResetHint, Side};
 use model::sample;
 
@@ -51,6 +52,15 @@ pub struct HistogramArrays {
     sums: Lists<Float64Type>,
     whole: [Lists<Int64Type>; 3],
     fractional: [Lists<Float64Type>; 3],
+}
+
+/// The values of a row, whose columns have the right lengths.
+#[derive(Debug)]
+struct HistogramRow<'a> {
+    layout: Histogram,
+    counts: Counts<'a>,
+    hints: &'a [i32],
+    sums: &'a [f64],
 }
 
 /// A row's numbers, as whole or fractional ones.
@@ -181,14 +191,7 @@ impl SampleTable for Histograms {
         places: Range<usize>,
         values: &mut Vec<Arc<Histogram>>,
     ) -> Option<()> {
-        let layout = arrays.layout(row)?;
-        let counts = arrays.counts(row)?;
-        let hints = arrays.hints.get(row).filter(|hints| hints.len() == n)?;
-        let sums = arrays.sums.get(row).filter(|sums| sums.len() == n)?;
-        let buckets = layout.positive.counts.len() + layout.negative.counts.len();
-        if counts.lengths() != [n, n, n.checked_mul(buckets)?] {
-            return None;
-        }
+        let HistogramRow { layout, counts, hints, sums } = arrays.row(row, n)?;
         for at in places {
             let mut value = layout.clone();
             value.hint = ResetHint::of_number(hints[at].try_into().ok()?)?;
@@ -227,6 +230,42 @@ impl Histograms {
 }
 
 impl HistogramArrays {
+    /// Appends some of the `n` values of a row, apart from their times; `None` when its columns contradict each other.
+    pub(super) fn read_columns(
+        &self,
+        row: usize,
+        n: usize,
+        places: Range<usize>,
+        out: &mut Columns,
+    ) -> Option<()> {
+        let HistogramRow { layout, counts, hints, sums } = self.row(row, n)?;
+        if places.is_empty() {
+            return Some(());
+        }
+        let buckets = layout.positive.counts.len() + layout.negative.counts.len();
+        out.numbers.reserve(places.len() * (2 + buckets));
+        out.layout_idx.extend(repeat_n(u32::try_from(out.layouts.len()).ok()?, places.len()));
+        out.layouts.push(layout);
+        out.sums.extend_from_slice(&sums[places.clone()]);
+        for at in places {
+            out.hints.push(ResetHint::of_number(hints[at].try_into().ok()?)?);
+            out.first_number.push(out.numbers.len());
+            out.numbers.extend([counts.get(0, at), counts.get(1, at)]);
+            out.numbers.extend((0..buckets).map(|bucket| counts.get(2, bucket * n + at)));
+        }
+        Some(())
+    }
+
+    /// A row of `n` values.
+    fn row(&self, row: usize, n: usize) -> Option<HistogramRow<'_>> {
+        let (layout, counts) = (self.layout(row)?, self.counts(row)?);
+        let hints = self.hints.get(row).filter(|hints| hints.len() == n)?;
+        let sums = self.sums.get(row).filter(|sums| sums.len() == n)?;
+        let buckets = layout.positive.counts.len() + layout.negative.counts.len();
+        let is_whole = counts.lengths() == [n, n, n.checked_mul(buckets)?];
+        is_whole.then_some(HistogramRow { layout, counts, hints, sums })
+    }
+
     /// A histogram of the row's layout whose counts are all 0.
     fn layout(&self, row: usize) -> Option<Histogram> {
         Some(Histogram {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use arrow_array::{Int32Array, RecordBatch};
 use arrow_schema::{DataType, Field, Schema};
+use model::chunk::histogram::Columns;
 use model::labels::METRIC_NAME;
 use model::{Labels, TimeRange};
 use parquet::arrow::ParquetRecordBatchStreamBuilder;
@@ -18,6 +19,7 @@ use super::checksums::FileTail;
 use super::columns::dictionary;
 use super::day::DayBuffer;
 use super::error::FileError;
+use super::histograms::Histograms;
 use super::labels::{LABELS_REST, LabelColumns};
 use super::lists::numbers;
 use super::series::{FetchedLabels, projection, rows_of_first};
@@ -236,6 +238,17 @@ impl<T: Table> SeriesReader<T> {
     }
 }
 
+impl FetchedSamples<Histograms> {
+    /// The samples that the next series has in `range`, row by row. There has to be one.
+    pub(crate) fn next_columns(&mut self, range: TimeRange) -> Result<Columns, FileError> {
+        let mut columns = Columns::default();
+        let series = self.visit_next(|arrays, mut rows| {
+            rows.try_for_each(|row| arrays.read_columns(row, range, &mut columns))
+        })?;
+        self.expect_series(series).map(|()| columns)
+    }
+}
+
 impl<T: Table> FetchedSamples<T> {
     /// No rows of `file`.
     pub(crate) fn empty(file: &TableFile) -> Self {
@@ -269,6 +282,10 @@ impl<T: Table> FetchedSamples<T> {
             samples.append(own.samples());
             series
         };
+        self.expect_series(series)
+    }
+
+    fn expect_series(&self, series: Option<i32>) -> Result<(), FileError> {
         match series {
             Some(_) => Ok(()),
             None => Err(self.foreign("it has fewer rows than series".to_owned())),
@@ -279,6 +296,14 @@ impl<T: Table> FetchedSamples<T> {
         &mut self,
         range: TimeRange,
         samples: &mut DayBuffer<T::Value>,
+    ) -> Result<Option<i32>, FileError> {
+        self.visit_next(|arrays, rows| T::read(arrays, rows, range, samples))
+    }
+
+    /// Calls `read` with the rows of the next series, which returns `None` if their columns contradict each other.
+    fn visit_next(
+        &mut self,
+        mut read: impl FnMut(&T::Arrays, Range<usize>) -> Option<()>,
     ) -> Result<Option<i32>, FileError> {
         let mut series = None;
         loop {
@@ -297,7 +322,7 @@ impl<T: Table> FetchedSamples<T> {
             }
             series = Some(number);
             let end = self.row + rows_of_first(numbers);
-            T::read(&rows.arrays, self.row..end, range, samples).ok_or_else(|| {
+            read(&rows.arrays, self.row..end).ok_or_else(|| {
                 self.foreign(format!("the columns of series {number} contradict each other"))
             })?;
             self.row = end;

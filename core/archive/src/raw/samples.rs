@@ -4,13 +4,15 @@ use std::ops::Range;
 
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::Field;
-use model::TimeRange;
+use model::chunk::histogram::Columns;
+use model::{TimeRange, TimestampMs};
 use parquet::basic::Encoding;
 
 use super::columns::{RowTimes, TimeArrays, TimeColumns};
 use super::day::{DayBuffer, DaySamples};
 use super::encodings::{ColumnEncodings, LIST_PAGE_ROWS};
 use super::error::FileError;
+use super::histograms::Histograms;
 use super::places_in;
 use super::rows::{DividedDay, ROW_NUMBERS_MAX, RowDivider, divide};
 use super::table::{RowsBuilder, SampleTable, Table};
@@ -145,12 +147,7 @@ impl<T: SampleTable> SampleArrays<T> {
     /// Adds the samples of a row that are in `range` to others of the same series.
     fn read(&self, row: usize, range: TimeRange, samples: &mut DayBuffer<T::Value>) -> Option<()> {
         let n = self.times.samples(row)?;
-        let stale = self.times.stale.get(row).unwrap_or_default();
-        let starts = self.times.starts.get(row).unwrap_or_default();
-        if !starts.is_empty() && starts.len() != n + stale.len() {
-            return None;
-        }
-        let (starts, starts_of_stale) = starts.split_at_checked(n).unwrap_or_default();
+        let [stale, starts, starts_of_stale] = self.markers_and_starts(row, n)?;
         let places = self.times.read(row, range, &mut samples.timestamps_ms)?;
         T::read_row(&self.values, row, n, places.clone(), &mut samples.values)?;
         samples.put_starts(starts.get(places).unwrap_or_default());
@@ -159,6 +156,37 @@ impl<T: SampleTable> SampleArrays<T> {
         samples.values.extend(places.clone().map(|_| T::stale_marker()));
         samples.put_starts(starts_of_stale.get(places).unwrap_or_default());
         samples.sort();
+        Some(())
+    }
+
+    /// The times of a row's staleness markers, the start timestamps of its `n` samples, and those of the markers.
+    fn markers_and_starts(&self, row: usize, n: usize) -> Option<[&[TimestampMs]; 3]> {
+        let stale = self.times.stale.get(row).unwrap_or_default();
+        let starts = self.times.starts.get(row).unwrap_or_default();
+        if !starts.is_empty() && starts.len() != n + stale.len() {
+            return None;
+        }
+        let (starts, starts_of_stale) = starts.split_at_checked(n).unwrap_or_default();
+        Some([stale, starts, starts_of_stale])
+    }
+}
+
+impl SampleArrays<Histograms> {
+    /// As [`Self::read`], without an allocation for each sample, and without sorting.
+    pub(super) fn read_columns(
+        &self,
+        row: usize,
+        range: TimeRange,
+        out: &mut Columns,
+    ) -> Option<()> {
+        let n = self.times.samples(row)?;
+        let [stale, starts, starts_of_stale] = self.markers_and_starts(row, n)?;
+        let places = self.times.read(row, range, &mut out.timestamps_ms)?;
+        out.starts_ms.extend(places.clone().map(|at| starts.get(at).copied()));
+        self.values.read_columns(row, n, places, out)?;
+        for at in places_in(stale, range) {
+            out.push(stale[at], starts_of_stale.get(at).copied(), &Histograms::stale_marker());
+        }
         Some(())
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use model::chunk::histogram::Columns;
 use model::deletes::{Delete, DeleteFilter, DeleteList, DeleteState, DeletedRanges};
 use model::histogram::ResetHint;
 use model::{Histogram, Matcher, TenantId, TimeRange};
@@ -79,6 +80,19 @@ pub(super) fn remove_histograms(samples: &mut DayBuffer<Arc<Histogram>>, deleted
             Arc::make_mut(next).hint = ResetHint::Unknown;
         }
     }
+}
+
+/// As [`remove_histograms`].
+pub(super) fn remove_from_columns(columns: &mut Columns, deleted: &DeletedRanges) {
+    let (mut kept, mut is_deleted) = (Vec::new(), false);
+    for (position, (t, hint)) in columns.timestamps_ms.iter().zip(&mut columns.hints).enumerate() {
+        let follows_gap = std::mem::replace(&mut is_deleted, deleted.contains(*t));
+        if follows_gap && *hint == ResetHint::NotReset {
+            *hint = ResetHint::Unknown;
+        }
+        kept.extend((!is_deleted).then_some(position));
+    }
+    columns.keep(&kept);
 }
 
 /// Returns the position of the removed samples, if there were any.

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use model::{Failure, Histogram, TimeRange, TimestampMs};
+use model::chunk::histogram::Columns;
+use model::{Failure, TimeRange};
 
 use super::catalog::TableKind;
-use super::deleted::{remove_floats, remove_histograms};
+use super::deleted::{remove_floats, remove_from_columns};
 use super::row_cache::CachedRows;
 use super::rows::{Decoder, GroupRows, ReadRows, RowPage, RowPart, RowReader};
 use super::selection::{ArchivedSeries, SelectedSeries};
@@ -43,7 +44,8 @@ pub struct SamplePage {
 #[derive(Debug)]
 pub(super) enum PartSamples {
     Numbers(Vec<CachedRows>),
-    Histograms(Vec<DayBuffer<Arc<Histogram>>>),
+    /// Not sorted by time.
+    Histograms(Vec<Columns>),
 }
 
 /// What reading has taken.
@@ -96,7 +98,7 @@ impl SampleReader {
         let mut page = self.next_page(most, cost).await?;
         let next = move || {
             let mut numbers = DayBuffer::default();
-            let histograms = page.take(&mut numbers)?;
+            let histograms = DayBuffer::from(&page.take(&mut numbers)?);
             Some(ArchivedSamples { numbers, histograms })
         };
         spawn_blocking(move || std::iter::from_fn(next).collect()).await
@@ -119,7 +121,7 @@ impl SampleReader {
                 PartSamples::Numbers(all) => {
                     all.iter().flat_map(CachedRows::packed).map(|row| row.count_in(range)).sum()
                 }
-                PartSamples::Histograms(all) => all.iter().map(|it| it.values.len()).sum(),
+                PartSamples::Histograms(all) => all.iter().map(Columns::len).sum(),
             };
             cost.samples += samples as u64;
         }
@@ -130,12 +132,12 @@ impl SampleReader {
 impl SamplePage {
     /// Appends the floats of the next series to those of others, and returns its native histograms; both in time order.
     /// `None` if no series is left.
-    pub fn take(&mut self, numbers: &mut DayBuffer<f64>) -> Option<DayBuffer<Arc<Histogram>>> {
+    pub fn take(&mut self, numbers: &mut DayBuffer<f64>) -> Option<Columns> {
         let (series, start) = (self.series.next()?, numbers.values.len());
-        let (mut histograms, mut is_sorted) = (DayBuffer::default(), true);
+        let (mut histograms, mut is_sorted) = (Columns::default(), true);
         for part in &mut self.parts {
             let Some(position) = part.take(series) else { continue };
-            match &part.found {
+            match &mut part.found {
                 PartSamples::Numbers(all) => {
                     for row in all[position].packed() {
                         let last = numbers.values.len().saturating_sub(1).max(start);
@@ -143,7 +145,10 @@ impl SamplePage {
                         is_sorted &= numbers.timestamps_ms[last..].iter().take(2).is_sorted();
                     }
                 }
-                PartSamples::Histograms(all) => histograms.append(all[position].samples()),
+                PartSamples::Histograms(all) if histograms.is_empty() => {
+                    histograms = std::mem::take(&mut all[position]);
+                }
+                PartSamples::Histograms(all) => histograms.append(&all[position]),
             }
         }
         // A day may have a series in several rows or files.
@@ -155,7 +160,7 @@ impl SamplePage {
         histograms.sort();
         if let Some(deleted) = self.selected.deleted(series) {
             remove_floats(numbers, start, deleted);
-            remove_histograms(&mut histograms, deleted);
+            remove_from_columns(&mut histograms, deleted);
         }
         Some(histograms)
     }
@@ -166,21 +171,19 @@ impl SamplePage {
         self.series.len()
     }
 
-    /// About how much memory it takes, given the size of a histogram.
-    pub fn bytes(&self, of_histogram: impl Fn(&Histogram) -> usize) -> usize {
-        self.parts.iter().map(|part| part.found.bytes(&of_histogram)).sum()
+    /// About how much memory it takes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.parts.iter().map(|part| part.found.bytes()).sum()
     }
 }
 
 impl PartSamples {
     /// As [`SamplePage::bytes`].
-    pub(super) fn bytes(&self, of_histogram: impl Fn(&Histogram) -> usize) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Numbers(all) => all.iter().map(CachedRows::memory_bytes).sum(),
-            Self::Histograms(all) => {
-                let values = all.iter().flat_map(|series| &series.values);
-                values.map(|value| of_histogram(value) + 2 * size_of::<TimestampMs>()).sum()
-            }
+            Self::Histograms(all) => all.iter().map(Columns::bytes).sum(),
         }
     }
 }
@@ -208,11 +211,7 @@ async fn histograms(
     range: TimeRange,
 ) -> Result<Decoder<PartSamples>, FileError> {
     let mut fetched = rows.fetch::<Histograms>(&[]).await?;
-    let mut next = move || {
-        let mut samples = DayBuffer::default();
-        fetched.append_next(range, &mut samples)?;
-        Ok(samples)
-    };
-    let decoder = Decoder::new(move |series, _| (0..series).map(|_| next()).collect());
+    let decoder =
+        Decoder::new(move |series, _| (0..series).map(|_| fetched.next_columns(range)).collect());
     Ok(decoder.map(PartSamples::Histograms))
 }

@@ -7,7 +7,7 @@ use ::archive::select::{ReadCost, RolledPage, RollupReader, SamplePage, SampleRe
 use model::rollup::{DetailedRollup, Rollup};
 use model::{Failure, TimeRange, TimestampMs};
 use promql::op::{OpError, OperatorRuntime};
-use promql::row::{histogram_bytes, histogram_rollup_bytes};
+use promql::row::histogram_rollup_bytes;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 use super::local_run::LocalRuntime;
@@ -180,7 +180,7 @@ impl SeriesPage for SamplePage {
     }
 
     fn bytes(&self) -> usize {
-        Self::bytes(self, histogram_bytes)
+        Self::bytes(self)
     }
 }
 

@@ -7,7 +7,11 @@ use std::sync::Arc;
 use ::archive::raw::DayBuffer;
 use ::archive::select::{ArchivedSamples, ReadCost, SamplePage};
 use arrow_array::RecordBatch;
+use model::chunk::histogram::Columns;
+use model::histogram::ResetHint;
 use model::{Histogram, Labels, TimestampMs};
+use promql::fragment::Fragment;
+use promql::kernel::histogram_rate::HistogramRate;
 use promql::meter::Meter;
 use promql::op::OpError;
 use promql::roster::{SharedRoster, series_index};
@@ -53,6 +57,8 @@ struct JoinedScan<'a> {
     /// The next one of the archive, and the next row of a partition.
     next_archived: usize,
     next_row: usize,
+    /// `None` if no series may have its histograms in columns.
+    histogram_rate: Option<HistogramRate>,
 }
 
 /// The histograms that a partition has sent of a series.
@@ -95,6 +101,22 @@ impl JoinedSamples {
         let tiles = sent.tiles.into_iter().map(|(_, tile)| tile).collect();
         Ok(Self { union, tiles, rows, archived: RefCell::new(archived) })
     }
+
+    fn scan(
+        &self,
+        histogram_rate: Option<HistogramRate>,
+    ) -> Result<Box<dyn SampleScan + '_>, OpError> {
+        let tiles = self.tiles.iter().map(SamplesView::new).collect::<Result<_, _>>()?;
+        let (next, next_archived, next_row) = (0, 0, 0);
+        Ok(Box::new(JoinedScan {
+            samples: self,
+            tiles,
+            next,
+            next_archived,
+            next_row,
+            histogram_rate,
+        }))
+    }
 }
 
 impl ArchivedSource for JoinedSamples {
@@ -106,9 +128,11 @@ impl ArchivedSource for JoinedSamples {
 impl SampleSource for JoinedSamples {
     /// Everything was selected before: for the fragment whose samples these are.
     fn select(&self, _: &Selection<'_>) -> Result<Box<dyn SampleScan + '_>, OpError> {
-        let tiles = self.tiles.iter().map(SamplesView::new).collect::<Result<_, _>>()?;
-        let (next, next_archived, next_row) = (0, 0, 0);
-        Ok(Box::new(JoinedScan { samples: self, tiles, next, next_archived, next_row }))
+        self.scan(None)
+    }
+
+    fn select_fragment(&self, fragment: &Fragment) -> Result<Box<dyn SampleScan + '_>, OpError> {
+        self.scan(HistogramRate::of_fragment(fragment))
     }
 }
 
@@ -120,10 +144,7 @@ impl SampleScan for JoinedScan<'_> {
     fn next(&mut self, samples_hint: usize, block: &mut SampleBlock) -> Result<bool, OpError> {
         block.clear();
         let series = self.samples.union.roster.len();
-        while self.next < series
-            && block.values.len() + block.histograms.values.len()
-                < samples_hint.min(BLOCK_SAMPLES_MAX)
-        {
+        while self.next < series && block.len() < samples_hint.min(BLOCK_SAMPLES_MAX) {
             self.append(block)?;
             block.close_series(series_index(self.next));
             self.next += 1;
@@ -138,17 +159,17 @@ impl JoinedScan<'_> {
         let JoinedSamples { union, rows, archived, .. } = self.samples;
         let series = series_index(self.next);
         let is_archived = union.archived.get(self.next_archived) == Some(&series);
-        let (start, mut own) = (block.values.len(), ArchivedSamples::default());
+        let (start, mut columns) = (block.values.len(), Columns::default());
         if is_archived {
             let mut pages = archived.borrow_mut();
             let page = pages.page()?;
-            own.histograms = with_numbers(block, |numbers| page.take(numbers)).unwrap_or_default();
+            columns = with_numbers(block, |numbers| page.take(numbers)).unwrap_or_default();
         }
         self.next_archived += usize::from(is_archived);
         let rows = &rows[self.next_row..];
         let rows = &rows[..rows.iter().take_while(|row| row.series == series).count()];
         self.next_row += rows.len();
-        if rows.is_empty() && own.histograms.values.is_empty() {
+        if rows.is_empty() && columns.is_empty() {
             return Ok(());
         }
         let histograms = rows.iter().map(|row| self.histograms(*row));
@@ -165,6 +186,13 @@ impl JoinedScan<'_> {
             let (starts_ms, plain) = (tile.starts(row), SeriesSamples::default());
             SeriesSamples { timestamps_ms, values, starts_ms, histograms, ..plain }
         });
+        if let Some(rate) = self.histogram_rate
+            && let Some(later) = continuation(&columns, &block.values[start..], sent.clone())
+        {
+            append_columns(rate, columns, later, start, block);
+            return Ok(());
+        }
+        let mut own = ArchivedSamples { histograms: (&columns).into(), ..Default::default() };
         // Only the archived floats that the other samples do not follow are taken out again and merged.
         let has_histograms = !own.histograms.values.is_empty()
             || histograms.iter().any(|sent| !sent.values.is_empty());
@@ -183,6 +211,43 @@ impl JoinedScan<'_> {
         let (timestamps_ms, values) =
             sent.into_iter().map(|(t, value)| (t, Arc::new(value))).unzip();
         Ok(SentHistograms { timestamps_ms, values })
+    }
+}
+
+/// The histograms that a partition has `sent` of a series, if these only continue the archived ones, and nothing has to be
+/// merged with them.
+fn continuation<'a>(
+    archived: &Columns,
+    archived_floats: &[f64],
+    mut sent: impl Iterator<Item = SeriesSamples<'a>>,
+) -> Option<HistogramSamples<'a>> {
+    let last_ms = archived.timestamps_ms.last()?;
+    let Some(only) = sent.next() else { return Some(HistogramSamples::default()) };
+    let is_later = only.histograms.timestamps_ms.first().is_some_and(|t| t > last_ms);
+    let is_alone = sent.next().is_none() && archived_floats.is_empty() && only.values.is_empty();
+    (is_later && is_alone).then_some(only.histograms)
+}
+
+/// Appends the archived histograms of a series and `later` ones, as columns if `rate` accepts them. The floats of the series
+/// begin at `start`.
+fn append_columns(
+    rate: HistogramRate,
+    mut columns: Columns,
+    later: HistogramSamples<'_>,
+    start: usize,
+    block: &mut SampleBlock,
+) {
+    let archived = columns.len();
+    later.append_to(&mut columns);
+    // As in `merge::append_run`.
+    if let Some(hint) = columns.hints.get_mut(archived).filter(|it| **it != ResetHint::Gauge) {
+        *hint = ResetHint::Unknown;
+    }
+    if rate.accepts(&block.values[start..], &columns) {
+        block.push_flat_histograms(&mut columns);
+    } else {
+        let all = ArchivedSamples { histograms: (&columns).into(), ..Default::default() };
+        merge::append_run(samples_of(&all), false, block);
     }
 }
 

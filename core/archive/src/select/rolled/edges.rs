@@ -175,7 +175,9 @@ impl<R: SampleRollup<Sample = f64>> FinerSeries<R> {
     /// Adds the samples that the series at `position` has in the edges.
     pub(super) fn add_samples(&mut self, part: &PartSamples, position: usize, edges: &DeleteEdges) {
         match part {
-            PartSamples::Histograms(all) => self.histograms.samples.append(all[position].samples()),
+            PartSamples::Histograms(all) => {
+                self.histograms.samples.append(DayBuffer::from(&all[position]).samples());
+            }
             PartSamples::Numbers(all) => {
                 for row in all[position].packed() {
                     let windows = edges.windows.values();

@@ -1,7 +1,7 @@
 //! The rollups that were read of some series.
 
 use model::rollup::{HistogramRollup, RolledHistograms, RolledValues, SampleRollup};
-use model::{Histogram, Rollup, Tier};
+use model::{Rollup, Tier};
 
 use super::super::rows::RowPart;
 use super::super::samples::PartSamples;
@@ -162,11 +162,7 @@ impl<R: SampleRollup> PartRollups<R> {
             Self::Numbers(FlatRollups { all, .. }) => all.rollups.iter().map(of_number).sum(),
             Self::Cached(rows) => rows.memory_bytes(),
             Self::Histograms(FlatRollups { all, .. }) => all.rollups.iter().map(of_histogram).sum(),
-            Self::EdgeSamples(samples) => samples.bytes(|it| {
-                size_of::<Histogram>()
-                    + size_of_val(&*it.positive.counts)
-                    + size_of_val(&*it.negative.counts)
-            }),
+            Self::EdgeSamples(samples) => samples.bytes(),
             Self::EdgeRollups(_, rollups) => rollups.bytes(of_number, of_histogram),
         }
     }
