@@ -176,10 +176,13 @@ impl Index {
         &'a self,
         pairs: &'a [u32],
     ) -> impl Iterator<Item = (&'a str, &'a str)> + Clone {
-        pairs.iter().skip(1).map(|pair| {
-            let pair = PairId(*pair);
-            (self.name_text(self.name(pair)), self.value(pair))
-        })
+        pairs.iter().skip(1).map(|pair| self.pair_texts(PairId(*pair)))
+    }
+
+    /// Name and value of a pair.
+    #[inline]
+    pub(crate) fn pair_texts(&self, pair: PairId) -> (&str, &str) {
+        (self.name_text(self.name(pair)), self.value(pair))
     }
 
     /// The labels of a series; `buffer` is recycled.

@@ -9,8 +9,10 @@ use std::fmt;
 use std::sync::Arc;
 
 mod derived;
+mod writer;
 
 pub use derived::{NameFilter, SelectedLabels};
+pub use writer::LabelsWriter;
 
 /// The label that holds the metric name.
 pub const METRIC_NAME: &str = "__name__";

@@ -12,7 +12,7 @@ use promql::bind::{GroupMap, METADATA_LABELS};
 use promql::roster::{Roster, labels_bytes};
 use smallvec::SmallVec;
 
-use crate::index::PairId;
+use crate::index::{PairId, TenantNumber};
 use crate::state::State;
 
 /// The pairs that make a group.
@@ -34,6 +34,10 @@ pub(crate) struct Groups<'a> {
     drops_name: bool,
     /// By pair.
     counts: Vec<Counts>,
+    /// How many pairs of one series can count; `None` before the first series.
+    key_len_max: Option<usize>,
+    /// Where the previous series has those pairs.
+    places: SmallVec<[usize; 6]>,
     by_key: HashMap<Key, u32>,
     labels: Vec<Labels>,
     of: Vec<u32>,
@@ -46,6 +50,8 @@ impl<'a> Groups<'a> {
             grouping,
             drops_name,
             counts: Vec::new(),
+            key_len_max: None,
+            places: SmallVec::new(),
             by_key: HashMap::new(),
             labels: Vec::new(),
             of: Vec::new(),
@@ -69,23 +75,14 @@ impl<'a> Groups<'a> {
 
     /// Adds the next series, which has these pairs; returns about how many bytes that took. `None` when it is gone.
     pub(crate) fn add(&mut self, state: &State, pairs: &[u32]) -> Option<usize> {
-        let mut key = Key::new();
-        // The first one is the root.
-        for pair in pairs.split_first()?.1 {
-            if self.counts(state, *pair) {
-                key.push(*pair);
-            }
-        }
+        let key = self.key(state, pairs)?;
         let next = u32::try_from(self.labels.len()).unwrap_or(u32::MAX);
         let mut bytes = size_of::<u32>();
         let group = match self.by_key.get(&key) {
             Some(known) => *known,
             None => {
                 self.labels.push(Labels::from_sorted(
-                    key.iter().map(|pair| {
-                        let pair = PairId(*pair);
-                        (state.index.name_text(state.index.name(pair)), state.index.value(pair))
-                    }),
+                    key.iter().map(|pair| state.index.pair_texts(PairId(*pair))),
                     &mut self.buffer,
                 ));
                 bytes += self.labels.last().map_or(0, labels_bytes) + size_of::<Key>();
@@ -99,6 +96,43 @@ impl<'a> Groups<'a> {
 
     pub(crate) fn finish(self) -> GroupMap {
         GroupMap { groups: Roster::shared(self.labels), of: self.of }
+    }
+
+    /// The pairs of a series that count. They are mostly in the same places as those of the previous series, and then the
+    /// others need no lookup.
+    fn key(&mut self, state: &State, pairs: &[u32]) -> Option<Key> {
+        // The first one is the root.
+        let (own, mut key) = (pairs.split_first()?.1, Key::new());
+        if self.key_len_max.is_none() {
+            self.key_len_max = Some(self.names_that_count(state, state.index.tenant_of(pairs)?));
+        }
+        for i in 0..self.places.len() {
+            match own.get(self.places[i]) {
+                Some(pair) if self.counts(state, *pair) => key.push(*pair),
+                _ => break,
+            }
+        }
+        if Some(key.len()) == self.key_len_max {
+            return Some(key);
+        }
+        key.clear();
+        self.places.clear();
+        for (place, pair) in own.iter().enumerate() {
+            if self.counts(state, *pair) {
+                key.push(*pair);
+                self.places.extend((!self.grouping.is_without).then_some(place));
+            }
+        }
+        Some(key)
+    }
+
+    /// An upper bound. Dashboards often group by a label that no series has, such as `cluster`.
+    fn names_that_count(&self, state: &State, tenant: TenantNumber) -> usize {
+        if self.grouping.is_without {
+            return usize::MAX;
+        }
+        let exists = |name: &&String| state.index.find_name(tenant, name).is_some();
+        self.grouping.labels.iter().filter(exists).count()
     }
 
     fn counts(&mut self, state: &State, pair: u32) -> bool {
@@ -119,5 +153,43 @@ impl<'a> Groups<'a> {
         }
         let is_listed = self.grouping.labels.iter().any(|label| **label == *name);
         if self.grouping.is_without { !is_listed && name != METRIC_NAME } else { is_listed }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::{prop, prop_assert_eq, proptest};
+
+    use super::*;
+    use crate::testing::{BASE_MS, TestHead};
+
+    const NAMES: [&str; 5] = ["a", "b", "c", "d", "absent"];
+
+    proptest! {
+        #[test]
+        fn a_group_has_the_kept_labels_wherever_they_are(
+            all in prop::collection::btree_set(prop::collection::btree_map(0..4_usize, "[01]", 1..5), 1..12),
+            listed in prop::collection::vec(0..5_usize, 1..4),
+            is_without: bool,
+        ) {
+            let all = all.iter().map(|it| Labels::from_pairs(it.iter().map(|(n, v)| (NAMES[*n], v))));
+            let all: Vec<Labels> = all.collect();
+            let mut rig = TestHead::new();
+            rig.write_known(&all.iter().map(|it| (it.clone(), BASE_MS, 0)).collect::<Vec<_>>());
+            let labels: Vec<String> = listed.iter().map(|name| NAMES[*name].to_owned()).collect();
+            let names: BTreeSet<&str> = listed.iter().map(|name| NAMES[*name]).collect();
+            let (grouping, state) = (Grouping { is_without, labels }, rig.head.read());
+            let mut groups = Groups::new(&grouping, false);
+            for series in &all {
+                groups.add(&state, state.pages.pairs(rig.refs[series].0)).unwrap();
+            }
+            let GroupMap { groups, of } = groups.finish();
+            for (series, group) in all.iter().zip(of) {
+                let expected = series.retain(|name| names.contains(name) != is_without);
+                prop_assert_eq!(&groups.series[group as usize], &expected);
+            }
+        }
     }
 }

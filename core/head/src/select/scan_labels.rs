@@ -1,6 +1,7 @@
 //! The labels of the series of a scan, which are wanted long after these were found, and only by some queries.
 
 use model::Labels;
+use model::labels::LabelsWriter;
 use promql::ast::Grouping;
 use promql::bind::GroupMap;
 use promql::meter::Meter;
@@ -9,6 +10,7 @@ use promql::roster::{Roster, SharedRoster};
 
 use crate::evicted::PairReader;
 use crate::head::Head;
+use crate::index::PairId;
 use crate::select::evicted::{SERIES_UNDER_LOCK, unreadable};
 use crate::select::groups::Groups;
 use crate::select::scan::{SelectedSeries, has_moved};
@@ -54,16 +56,17 @@ impl<'a> ScanLabels<'a> {
         mut note: impl FnMut(&[Labels], bool) -> Result<(), OpError>,
     ) -> Result<SharedRoster, OpError> {
         let mut labels = Vec::with_capacity(series.len());
-        let (mut reader, mut buffer) = (PairReader::new(self.head), Vec::new());
+        let mut reader = PairReader::new(self.head);
         for part in series.chunks(SERIES_UNDER_LOCK) {
             let (state, start, mut is_whole) = (self.head.read(), labels.len(), true);
+            // The numbers of pairs are valid only under one lock.
+            let mut writer = LabelsWriter::default();
+            let texts = |pair| state.index.pair_texts(PairId(pair));
             for found in part {
                 let pairs = self.pairs(&state, found.series, &mut reader)?;
                 is_whole &= !pairs.is_empty();
-                labels.push(match pairs.is_empty() {
-                    true => Labels::empty(),
-                    false => state.index.labels(pairs, &mut buffer),
-                });
+                // The first pair is the root.
+                labels.push(writer.write(pairs.get(1..).unwrap_or_default(), texts));
             }
             drop(state);
             note(&labels[start..], is_whole)?;
