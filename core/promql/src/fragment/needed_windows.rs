@@ -94,12 +94,25 @@ impl NeededWindows {
             at += stride;
             out.extend(series_index(at - needed)..series_index(at));
             end_ms = end_ms.saturating_add(self.ends.step_ms);
+            // The same for a run of steps that each need one sample, without the searches.
+            while self.newest == 1
+                && let Some(&[last_ms, next_ms]) = timestamps_ms.get(at + stride - 1..=at + stride)
+                && last_ms <= end_ms
+                && next_ms > end_ms
+                && last_ms > end_ms.saturating_sub(self.width_ms)
+            {
+                at += stride;
+                out.push(series_index(at - 1));
+                end_ms = end_ms.saturating_add(self.ends.step_ms);
+            }
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::{prop, prop_assert_eq, proptest};
+
     use super::*;
     use crate::testing::fragment;
 
@@ -119,6 +132,29 @@ mod tests {
                 positions
             });
             assert_eq!(positions, expected, "{fragment}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_selector_needs_the_newest_sample_of_each_window(
+            missed in prop::collection::btree_set(0..60_i64, 0..20),
+            jitter_ms in prop::collection::vec(0..4_i64, 60),
+            lookback_ms in 1..300_i64,
+        ) {
+            let scrapes = (0..).zip(jitter_ms).filter(|(i, _)| !missed.contains(i));
+            let timestamps_ms: Vec<i64> = scrapes.map(|(i, late_ms)| 23 + 25 * i + late_ms).collect();
+            let (grid, window) = (Grid::range(100, 1_600, 100), Window::Instant { lookback_ms });
+            let mut positions = vec![];
+            let windows = fragment(grid, window, vec![]).needed_windows().unwrap();
+            windows.put_positions(&timestamps_ms, &mut positions);
+            let newest = |end_ms: i64| {
+                timestamps_ms.iter().rposition(|t| (end_ms - lookback_ms + 1..=end_ms).contains(t))
+            };
+            let mut expected: Vec<u32> =
+                (1..=16).filter_map(|step| newest(step * 100)).map(series_index).collect();
+            expected.dedup();
+            prop_assert_eq!(positions, expected);
         }
     }
 }
