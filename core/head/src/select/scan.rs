@@ -28,7 +28,7 @@ use crate::head::Head;
 use crate::histograms::HistogramSample;
 use crate::late_samples::LateSample;
 use crate::pages::Page;
-use crate::sealed_chunks::window_hour;
+use crate::sealed_chunks::{WINDOW_HOURS, window_hour};
 use crate::select::chunks::{GAP_MAX, undecodable};
 use crate::select::evicted::EvictedSelection;
 use crate::select::plan::ScanPlan;
@@ -52,7 +52,7 @@ const BATCH_SERIES_MIN: usize = 32;
 const BATCH_BLOCKS: usize = 2048;
 /// For how many metrics a batch grows.
 const BATCH_METRICS_MAX: usize = 16;
-/// Series times windows beyond which a scan would only displace what smaller ones have in the caches.
+/// Blocks beyond which a scan would only displace what smaller ones have in the caches.
 const CACHED_BLOCKS_MAX: usize = 16_384;
 /// Series that may be gathered for an answer at once.
 const AT_HAND_SERIES_MAX: usize = 32;
@@ -72,6 +72,8 @@ pub(crate) struct HeadScan<'a> {
     snapshot: ScanSnapshot,
     /// How many windows in its range had sealed samples at the start; at least 1.
     windows: usize,
+    /// Whether it has more than [`CACHED_BLOCKS_MAX`]. Known once all series are.
+    is_large: OnceCell<bool>,
     series: Vec<SelectedSeries>,
     next: usize,
     late: BTreeMap<u32, LateOfSeries>,
@@ -193,6 +195,7 @@ impl<'a> HeadScan<'a> {
             _running: Arc::clone(&head.scans),
             snapshot,
             windows,
+            is_large: OnceCell::new(),
             series,
             next: 0,
             late,
@@ -238,6 +241,17 @@ impl<'a> HeadScan<'a> {
         // Two ascending runs, which this sort merges.
         self.series.sort_by_key(|found| found.series);
         Ok(())
+    }
+
+    /// About how many blocks the series have. With churn, each is in only some of the windows.
+    fn blocks(&self) -> usize {
+        let first_hour = window_hour(self.snapshot.range.start_ms);
+        let of_series = |found: &SelectedSeries| {
+            let last_hour = window_hour(self.snapshot.range_of(found).end_ms);
+            let hours = last_hour.abs_diff(found.first_hour.max(first_hour));
+            self.windows.min((hours / WINDOW_HOURS.unsigned_abs()) as usize + 1)
+        };
+        self.series.iter().map(of_series).sum()
     }
 
     fn has_more(&self) -> bool {
@@ -387,7 +401,10 @@ impl SampleScan for HeadScan<'_> {
         }
         block.clear();
         let samples_hint = samples_hint.min(DECODED_SAMPLES);
-        let is_large = self.series.len() * self.windows > CACHED_BLOCKS_MAX;
+        let is_large = *self.is_large.get_or_init(|| {
+            self.series.len() * self.windows > CACHED_BLOCKS_MAX
+                && self.blocks() > CACHED_BLOCKS_MAX
+        });
         let mode = if is_large { ReadMode::Uncached } else { ReadMode::Cached };
         // Series that yield little take time too, and the caller checks for cancellation.
         let pause_at = self.next + DECODED_SAMPLES;
