@@ -3,7 +3,6 @@
 //! Memory is copied and the store's cursor is opened under the same lock. So a sample that compaction moves meanwhile is
 //! seen exactly once: in its chunk or in its block.
 
-use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -26,11 +25,12 @@ use crate::select::pieces::{self, Piece};
 use crate::select::scan::{ScanSnapshot, SelectedSeries, has_moved};
 use crate::start_timestamps::put_runs;
 use crate::state::State;
+use stored::{ChunksKey, StoredChunks};
+
+mod stored;
 
 /// Refs this close are read in one go, which passes over those between.
 pub(crate) const GAP_MAX: u32 = 32;
-/// Chunks that a cursor steps over in the time of one seek.
-const SEEK_CHUNKS: u32 = 10;
 /// Chunks and rows of blocks that may be read for an answer at once. Each takes about a microsecond.
 const AT_HAND_READS_MAX: usize = 384;
 
@@ -46,14 +46,18 @@ pub(crate) struct Chunks {
     blocks: Vec<Arc<BlockReader>>,
     /// Series that the open chunk does not answer alone, by place in the batch.
     unanswered: Vec<bool>,
+    /// For each place, the time before which all samples that came in order are sealed.
+    sealed_before_ms: Vec<TimestampMs>,
     /// The hours that sealed chunks in the snapshot are filed under by now, with whether some hold late samples.
     filed_hours: Vec<(i32, bool)>,
     /// Those of them that the batch needs.
     windows: Vec<FiledWindow>,
     /// How many more chunks and rows may be read.
     reads_left: usize,
-    /// Whether the blocks that are read enter the cache.
+    /// Whether what is read enters the caches.
     fills_cache: bool,
+    /// What has been read of the current window for the cache.
+    recorded: Option<StoredChunks>,
 }
 
 /// What is filed under one hour.
@@ -64,6 +68,7 @@ struct FiledWindow {
     has_late: bool,
     content: WindowContent,
     version: Option<RowsVersion>,
+    chunks_key: Option<ChunksKey>,
 }
 
 /// A chunk of a series of the batch.
@@ -95,7 +100,8 @@ impl FiledWindow {
             TimeRange::new(start_ms, start_ms + WINDOW_MS - 1)
         };
         let blocks = &state.sealed.blocks;
-        Self { hour, range, has_late, content: blocks.content(hour), version: blocks.version(hour) }
+        let (content, version) = (blocks.content(hour), blocks.version(hour));
+        Self { hour, range, has_late, content, version, chunks_key: None }
     }
 
     /// Whether it may have samples of a series that the open chunk does not have.
@@ -204,10 +210,12 @@ impl Chunks {
         batch: &[SelectedSeries],
     ) -> Result<(), Interruption> {
         self.unanswered.clear();
+        self.sealed_before_ms.clear();
         for (place, found) in batch.iter().enumerate() {
             let first_ms = self.take_open(state, snapshot, place, found);
             self.unanswered
                 .push(first_ms.is_none_or(|first_ms| first_ms > snapshot.range.start_ms));
+            self.sealed_before_ms.push(first_ms.unwrap_or(found.last_ms.saturating_add(1)));
         }
         let hours = window_hour(snapshot.range.start_ms)..=window_hour(snapshot.range.end_ms);
         self.filed_hours.clear();
@@ -217,43 +225,47 @@ impl Chunks {
         }
         for i in 0..self.filed_hours.len() {
             let (hour, has_late) = self.filed_hours[i];
-            let window = FiledWindow::new(state, hour, has_late);
+            let mut window = FiledWindow::new(state, hour, has_late);
             if !snapshot.plan.needs(window.range) {
                 continue;
             }
-            self.take_unstored(state, hour, snapshot, batch)?;
+            let has_unstored = self.take_unstored(state, hour, snapshot, batch)?;
             if batch.iter().zip(&self.unanswered).any(|(found, is)| window.may_have(found, *is)) {
+                if !has_unstored {
+                    window.chunks_key = self.chunks_key(state, window, batch);
+                }
                 self.windows.push(window);
             }
         }
         Ok(())
     }
 
-    /// Takes the sealed chunks of a window that are still in memory.
+    /// Takes the sealed chunks of a window that are still in memory, and returns whether the batch has any.
     fn take_unstored(
         &mut self,
         state: &State,
         hour: i32,
         snapshot: &ScanSnapshot,
         batch: &[SelectedSeries],
-    ) -> Result<(), Interruption> {
+    ) -> Result<bool, Interruption> {
         let chunks_of = |run: &[SelectedSeries]| {
             let (first, last) = (run[0].series, run[run.len() - 1].series);
             state.sealed.in_memory(ChunkKey::first(hour, first), ChunkKey::first(hour, last + 1))
         };
         if chunks_of(batch).next().is_none() {
-            return Ok(());
+            return Ok(false);
         }
-        let mut start = 0;
+        let (mut start, mut has_any) = (0, false);
         for run in batch.chunk_by(|a, b| b.series - a.series <= GAP_MAX) {
             for (key, value) in chunks_of(run) {
                 if let Ok(at) = run.binary_search_by_key(&key.series, |found| found.series) {
                     self.take(snapshot, start + at, &run[at], *key, value)?;
+                    has_any = true;
                 }
             }
             start += run.len();
         }
-        Ok(())
+        Ok(has_any)
     }
 
     /// Takes a series' open chunk, of whichever kind it has one, and returns its first timestamp.
@@ -269,8 +281,8 @@ impl Chunks {
             |first_ms: TimestampMs| first_ms <= snapshot.range.end_ms.min(found.last_ms);
         let open = state.pages.find(found.series).map(|(page, at)| page.open(at));
         let (first_ms, content) = match open.and_then(XorChunk::first_ms) {
+            Some(first_ms) if !is_wanted(first_ms) => return Some(first_ms),
             Some(first_ms) => {
-                let open = open.filter(|_| is_wanted(first_ms))?;
                 let content = match state.starts.of(found.series) {
                     Some(starts) if !starts.open.is_empty() => {
                         put_runs(&mut self.bytes, &starts.open);
@@ -278,7 +290,7 @@ impl Chunks {
                     }
                     _ => ChunkContent::Floats,
                 };
-                open.write_to(&mut self.bytes);
+                open?.write_to(&mut self.bytes);
                 (first_ms, content)
             }
             None => {
@@ -345,52 +357,6 @@ impl Chunks {
         }
         self.blocks.push(blocks);
         self.count_reads(rows)
-    }
-
-    /// Takes the chunks of a window in the store. Steps over those of other series where that is cheaper than a seek.
-    fn take_stored(
-        &mut self,
-        cursor: &mut dyn StateCursor,
-        state_id: u64,
-        window: FiledWindow,
-        snapshot: &ScanSnapshot,
-        batch: &[SelectedSeries],
-    ) -> Result<(), Interruption> {
-        // Whose chunk the cursor is at, and how many chunks the previous series had.
-        let (mut cursor_series, mut chunks) = (None, 0);
-        for (place, found) in batch.iter().enumerate() {
-            if !window.may_have(found, self.unanswered[place]) || cursor_series > Some(found.series)
-            {
-                continue;
-            }
-            let between = cursor_series.map(|at| (found.series - at).saturating_mul(chunks.max(1)));
-            let first_key = || ChunkKey::first(window.hour, found.series).encode(state_id);
-            if between.is_none_or(|between| between > SEEK_CHUNKS) {
-                cursor.seek(&first_key());
-            }
-            let mut skipped = 0;
-            chunks = 0;
-            cursor_series = loop {
-                let Some((key, value)) = cursor.row() else { return Ok(()) };
-                // Behind the chunks come the window's blocks, or the next window.
-                let key = ChunkKey::decode(key).filter(|key| key.filed_hour() == window.hour);
-                let Some(key) = key else { return Ok(()) };
-                match key.series.cmp(&found.series) {
-                    Ordering::Greater => break Some(key.series),
-                    Ordering::Equal => {
-                        self.take(snapshot, place, found, key, value)?;
-                        chunks += 1;
-                        cursor.advance();
-                    }
-                    Ordering::Less if skipped > SEEK_CHUNKS => cursor.seek(&first_key()),
-                    Ordering::Less => {
-                        skipped += 1;
-                        cursor.advance();
-                    }
-                }
-            };
-        }
-        Ok(())
     }
 
     /// Takes a sealed chunk, if it is in the snapshot and needed.

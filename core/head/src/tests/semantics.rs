@@ -9,6 +9,7 @@ use model::{Histogram, MatchOp};
 
 use super::*;
 use crate::command::encode_frames;
+use crate::sealed_chunks::window_hour;
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -212,6 +213,8 @@ pub(super) fn damage_first_chunk(rig: &TestHead) {
     let mut batch = rig.store.batch();
     batch.put(Column::Chunks, &key, &value);
     rig.store.write(batch).unwrap();
+    // Cached chunks would hide the change.
+    rig.head.state.write().sealed.blocks.change_version(window_hour(BASE_MS));
 }
 
 #[test]
