@@ -24,7 +24,7 @@ use arrow_array::types::{Float64Type, UInt32Type};
 use arrow_array::{Array, ArrayRef, FixedSizeListArray, Float64Array, RecordBatch, UInt32Array};
 use arrow_buffer::{BooleanBuffer, Buffer, NullBuffer, ScalarBuffer};
 use arrow_schema::{DataType, Field, FieldRef, Schema, SchemaRef};
-use model::FailureKind;
+use model::{FailureKind, Histogram};
 use smallvec::SmallVec;
 
 use crate::kernel::lanes::may_have_nan;
@@ -319,6 +319,15 @@ impl<'a> TileView<'a> {
     /// When they are damaged.
     pub fn histograms(&self, i: usize, out: &mut Vec<StepHistogram>) -> Result<(), OpError> {
         self.histograms.map_or(Ok(()), |histograms| histograms.read(i, out))
+    }
+
+    /// Calls `visit` with each step of row `i` that has histograms, and with the first two of them, which are only lent.
+    pub(crate) fn visit_histograms(
+        &self,
+        i: usize,
+        visit: impl FnMut(usize, &Histogram, Option<&mut Histogram>) -> Result<(), OpError>,
+    ) -> Result<(), OpError> {
+        self.histograms.map_or(Ok(()), |histograms| histograms.visit(i, visit))
     }
 
     /// Copies row `i` of a series tile to `row`, which keeps its buffers.

@@ -198,7 +198,10 @@ impl GroupStates {
     }
 
     /// Merges row `i` of a state tile into a group.
-    pub(crate) fn merge_row(
+    ///
+    /// # Errors
+    /// When the tile is malformed, or the query's memory limit would be exceeded.
+    pub fn merge_row(
         &mut self,
         group: usize,
         tile: &TileView<'_>,
@@ -206,11 +209,9 @@ impl GroupStates {
         annotations: &mut AggregateAnnotations,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
-        let (parts, mut histograms) = (tile.parts(i), vec![]);
-        self.merge(group, &parts)?;
-        tile.histograms(i, &mut histograms)?;
-        if !histograms.is_empty() {
-            self.merge_histograms(group, &parts, &histograms, annotations, rt)?;
+        self.merge(group, &tile.parts(i))?;
+        if tile.has_histograms() {
+            self.merge_histograms(group, tile, i, annotations, rt)?;
         }
         Ok(())
     }

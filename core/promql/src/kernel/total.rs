@@ -72,7 +72,7 @@ impl Total {
     }
 
     /// Merges the total of another partition.
-    pub(super) fn merge(&mut self, mut other: Self, is_mean: bool) -> Added {
+    fn merge(&mut self, mut other: Self, is_mean: bool) -> Added {
         self.see(other.seen);
         let total = self.count.abs() + other.count.abs();
         if self.compensation.is_none() || other.compensation.is_none() {
@@ -101,6 +101,24 @@ impl Total {
         }
         self.count = -total;
         self.add_parts(&other.sum, other.compensation.as_ref())
+    }
+
+    /// Merges a total as [`Total::to_parts`] has sent it; a plain sum without a copy.
+    pub(super) fn merge_parts(
+        &mut self,
+        sum: &Histogram,
+        compensation: Option<&mut Histogram>,
+        count: f64,
+        is_mean: bool,
+    ) -> Added {
+        match compensation {
+            Some(compensation) if !is_mean => {
+                self.see(std::mem::replace(&mut compensation.hint, sum.hint));
+                self.count += count;
+                self.add_parts(sum, Some(compensation))
+            }
+            other => self.merge(Self::from_parts(sum, other.as_deref(), count), is_mean),
+        }
     }
 
     /// The result, and whether hints contradicted each other; `None` when something could not be
@@ -249,6 +267,19 @@ mod tests {
         assert!(added.is_incompatible && mixed.finish(false).is_none());
         let mut merged = total(&[A], false).0;
         assert!(!merged.merge(mixed, false).is_incompatible && merged.finish(false).is_none());
+    }
+
+    #[test]
+    fn a_sum_is_merged_from_its_parts_as_from_a_total() {
+        let reset = "{{schema:0 count:1 sum:0.1 offset:3 buckets:[1] counter_reset_hint:reset}}";
+        let not_reset = "{{schema:0 count:1 sum:1 buckets:[1] counter_reset_hint:not_reset}}";
+        let (mut ours, theirs) = (total(&[A, not_reset], false).0, total(&[B, reset], false).0);
+        let parts: Vec<_> = theirs.to_parts().collect();
+        let (mut expected, mut compensation) = (ours.clone(), Histogram::clone(&parts[1]));
+        expected.merge(theirs, false);
+        ours.merge_parts(&parts[0], Some(&mut compensation), 1.0, false);
+        assert_eq!(ours.finish(false), expected.finish(false));
+        assert!(ours.finish(false).unwrap().1, "the hints conflict");
     }
 
     #[test]

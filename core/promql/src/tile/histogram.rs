@@ -11,6 +11,7 @@
 //! Numbers are little-endian, floats keep their bits. The steps of a series tile's row ascend; a
 //! row of a state tile may have several histograms a step, in the order of its aggregation.
 
+use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
 use arrow_array::builder::BinaryBuilder;
@@ -106,14 +107,39 @@ impl<'a> HistogramsView<'a> {
 
     /// Appends the histograms of row `i` to `out`.
     pub(super) fn read(&self, i: usize, out: &mut Vec<StepHistogram>) -> Result<(), OpError> {
-        let offsets = self.lists.value_offsets();
-        // Arrow has checked that offsets are not negative and ascend.
-        let at = |i: usize| usize::try_from(offsets[i]).unwrap_or(0);
-        for place in at(i)..at(i + 1) {
+        for place in self.places(i) {
             let value = Arc::new(decode(self.values.value(place))?);
             out.push(StepHistogram { step: self.steps[place], value });
         }
         Ok(())
+    }
+
+    /// Calls `visit` with each step of row `i` that has histograms, and with the first two of them.
+    pub(super) fn visit(
+        &self,
+        i: usize,
+        mut visit: impl FnMut(usize, &Histogram, Option<&mut Histogram>) -> Result<(), OpError>,
+    ) -> Result<(), OpError> {
+        let (mut first, mut second) = (Histogram::default(), Histogram::default());
+        let places = self.places(i);
+        let mut place = places.start;
+        for of_step in self.steps[places].chunk_by(|a, b| a == b) {
+            decode_into(self.values.value(place), &mut first)?;
+            let has_second = of_step.len() > 1;
+            if has_second {
+                decode_into(self.values.value(place + 1), &mut second)?;
+            }
+            visit(of_step[0] as usize, &first, has_second.then_some(&mut second))?;
+            place += of_step.len();
+        }
+        Ok(())
+    }
+
+    fn places(&self, i: usize) -> Range<usize> {
+        let offsets = self.lists.value_offsets();
+        // Arrow has checked that offsets are not negative and ascend.
+        let at = |i: usize| usize::try_from(offsets[i]).unwrap_or(0);
+        at(i)..at(i + 1)
     }
 }
 
@@ -178,52 +204,49 @@ fn put_length(out: &mut Vec<u8>, length: usize) {
 }
 
 /// Reads what [`encode_all`] has written.
-pub(super) fn decode(mut bytes: &[u8]) -> Result<Histogram, OpError> {
-    decode_from(&mut bytes).ok_or_else(|| malformed(&"a histogram is damaged"))
+pub(super) fn decode(bytes: &[u8]) -> Result<Histogram, OpError> {
+    let mut histogram = Histogram::default();
+    decode_into(bytes, &mut histogram).map(|()| histogram)
 }
 
-fn decode_from(bytes: &mut &[u8]) -> Option<Histogram> {
-    let hint = ResetHint::of_number(take::<1>(bytes)?[0].into())?;
-    let schema =
-        Some(i32::from_le_bytes(take(bytes)?)).filter(|schema| is_valid_schema(*schema))?;
-    let mut float = || take(bytes).map(f64::from_le_bytes);
-    let (zero_threshold, zero_count, count, sum) = (float()?, float()?, float()?, float()?);
-    let (positive, negative) = (take_side(bytes)?, take_side(bytes)?);
-    let custom_bounds = match take_length(bytes)? {
-        // This allocates nothing.
-        0 => Arc::default(),
-        bounds => take_floats(bytes, bounds)?.into(),
-    };
-    Some(Histogram {
-        hint,
-        schema,
-        zero_threshold,
-        zero_count,
-        count,
-        sum,
-        positive,
-        negative,
-        custom_bounds,
-    })
+/// As [`decode`], into the buffers of `out`.
+fn decode_into(mut bytes: &[u8], out: &mut Histogram) -> Result<(), OpError> {
+    take_histogram(&mut bytes, out).ok_or_else(|| malformed(&"a histogram is damaged"))
 }
 
-fn take_side(bytes: &mut &[u8]) -> Option<Side> {
-    let (spans, counts) = (take_length(bytes)?, take_length(bytes)?);
-    let mut span = || {
-        let offset = i32::from_le_bytes(take(bytes)?);
-        Some(BucketSpan { offset, length: u32::from_le_bytes(take(bytes)?) })
-    };
-    let spans = (0..spans).map(|_| span()).collect::<Option<Vec<_>>>()?;
-    let buckets: u64 = spans.iter().map(|span| u64::from(span.length)).sum();
-    if buckets != counts as u64 {
-        return None;
+fn take_histogram(bytes: &mut &[u8], out: &mut Histogram) -> Option<()> {
+    out.hint = ResetHint::of_number(take::<1>(bytes)?[0].into())?;
+    out.schema = Some(i32::from_le_bytes(take(bytes)?)).filter(|it| is_valid_schema(*it))?;
+    for number in [&mut out.zero_threshold, &mut out.zero_count, &mut out.count, &mut out.sum] {
+        *number = f64::from_le_bytes(take(bytes)?);
     }
-    Some(Side { spans, counts: take_floats(bytes, counts)? })
+    take_side(bytes, &mut out.positive)?;
+    take_side(bytes, &mut out.negative)?;
+    let length = take_length(bytes)?;
+    let bounds = take_words(bytes, length)?;
+    if !bounds.iter().copied().eq(out.custom_bounds.iter().map(|bound| bound.to_le_bytes())) {
+        out.custom_bounds = bounds.iter().copied().map(f64::from_le_bytes).collect();
+    }
+    Some(())
 }
 
-fn take_floats(bytes: &mut &[u8], count: usize) -> Option<Vec<f64>> {
-    let floats = bytes.split_off(..count.checked_mul(8)?)?;
-    Some(floats.as_chunks().0.iter().map(|float| f64::from_le_bytes(*float)).collect())
+fn take_side(bytes: &mut &[u8], out: &mut Side) -> Option<()> {
+    let (spans, counts) = (take_length(bytes)?, take_length(bytes)?);
+    let span = |&[a, b, c, d, e, f, g, h]: &[u8; 8]| BucketSpan {
+        offset: i32::from_le_bytes([a, b, c, d]),
+        length: u32::from_le_bytes([e, f, g, h]),
+    };
+    out.spans.clear();
+    out.spans.extend(take_words(bytes, spans)?.iter().map(span));
+    out.counts.clear();
+    out.counts.extend(take_words(bytes, counts)?.iter().map(|count| f64::from_le_bytes(*count)));
+    let buckets: u64 = out.spans.iter().map(|span| u64::from(span.length)).sum();
+    (buckets == counts as u64).then_some(())
+}
+
+/// Takes `count` floats or spans.
+fn take_words<'a>(bytes: &mut &'a [u8], count: usize) -> Option<&'a [[u8; 8]]> {
+    Some(bytes.split_off(..count.checked_mul(8)?)?.as_chunks().0)
 }
 
 fn take_length(bytes: &mut &[u8]) -> Option<usize> {

@@ -12,7 +12,7 @@ use crate::kernel::total::{Added, Total};
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
 use crate::row::{RowMut, RowRef, StepHistogram, histogram_bytes};
-use crate::tile::{ABSENT, is_absent};
+use crate::tile::{ABSENT, TileView, is_absent};
 
 /// Sums and means of all groups; empty lists for groups without histograms.
 #[derive(Debug)]
@@ -203,32 +203,25 @@ impl GroupStates {
         }
     }
 
-    /// Merges the histograms of a group's state from another partition; after
-    /// [`GroupStates::merge`] of the rest of it, which is `parts`.
-    ///
-    /// # Errors
-    /// When the query's memory limit would be exceeded.
-    pub fn merge_histograms(
+    /// Merges the histograms in row `i` of a state tile, after [`GroupStates::merge`] of the rest of it.
+    pub(super) fn merge_histograms(
         &mut self,
         group: usize,
-        parts: &[&[f64]],
-        histograms: &[StepHistogram],
+        tile: &TileView<'_>,
+        i: usize,
         annotations: &mut AggregateAnnotations,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
-        let is_mean = self.op == AggregateOp::Avg;
-        for of_step in histograms.chunk_by(|a, b| a.step == b.step) {
-            let [sum, lost @ ..] = of_step else { continue };
-            let count = if is_mean { parts[2][sum.step as usize] } else { 1.0 };
-            let lost = lost.first().map(|lost| &*lost.value);
-            let theirs = Total::from_parts(&sum.value, lost, count);
-            let place =
-                self.totals.place((group, sum.step as usize), self.steps, &sum.value, rt)?;
+        let (is_mean, parts) = (self.op == AggregateOp::Avg, tile.parts(i));
+        tile.visit_histograms(i, |step, sum, lost| {
+            let count = if is_mean { parts[2][step] } else { 1.0 };
+            let place = self.totals.place((group, step), self.steps, sum, rt)?;
             match place {
-                None => *place = Some(Box::new(theirs)),
-                Some(total) => annotations.note(total.merge(theirs, is_mean)),
+                None => *place = Some(Box::new(Total::from_parts(sum, lost.as_deref(), count))),
+                Some(total) => annotations.note(total.merge_parts(sum, lost, count, is_mean)),
             }
-        }
+            Ok(())
+        })?;
         self.publish_counts(group);
         Ok(())
     }

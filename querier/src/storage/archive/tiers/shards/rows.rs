@@ -144,17 +144,13 @@ fn merge_groups(
     let steps = fragment.grid.steps;
     let mut states = GroupStates::reserve(aggregate.op, groups.len(), steps, rt)?;
     let metric = fragment.metric().filter(|_| !fragment.drops_name()).unwrap_or_default();
-    let (mut annotations, mut histograms) = (AggregateAnnotations::of_metric(metric), vec![]);
+    let mut annotations = AggregateAnnotations::of_metric(metric);
     for (answer, group_of) in answers.into_iter().zip(group_of) {
         for tile in &answer.rows.tiles {
             rt.check()?;
             let tile = TileView::new(tile, steps)?;
             for (row, group) in tile.series().iter().enumerate() {
-                let (group, parts) = (group_of[*group as usize], tile.parts(row));
-                states.merge(group, &parts)?;
-                histograms.clear();
-                tile.histograms(row, &mut histograms)?;
-                states.merge_histograms(group, &parts, &histograms, &mut annotations, rt)?;
+                states.merge_row(group_of[*group as usize], &tile, row, &mut annotations, rt)?;
             }
         }
     }
