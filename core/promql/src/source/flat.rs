@@ -4,6 +4,9 @@ use model::chunk::histogram::Columns;
 
 use super::HistogramSamples;
 
+/// The room for numbers that is kept for reuse, apart from that of one series: 1 MiB.
+const SPARE_NUMBERS_MAX: usize = 1 << 17;
+
 /// The native histograms of some series of a [`SampleBlock`](super::SampleBlock), instead of its `histograms`.
 #[derive(Debug, Default, Clone)]
 pub struct FlatHistograms {
@@ -43,6 +46,11 @@ impl FlatHistograms {
     pub(super) fn clear(&mut self) {
         self.positions.clear();
         self.samples = 0;
+        // A long series can leave its buffer at any position, where the query is not charged for it.
+        let others = self.series.iter().skip(1).map(|it| it.numbers.capacity());
+        if others.sum::<usize>() > SPARE_NUMBERS_MAX {
+            self.series.truncate(1);
+        }
     }
 }
 
