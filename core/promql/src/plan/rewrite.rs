@@ -174,11 +174,11 @@ impl Propagation {
         let mut drops_name = false;
         while !matchers.is_empty() {
             match &expr.kind {
-                ExprKind::Vector(selector) | ExprKind::Matrix { selector, .. } => {
-                    // Series that differ only in what is dropped are an error.
-                    if !drops_name || (metric(selector).is_some() && !self.has_type_labels) {
-                        self.add(selector, expr.span, &matchers);
-                    }
+                // Series that differ only in what is dropped are an error.
+                ExprKind::Vector(selector) | ExprKind::Matrix { selector, .. }
+                    if !drops_name || (metric(selector).is_some() && !self.has_type_labels) =>
+                {
+                    self.add(selector, expr.span, &matchers);
                 }
                 ExprKind::Aggregate(aggregate) => {
                     matchers.retain(|it| groups_by(aggregate, it.name()));
