@@ -76,7 +76,8 @@ impl GroupMap {
         }
         let listed = grouping.labels.iter().map(String::as_str);
         let name = grouping.is_without.then_some(METRIC_NAME);
-        let mut filter = name_filter(listed.chain(name), !grouping.is_without, drops_name);
+        let mut filter =
+            name_filter(listed.chain(name), !grouping.is_without, dropped_labels(drops_name));
         let mut index = KeyIndex::default();
         let of = index.insert_all(roster, &mut filter, meter)?;
         let groups = Roster { leaving: leaving(roster, &of), series: index.into_keys() };
@@ -228,13 +229,17 @@ fn without_names(
     Ok(Roster::shared(series))
 }
 
-/// Keeps only the `listed` labels, or all others. With `drops_name`, it never keeps one that describes a metric.
+/// The labels that go with the name, if that is dropped.
+const fn dropped_labels(drops_name: bool) -> &'static [&'static str] {
+    if drops_name { &METADATA_LABELS } else { &[] }
+}
+
+/// Keeps only the `listed` labels, or all others, but none of `dropped`.
 fn name_filter<'a>(
     listed: impl Iterator<Item = &'a str>,
     keeps_listed: bool,
-    drops_name: bool,
+    dropped: &[&'a str],
 ) -> NameFilter<'a> {
-    let dropped: &[&'a str] = if drops_name { &METADATA_LABELS } else { &[] };
     if keeps_listed {
         NameFilter::only(listed.filter(|name| !dropped.contains(name)))
     } else {
@@ -245,7 +250,7 @@ fn name_filter<'a>(
 /// Keeps the labels that take part in a match.
 fn matched_labels(matching: &Matching) -> NameFilter<'_> {
     let name = (!matching.is_on).then_some(METRIC_NAME);
-    name_filter(matching.labels.iter().map(String::as_str).chain(name), matching.is_on, false)
+    name_filter(matching.labels.iter().map(String::as_str).chain(name), matching.is_on, &[])
 }
 
 /// The match group of each series of both operands, and the number of groups.

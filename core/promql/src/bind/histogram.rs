@@ -10,7 +10,7 @@
 use model::Labels;
 use model::labels::NameFilter;
 
-use super::{KeyIndex, name_filter};
+use super::{KeyIndex, dropped_labels};
 use crate::meter::Meter;
 use crate::op::OpError;
 use crate::roster::{NameRemoval, Roster, SharedRoster, labels_bytes};
@@ -94,7 +94,8 @@ impl BucketMap {
             twin_series[twin.classic as usize].get_or_insert(twin.series);
         }
         let classic = index.into_keys();
-        let mut kept = name_filter(std::iter::empty(), false, removal == NameRemoval::Immediate);
+        let dropped = dropped_labels(removal == NameRemoval::Immediate);
+        let mut kept = NameFilter::except(dropped.iter().copied());
         let plain = classic.iter().chain(&roster.series).map(|it| kept.select(it).to_labels());
         let plain: Vec<Labels> = plain.collect();
         let roster_of_results = results(plain, removal, variants, meter)?;

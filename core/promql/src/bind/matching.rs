@@ -17,7 +17,7 @@ use model::labels::NameFilter;
 use model::{FailureKind, Labels};
 use smallvec::SmallVec;
 
-use super::{DuplicateMap, match_groups, matched_labels, name_filter};
+use super::{DuplicateMap, dropped_labels, match_groups, matched_labels, name_filter};
 use crate::ast::{BinaryOp, MatchCardinality, Matching};
 use crate::meter::Meter;
 use crate::op::OpError;
@@ -235,11 +235,12 @@ fn is_swapped(matching: &Matching) -> bool {
 impl<'a> Naming<'a> {
     fn new(matching: &'a Matching, drops_name: bool) -> Self {
         let names = |names: &'a [String]| names.iter().map(String::as_str);
+        let dropped = dropped_labels(drops_name);
         let kept = match matching.cardinality {
             MatchCardinality::OneToOne => {
-                name_filter(names(&matching.labels), matching.is_on, drops_name)
+                name_filter(names(&matching.labels), matching.is_on, dropped)
             }
-            _ => name_filter(names(&matching.include), false, drops_name),
+            _ => name_filter(names(&matching.include), false, dropped),
         };
         let copied = NameFilter::only(names(&matching.include));
         Self { matching, matched: matched_labels(matching), kept, copied, buffer: vec![] }
