@@ -315,7 +315,7 @@ proptest! {
         function in functions(),
         samples in scrapes(),
         start_ms in (-40_i64..10).prop_map(|it| it * 15_000),
-        step_ms in (1_i64..25).prop_map(|it| it * 5_000),
+        step_ms in prop_oneof![Just(30_000_i64), (1_i64..25).prop_map(|it| it * 5_000)],
         range_ms in (1_i64..12).prop_map(|it| it * 15_000),
     ) {
         let grid = Grid { start_ms, step_ms, steps: 70 };

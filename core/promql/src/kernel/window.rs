@@ -37,7 +37,7 @@ pub struct WindowSamples {
 pub(super) struct Cursor {
     /// The position of the sample; the number of samples when there is none.
     pub(super) at: usize,
-    stride: usize,
+    pub(super) stride: usize,
 }
 
 impl Windows {
