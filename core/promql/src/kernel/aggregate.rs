@@ -237,7 +237,7 @@ impl GroupStates {
         mut out: impl FnMut(RecordBatch) -> Result<(), OpError>,
     ) -> Result<(), OpError> {
         let mut builder = TileBuilder::new(self.steps, self.parts);
-        if self.totals.reserved_bytes == 0 {
+        if self.totals.is_empty() {
             let mut blocks = self.blocks.into_iter();
             return blocks.try_for_each(|it| out(builder.take_columns(it.groups, it.parts)?));
         }

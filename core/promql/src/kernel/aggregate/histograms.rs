@@ -94,6 +94,11 @@ impl Totals {
         }
     }
 
+    /// Whether no group has a histogram; each is charged.
+    pub(super) const fn is_empty(&self) -> bool {
+        self.reserved_bytes == 0
+    }
+
     /// The place for a group's total at a step, charged to the query when it is new.
     #[inline]
     fn place(
