@@ -15,11 +15,12 @@ use cluster::TimeSeries;
 use model::histogram::SCHEMA_MAX;
 use model::{Failure, Histogram};
 
-use crate::batch::{Batch, BatchSeries, BatchSource, ByteRange, SentHistogram, offset32};
+use crate::batch::{
+    Batch, BatchSeries, BatchSource, ByteRange, RawHistogram, SentHistogram, offset32,
+};
 use crate::exemplar::SentExemplar;
 use crate::labels::SentLabels;
 use crate::rejections::{InvalidHistogram, Rejections};
-use crate::remote_write::histogram::RawHistogram;
 use crate::series_cache::{CacheView, LabelHasher};
 
 /// Samples and histograms that are written at once, ten times what a Prometheus sends. A longer list takes several

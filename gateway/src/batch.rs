@@ -21,7 +21,6 @@ use model::{Failure, Histogram, TimestampMs};
 use crate::exemplar::SentExemplar;
 use crate::labels::{LabelLimits, SentLabels};
 use crate::rejections::{InvalidHistogram, Rejections};
-use crate::remote_write::histogram::RawHistogram;
 use crate::series_cache::{CacheView, Fingerprint, SeriesLocation};
 use crate::warnings::Warning;
 
@@ -185,6 +184,25 @@ pub(crate) struct SentHistogram<'a> {
     /// Since when it counts.
     pub(crate) start_ms: Option<TimestampMs>,
     pub(crate) value: Cow<'a, Histogram>,
+}
+
+/// The unchecked fields of a protobuf histogram, from remote write or from a target.
+///
+/// Its buffers are reused from one message to the next.
+#[derive(Debug, Default)]
+pub(crate) struct RawHistogram {
+    /// All fields of a float histogram, except for its custom bounds.
+    pub(crate) value: Histogram,
+    /// Whether the counts are those of `value`, and not the integers below.
+    pub(crate) is_float: bool,
+    pub(crate) count: u64,
+    pub(crate) zero_count: u64,
+    pub(crate) positive_deltas: Vec<i64>,
+    pub(crate) negative_deltas: Vec<i64>,
+    pub(crate) custom_bounds: Vec<f64>,
+    pub(crate) timestamp_ms: TimestampMs,
+    /// 0 when it is not known.
+    pub(crate) start_ms: TimestampMs,
 }
 
 impl Batch {

@@ -18,14 +18,15 @@ use otlp::{
 };
 use parking_lot::Mutex;
 
-use crate::batch::{Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, SentHistogram};
+use crate::batch::{
+    Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, RawHistogram, SentHistogram,
+};
 use crate::config::Config;
 use crate::exemplar::SentExemplar;
 use crate::labels::{LabelLimits, SentLabels, shown};
 use crate::origins::short_origin;
 use crate::rejections::{InvalidHistogram, Reason, Rejections};
 use crate::remote_write::RequestLimits;
-use crate::remote_write::histogram::RawHistogram;
 use crate::remote_write::recent_metadata::{MetadataPrint, RecentMetadata, RecentView};
 use crate::series_cache::{CacheView, Fingerprint, SeriesLocation};
 

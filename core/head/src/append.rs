@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use model::append::RejectReason;
 use model::chunk::XorChunk;
-use model::chunk::histogram::{DecodedSample, SampleReader};
+use model::chunk::histogram::{DecodedSample, HistogramReader};
 use model::chunk::xor::SAMPLES_MAX;
 use model::frame::{FrameRef, FrameView, OUT_OF_ORDER_WINDOW_MS};
 use model::{SeriesRef, TimestampMs};
@@ -334,7 +334,7 @@ fn each_borrowed_histogram(
     frame: &FrameView<'_>,
     mut visit: impl FnMut(FrameRef, DecodedSample<'_>),
 ) {
-    let mut reader = SampleReader::default();
+    let mut reader = HistogramReader::default();
     for run in frame.histograms() {
         let series = FrameRef::decode(run.series);
         if let Err(error) = reader.each(run.chunk, |sample| visit(series, sample)) {

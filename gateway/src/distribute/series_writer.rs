@@ -3,9 +3,8 @@
 use model::{Failure, TimestampMs};
 
 use super::partition_buffer::{BufferedSeries, PartitionBuffer};
-use crate::batch::{Batch, BatchSeries, BatchSource, ByteRange};
+use crate::batch::{Batch, BatchSeries, BatchSource, ByteRange, RawHistogram};
 use crate::rejections::{InvalidHistogram, MILLISECOND_REMEDY, Reason, Rejections};
-use crate::remote_write::histogram::RawHistogram;
 
 /// What is left of a batch's lists, from which each series takes its own.
 #[derive(Debug)]

@@ -5,11 +5,10 @@
 
 use model::{Failure, TimestampMs};
 
-use crate::batch::{Batch, BatchSeries, BatchSource, ByteRange, SentHistogram};
+use crate::batch::{Batch, BatchSeries, BatchSource, ByteRange, RawHistogram, SentHistogram};
 use crate::exemplar::SentExemplar;
 use crate::labels::SentLabels;
 use crate::rejections::{InvalidHistogram, Rejections};
-use crate::remote_write::histogram::RawHistogram;
 use crate::series_cache::CacheView;
 
 /// A request of the elected replica of an HA pair.

@@ -14,12 +14,13 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::claims::{Claims, Point};
 use super::{BATCH_LABELS_BYTES, InvalidLines, Push, PushHasher, Usage, gathered_labels};
-use crate::batch::{BATCH_FIELDS, Batch, BatchSeries, BatchSource, ByteRange, SentHistogram};
+use crate::batch::{
+    BATCH_FIELDS, Batch, BatchSeries, BatchSource, ByteRange, RawHistogram, SentHistogram,
+};
 use crate::exemplar::SentExemplar;
 use crate::labels::{SentLabels, shown};
 use crate::origins::{Origins, PendingSample, Subject, shared_hash, short_origin};
 use crate::rejections::{InvalidHistogram, Rejections};
-use crate::remote_write::histogram::RawHistogram;
 use crate::series_cache::recent_points::PointIdentity;
 use crate::series_cache::{CacheView, SeriesLocation};
 use crate::warnings::Warning;

@@ -13,8 +13,8 @@ use super::claims::{Claims, Point};
 use super::{BATCH_LABELS_BYTES, InvalidLines, Push, PushHasher, Usage, gathered_labels, put_text};
 use crate::append::checked;
 use crate::batch::{
-    BATCH_FIELDS, Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, SentHistogram,
-    offset32,
+    BATCH_FIELDS, Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, RawHistogram,
+    SentHistogram, offset32,
 };
 use crate::exemplar::SentExemplar;
 use crate::exposition::{
@@ -23,7 +23,6 @@ use crate::exposition::{
 use crate::labels::{SentLabels, shown};
 use crate::origins::short_origin;
 use crate::rejections::{InvalidHistogram, Rejections};
-use crate::remote_write::histogram::RawHistogram;
 use crate::remote_write::recent_metadata::{MetadataPrint, RecentView};
 use crate::series_cache::{CacheView, LabelHasher};
 use crate::warnings::Warning;

@@ -18,31 +18,11 @@
 use std::borrow::Cow;
 
 use exposition::protobuf::{FIXED64, MessageReader, ProtobufError, Tag, VARINT, low32};
-use model::TimestampMs;
-use model::histogram::{BucketSpan, Histogram, HistogramError, ResetHint};
+use model::histogram::{BucketSpan, HistogramError, ResetHint};
 use model::varint::{take_uvarint, unzigzag};
 
-use crate::batch::SentHistogram;
+use crate::batch::{RawHistogram, SentHistogram};
 use crate::rejections::InvalidHistogram;
-
-/// The fields of a message, unchecked. Histograms that targets expose are messages with the same fields in another order.
-///
-/// Its buffers are reused from one message to the next.
-#[derive(Debug, Default)]
-pub(crate) struct RawHistogram {
-    /// All fields of a float histogram, except for its custom bounds.
-    pub(crate) value: Histogram,
-    /// Whether the counts are those of `value`, and not the integers below.
-    pub(crate) is_float: bool,
-    pub(crate) count: u64,
-    pub(crate) zero_count: u64,
-    pub(crate) positive_deltas: Vec<i64>,
-    pub(crate) negative_deltas: Vec<i64>,
-    custom_bounds: Vec<f64>,
-    timestamp_ms: TimestampMs,
-    /// 0 when it is not known.
-    start_ms: TimestampMs,
-}
 
 /// Lists that may grow to a limit.
 #[derive(Debug)]

@@ -20,12 +20,11 @@
 use exposition::protobuf::{MessageReader, ProtobufError};
 use model::Failure;
 
-use super::histogram::RawHistogram;
 use super::sample::{self, SAMPLE_TAG, plain_sample};
 use super::{DecodeError, RequestLimits};
 use crate::batch::{
-    BATCH_FIELDS, Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, SentHistogram,
-    offset32,
+    BATCH_FIELDS, Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, RawHistogram,
+    SentHistogram, offset32,
 };
 use crate::exemplar::SentExemplar;
 use crate::labels::{SentLabel, SentLabels};

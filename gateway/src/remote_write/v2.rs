@@ -20,13 +20,12 @@ use cluster::Written;
 use exposition::protobuf::{LEN, MessageReader, ProtobufError, low32};
 use model::{Failure, shard};
 
-use super::histogram::RawHistogram;
 use super::recent_metadata::{MetadataPrint, RecentMetadata, RecentView};
 use super::sample::{self, plain_sample};
 use super::{DecodeError, RequestLimits, Reserve};
 use crate::batch::{
     BATCH_FIELDS, Batch, BatchMark, BatchMetadata, BatchSeries, BatchSource, ByteRange,
-    SentHistogram, offset32,
+    RawHistogram, SentHistogram, offset32,
 };
 use crate::exemplar::SentExemplar;
 use crate::labels::SentLabels;

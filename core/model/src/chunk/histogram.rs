@@ -5,7 +5,7 @@
 //! as its difference to the sample before: whole counts as integers, others as xor. Runs of
 //! unchanged buckets cost one byte. The format is written down in `docs/internals/formats/histogram_chunk.md`.
 //!
-//! [`HistogramChunk`] appends, [`decode()`] reads samples into columns, and [`SampleReader`] reads them one by one.
+//! [`HistogramChunk`] appends, [`decode()`] reads samples into columns, and [`HistogramReader`] reads them one by one.
 //! A chunk and a reader allocate only when their buffers grow, or when custom bounds change.
 
 mod bytes;
@@ -13,7 +13,9 @@ mod columns;
 mod decode;
 
 pub(crate) use decode::first_ms;
-pub use decode::{Columns, DecodedSample, HistogramChunkError, SampleReader, decode, decode_range};
+pub use decode::{
+    Columns, DecodedSample, HistogramChunkError, HistogramReader, decode, decode_range,
+};
 
 use std::borrow::Cow;
 use std::sync::Arc;

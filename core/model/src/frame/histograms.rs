@@ -5,7 +5,7 @@
 
 use crate::TimestampMs;
 use crate::chunk::HistogramChunk;
-use crate::chunk::histogram::{SAMPLES_MAX, SampleReader, first_ms};
+use crate::chunk::histogram::{HistogramReader, SAMPLES_MAX, first_ms};
 use crate::histogram::{Histogram, HistogramError};
 
 /// Bytes before a chunk: the series' ref and the chunk's length.
@@ -123,9 +123,9 @@ pub(super) fn check_chunks(mut section: &[u8]) -> Result<(), &'static str> {
     if section.is_empty() {
         return Ok(());
     }
-    let mut reader = SampleReader::default();
+    let mut reader = HistogramReader::default();
     while let Some(run) = take(&mut section) {
-        reader.each(run.chunk, |_| {}).map_err(|_| "a histogram chunk cannot be decoded")?;
+        reader.check(run.chunk).map_err(|_| "a histogram chunk cannot be decoded")?;
     }
     Ok(())
 }
@@ -137,7 +137,7 @@ pub(super) fn times(mut section: &[u8], count: usize) -> Vec<TimestampMs> {
         if run.samples() == 1 {
             times.extend(first_ms(run.chunk));
         } else {
-            let reader = reader.get_or_insert_with(SampleReader::default);
+            let reader = reader.get_or_insert_with(HistogramReader::default);
             reader.each(run.chunk, |sample| times.push(sample.timestamp_ms)).ok();
         }
     }

@@ -179,7 +179,7 @@ impl Histogram {
         if self.count < 0.0 {
             return Err(HistogramError::NegativeCount(self.count));
         }
-        check_counts(&self.positive, SideName::Positive)
+        check_counts(&self.positive.counts, SideName::Positive)
     }
 
     /// Reduces a resolution that is reserved but finer than any in use to the finest in use.
@@ -209,7 +209,7 @@ impl Histogram {
         }
         check_spans(&self.positive, SideName::Positive)?;
         check_spans(&self.negative, SideName::Negative)?;
-        check_counts(&self.negative, SideName::Negative)?;
+        check_counts(&self.negative.counts, SideName::Negative)?;
         if self.zero_count < 0.0 {
             return Err(HistogramError::NegativeZeroBucket(self.zero_count));
         }
@@ -279,12 +279,12 @@ fn check_spans(side: &Side, name: SideName) -> Result<(), HistogramError> {
     Ok(())
 }
 
-fn check_counts(side: &Side, name: SideName) -> Result<(), HistogramError> {
+pub(super) fn check_counts(counts: &[f64], name: SideName) -> Result<(), HistogramError> {
     // A loop without an early exit is vectorized.
-    if !side.counts.iter().fold(false, |is_negative, count| is_negative | (*count < 0.0)) {
+    if !counts.iter().fold(false, |is_negative, count| is_negative | (*count < 0.0)) {
         return Ok(());
     }
-    match (1..).zip(&side.counts).find(|(_, count)| **count < 0.0) {
+    match (1..).zip(counts).find(|(_, count)| **count < 0.0) {
         Some((number, count)) => {
             Err(HistogramError::NegativeBucket { side: name, number, count: *count })
         }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::check::SideName;
+use super::check::{SideName, check_counts};
 use super::{BucketSpan, Histogram, HistogramError, ResetHint, Side};
 
 /// One side of zero; the first delta is the first bucket's count.
@@ -44,16 +44,16 @@ fn accumulate(
     counts: &mut Vec<f64>,
     name: SideName,
 ) -> Result<u64, HistogramError> {
-    let (mut count, mut total) = (0_i64, 0_u64);
-    counts.resize(deltas.len(), 0.0);
-    for (i, (delta, absolute)) in deltas.iter().zip(counts).enumerate() {
+    let (mut count, mut total, mut signs) = (0_i64, 0_u64, 0_i64);
+    counts.clear();
+    counts.extend(deltas.iter().map(|delta| {
         count = count.wrapping_add(*delta);
-        *absolute = count as f64;
-        if count < 0 {
-            let (number, count) = (i + 1, *absolute);
-            return Err(HistogramError::NegativeBucket { side: name, number, count });
-        }
         total = total.saturating_add(count.cast_unsigned());
+        signs |= count;
+        count as f64
+    }));
+    if signs < 0 {
+        check_counts(counts, name)?;
     }
     Ok(total)
 }

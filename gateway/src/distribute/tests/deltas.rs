@@ -1,11 +1,10 @@
 //! Deltas travel in frames of their own, beside the request's other samples.
 
 use super::*;
-use crate::batch::{BatchSeries, ByteRange, SentHistogram};
+use crate::batch::{BatchSeries, ByteRange, RawHistogram, SentHistogram};
 use crate::exemplar::SentExemplar;
 use crate::labels::SentLabels;
 use crate::rejections::InvalidHistogram;
-use crate::remote_write::histogram::RawHistogram;
 use crate::series_cache::CacheView;
 
 /// Marks every other series as deltas.

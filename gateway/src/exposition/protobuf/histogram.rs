@@ -16,9 +16,9 @@ use exposition::protobuf::MessageReader;
 use model::histogram::ResetHint;
 
 use super::{Metric, Part, Point, given, timestamp};
-use crate::batch::ByteRange;
+use crate::batch::{ByteRange, RawHistogram};
 use crate::exposition::{HistogramEntry, MetricKind, SeriesText};
-use crate::remote_write::histogram::{Bounded, RawHistogram, sint32, span};
+use crate::remote_write::histogram::{Bounded, sint32, span};
 
 /// Points before the buckets: count and sum.
 const TOTALS: usize = 2;

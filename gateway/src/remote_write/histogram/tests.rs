@@ -1,5 +1,6 @@
 //! Against prost: valid histograms come out as their numbers, and each fault has Prometheus' words.
 
+use model::{Histogram, TimestampMs};
 use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, proptest};
 use prost::Message;
 use testkit::remote_write::{BucketSpan, Count, Histogram as Sent, ZeroCount};

@@ -8,12 +8,12 @@ use model::{Failure, FailureKind};
 use super::samples::{RowSeries, SampleRow, TargetSamples};
 use crate::append::checked;
 use crate::batch::{
-    Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, SentHistogram, offset32,
+    Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, RawHistogram, SentHistogram,
+    offset32,
 };
 use crate::exemplar::SentExemplar;
 use crate::labels::{LabelLimits, SentLabels};
 use crate::rejections::{InvalidHistogram, Rejections};
-use crate::remote_write::histogram::RawHistogram;
 use crate::remote_write::recent_metadata::{MetadataPrint, RecentMetadata, RecentView};
 use crate::series_cache::CacheView;
 

@@ -1,5 +1,7 @@
 //! Layouts, and rows of numbers as differences to the row before.
 
+use std::hint::select_unpredictable;
+
 use super::{BUCKETS_MAX, Numbers};
 use crate::codec::FieldReader;
 use crate::histogram::{BucketSpan, Histogram, Side};
@@ -7,6 +9,12 @@ use crate::varint::{put_uvarint, put_varint, unzigzag, zigzag};
 
 /// Every integer up to this one is a float.
 const WHOLE_MAX: u64 = 1 << 53;
+
+/// 2^52. Adding it to a smaller count leaves the nearest integer in the low 52 bits, which is faster than a cast.
+const ROUND: f64 = 4_503_599_627_370_496.0;
+
+/// The longest row that the fast paths handle: enough for 250 buckets with counts of up to 500,000.
+const SHORT_ROW_BYTES: usize = 768;
 
 /// For each one-byte token of a whole row: what it adds to the current number, and how many numbers it covers. Runs and
 /// differences alternate unpredictably, so a table is faster than a branch.
@@ -87,7 +95,7 @@ impl FieldReader<'_> {
     }
 
     /// Applies tokens to whole numbers from position `at` on. Returns the position after the last token.
-    #[inline]
+    #[inline(never)]
     fn differences(&mut self, part: &mut [f64], mut at: usize) -> Option<usize> {
         // A local copy stays in registers.
         let mut reader = self.clone();
@@ -96,6 +104,19 @@ impl FieldReader<'_> {
             if let Some((difference, covered)) = SHORT_TOKENS.get(usize::from(*first)) {
                 *number += difference;
                 (reader.0, at) = (rest, at.wrapping_add(*covered));
+                continue;
+            }
+            // Increases of two and three bytes, without the loop of a varint.
+            let bits = |byte: &u8, shift: u32| (i32::from(byte & 0x7f) << shift) >> 2;
+            let short = match rest {
+                _ if first & 3 != 0 => None,
+                [a @ 0..0x80, rest @ ..] => Some((bits(a, 7), rest)),
+                [a, b @ 0..0x80, rest @ ..] => Some((bits(a, 7) | bits(b, 14), rest)),
+                _ => None,
+            };
+            if let Some((high, rest)) = short {
+                *number += f64::from(bits(first, 0) | high);
+                (reader.0, at) = (rest, at + 1);
                 continue;
             }
             let token = reader.uvarint().ok()?;
@@ -129,6 +150,24 @@ impl FieldReader<'_> {
         }
         Some(at)
     }
+}
+
+/// The numbers that the tokens of a whole row cover, without decoding them. `None` if a token is truncated, or if the row,
+/// a run or a difference is unusually long.
+pub(super) fn covered_numbers(tokens: &[u8]) -> Option<usize> {
+    let covered = |first: u8| ((first >> 1) & (first & 1).wrapping_neg()).wrapping_add(1);
+    let (first, rest) = tokens.split_first().filter(|_| tokens.len() <= SHORT_ROW_BYTES)?;
+    let (mut numbers, mut long_runs) = (u16::from(covered(*first)), first & (first << 7));
+    // No loop has an early exit, so that they are vectorized.
+    for (previous, byte) in tokens.iter().zip(rest) {
+        let is_first = u8::from(*previous < 0x80).wrapping_neg();
+        numbers = numbers.wrapping_add(u16::from(covered(*byte) & is_first));
+        long_runs |= byte & (byte << 7) & is_first;
+    }
+    // A token that is too long contains an aligned word without a last byte.
+    let words = tokens.as_chunks::<4>().0.iter().map(|word| u32::from_le_bytes(*word));
+    let is_long = words.fold(false, |is_long, word| is_long | (!word & 0x8080_8080 == 0));
+    (long_runs == 0 && !is_long && *tokens.last()? < 0x80).then_some(usize::from(numbers))
 }
 
 /// The numbers that an odd token covers; `None` if no row has that many.
@@ -176,63 +215,107 @@ pub(super) fn put_numbers(
     was_whole: bool,
     histogram: &Histogram,
 ) -> Numbers {
-    let totals = [histogram.count, histogram.zero_count];
-    let row = [&totals[..], &histogram.positive.counts[..], &histogram.negative.counts[..]];
-    if row.into_iter().all(are_whole) {
-        put_row(out, before, row, |out, before, number| {
-            put_uvarint(out, zigzag(difference(before, was_whole, number)) << 1);
-        });
-        return Numbers::Whole;
+    let totals = [[before.count, before.zero_count], [histogram.count, histogram.zero_count]];
+    let row = [
+        (&totals[0][..], &totals[1][..]),
+        (&before.positive.counts[..], &histogram.positive.counts[..]),
+        (&before.negative.counts[..], &histogram.negative.counts[..]),
+    ];
+    let is_whole = row.iter().all(|(_, numbers)| are_whole(numbers));
+    if !(is_whole && was_whole && put_increases(out, &row).is_some()) {
+        put_changes(out, &row, is_whole);
     }
-    put_row(out, before, row, |out, before, number| {
-        let changed = before.to_bits() ^ number.to_bits();
-        put_uvarint(out, u64::from(changed.trailing_zeros()) << 1);
-        put_uvarint(out, changed >> changed.trailing_zeros());
-    });
-    Numbers::Floats
+    [before.count, before.zero_count] = totals[1];
+    before.positive.counts.copy_from_slice(&histogram.positive.counts);
+    before.negative.counts.copy_from_slice(&histogram.negative.counts);
+    if is_whole { Numbers::Whole } else { Numbers::Floats }
 }
 
-/// Writes runs of unchanged numbers, and calls `put_change` with the previous and the new value of each other one.
-#[inline]
-fn put_row(
-    out: &mut Vec<u8>,
-    before: &mut Histogram,
-    row: [&[f64]; 3],
-    put_change: impl Fn(&mut Vec<u8>, f64, f64),
-) {
-    let Histogram { count, zero_count, positive, negative, .. } = before;
-    let (mut totals, mut unchanged) = ([*count, *zero_count], 0);
-    let parts = [&mut totals[..], &mut positive.counts[..], &mut negative.counts[..]];
-    for (before, part) in parts.into_iter().zip(row) {
-        for (before, number) in before.iter_mut().zip(part) {
-            if before.to_bits() == number.to_bits() {
+/// The previous and the new numbers of a sample: count and zero count, positive buckets, and negative buckets.
+type Row<'a> = [(&'a [f64], &'a [f64]); 3];
+
+fn put_changes(out: &mut Vec<u8>, row: &Row<'_>, is_whole: bool) {
+    let mut unchanged = 0;
+    for (before, numbers) in row {
+        for (before, number) in before.iter().zip(*numbers) {
+            let changed = before.to_bits() ^ number.to_bits();
+            if changed == 0 {
                 unchanged += 1;
                 continue;
             }
             put_run(out, unchanged);
             unchanged = 0;
-            put_change(out, *before, *number);
-            *before = *number;
+            if is_whole {
+                let difference = whole(*number).unwrap_or(0) - whole(*before).unwrap_or(0);
+                put_uvarint(out, zigzag(difference) << 1);
+            } else {
+                put_uvarint(out, u64::from(changed.trailing_zeros()) << 1);
+                put_uvarint(out, changed >> changed.trailing_zeros());
+            }
         }
     }
     put_run(out, unchanged);
-    [*count, *zero_count] = totals;
 }
 
-/// The difference between a whole number and the previous one, which counts as 0 unless it is whole.
-#[inline]
-fn difference(before: f64, was_whole: bool, number: f64) -> i64 {
-    #[expect(clippy::cast_possible_truncation, reason = "used only where it is exact")]
-    let difference = (number - before) as i64;
-    if was_whole && difference.unsigned_abs() < WHOLE_MAX {
-        return difference;
+/// A faster [`put_changes`] for counters, whose previous and new numbers are whole. Writes nothing and returns `None` if a
+/// number has decreased, a run needs two bytes, or the tokens do not fit its buffer.
+fn put_increases(out: &mut Vec<u8>, row: &Row<'_>) -> Option<()> {
+    let (mut tokens, mut position) = ([0; SHORT_ROW_BYTES], (0, 0));
+    for (before, numbers) in row {
+        position = encode_increases(&mut tokens, position, before, numbers)?;
     }
-    whole(number).unwrap_or(0) - whole(before).unwrap_or(0)
+    out.extend_from_slice(&tokens[..position.0]);
+    Some(())
+}
+
+/// Continues after `len` bytes of `tokens`, which end with a run of `run` numbers. Returns the next values of both.
+#[inline(never)]
+fn encode_increases(
+    tokens: &mut [u8; SHORT_ROW_BYTES],
+    (mut len, mut run): (usize, u64),
+    before: &[f64],
+    numbers: &[f64],
+) -> Option<(usize, u64)> {
+    let low = |token: u64| token.to_le_bytes()[0];
+    for (before, number) in before.iter().zip(numbers) {
+        let increase = (number - before + ROUND).to_bits() ^ ROUND.to_bits();
+        let mut token = increase << 2;
+        if increase < 1 << 5 {
+            // Unchanged buckets are unpredictable, so this has no branch: a longer run overwrites its token.
+            run = select_unpredictable(increase == 0, run.wrapping_add(1), 0);
+            if run > 64 {
+                return None;
+            }
+            len = len.wrapping_sub(usize::from(run > 1));
+            token = select_unpredictable(increase == 0, (2 * run).wrapping_sub(1), token);
+            *tokens.get_mut(len)? = low(token);
+            len += 1;
+            continue;
+        }
+        run = 0;
+        let bytes: &mut [u8; 8] = tokens.get_mut(len..)?.first_chunk_mut()?;
+        bytes[0] = low(token) | 0x80;
+        bytes[1] = low(token >> 7);
+        len += 2;
+        if increase < 1 << 12 {
+            continue;
+        }
+        if increase >= 1 << 52 {
+            return None;
+        }
+        for last in 2..8 {
+            bytes[last - 1] |= 0x80;
+            bytes[last] = low(token >> 14);
+            (token, len) = (token >> 7, len + 1);
+            if token < 1 << 14 {
+                break;
+            }
+        }
+    }
+    Some((len, run))
 }
 
 fn are_whole(numbers: &[f64]) -> bool {
-    /// Adding 2^52 rounds a smaller count to an integer. Unlike a cast, this can be vectorized.
-    const ROUND: f64 = 4_503_599_627_370_496.0;
     let faults = numbers.iter().fold(0, |faults, number| {
         let rounded = number + ROUND;
         let is_out_of_range = (rounded.to_bits() ^ ROUND.to_bits()) >> 52;

@@ -1,6 +1,8 @@
 //! Reads a histogram chunk, into columns or sample by sample.
 
-use super::{HEADER_BYTES, Numbers, SAMPLES_MAX, State, VERSION, copy_layout, flag, stale_marker};
+use super::{
+    HEADER_BYTES, Numbers, SAMPLES_MAX, State, VERSION, bytes, copy_layout, flag, stale_marker,
+};
 use crate::codec::FieldReader;
 use crate::histogram::{Histogram, ResetHint};
 use crate::sample::stale_nan;
@@ -62,9 +64,32 @@ pub struct DecodedSample<'a> {
 
 /// Reads chunks sample by sample, and reuses its buffers from one chunk to the next.
 #[derive(Debug, Default)]
-pub struct SampleReader(State);
+pub struct HistogramReader(State);
 
-impl SampleReader {
+impl HistogramReader {
+    /// Checks that a chunk can be decoded.
+    ///
+    /// # Errors
+    /// When it cannot.
+    pub fn check(&mut self, chunk: &[u8]) -> Result<(), HistogramChunkError> {
+        match self.is_one_whole_sample(chunk) {
+            Some(true) => Ok(()),
+            _ => replay(chunk, &mut self.0, |_, _| true),
+        }
+    }
+
+    /// Recognizes the usual chunk of a frame by counting its numbers, which is faster than decoding them.
+    fn is_one_whole_sample(&mut self, chunk: &[u8]) -> Option<bool> {
+        let mut reader = FieldReader(chunk.strip_prefix(&[VERSION, 0, 1])?);
+        self.0.clear();
+        let flags = read_up_to_numbers(&mut reader, &mut self.0)?;
+        let Histogram { positive, negative, .. } = &self.0.histogram;
+        let numbers = 2 + positive.counts.len() + negative.counts.len();
+        let expected = flag::LAYOUT | flag::WHOLE;
+        let is_whole = flags & (flag::STALE | expected) == expected;
+        Some(is_whole && bytes::covered_numbers(reader.0)? == numbers)
+    }
+
     /// Calls `visit` with each sample of a chunk.
     ///
     /// # Errors
@@ -225,6 +250,20 @@ pub(super) fn replay(
 
 /// Advances `state` by one sample, and returns its flags.
 fn read_sample(reader: &mut FieldReader<'_>, state: &mut State) -> Option<u8> {
+    let flags = read_up_to_numbers(reader, state)?;
+    if !state.is_stale {
+        let was_whole = state.numbers? == Numbers::Whole;
+        let numbers = if flags & flag::WHOLE == 0 { Numbers::Floats } else { Numbers::Whole };
+        reader.numbers(&mut state.histogram, was_whole, numbers)?;
+        state.numbers = Some(numbers);
+    }
+    state.samples += 1;
+    Some(flags)
+}
+
+/// Reads a sample's flags, times, layout and sum, and returns the flags.
+#[inline]
+fn read_up_to_numbers(reader: &mut FieldReader<'_>, state: &mut State) -> Option<u8> {
     let flags = reader.u8().ok().filter(|flags| flags & flag::UNUSED == 0)?;
     let delta_ms = state.delta_ms.wrapping_add(reader.varint().ok()?);
     state.timestamp_ms = state.timestamp_ms.wrapping_add(delta_ms);
@@ -239,13 +278,8 @@ fn read_sample(reader: &mut FieldReader<'_>, state: &mut State) -> Option<u8> {
             reader.layout(&mut state.histogram)?;
             state.numbers = Some(Numbers::Whole);
         }
-        let was_whole = state.numbers? == Numbers::Whole;
-        let numbers = if flags & flag::WHOLE == 0 { Numbers::Floats } else { Numbers::Whole };
         state.histogram.sum = reader.xor(state.histogram.sum)?;
-        reader.numbers(&mut state.histogram, was_whole, numbers)?;
-        state.numbers = Some(numbers);
     }
-    state.samples += 1;
     Some(flags)
 }
 

@@ -122,7 +122,7 @@ fn what_does_not_fit_together_is_not_appended() {
 #[test]
 fn a_chunk_and_a_reader_reuse_their_buffers_for_other_series() {
     let address = |it: &Histogram| (it.positive.spans.as_ptr(), it.positive.counts.as_ptr());
-    let (mut chunk, mut reader) = (HistogramChunk::default(), SampleReader::default());
+    let (mut chunk, mut reader) = (HistogramChunk::default(), HistogramReader::default());
     let mut buffers = Vec::new();
     for buckets in [40_u8, 10, 39, 1, 40] {
         let positive = Side::consecutive(i32::from(buckets), vec![1.0; usize::from(buckets)]);
@@ -217,7 +217,7 @@ proptest! {
         earlier in samples(),
         samples in samples(),
     ) {
-        let (mut chunk, mut reader) = (encode(&earlier), SampleReader::default());
+        let (mut chunk, mut reader) = (encode(&earlier), HistogramReader::default());
         reader.each(chunk.bytes(), |_| {}).unwrap();
         chunk.clear();
         for (timestamp_ms, start_ms, histogram) in &samples {
