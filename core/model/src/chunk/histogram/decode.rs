@@ -148,8 +148,11 @@ impl Columns {
         histogram.clone_from(layout);
         (histogram.count, histogram.zero_count) = (*count, *zero_count);
         (histogram.sum, histogram.hint) = (self.sums[i], self.hints[i]);
-        let sides = histogram.positive.counts.iter_mut().chain(&mut histogram.negative.counts);
-        sides.zip(buckets).for_each(|(count, bucket)| *count = *bucket);
+        let mut buckets = buckets;
+        for side in [&mut histogram.positive, &mut histogram.negative] {
+            side.counts.iter_mut().zip(buckets).for_each(|(count, bucket)| *count = *bucket);
+            buckets = buckets.get(side.counts.len()..).unwrap_or_default();
+        }
         true
     }
 
