@@ -122,7 +122,7 @@ pub fn parse_duration_ms(text: &str) -> Result<i64, DurationError> {
 }
 
 /// Writes milliseconds the way Prometheus prints a duration (`common/model.Duration.String`):
-/// the largest units that divide exactly; years, weeks only when nothing is left over.
+/// from the largest unit to the smallest, but with years or weeks only if they leave no remainder.
 #[must_use]
 pub fn format_duration(ms: i64) -> String {
     if ms == 0 {
@@ -133,9 +133,9 @@ pub fn format_duration(ms: i64) -> String {
         out.push('-');
     }
     let mut rest = ms.unsigned_abs();
-    for (i, (unit, unit_ms)) in UNITS.iter().enumerate() {
+    for (unit, unit_ms) in &UNITS {
         let unit_ms = unit_ms.unsigned_abs();
-        let exact_only = i < 3; // y, w, d are printed only when they divide the rest.
+        let exact_only = matches!(*unit, "y" | "w");
         if exact_only && !rest.is_multiple_of(unit_ms) {
             continue;
         }
@@ -179,8 +179,9 @@ mod tests {
 
     #[test]
     fn durations_print_as_prometheus_prints_them() {
-        for text in ["0s", "1d", "2w", "1y", "1h30m", "324ms", "3s1ms", "25h", "36h"] {
+        for text in ["0s", "1d", "2w", "1y", "1h30m", "324ms", "3s1ms", "1d1h", "7d1s", "90d"] {
             assert_eq!(format_duration(parse_duration_ms(text).unwrap()), text);
         }
+        assert_eq!(format_duration(-5_400_001), "-1h30m1ms");
     }
 }

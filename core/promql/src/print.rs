@@ -5,13 +5,13 @@ use std::fmt::{self, Display, Formatter, Write as _};
 
 use model::histogram::GoFloat;
 use model::labels::{METRIC_NAME, is_legacy_name};
+use model::time::format_duration;
 use model::{MatchOp, Matcher, TimestampMs};
 
 use crate::ast::{
     Aggregate, At, Binary, DurationExpr, DurationKind, DurationOp, Expr, ExprKind,
     MatchCardinality, Matching, RangeExtension, Subquery, VectorSelector,
 };
-use crate::lex::number::duration_text;
 use crate::lex::quote::{quote, quote_bytes};
 use crate::lex::token::keyword;
 
@@ -75,7 +75,7 @@ impl Display for Aggregate {
 impl Display for DurationExpr {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match &self.kind {
-            DurationKind::Literal(ms) => f.write_str(&duration_text(*ms)),
+            DurationKind::Literal(ms) => f.write_str(&format_duration(*ms)),
             DurationKind::Number { value, is_duration } => number(f, *value, *is_duration),
             DurationKind::Step => f.write_str("step()"),
             DurationKind::Range => f.write_str("range()"),
@@ -128,7 +128,7 @@ fn number(f: &mut Formatter<'_>, value: f64, is_duration: bool) -> fmt::Result {
     if is_duration {
         #[expect(clippy::cast_possible_truncation, reason = "it was read from a duration")]
         let ms = (value * 1000.0).round() as i64;
-        return f.write_str(&duration_text(ms));
+        return f.write_str(&format_duration(ms));
     }
     f.write_str(&decimal(value))
 }

@@ -219,6 +219,6 @@ mod tests {
     #[test]
     fn times_and_sizes_are_written_as_prometheus_writes_them() {
         assert_eq!(retention(Duration::from_hours(15 * 24), 1_610_612_736), "15d or 1GiB512MiB");
-        assert_eq!(retention(Duration::from_hours(36), 0), "36h");
+        assert_eq!(retention(Duration::from_hours(36), 0), "1d12h");
     }
 }

@@ -132,6 +132,17 @@ fn a_group_is_written_as_it_stands_in_files() {
     assert_eq!(again.to_yaml(), yaml);
 }
 
+#[test]
+fn durations_of_a_stored_group_have_the_same_text_in_all_versions() {
+    for interval in ["30m", "1h", "1h30m", "1d", "24h1s", "25h", "169h30m", "2w"] {
+        let text = format!(
+            "groups:\n- {{name: g, interval: {interval}, rules: [{{record: a, expr: up}}]}}"
+        );
+        let yaml = read(&text).to_yaml();
+        assert!(yaml.contains(&format!("interval: {interval}\n")), "{yaml}");
+    }
+}
+
 fn id(tenant: &str, namespace: &str, name: &str) -> RuleGroupId {
     let tenant = TenantId::new(tenant).unwrap();
     RuleGroupId { tenant, namespace: namespace.to_owned(), name: name.to_owned() }

@@ -106,6 +106,13 @@ impl<'a> RuleKeys<'a> {
     }
 }
 
+/// Writes `1d1h` as `25h`, as all versions do, because nodes compare this text with the stored one.
 fn text(duration: Duration) -> String {
-    format_duration(millis(duration))
+    const HOUR_MS: i64 = 3_600_000;
+    let ms = millis(duration);
+    match (ms / HOUR_MS, ms % HOUR_MS) {
+        (hours, 0) if hours % 24 != 0 => format!("{hours}h"),
+        (hours @ 1.., rest_ms @ 1..) => format!("{hours}h{}", format_duration(rest_ms)),
+        _ => format_duration(ms),
+    }
 }

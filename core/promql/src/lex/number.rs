@@ -181,26 +181,6 @@ pub(crate) fn duration_ms(text: &str) -> Result<i64, String> {
     Ok(sum)
 }
 
-/// A duration in the shortest form that loses nothing, e.g. `1h30m`; weeks and years only when
-/// nothing remains, since 90d reads better than 12w6d. Negative durations get a sign.
-pub(crate) fn duration_text(ms: i64) -> String {
-    if ms == 0 {
-        return "0s".to_owned();
-    }
-    let mut out = if ms < 0 { "-".to_owned() } else { String::new() };
-    let mut rest = ms.unsigned_abs();
-    for (unit, unit_ms) in UNITS {
-        let unit_ms = unit_ms.unsigned_abs();
-        let may_leave_rest = !matches!(unit, "y" | "w");
-        if rest >= unit_ms && (may_leave_rest || rest.is_multiple_of(unit_ms)) {
-            out.push_str(&(rest / unit_ms).to_string());
-            out.push_str(unit);
-            rest %= unit_ms;
-        }
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::{prop_assert_eq, proptest};
@@ -265,24 +245,10 @@ mod tests {
         }
     }
 
-    #[test]
-    fn durations_print_in_days_rather_than_odd_weeks() {
-        for (ms, expected) in [
-            (0, "0s"),
-            (300_000, "5m"),
-            (90 * 86_400_000, "90d"),
-            (14 * 86_400_000, "2w"),
-            (365 * 86_400_000, "1y"),
-            (-5_400_001, "-1h30m1ms"),
-        ] {
-            assert_eq!(duration_text(ms), expected);
-        }
-    }
-
     proptest! {
         #[test]
         fn printing_and_reading_a_duration_is_identity(ms in 0..=DURATION_MS_MAX) {
-            prop_assert_eq!(duration_ms(&duration_text(ms)), Ok(ms));
+            prop_assert_eq!(duration_ms(&model::time::format_duration(ms)), Ok(ms));
         }
     }
 }
