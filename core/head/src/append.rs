@@ -330,7 +330,7 @@ pub fn each_histogram(frame: &FrameView<'_>, mut visit: impl FnMut(FrameRef, His
 }
 
 /// As [`each_histogram`], without an allocation per sample.
-fn each_borrowed_histogram(
+pub fn each_borrowed_histogram(
     frame: &FrameView<'_>,
     mut visit: impl FnMut(FrameRef, DecodedSample<'_>),
 ) {

@@ -71,7 +71,7 @@ pub mod testing;
 mod truncation;
 mod unseen_chunks;
 
-pub use append::each_histogram;
+pub use append::{each_borrowed_histogram, each_histogram};
 pub use applied_frame::{AppliedFrame, refusal_text, why_refused};
 pub use blocks::{CompactionBacklog, CompactionStep};
 pub use checkpoint::restore::HeadError;

@@ -89,7 +89,8 @@ impl RawHistogram {
                 5 => value.zero_threshold = f64::from_bits(message.fixed64(tag)?),
                 6 => (self.zero_count, value.zero_count) = (message.varint_field(tag)?, 0.0),
                 7 => {
-                    (self.zero_count, value.zero_count) = (0, f64::from_bits(message.fixed64(tag)?))
+                    (self.zero_count, value.zero_count) =
+                        (0, f64::from_bits(message.fixed64(tag)?));
                 }
                 8 => bounded.push(&mut value.negative.spans, span(message.message(tag)?)?),
                 9 => bounded.sint64s(&mut message, tag, &mut self.negative_deltas)?,

@@ -9,7 +9,7 @@ use model::frame::{FrameRef, FrameView};
 use model::{Labels, TenantId, TimestampMs};
 
 use super::TenantDeletes;
-use crate::append::each_histogram;
+use crate::append::each_borrowed_histogram;
 use crate::state::State;
 
 /// What a frame must not store. Series are encoded [`FrameRef`]s.
@@ -49,7 +49,7 @@ impl DeletedInFrame {
         };
         frame.floats().for_each(|(series, t, _, _)| keep(series, t));
         frame.exemplars().for_each(|record| keep(record.series, record.timestamp_ms));
-        each_histogram(frame, |series, sample| keep(series.encode(), sample.t));
+        each_borrowed_histogram(frame, |series, sample| keep(series.encode(), sample.timestamp_ms));
     }
 }
 

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use cluster::frame::{ExemplarRecord, MetadataRecord};
 use cluster::{AppendAck, FrameBuilder, FrameRef, FrameView, RejectReason, Written};
-use head::{HistogramSample, each_histogram};
+use head::each_borrowed_histogram;
+use model::chunk::histogram::DecodedSample;
 use model::{SeriesRef, TenantId, TimestampMs};
 
 /// What was refused of a frame, on the way to the sender's acknowledgement.
@@ -80,7 +81,7 @@ pub(super) fn sift<V: Into<Verdict>>(
             }
         }
     }
-    each_histogram(view, |series, HistogramSample { t, start_ms, value }| {
+    each_borrowed_histogram(view, |series, DecodedSample { timestamp_ms: t, start_ms, value }| {
         if let Some(verdict) = judge(series, t) {
             return match verdict {
                 Verdict::Written => rest.refused.written.histograms += 1,
@@ -90,7 +91,7 @@ pub(super) fn sift<V: Into<Verdict>>(
             };
         }
         let series = rest.place(series);
-        if let Err(error) = rest.builder.push_histogram(series, t, start_ms, &value) {
+        if let Err(error) = rest.builder.push_histogram(series, t, start_ms, value) {
             // It came out of such a frame.
             tracing::error!(%error, "dropped a histogram before writing it to the log");
         }
