@@ -216,15 +216,18 @@ impl Histograms {
         counts.extend(values.iter().map(|value| value.count));
         zeros.clear();
         zeros.extend(values.iter().map(|value| value.zero_count));
+        let len =
+            values.first().map_or(0, |it| it.positive.counts.len() + it.negative.counts.len());
         buckets.clear();
-        let lengths = values
-            .first()
-            .map_or([0, 0], |first| [first.positive.counts.len(), first.negative.counts.len()]);
-        for bucket in 0..lengths[0] {
-            buckets.extend(values.iter().map(|value| value.positive.counts[bucket]));
-        }
-        for bucket in 0..lengths[1] {
-            buckets.extend(values.iter().map(|value| value.negative.counts[bucket]));
+        buckets.resize(len * values.len(), 0.0);
+        // Sample by sample, because each has its own allocations, and those of a day exceed the CPU's cache.
+        for (at, value) in values.iter().enumerate() {
+            let counts = value.positive.counts.iter().chain(&value.negative.counts);
+            let mut place = at;
+            counts.for_each(|count| {
+                buckets[place] = *count;
+                place += values.len();
+            });
         }
     }
 }

@@ -68,14 +68,29 @@ impl HistogramRollup {
             self.clone_from(later);
             return;
         }
-        let is_reset = later.first.is_reset_after(&self.last);
-        let is_change = !later.first.same_bits(&self.last);
-        self.sum = match (self.sum.take(), &later.sum) {
-            (Some(sum), Some(more)) => added(sum, more),
-            _ => None,
-        };
-        let lost = is_reset.then(|| Arc::clone(&self.last));
-        for lost in lost.iter().chain(&later.corrections) {
+        let last = std::mem::replace(&mut self.last, Arc::clone(&later.last));
+        self.add_values(&last, &later.first, later.sum.as_deref(), later.corrections.as_ref());
+        // Numbers of a damaged file may be anything.
+        self.count = self.count.saturating_add(later.count);
+        self.resets = self.resets.saturating_add(later.resets);
+        self.changes = self.changes.saturating_add(later.changes);
+        self.last_ms = later.last_ms;
+        self.is_stale = later.is_stale;
+    }
+
+    /// Adds the sum and the corrections of later samples, and counts a reset or a change between `last` and `next`.
+    fn add_values(
+        &mut self,
+        last: &Arc<Histogram>,
+        next: &Histogram,
+        sum: Option<&Histogram>,
+        corrections: Option<&Arc<Histogram>>,
+    ) {
+        let is_reset = next.is_reset_after(last);
+        self.resets = self.resets.saturating_add(u64::from(is_reset));
+        self.changes = self.changes.saturating_add(u64::from(!next.same_bits(last)));
+        self.sum = self.sum.take().zip(sum).and_then(|(sum, more)| added(sum, more));
+        for lost in is_reset.then_some(last).into_iter().chain(corrections) {
             self.corrections = match self.corrections.take() {
                 Some(corrections) => added(corrections, lost),
                 None => Some(Arc::clone(lost)),
@@ -84,14 +99,6 @@ impl HistogramRollup {
         if self.sum.is_none() {
             self.corrections = None;
         }
-        // Numbers of a damaged file may be anything.
-        let add = |a: u64, b: u64, c: bool| a.saturating_add(b).saturating_add(u64::from(c));
-        self.count = add(self.count, later.count, false);
-        self.resets = add(self.resets, later.resets, is_reset);
-        self.changes = add(self.changes, later.changes, is_change);
-        self.last_ms = later.last_ms;
-        self.last = Arc::clone(&later.last);
-        self.is_stale = later.is_stale;
     }
 }
 
@@ -99,10 +106,15 @@ impl SampleRollup for HistogramRollup {
     type Sample = Arc<Histogram>;
 
     fn of_samples(timestamps_ms: &[TimestampMs], values: &[Arc<Histogram>]) -> Self {
-        let mut samples = timestamps_ms.iter().zip(values).map(|(t, value)| Self::of(*t, value));
-        let Some(mut rollup) = samples.next() else { return Self::default() };
-        samples.for_each(|sample| rollup.append(&sample));
-        rollup
+        let is_stale = values.last().is_some_and(|last| last.is_stale());
+        let mut live = timestamps_ms.iter().zip(values).filter(|(_, value)| !value.is_stale());
+        let Some((t, mut last)) = live.next() else { return Self { is_stale, ..Self::default() } };
+        let mut rollup = Self::of(*t, last);
+        for (t, value) in live {
+            rollup.add_values(last, value, Some(value.as_ref()), None);
+            (rollup.count, rollup.last_ms, last) = (rollup.count + 1, *t, value);
+        }
+        Self { last: Arc::clone(last), is_stale, ..rollup }
     }
 
     fn then(&self, later: &Self) -> Self {
