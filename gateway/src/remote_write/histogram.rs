@@ -19,7 +19,7 @@ use std::borrow::Cow;
 
 use exposition::protobuf::{FIXED64, MessageReader, ProtobufError, Tag, VARINT, low32};
 use model::histogram::{BucketSpan, HistogramError, ResetHint};
-use model::varint::{take_uvarint, unzigzag};
+use model::varint::unzigzag;
 
 use crate::batch::{RawHistogram, SentHistogram};
 use crate::rejections::InvalidHistogram;
@@ -152,11 +152,18 @@ impl Bounded {
         let mut rest = packed.rest();
         list.reserve(rest.len().min(self.limit.saturating_sub(list.len())));
         while !rest.is_empty() {
-            let left = rest.len();
-            let Some(one) = take_uvarint(&mut rest) else {
-                packed.advance(packed.rest().len() - left);
-                return Err(ProtobufError::Varint { offset: packed.offset() });
+            // Most deltas have one or two bytes.
+            let (one, after) = match rest {
+                [low @ 0..0x80, after @ ..] => (u64::from(*low), after),
+                [low, high @ 0..0x80, after @ ..] => {
+                    (u64::from(low & 0x7f) | u64::from(*high) << 7, after)
+                }
+                _ => {
+                    packed.advance(packed.rest().len() - rest.len());
+                    (packed.varint()?, packed.rest())
+                }
             };
+            rest = after;
             self.push(list, unzigzag(one));
         }
         Ok(())

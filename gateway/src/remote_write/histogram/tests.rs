@@ -224,6 +224,19 @@ fn a_reused_buffer_keeps_nothing_of_the_previous_message() {
 }
 
 #[test]
+fn deltas_of_any_length_are_read() {
+    let counts = [5, 100, 1 << 20, 3, 1 << 40, 1 << 40, 9_000, 0];
+    let mut previous = 0;
+    let message = Sent {
+        count: Some(Count::Int(counts.iter().sum::<i64>().unsigned_abs())),
+        positive_spans: spans(&[(0, 8)]),
+        positive_deltas: counts.map(|count| count - std::mem::replace(&mut previous, count)).into(),
+        ..Sent::default()
+    };
+    assert_eq!(read_message(&message).unwrap().1.positive.counts, counts.map(|count| count as f64));
+}
+
+#[test]
 fn a_truncated_delta_is_reported_with_its_offset() {
     let mut buffer = RawHistogram::default();
     let read = buffer.read(MessageReader::new(&[0x62, 3, 2, 0x80, 0x80], 10), BUCKETS_MAX);
