@@ -230,6 +230,21 @@ fn equal_label_bytes_have_equal_fingerprints_wherever_they_stand() {
 }
 
 #[test]
+fn a_new_series_with_a_long_label_is_decoded_once() {
+    let id = "a".repeat(300);
+    let long =
+        series(&[("__name__", "up"), ("id", &id), ("job", "a")], &[(1_700_000_000_000, 1.0)]);
+    let body = WriteRequest { timeseries: vec![long], metadata: vec![] }.encode_to_vec();
+    let (tenant, routes, mut batch) = (TenantId::anonymous(), routes(), Batch::default());
+    let cache = SeriesCache::new(1, Arc::clone(&routes));
+    let cache = cache.view(&tenant, &routes, true);
+    let mut decoder = DecoderV1::new(&body, REQUEST);
+    decoder.next_batch(&cache, &mut batch, &mut Rejections::default()).unwrap();
+    // A second pass does not guess.
+    assert!(batch.series[0].is_guessed);
+}
+
+#[test]
 fn tiny_samples_cannot_take_more_memory_than_the_limit_allows() {
     // Two bytes each, eight times that in memory: a million of them in one series, then one each.
     let inside = [0x12_u8, 0x00].repeat(1 << 20);

@@ -264,17 +264,24 @@ fn take_guessed(
     true
 }
 
-/// The number of leading bytes that are label fields below 128 bytes; whatever else comes is left
+/// The number of leading bytes that are label fields below 16 KiB; whatever else comes is left
 /// to [`DecoderV1::take_rest`].
 #[inline]
 fn labels_run(bytes: &[u8]) -> usize {
     let mut rest = bytes;
-    while let [LABEL_TAG, len @ 0..0x80, tail @ ..] = rest
-        && let Some(after) = tail.get(usize::from(*len)..)
-    {
+    loop {
+        let after = match rest {
+            [LABEL_TAG, len @ 0..0x80, tail @ ..] => tail.get(usize::from(*len)..),
+            // Such as cAdvisor's `id`.
+            [LABEL_TAG, low, high @ 0..0x80, tail @ ..] => {
+                let len = usize::from(low & 0x7f) | usize::from(*high) << 7;
+                tail.get(len..)
+            }
+            _ => None,
+        };
+        let Some(after) = after else { return bytes.len() - rest.len() };
         rest = after;
     }
-    bytes.len() - rest.len()
 }
 
 /// The sample that a series seems to end with, if it seems to be its only one, and the bytes before it.
