@@ -338,7 +338,7 @@ pub fn each_borrowed_histogram(
     for run in frame.histograms() {
         let series = FrameRef::decode(run.series);
         if let Err(error) = reader.each(run.chunk, |sample| visit(series, sample)) {
-            // The leader checks before it proposes.
+            // The leader checks before it proposes, so no log has such a chunk. Its earlier samples have been visited.
             tracing::error!(%error, "skipping histograms of a frame");
         }
     }
