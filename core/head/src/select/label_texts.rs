@@ -26,6 +26,9 @@ const LOOKS_AT_ONCE_MAX: u64 = 16_384;
 /// Copying and sorting a text takes as long as so many of these.
 const INSERT_LOOKS: u64 = 8;
 
+/// What a value takes in all: it is inserted once, and looked up in a few heads.
+const VALUE_LOOKS: u64 = INSERT_LOOKS + 5;
+
 /// Texts that are gathered before those beyond a request's limit are dropped.
 const GATHERED_MIN: usize = 16_384;
 
@@ -208,6 +211,11 @@ impl<'a> Texts<'a> {
             });
         };
         let pairs = index.pairs_of(name);
+        // If it gave up later, a worker would repeat the work.
+        let new_values = pairs.len().saturating_sub(self.found.len()) as u64;
+        if self.looks_left.is_some_and(|left| new_values * VALUE_LOOKS > left) {
+            return Err(needs_thread());
+        }
         self.found.reserve(pairs.len().min(GATHERED_MIN).saturating_sub(self.found.len()));
         pairs.iter().try_for_each(|pair| self.add_if_in_range(state, index.value(*pair), &[*pair]))
     }
@@ -392,6 +400,19 @@ mod tests {
         let matcher_sets = vec![vec![Matcher::equal("__name__", "load")]];
         let request = SeriesRequest { matcher_sets, ..everything() };
         assert_eq!(label_values(&[rig.head], "id", &request).unwrap().len(), series);
+    }
+
+    #[test]
+    fn a_long_list_is_not_begun_at_once() {
+        let mut rig = TestHead::new();
+        rig.write(&(0..1_500).map(|i| (load(0, i), BASE_MS, 0)).collect::<Vec<_>>());
+        let request = everything();
+        for (label, expected) in [("id", 0), ("instance", 3)] {
+            let looks_left = Some(LOOKS_AT_ONCE_MAX);
+            let mut texts = Texts { looks_left, ..Texts::new(&request, Some(label)) };
+            assert_eq!(texts.add_head(&rig.head).is_ok(), expected > 0, "{label}");
+            assert_eq!(texts.found.len(), expected, "{label}");
+        }
     }
 
     #[test]
