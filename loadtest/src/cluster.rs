@@ -2,7 +2,7 @@
 //! achieve at their maximum rate ([`saturation`]), and how a large query uses cores and queriers ([`archive_query`]).
 
 mod archive_query;
-mod deployment;
+pub(crate) mod deployment;
 mod figures;
 mod relocation;
 mod revival;
@@ -10,7 +10,7 @@ mod saturation;
 mod scaling;
 mod steady_load;
 mod traffic;
-mod victoria_metrics;
+pub(crate) mod victoria_metrics;
 
 use std::io::Write;
 use std::net::SocketAddr;

@@ -21,6 +21,7 @@
 //!  peers: the same load, targets and queries for Varve, Prometheus and VictoriaMetrics in one run
 //!  protocols: CPU per sample of remote write, OTLP and Influx lines, beside VictoriaMetrics
 //!  ranges: queries over hours, days and a week, beside VictoriaMetrics
+//!  kubernetes: the rules and dashboards of kube-prometheus beside VictoriaMetrics, and native histograms beside Prometheus
 //!  sql: SQL beside PromQL and DuckDB, and the cost of usage recording and drop rules
 //!  global: several servers behind one endpoint against one cluster, an HA pair, and the cost of sources
 //!  promqltest, fuzz: the commands of the PromQL oracle (`core/promql/oracle`), which servers are engines to, too
@@ -38,6 +39,7 @@ pub mod answer;
 pub mod archive;
 mod askers;
 mod backfill;
+mod background;
 pub mod blast;
 pub mod chaos;
 pub mod cluster;
@@ -52,6 +54,7 @@ pub mod http;
 pub mod identity;
 pub mod import;
 pub mod kill;
+pub mod kubernetes;
 pub mod ledger;
 pub mod native;
 pub mod neighbors;

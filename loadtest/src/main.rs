@@ -22,6 +22,7 @@ use loadtest::growth::GrowthArgs;
 use loadtest::identity::Cadence;
 use loadtest::import::ImportBenchArgs;
 use loadtest::kill::KillArgs;
+use loadtest::kubernetes::KubernetesArgs;
 use loadtest::ledger::LoadPlan;
 use loadtest::neighbors::NeighborsArgs;
 use loadtest::old_graphs::OldGraphsArgs;
@@ -87,6 +88,8 @@ enum Command {
     Protocols(ProtocolsArgs),
     /// Measure queries over hours, days and a week, compared with VictoriaMetrics.
     Ranges(RangesArgs),
+    /// Measure the rules and dashboards of a Kubernetes cluster, and native histograms, compared with the peers.
+    Kubernetes(KubernetesArgs),
     /// Measure how soon a delete is hidden, and queries with and without open deletes.
     Deletes(DeletesArgs),
     /// Measure SQL against PromQL and DuckDB, usage recording, and drop rules.
@@ -207,6 +210,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::GlobalBench(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Deletes(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Ranges(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
+        Command::Kubernetes(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Promqltest(args) => args.run(
             &[&["reference"], &engines::LOCAL[..], &engines::HEADS].concat(),
             engines::start,

@@ -24,7 +24,7 @@ use testkit::process;
 
 use crate::peers::table::{Better, Table};
 use crate::report::Report;
-use crate::server::Product;
+use crate::server::{Product, version};
 use crate::shipped;
 use contender::Contender;
 use dataset::{Dataset, Scenario};
@@ -125,7 +125,7 @@ impl Options {
     ) -> anyhow::Result<()> {
         self.validate()?;
         for (product, program) in programs {
-            writeln!(out, "- {product}: {}", contender::version(program)?)?;
+            writeln!(out, "- {product}: {}", version(program)?)?;
         }
         let (report, mut failures) = (Report::default(), Vec::new());
         for scenario in &self.scenarios {

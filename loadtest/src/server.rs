@@ -299,6 +299,14 @@ impl ServerProcess {
     }
 }
 
+/// What a program prints for `--version`.
+pub(crate) fn version(program: &Path) -> anyhow::Result<String> {
+    let output = Command::new(program).arg("--version").output();
+    let output = output.with_context(|| format!("run {}", program.display()))?;
+    let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+    Ok(text.lines().find(|line| !line.is_empty()).unwrap_or("unknown version").to_owned())
+}
+
 /// Bytes that the files in a folder take on disk.
 pub(crate) fn allocated_bytes(path: &Path) -> anyhow::Result<u64> {
     let mut bytes = 0;

@@ -82,9 +82,13 @@ impl Encoder<'_> {
         if source == usize::MAX || at - source > OFFSET_MAX {
             return 0;
         }
-        (0..end - at)
-            .take_while(|i| !self.is_fixed[source + i] && self.raw[source + i] == self.raw[at + i])
-            .count()
+        let (earlier, later) = (&self.raw[source..], &self.raw[at..end]);
+        let (is_fixed, mut length) = (&self.is_fixed[source..], 0);
+        // Iterators would be several times slower in the quick build, which does not inline them.
+        while length < later.len() && !is_fixed[length] && earlier[length] == later[length] {
+            length += 1;
+        }
+        length
     }
 
     /// Writes `literal_start..end` as it is and notes where fixed ranges came to stand.

@@ -14,7 +14,7 @@ use crate::native;
 use crate::snappy::{compress, put_varint};
 
 /// Bytes of a sample after its first tag: value (8), the timestamp's tag (1), timestamp (6).
-const SAMPLE_BYTES: usize = 15;
+pub(crate) const SAMPLE_BYTES: usize = 15;
 /// Timestamps whose varint has six bytes: from 2^35 ms (1971) to 2^42 ms (2109).
 const TIMESTAMP_MS: Range<i64> = 1 << 35..1 << 42;
 
@@ -200,7 +200,7 @@ fn encode(fleet: &Fleet, series: Range<u32>, ticks: u32, replica: Option<&str>) 
 }
 
 /// Appends a sample to a series; both versions have it in the same field. It ends with what is patched.
-fn put_float(series: &mut Vec<u8>) {
+pub(crate) fn put_float(series: &mut Vec<u8>) {
     let timestamp = six_byte_varint(TIMESTAMP_MS.start.unsigned_abs());
     put_field(series, 2, &[&[0x09][..], &[0; 8], &[0x10], &timestamp].concat());
 }
@@ -221,7 +221,7 @@ pub(crate) fn put_field(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "seven bits at a time")]
-fn six_byte_varint(value: u64) -> [u8; 6] {
+pub(crate) fn six_byte_varint(value: u64) -> [u8; 6] {
     std::array::from_fn(|i| (value >> (7 * i)) as u8 | if i < 5 { 0x80 } else { 0 })
 }
 

@@ -32,6 +32,9 @@ struct Subject {
     /// Queries over hours, days and a week; with `--victoria-metrics PROGRAM`, their ratios to that peer.
     #[arg(long)]
     ranges: bool,
+    /// The rules and dashboards of a Kubernetes cluster, from `--manifests DIR`, and native histograms.
+    #[arg(long)]
+    kubernetes: bool,
     /// CPU per sample of remote write, OTLP and Influx lines, compared with VictoriaMetrics.
     #[arg(long)]
     protocols: bool,
@@ -79,7 +82,7 @@ impl Bench {
         if self.subject.instructions {
             return instructions::count(cargo);
         }
-        if !self.subject.ranges && !self.subject.sql {
+        if !self.subject.ranges && !self.subject.kubernetes && !self.subject.sql {
             machine::provide(&[PEERS])?;
         }
         let before = self.before.map(|commit| before::build(cargo, &commit)).transpose()?;
@@ -99,6 +102,7 @@ impl Bench {
             Subject { sql: true, .. } => command.args(["sql", "--python"]).arg(servers::readers()?),
             Subject { protocols: true, .. } => command.arg("protocols"),
             Subject { ranges: true, .. } => command.arg("ranges"),
+            Subject { kubernetes: true, .. } => command.arg("kubernetes"),
             Subject { deletes: true, .. } => command.arg("deletes"),
             Subject { cluster: true, .. } => command.arg("cluster"),
             Subject { global: true, .. } => command.arg("global-bench"),

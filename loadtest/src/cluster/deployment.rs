@@ -19,16 +19,16 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The size of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Topology {
-    pub(super) nodes: usize,
+pub(crate) struct Topology {
+    pub(crate) nodes: usize,
     /// None for the default.
-    pub(super) partitions: Option<u32>,
+    pub(crate) partitions: Option<u32>,
 }
 
 /// Its processes are killed when it is dropped.
 #[derive(Debug)]
-pub(super) enum Deployment {
-    /// Varve without any cluster flag, as users run a single node.
+pub(crate) enum Deployment {
+    /// One process; Varve has no cluster flag, as users run a single node.
     Single(ServerProcess),
     Varve(Nodes),
     VictoriaMetrics(VictoriaMetricsCluster),
@@ -36,19 +36,31 @@ pub(super) enum Deployment {
 
 impl Deployment {
     /// Starts it below `folder`, and waits until it is ready. For the peer, `program` is the folder with its programs.
-    pub(super) fn start(
+    pub(crate) fn start(
         product: Product,
         program: &Path,
         topology: Topology,
         is_tls: bool,
         folder: &Path,
     ) -> anyhow::Result<Self> {
+        Self::start_with(product, program, topology, is_tls, folder, &[])
+    }
+
+    /// The same with further flags for Varve.
+    pub(crate) fn start_with(
+        product: Product,
+        program: &Path,
+        topology: Topology,
+        is_tls: bool,
+        folder: &Path,
+        flags: &[&str],
+    ) -> anyhow::Result<Self> {
         if product.is_peer() {
             let cluster = VictoriaMetricsCluster::start(program, folder, topology.nodes)?;
             return Ok(Self::VictoriaMetrics(cluster));
         }
         let partitions = topology.partitions.map(|count| format!("--ingester.partitions={count}"));
-        let mut flags: Vec<&str> = partitions.as_deref().into_iter().collect();
+        let mut flags: Vec<&str> = flags.iter().copied().chain(partitions.as_deref()).collect();
         if topology.nodes == 1 {
             let node = ServerProcess::new(product, program.to_owned(), folder.to_owned())?;
             let mut node = node.with_arguments(&flags);
@@ -70,7 +82,7 @@ impl Deployment {
 
     /// Waits until replicas are spread evenly and every node leads a partition: a new cluster creates its partitions on
     /// its first node, and moves them afterwards. Returns whether that happened in time; none if nothing can move.
-    pub(super) fn await_balance(&self, timeout: Duration) -> anyhow::Result<Option<bool>> {
+    pub(crate) fn await_balance(&self, timeout: Duration) -> anyhow::Result<Option<bool>> {
         let Self::Varve(nodes) = self else { return Ok(None) };
         let client = QueryClient::new(&nodes.urls()[0]);
         let is_balanced = |now: Overview| {
@@ -85,7 +97,7 @@ impl Deployment {
     }
 
     /// The base URL for remote write of each node.
-    pub(super) fn write_urls(&self) -> Vec<String> {
+    pub(crate) fn write_urls(&self) -> Vec<String> {
         match self {
             Self::Single(node) => vec![node.url.clone()],
             Self::Varve(nodes) => nodes.urls(),
@@ -93,8 +105,16 @@ impl Deployment {
         }
     }
 
+    /// The base URL of each process that stores samples.
+    pub(crate) fn storage_urls(&self) -> Vec<String> {
+        match self {
+            Self::Single(_) | Self::Varve(_) => self.write_urls(),
+            Self::VictoriaMetrics(cluster) => cluster.storage_urls(),
+        }
+    }
+
     /// A client of each process that answers queries.
-    pub(super) fn query_clients(&self) -> Vec<QueryClient> {
+    pub(crate) fn query_clients(&self) -> Vec<QueryClient> {
         let urls = match self {
             Self::Single(_) | Self::Varve(_) => self.write_urls(),
             Self::VictoriaMetrics(cluster) => vec![cluster.query_url()],
@@ -103,11 +123,11 @@ impl Deployment {
     }
 
     /// Its process ids, in the form that `perf record -p` takes.
-    pub(super) fn pid_list(&self) -> anyhow::Result<String> {
+    pub(crate) fn pid_list(&self) -> anyhow::Result<String> {
         Ok(self.process_ids()?.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
     }
 
-    fn process_ids(&self) -> anyhow::Result<Vec<u32>> {
+    pub(crate) fn process_ids(&self) -> anyhow::Result<Vec<u32>> {
         match self {
             Self::Single(node) => Ok(vec![node.pid()?]),
             Self::Varve(nodes) => Ok(nodes.process_ids()),
@@ -116,12 +136,12 @@ impl Deployment {
     }
 
     /// The CPU time of all processes since their start.
-    pub(super) fn cpu_seconds(&self) -> anyhow::Result<f64> {
+    pub(crate) fn cpu_seconds(&self) -> anyhow::Result<f64> {
         self.process_ids()?.into_iter().map(process::cpu_seconds).sum()
     }
 
     /// The number of partitions that it reports; the peer has none.
-    pub(super) fn partitions(&self) -> anyhow::Result<Option<usize>> {
+    pub(crate) fn partitions(&self) -> anyhow::Result<Option<usize>> {
         match self {
             Self::Single(_) | Self::Varve(_) => {
                 Ok(Some(Overview::ask(&self.query_clients()[0])?.partitions.len()))

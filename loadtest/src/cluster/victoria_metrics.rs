@@ -2,10 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::ensure;
 use testkit::ports::free_socket_address;
-use testkit::query::QueryClient;
 
+use crate::background::flush_victoria_metrics;
 use crate::overview::REPLICAS;
 use crate::server::ServerProcess;
 
@@ -13,14 +12,14 @@ const PROGRAMS: [&str; 3] = ["vmstorage", "vminsert", "vmselect"];
 
 /// Its running processes.
 #[derive(Debug)]
-pub(super) struct VictoriaMetricsCluster {
+pub(crate) struct VictoriaMetricsCluster {
     select: ServerProcess,
     inserts: Vec<ServerProcess>,
     storages: Vec<ServerProcess>,
 }
 
 /// Parses the path of a folder that has all programs.
-pub(super) fn programs(folder: &str) -> Result<PathBuf, String> {
+pub(crate) fn programs(folder: &str) -> Result<PathBuf, String> {
     let folder = PathBuf::from(folder);
     match PROGRAMS.into_iter().find(|name| !folder.join(name).is_file()) {
         Some(name) => Err(format!("the folder has no {name}")),
@@ -81,11 +80,11 @@ impl VictoriaMetricsCluster {
 
     /// Makes buffered samples visible to queries, which otherwise takes seconds.
     pub(super) fn flush(&self) -> anyhow::Result<()> {
-        for storage in &self.storages {
-            let (status, text) =
-                QueryClient::new(&storage.url).get("/internal/force_flush", &[])?;
-            ensure!(status == 200, "vmstorage does not flush: {status} {text}");
-        }
-        Ok(())
+        self.storages.iter().try_for_each(|storage| flush_victoria_metrics(&storage.url))
+    }
+
+    /// The base URL of each `vmstorage`.
+    pub(super) fn storage_urls(&self) -> Vec<String> {
+        self.storages.iter().map(|storage| storage.url.clone()).collect()
     }
 }

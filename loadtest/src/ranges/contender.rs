@@ -2,45 +2,19 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use model::Day;
 use rustix::fs::{Advice, fadvise};
 use serde::{Deserialize, Serialize};
 use testkit::clock::Stopwatch;
 use testkit::process;
-use testkit::query::QueryClient;
 
 use super::dataset::{Dataset, Scenario};
 use crate::archive::verdict;
-use crate::counters::Counters;
-use crate::overview::Overview;
+use crate::background::{self, CHECKPOINT_WAIT};
 use crate::peers::table::{Better, Table};
 use crate::report::Report;
 use crate::server::{Product, ServerProcess, allocated_bytes};
-use crate::year::load::HOUR_MS;
-
-/// Varve writes a checkpoint within a minute of a sample. Block compaction and log truncation follow it.
-const CHECKPOINT_WAIT: Duration = Duration::from_secs(65);
-/// A day has left the node so long after its end: `--archive.late`, one window, and the merge of the next day.
-const ARCHIVE_DELAY_MS: i64 = 38 * HOUR_MS;
-/// Gauges of either product that are 0 or absent without background work.
-const PENDING: [&str; 4] = [
-    "varve_ingester_block_compaction_pending_windows",
-    "varve_archive_behind_seconds",
-    "vm_active_merges",
-    "vm_pending_rows",
-];
-/// Counters that increase during background work.
-const PROGRESS: [&str; 3] =
-    ["varve_archive_shipments_total", "varve_compactor_samples_total", "vm_merges_total"];
-/// Longer than the pauses between steps of background work, which are 5 s in both products.
-const IDLE_TIME: Duration = Duration::from_secs(6);
-/// Share of a core above which a server is busy with work that has no metric, such as RocksDB's compactions.
-const IDLE_CPU_MAX: f64 = 0.05;
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// A running server that has been sent all samples.
 #[derive(Debug)]
@@ -61,14 +35,6 @@ struct LoadCost {
 }
 
 const COST_FILE: &str = "loaded.json";
-
-/// What a program prints for `--version`.
-pub(super) fn version(program: &Path) -> anyhow::Result<String> {
-    let output = Command::new(program).arg("--version").output();
-    let output = output.with_context(|| format!("run {}", program.display()))?;
-    let text = String::from_utf8([output.stdout, output.stderr].concat())?;
-    Ok(text.lines().find(|line| !line.is_empty()).unwrap_or("unknown version").to_owned())
-}
 
 impl Contender {
     /// Starts a server in its own directory below `parent`, and sends it the samples unless it has them.
@@ -122,8 +88,7 @@ impl Contender {
     pub(super) fn settle(&self, dataset: &Dataset, table: &mut Table) -> anyhow::Result<()> {
         let (url, pid) = (&self.server.url, self.server.pid()?);
         if self.server.product.is_peer() {
-            let (status, body) = QueryClient::new(url).get("/internal/force_flush", &[])?;
-            ensure!(status == 200, "{} does not flush: {status} {body}", self.server.product);
+            background::flush_victoria_metrics(url)?;
         } else if let Some(written) = self.written {
             self.await_archived(dataset)?;
             written.wait_until(CHECKPOINT_WAIT);
@@ -140,33 +105,12 @@ impl Contender {
 
     /// Waits until the old days have left the partitions.
     pub(super) fn await_archived(&self, dataset: &Dataset) -> anyhow::Result<()> {
-        let archived_ms = Day::of(dataset.end_ms - ARCHIVE_DELAY_MS).previous().end_ms();
-        if archived_ms > dataset.start_ms() {
-            Overview::await_left(&self.server.url, archived_ms)?;
-        }
-        Ok(())
+        background::await_archived(&self.server.url, dataset.start_ms(), dataset.end_ms)
     }
 
     pub(super) fn await_idle(&self) -> anyhow::Result<()> {
-        let read = || Counters::read(std::slice::from_ref(&self.server.url));
-        let (watch, mut idle, mut before) = (Stopwatch::start(), Stopwatch::start(), read()?);
-        while idle.elapsed() < IDLE_TIME {
-            let cpu = self.server.cpu_seconds_within(Duration::from_secs(2))? / 2.0;
-            let now = read()?;
-            let pending = PENDING.into_iter().find(|name| now.sum(name) > 0.0);
-            let progress = PROGRESS.into_iter().find(|name| now.sum(name) > before.sum(name));
-            if let Some(sign) = pending.or(progress).or((cpu > IDLE_CPU_MAX).then_some("CPU usage"))
-            {
-                ensure!(
-                    watch.elapsed() < SETTLE_TIMEOUT,
-                    "{} is still busy after {SETTLE_TIMEOUT:?}, according to {sign}",
-                    self.server.product
-                );
-                idle = Stopwatch::start();
-            }
-            before = now;
-        }
-        Ok(())
+        let (urls, pid) = (std::slice::from_ref(&self.server.url), self.server.pid()?);
+        background::await_idle(urls, || process::cpu_seconds(pid)).context(self.server.product)
     }
 
     fn add_costs(

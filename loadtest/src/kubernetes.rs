@@ -1,0 +1,335 @@
+//! The rules and dashboards of a Kubernetes cluster beside `VictoriaMetrics`, and native histograms beside Prometheus.
+//!
+//! ```text
+//!  metrics.txt ─► catalog ─┬─► dataset ─► each contender in turn ─► background work ends ─► CPU, disk
+//!        topology, values ─┘                                                │
+//!  manifests ─► queries ────────────────────────────────────────────────────┴─► timing, or results
+//! ```
+//!
+//! All servers get the same samples and the same requests, and run with their defaults, but without result caches.
+
+mod catalog;
+mod contender;
+mod dataset;
+mod histograms;
+mod manifests;
+mod queries;
+mod results;
+mod timing;
+mod topology;
+mod values;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, anyhow, ensure};
+use clap::value_parser;
+use serde::Serialize;
+use testkit::clock::now_ms;
+
+use crate::cluster::victoria_metrics;
+use crate::peers::table::Table;
+use crate::report::Report;
+use crate::server::{Product, version};
+use crate::shipped;
+use crate::year::load::DAY_MS;
+use contender::{Contender, Entrant};
+use dataset::{Batching, Content, Dataset};
+use manifests::Manifests;
+use queries::{QuerySet, Workload};
+use timing::Timing;
+
+/// What to measure, and with which programs.
+#[derive(Debug, clap::Args)]
+pub struct KubernetesArgs {
+    /// A directory with PrometheusRule objects and Grafana dashboards, such as `manifests` of kube-prometheus.
+    #[arg(long, value_name = "DIR")]
+    manifests: PathBuf,
+    /// The varve binary.
+    #[arg(long)]
+    varve: String,
+    /// Accept a varve binary that is not the shipped build.
+    #[arg(long)]
+    any_build: bool,
+    /// An earlier varve binary, which gets a column of its own.
+    #[arg(long)]
+    before: Option<PathBuf>,
+    /// The binary of single-node VictoriaMetrics; without it, there are no ratios.
+    #[arg(long)]
+    victoria_metrics: Option<PathBuf>,
+    /// A directory with vmstorage, vminsert and vmselect; without it, three nodes are compared with the single-node version.
+    #[arg(long, value_name = "DIR", value_parser = victoria_metrics::programs)]
+    victoria_metrics_cluster: Option<PathBuf>,
+    /// The binary of Prometheus 3, for native histograms and for comparing results.
+    #[arg(long)]
+    prometheus: Option<PathBuf>,
+    /// What to run. By default, the first four, and `results` if there is a Prometheus.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    parts: Vec<Part>,
+    /// Pods of the cluster. Nodes, namespaces and series grow with them.
+    #[arg(long, default_value_t = 900, value_parser = value_parser!(u32).range(30..=30_000))]
+    pods: u32,
+    /// Hours of samples.
+    #[arg(long, default_value_t = 26, value_parser = value_parser!(u32).range(1..=336))]
+    hours: u32,
+    /// Hours of samples in `four-days` and `archive-results`.
+    #[arg(long, default_value_t = 98, value_parser = value_parser!(u32).range(1..=336))]
+    archive_hours: u32,
+    /// Number of native histograms.
+    #[arg(long, default_value_t = 2_000, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    histograms: u32,
+    /// How often each query is measured on each server, after one run that is not. The median counts.
+    #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..))]
+    repetitions: u32,
+    /// Minute of the UTC day at which the samples end, as in `ranges`.
+    #[arg(long, default_value_t = 187, value_parser = value_parser!(u32).range(..1440))]
+    end_minute: u32,
+    /// Keep the data of single servers in this directory, and reuse what is already loaded there, with the costs of that load.
+    #[arg(long, value_name = "DIR")]
+    keep: Option<PathBuf>,
+    /// Write each query with its times and result sizes to this file.
+    #[arg(long, value_name = "FILE")]
+    json: Option<PathBuf>,
+    /// After each part, leave its servers running until Enter is pressed, for profiling.
+    #[arg(long)]
+    wait: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+enum Part {
+    /// Rules, panels of 1 h and 24 h, label values, CPU per sample, memory and disk.
+    OneNode,
+    /// Rules, and panels of 1 h and 24 h.
+    ThreeNodes,
+    /// Panels of 96 h and disk, on one node with its local archive.
+    FourDays,
+    /// CPU per sample, and panels of 1 h and 6 h, whose results are also compared with Prometheus'.
+    Histograms,
+    /// Compare the results of `one-node`'s rules and panels with Prometheus'.
+    Results,
+    /// The same for `three-nodes`.
+    ClusterResults,
+    /// The same for `four-days`.
+    ArchiveResults,
+}
+
+/// The state of one run.
+#[derive(Debug)]
+struct Run<'a> {
+    args: &'a KubernetesArgs,
+    manifests: Manifests,
+    folder: &'a Path,
+    report: Report,
+    timings: BTreeMap<Part, Vec<Timing>>,
+    /// Queries that Varve has failed, or answered differently from Prometheus.
+    failures: usize,
+}
+
+impl Part {
+    const fn is_timed(self) -> bool {
+        !matches!(self, Self::Results | Self::ClusterResults | Self::ArchiveResults)
+    }
+
+    const fn nodes(self) -> usize {
+        if matches!(self, Self::ThreeNodes | Self::ClusterResults) { 3 } else { 1 }
+    }
+
+    const fn title(self) -> &'static str {
+        match self {
+            Self::OneNode | Self::Results => "One node",
+            Self::ThreeNodes | Self::ClusterResults => "Three nodes",
+            Self::FourDays | Self::ArchiveResults => "One node with an archive",
+            Self::Histograms => "Native histograms",
+        }
+    }
+}
+
+impl KubernetesArgs {
+    /// Measures, and prints a table for each part.
+    ///
+    /// # Errors
+    /// A server does not start or rejects samples, or Varve fails a query or differs from Prometheus. A missed target is no error.
+    pub fn run(&self, out: &mut impl Write) -> anyhow::Result<()> {
+        if !self.any_build {
+            shipped::program(&self.varve).map_err(|reason| anyhow!("--varve: {reason}"))?;
+        }
+        let mut parts = self.parts.clone();
+        if parts.is_empty() {
+            parts = vec![Part::OneNode, Part::ThreeNodes, Part::FourDays, Part::Histograms];
+            parts.extend(self.prometheus.as_ref().map(|_| Part::Results));
+        }
+        let can_run = self.prometheus.is_some() || parts.iter().all(|part| part.is_timed());
+        ensure!(can_run, "comparing results needs --prometheus");
+        let manifests = Manifests::read(&self.manifests)?;
+        let programs = [&self.victoria_metrics, &self.prometheus, &self.before];
+        for program in programs.into_iter().flatten().chain([&PathBuf::from(&self.varve)]) {
+            writeln!(out, "- {}: {}", program.display(), version(program)?)?;
+        }
+        let temporary = tempfile::Builder::new().prefix("varve-kubernetes-").tempdir()?;
+        let folder = self.keep.as_deref().unwrap_or(temporary.path());
+        let (report, timings) = (Report::default(), BTreeMap::new());
+        let mut run = Run { args: self, manifests, folder, report, timings, failures: 0 };
+        parts.into_iter().try_for_each(|part| run.part(part, out))?;
+        ensure!(
+            run.failures == 0,
+            "{} queries have failed or differ from Prometheus",
+            run.failures
+        );
+        Ok(())
+    }
+
+    /// Varve is first, so that the wait for its next checkpoint passes while the others are loaded.
+    fn entrants(&self, part: Part) -> Vec<Entrant<'_>> {
+        let nodes = part.nodes();
+        let cluster = self.victoria_metrics_cluster.as_deref().filter(|_| nodes > 1);
+        let peer = match cluster {
+            _ if part == Part::Histograms || !part.is_timed() => {
+                (Product::Prometheus, self.prometheus.as_deref(), 1)
+            }
+            Some(_) => (Product::VictoriaMetrics, cluster, nodes),
+            None => (Product::VictoriaMetrics, self.victoria_metrics.as_deref(), 1),
+        };
+        let before = (Product::Before, self.before.as_deref().filter(|_| part.is_timed()), nodes);
+        [(Product::Varve, Some(Path::new(&self.varve)), nodes), before, peer]
+            .into_iter()
+            .filter_map(|(product, program, nodes)| {
+                Some(Entrant { product, program: program?, nodes })
+            })
+            .collect()
+    }
+}
+
+impl Run<'_> {
+    fn part(&mut self, part: Part, out: &mut impl Write) -> anyhow::Result<()> {
+        let (dataset, folder) = self.dataset(part)?;
+        let contenders = self.load(part, &dataset, &folder)?;
+        writeln!(out, "\n**{}**: {dataset}.", part.title())?;
+        let peer = contenders.iter().find(|contender| contender.product.is_peer());
+        if part.nodes() > 1 && peer.is_some_and(|peer| peer.deployment.storage_urls().len() == 1) {
+            writeln!(out, "The peer is a single server.")?;
+        }
+        let sets = self.query_sets(part, &dataset, &contenders[0], out)?;
+        if part.is_timed() {
+            self.measure(part, &dataset, &sets, &contenders, out)?;
+        }
+        if let Some(prometheus) = peer.filter(|peer| peer.product == Product::Prometheus) {
+            self.report.tell("comparing results")?;
+            self.failures += results::compare(&sets, &contenders[0], prometheus, out)?;
+        }
+        if self.args.wait {
+            self.report.tell("press Enter to stop the servers")?;
+            std::io::stdin().read_line(&mut String::new())?;
+        }
+        contenders.into_iter().try_for_each(Contender::stop)
+    }
+
+    /// The part's samples, and the folder of the servers that have them.
+    fn dataset(&self, part: Part) -> anyhow::Result<(Dataset, PathBuf)> {
+        let KubernetesArgs { pods, histograms, .. } = *self.args;
+        let (content, hours) = match part {
+            Part::Histograms => (Content::Histograms { series: histograms }, 7),
+            Part::FourDays | Part::ArchiveResults => {
+                (Content::Cluster { pods }, self.args.archive_hours)
+            }
+            _ => (Content::Cluster { pods }, self.args.hours),
+        };
+        let folder = self.folder.join(match content {
+            Content::Cluster { pods } => format!("{pods}-pods-{hours}h"),
+            Content::Histograms { series } => format!("{series}-histograms"),
+        });
+        let path = folder.join("dataset.json");
+        if !path.exists() {
+            let (now_ms, minute_ms) = (now_ms(), i64::from(self.args.end_minute) * 60_000);
+            let end_ms = now_ms - (now_ms - minute_ms).rem_euclid(DAY_MS);
+            fs::create_dir_all(&folder)?;
+            fs::write(&path, serde_json::to_vec(&Dataset { content, hours, end_ms })?)?;
+        }
+        let dataset = serde_json::from_slice(&fs::read(&path)?);
+        Ok((dataset.with_context(|| format!("read {}", path.display()))?, folder))
+    }
+
+    fn load(&self, part: Part, dataset: &Dataset, folder: &Path) -> anyhow::Result<Vec<Contender>> {
+        let mut contenders = Vec::new();
+        for entrant in self.args.entrants(part) {
+            // Whatever `one-node` may reuse is loaded as it would be there.
+            let is_steady = dataset.hours == self.args.hours
+                && entrant.nodes == 1
+                && entrant.product != Product::Prometheus;
+            let batching = if is_steady { Batching::Steady } else { Batching::Bulk };
+            contenders.push(Contender::start(entrant, folder, dataset, batching, &self.report)?);
+        }
+        for contender in &mut contenders {
+            self.report.tell(&format!("waiting for {}", contender.product))?;
+            contender.settle(dataset)?;
+        }
+        Ok(contenders)
+    }
+
+    fn query_sets(
+        &self,
+        part: Part,
+        dataset: &Dataset,
+        varve: &Contender,
+        out: &mut impl Write,
+    ) -> anyhow::Result<Vec<QuerySet>> {
+        if part == Part::Histograms {
+            return Ok(histograms::panels(dataset.end_ms));
+        }
+        let list =
+            |selector: &str, label: &str| varve.current_values(selector, label, dataset.end_ms);
+        let workload = Workload::new(&self.manifests, dataset.end_ms, list)?;
+        if !workload.skipped.is_empty() {
+            writeln!(
+                out,
+                "Skipped, since a variable has no values: {}.",
+                workload.skipped.join(", ")
+            )?;
+        }
+        let mut sets = match part {
+            Part::FourDays => vec![workload.panels(96)],
+            Part::ArchiveResults => vec![workload.rules(), workload.panels(96)],
+            _ => vec![workload.rules(), workload.panels(1), workload.panels(24)],
+        };
+        sets.extend((part == Part::OneNode).then(|| workload.label_values()));
+        Ok(sets)
+    }
+
+    fn measure(
+        &mut self,
+        part: Part,
+        dataset: &Dataset,
+        sets: &[QuerySet],
+        contenders: &[Contender],
+        out: &mut impl Write,
+    ) -> anyhow::Result<()> {
+        let (mut table, mut timings) = (Table::default(), Vec::new());
+        for set in sets {
+            self.report.tell(&format!("measuring {}", set.name))?;
+            timings.extend(timing::measure(set, contenders, self.args.repetitions, &mut table)?);
+        }
+        for contender in contenders {
+            if matches!(part, Part::OneNode | Part::Histograms) {
+                contender.add_cpu(dataset, &mut table)?;
+                contender.add_memory(dataset, &mut table)?;
+            }
+            match part {
+                Part::OneNode => contender.add_disk(Some(0.9), &mut table)?,
+                Part::FourDays => contender.add_disk(Some(1.2), &mut table)?,
+                _ => {}
+            }
+        }
+        writeln!(out, "Server CPU is in parentheses.\n")?;
+        table.print(out)?;
+        timing::print_findings(&timings, out)?;
+        self.failures += timings.iter().filter(|timing| timing.has_varve_failed()).count();
+        self.timings.insert(part, timings);
+        if let Some(path) = &self.args.json {
+            let json = serde_json::to_vec(&self.timings)?;
+            fs::write(path, json).with_context(|| format!("write {}", path.display()))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,236 @@
+//! A server or cluster with a data set: loading it, waiting for its background work, and what both have cost.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use serde::{Deserialize, Serialize};
+use testkit::clock::{Stopwatch, pause};
+use testkit::process;
+use testkit::query::QueryClient;
+
+use super::dataset::{Batching, Content, Dataset};
+use super::queries::Query;
+use crate::archive::verdict;
+use crate::background::{self, CHECKPOINT_WAIT};
+use crate::cluster::deployment::{Deployment, Topology};
+use crate::peers::table::{Better, Table};
+use crate::report::Report;
+use crate::server::{Product, ServerProcess, allocated_bytes};
+
+const NO_RESULT_CACHE: &str = "--query.cache-bytes-max=0";
+const BALANCE_TIMEOUT: Duration = Duration::from_secs(120);
+const DELETION_WAIT: Duration = Duration::from_secs(15);
+/// Marks a load as complete.
+const COST_FILE: &str = "loaded.json";
+
+/// What to start.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Entrant<'a> {
+    pub(super) product: Product,
+    /// For a cluster of `VictoriaMetrics`, the folder with its programs.
+    pub(super) program: &'a Path,
+    pub(super) nodes: usize,
+}
+
+/// Its processes are killed when it is dropped.
+#[derive(Debug)]
+pub(super) struct Contender {
+    pub(super) product: Product,
+    pub(super) deployment: Deployment,
+    client: QueryClient,
+    folder: PathBuf,
+    cost: LoadCost,
+    /// The CPU time before the first write and the time since the last, unless an earlier run has loaded it.
+    written: Option<(f64, Stopwatch)>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct LoadCost {
+    /// Until the last write was acknowledged.
+    write_cpu_s: f64,
+    /// Until background work had ended.
+    total_cpu_s: f64,
+    peak_bytes: u64,
+}
+
+impl Entrant<'_> {
+    fn deploy(self, folder: &Path) -> anyhow::Result<Deployment> {
+        if self.nodes > 1 {
+            let topology = Topology { nodes: self.nodes, partitions: None };
+            let (product, flags) = (self.product, [NO_RESULT_CACHE]);
+            let cluster =
+                Deployment::start_with(product, self.program, topology, false, folder, &flags)?;
+            ensure!(
+                cluster.await_balance(BALANCE_TIMEOUT)? != Some(false),
+                "the cluster is not balanced"
+            );
+            return Ok(cluster);
+        }
+        let flag = match self.product {
+            // Versions before 3.9 need it, and later ones ignore it.
+            Product::Prometheus => "--enable-feature=native-histograms",
+            Product::VictoriaMetrics => "-search.disableCache",
+            Product::Before | Product::Varve => NO_RESULT_CACHE,
+        };
+        let server = ServerProcess::new(self.product, self.program.to_owned(), folder.to_owned())?;
+        let mut server = server.with_arguments(&[flag]);
+        server.start()?;
+        if !self.product.is_peer() {
+            // Until the node has joined its archive, queries of archived days get 503.
+            verdict(&server.url)?;
+        }
+        Ok(Deployment::Single(server))
+    }
+}
+
+impl Contender {
+    /// Starts it in its own directory below `parent`, and sends it the samples unless it has them.
+    pub(super) fn start(
+        entrant: Entrant<'_>,
+        parent: &Path,
+        dataset: &Dataset,
+        batching: Batching,
+        report: &Report,
+    ) -> anyhow::Result<Self> {
+        let product = entrant.product;
+        let name = format!("{product} {}", entrant.nodes).to_lowercase().replace(' ', "-");
+        let folder = parent.join(name);
+        let cost = fs::read(folder.join(COST_FILE)).ok();
+        let place = folder.display();
+        ensure!(cost.is_some() || !folder.exists(), "{place} has an incomplete load; delete it");
+        let deployment = entrant.deploy(&folder)?;
+        let (urls, pids) = (deployment.write_urls(), deployment.pid_list()?);
+        let action = if cost.is_some() { "reuses its samples" } else { "is loaded" };
+        report.tell(&format!("{product} {action}: {}, pid {pids}", urls[0]))?;
+        let (cost, written) = if let Some(cost) = cost {
+            (serde_json::from_slice(&cost)?, None)
+        } else {
+            let before_s = deployment.cpu_seconds()?;
+            dataset.send(&urls, batching).with_context(|| format!("load {product}"))?;
+            let write_cpu_s = deployment.cpu_seconds()? - before_s;
+            (LoadCost { write_cpu_s, ..LoadCost::default() }, Some((before_s, Stopwatch::start())))
+        };
+        let client = deployment.query_clients().swap_remove(0);
+        Ok(Self { product, deployment, client, folder, cost, written })
+    }
+
+    /// Waits until all samples can be queried, and background work has ended.
+    pub(super) fn settle(&mut self, dataset: &Dataset) -> anyhow::Result<()> {
+        let urls = self.deployment.storage_urls();
+        if self.product == Product::VictoriaMetrics {
+            urls.iter().try_for_each(|url| background::flush_victoria_metrics(url))?;
+        } else if let Some((_, written)) = self.written {
+            // Only a single node has an archive by default.
+            if !self.product.is_peer() && urls.len() == 1 {
+                background::await_archived(&urls[0], dataset.start_ms(), dataset.end_ms)?;
+            }
+            // Prometheus, too, looks for work once a minute.
+            written.wait_until(CHECKPOINT_WAIT);
+        }
+        background::await_idle(&urls, || self.deployment.cpu_seconds()).context(self.product)?;
+        if let Some((before_s, _)) = self.written {
+            self.await_deletions()?;
+            self.cost.total_cpu_s = self.deployment.cpu_seconds()? - before_s;
+            self.cost.peak_bytes = self.peak_bytes()?;
+            fs::write(self.folder.join(COST_FILE), serde_json::to_vec(&self.cost)?)?;
+        }
+        Ok(())
+    }
+
+    /// Waits until its files no longer shrink. Deleting what was archived or merged takes too little CPU to be noticed.
+    fn await_deletions(&self) -> anyhow::Result<()> {
+        let mut before = u64::MAX;
+        loop {
+            let bytes = allocated_bytes(&self.folder)?;
+            if bytes >= before - before / 100 {
+                return Ok(());
+            }
+            before = bytes;
+            pause(DELETION_WAIT);
+        }
+    }
+
+    /// The body of a response with status 200.
+    pub(super) fn ask(&self, query: &Query) -> anyhow::Result<String> {
+        let mut params: Vec<_> = query.params.iter().map(|(name, text)| (*name, &**text)).collect();
+        if self.product == Product::VictoriaMetrics {
+            params.extend([("nocache", "1"), ("deny_partial_response", "1")]);
+        }
+        let (status, body) = if query.is_label_values() {
+            self.client.get(&query.path, &params)?
+        } else {
+            self.client.post_form(&query.path, &params)?
+        };
+        ensure!(status == 200, "{status} {body:.300}");
+        Ok(body)
+    }
+
+    /// The values of `label` among the series that exist at `at_ms`. The endpoint for label values also lists older ones.
+    pub(super) fn current_values(
+        &self,
+        selector: &str,
+        label: &str,
+        at_ms: i64,
+    ) -> anyhow::Result<BTreeSet<String>> {
+        let any = format!("{{{label}!=\"\"}}");
+        let selector = if selector.is_empty() { &any } else { selector };
+        let groups = self.client.vector(&format!("group by ({label}) ({selector})"), at_ms)?;
+        Ok(groups.into_iter().filter_map(|mut group| group.metric.remove(label)).collect())
+    }
+
+    fn peak_bytes(&self) -> anyhow::Result<u64> {
+        self.deployment.process_ids()?.into_iter().map(process::peak_memory_bytes).sum()
+    }
+
+    fn add(&self, table: &mut Table, name: &str, value: f64, target: Option<f64>) {
+        table.add(name, Better::Less, self.product, Some(value));
+        table.set_target(name, target);
+    }
+
+    pub(super) fn add_cpu(&self, dataset: &Dataset, table: &mut Table) -> anyhow::Result<()> {
+        let samples = dataset.active_series()? as f64 * f64::from(dataset.ticks());
+        let [write_us, total_us] =
+            [self.cost.write_cpu_s, self.cost.total_cpu_s].map(|seconds| seconds * 1e6 / samples);
+        self.add(table, "CPU per sample, µs", total_us, Some(0.33));
+        self.add(table, "… until the last write", write_us, None);
+        Ok(())
+    }
+
+    /// Must follow the queries.
+    pub(super) fn add_memory(&self, dataset: &Dataset, table: &mut Table) -> anyhow::Result<()> {
+        let peak_bytes = self.peak_bytes()?.max(self.cost.peak_bytes);
+        let target = matches!(dataset.content, Content::Cluster { .. }).then_some(0.8);
+        self.add(table, "peak memory, MB", peak_bytes as f64 / 1e6, target);
+        self.add(table, "… before the queries", self.cost.peak_bytes as f64 / 1e6, None);
+        Ok(())
+    }
+
+    /// Of a single server.
+    pub(super) fn add_disk(&self, target: Option<f64>, table: &mut Table) -> anyhow::Result<()> {
+        let data = self.folder.join("data");
+        // Varve reserves it after 15 minutes, and releases it when the volume is full.
+        let ballast = fs::metadata(data.join("ballast")).map_or(0, |file| file.len());
+        let bytes = allocated_bytes(&data)?.saturating_sub(ballast);
+        self.add(table, "disk without ballast file, MB", bytes as f64 / 1e6, target);
+        if !self.product.is_peer() {
+            for (name, directory) in
+                [("… state", "state"), ("… log", "raft"), ("… local archive", "archive")]
+            {
+                self.add(table, name, allocated_bytes(&data.join(directory))? as f64 / 1e6, None);
+            }
+        }
+        Ok(())
+    }
+
+    /// Shuts a single server down, so that its data can be reused. A cluster's is deleted, since its addresses change.
+    pub(super) fn stop(self) -> anyhow::Result<()> {
+        if let Deployment::Single(mut server) = self.deployment {
+            return server.stop();
+        }
+        drop(self.deployment);
+        Ok(fs::remove_dir_all(self.folder)?)
+    }
+}
