@@ -10,8 +10,8 @@ use model::TimestampMs;
 
 /// The tag of a sample in its series.
 pub(super) const SAMPLE_TAG: u8 = 0x12;
-const VALUE_TAG: u8 = 0x09;
-const TIMESTAMP_TAG: u8 = 0x10;
+pub(super) const VALUE_TAG: u8 = 0x09;
+pub(super) const TIMESTAMP_TAG: u8 = 0x10;
 
 /// A sample as it was sent.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]

@@ -230,18 +230,22 @@ fn equal_label_bytes_have_equal_fingerprints_wherever_they_stand() {
 }
 
 #[test]
-fn a_new_series_with_a_long_label_is_decoded_once() {
-    let id = "a".repeat(300);
-    let long =
-        series(&[("__name__", "up"), ("id", &id), ("job", "a")], &[(1_700_000_000_000, 1.0)]);
-    let body = WriteRequest { timeseries: vec![long], metadata: vec![] }.encode_to_vec();
-    let (tenant, routes, mut batch) = (TenantId::anonymous(), routes(), Batch::default());
+fn the_end_of_the_labels_is_guessed_whatever_their_lengths() {
+    let (tenant, routes, id) = (TenantId::anonymous(), routes(), "a".repeat(300));
     let cache = SeriesCache::new(1, Arc::clone(&routes));
     let cache = cache.view(&tenant, &routes, true);
-    let mut decoder = DecoderV1::new(&body, REQUEST);
-    decoder.next_batch(&cache, &mut batch, &mut Rejections::default()).unwrap();
-    // A second pass does not guess.
-    assert!(batch.series[0].is_guessed);
+    // The last two values begin with the same tag and length as samples.
+    for service in ["a", "kubelet", "sixteen-letters-"] {
+        for value in [0.0, 1.0] {
+            let labels = [("__name__", "up"), ("id", id.as_str()), ("service", service)];
+            let timeseries = vec![series(&labels, &[(1_700_000_000_000, value)])];
+            let body = WriteRequest { timeseries, metadata: vec![] }.encode_to_vec();
+            let (mut decoder, mut batch) = (DecoderV1::new(&body, REQUEST), Batch::default());
+            decoder.next_batch(&cache, &mut batch, &mut Rejections::default()).unwrap();
+            // After a wrong guess, the batch is decoded again without guessing.
+            assert!(batch.series[0].is_guessed, "{service} {value}");
+        }
+    }
 }
 
 #[test]

@@ -20,7 +20,7 @@
 use exposition::protobuf::{MessageReader, ProtobufError};
 use model::Failure;
 
-use super::sample::{self, SAMPLE_TAG, plain_sample};
+use super::sample::{self, SAMPLE_TAG, TIMESTAMP_TAG, VALUE_TAG, plain_sample};
 use super::{DecodeError, RequestLimits};
 use crate::batch::{
     BATCH_FIELDS, Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, RawHistogram,
@@ -34,9 +34,10 @@ use crate::series_cache::{CacheView, LabelHasher};
 const SERIES_TAG: u8 = 0x0a;
 const LABEL_TAG: u8 = 0x0a;
 
-/// Bytes of a sample of our time, tag and length included: a value, unless it is zero, and a timestamp
-/// of six bytes (2004 to 2109).
-const SAMPLE_BYTES: [usize; 2] = [18, 9];
+/// The first bytes of a sample, and its size with tag and length: a value, unless it is zero, and a timestamp of six bytes
+/// (2004 to 2109). The third byte distinguishes it from a last label's value of the same length, such as `kubelet`.
+const SAMPLE_SHAPES: [([u8; 3], usize); 2] =
+    [([SAMPLE_TAG, 16, VALUE_TAG], 18), ([SAMPLE_TAG, 7, TIMESTAMP_TAG], 9)];
 
 /// A decompressed request, and how far it has been read.
 #[derive(Debug, Clone, Copy)]
@@ -289,9 +290,9 @@ fn labels_run(bytes: &[u8]) -> usize {
 #[inline]
 fn lone_sample(body: &[u8], start: usize, series: &[u8]) -> Option<((i64, f64), usize)> {
     let may_end_with_sample = |bytes: &[u8]| {
-        SAMPLE_BYTES.into_iter().find(|len| {
-            let head = bytes.len().checked_sub(*len).and_then(|at| bytes.get(at..at + 2));
-            head.is_some_and(|head| head[0] == SAMPLE_TAG && usize::from(head[1]) + 2 == *len)
+        SAMPLE_SHAPES.into_iter().find_map(|(head, len)| {
+            let last = bytes.get(bytes.len().checked_sub(len)?..)?;
+            (last.first_chunk::<3>() == Some(&head)).then_some(len)
         })
     };
     let len = may_end_with_sample(series)?;
