@@ -89,7 +89,10 @@ impl EquivalenceReport {
             (run_queries(endpoint, case), wanted.join().expect("queries do not panic"))
         });
         let mut seen = BTreeSet::new();
-        for (query, (found, wanted)) in case.queries.iter().zip(found?.iter().zip(&wanted?)) {
+        for (query, (found, wanted)) in case.queries.iter().zip(found?.iter_mut().zip(&mut wanted?))
+        {
+            // Only a cluster without sources propagates matchers.
+            comparison::omit_unread_annotations(query, &mut wanted.1, &mut found.1);
             if let Err(difference) = same(found, wanted) {
                 let suspect = FuzzCase { series: distribution.all.clone(), query: query.clone() };
                 if found.0 < 500
