@@ -6,7 +6,7 @@
 
 use std::cmp::Ordering;
 
-use smallvec::SmallVec;
+use smallvec::{Array, SmallVec};
 
 use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
@@ -32,13 +32,18 @@ struct Entry {
     series: u32,
 }
 
-/// Stands for an absent value. It is worse than any other entry in every order.
+/// Fills the places beyond the end of a heap.
 const EMPTY: Entry = Entry { value: f64::NAN, series: u32::MAX };
 
-/// The heaps of one group, one for each step and with the worst entry on top, in one array: the first entries of all steps,
-/// then the second ones. So most values are rejected by one pass over adjacent entries. Each row that is offered adds an
-/// entry to every heap, until there are `k`.
-type Heaps = SmallVec<[Entry; 1]>;
+/// The heaps of one group, one for each step and with the worst entry on top.
+#[derive(Debug, Clone, Default)]
+struct Heaps {
+    /// The first entries of all steps, then the second ones, as far as the longest heap needs. So most values are rejected by
+    /// one pass over adjacent entries.
+    entries: SmallVec<[Entry; 1]>,
+    /// The length of each step's heap; empty until a row is offered.
+    lengths: SmallVec<[u32; 1]>,
+}
 
 /// The best of each group at each step.
 #[derive(Debug)]
@@ -119,7 +124,13 @@ impl Rankings {
         let reserved_bytes = groups * size_of::<Heaps>();
         rt.reserve(reserved_bytes)?;
         let wanted_max = wanted.iter().copied().max().unwrap_or(0);
-        Ok(Self { order, wanted, wanted_max, groups: vec![Heaps::new(); groups], reserved_bytes })
+        Ok(Self {
+            order,
+            wanted,
+            wanted_max,
+            groups: vec![Heaps::default(); groups],
+            reserved_bytes,
+        })
     }
 
     /// Offers the values of a series of `group`. Returns whether any is among the best so far.
@@ -134,28 +145,28 @@ impl Rankings {
         rt: &dyn OperatorRuntime,
     ) -> Result<bool, OpError> {
         let (order, stride, heaps) = (self.order, cells.len(), &mut self.groups[group]);
-        let filled = heaps.len() / stride;
-        let steps = if filled < self.wanted_max {
-            if heaps.len() + stride > heaps.capacity() {
-                let more = filled.clamp(1, self.wanted_max - filled) * stride;
-                rt.reserve(more * size_of::<Entry>())?;
-                self.reserved_bytes += more * size_of::<Entry>();
-                heaps.reserve_exact(more);
-            }
-            heaps.extend(std::iter::repeat_n(EMPTY, stride));
-            0..stride
-        } else {
-            live_steps(cells)
-        };
-        let (heaps, mut is_kept) = (heaps.as_mut_slice(), false);
-        for step in steps {
-            let (value, wanted) = (cells[step], self.wanted[step]);
-            let entry = if is_absent(value) { EMPTY } else { Entry { value, series } };
-            if filled < wanted {
-                Heap { order, entries: &mut heaps[step..], stride }.push(filled, entry);
-                is_kept |= entry.series == series;
-            } else if wanted > 0 && order.is_worse(heaps[step], entry) {
-                Heap { order, entries: &mut heaps[step..], stride }.replace_top(wanted, entry);
+        if heaps.lengths.len() < stride {
+            self.reserved_bytes += reserve(&mut heaps.lengths, stride, rt)?;
+            heaps.lengths.resize(stride, 0);
+        }
+        let (entries, lengths) = (&mut heaps.entries, heaps.lengths.as_mut_slice());
+        let mut is_kept = false;
+        for step in live_steps(cells).filter(|step| !is_absent(cells[*step])) {
+            let entry = Entry { value: cells[step], series };
+            let (length, wanted) = (lengths[step] as usize, self.wanted[step]);
+            if length < wanted {
+                if entries.len() == length * stride {
+                    if entries.len() + stride > entries.capacity() {
+                        let more = length.clamp(1, self.wanted_max - length) * stride;
+                        self.reserved_bytes += reserve(entries, more, rt)?;
+                    }
+                    entries.extend(std::iter::repeat_n(EMPTY, stride));
+                }
+                Heap { order, entries: &mut entries[step..], stride }.push(length, entry);
+                lengths[step] += 1;
+                is_kept = true;
+            } else if wanted > 0 && order.is_worse(entries[step], entry) {
+                Heap { order, entries: &mut entries[step..], stride }.replace_top(wanted, entry);
                 is_kept = true;
             }
         }
@@ -174,9 +185,9 @@ impl Rankings {
         self.visit(meter, |_, entry| starts[entry.series as usize] += 1)?;
         let mut ordered = vec![];
         if steps == 1 {
-            for heap in &mut self.groups {
-                meter.values(1 + heap.len())?;
-                heap.sort_unstable_by(|a, b| order.compare(*a, *b));
+            for Heaps { entries, .. } in &mut self.groups {
+                meter.values(1 + entries.len())?;
+                entries.sort_unstable_by(|a, b| order.compare(*a, *b));
             }
             self.visit(meter, |_, entry| ordered.push(entry.series))?;
         } else {
@@ -210,13 +221,25 @@ impl Rankings {
         mut visit: impl FnMut(usize, Entry),
     ) -> Result<(), OpError> {
         let steps = self.wanted.len().max(1);
-        for entries in self.groups.iter().flat_map(|heaps| heaps.chunks(steps)) {
+        for entries in self.groups.iter().flat_map(|heaps| heaps.entries.chunks(steps)) {
             meter.values(steps)?;
             let best = entries.iter().enumerate().filter(|(_, it)| it.series != EMPTY.series);
             best.for_each(|(step, entry)| visit(step, *entry));
         }
         Ok(())
     }
+}
+
+/// Makes room for `more` items, and returns the bytes that the query was charged for them.
+fn reserve<A: Array>(
+    items: &mut SmallVec<A>,
+    more: usize,
+    rt: &dyn OperatorRuntime,
+) -> Result<usize, OpError> {
+    let bytes = more * size_of::<A::Item>();
+    rt.reserve(bytes)?;
+    items.reserve_exact(more);
+    Ok(bytes)
 }
 
 impl Heap<'_> {
@@ -285,6 +308,19 @@ mod tests {
         assert_eq!(best(RankBy::Greatest, 9, &values), [3, 0, 4, 2, 5, 1, 6]);
         assert_eq!(best(RankBy::Least, 9, &values), [5, 2, 0, 4, 3, 1, 6]);
         assert_eq!(best(RankBy::Greatest, 1, &[NAN, NAN]), [0]);
+    }
+
+    #[test]
+    fn series_that_follow_each_other_share_their_places() {
+        let ledger = Ledger::default();
+        let mut rankings = Rankings::new(RankBy::Greatest, 1, vec![100; 100], &ledger).unwrap();
+        for series in 0..100 {
+            let mut cells = [crate::tile::ABSENT; 100];
+            cells[series] = 1.0;
+            assert!(rankings.offer(0, series_index(series), &cells, &ledger).unwrap());
+        }
+        assert!(rankings.reserved_bytes < 2 * 100 * size_of::<Entry>());
+        assert_eq!(rankings.winners(100, &mut Meter::new(&ledger)).unwrap().series.len(), 100);
     }
 
     #[test]

@@ -243,8 +243,8 @@ fn a_join_buffers_only_its_one_side() {
 
 #[test]
 fn a_ranking_holds_k_entries_of_a_large_group_and_none_of_a_small_one() {
-    // An entry takes two cells in the heap, and two more among the winners.
-    for (by, total, rows_max) in [("pod", 300.0, 20), ("a", 10.0, 20 + 4 * 10)] {
+    // An entry takes two cells in the heap, and two more among the winners. The heap's length takes half a cell.
+    for (by, total, rows_max) in [("pod", 300.0, 20), ("a", 10.0, 20 + 45)] {
         let stage = sum(ranking(AggregateOp::Topk, ScalarOperand::Constant(1.0), by));
         let run = Run::new(&stage, 500, vec![pods(300)]);
         assert_eq!(run.lines(&[]), Ok(vec![line(&Labels::empty(), &[total; 500])]));
