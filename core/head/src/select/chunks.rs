@@ -231,7 +231,8 @@ impl Chunks {
             }
             let has_unstored = self.take_unstored(state, hour, snapshot, batch)?;
             if batch.iter().zip(&self.unanswered).any(|(found, is)| window.may_have(found, *is)) {
-                if !has_unstored {
+                // After a purge, `sealed_before_ms` may include times that can be written again.
+                if !has_unstored && state.deletes.rewrites == snapshot.rewrites {
                     window.chunks_key = self.chunks_key(state, window, batch);
                 }
                 self.windows.push(window);

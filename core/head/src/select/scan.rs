@@ -125,6 +125,8 @@ pub(crate) struct ScanSnapshot {
     pub(crate) plan: ScanPlan,
     /// If the head has another number by now, chunks of the snapshot may be gone.
     pub(crate) sweeps: u64,
+    /// If the head has another number by now, the newest sample of a series may have been purged.
+    pub(crate) rewrites: u64,
     deletes: ScanDeletes,
 }
 
@@ -136,7 +138,8 @@ impl ScanSnapshot {
             false => ClosedDays::default(),
         };
         let (sweeps, deletes) = (state.deletes.sweeps, ScanDeletes::default());
-        Self { range, closed, applied: state.counters.applied, plan, sweeps, deletes }
+        let (applied, rewrites) = (state.counters.applied, state.deletes.rewrites);
+        Self { range, closed, applied, plan, sweeps, rewrites, deletes }
     }
 
     /// The times at which a series may have samples in the snapshot.

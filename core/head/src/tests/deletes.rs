@@ -18,6 +18,7 @@ use crate::command::{encode_deletes, encode_forwarded, encode_purge};
 use crate::forwarding::ForwardPositions;
 use crate::select as lists;
 use crate::split::SplitEnd;
+use crate::testing::load;
 
 const fn minute(minute: i64) -> TimestampMs {
     BASE_MS + minute * 60_000
@@ -393,4 +394,22 @@ fn a_damaged_chunk_stalls_a_purge_unless_it_is_deleted_whole() {
     rig.complete_delete(id);
     rig.end_delete(1);
     assert_eq!(rig.times_of(0), [minute(129)]);
+}
+
+#[test]
+fn a_scan_that_overlaps_a_purge_hides_no_corrected_samples() {
+    let (mut rig, labels) = (TestHead::new(), load(0, 0));
+    let write = |rig: &mut TestHead, minutes: std::ops::Range<i64>| {
+        write_sealed(rig, &minutes.map(|at| (labels.clone(), minute(at), 0)).collect::<Vec<_>>());
+        rig.spill();
+    };
+    write(&mut rig, 0..20);
+    let id = rig.hide("id", "0-0", minutes(10, 19));
+    let (head, tenant) = (Arc::clone(&rig.head), TenantId::anonymous());
+    let selection = Selection { tenant: &tenant, matchers: &[], range: TimeRange::ALL };
+    let scan = head.select(&selection).unwrap();
+    rig.complete_delete(id);
+    assert_eq!(drain(scan)[&labels].len(), 10);
+    write(&mut rig, 10..20);
+    assert_eq!(rig.read(&[], TimeRange::ALL)[&labels].len(), 20);
 }
