@@ -355,7 +355,9 @@ impl AdmittedFrame {
 
     fn may_be_archived(&self) -> bool {
         let reach_ms = self.appender.checked_reach_ms(self.moment.now_ms);
-        self.appender.archived.may_have(self.admitted.oldest_ms, self.moment.now_ms, reach_ms)
+        // Days may have left while the clock was ahead.
+        let latest_ms = self.moment.now_ms.max(self.appender.group.machine().extent().newest_ms);
+        self.appender.archived.may_have(self.admitted.oldest_ms, latest_ms, reach_ms)
     }
 
     fn is_clock_behind(&self) -> bool {

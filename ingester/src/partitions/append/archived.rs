@@ -26,7 +26,7 @@ use super::bounds::{FUTURE_MS_MAX, Moment};
 use super::sift::{FirstRefused, Verdict, sift};
 use crate::config::Config;
 
-/// A day leaves when the next one is archived, so newer samples need a lookup only after an import.
+/// A day leaves no sooner than 26 hours after its end, so newer samples need a lookup only after an import.
 const AGE_MS_MIN: i64 = 23 * 3_600_000;
 
 /// Newer samples never wait for the store, however far an import or a restore extends.
