@@ -13,7 +13,8 @@ use crate::year::load::HOUR_MS;
 
 /// Varve writes a checkpoint within a minute of a sample. Block compaction and log truncation follow it.
 pub(crate) const CHECKPOINT_WAIT: Duration = Duration::from_secs(65);
-/// A day has left the node so long after its end: `--archive.late`, one window, and the merge of the next day.
+/// A day has left the node so long after its end: `--archive.late`, one window, and the merge of the next day. Beside a local
+/// archive it can leave sooner, but not in 0.3.0, which `--before` may run. The wait for idle servers covers that.
 const ARCHIVE_DELAY_MS: i64 = 38 * HOUR_MS;
 /// Gauges of either product that are 0 or absent without background work.
 const PENDING: [&str; 4] = [
