@@ -10,10 +10,10 @@
 //!  └ RemoteFragmentExec  fragment #1
 //! ```
 //!
-//! Fragments are read in the stage's order, so that joins stream their many side. The partitions of later ones compute ahead
-//! until their backlogs are full. The nodes of a fragment are received in parallel ([`node_fan_in`]), but its sources are
-//! merged in their order, so that sums over the same data have the same bits each time. Dropping the stream drops the
-//! inputs, and with them the calls to the ingesters.
+//! Fragments are read one after the other, in the stage's order, so that joins stream their many side. Later ones compute
+//! ahead until their backlogs are full, so an unread fragment must hold nothing that another one waits for. The nodes of a
+//! fragment are received in parallel ([`node_fan_in`]), but its sources are merged in their order, so that sums over the same
+//! data have the same bits each time. Dropping the stream drops the inputs, and with them the calls to the ingesters.
 
 pub(crate) mod answers;
 pub(crate) mod node_fan_in;
@@ -24,7 +24,6 @@ use std::any::type_name;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
-use std::task::Poll;
 
 use arrow_array::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -37,7 +36,7 @@ use datafusion::physical_plan::{
     ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties,
     ReplaceChildrenOptions,
 };
-use futures::stream::{BoxStream, Stream, StreamExt};
+use futures::stream::{BoxStream, StreamExt};
 use promql::stage::{BoundStage, RunningStage};
 use promql::tile::TileBuilder;
 
@@ -51,8 +50,6 @@ pub(crate) struct PromqlExec {
     stage: BoundStage,
     /// One for each fragment, in the order of their numbers.
     fragments: Vec<Arc<dyn ExecutionPlan>>,
-    /// For each of them, [`answers::FragmentAnswers::may_pause`].
-    may_pause: Vec<bool>,
     limiter: Arc<QueryLimiter>,
     properties: Arc<PlanProperties>,
 }
@@ -63,12 +60,6 @@ struct Message {
     source: usize,
     /// `None` at its end.
     tile: Option<RecordBatch>,
-}
-
-/// The messages of one fragment.
-struct Input<T> {
-    messages: BoxStream<'static, T>,
-    may_pause: bool,
 }
 
 /// A final stage that is being executed.
@@ -88,7 +79,6 @@ impl PromqlExec {
     pub(crate) fn new(
         stage: BoundStage,
         fragments: Vec<Arc<dyn ExecutionPlan>>,
-        may_pause: Vec<bool>,
         limiter: Arc<QueryLimiter>,
     ) -> Self {
         let schema = TileBuilder::for_series(stage.grid().steps).full_schema();
@@ -98,7 +88,7 @@ impl PromqlExec {
             EmissionType::Both,
             Boundedness::Bounded,
         ));
-        Self { stage, fragments, may_pause, limiter, properties }
+        Self { stage, fragments, limiter, properties }
     }
 
     /// The final stage.
@@ -143,8 +133,7 @@ impl ExecutionPlan for PromqlExec {
             let text = format!("{} needs {wanted} inputs, got {got}", type_name::<Self>());
             return Err(DataFusionError::Internal(text));
         }
-        let (stage, may_pause) = (self.stage.clone(), self.may_pause.clone());
-        Ok(Arc::new(Self::new(stage, children, may_pause, Arc::clone(&self.limiter))))
+        Ok(Arc::new(Self::new(self.stage.clone(), children, Arc::clone(&self.limiter))))
     }
 
     fn with_new_children(
@@ -162,7 +151,7 @@ impl ExecutionPlan for PromqlExec {
         _partition: usize,
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
-        let mut inputs = VecDeque::new();
+        let mut inputs = vec![];
         for fragment in self.stage.read_order() {
             let plan = &self.fragments[fragment];
             let sources = plan.properties().output_partitioning().partition_count();
@@ -173,15 +162,12 @@ impl ExecutionPlan for PromqlExec {
                 let tiles = tiles.map(|tile| tile.map(Some)).chain(end);
                 tiles.map(move |tile| Ok(Message { fragment, source, tile: tile? }))
             });
-            inputs.push_back(Input {
-                messages: messages.boxed(),
-                may_pause: self.may_pause[fragment],
-            });
+            inputs.push(messages.boxed());
         }
         let running = Running {
             running: self.stage.start(&*self.limiter).map_err(to_datafusion)?,
             stage: self.stage.clone(),
-            inputs: in_order(inputs).boxed(),
+            inputs: futures::stream::iter(inputs).flatten().boxed(),
             limiter: Arc::clone(&self.limiter),
             ready: VecDeque::new(),
             has_ended: false,
@@ -235,22 +221,6 @@ impl Running {
         }
         Ok(())
     }
-}
-
-/// The messages of `inputs`, one after the other. While the first one has none, those that may not pause are read, too.
-fn in_order<T>(mut inputs: VecDeque<Input<T>>) -> impl Stream<Item = T> {
-    futures::stream::poll_fn(move |context| {
-        let mut at = 0;
-        while let Some(input) = inputs.get_mut(at) {
-            let is_read = at == 0 || !input.may_pause;
-            match if is_read { input.messages.poll_next_unpin(context) } else { Poll::Pending } {
-                Poll::Ready(None) => drop(inputs.remove(at)),
-                Poll::Pending => at += 1,
-                message @ Poll::Ready(Some(_)) => return message,
-            }
-        }
-        if inputs.is_empty() { Poll::Ready(None) } else { Poll::Pending }
-    })
 }
 
 #[cfg(test)]

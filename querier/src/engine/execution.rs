@@ -212,14 +212,13 @@ impl Execution {
         let context =
             BindContext { grid, removal, rosters: &rosters, oldest: &oldest, sets, is_last };
         let bound = tree.bind(&context, &*self.limiter)?;
-        let may_pause = opened.iter().map(|(_, answers)| answers.may_pause()).collect();
         let leaf = |(fragment, answers): (Fragment, FragmentAnswers)| {
             let leaf = RemoteFragmentExec::new(fragment, answers)?;
             Ok(Arc::new(leaf) as Arc<dyn ExecutionPlan>)
         };
         let leaves = opened.into_iter().map(leaf).collect::<DataFusionResult<Vec<_>>>();
         let leaves = leaves.map_err(|error| from_datafusion(&error))?;
-        Ok((PromqlExec::new(bound, leaves, may_pause, Arc::clone(&self.limiter)), rosters))
+        Ok((PromqlExec::new(bound, leaves, Arc::clone(&self.limiter)), rosters))
     }
 
     /// Executes a fragment that returns samples as they are stored.

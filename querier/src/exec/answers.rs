@@ -74,12 +74,6 @@ impl FragmentAnswers {
         rosters.map(|roster| roster.len()).sum()
     }
 
-    /// Whether they can be left unread while the query waits for another fragment. Partitions compute on threads of their
-    /// own. A read of the archive advances only while it is polled, and may be loading a cache entry that others wait for.
-    pub(crate) fn may_pause(&self) -> bool {
-        self.answers.iter().all(|answer| answer.open.has_only_partitions())
-    }
-
     /// The samples read by the sources that have ended.
     pub(crate) fn samples_read(&self) -> u64 {
         self.answers.iter().map(|answer| answer.open.samples_read()).sum()

@@ -54,8 +54,7 @@ async fn a_plan_is_one_node_over_its_fragments() {
     let stage = FinalStage::of_fragment(0, &fragment).bind(&bind, &*limiter).unwrap();
     let leaf: Arc<dyn ExecutionPlan> =
         Arc::new(RemoteFragmentExec::new(fragment, answers).unwrap());
-    let plan: Arc<dyn ExecutionPlan> =
-        Arc::new(PromqlExec::new(stage, vec![leaf], vec![true], limiter));
+    let plan: Arc<dyn ExecutionPlan> = Arc::new(PromqlExec::new(stage, vec![leaf], limiter));
     let picture = displayable(&*plan).indent(false).to_string();
     expect![[r#"
         PromqlExec: series #0
@@ -66,20 +65,4 @@ async fn a_plan_is_one_node_over_its_fragments() {
     let run = async || plan.execute(0, Arc::clone(&context)).unwrap().next().await;
     assert!(run().await.is_none(), "there are no series");
     assert!(run().await.unwrap().is_err(), "a fragment is sent once, so it can be read only once");
-}
-
-#[tokio::test]
-async fn a_later_fragment_is_read_early_only_if_it_may_not_pause() {
-    // The first fragment waits for something that the last one does when it is polled.
-    let (sender, receiver) = futures::channel::oneshot::channel::<&str>();
-    let first = futures::stream::once(async move { receiver.await.unwrap() }).boxed();
-    let second = futures::stream::iter(["paused"]).boxed();
-    let last = futures::stream::once(async move {
-        sender.send("first").unwrap();
-        "polled"
-    });
-    let inputs = [(first, true), (second, true), (last.boxed(), false)];
-    let inputs = inputs.map(|(messages, may_pause)| Input { messages, may_pause });
-    let messages: Vec<&str> = in_order(VecDeque::from(inputs)).collect().await;
-    assert_eq!(messages, ["polled", "first", "paused"]);
 }

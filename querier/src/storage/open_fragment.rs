@@ -138,11 +138,6 @@ impl OpenFragment {
         self.sources.iter().map(|source| source.samples_read).sum()
     }
 
-    /// Whether all sources are partitions of this cluster.
-    pub(crate) fn has_only_partitions(&self) -> bool {
-        self.sources.iter().all(|source| source.id != SourceId::Archive)
-    }
-
     /// How many sources there are.
     pub(crate) const fn sources(&self) -> usize {
         self.sources.len()

@@ -1,7 +1,8 @@
 //! Runs a fragment in this process, over the samples of both sides.
 //!
-//! The computation has a thread of its own, since it waits for the archive. The stream reads the archive while it is
-//! polled. When it is dropped, the thread finds its channels closed, and ends.
+//! The computation has a thread of its own, since it waits for the archive. A task reads the archive ahead of it. When the
+//! stream is not polled, both stop at their full channels. When it is dropped, the task is aborted, and the thread finds its
+//! channels closed, and ends.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use arrow_array::RecordBatch;
 use chassis::blocking;
 use cluster::FragmentMessage;
 use cluster::client::{FragmentStream, SourceId, StoreReads};
+use datafusion::common::runtime::SpawnedTask;
 use futures::stream::{self, Stream, StreamExt};
 use model::{Failure, FailureKind, Labels, TimeRange};
 use promql::account::Account;
@@ -144,7 +146,10 @@ pub(super) fn run_over(
     let work = LocalRun { fragment, rt: Arc::clone(&rt), messages: sender, place };
     tokio::task::spawn_blocking(move || work.run(open));
     let messages = stream::poll_fn(move |context| messages.poll_recv(context));
-    let reading = stream::once(reading).filter_map(|()| async { None });
+    // While it reads a page, it holds cache entries and decoders that others wait for. So it must not depend on being polled
+    // by the query, which may be reading another fragment.
+    let reading = SpawnedTask::spawn(reading).join_unwind();
+    let reading = stream::once(reading).filter_map(|_| async { None });
     stream::select(pass_on(messages, rt), reading).boxed()
 }
 
@@ -161,8 +166,8 @@ pub(crate) fn pass_on(
     messages.boxed()
 }
 
-/// Receives the first messages, up to about `bytes_max`, and returns all of them. A stream makes progress only while it is
-/// polled, so this lets it run while the caller waits for something else.
+/// Receives the first messages, up to about `bytes_max`, and returns all of them. A stream that is not polled stops when its
+/// backlog is full, so this lets it run further while the caller waits for something else.
 pub(super) async fn prefetch(
     mut messages: FragmentStream,
     bytes_max: usize,
@@ -303,5 +308,42 @@ impl FragmentSink for MessageSender {
     fn tile(&mut self, tile: RecordBatch) -> Result<(), OpError> {
         self.rt.reserve(tile.get_array_memory_size())?;
         self.send(FragmentMessage::Tile { source: SourceId::Archive, tile })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use model::TenantId;
+    use promql::fragment::{Selector, Window};
+    use promql::grid::Grid;
+    use tokio::time::timeout;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_archive_is_read_without_polling_the_stream_until_that_is_dropped() {
+        let (loaded, aborted) = (CancellationToken::new(), CancellationToken::new());
+        let (load, guard) = (loaded.clone(), aborted.clone().drop_guard());
+        let reading = async move {
+            let _until_dropped = guard;
+            tokio::task::yield_now().await;
+            load.cancel();
+            std::future::pending::<()>().await;
+        };
+        let (selector, window) = (Selector::new(vec![]), Window::Instant { lookback_ms: 1 });
+        let fragment = Fragment::new(TenantId::anonymous(), Grid::instant(0), selector, window);
+        let open: OpenSource = Box::new(|_| Err(canceled()));
+        let rt = Arc::new(LocalRuntime::new(Account::nobody()));
+        let place = Arc::new(LocalRuns::default().place().unwrap());
+        let unread = run_over(fragment, open, reading, rt, place);
+
+        let limit = Duration::from_secs(10);
+        timeout(limit, loaded.cancelled()).await.expect("others may be waiting for this load");
+        assert!(!aborted.is_cancelled());
+        drop(unread);
+        timeout(limit, aborted.cancelled()).await.expect("the read ends with its stream");
     }
 }
