@@ -179,6 +179,7 @@ impl World<'_> {
         self.await_reads()?;
         is_over.set(true);
         if self.shape.has_archive {
+            self.forget_nodes_that_block_the_level();
             self.until("hand over what is closed", Self::has_handed_over)?;
             self.until("compact all filled windows", Self::has_compacted)?;
         }

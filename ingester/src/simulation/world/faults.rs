@@ -8,6 +8,7 @@ use rand::seq::IndexedRandom;
 
 use super::{Life, WRITERS, World};
 use crate::control_plane::admin::AdminCommand;
+use crate::level;
 use crate::meta::table::{Duty, Node};
 use crate::simulation::ambush::Ambush;
 use crate::simulation::clients::Traffic;
@@ -137,6 +138,14 @@ impl World<'_> {
             | Fault::Join(_)
             | Fault::Move(_)
             | Fault::Lead(_) => {}
+        }
+    }
+
+    /// A node that is lost before the cluster has raised its feature level blocks that, until an operator forgets it.
+    pub(super) fn forget_nodes_that_block_the_level(&self) {
+        if self.table().level < level::BLOCKS {
+            let lost = (0..self.sites.len()).filter(|at| self.lives[*at] == Life::Gone);
+            lost.for_each(|at| self.tell(self.id(at).map(AdminCommand::Forget)));
         }
     }
 
