@@ -213,7 +213,10 @@ async fn a_join_reads_and_is_limited_by_the_series_that_can_have_a_partner() {
         let fixture = Fixture::with_config(MemoryIngesters::new(1, usual_series()), config);
         let time = ("time", "1767225660");
         let data = &ask(&fixture, "/api/v1/query_explain", query, time).await["data"];
-        assert_eq!(data["stages"][0]["fragments"][0]["series"][0], series, "{data}");
+        // The order of fragments depends on what is pushed down.
+        let fragments = data["stages"][0]["fragments"].as_array().unwrap();
+        let most = fragments.iter().filter_map(|it| it["series"][0].as_u64()).max();
+        assert_eq!(most, Some(series), "{data}");
         let rewrite = "rewrite: added {instance=\"a\"} to http_total\n";
         let is_shown = data["program"].as_str().unwrap().starts_with(rewrite);
         assert_eq!(is_shown, pushdown == Pushdown::All, "{data}");
