@@ -321,8 +321,8 @@ async fn shards_keep_to_the_memory_limit_and_fail_no_query_that_fits_without_the
     let sides = archived(&many_series(4), |_, _| false).await;
     let config = Config { query_memory_bytes_max: 1 << 20, ..Config::default() };
     let sharded = Sharded::new(&sides, config);
-    // Each running shard takes half of the limit for its rows.
-    let small = || range("count(up)", -7_200, 10, 300);
+    // Each running shard takes half of the limit for its rows of ten steps. The result has one step, and takes little.
+    let small = || range("sum_over_time(count(up)[50m:5m])", -4_500, 1, 300);
     assert_eq!(answer(&sharded.querier, small()).await, answer(&sides.divided, small()).await);
     let (status, body) = answer(&sharded.querier, range("http_total", -DAY, 10_000, 8)).await;
     assert!(status == 422 && text(&body).contains("--query.memory-bytes-max"), "{}", text(&body));
