@@ -156,11 +156,7 @@ impl Rankings {
             let (length, wanted) = (lengths[step] as usize, self.wanted[step]);
             if length < wanted {
                 if entries.len() == length * stride {
-                    if entries.len() + stride > entries.capacity() {
-                        let more = length.clamp(1, self.wanted_max - length) * stride;
-                        self.reserved_bytes += reserve(entries, more, rt)?;
-                    }
-                    entries.extend(std::iter::repeat_n(EMPTY, stride));
+                    self.reserved_bytes += lengthen(entries, stride, self.wanted_max, rt)?;
                 }
                 Heap { order, entries: &mut entries[step..], stride }.push(length, entry);
                 lengths[step] += 1;
@@ -228,6 +224,21 @@ impl Rankings {
         }
         Ok(())
     }
+}
+
+/// Adds a place to the heap of each of `stride` steps, which have fewer than `length_max`. Returns the bytes that were charged.
+fn lengthen(
+    entries: &mut SmallVec<[Entry; 1]>,
+    stride: usize,
+    length_max: usize,
+    rt: &dyn OperatorRuntime,
+) -> Result<usize, OpError> {
+    let (length, mut bytes) = (entries.len() / stride, 0);
+    if entries.len() + stride > entries.capacity() {
+        bytes = reserve(entries, length.clamp(1, length_max - length) * stride, rt)?;
+    }
+    entries.extend(std::iter::repeat_n(EMPTY, stride));
+    Ok(bytes)
 }
 
 /// Makes room for `more` items, and returns the bytes that the query was charged for them.
