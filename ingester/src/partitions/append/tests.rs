@@ -16,7 +16,7 @@ use head::command::encode_receipt;
 use model::clock::ManualClock;
 use model::closed_days::Receipt;
 use model::storage::memory::MemoryState;
-use model::{Labels, SeriesRef, SlotMap, TenantId, TimestampMs};
+use model::{Day, Labels, SeriesRef, SeriesRetention, SlotMap, TenantId, TimestampMs};
 
 use super::*;
 use crate::config::Config;
@@ -24,6 +24,7 @@ use crate::control_plane::environment::NodeEnvironment;
 use crate::error::Error;
 use crate::gate::{Disk, Measure};
 use crate::metrics::MessageMetrics;
+use crate::partitions::retention::RawRetention;
 use crate::partitions::{LocalPartition, LocalPartitions};
 
 const NOW_MS: i64 = 1_700_000_000_000;
@@ -329,5 +330,27 @@ async fn after_an_import_late_samples_need_the_archive_and_current_ones_do_not()
     assert_eq!(bench.append(frame(1, NOW_MS, 1.0)).await.unwrap().accepted, 1);
     tokio::time::pause();
     let failure = bench.append(frame(1, NOW_MS - 300_000, 1.0)).await.unwrap_err();
+    assert_eq!((failure.id, failure.is_retryable()), ("err-varve-archive-away", true));
+}
+
+#[tokio::test]
+async fn samples_of_a_day_that_left_while_the_clock_was_ahead_need_the_archive() {
+    const HOUR_MS: i64 = 3_600_000;
+    let config = Config { awaits_stored_retention: true, ..Config::default() };
+    let bench = Bench::start_with_config(Duration::ZERO, LONG, 0, &config).await;
+    // A sample whose raw neighbors may have expired is not accepted unchecked.
+    let raw_by_series = vec![SeriesRetention { tenant: None, matchers: vec![], age_ms: HOUR_MS }];
+    let age_ms = 15 * 24 * HOUR_MS;
+    let retention =
+        RawRetention { age_ms, raw_by_series, is_final: true, ..RawRetention::default() };
+    bench.appender.retention.set(retention);
+    let (ahead, mut command) = (frame(1, NOW_MS + 72 * HOUR_MS, 1.0), vec![]);
+    encode_frames(std::iter::once(&ahead[..]), &mut command);
+    bench.appender.group.execute(command.into()).await.unwrap();
+    let receipt =
+        Receipt { merge: 1, generation: 1, leaves: Day::of(NOW_MS), ..Receipt::default() };
+    bench.appender.group.execute(encode_receipt(&receipt).into()).await.unwrap();
+    tokio::time::pause();
+    let failure = bench.append(frame(2, NOW_MS - 2 * HOUR_MS, 1.0)).await.unwrap_err();
     assert_eq!((failure.id, failure.is_retryable()), ("err-varve-archive-away", true));
 }
