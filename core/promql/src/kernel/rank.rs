@@ -35,14 +35,20 @@ struct Entry {
 /// Fills the places beyond the end of a heap.
 const EMPTY: Entry = Entry { value: f64::NAN, series: u32::MAX };
 
+/// The most places that all steps of a group get together. Beyond them each heap grows by itself, so that one step with many
+/// series does not take memory at all others.
+const SHARED_PLACES_MAX: usize = 32;
+
 /// The heaps of one group, one for each step and with the worst entry on top.
 #[derive(Debug, Clone, Default)]
 struct Heaps {
-    /// The first entries of all steps, then the second ones, as far as the longest heap needs. So most values are rejected by
-    /// one pass over adjacent entries.
+    /// The first entries of all steps, then the second ones, as far as the longest heap needs and places are shared. So
+    /// most values are rejected by one pass over adjacent entries.
     entries: SmallVec<[Entry; 1]>,
     /// The length of each step's heap; empty until a row is offered.
     lengths: SmallVec<[u32; 1]>,
+    /// The further entries of each step; empty until a heap has any.
+    tails: Vec<SmallVec<[Entry; 1]>>,
 }
 
 /// The best of each group at each step.
@@ -51,7 +57,8 @@ pub struct Rankings {
     order: RankBy,
     /// `k` at each step.
     wanted: Vec<usize>,
-    wanted_max: usize,
+    /// The most places of a heap in [`Heaps::entries`].
+    shared_max: usize,
     groups: Vec<Heaps>,
     reserved_bytes: usize,
 }
@@ -73,6 +80,8 @@ struct Heap<'a> {
     entries: &'a mut [Entry],
     /// The distance between its entries.
     stride: usize,
+    /// Those after the last one in `entries`.
+    tail: &'a mut [Entry],
 }
 
 impl TopSeries {
@@ -124,10 +133,12 @@ impl Rankings {
         let reserved_bytes = groups * size_of::<Heaps>();
         rt.reserve(reserved_bytes)?;
         let wanted_max = wanted.iter().copied().max().unwrap_or(0);
+        let shared_max =
+            if wanted.len() == 1 { wanted_max } else { wanted_max.min(SHARED_PLACES_MAX) };
         Ok(Self {
             order,
             wanted,
-            wanted_max,
+            shared_max,
             groups: vec![Heaps::default(); groups],
             reserved_bytes,
         })
@@ -149,22 +160,36 @@ impl Rankings {
             self.reserved_bytes += reserve(&mut heaps.lengths, stride, rt)?;
             heaps.lengths.resize(stride, 0);
         }
-        let (entries, lengths) = (&mut heaps.entries, heaps.lengths.as_mut_slice());
+        let (entries, tails) = (&mut heaps.entries, &mut heaps.tails);
+        let (lengths, shared_max) = (heaps.lengths.as_mut_slice(), self.shared_max);
         let mut is_kept = false;
         for step in live_steps(cells).filter(|step| !is_absent(cells[*step])) {
             let entry = Entry { value: cells[step], series };
             let (length, wanted) = (lengths[step] as usize, self.wanted[step]);
             if length < wanted {
-                if entries.len() == length * stride {
-                    self.reserved_bytes += lengthen(entries, stride, self.wanted_max, rt)?;
+                if length >= shared_max {
+                    if tails.is_empty() {
+                        let bytes = stride * size_of::<SmallVec<[Entry; 1]>>();
+                        rt.reserve(bytes)?;
+                        self.reserved_bytes += bytes;
+                        tails.resize(stride, SmallVec::new());
+                    }
+                    self.reserved_bytes += lengthen(&mut tails[step], 1, wanted - shared_max, rt)?;
+                } else if entries.len() == length * stride {
+                    self.reserved_bytes += lengthen(entries, stride, shared_max, rt)?;
                 }
-                Heap { order, entries: &mut entries[step..], stride }.push(length, entry);
-                lengths[step] += 1;
-                is_kept = true;
-            } else if wanted > 0 && order.is_worse(entries[step], entry) {
-                Heap { order, entries: &mut entries[step..], stride }.replace_top(wanted, entry);
-                is_kept = true;
+            } else if wanted == 0 || !order.is_worse(entries[step], entry) {
+                continue;
             }
+            let tail = tails.get_mut(step).map(SmallVec::as_mut_slice).unwrap_or_default();
+            let mut heap = Heap { order, entries: &mut entries[step..], stride, tail };
+            if length < wanted {
+                heap.push(length, entry);
+                lengths[step] += 1;
+            } else {
+                heap.replace_top(wanted, entry);
+            }
+            is_kept = true;
         }
         Ok(is_kept)
     }
@@ -222,6 +247,12 @@ impl Rankings {
             let best = entries.iter().enumerate().filter(|(_, it)| it.series != EMPTY.series);
             best.for_each(|(step, entry)| visit(step, *entry));
         }
+        for (step, tail) in self.groups.iter().flat_map(|heaps| heaps.tails.iter().enumerate()) {
+            meter.values(1 + tail.len())?;
+            for entry in tail {
+                visit(step, *entry);
+            }
+        }
         Ok(())
     }
 }
@@ -255,11 +286,14 @@ fn reserve<A: Array>(
 
 impl Heap<'_> {
     fn get(&self, at: usize) -> Entry {
-        self.entries[at * self.stride]
+        *self.entries.get(at * self.stride).unwrap_or_else(|| &self.tail[at - SHARED_PLACES_MAX])
     }
 
     fn set(&mut self, at: usize, entry: Entry) {
-        self.entries[at * self.stride] = entry;
+        match self.entries.get_mut(at * self.stride) {
+            Some(place) => *place = entry,
+            None => self.tail[at - SHARED_PLACES_MAX] = entry,
+        }
     }
 
     /// Adds an entry to a heap of `length` entries.
@@ -332,6 +366,25 @@ mod tests {
         }
         assert!(rankings.reserved_bytes < 2 * 100 * size_of::<Entry>());
         assert_eq!(rankings.winners(100, &mut Meter::new(&ledger)).unwrap().series.len(), 100);
+    }
+
+    #[test]
+    fn a_step_with_many_series_takes_no_memory_at_the_others() {
+        let ledger = Ledger::default();
+        let mut rankings = Rankings::new(RankBy::Greatest, 1, vec![1_000; 100], &ledger).unwrap();
+        // Each number below 3,000 once, out of order.
+        let value = |series: u32| f64::from(series * 7 % 3_000);
+        for series in 0..3_000 {
+            let mut cells = [crate::tile::ABSENT; 100];
+            cells[42] = value(series);
+            rankings.offer(0, series, &cells, &ledger).unwrap();
+        }
+        let places = (SHARED_PLACES_MAX + 2) * 100 + 1_000;
+        assert!(rankings.reserved_bytes < places * size_of::<Entry>() + size_of::<Heaps>());
+        let winners = rankings.winners(3_000, &mut Meter::new(&ledger)).unwrap();
+        let best: Vec<u32> = (0..3_000).filter(|series| value(*series) >= 2_000.0).collect();
+        let chosen: Vec<(usize, f64)> = best.iter().map(|series| (42, value(*series))).collect();
+        assert_eq!((winners.series, winners.chosen), (best, chosen));
     }
 
     #[test]
