@@ -236,11 +236,14 @@ impl ApiClient {
         let sent = Box::pin(self.client.send_by(sent, Instant::now() + *timeout));
         let response = sent.await.map_err(|error| {
             let url = self.shown_without_query(path);
-            ApiError::Connection(match error.is_tls() {
-                true => format!(
-                    "{error} (commands read TLS settings from a file such as --http.config.file)"
+            // With an unusable certificate or key, no request was sent.
+            let is_https = self.url.as_ref().starts_with("https:");
+            let unusable = if is_https { self.client.check_tls().err() } else { None };
+            ApiError::Connection(match unusable.as_ref().or_else(|| error.is_tls().then_some(&error)) {
+                Some(cause) => format!(
+                    "{cause} (commands read TLS settings from a file such as --http.config.file)"
                 ),
-                false => format!("no response from {url}; {hint}: {error}"),
+                None => format!("no response from {url}; {hint}: {error}"),
             })
         })?;
         self.state.has_responded.store(true, Ordering::Relaxed);

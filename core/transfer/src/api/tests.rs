@@ -97,6 +97,23 @@ fn lasting_errors_and_a_server_that_has_never_responded_get_one_attempt() {
 }
 
 #[test]
+fn an_unusable_client_certificate_is_reported_as_the_cause() {
+    let runtime = Runtime::new().unwrap();
+    let handle = runtime.handle().clone();
+    let _entered = handle.enter();
+    let tls = serde_json::from_str(r#"{"insecure_skip_verify": true, "cert": "a", "key": "b"}"#);
+    let settings = config::sections::client::HttpClient {
+        tls_config: Some(tls.unwrap()),
+        ..Default::default()
+    };
+    let client = HttpClient::new(&settings, &chassis::Context::system()).unwrap();
+    let url = "https://127.0.0.1:1".parse().unwrap();
+    let client = ApiClient::new(url, HeaderMap::new(), client, handle.clone());
+    let error = client.call(&request(Method::GET)).map(drop).unwrap_err().to_string();
+    assert!(error.starts_with("unable to use specified client cert"), "{error}");
+}
+
+#[test]
 fn other_requests_are_repeated_only_if_they_cannot_have_taken_effect() {
     for (script, attempts) in [
         ([UNAVAILABLE, OK, OK], 1),
