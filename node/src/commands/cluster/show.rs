@@ -269,9 +269,9 @@ fn too_few(overview: &Overview) -> Option<String> {
 pub(super) fn nodes(nodes: &[NodeOverview]) -> String {
     let row = |node: &NodeOverview| {
         let state = match node {
-            NodeOverview { answers: false, .. } => "silent",
-            NodeOverview { drains: true, .. } => "drains",
-            _ => "serves",
+            NodeOverview { answers: false, .. } => "down",
+            NodeOverview { drains: true, .. } => "draining",
+            _ => "up",
         };
         let or_dash = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
         vec![
@@ -295,10 +295,10 @@ pub(super) fn partitions(partitions: &[PartitionOverview]) -> String {
             let word = match replica.state {
                 ReplicaState::Leads => return format!("{}*", replica.node),
                 ReplicaState::Follows => return replica.node.to_string(),
-                ReplicaState::Lags => "lags",
-                ReplicaState::Joins => "joins",
-                ReplicaState::Leaves => "leaves",
-                ReplicaState::Silent => "silent",
+                ReplicaState::Lags => "lagging",
+                ReplicaState::Joins => "joining",
+                ReplicaState::Leaves => "leaving",
+                ReplicaState::Silent => "down",
             };
             let percent = replica.copied_percent.map(|percent| format!(", {percent} % copied"));
             format!("{} ({word}{})", replica.node, percent.unwrap_or_default())

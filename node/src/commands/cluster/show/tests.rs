@@ -100,9 +100,9 @@ fn a_cluster_is_shown_with_what_is_amiss() {
     expect![[r#"
         cluster 7e0c, feature level 2: 2 nodes, 1 partitions, 2 replicas each; see below
 
-        NODE  ADDRESS   ZONE  LEVEL  STATE   REPLICAS  LEADS
-        1     n1:9095   -     2      serves  1         1
-        12    n12:9095  -     -      silent  1         0
+        NODE  ADDRESS   ZONE  LEVEL  STATE  REPLICAS  LEADS
+        1     n1:9095   -     2      up     1         1
+        12    n12:9095  -     -      down   1         0
         node 12 is not responding"#]]
     .assert_eq(&status(&overview()));
 }
@@ -175,12 +175,12 @@ fn a_clock_that_is_wrong_is_named() {
 fn a_partition_is_shown_with_its_nodes() {
     expect![[r#"
         PARTITION  SERIES  NODES
-        0          1000    1*, 12 (silent)"#]]
+        0          1000    1*, 12 (down)"#]]
     .assert_eq(&partitions(&overview().partitions));
     let mut partition = overview().partitions.remove(0);
     let copy = &mut partition.replicas[1];
     (copy.state, copy.copied_percent) = (ReplicaState::Joins, Some(38));
-    assert!(partitions(&[partition]).ends_with("1*, 12 (joins, 38 % copied)"));
+    assert!(partitions(&[partition]).ends_with("1*, 12 (joining, 38 % copied)"));
 }
 
 #[test]
