@@ -6,7 +6,7 @@
 //! ```text
 //!  level 0    flushed files, each with rows of all replicas
 //!  level 1    windows that are being written. From here on, no file has rows of two windows
-//!  level 2…   reclaimed windows, and what does not fit into level 1
+//!  level 2…   reclaimed windows, and what does not fit into level 1. Only these levels are compressed
 //! ```
 
 use std::ops::ControlFlow;
@@ -46,6 +46,10 @@ const MOVED_FILES_MAX: usize = 128;
 /// needs. Consecutive rows of a metric are read ahead in large steps.
 const CHUNK_TABLES: &str = "block_based_table_factory={block_size=8192;block_size_deviation=50;\
                             initial_auto_readahead_size=65536}";
+/// By level; the last one also applies to all further levels. The blocks of a row repeat headers, constants and the values of
+/// neighboring buckets. RocksDB stores a row uncompressed unless it shrinks by an eighth, so noisy values cost no time to read.
+const CHUNK_COMPRESSION: [DBCompressionType; 3] =
+    [DBCompressionType::None, DBCompressionType::None, DBCompressionType::Lz4];
 /// The first level that compactions of level 0 do not rewrite.
 const RECLAIMED_LEVEL: u8 = 2;
 /// RocksDB's number of levels.
@@ -123,6 +127,8 @@ impl RocksState {
         let replicas = ranges.chunk_by(|(a, _), (b, _)| state_id(a) == state_id(b));
         let old = replicas.flat_map(|ranges| &ranges[..ranges.len() - 1]);
         for (first, last) in old.take(MOVED_FILES_MAX) {
+            // Moving compresses the file, and damage would fail all later flushes.
+            self.verify(Column::Chunks, &mut first.clone(), &[last.as_slice(), &[0]].concat())?;
             database.compact_range_cf(column(database, name), Some(first), Some(last));
         }
         Ok(())
@@ -160,7 +166,7 @@ fn options_of(name: Column, cache: &BlockCache) -> Options {
             options
         }
         Column::Chunks => {
-            options.set_compression_type(DBCompressionType::None);
+            options.set_compression_per_level(&CHUNK_COMPRESSION);
             options.set_target_file_size_base(CHUNK_FILE_BYTES);
             options.set_level_compaction_dynamic_level_bytes(false);
             options.set_max_bytes_for_level_base(CHUNK_LEVEL1_BYTES);

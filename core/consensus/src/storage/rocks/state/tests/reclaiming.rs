@@ -40,6 +40,23 @@ fn a_reclaimed_window_is_one_file_without_tombstones_that_is_never_rewritten() {
 }
 
 #[test]
+fn rows_are_compressed_once_their_window_is_reclaimed() {
+    let subject = Rocks::open(tempfile::tempdir().unwrap());
+    let (store, name) = (&subject.store, Column::Chunks);
+    let start = |window| key(1, window, 0);
+    // The first reclaim moves a whole level without rewriting it.
+    write(store, &[Change::Put(name, start(0), (7, 1))]);
+    store.reclaim(name, &start(0), &start(1)).unwrap();
+    write(store, &[Change::Put(name, start(1), (7, ROW_BYTES))]);
+    store.flush().unwrap();
+    assert!(store.size_bytes(name) > ROW_BYTES as u64);
+    store.reclaim(name, &start(1), &start(2)).unwrap();
+    let files = store.database.live_files().unwrap();
+    assert!(files.iter().all(|file| file.size < ROW_BYTES / 4), "{files:?}");
+    assert_eq!(scan(store, name, &(start(1)..start(2)), usize::MAX), [(start(1), (7, ROW_BYTES))]);
+}
+
+#[test]
 fn late_rows_leave_a_limited_number_of_files_in_level_1() {
     let subject = Rocks::open(tempfile::tempdir().unwrap());
     let store = &subject.store;
