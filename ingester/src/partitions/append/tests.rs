@@ -16,7 +16,8 @@ use head::command::encode_receipt;
 use model::clock::ManualClock;
 use model::closed_days::Receipt;
 use model::storage::memory::MemoryState;
-use model::{Day, Labels, SeriesRef, SeriesRetention, SlotMap, TenantId, TimestampMs};
+use model::tier::SeriesRetention;
+use model::{Day, Labels, SeriesRef, SlotMap, TenantId, TimestampMs};
 
 use super::*;
 use crate::config::Config;
