@@ -317,11 +317,29 @@ async fn limits_and_cancellation_reach_the_peers() {
 }
 
 #[tokio::test]
-async fn shards_keep_to_the_memory_limit_and_fail_no_query_that_fits_without_them() {
+async fn a_query_whose_shards_exceed_its_memory_limit_runs_without_them() {
+    // The answers of some 30 shards take half a MiB each. All are kept until the last one has ended, so they exceed the
+    // limit even if the shards run one at a time.
+    const QUERY: &str = r#"sum_over_time(count({__name__=~"up|http_total"})[18h:1s] offset 135m)"#;
+    let sides = archived(&many_series(4), |_, _| false).await;
+    let expected = ask(&sides.divided, QUERY, &[]).await;
+    for (query_memory_bytes_max, fits) in [(256 << 20, true), (12 << 20, false)] {
+        let sharded = Sharded::new(&sides, Config { query_memory_bytes_max, ..Config::default() });
+        let found = ask(&sharded.querier, QUERY, &[("trace", "1")]).await;
+        assert_eq!(found["data"]["result"], expected["data"]["result"]);
+        // The metric counts the shards that have started. The trace shows them only if all have ended.
+        assert!(sharded.shards("local") > 0);
+        let trace = found["trace"].to_string();
+        assert_eq!(trace.contains("ShardExec"), fits, "{trace}");
+        sharded.await_memory_released().await;
+    }
+}
+
+#[tokio::test]
+async fn shards_keep_to_the_memory_limit() {
     let sides = archived(&many_series(4), |_, _| false).await;
     let config = Config { query_memory_bytes_max: 1 << 20, ..Config::default() };
     let sharded = Sharded::new(&sides, config);
-    // Each running shard takes half of the limit for its rows of ten steps. The result has one step, and takes little.
     let small = || range("sum_over_time(count(up)[50m:5m])", -4_500, 1, 300);
     assert_eq!(answer(&sharded.querier, small()).await, answer(&sides.divided, small()).await);
     let (status, body) = answer(&sharded.querier, range("http_total", -DAY, 10_000, 8)).await;
