@@ -131,7 +131,10 @@ pub enum Error {
         reason: String,
     },
     /// The certificates that a bucket's server is checked against cannot be read.
-    #[error("cannot read the certificates in {}: {reason}; correct --archive.ca-file", path.display())]
+    #[error(
+        "cannot read the certificates in {}: {reason}; correct --archive.ca-file, then restart the process",
+        path.display()
+    )]
     Authorities {
         /// The file.
         path: PathBuf,

@@ -224,7 +224,7 @@ async fn a_server_proves_who_it_is() {
     let error = open("").unwrap_err();
     let expected = format!(
         "cannot read the certificates in {0}: unable to use specified CA cert file {0}: it must contain a \
-         certificate in PEM format; correct --archive.ca-file",
+         certificate in PEM format; correct --archive.ca-file, then restart the process",
         file.display()
     );
     assert_eq!(error.to_string(), expected);
