@@ -16,9 +16,10 @@ use transfer::api::{ApiClient, ApiRequest, RetryLimit};
 use url::form_urlencoded;
 
 use super::families::DemoInstance;
+use super::recent::newest_sample_ms;
 use crate::commands::server::{api_client, remote_write};
 
-/// How often samples come. Nodes scrape as often.
+/// How often the newest samples are sent, even if they are unchanged. Nodes scrape as often.
 pub(super) const INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -85,7 +86,7 @@ impl Visitor {
         let sent = self.instances.iter().filter(|instance| !instance.is_scraped);
         let series = sent.flat_map(DemoInstance::series);
         let samples = series.flat_map(|series| {
-            series.samples([now_ms]).map(move |sample| ForwardedSample {
+            series.samples([newest_sample_ms(now_ms)]).map(move |sample| ForwardedSample {
                 series: series.labels.clone(),
                 timestamp_ms: sample.timestamp_ms,
                 start_ms: 0,

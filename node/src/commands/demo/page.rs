@@ -9,9 +9,10 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use model::labels::METRIC_NAME;
-use model::{Clock, Labels, TimestampMs};
+use model::{Clock, Labels, Sample, TimestampMs};
 
 use super::families::{DemoFamily, DemoInstance};
+use super::recent::newest_sample_ms;
 
 /// Labels that the configuration gives to targets.
 const OF_TARGET: [&str; 4] = ["cluster", "namespace", "job", "instance"];
@@ -42,8 +43,8 @@ fn page(instance: &DemoInstance, now_ms: TimestampMs) -> String {
         let DemoFamily { name, kind, help, series } = family;
         _ = writeln!(page, "# HELP {name} {help}.\n# TYPE {name} {kind}");
         for series in series {
-            for sample in series.samples([now_ms]) {
-                _ = writeln!(page, "{} {}", shown(&series.labels), sample.value);
+            for Sample { timestamp_ms, value } in series.samples([newest_sample_ms(now_ms)]) {
+                _ = writeln!(page, "{} {value} {timestamp_ms}", shown(&series.labels));
             }
         }
     }
@@ -66,10 +67,10 @@ mod tests {
     #[test]
     fn a_page_has_each_family_with_its_own_labels() {
         let instances = instances(1).unwrap();
-        let page = page(&instances[0], 1_798_120_800_000);
+        let page = page(&instances[0], 1_798_120_812_345);
         let part = "# HELP project_ai_heap_max_bytes Memory that the program may use.\n\
                     # TYPE project_ai_heap_max_bytes gauge\n\
-                    project_ai_heap_max_bytes{} 2000000000\n";
+                    project_ai_heap_max_bytes{} 2000000000 1798120800000\n";
         assert!(page.contains(part), "{page}");
         let line = "\nproject_ai_request_duration_seconds_bucket{endpoint=\"/chat\",le=\"0.5\"} ";
         assert!(page.contains(line), "{page}");

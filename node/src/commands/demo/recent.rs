@@ -14,8 +14,8 @@ use super::series::DemoSeries;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// So much is there in full.
-pub(super) const RECENT_MS: i64 = 6 * HOUR_MS;
+/// So much is there in full: the range of the first graph, and the window of its first step.
+pub(super) const RECENT_MS: i64 = 6 * HOUR_MS + 10 * 60_000;
 
 /// Between two samples in that time, and before.
 const STEP_MS: i64 = 30_000;
@@ -27,6 +27,12 @@ const WRITERS: usize = 4;
 /// Partitions without a leader get one within seconds, also on a machine that has much else to do.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// The time of the newest sample. Live samples continue the interval of the stored ones: `rate` extrapolates by the
+/// average interval in its window, so it would zigzag where the interval changes.
+pub(super) const fn newest_sample_ms(now_ms: TimestampMs) -> TimestampMs {
+    now_ms - now_ms.rem_euclid(STEP_MS)
+}
 
 /// Writes all samples of `series` after `start_ms`, up to `end_ms`. Returns how many there are. Those that are stored
 /// already may be written again.
@@ -98,6 +104,14 @@ mod tests {
         assert_eq!(whole.first(), Some(&(7 * HOUR_MS + 60_000)));
         assert_eq!(whole.last(), Some(&(15 * HOUR_MS + 30_000)));
         assert!(whole.is_sorted_by(|a, b| a < b));
-        assert_eq!(whole.iter().filter(|t| **t > recent_ms).count(), 720);
+        assert_eq!(whole.iter().filter(|t| **t > recent_ms).count(), 740);
+    }
+
+    #[test]
+    fn live_samples_continue_the_stored_ones() {
+        let (start_ms, end_ms) = (HOUR_MS + 7_000, 2 * HOUR_MS + 7_000);
+        let mut live: Vec<_> = (start_ms..=end_ms).step_by(5_000).map(newest_sample_ms).collect();
+        live.dedup();
+        assert_eq!(live, times(HOUR_MS - 1, end_ms, 0));
     }
 }
