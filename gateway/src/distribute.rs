@@ -13,7 +13,7 @@
 //! whose routes have become stale on the way is distributed once more, by newer ones.
 //!
 //! The outcome (reliability contract C3): one retryable failure makes the whole request retryable,
-//! because only the sender can resend it; else what was refused is told; else all is stored.
+//! because only the sender can resend it; else what was refused is reported; else all is stored.
 
 pub(crate) mod cache_size;
 mod partition_buffer;
@@ -42,7 +42,7 @@ use crate::warnings::Warning;
 use partition_buffer::Frame;
 use sharder::{PartitionBuffers, Sharder};
 
-/// How often a request is distributed by newer routes before its sender is told to come again.
+/// How often a request is distributed by newer routes before its sender is asked to retry.
 const REROUTES_MAX: usize = 3;
 
 /// Distributes requests; one for the whole gateway.

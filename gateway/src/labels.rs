@@ -45,7 +45,7 @@ pub(crate) struct SentLabels<'a>(SmallVec<[SentLabel<'a>; USUAL_LABELS]>);
 pub(crate) type SentLabel<'a> = (&'a [u8], &'a [u8]);
 
 /// Why labels are refused, and their series with them. Small, because a request may have millions of such
-/// series, and only the first is told of in words.
+/// series, and only the first is described in the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum InvalidLabels<'a> {
     /// No metric name, an empty label name, or a text that is not UTF-8.
@@ -152,7 +152,7 @@ impl<'a> SentLabels<'a> {
         rules.dropped_by(tenant, labels.0.iter().copied())
     }
 
-    /// What the sender is told; Prometheus' and Cortex' words.
+    /// The message for the sender; Prometheus' and Cortex' words.
     pub(crate) fn describe(&self, error: &InvalidLabels<'_>) -> String {
         match error {
             InvalidLabels::Malformed => format!("invalid metric name or labels, got {self}"),

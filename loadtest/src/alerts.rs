@@ -67,7 +67,7 @@ pub struct AlertsArgs {
     minutes: u32,
 }
 
-/// Who is told.
+/// Who is notified.
 #[derive(Debug)]
 struct Sinks {
     webhook: WebhookSink,

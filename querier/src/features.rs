@@ -14,7 +14,7 @@ pub(crate) struct Features {
     pub(crate) removal: NameRemoval,
     /// Whether counters are taken to begin at the start timestamps of their samples.
     pub(crate) uses_starts: bool,
-    /// How counters are told from other metrics.
+    /// How counters are distinguished from other metrics.
     pub(crate) counters: CounterSign,
 }
 

@@ -1,4 +1,4 @@
-//! The Alertmanagers that `alerting` names: other processes that are told of the alerts of all rules.
+//! The Alertmanagers that `alerting` names: other processes that are notified of the alerts of all rules.
 //!
 //! ```text
 //!  alerts ─► external labels ─► alert_relabel_configs ─┬► those of the entry ─► queue ─► POST /api/v2/alerts

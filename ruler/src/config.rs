@@ -116,7 +116,7 @@ pub struct QueueConfig {
     pub batch_alerts_max: usize,
 }
 
-/// Settings of Alertmanager's part: who is told of alerts.
+/// Settings of Alertmanager's part: who is notified of alerts.
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "notifications")]
 pub struct NotificationConfig {

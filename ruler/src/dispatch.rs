@@ -1,4 +1,4 @@
-//! Notifies people of alerts, as Alertmanager does: groups alerts, tells receivers, and says nothing of what is silenced.
+//! Notifies people of alerts, as Alertmanager does: groups alerts, notifies receivers, and omits what is silenced.
 //!
 //! ```text
 //!  records ─► AlertStore, on every ruler ─► API v2
@@ -128,7 +128,7 @@ impl Dispatcher {
         dispatcher
     }
 
-    /// Says once that nobody is told of the alerts of this node's rules, unless another node has said whom to tell.
+    /// Logs once that nobody is notified of the alerts of this node's rules, unless another node has configured receivers.
     pub(crate) async fn warn_of_silence(self: Arc<Self>) {
         let settings = Arc::clone(&self.settings.borrow());
         if settings.alertmanager_file.is_some()

@@ -7,7 +7,7 @@
 //!                   no alert                      pending                                    a new alert
 //! ```
 //!
-//! Once people may have been told of an alert, it does not vanish before they can be told of its end.
+//! Once a notification of an alert may have been sent, the alert is kept until its resolution can be sent.
 //!
 //! serde writes it as the JSON of its record (`docs/internals/formats/alerting.md`).
 
@@ -76,7 +76,7 @@ pub enum AlertState {
     Inactive,
     /// It has not lasted for the rule's `for` yet.
     Pending,
-    /// People are told.
+    /// Notifications are sent.
     Firing,
 }
 
@@ -105,7 +105,7 @@ impl Alert {
         Fingerprint::of(&self.labels)
     }
 
-    /// What Alertmanagers are told of it; `None` if it has never fired.
+    /// The alert as it is sent to Alertmanagers; `None` if it has never fired.
     #[must_use]
     pub fn posted(&self) -> Option<PostedAlert> {
         self.fired_at_ms.map(|starts_at_ms| PostedAlert {
@@ -118,7 +118,7 @@ impl Alert {
         })
     }
 
-    /// Whether other Alertmanagers have to be told at `at_ms`. They heard of it last at `sent_at_ms`, and want to hear
+    /// Whether other Alertmanagers have to be notified at `at_ms`. They heard of it last at `sent_at_ms`, and want to hear
     /// of it again after `resend_delay_ms`.
     #[must_use]
     pub fn is_due(

@@ -2,7 +2,7 @@
 //!
 //! Alertmanager has two grammars. In the newer one ([`utf8`]) a label may have any name and a value any character, if they
 //! are quoted. The [`classic`] one takes nearly everything for a value. What the classic one can read keeps its meaning, so
-//! that files mean the same as before; the newer one reads the rest. [`advice`] tells of texts that only the classic one
+//! that files mean the same as before; the newer one reads the rest. [`advice`] reports texts that only the classic one
 //! reads, or reads differently.
 
 mod classic;

@@ -80,7 +80,7 @@ struct Sections {
     event_recorder: Option<IgnoredAny>,
 }
 
-/// Tells what is wrong in a file.
+/// Reports what is wrong in a file.
 struct Checker<'a> {
     /// The file's name.
     file: &'a str,

@@ -275,7 +275,7 @@ impl AlertingStep<'_> {
                     queries.insert(query);
                     continue;
                 }
-                // A mistake in a text is no reason to tell nobody.
+                // An error in a template must not prevent the notification.
                 Err(error) => format!("<error expanding template: {error}>"),
             };
             expanded.insert(name.clone(), text);

@@ -31,7 +31,7 @@ impl TimeIntervals {
         Self { named: named.collect(), local_zone }
     }
 
-    /// The intervals because of which nobody is told by a route at a time; none if somebody is. A route outside of all its
+    /// The intervals that mute a route at a given time; none if it is not muted. A route outside of all its
     /// active intervals is mute because of all of them.
     #[must_use]
     pub fn muted_by(&self, route: &RouteNode, now_ms: TimestampMs) -> Vec<String> {

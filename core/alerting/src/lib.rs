@@ -1,4 +1,4 @@
-//! What rules, alerts and notifications mean. Everything here is a function of its inputs and of a time that is told:
+//! What rules, alerts and notifications mean. Everything here is a function of its inputs and of a time that is passed in:
 //! nothing waits, reads a file or looks at a clock, so `varve check rules` and `varve test rules` run what the ruler runs.
 //!
 //! ```text

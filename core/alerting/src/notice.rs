@@ -1,7 +1,7 @@
-//! What one integration of a receiver was last told of a group, and whether it has to be told again.
+//! What one integration of a receiver was last sent for a group, and whether it has to be notified again.
 //!
-//! An alert that has been told of is known by its labels and by when it began. One that ended and fires again is a new one,
-//! even if nobody was told of the end because a silence was active then.
+//! An alert that has been sent is known by its labels and by when it began. One that ended and fires again is a new one,
+//! even if nobody was notified of the end because a silence was active then.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -33,10 +33,10 @@ pub struct NotificationLogEntry {
     pub expires_at_ms: TimestampMs,
 }
 
-/// When an integration is told.
+/// When an integration is notified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NoticeTerms {
-    /// Whether it is told of alerts that have ended.
+    /// Whether it is notified of resolved alerts.
     pub sends_resolved: bool,
     /// Those of the route.
     pub timings: RouteTimings,
@@ -47,9 +47,9 @@ pub struct NoticeTerms {
 /// What has changed for an integration.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NoticeUpdate {
-    /// Why it is told.
+    /// Why it is notified.
     pub reason: NotificationReason,
-    /// Of what it is told. If that is nothing, no message is sent, but the notice is recorded all the same.
+    /// The alerts to send. If there are none, no message is sent, but the notice is recorded all the same.
     pub alerts: Vec<PostedAlert>,
     /// What to record once the message has arrived. The message has its number.
     pub notice: NotificationLogEntry,
@@ -88,8 +88,8 @@ impl NoticeTerms {
     }
 }
 
-/// Says whether an integration has to be told at a flush. `alerts` are those of the group that nothing mutes, in any order;
-/// `now_ms` is when the flush was due. Mostly there is nothing to tell, so they are copied only if there is.
+/// Says whether an integration has to be notified at a flush. `alerts` are those of the group that nothing mutes, in any order;
+/// `now_ms` is when the flush was due. Mostly there is nothing to send, so they are copied only if there is.
 #[must_use]
 pub fn decide<A: Borrow<PostedAlert>>(
     last: Option<&NotificationLogEntry>,

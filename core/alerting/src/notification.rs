@@ -1,4 +1,4 @@
-//! What one receiver is told about a group of alerts.
+//! The notification of one receiver about a group of alerts.
 
 use model::{Labels, TimestampMs};
 
@@ -16,20 +16,20 @@ pub struct Notification {
     pub group_labels: Labels,
     /// Those of the route.
     pub route_labels: Labels,
-    /// Sorted as Alertmanager sorts them. Without those that have ended, if the receiver is not told of these.
+    /// Sorted as Alertmanager sorts them. Without those that have ended, if the receiver is not notified of these.
     pub alerts: Vec<PostedAlert>,
     /// Why it is sent now.
     pub reason: NotificationReason,
     /// The time that decides which of the alerts have ended.
     pub at_ms: TimestampMs,
-    /// Grows with each message about the group. A repeated attempt has the same, so that receivers can tell.
+    /// Grows with each message about the group. A repeated attempt has the same, so that receivers can detect it.
     pub number: u64,
 }
 
-/// Why people are told now.
+/// Why the notification is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NotificationReason {
-    /// Nobody has been told, or the last they heard was that all is well.
+    /// No notification has been sent, or the last one had no firing alerts.
     First,
     /// More alerts fire.
     NewAlerts,

@@ -100,7 +100,7 @@ fn incident_key(notification: &Notification) -> String {
     group_hash(&notification.group_key)
 }
 
-/// What tells a repeated message from a new one: equal for all attempts to deliver the same.
+/// What distinguishes a repeated message from a new one: equal for all attempts to deliver the same.
 fn message_key(texts: &Texts<'_>) -> String {
     let Notification { group_key, receiver, number, .. } = texts.notification;
     hex_digest(&[group_key, receiver, texts.context.integration, &number.to_string()])

@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::annotations::Annotations;
 
-/// A problem that people are told about.
+/// A problem that people are notified of.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PostedAlert {
     /// Its identity.

@@ -11,7 +11,7 @@
 //! | `renewal/TENANT/ID` | later ends of such alerts | any ruler |
 //! | `scraped/JOB` | that a configuration has had this scrape job | any ruler that has it |
 //! | `silence/TENANT/ID` | a silence | any ruler |
-//! | `notice/TENANT/GROUPKEY/RECEIVER/INTEGRATION` | what a receiver was last told of a group | the tenant's owner |
+//! | `notice/TENANT/GROUPKEY/RECEIVER/INTEGRATION` | what a receiver was last sent for a group | the tenant's owner |
 //! | `batch/TENANT/GROUPKEY` | when the group began | the tenant's owner |
 //!
 //! Each record below `unit/` is something to do, and has one owner among the rulers. The parts of a key are escaped, so a

@@ -1,4 +1,4 @@
-//! The tree of routes, which says who is told of an alert, and together with which others.
+//! The tree of routes, which selects the receivers of an alert, and the alerts that it is grouped with.
 //!
 //! An alert begins at the root and goes down to the first route whose conditions it meets. It stays where no route below
 //! takes it. A route with `continue` shows it to the next ones, too, so it may end in several places.
@@ -23,13 +23,13 @@ pub struct RouteTree {
 /// A route with all that it inherits.
 #[derive(Debug, Clone)]
 pub struct RouteNode {
-    /// The name of who is told.
+    /// The name of the receiver.
     pub receiver: String,
-    /// Which alerts are told together.
+    /// Which alerts are grouped into one notification.
     pub group_by: GroupBy,
     /// When.
     pub timings: RouteTimings,
-    /// Names of the intervals in which nobody is told.
+    /// Names of the intervals in which notifications are muted.
     pub mute_time_intervals: Vec<String>,
     /// Names of the only intervals in which somebody is; none if that is always.
     pub active_time_intervals: Vec<String>,
@@ -47,23 +47,23 @@ pub struct RouteNode {
     pub routes: Vec<usize>,
 }
 
-/// The labels whose values alerts have in common if they are told together.
+/// The labels whose values the alerts of a group have in common.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupBy {
-    /// Every alert is told by itself.
+    /// Every alert is in a group of its own.
     All,
     /// These.
     Labels(BTreeSet<String>),
 }
 
-/// When people are told.
+/// When notifications are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RouteTimings {
     /// How long the first alert of a group waits for others.
     pub group_wait_ms: i64,
     /// How long later ones wait.
     pub group_interval_ms: i64,
-    /// After what time people are told again although nothing has changed.
+    /// How long to wait before a notification is repeated although nothing has changed.
     pub repeat_interval_ms: i64,
 }
 
@@ -74,7 +74,7 @@ pub struct RouteMatch<'a> {
     pub route: &'a RouteNode,
     /// The route's number. Together with `group_labels` it identifies a group.
     pub index: usize,
-    /// What the alert has in common with the others that it is told with.
+    /// What the alert has in common with the others in its group.
     pub group_labels: Labels,
     /// The group's name towards receivers, equal to Alertmanager's: `{}/{severity="page"}:{alertname="X"}`. Groups of routes
     /// with the same conditions share it.

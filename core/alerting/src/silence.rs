@@ -1,4 +1,4 @@
-//! Silences: while one is active, nobody is told of the alerts that it selects.
+//! Silences: while one is active, nobody is notified of the alerts that it selects.
 //!
 //! What a silence has muted stays on record: one that was active is only edited where that changes nothing of the past.
 //! Everything else ends it, and begins a new one.

@@ -21,7 +21,7 @@
 //!
 //! Here are the decisions, as functions of what is known; who knows it, and who writes, are the ingester and the
 //! compactor. The store itself tells everybody what is closed and merged. What a partition's log itself decides is in [`model::closed_days`], since a head applies it.
-//! `docs/internals/decisions/archive.md` tells why, and `hand_over/tests.rs` tries it in random order.
+//! `docs/internals/decisions/archive.md` explains why, and `hand_over/tests.rs` tries it in random order.
 
 mod json;
 mod merge;

@@ -1,7 +1,7 @@
 //! Where an archive is kept: a bucket or a folder, which serves ingesters, compactor and queries alike.
 //!
 //! ```text
-//!  --archive.url ─► location ─┬─ /folder        folder   files and names synced before anybody is told
+//!  --archive.url ─► location ─┬─ /folder        folder   files and names synced before a write returns
 //!                             └─ s3: az: gs:    bucket   object_store, over the crate `client`
 //!  another node's folder ───────── remote                 read only, through that node
 //!                                  │

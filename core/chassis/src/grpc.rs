@@ -119,7 +119,7 @@ pub struct MutualTls {
 pub(crate) struct Calls(pub(crate) Tasks);
 
 impl GrpcServer {
-    /// Listens at once; until [`GrpcServer::install`], every call is told to come again. Without `tls`
+    /// Listens at once; until [`GrpcServer::install`], every call gets a retryable error. Without `tls`
     /// everybody is heard.
     ///
     /// # Errors

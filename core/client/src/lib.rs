@@ -67,7 +67,7 @@ pub use self::retry_after::retry_after;
 pub use self::tcp::TcpClient;
 use self::tls::Tls;
 
-/// What servers are told that asks, unless the request says something else.
+/// The user agent, unless the request sets another one.
 const AGENT: &str = concat!("Varve/", env!("CARGO_PKG_VERSION"));
 
 /// How many pieces of an unread body are passed over so that its connection can be used again.

@@ -244,7 +244,7 @@ pub struct LabelCardinalityRequest {
     pub series: SeriesRequest,
     /// The label names; all if there are none.
     pub names: Vec<String>,
-    /// How many values are told of each name: the largest.
+    /// How many values are returned for each name: the largest.
     pub top: usize,
     /// The most memory that the names and values of an answer may take, in bytes.
     pub bytes_max: u64,

@@ -78,7 +78,7 @@ pub trait RulerLease: Debug + Send + Sync + 'static {
     async fn ask(&self, question: Bytes) -> Vec<(String, Result<Bytes, Failure>)>;
 }
 
-/// What a user is told of a write that is beyond a limit.
+/// The error for a write that is beyond a limit.
 #[must_use]
 pub fn beyond_limit(limit: &RecordLimit) -> Failure {
     let kind = match limit {

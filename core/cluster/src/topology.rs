@@ -185,7 +185,7 @@ impl TopologyWatch {
         self.0.subscribe()
     }
 
-    /// Changes the topology; nobody is told when `change` changes nothing.
+    /// Changes the topology; nobody is notified when `change` changes nothing.
     pub fn update(&self, change: impl FnOnce(&mut Topology)) {
         self.0.send_if_modified(|current| {
             let mut next = Topology::clone(current);

@@ -17,7 +17,7 @@ use super::sections::scrape::{Job, JobSettings, Scheme, Targets};
 use super::shown;
 use super::values::{Count, Period};
 
-/// What a gateway is told to scrape.
+/// What a gateway is configured to scrape.
 #[derive(Debug, Clone, Default)]
 pub struct ScrapeSettings {
     /// All jobs of the configuration and of the files that it names, in their order.

@@ -1,4 +1,4 @@
-//! What a file may hold, what is told of one that holds something else, and what is shown of it.
+//! What a file may hold, what is reported for one that holds something else, and what is shown of it.
 
 use expect_test::{Expect, expect};
 use model::Tier;
@@ -183,7 +183,7 @@ fn a_typing_mistake_is_shown_in_its_place() {
     );
 }
 
-/// What is told of a job with these settings, which begin on the third line.
+/// What is reported for a job with these settings, which begin on the third line.
 const MISTAKES_IN_A_JOB: &str = r#"
 relabel_configs: [{targetLabel: b}] => 3:22: unknown key `targetLabel`; did you mean `target_label`?
 static_config: [] => 3:3: unknown key `static_config`; did you mean `static_configs`?
@@ -216,7 +216,7 @@ file_sd_configs: [{files: ['*/a.json']}] => path name "*/a.json" is not valid
 ec2_sd_configs: [{zone: a}] => unknown key `zone`
 "#;
 
-/// What is told of files with these sections.
+/// What is reported for files with these sections.
 const MISTAKES: &str = r#"
 scrape_configs:\n- static_configs: [] => 2:3: job_name is empty
 scrape_configs:\n- job_name: a\n- job_name: b\n- job_name: a => 4:3: found multiple scrape configs with job name "a"

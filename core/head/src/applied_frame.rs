@@ -157,7 +157,7 @@ pub const fn why_refused(reason: RejectReason) -> &'static str {
     }
 }
 
-/// What the sender is told of a refused sample. Its series may have no labels any more, or no ref yet.
+/// The error message for a refused sample. Its series may have no labels any more, or no ref yet.
 #[must_use]
 pub fn refusal_text(
     why: &str,

@@ -78,7 +78,7 @@ impl State {
         }
         self.progress.last_unseen = self.progress.epoch;
         // For whoever has kept an answer nothing has changed: the archive has these samples. From when on they are all
-        // here is told to everybody who asks.
+        // here is reported to every reader.
         self.forget_unused(store)
     }
 

@@ -93,7 +93,7 @@ impl RejectReason {
         Self::ALL.into_iter().find(|reason| reason.id() == id)
     }
 
-    /// Whether the sender is told. Exemplars are extras: a Prometheus that sends one twice, or late,
+    /// Whether it is reported to the sender. Exemplars are extras: a Prometheus that sends one twice, or late,
     /// would otherwise see its samples refused.
     #[must_use]
     pub const fn fails_the_request(self) -> bool {

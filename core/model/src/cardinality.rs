@@ -59,7 +59,7 @@ pub struct Count {
 /// What some partitions have of a tenant's series, as far as it was counted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PartialCardinality {
-    /// Active series. This number and the next two are told with the first names only.
+    /// Active series. This number and the next two are returned with the first names only.
     pub series: u64,
     /// Chunks that are still written to.
     pub open_chunks: u64,

@@ -74,7 +74,7 @@ pub struct Selector {
     pub span: Span,
 }
 
-/// How a counter is told from other metrics.
+/// How a counter is distinguished from other metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum CounterSign {
     /// By the end of its name.
@@ -90,7 +90,7 @@ pub enum HistogramReading {
     /// Everything.
     #[default]
     Whole,
-    /// Count and sum; whether there was a reset is told by the hint.
+    /// Count and sum; whether there was a reset is indicated by the hint.
     Stats,
 }
 

@@ -70,7 +70,7 @@ impl Local<'_> {
     /// Runs `program`.
     ///
     /// # Errors
-    /// What the query's user is told.
+    /// What is reported to the query's user.
     pub fn run(&self, program: &Program) -> Result<LocalResult, OpError> {
         program
             .annotations

@@ -65,7 +65,7 @@ pub struct RemainingLimits {
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{failure}")]
 pub struct OpError {
-    /// What the user is told.
+    /// What is reported to the user.
     pub failure: Failure,
     /// The part of the query that is to blame, if one is.
     pub span: Option<Span>,

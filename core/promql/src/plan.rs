@@ -169,7 +169,7 @@ pub struct PlanContext<'a> {
     /// Whether functions of counters look at start timestamps: Prometheus' feature
     /// `use-start-timestamps`.
     pub uses_starts: bool,
-    /// How a counter is told from other metrics, for annotations.
+    /// How a counter is distinguished from other metrics, for annotations.
     pub counters: CounterSign,
     /// What partitions compute.
     pub pushdown: Pushdown,

@@ -1,4 +1,4 @@
-//! What a gateway knows of HA pairs, and what it does with their requests. Pure: time is told.
+//! What a gateway knows of HA pairs, and what it does with their requests. Pure: the time is passed in.
 //!
 //! | the replica of a request is | then the request is |
 //! |---|---|
@@ -24,7 +24,7 @@ use super::held::HeldRequest;
 
 /// The most pairs that a gateway knows; twice what the meta group elects for.
 const PAIRS_MAX: usize = 20_000;
-/// Replicas of a pair that are told of in one report.
+/// Replicas of a pair that are listed in one report.
 const REPLICAS_MAX: usize = 8;
 /// Pairs in one report.
 const SIGHTINGS_MAX: usize = 1_000;

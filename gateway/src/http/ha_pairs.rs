@@ -198,7 +198,7 @@ impl WriteApi {
 }
 
 impl WriteOutcome {
-    /// What a sender is told of a request that another replica has brought.
+    /// The response to a request that another replica has brought.
     pub(super) fn of_duplicate(sent: Written) -> Self {
         Self { sent, written: Some(sent), ..Self::default() }
     }

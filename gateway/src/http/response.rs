@@ -1,4 +1,4 @@
-//! What a sender is told of a write that is not stored, or not all of it.
+//! The response to a write that is not stored, or not all of it.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};

@@ -61,7 +61,7 @@ async fn each_instant_of_a_target_makes_one_sample() {
     }
 }
 
-/// Answers of broken targets by path, and what is told of them. `URL` stands for the target's.
+/// Answers of broken targets by path, and what is reported for them. `URL` stands for the target's.
 const BROKEN: [(&str, &str, &str); 11] = [
     (
         "/404",

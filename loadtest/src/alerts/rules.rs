@@ -1,4 +1,4 @@
-//! The rules, and who is told of their alerts.
+//! The rules, and who is notified of their alerts.
 
 use std::net::SocketAddr;
 
@@ -6,7 +6,7 @@ use super::HOSTS;
 use crate::fleet::Fleet;
 
 const RULES_PER_GROUP: u32 = 20;
-/// New alerts belong to so many hosts. Each has a rule, and people are told of its alerts in one message.
+/// New alerts belong to so many hosts. Each has a rule, and people are notified of its alerts in one message.
 pub(super) const STORM_HOSTS: u32 = 100;
 const STORM_HOSTS_PER_GROUP: u32 = 10;
 /// How long new alerts of a host wait for others.

@@ -23,7 +23,7 @@
 //!
 //! A large read is divided into ranges of series, which run in parallel and on other queriers (`tiers/shards.rs`).
 //!
-//! The result cache keeps such answers, too: `client/resume.rs` tells how many of their steps stand.
+//! The result cache keeps such answers, too: `client/resume.rs` describes how many of their steps stand.
 //!
 //! Deletes are applied on each side: by the partitions, and by [`::archive::select`] with the list in the store.
 //!

@@ -34,7 +34,7 @@ pub(super) struct FlushTerms {
     pub(super) at_ms: TimestampMs,
     /// When the group was due for the first time.
     pub(super) first_flush_ms: TimestampMs,
-    /// Nobody knows whether alerts have ended: only those are told that fire.
+    /// Nobody knows whether alerts have ended: only firing ones are sent.
     pub(super) firing_only: bool,
     pub(super) withheld: Withheld,
     pub(super) outage: Option<LastOutage>,
@@ -223,7 +223,7 @@ impl TenantAlerts {
             let mut update = decide(last, alerts, &notice_terms, terms.at_ms)?;
             update.alerts = flushed(update.alerts, terms.at_ms);
             if let Some(last) = last.filter(|_| terms.firing_only) {
-                // Those that may have ended are told of later.
+                // Those that may have ended are sent later.
                 for (alert, starts_at_ms) in &last.firing {
                     update.notice.firing.entry(*alert).or_insert(*starts_at_ms);
                 }

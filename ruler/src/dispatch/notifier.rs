@@ -1,4 +1,4 @@
-//! Tells receivers, and writes what they know.
+//! Notifies receivers, and writes what they know.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,7 +50,7 @@ enum Told {
     CutOff,
 }
 
-/// Tells the receivers of one tenant in one term.
+/// Notifies the receivers of one tenant in one term.
 #[derive(Debug, Clone)]
 pub(super) struct Notifier {
     pub(super) context: Context,
@@ -112,7 +112,7 @@ impl Notifier {
             let delivery = self.track(delivery, &name, flush.interval());
             let delivered = tokio::select! {
                 biased;
-                // Whoever owns the tenant by then tells it.
+                // Whoever owns the tenant by then sends it.
                 () = self.lease_lost(), if !is_alone => return Told::CutOff,
                 delivered = delivery => delivered,
             };

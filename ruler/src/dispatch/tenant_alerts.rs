@@ -52,7 +52,7 @@ pub(crate) struct TenantAlerts {
     touched: BTreeSet<GroupId>,
 }
 
-/// Alerts that one receiver is told of together.
+/// Alerts that one receiver is notified of together.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct GroupId {
     /// The number of the route in the tree.
@@ -245,12 +245,12 @@ impl TenantAlerts {
         self.alerts.get(&Fingerprint::of(&with_added(labels, &self.routing.external_labels)))
     }
 
-    /// Who is told of a group.
+    /// Who is notified of a group.
     pub(crate) fn receiver(&self, id: &GroupId) -> Option<&Receiver> {
         self.routing.route(id.route).map(|(_, receiver)| receiver)
     }
 
-    /// The time intervals because of which nobody is told of a group.
+    /// The time intervals because of which nobody is notified of a group.
     pub(crate) fn muted_by(&self, id: &GroupId, now_ms: TimestampMs) -> Vec<String> {
         let route = self.routing.route(id.route);
         route.map(|(route, _)| self.routing.intervals.muted_by(route, now_ms)).unwrap_or_default()

@@ -126,7 +126,7 @@ impl TenantDispatcher {
                     true => self.timers.put_back(&id),
                     false => self.finish(&id),
                 },
-                // If it fails, the next ruler takes these groups for new ones, and tells nobody twice all the same.
+                // If it fails, the next ruler takes these groups for new ones, and notifies nobody twice all the same.
                 Some(written) = writes.next() => {
                     if let Err(error) = written {
                         debug!(%error, "failed to write start times of alert groups");

@@ -1,4 +1,4 @@
-//! A dispatcher with records in memory, a clock that follows the runtime's, and receivers that only remember what they are told.
+//! A dispatcher with records in memory, a clock that follows the runtime's, and receivers that only remember their notifications.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ pub(crate) struct Receivers {
     /// The integration that keeps its thread busy until another one has been told.
     pub(crate) busy: Mutex<Option<usize>>,
     has_told: Condvar,
-    /// Held by whoever is told, if that is one at a time.
+    /// Held by whoever is notified, if that is one at a time.
     line: tokio::sync::Mutex<()>,
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct Told {
 struct Receiving {
     receivers: Arc<Receivers>,
     clock: TestClock,
-    /// Whether one is told at a time.
+    /// Whether one is notified at a time.
     is_in_line: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What people are told and when, in the cases that Alertmanager's own acceptance tests have, to the tenth of a second.
+//! Which notifications are sent and when, in the cases that Alertmanager's own acceptance tests have, to the tenth of a second.
 
 mod faults;
 mod outages;

@@ -2,7 +2,7 @@
 //!
 //! - No running ruler has the file. All are asked, so their names do not matter; one that does not answer may have it.
 //! - This node has had the file ([`holders`]). One that never had it knows nothing of it, and the others may only be down.
-//! - This node could have found the file, and did not. A node that finds no rule files where it is told to look, or is not
+//! - This node could have found the file, and did not. A node that finds no rule files where it is configured to look, or is not
 //!   told to look at all, has a missing input: it removes nothing, unless it looks into the very folder that had the file.
 //!
 //! An empty file counts as one that the node could have found, and did not.

@@ -5,7 +5,7 @@
 //!                                                                     └─ refused: another ruler owns the group
 //! ```
 //!
-//! In this order nothing is told that is not recorded, and the next rule sees what this one has stored. An evaluation that is
+//! In this order nothing is sent that is not recorded, and the next rule sees what this one has stored. An evaluation that is
 //! refused leaves nothing behind but the alerts that it had recorded by then.
 
 mod expressions;

@@ -45,7 +45,7 @@ pub(crate) enum Flaw {
     Hangs(&'static str),
     /// This ruler owns nothing.
     OwnsNothing,
-    /// A receiver is told once the one before it has answered.
+    /// A receiver is notified once the one before it has answered.
     OneAtATime,
 }
 

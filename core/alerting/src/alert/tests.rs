@@ -1,4 +1,4 @@
-//! Alerts as records, and as others are told of them.
+//! Alerts as records, and as they are sent to Alertmanagers.
 
 use expect_test::expect;
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::matchers::{self, MatcherLines, RegexMatchers, ValueMatchers};
 
-/// While an alert fires that meets the conditions of the source, nobody is told of those that meet the target's and have
+/// While an alert fires that meets the conditions of the source, nobody is notified of those that meet the target's and have
 /// the same values of some labels.
 #[derive(Debug, Clone, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]

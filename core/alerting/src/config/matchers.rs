@@ -1,6 +1,6 @@
 //! Matchers in the three ways in which `alertmanager.yml` may write them: `match`, `match_re`, `matchers`.
 //!
-//! They are compiled while the file is read, so that a mistake is told with its place.
+//! They are compiled while the file is read, so that an error is reported with its location.
 
 use std::collections::BTreeMap;
 

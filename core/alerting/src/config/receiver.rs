@@ -283,7 +283,7 @@ impl Integration {
         }
     }
 
-    /// Whether it is told of alerts that have ended.
+    /// Whether it is notified of resolved alerts.
     #[must_use]
     pub fn sends_resolved(&self) -> bool {
         let own = by_http!(self, own => own.send_resolved, mail => mail.send_resolved);

@@ -12,9 +12,9 @@ use super::matchers::{self, MatcherLines, RegexMatchers, ValueMatchers};
 #[derive(Debug, Clone, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Route {
-    /// The name of who is told.
+    /// The name of the receiver.
     pub receiver: Option<Spanned<String>>,
-    /// Alerts with equal values of these labels are told together; `...` stands for all labels.
+    /// Alerts with equal values of these labels are grouped into one notification; `...` stands for all labels.
     pub group_by: Option<Vec<String>>,
     /// Labels that an alert must have. Old.
     pub r#match: Option<ValueMatchers>,
@@ -22,7 +22,7 @@ pub struct Route {
     pub match_re: Option<RegexMatchers>,
     /// Conditions that an alert has to meet.
     pub matchers: Option<MatcherLines>,
-    /// When nobody is told.
+    /// When notifications are muted.
     pub mute_time_intervals: Option<Vec<Spanned<String>>>,
     /// When somebody is; always, unless given.
     pub active_time_intervals: Option<Vec<Spanned<String>>>,
@@ -34,7 +34,7 @@ pub struct Route {
     pub group_wait: Option<Period>,
     /// How long the next ones wait; 5 min unless given.
     pub group_interval: Option<Period>,
-    /// After what time people are told again; 4 h unless given.
+    /// How long to wait before a notification is repeated; 4 h unless given.
     pub repeat_interval: Option<Period>,
     /// What notifications by this route are labelled with: templates.
     pub labels: Option<LabelSet>,

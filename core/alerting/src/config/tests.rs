@@ -1,4 +1,4 @@
-//! Files of Alertmanager's own tests (`config/config_test.go`), what is told of them, and the file that comes with Varve.
+//! Files of Alertmanager's own tests (`config/config_test.go`), the errors reported for them, and the file that comes with Varve.
 
 use expect_test::expect;
 use model::Labels;

@@ -33,7 +33,7 @@ fn alerts(firing: &[u64], resolved: &[u64]) -> Vec<PostedAlert> {
     firing.iter().map(|number| alert(*number, false)).chain(resolved).collect()
 }
 
-/// What was told some minutes ago.
+/// What was sent some minutes ago.
 fn notice(minutes: i64, firing: &[u64], resolved: &[u64]) -> NotificationLogEntry {
     let told = |numbers: &[u64]| {
         let alerts = numbers.iter().map(|number| alert(*number, false));
@@ -49,7 +49,7 @@ fn notice(minutes: i64, firing: &[u64], resolved: &[u64]) -> NotificationLogEntr
     }
 }
 
-/// What was told last, which alerts fire and have ended, whether people hear of ends, and what they are told.
+/// The last notification, the firing and resolved alerts, whether resolved ones are sent, and the expected result.
 type Case = (Option<NotificationLogEntry>, [&'static [u64]; 2], bool, Option<NotificationReason>);
 
 #[test]
@@ -69,7 +69,7 @@ fn people_are_told_of_changes_and_again_after_a_while() {
         (Some(notice(9, &[1, 2], &[2, 3])), [&[1], &[2, 3]], true, None),
         (Some(notice(9, &[1, 2], &[3])), [&[], &[1, 2, 3]], false, Some(AllResolved)),
         (Some(notice(9, &[1, 2], &[3])), [&[], &[1, 2, 3]], true, Some(AllResolved)),
-        // What is there was never told, and what was told is muted.
+        // What is there was never sent, and what was sent is muted.
         (Some(notice(9, &[1], &[])), [&[], &[2]], true, None),
         // All that there is, is muted.
         (Some(notice(11, &[1, 2], &[])), [&[], &[]], true, None),

@@ -32,7 +32,7 @@ pub struct Mail {
     pub html: Option<String>,
 }
 
-/// The mail that tells of a notification.
+/// The email for a notification.
 ///
 /// # Errors
 /// When a template fails.

@@ -22,7 +22,7 @@ pub struct Requests<'a> {
     kept: BTreeMap<String, String>,
 }
 
-/// Says what a service is told next.
+/// Decides what is sent to a service next.
 pub(super) trait Dialogue: Send {
     /// The next request, after an answer with this body; `None` if all is said. It is called once for each request.
     ///

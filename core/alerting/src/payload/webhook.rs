@@ -10,7 +10,7 @@ use super::{HttpMessage, PayloadError, message_key};
 use crate::config::receiver::webhook::Webhook;
 use crate::notification::Notification;
 
-/// Tells the receiver of a repeated message that it has seen it.
+/// Lets the receiver detect a repeated message.
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// Of the body.

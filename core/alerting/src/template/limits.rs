@@ -41,7 +41,7 @@ impl Limits {
     /// Each result of each rule expands its labels and annotations at each evaluation.
     pub(super) const RULE: Self = Self { bytes: 64 << 10, steps: 100_000 };
 
-    /// A notification must reach people however many alerts it tells of.
+    /// A notification must reach people however many alerts it contains.
     pub(super) const NOTIFICATION: Self = Self { bytes: 16 << 20, steps: 20_000_000 };
 
     /// For passes over a template that do not execute it.

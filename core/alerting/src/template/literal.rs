@@ -111,7 +111,7 @@ fn parse_hex_float(text: &str) -> Option<f64> {
     (!whole.is_empty() || !fraction.is_empty()).then(|| value * f64::from(exponent).exp2())
 }
 
-/// Reads an integer in the base that its prefix tells.
+/// Reads an integer in the base that its prefix indicates.
 fn parse_int(text: &str) -> Option<i128> {
     let plain = without_underscores(text)?;
     let digits = plain.strip_prefix(['+', '-']).unwrap_or(&plain);

@@ -49,7 +49,7 @@ pub fn shipments_due(
     }
     let to = closed.last();
     let mut days: BTreeMap<Day, ClosedDay> = closed.iter().collect();
-    // A day without samples is told, too: nobody else knows that there are none. One tells of all before it.
+    // A day without samples is reported, too: nobody else knows that there are none. One covers all before it.
     let past = Day::of(to.before_ms).previous();
     if past > archived {
         days.entry(past).or_insert(ClosedDay { changed: 0, received: Closing::NONE });

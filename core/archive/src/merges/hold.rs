@@ -18,7 +18,7 @@ pub(crate) fn is_hold(object: &[u8]) -> bool {
 pub struct HeldMerge {
     /// Its number. It is the next one in the new place.
     pub number: u64,
-    /// Whether readers are told already that the archive has moved.
+    /// Whether readers have already been notified that the archive has moved.
     pub is_left: bool,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! `object_store` has one, too, but never syncs what it writes, and a commit that a power cut takes back would name
 //! files that ingesters have given up. Here an object is complete and on disk before it has a name, and so is the name
-//! before anybody is told. Objects never change in place.
+//! before a write returns. Objects never change in place.
 //!
 //! ```text
 //!  write ─► .unfinished/<uuid> ─► sync ─► link as tenants/…/0007.json, which fails if it is there ─► sync the folder

@@ -188,7 +188,7 @@ fn sort_some<T: Ord>(list: &mut Vec<T>, limit: usize) {
 }
 
 impl NodeError {
-    /// What the user is told if nothing helps.
+    /// The error for the user if nothing helps.
     #[must_use]
     pub fn into_failure(self) -> Failure {
         match self {

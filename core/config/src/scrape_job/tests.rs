@@ -125,7 +125,7 @@ fn relative_paths_begin_at_the_file_that_names_them() {
     assert_eq!(job.failure_log.as_deref(), Some(Path::new("conf/failures.log")));
 }
 
-/// Its place is told, and what it says is not guessed.
+/// Its location is reported, and what it says is not guessed.
 #[test]
 fn a_job_with_a_mistake_is_left_out_and_the_others_stay() {
     let text = "scrape_configs:\n- job_name: a\n- job_name: b\n  honor_label: true\n- job_name: c\n- job_name: a\n- [1]\n- job_name: d\n";

@@ -1,7 +1,7 @@
 //! What makes the series of a tenant so many, over some heads of a node. Only those in memory count.
 //!
 //! Label name by label name, so that only the values of one are gathered at a time, and one head's lock is held
-//! no longer than it takes to read them there. [`CardinalityMerger`] puts together what is told here, be it of one node
+//! no longer than it takes to read them there. [`CardinalityMerger`] puts together what is reported here, be it of one node
 //! or of many.
 
 use std::collections::BTreeSet;

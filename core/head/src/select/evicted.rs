@@ -214,7 +214,7 @@ pub(crate) fn visit_found(
     Ok(())
 }
 
-/// What a query is told when the state store fails it.
+/// The error of a query when the state store fails it.
 pub(crate) fn unreadable(error: &StorageError) -> OpError {
     OpError::new(FailureKind::Corrupt, "err-varve-storage", error.to_string())
 }

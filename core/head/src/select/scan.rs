@@ -480,7 +480,7 @@ pub(crate) fn in_range(
     })
 }
 
-/// What a query is told that has found a series which its own partition has by now, before its labels were read. It asks
+/// The error of a query that has found a series which its own partition has by now, before its labels were read. It asks
 /// all partitions anew. So it does for one that retention has dropped, which is as rare.
 pub(crate) fn has_moved() -> OpError {
     OpError::new(

@@ -35,7 +35,7 @@ enum Step {
     Ship {
         day: usize,
     },
-    /// The partition is told of one of the shipments; days up to one leave.
+    /// The partition is notified of one of the shipments; days up to one leave.
     Receive {
         shipment: usize,
         leaves: i64,

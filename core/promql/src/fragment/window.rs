@@ -30,7 +30,7 @@ pub enum Window {
         args: Vec<ScalarOperand>,
         /// Where the function's first argument stands, for annotations.
         span: Span,
-        /// How a counter is told from other metrics, for annotations.
+        /// How a counter is distinguished from other metrics, for annotations.
         counters: CounterSign,
     },
     /// The samples of `(t − range, t]` themselves; the grid has one step, and there is neither
@@ -101,7 +101,7 @@ impl Window {
         }
     }
 
-    /// How a counter is told from other metrics.
+    /// How a counter is distinguished from other metrics.
     #[must_use]
     pub const fn counters(&self) -> CounterSign {
         match self {

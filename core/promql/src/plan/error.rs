@@ -33,13 +33,13 @@ pub enum PlanError {
     /// An argument that no query can do anything with, or more steps than the query has memory for.
     #[error("{failure}")]
     Refused {
-        /// What the user is told.
+        /// What is reported to the user.
         failure: Failure,
     },
 }
 
 impl PlanError {
-    /// What the user of the query `text` is told.
+    /// What is reported to the user of the query `text`.
     #[must_use]
     pub fn failure(&self, text: &str) -> Failure {
         let invalid = |what: String| {

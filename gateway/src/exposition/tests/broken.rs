@@ -1,4 +1,4 @@
-//! Pages that fail, and what their owners are told.
+//! Pages that fail, and their error messages.
 
 use expect_test::{Expect, expect};
 

@@ -46,7 +46,7 @@ impl Gateway {
         decision
     }
 
-    /// What the leader is told: replicas, and for how many seconds they have been silent.
+    /// What is reported to the leader: replicas, and for how many seconds they have been silent.
     fn due(&mut self, second: u64) -> Vec<(String, u64)> {
         let sightings = self.known.take_due(self.at(second));
         let replicas = sightings.iter().flat_map(|sighting| &sighting.replicas);

@@ -1,4 +1,4 @@
-//! What a sender is told of a series that does not keep to remote write 2.0; Prometheus' words.
+//! The error message for a series that does not keep to remote write 2.0; Prometheus' words.
 
 use std::fmt::Write;
 

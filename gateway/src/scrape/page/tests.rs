@@ -1,4 +1,4 @@
-//! Pages through the whole store, over partitions in memory: what is stored of them, and what is told.
+//! Pages through the whole store, over partitions in memory: what is stored of them, and what is reported.
 
 mod labels;
 mod limits;

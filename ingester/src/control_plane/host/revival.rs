@@ -17,7 +17,7 @@ use crate::control_plane::quarantine::Cooldown;
 use crate::error::Error;
 use crate::meta::access::MetaAccess;
 
-/// What a person is told who asks whether the node is ready.
+/// The reason that the readiness endpoint reports.
 const WORRY: &str = "it receives no cluster updates because its replica of the meta group has stopped; see the log \
      for the cause";
 

@@ -1,4 +1,4 @@
-//! Which replicas of HA pairs send something, and who has to be elected therefore. Pure: time is told.
+//! Which replicas of HA pairs send something, and who has to be elected therefore. Pure: the time is passed in.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

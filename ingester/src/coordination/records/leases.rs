@@ -1,4 +1,4 @@
-//! The rulers that are there, and which of them owns which unit. Pure: time is told.
+//! The rulers that are there, and which of them owns which unit. Pure: the time is passed in.
 //!
 //! | | what becomes of its units |
 //! |---|---|

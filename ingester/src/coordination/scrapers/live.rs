@@ -1,4 +1,4 @@
-//! The gateways that are there, and what has to become of the lists when one comes or goes. Pure: time is told.
+//! The gateways that are there, and what has to become of the lists when one comes or goes. Pure: the time is passed in.
 //!
 //! | | from when on | who waits |
 //! |---|---|---|

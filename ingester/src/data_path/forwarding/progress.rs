@@ -75,7 +75,7 @@ impl StorageProgress {
 }
 
 impl ForwardingProgress {
-    /// What others are told.
+    /// What is reported to others.
     pub(crate) fn report(&self) -> Vec<ForwardedStorage> {
         let known = self.0.lock();
         let reports = known.storages.iter().map(|storage| storage.report());

@@ -15,7 +15,7 @@ pub(super) struct Refused {
     by_reason: Vec<(RejectReason, u32)>,
     /// The first refused sample; `None` when only exemplars were refused.
     pub(super) first: Option<FirstRefused>,
-    /// What the sender is told of the first one.
+    /// The error message for the first one.
     pub(super) text: Option<String>,
     /// What was taken out because it is stored already.
     written: Written,

@@ -84,7 +84,7 @@ impl CommandArgs {
 }
 
 impl WaitArgs {
-    /// The node that is told.
+    /// The node that receives the command.
     pub(crate) const fn server(&self) -> &Server {
         &self.server
     }

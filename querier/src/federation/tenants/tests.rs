@@ -219,7 +219,7 @@ proptest! {
                     let [federated, labeled] = sides.ask(|| get(path, parameters)).await;
                     let [left, right] = [&federated.1, &labeled.1]
                         .map(|body| serde_json::from_slice::<Value>(body).unwrap());
-                    // Which of several mistakes is told depends on which rows come first.
+                    // Which of several errors is reported depends on which rows come first.
                     let is_equal = match federated.0 {
                         200 => labeled.0 == 200 && are_close(&left, &right),
                         status => labeled.0 == status && left["errorType"] == right["errorType"],

@@ -144,7 +144,7 @@ impl Cover {
         self.approximation.map_or(TimestampMs::MIN, |it| it.until.end_ms())
     }
 
-    /// What the user is told about the selector at `span`.
+    /// What is reported to the user about the selector at `span`.
     pub(super) fn annotation(&self, span: Span) -> Option<Annotation> {
         Some(self.approximation?.annotation(span))
     }

@@ -6,7 +6,7 @@ use crate::testing::flaws::Flaw;
 
 const ROUTE: &str = "group_by: [], group_wait: 1s, group_interval: 10s";
 
-/// What people are told if their ruler dies, and another takes over.
+/// The notifications if a ruler dies, and another takes over.
 async fn told_after_a_crash(flaws: &[Flaw]) -> Vec<String> {
     let site = Site::start_with(&config(ROUTE, &[""], ""), flaws).await;
     site.at(1.0).await;
@@ -51,7 +51,7 @@ async fn a_message_of_which_nobody_knows_whether_it_arrived_comes_once_more_as_t
     assert_ne!(numbers, [numbers[0]; 2]);
 }
 
-/// What people are told by a ruler that hears late of what others write. One of these takes a silence just before a
+/// The notifications from a ruler that hears late of what others write. One of these takes a silence just before a
 /// flush.
 async fn told_under_a_silence(flaws: &[Flaw]) -> Vec<String> {
     let each_second = "group_by: [], group_wait: 1s, group_interval: 1s, repeat_interval: 1ms";
@@ -75,7 +75,7 @@ async fn a_silence_holds_for_every_flush_after_its_answer_whoever_gave_that() {
     assert_ne!(told_under_a_silence(&[Flaw::Overlooks("silence/")]).await, expected);
 }
 
-/// What people are told of an alert that ends and comes back while it is silenced.
+/// The notifications of an alert that ends and comes back while it is silenced.
 async fn told_of_an_alert_that_comes_back(flaws: &[Flaw]) -> Vec<String> {
     let site = Site::start_with(&config(ROUTE, &[""], ""), flaws).await;
     site.at(1.0).await;
@@ -98,7 +98,7 @@ async fn an_alert_that_came_back_under_a_silence_is_news_after_it() {
     assert_ne!(told_of_an_alert_that_comes_back(&[Flaw::NoStarts]).await, expected);
 }
 
-/// What two receivers are told, of which the first one refuses for some seconds.
+/// The notifications of two receivers, of which the first one refuses for some seconds.
 async fn told_beside_one_that_refuses(flaws: &[Flaw]) -> Vec<String> {
     let route = "group_wait: 1s, group_interval: 1s, repeat_interval: 3s";
     let site = Site::start_with(&config(route, &["", ""], ""), flaws).await;

@@ -1,4 +1,4 @@
-//! What people are told while rulers and the records come and go.
+//! Which notifications are sent while rulers and the records come and go.
 
 use std::collections::HashSet;
 

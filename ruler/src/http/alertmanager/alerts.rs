@@ -46,7 +46,7 @@ pub(super) struct ShownReceiver {
     name: String,
 }
 
-/// Why people are told of an alert, or are not.
+/// Why people are notified of an alert, or are not.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct AlertStatus {

@@ -89,7 +89,7 @@ impl Refusal {
         Self { status: StatusCode::BAD_REQUEST, id: Self::BAD_REQUEST, body }
     }
 
-    /// There is no silence with an id. A POST is told so, a GET finds nothing.
+    /// There is no silence with an id. A POST gets this error, a GET finds nothing.
     pub(super) fn no_silence(text: Option<String>) -> Self {
         let body = text.map(Value::String);
         Self { status: StatusCode::NOT_FOUND, id: "err-varve-no-such-silence", body }

@@ -1,4 +1,4 @@
-//! `GET /alerts/groups`: the alerts as receivers are told of them.
+//! `GET /alerts/groups`: the alerts as receivers are notified of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::query::AlertQuery;
 use super::tenant_of;
 use crate::dispatch::Dispatcher;
 
-/// Alerts that one receiver is told of together, in Alertmanager's order.
+/// Alerts that one receiver is notified of together, in Alertmanager's order.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ShownGroup {

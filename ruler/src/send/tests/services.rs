@@ -1,4 +1,4 @@
-//! Services that are asked before they are told, or want a signature: what becomes of their answers.
+//! Services that are queried before they are notified, or want a signature: what becomes of their answers.
 
 use super::*;
 

@@ -10,7 +10,7 @@ use super::Settings;
 use super::values::{HttpConfig, has_secret, inherit_secret, not_both};
 use crate::config::global::Global;
 
-/// An account at Opsgenie, and who is told there. All texts are templates.
+/// An account at Opsgenie, and who is notified there. All texts are templates.
 #[expect(missing_docs, reason = "these are Alertmanager's own keys; its manual describes them")]
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]

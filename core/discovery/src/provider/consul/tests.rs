@@ -117,7 +117,7 @@ async fn a_registry_that_fails_removes_nothing() {
     registry.send_modify(|registry| {
         *registry = Registry { index: registry.index + 1, is_broken: true, ..Registry::default() };
     });
-    // Nobody is told of a failure that changes nothing.
+    // Nobody is notified of a failure that changes nothing.
     while found.borrow().failure().is_none() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

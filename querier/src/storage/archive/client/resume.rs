@@ -8,7 +8,7 @@
 //!
 //! **A step stands while every sample that it looks at does.** Partitions tell of each sample that has come, also of
 //! latecomers for days that have left. A day that leaves is no change, since the archive has the same samples: of two
-//! values for one timestamp the first one stays on both sides. What partitions cannot know is told by the version of a
+//! values for one timestamp the first one stays on both sides. What partitions cannot know is indicated by the version of a
 //! day: that it was merged again, or is in no tier any more. A day that has joined the archive since is no change, either.
 //!
 //! Both are asked before anything is computed. What comes in between may be in the answer already, and then counts as a

@@ -36,7 +36,7 @@ struct ServerState {
     events: Vec<(u64, String, Value)>,
     /// Changes up to this version are forgotten.
     forgotten: u64,
-    /// Whether that is told by an event, rather than by the status.
+    /// Whether that is reported by an event, rather than by the status.
     is_told_by_event: bool,
     cuts_next_event: bool,
     /// Counts up when all watches have to end.
