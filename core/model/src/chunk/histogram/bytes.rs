@@ -78,8 +78,23 @@ impl FieldReader<'_> {
         numbers: Numbers,
     ) -> Option<()> {
         let Histogram { count, zero_count, positive, negative, .. } = histogram;
-        let (mut totals, mut at) = ([*count, *zero_count], 0);
-        for part in [&mut totals[..], &mut positive.counts[..], &mut negative.counts[..]] {
+        let mut totals = [*count, *zero_count];
+        let parts = [&mut totals[..], &mut positive.counts[..], &mut negative.counts[..]];
+        self.row(parts, was_whole, numbers)?;
+        [*count, *zero_count] = totals;
+        Some(())
+    }
+
+    /// As [`FieldReader::numbers`], for a row that consists of `parts`.
+    #[inline]
+    pub(super) fn row<const N: usize>(
+        &mut self,
+        parts: [&mut [f64]; N],
+        was_whole: bool,
+        numbers: Numbers,
+    ) -> Option<()> {
+        let mut at = 0;
+        for part in parts {
             if numbers == Numbers::Whole && !was_whole {
                 part.iter_mut().for_each(|number| *number = to_float(whole(*number).unwrap_or(0)));
             }
@@ -90,7 +105,6 @@ impl FieldReader<'_> {
             // A run can continue in the next part.
             at = end - part.len();
         }
-        [*count, *zero_count] = totals;
         (at == 0).then_some(())
     }
 

@@ -156,24 +156,16 @@ impl Columns {
         true
     }
 
-    /// Appends the newest sample of `state`, under the last of the layouts.
+    /// Appends the newest sample of `state`, under the last of the layouts. Its numbers begin at `first_number`.
     #[inline]
-    fn push_newest(&mut self, state: &State, flags: u8) {
-        let Histogram { count, zero_count, sum, positive, negative, .. } = &state.histogram;
+    fn push_newest(&mut self, state: &State, flags: u8, first_number: usize) {
         self.timestamps_ms.push(state.timestamp_ms);
         self.starts_ms.push(start_ms(state, flags));
-        self.sums.push(if state.is_stale { stale_nan() } else { *sum });
+        self.sums.push(if state.is_stale { stale_nan() } else { state.histogram.sum });
         self.hints.push(hint(flags));
         let layout = self.layouts.len().saturating_sub(1);
         self.layout_idx.push(u32::try_from(layout).unwrap_or(u32::MAX));
-        self.first_number.push(self.numbers.len());
-        if !state.is_stale {
-            self.numbers.extend([*count, *zero_count]);
-            self.numbers.extend_from_slice(&positive.counts);
-            if !negative.is_empty() {
-                self.numbers.extend_from_slice(&negative.counts);
-            }
-        }
+        self.first_number.push(first_number);
     }
 }
 
@@ -196,22 +188,43 @@ pub fn decode_range(
     range: TimeRange,
     columns: &mut Columns,
 ) -> Result<(), HistogramChunkError> {
-    let mut has_new_layout = false;
-    replay(chunk, &mut State::default(), |state, flags| {
-        has_new_layout |= flags & flag::LAYOUT != 0;
+    // The newest row is decoded in place, at the end of the numbers. The next one overwrites it unless it is kept.
+    let (mut row, mut is_kept, mut has_new_layout) = (columns.numbers.len(), false, false);
+    let decoded = read_samples(chunk, &mut State::default(), |reader, state| {
+        let flags = read_up_to_numbers(reader, state)?;
         if state.timestamp_ms > range.end_ms {
-            return false;
+            return Some(false);
         }
-        if state.timestamp_ms >= range.start_ms {
-            if !state.is_stale && std::mem::take(&mut has_new_layout) {
+        let is_wanted = state.timestamp_ms >= range.start_ms;
+        let next_row = if is_kept { columns.numbers.len() } else { row };
+        if !state.is_stale {
+            if flags & flag::LAYOUT != 0 {
+                let Histogram { positive, negative, .. } = &state.histogram;
+                let buckets = positive.counts.len() + negative.counts.len();
+                columns.numbers.truncate(next_row);
+                columns.numbers.resize(next_row + 2 + buckets, 0.0);
+                has_new_layout = true;
+            } else if is_kept {
+                columns.numbers.extend_from_within(row..);
+            }
+            (row, is_kept) = (next_row, is_wanted);
+            let (was_whole, numbers) = next_numbers(state, flags)?;
+            reader.row([&mut columns.numbers[row..]], was_whole, numbers)?;
+            if is_wanted && std::mem::take(&mut has_new_layout) {
                 let mut layout = Histogram::default();
                 copy_layout(&state.histogram, &mut layout);
                 columns.layouts.push(layout);
             }
-            columns.push_newest(state, flags);
         }
-        true
-    })
+        if is_wanted {
+            columns.push_newest(state, flags, next_row);
+        }
+        Some(true)
+    });
+    if !is_kept {
+        columns.numbers.truncate(row);
+    }
+    decoded
 }
 
 /// The timestamp of a chunk's first sample, without reading its value.
@@ -225,6 +238,22 @@ pub(super) fn replay(
     chunk: &[u8],
     state: &mut State,
     mut visit: impl FnMut(&State, u8) -> bool,
+) -> Result<(), HistogramChunkError> {
+    read_samples(chunk, state, |reader, state| {
+        let flags = read_up_to_numbers(reader, state)?;
+        if !state.is_stale {
+            let (was_whole, numbers) = next_numbers(state, flags)?;
+            reader.numbers(&mut state.histogram, was_whole, numbers)?;
+        }
+        Some(visit(state, flags))
+    })
+}
+
+/// Calls `read` for each sample of a chunk. It returns whether to continue, or `None` if the sample is damaged.
+fn read_samples(
+    chunk: &[u8],
+    state: &mut State,
+    mut read: impl FnMut(&mut FieldReader<'_>, &mut State) -> Option<bool>,
 ) -> Result<(), HistogramChunkError> {
     let Some(([version, high, low], body)) = chunk.split_first_chunk::<HEADER_BYTES>() else {
         return Err(HistogramChunkError::Damaged { bytes: chunk.len(), sample: 0 });
@@ -240,10 +269,10 @@ pub(super) fn replay(
     state.clear();
     for sample in 0..samples {
         let damaged = HistogramChunkError::Damaged { bytes: chunk.len(), sample };
-        let flags = read_sample(&mut reader, state).ok_or(damaged)?;
-        if !visit(state, flags) {
+        if !read(&mut reader, state).ok_or(damaged)? {
             return Ok(());
         }
+        state.samples += 1;
     }
     match reader.left() {
         0 => Ok(()),
@@ -251,17 +280,11 @@ pub(super) fn replay(
     }
 }
 
-/// Advances `state` by one sample, and returns its flags.
-fn read_sample(reader: &mut FieldReader<'_>, state: &mut State) -> Option<u8> {
-    let flags = read_up_to_numbers(reader, state)?;
-    if !state.is_stale {
-        let was_whole = state.numbers? == Numbers::Whole;
-        let numbers = if flags & flag::WHOLE == 0 { Numbers::Floats } else { Numbers::Whole };
-        reader.numbers(&mut state.histogram, was_whole, numbers)?;
-        state.numbers = Some(numbers);
-    }
-    state.samples += 1;
-    Some(flags)
+/// Notes the kind of a sample's numbers. Returns whether the previous ones were whole, and that kind; `None` without a layout.
+#[inline]
+fn next_numbers(state: &mut State, flags: u8) -> Option<(bool, Numbers)> {
+    let numbers = if flags & flag::WHOLE == 0 { Numbers::Floats } else { Numbers::Whole };
+    Some((state.numbers.replace(numbers)? == Numbers::Whole, numbers))
 }
 
 /// Reads a sample's flags, times, layout and sum, and returns the flags.
