@@ -27,6 +27,7 @@ mod quantile;
 mod reset;
 mod runs;
 mod side;
+mod sums;
 mod text;
 mod trim;
 
@@ -42,6 +43,7 @@ pub use classic::{ClassicError, ClassicHistogram};
 pub use integer::{DeltaSide, IntegerHistogram};
 pub use quantile::NanEffect;
 pub use side::IndexedBuckets;
+pub use sums::HistogramSums;
 pub use text::{GoFloat, LiteralError, OpenMetricsFloat};
 pub use trim::Keep;
 

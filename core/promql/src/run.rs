@@ -369,7 +369,12 @@ fn run_series(
             if builder.is_full() {
                 out.tile(builder.take()?)?;
             }
-            if !rows.compute(blocks, i, builder.push_row(*series))? {
+            let has_row = match rows.prepare_rates(blocks, i) {
+                true if fragment.maps.is_empty() => rows.push_rates(blocks, i, &mut builder)?,
+                true => rows.compute_rates(blocks, i, builder.push_row(*series))?,
+                false => rows.compute_windows(blocks, i, builder.push_row(*series))?,
+            };
+            if !has_row {
                 builder.pop_row();
             }
         }
@@ -422,8 +427,8 @@ fn fill_groups(
             row.histograms.clear();
             let has_row = match rows.prepare_rates(blocks, i) {
                 true if adds_rates => {
-                    let added = rows.visit_rates(blocks, i, |step, rate| {
-                        states.add_histogram((group, step), rate, metric, annotations, rt)
+                    let added = rows.visit_rates(blocks, i, |step, rate, layouts| {
+                        states.add_rate((group, step), (rate, layouts), metric, annotations, rt)
                     })?;
                     if added {
                         states.end_histograms(group);

@@ -186,6 +186,12 @@ impl TileBuilder {
         }
     }
 
+    /// Appends a histogram to the last row, which cannot be taken back afterwards.
+    pub(crate) fn push_histogram(&mut self, step: usize, value: &Histogram) {
+        self.settle();
+        self.histograms.push(self.series.len() - 1, crate::roster::series_index(step), value);
+    }
+
     /// Takes the last row back.
     pub fn pop_row(&mut self) {
         if self.series.pop().is_some() {
@@ -337,8 +343,11 @@ impl<'a> TileView<'a> {
     pub fn copy_row(&self, i: usize, row: &mut Row) -> Result<(), OpError> {
         row.cells.clear();
         row.cells.extend_from_slice(self.row(i));
-        row.histograms.clear();
-        self.histograms(i, &mut row.histograms)
+        let Some(histograms) = self.histograms else {
+            row.histograms.clear();
+            return Ok(());
+        };
+        histograms.replace(i, &mut row.histograms)
     }
 
     /// The number of row `i` at step `step`.

@@ -109,6 +109,13 @@ impl Histogram {
         self.negative.compact(empty_max);
     }
 
+    /// As [`Histogram::compacted`], into the buffers of `out`.
+    pub fn compact_into(&self, out: &mut Self) {
+        out.clone_from(self);
+        self.positive.compact_copy(&mut out.positive);
+        self.negative.compact_copy(&mut out.negative);
+    }
+
     /// A copy without empty buckets.
     #[must_use]
     pub fn compacted(&self) -> Self {

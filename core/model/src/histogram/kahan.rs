@@ -8,7 +8,8 @@ use super::side::{SideWriter, join};
 use super::{CombineWarnings, Histogram, HistogramError, Side};
 use crate::kahan::add;
 
-fn add_to(sum: &mut f64, compensation: &mut f64, x: f64) {
+#[inline]
+pub(super) fn add_to(sum: &mut f64, compensation: &mut f64, x: f64) {
     (*sum, *compensation) = add(*sum, *compensation, x);
 }
 
@@ -142,7 +143,7 @@ fn add_runs(sums: &mut Side, lost: &mut Side, other: &Side) -> bool {
 /// As [`add`] for each bucket, but with Knuth's 2Sum, which finds the same rounding error without comparing magnitudes.
 /// Inlined, it would need checks that the slices do not overlap.
 #[inline(never)]
-fn add_all(sums: &mut [f64], lost: &mut [f64], added: &[f64]) {
+pub(super) fn add_all(sums: &mut [f64], lost: &mut [f64], added: &[f64]) {
     for ((sum, lost), x) in sums.iter_mut().zip(lost).zip(added) {
         let total = *sum + x;
         let of_x = total - *sum;

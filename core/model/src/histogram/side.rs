@@ -219,8 +219,20 @@ impl Side {
         if self.is_compact(0) { self.clone() } else { self.rewritten(0) }
     }
 
+    /// Removes the empty buckets from `copy`, which equals this side, and keeps its buffers.
+    pub(super) fn compact_copy(&self, copy: &mut Self) {
+        if !self.is_compact(0) {
+            copy.spans.clear();
+            copy.counts.clear();
+            *copy = self.rewritten_by(SideWriter { side: std::mem::take(copy), next: 0 }, 0);
+        }
+    }
+
     fn rewritten(&self, empty_max: usize) -> Self {
-        let mut writer = SideWriter::with_capacity(self.counts.len());
+        self.rewritten_by(SideWriter::with_capacity(self.counts.len()), empty_max)
+    }
+
+    fn rewritten_by(&self, mut writer: SideWriter, empty_max: usize) -> Self {
         for (index, count) in self.indexed().filter(|(_, count)| *count != 0.0) {
             writer.fill(index, empty_max);
             writer.push(index, count);

@@ -452,6 +452,9 @@ proptest! {
         prop_assert_eq!(populated(&compacted.negative), populated(&histogram.negative));
         prop_assert_eq!(compacted.validate(), Ok(()));
         let again = compacted.clone();
+        let mut reused = custom(&[1.0], &[2.0, 3.0]);
+        histogram.compact_into(&mut reused);
+        prop_assert_eq!(reused, histogram.compacted());
         compacted.compact(empty_max);
         prop_assert!(compacted.same_bits(&again));
     }

@@ -248,6 +248,7 @@ impl GroupStates {
                 out(builder.take()?)?;
             }
             self.histograms(group, builder.push_parts(series_index(group), &state));
+            self.totals.push_matrix(group, &mut builder);
         }
         if builder.is_empty() { Ok(()) } else { out(builder.take()?) }
     }

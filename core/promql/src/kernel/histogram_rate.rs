@@ -178,7 +178,7 @@ impl HistogramRateKernel {
         !self.copied.sums.iter().any(|sum| is_stale(*sum))
     }
 
-    /// Calls `visit` with each step that has a value, and that value.
+    /// Calls `visit` with each step that has a value, that value, and the layouts of the series.
     ///
     /// # Errors
     /// When `visit` fails, or the query was canceled.
@@ -187,7 +187,7 @@ impl HistogramRateKernel {
         block: &SampleBlock,
         i: usize,
         rt: &dyn OperatorRuntime,
-        mut visit: impl FnMut(usize, &Histogram) -> Result<(), OpError>,
+        mut visit: impl FnMut(usize, &Histogram, &[Histogram]) -> Result<(), OpError>,
     ) -> Result<(), OpError> {
         let Self { rate, windows, steps, copied, rolled, live, increase } = self;
         let columns = block.flat_histograms.of(i).unwrap_or(copied);
@@ -228,7 +228,7 @@ impl HistogramRateKernel {
                 }
                 value.mul(function.per_window(extrapolation.factor()));
             }
-            visit(step, value)?;
+            visit(step, value, &columns.layouts)?;
         }
         Ok(())
     }

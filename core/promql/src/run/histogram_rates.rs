@@ -11,7 +11,7 @@ use crate::kernel::function::of_histogram;
 use crate::kernel::map::map_row;
 use crate::op::OpError;
 use crate::row::RowMut;
-use crate::tile::ABSENT;
+use crate::tile::{ABSENT, TileBuilder};
 
 impl FragmentRows<'_> {
     /// Whether the kernel for rates of histograms computes the `i`-th series of a block.
@@ -27,20 +27,36 @@ impl FragmentRows<'_> {
         self.fragment.maps.is_empty() && self.fragment.aggregate.as_ref().is_some_and(adds)
     }
 
-    /// Calls `visit` with each step and rate of the prepared series; `false` if there is none.
+    /// Calls `visit` with each step and rate of the prepared series, and its layouts; `false` if there is no rate.
     pub(super) fn visit_rates(
         &mut self,
         blocks: &Blocks<'_>,
         i: usize,
-        mut visit: impl FnMut(usize, &Histogram) -> Result<(), OpError>,
+        mut visit: impl FnMut(usize, &Histogram, &[Histogram]) -> Result<(), OpError>,
     ) -> Result<bool, OpError> {
         let Some(rates) = &mut self.rates else { return Ok(false) };
         let mut has_value = false;
-        rates.run(&blocks.block, i, self.rt, |step, rate| {
+        rates.run(&blocks.block, i, self.rt, |step, rate, layouts| {
             has_value = true;
-            visit(step, rate)
+            visit(step, rate, layouts)
         })?;
         Ok(has_value)
+    }
+
+    /// Appends a row with the rates of the prepared series to a tile; `false` if it has no value.
+    pub(super) fn push_rates(
+        &mut self,
+        blocks: &Blocks<'_>,
+        i: usize,
+        builder: &mut TileBuilder,
+    ) -> Result<bool, OpError> {
+        builder.push_row(blocks.block.series[i]);
+        let mut compacted = Histogram::default();
+        self.visit_rates(blocks, i, |step, rate, _| {
+            rate.compact_into(&mut compacted);
+            builder.push_histogram(step, &compacted);
+            Ok(())
+        })
     }
 
     /// As [`Self::compute`], for the prepared series.
@@ -56,7 +72,7 @@ impl FragmentRows<'_> {
             _ => None,
         };
         row.cells.fill(ABSENT);
-        let has_value = self.visit_rates(blocks, i, |step, rate| {
+        let has_value = self.visit_rates(blocks, i, |step, rate, _| {
             match statistic {
                 Some(statistic) => row.cells[step] = statistic(rate),
                 None => row.push_histogram(step, Arc::new(rate.compacted())),

@@ -63,12 +63,17 @@ impl HistogramsBuilder {
 
     /// Takes the histograms of row number `row`, the last one so far, from `of`.
     pub(super) fn append(&mut self, row: usize, of: &mut Vec<StepHistogram>) {
-        self.ends.resize(row, list_size(self.steps.len()));
         for StepHistogram { step, value } in of.drain(..) {
-            encode(&value, &mut self.bytes);
-            self.steps.push(step);
-            self.value_ends.push(self.bytes.len());
+            self.push(row, step, &value);
         }
+    }
+
+    /// Appends a histogram to row number `row`, the last one so far.
+    pub(super) fn push(&mut self, row: usize, step: u32, value: &Histogram) {
+        self.ends.resize(row, list_size(self.steps.len()));
+        encode(value, &mut self.bytes);
+        self.steps.push(step);
+        self.value_ends.push(self.bytes.len());
         self.ends.push(list_size(self.steps.len()));
     }
 
@@ -110,6 +115,20 @@ impl<'a> HistogramsView<'a> {
         for place in self.places(i) {
             let value = Arc::new(decode(self.values.value(place))?);
             out.push(StepHistogram { step: self.steps[place], value });
+        }
+        Ok(())
+    }
+
+    /// Replaces those in `out` with the histograms of row `i`, and reuses the ones that are not shared.
+    pub(super) fn replace(&self, i: usize, out: &mut Vec<StepHistogram>) -> Result<(), OpError> {
+        let places = self.places(i);
+        out.resize_with(places.len(), || StepHistogram { step: 0, value: Arc::default() });
+        for (at, place) in out.iter_mut().zip(places) {
+            at.step = self.steps[place];
+            match Arc::get_mut(&mut at.value) {
+                Some(value) => decode_into(self.values.value(place), value)?,
+                None => at.value = Arc::new(decode(self.values.value(place))?),
+            }
         }
         Ok(())
     }

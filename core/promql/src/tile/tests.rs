@@ -130,3 +130,28 @@ fn exactly_the_absent_cells_are_nulls() {
         assert_eq!(cells.null_count(), 400 - count_present(cells.values()));
     }
 }
+
+#[test]
+fn a_copied_row_reuses_only_the_histograms_that_are_not_shared() {
+    let of = |buckets: usize| Histogram {
+        positive: Side::consecutive(1, vec![1.0; buckets]),
+        ..Histogram::default()
+    };
+    let mut builder = TileBuilder::for_series(3);
+    for (series, steps) in [(0, 0..3), (1, 0..0), (2, 1..3)] {
+        builder.push_row(series);
+        steps.for_each(|step| builder.push_histogram(step, &of(5 - step)));
+    }
+    let tile = builder.take().unwrap();
+    let (view, mut row) = (TileView::new(&tile, 3).unwrap(), Row::absent(3));
+    view.copy_row(0, &mut row).unwrap();
+    let shared = Arc::clone(&row.histograms[0].value);
+    let buffer = row.histograms[1].value.positive.counts.as_ptr();
+    view.copy_row(2, &mut row).unwrap();
+    let found = row.histograms.iter().map(|at| (at.step, Histogram::clone(&at.value)));
+    assert_eq!(Vec::from_iter(found), [(1, of(4)), (2, of(3))]);
+    assert_eq!(*shared, of(5));
+    assert_eq!(row.histograms[1].value.positive.counts.as_ptr(), buffer);
+    view.copy_row(1, &mut row).unwrap();
+    assert!(row.histograms.is_empty());
+}

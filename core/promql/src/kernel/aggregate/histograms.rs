@@ -2,6 +2,7 @@
 
 use hashbrown::HashMap;
 use model::Histogram;
+use model::histogram::HistogramSums;
 
 use super::GroupStates;
 use crate::annotation::histogram::{Operation, conflicting_resets, reconciled};
@@ -12,16 +13,25 @@ use crate::kernel::total::{Added, Total};
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
 use crate::row::{RowMut, RowRef, StepHistogram, histogram_bytes};
-use crate::tile::{ABSENT, TileView, is_absent};
+use crate::tile::{ABSENT, TileBuilder, TileView, is_absent};
 
 /// Sums and means of all groups; empty lists for groups without histograms.
 #[derive(Debug)]
 pub(super) struct Totals {
     groups: Vec<Vec<Option<Box<Total>>>>,
+    /// Instead of those, the sums of the groups to which only rates with one resolution were added.
+    matrices: Vec<Option<Box<Matrix>>>,
     /// The metrics whose histograms could not be added, by group and step; other partitions keep
     /// theirs to themselves.
     incompatible: HashMap<(usize, usize), String>,
     pub(super) reserved_bytes: usize,
+}
+
+/// The sums of one group at all steps.
+#[derive(Debug)]
+struct Matrix {
+    sums: HistogramSums,
+    reserved_bytes: usize,
 }
 
 /// What the user should be told about the values of an aggregation; gathered, because it may be
@@ -89,6 +99,7 @@ impl Totals {
     pub(super) fn new(groups: usize) -> Self {
         Self {
             groups: (0..groups).map(|_| vec![]).collect(),
+            matrices: vec![],
             incompatible: HashMap::new(),
             reserved_bytes: 0,
         }
@@ -121,6 +132,64 @@ impl Totals {
             self.reserved_bytes += bytes;
         }
         Ok(place)
+    }
+
+    /// Adds a rate to the matrix of its group; `false` if the group needs a total for each step.
+    #[inline]
+    fn add_to_matrix(
+        &mut self,
+        (group, step): (usize, usize),
+        steps: usize,
+        (rate, layouts): (&Histogram, &[Histogram]),
+        rt: &dyn OperatorRuntime,
+    ) -> Result<bool, OpError> {
+        if !self.groups[group].is_empty() {
+            return Ok(false);
+        }
+        if self.matrices.is_empty() {
+            self.matrices.resize_with(self.groups.len(), || None);
+        }
+        let matrix = self.matrices[group].get_or_insert_with(|| {
+            Box::new(Matrix { sums: HistogramSums::new(steps, rate), reserved_bytes: 0 })
+        });
+        let is_added = matrix.sums.add(step, rate, layouts);
+        let more = matrix.sums.bytes().saturating_sub(matrix.reserved_bytes);
+        if more > 0 {
+            rt.reserve(more)?;
+            matrix.reserved_bytes += more;
+            self.reserved_bytes += more;
+        }
+        Ok(is_added)
+    }
+
+    /// Replaces the matrix of a group, if it has one, with a total for each step.
+    fn split_matrix(
+        &mut self,
+        group: usize,
+        steps: usize,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        let Some(matrix) = self.matrices.get_mut(group).and_then(Option::take) else {
+            return Ok(());
+        };
+        rt.release(matrix.reserved_bytes);
+        self.reserved_bytes -= matrix.reserved_bytes;
+        let mut result = Ok(());
+        matrix.sums.each(|step, sum, lost| match self.place((group, step), steps, sum, rt) {
+            // Only an average needs its count.
+            Ok(place) => *place = Some(Box::new(Total::from_parts(sum, Some(lost), 1.0))),
+            Err(error) => result = Err(error),
+        });
+        result
+    }
+
+    /// Appends the matrix of a group, if it has one, to the last row of a state tile, as [`Total::to_parts`] would.
+    pub(super) fn push_matrix(&self, group: usize, builder: &mut TileBuilder) {
+        let Some(Some(matrix)) = self.matrices.get(group) else { return };
+        matrix.sums.each(|step, sum, lost| {
+            builder.push_histogram(step, sum);
+            builder.push_histogram(step, lost);
+        });
     }
 
     fn of(&self, group: usize) -> impl Iterator<Item = (usize, &Total)> {
@@ -167,10 +236,26 @@ impl GroupStates {
         Ok(())
     }
 
-    /// Adds the histogram of a series to the sum or average of a group at a step. [`Self::end_histograms`] follows the last
-    /// one of the series.
+    /// Adds a rate, whose series has these layouts, to the sum or average of a group at a step. [`Self::end_histograms`]
+    /// follows the last one of the series. Afterwards, only [`Self::send`] may read the states.
     #[inline]
-    pub(crate) fn add_histogram(
+    pub(crate) fn add_rate(
+        &mut self,
+        group_and_step: (usize, usize),
+        (rate, layouts): (&Histogram, &[Histogram]),
+        metric: impl Fn() -> String,
+        annotations: &mut AggregateAnnotations,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        let is_added = self.op == AggregateOp::Sum
+            && self.totals.add_to_matrix(group_and_step, self.steps, (rate, layouts), rt)?;
+        match is_added {
+            true => Ok(()),
+            false => self.add_histogram(group_and_step, rate, metric, annotations, rt),
+        }
+    }
+
+    fn add_histogram(
         &mut self,
         group_and_step: (usize, usize),
         value: &Histogram,
@@ -178,6 +263,7 @@ impl GroupStates {
         annotations: &mut AggregateAnnotations,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
+        self.totals.split_matrix(group_and_step.0, self.steps, rt)?;
         let place = self.totals.place(group_and_step, self.steps, value, rt)?;
         match place {
             None => *place = Some(Box::new(Total::of(value))),

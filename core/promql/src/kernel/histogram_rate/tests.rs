@@ -156,7 +156,7 @@ fn new_buckets_resets_and_stale_markers_stay_on_columns_and_reuse_one_histogram(
     let mut kernel = HistogramRateKernel::of_fragment(&fragment).unwrap();
     assert!(kernel.prepare(&block, 0) && kernel.prepare(&block, 1));
     let mut buffers = vec![];
-    let note = |_: usize, rate: &Histogram| {
+    let note = |_: usize, rate: &Histogram, _: &[Histogram]| {
         buffers.push(rate.positive.counts.as_ptr());
         Ok(())
     };
@@ -184,7 +184,7 @@ fn rollups_give_the_rates_of_their_samples() {
         block.close_series(0);
         assert!(kernel.prepare(&block, 0));
         let mut rates = vec![];
-        let note = |step: usize, rate: &Histogram| {
+        let note = |step: usize, rate: &Histogram, _: &[Histogram]| {
             rates.push((step, rate.compacted()));
             Ok(())
         };
