@@ -166,20 +166,20 @@ impl Rankings {
         for step in live_steps(cells).filter(|step| !is_absent(cells[*step])) {
             let entry = Entry { value: cells[step], series };
             let (length, wanted) = (lengths[step] as usize, self.wanted[step]);
-            if length < wanted {
-                if length >= shared_max {
-                    if tails.is_empty() {
-                        let bytes = stride * size_of::<SmallVec<[Entry; 1]>>();
-                        rt.reserve(bytes)?;
-                        self.reserved_bytes += bytes;
-                        tails.resize(stride, SmallVec::new());
-                    }
-                    self.reserved_bytes += lengthen(&mut tails[step], 1, wanted - shared_max, rt)?;
-                } else if entries.len() == length * stride {
-                    self.reserved_bytes += lengthen(entries, stride, shared_max, rt)?;
+            if length >= wanted {
+                if wanted == 0 || !order.is_worse(entries[step], entry) {
+                    continue;
                 }
-            } else if wanted == 0 || !order.is_worse(entries[step], entry) {
-                continue;
+            } else if length >= shared_max {
+                if tails.is_empty() {
+                    let bytes = stride * size_of::<SmallVec<[Entry; 1]>>();
+                    rt.reserve(bytes)?;
+                    self.reserved_bytes += bytes;
+                    tails.resize(stride, SmallVec::new());
+                }
+                self.reserved_bytes += lengthen(&mut tails[step], 1, wanted - shared_max, rt)?;
+            } else if entries.len() == length * stride {
+                self.reserved_bytes += lengthen(entries, stride, shared_max, rt)?;
             }
             let tail = tails.get_mut(step).map(SmallVec::as_mut_slice).unwrap_or_default();
             let mut heap = Heap { order, entries: &mut entries[step..], stride, tail };
