@@ -239,7 +239,8 @@ impl ApiClient {
             // With an unusable certificate or key, no request was sent.
             let is_https = self.url.as_ref().starts_with("https:");
             let unusable = if is_https { self.client.check_tls().err() } else { None };
-            ApiError::Connection(match unusable.as_ref().or_else(|| error.is_tls().then_some(&error)) {
+            let tls_error = unusable.as_ref().or_else(|| error.is_tls().then_some(&error));
+            ApiError::Connection(match tls_error {
                 Some(cause) => format!(
                     "{cause} (commands read TLS settings from a file such as --http.config.file)"
                 ),
