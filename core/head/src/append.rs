@@ -84,12 +84,15 @@ impl State {
         applied: &mut AppliedFrame,
         store: &StoreView<'_>,
     ) {
-        let (mut refs, mut values) = (frame.refs(), frame.values());
+        let refs: Vec<_> = frame.refs().map(|raw| applied.series(FrameRef::decode(raw))).collect();
+        // Open chunks leave the CPU's caches between two scrapes. Touching all first lets those misses overlap.
+        let places = refs.iter().filter_map(|series| self.pages.find(series.0));
+        std::hint::black_box(places.fold(0, |sum, (page, at)| sum ^ page.open(at).last_ms()));
+        let (mut refs, mut values) = (refs.into_iter(), frame.values());
         for (timestamp_ms, count) in frame.runs() {
             let run = Run { timestamp_ms, window_start_ms: window_start_ms(timestamp_ms) };
             let before = applied.accepted;
-            for (raw, value) in refs.by_ref().zip(values.by_ref()).take(count as usize) {
-                let series = applied.series(FrameRef::decode(raw));
+            for (series, value) in refs.by_ref().zip(values.by_ref()).take(count as usize) {
                 let outcome = self.append_one(run, series.0, value, store);
                 applied.count(outcome, series, timestamp_ms);
             }
