@@ -1,7 +1,7 @@
 //! Section B of a frame: runs of refs that follow on one another.
 
 use crate::SeriesRef;
-use crate::varint::take_uvarint;
+use crate::varint::{put_uvarint, take_uvarint};
 
 /// The most bytes of one run: two varints of 32 bits.
 const RUN_BYTES_MAX: usize = 10;
@@ -45,7 +45,9 @@ impl RefsBuilder {
 
     /// The size of what [`RefsBuilder::write_to`] writes.
     pub(super) fn bytes(&self) -> usize {
-        self.closed.len() + self.open().1
+        let varint_bytes = |value: u32| (value | 1).ilog2() as usize / 7 + 1;
+        let open = self.open().map_or(0, |(skip, more)| varint_bytes(skip) + varint_bytes(more));
+        self.closed.len() + open
     }
 
     pub(super) const fn capacity_bytes(&self) -> usize {
@@ -53,25 +55,18 @@ impl RefsBuilder {
     }
 
     pub(super) fn write_to(&self, out: &mut Vec<u8>) {
-        let (open, len) = self.open();
         out.extend_from_slice(&self.closed);
-        out.extend_from_slice(&open[..len]);
+        put_run(self.open(), out);
     }
 
     fn close(&mut self) {
-        let (open, len) = self.open();
-        self.closed.extend_from_slice(&open[..len]);
+        put_run(self.open(), &mut self.closed);
         self.closed_end = self.first.wrapping_add(self.count);
     }
 
-    /// The open run as it is written, and its size; nothing when there is none.
-    fn open(&self) -> ([u8; RUN_BYTES_MAX], usize) {
-        let (mut run, mut len) = ([0; RUN_BYTES_MAX], 0);
-        if self.count > 0 {
-            put_varint(zigzag(self.first.wrapping_sub(self.closed_end)), &mut run, &mut len);
-            put_varint(self.count - 1, &mut run, &mut len);
-        }
-        (run, len)
+    /// The two numbers of the open run, if there is one.
+    fn open(&self) -> Option<(u32, u32)> {
+        Some((zigzag(self.first.wrapping_sub(self.closed_end)), self.count.checked_sub(1)?))
     }
 }
 
@@ -81,6 +76,7 @@ impl<'a> Refs<'a> {
     }
 
     /// Begins the next run; `None` when there is none or it is cut.
+    #[inline]
     fn next_run(&mut self) -> Option<()> {
         let skip = take_varint(&mut self.rest)?;
         let more = take_varint(&mut self.rest)?;
@@ -139,16 +135,11 @@ const fn unzigzag(zigzag: u32) -> u32 {
     (zigzag >> 1) ^ (zigzag & 1).wrapping_neg()
 }
 
-/// Seven bits a byte, the lowest first; all bytes but the last have bit 7 set.
-fn put_varint(mut value: u32, out: &mut [u8; RUN_BYTES_MAX], len: &mut usize) {
-    loop {
-        let [low, ..] = value.to_le_bytes();
-        value >>= 7;
-        out[*len] = if value == 0 { low & 0x7f } else { low | 0x80 };
-        *len += 1;
-        if value == 0 {
-            return;
-        }
+#[inline]
+fn put_run(run: Option<(u32, u32)>, out: &mut Vec<u8>) {
+    if let Some((skip, more)) = run {
+        put_uvarint(out, skip.into());
+        put_uvarint(out, more.into());
     }
 }
 
