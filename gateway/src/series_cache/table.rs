@@ -49,11 +49,12 @@ impl Table {
         Self { slots: Vec::new(), entries: 0, entries_max, timer: SweepTimer::new(next_sweep) }
     }
 
-    /// Brings the slots where `key` would be into the CPU's cache. They lie in two of its lines, and to wait for the
-    /// second one was half of a look-up.
+    /// Brings the slots where `key` would be into the CPU's cache. They lie in two or three of its lines, and to wait
+    /// for one of them is half of a look-up.
     #[inline]
     pub(super) fn touch(&self, key: Key) -> u32 {
-        self.near_slots(key).map_or(0, |[first, .., last]| first.key[0] ^ last.series)
+        let Some([first, _, middle, last]) = self.near_slots(key) else { return 0 };
+        first.key[0] ^ middle.key[0] ^ u32::from(last.is_used)
     }
 
     #[inline]
