@@ -68,7 +68,7 @@ struct Job {
     deadline: Instant,
     /// The next head that no worker has taken.
     next: AtomicUsize,
-    /// How many workers there are. The first one starts the others, if it does.
+    /// How many workers were started. The caller's task and the worker that takes over from it count as one.
     workers: AtomicUsize,
     samples: AtomicU64,
     bytes: AtomicUsize,

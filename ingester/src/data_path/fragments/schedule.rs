@@ -4,7 +4,8 @@
 //! head, and the querier merges heads in a fixed order, so results do not depend on who took which.
 //!
 //! 1. The caller's task takes heads as long as they are small and in memory: waking a worker would take longer.
-//! 2. A worker takes over from the first head that is not.
+//! 2. A worker takes over from the first head that is not. A second one starts on the next head at the same time, because
+//!    selecting is a large part of the work.
 //! 3. More workers join, up to one for each core, once a head suggests that the remaining ones are worth it.
 //! 4. Workers continue with a low [`priority`] once a head suggests that the fragment takes long.
 //!
@@ -45,8 +46,8 @@ const BUFFERED_CELLS_MAX: usize = 1 << 18;
 /// Series that the caller's task may check against matchers, in all heads together. Each takes some nanoseconds.
 const CHECKED_AT_ONCE_MAX: usize = 4096;
 
-/// Series that it may compute.
-const LABEL_SETS_AT_ONCE_MAX: usize = 256;
+/// Series that it may compute in one head. A head with more is selected again by a worker.
+const LABEL_SETS_AT_ONCE_MAX: usize = 384;
 
 /// Estimated work that it may take on: about a day of 20 series.
 const AT_ONCE_NS_MAX: usize = 400_000;
@@ -60,7 +61,6 @@ const AT_ONCE_MAX: Duration = Duration::from_micros(600);
 /// What the caller's task has taken on so far.
 #[derive(Debug, Default)]
 pub(super) struct TaskLoad {
-    label_sets: usize,
     work_ns: usize,
 }
 
@@ -73,12 +73,15 @@ impl Job {
             let Some(mut selected) = at_once(at_hand) else {
                 let (job, sender) = (Arc::clone(self), sender.clone());
                 blocking::start(move || job.work(&sender, || job.run_worker(Some(head), &sender)));
+                self.start_workers(1, sender);
                 break;
             };
             // One series says nothing about the other heads.
-            if selected.remaining.label_sets() > 1 {
+            let label_sets = selected.remaining.label_sets();
+            if label_sets > 1 {
+                let left_ns = self.remaining_ns(&selected.remaining) + label_sets * SERIES_NS;
                 let took_ns = usize::try_from(selected.took.as_nanos()).unwrap_or(usize::MAX);
-                self.share(took_ns.saturating_add(self.remaining_ns(&selected.remaining)), sender);
+                self.share(took_ns.saturating_add(left_ns), sender);
             }
             BoundHead::bind(&mut selected, &JobRt::in_task(self, sender))?.run()?;
         }
@@ -90,9 +93,8 @@ impl Job {
         let (head, known, started) = (&self.heads[head], self.known.as_deref(), Instant::now());
         let checked_max = (CHECKED_AT_ONCE_MAX / self.heads.len()) as u64;
         let remaining = RemainingFragment::at_hand(head, &self.fragment, known, checked_max)?;
-        load.label_sets = load.label_sets.saturating_add(remaining.label_sets());
         load.work_ns = load.work_ns.saturating_add(self.remaining_ns(&remaining));
-        (load.label_sets <= LABEL_SETS_AT_ONCE_MAX && load.work_ns <= AT_ONCE_NS_MAX)
+        (remaining.label_sets() <= LABEL_SETS_AT_ONCE_MAX && load.work_ns <= AT_ONCE_NS_MAX)
             .then(|| Selected { partition: head.partition(), remaining, took: started.elapsed() })
     }
 
@@ -174,16 +176,21 @@ impl Job {
         Ok(Selected { partition: head.partition(), remaining, took: started.elapsed() })
     }
 
-    /// Starts more workers, if there are none yet and the remaining heads are worth it at `head_ns` each.
+    fn heads_left(&self) -> usize {
+        self.heads.len().saturating_sub(self.next.load(Ordering::Relaxed))
+    }
+
+    /// Starts as many workers as the remaining heads are worth at `head_ns` each.
     fn share(self: &Arc<Self>, head_ns: usize, sender: &MessageSender) {
-        if self.workers.load(Ordering::Relaxed) > 1 {
-            return;
-        }
-        let left = self.heads.len().saturating_sub(self.next.load(Ordering::Relaxed));
-        let wanted = (head_ns.saturating_mul(left) / SHARED_NS_MIN).min(left);
-        let others = (1..self.limits.workers).take(wanted);
-        let places: Vec<_> = others.map_while(|_| self.limits.pool.worker()).collect();
-        self.workers.store(1 + places.len(), Ordering::Relaxed);
+        self.start_workers(head_ns.saturating_mul(self.heads_left()) / SHARED_NS_MIN, sender);
+    }
+
+    /// Starts workers until there are `others` beside the first, as far as there are heads, cores and places for them.
+    fn start_workers(self: &Arc<Self>, others: usize, sender: &MessageSender) {
+        let wanted = (1 + others.min(self.heads_left())).min(self.limits.workers);
+        let missing = self.workers.fetch_max(wanted, Ordering::Relaxed)..wanted;
+        let places: Vec<_> = missing.clone().map_while(|_| self.limits.pool.worker()).collect();
+        self.workers.fetch_sub(missing.len() - places.len(), Ordering::Relaxed);
         for place in places {
             let (job, sender) = (Arc::clone(self), sender.clone());
             blocking::start(move || {
