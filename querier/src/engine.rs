@@ -10,6 +10,7 @@ mod evaluate;
 mod execution;
 mod explain;
 mod offload;
+mod parallel_start;
 pub(crate) mod read;
 mod request;
 mod served_fragments;

@@ -22,6 +22,7 @@ use promql::stage::{BindContext, FinalStage};
 use tokio::time::Instant;
 
 use super::offload::Offload;
+use super::parallel_start::{Work, try_join_in_parallel};
 use crate::exec::PromqlExec;
 use crate::exec::answers::FragmentAnswers;
 use crate::exec::remote::RemoteFragmentExec;
@@ -201,7 +202,12 @@ impl Execution {
         }
         let oldest: Vec<_> = fragments.iter().map(OldestRead::of_fragment).collect();
         let opened = fragments.into_iter().map(|fragment| self.open(fragment, reads_samples));
-        let opened = try_join_all(opened).await?;
+        let opened: Vec<_> = opened.collect();
+        let opened = match self.view {
+            None => try_join_in_parallel(opened).await?,
+            // Other systems take far longer than any start.
+            Some(_) => try_join_all(opened).await?,
+        };
         let series = opened.iter().map(|(_, answers)| answers.series()).sum::<usize>();
         if series > LIGHT_SERIES_MAX || series.max(1).saturating_mul(self.looks) > LIGHT_LOOKS_MAX {
             self.offload.begin().await;
@@ -248,29 +254,35 @@ impl Execution {
     }
 
     /// Asks the tenants' partitions, the archive and the sources for `fragment`.
-    pub(super) async fn open(
+    pub(super) fn open(
         &self,
         fragment: Fragment,
         reads_samples: bool,
-    ) -> Result<(Fragment, FragmentAnswers), Failure> {
-        let SharedResources { cache, metrics, .. } = &self.shared;
-        let (limiter, tenants) = (&self.limiter, &self.tenants);
+    ) -> Work<(Fragment, FragmentAnswers)> {
+        let (cache, metrics) = (Arc::clone(&self.shared.cache), Arc::clone(&self.shared.metrics));
+        let (limiter, tenants) = (Arc::clone(&self.limiter), self.tenants.clone());
+        let (view, filter) = (self.view.clone(), self.filter.clone());
         let fragment = Fragment { reads_samples, account: limiter.account(), ..fragment };
-        let view = self.view.as_ref();
-        if !self.filter.restricts() {
-            let answers =
-                FragmentAnswers::open(cache, view, &fragment, tenants, limiter, metrics).await?;
-            return Ok((fragment, answers));
-        }
-        let mut opened = vec![];
-        for matchers in self.filter.narrow(&fragment.selector.matchers) {
-            let mut part = fragment.clone();
-            part.selector.matchers = matchers;
-            opened.push(async move {
-                FragmentAnswers::open(cache, view, &part, tenants, limiter, metrics).await
-            });
-        }
-        Ok((fragment, FragmentAnswers::concat(try_join_all(opened).await?)))
+        Box::pin(async move {
+            let (cache, metrics, limiter, tenants) = (&cache, &metrics, &limiter, &tenants);
+            let view = view.as_ref();
+            if !filter.restricts() {
+                let answers =
+                    FragmentAnswers::open(cache, view, &fragment, tenants, limiter, metrics)
+                        .await?;
+                return Ok((fragment, answers));
+            }
+            let mut opened = vec![];
+            for matchers in filter.narrow(&fragment.selector.matchers) {
+                let mut part = fragment.clone();
+                part.selector.matchers = matchers;
+                opened.push(async move {
+                    FragmentAnswers::open(cache, view, &part, tenants, limiter, metrics).await
+                });
+            }
+            let answers = FragmentAnswers::concat(try_join_all(opened).await?);
+            Ok::<_, Failure>((fragment, answers))
+        })
     }
 
     async fn execute(&self, plan: &PromqlExec) -> Result<Vec<RecordBatch>, Failure> {
