@@ -24,7 +24,7 @@ use crate::query::value::Value;
 use number::put_timestamp;
 use points::put_point;
 use report::{put_statistics, put_trace};
-use text::{put_string, put_strings, put_utf8};
+use text::{count_escaped, put_string, put_strings, put_utf8};
 
 /// The beginning of every answer.
 const HEAD: &str = r#"{"status":"success","data":"#;
@@ -200,7 +200,23 @@ fn put_details(out: &mut Vec<u8>, details: &AnswerDetails) {
 
 /// Writes `{"name":"value"}`.
 pub(crate) fn put_labels(out: &mut Vec<u8>, labels: &Labels) {
+    // Escapes are rare, and one search of the whole object is much faster than one of each short string.
+    let (start, mut quotes) = (out.len(), 0);
     out.push(b'{');
+    for label in labels.raw() {
+        out.push(b'"');
+        out.extend_from_slice(label.name);
+        out.extend_from_slice(br#"":""#);
+        out.extend_from_slice(label.value);
+        out.extend_from_slice(br#"","#);
+        quotes += 4;
+    }
+    if quotes > 0 && count_escaped(&out[start..]) == quotes {
+        out.pop();
+        out.push(b'}');
+        return;
+    }
+    out.truncate(start + 1);
     for (i, label) in labels.raw().enumerate() {
         put_comma(out, i);
         put_utf8(out, label.name);

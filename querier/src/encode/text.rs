@@ -33,6 +33,14 @@ pub(super) fn put_utf8(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
 }
 
+/// How many of `bytes` need an escape. The compiler vectorizes comparisons and a sum of bytes, but no table lookups.
+pub(super) fn count_escaped(bytes: &[u8]) -> usize {
+    let add = |count: u8, &byte: &u8| {
+        count.wrapping_add(u8::from(byte < 0x20) | u8::from(byte == b'"') | u8::from(byte == b'\\'))
+    };
+    bytes.chunks(128).map(|chunk| usize::from(chunk.iter().fold(0, add))).sum()
+}
+
 fn put_escaped(out: &mut Vec<u8>, bytes: &[u8]) {
     let mut written = 0;
     for (at, byte) in bytes.iter().enumerate() {
@@ -80,7 +88,26 @@ mod tests {
         assert_eq!(out, br#"["a","b"]"#);
     }
 
+    #[test]
+    fn the_bytes_that_are_counted_are_those_with_escapes() {
+        for byte in 0..=u8::MAX {
+            let expected = if ESCAPES[usize::from(byte)] == 0 { 0 } else { 300 };
+            assert_eq!(count_escaped(&[byte; 300]), expected, "{byte}");
+        }
+    }
+
     proptest! {
+        #[test]
+        fn labels_come_back(
+            pairs in proptest::collection::btree_map("[a-z\"]{1,3}", "[ -~\né]{1,20}", 0..4),
+        ) {
+            let texts = pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+            let mut out = b"[".to_vec();
+            crate::encode::put_labels(&mut out, &model::Labels::from_pairs(texts));
+            let expected = format!("[{}", serde_json::to_string(&pairs).unwrap());
+            prop_assert_eq!(String::from_utf8(out).unwrap(), expected);
+        }
+
         #[test]
         fn strings_come_back(text: String) {
             prop_assert_eq!(serde_json::from_str::<String>(&string(&text)).unwrap(), text);
