@@ -12,24 +12,23 @@
 //!
 //! `series` indexes the roster that was sent before the tiles; `S` is the number of steps.
 //!
-//! Invariant: an absent cell is an Arrow null *and* its slot holds [`ABSENT`], the stale marker,
-//! which no selector or function ever returns (arithmetic makes it quiet). So kernels look at
-//! one slice of floats and never at bitmaps, and foreign readers of Arrow see nulls. NaN is a
-//! value.
+//! Invariant: an absent cell holds [`ABSENT`], the stale marker, which no selector or function ever returns (arithmetic
+//! makes it quiet). So kernels look at one slice of floats, and no bitmap is built. In a tile from another process, an
+//! absent cell may also be an Arrow null. NaN is a value.
 
 use std::sync::{Arc, LazyLock};
 
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float64Type, UInt32Type};
 use arrow_array::{Array, ArrayRef, FixedSizeListArray, Float64Array, RecordBatch, UInt32Array};
-use arrow_buffer::{BooleanBuffer, Buffer, NullBuffer, ScalarBuffer};
+use arrow_buffer::{NullBuffer, ScalarBuffer};
 use arrow_schema::{DataType, Field, FieldRef, Schema, SchemaRef};
 use model::{FailureKind, Histogram};
 use smallvec::SmallVec;
 
 use crate::kernel::lanes::may_have_nan;
 use crate::op::OpError;
-use crate::row::{Row, RowMut, StepHistogram, live_steps};
+use crate::row::{Row, RowMut, StepHistogram};
 use histogram::{HistogramsBuilder, HistogramsView};
 
 mod histogram;
@@ -368,22 +367,9 @@ fn list_size(len: usize) -> i32 {
 }
 
 fn cells_array(cells: Vec<f64>, steps: usize) -> Result<FixedSizeListArray, OpError> {
-    let nulls = has_absent(&cells).then(|| nulls_of(&cells));
-    let values = Float64Array::new(ScalarBuffer::from(cells), nulls);
+    let values = Float64Array::new(ScalarBuffer::from(cells), None);
     FixedSizeListArray::try_new(item(), list_size(steps), Arc::new(values), None)
         .map_err(|e| malformed(&e))
-}
-
-/// Absent cells come in long runs, so most words of the bitmap are known without looking at each cell on its own.
-fn nulls_of(cells: &[f64]) -> NullBuffer {
-    let word = |cells: &[f64]| match is_absent(cells[0]) {
-        false if !may_have_nan(cells) => u64::MAX >> (64 - cells.len()),
-        true if live_steps(cells).is_empty() => 0,
-        _ => cells.iter().rfold(0, |word, cell| (word << 1) | u64::from(!is_absent(*cell))),
-    };
-    let words: Vec<u64> = cells.chunks(64).map(word).map(u64::to_le).collect();
-    let bytes = Buffer::from_vec(words).slice_with_length(0, cells.len().div_ceil(8));
-    NullBuffer::new(BooleanBuffer::new(bytes, 0, cells.len()))
 }
 
 /// A tile that went through foreign code may have lost what its null slots hold.

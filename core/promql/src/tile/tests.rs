@@ -6,7 +6,7 @@ use model::histogram::{CUSTOM_SCHEMA, ResetHint, Side};
 use super::*;
 
 #[test]
-fn rows_come_back_and_absent_cells_are_nulls() {
+fn rows_come_back_with_their_absent_cells() {
     let mut builder = TileBuilder::for_series(3);
     builder.push_row(7).cells.copy_from_slice(&[1.0, ABSENT, f64::NAN]);
     builder.push_row(8);
@@ -21,9 +21,6 @@ fn rows_come_back_and_absent_cells_are_nulls() {
     assert_eq!(view.cell(0, 1), None);
     assert!(view.cell(0, 2).unwrap().is_nan());
     assert_eq!(view.row(1), [4.0, 5.0, 6.0]);
-    let cells = tile.column(1).as_fixed_size_list().values();
-    assert_eq!(cells.null_count(), 1);
-    assert!(cells.is_null(1));
 }
 
 #[test]
@@ -116,19 +113,6 @@ fn tiles_have_about_64_k_cells() {
     assert_eq!(rows_per_tile(1), 8_192);
     assert_eq!(rows_per_tile(240), 273);
     assert_eq!(rows_per_tile(100_000), 1);
-}
-
-#[test]
-fn exactly_the_absent_cells_are_nulls() {
-    for live in [0..0, 0..1, 0..64, 0..199, 1..200, 63..129, 64..128, 190..200] {
-        let mut builder = TileBuilder::for_series(200);
-        builder.push_row(0).cells[live.clone()].fill(f64::NAN);
-        builder.push_row(1).cells[live].fill(1.0);
-        let tile = builder.take().unwrap();
-        let cells = tile.column(1).as_fixed_size_list().values().as_primitive::<Float64Type>();
-        assert!((0..400).all(|i| cells.is_null(i) == is_absent(cells.value(i))));
-        assert_eq!(cells.null_count(), 400 - count_present(cells.values()));
-    }
 }
 
 #[test]
