@@ -160,7 +160,7 @@ impl<'a> BoundFragment<'a> {
                 run_groups(fragment, aggregate, roster.len(), &group_of, &mut blocks, out)?
             }
             (_, None, Some(choice)) => choose::run(fragment, choice, &roster, &mut blocks, out)?,
-            (_, None, None) => run_series(fragment, &mut blocks, out)?,
+            (_, None, None) => run_series(fragment, roster.len(), &mut blocks, out)?,
         };
         rt.release(table_bytes + row_bytes + blocks.bytes);
         Ok(FragmentEnd { samples_read: blocks.samples_read, counts })
@@ -358,11 +358,12 @@ fn run_samples(
 
 fn run_series(
     fragment: &Fragment,
+    series_count: usize,
     blocks: &mut Blocks<'_>,
     out: &mut dyn FragmentSink,
 ) -> Result<Option<StepCounts>, OpError> {
     let mut rows = FragmentRows::new(fragment, blocks.rt);
-    let mut builder = TileBuilder::for_series(fragment.grid.steps);
+    let mut builder = TileBuilder::for_series(fragment.grid.steps).expecting(series_count);
     while blocks.next()? {
         let block = &blocks.block;
         for (i, series) in block.series.iter().enumerate() {

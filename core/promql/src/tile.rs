@@ -94,8 +94,8 @@ pub struct TileBuilder {
     histograms: HistogramsBuilder,
     /// Those of the last row, until the next one comes.
     last: Vec<StepHistogram>,
-    /// The rows of the previous tile, for which the next one gets room at once.
-    taken_rows: usize,
+    /// The rows for which the next tile gets room at once: those of the previous one, or what the caller expects.
+    expected_rows: usize,
 }
 
 /// Reads a series tile or a state tile.
@@ -127,8 +127,14 @@ impl TileBuilder {
             columns: columns.iter().map(|_| Vec::new()).collect(),
             histograms: HistogramsBuilder::default(),
             last: vec![],
-            taken_rows: 0,
+            expected_rows: 0,
         }
+    }
+
+    /// The same builder for about `rows` rows, whose cells are then not moved while a tile grows.
+    pub(crate) const fn expecting(mut self, rows: usize) -> Self {
+        self.expected_rows = rows;
+        self
     }
 
     /// The columns of tiles of this kind that have histograms.
@@ -171,7 +177,8 @@ impl TileBuilder {
         self.series.push(series);
         for column in &mut self.columns {
             if column.capacity() < column.len() + self.steps {
-                let rows = (self.series.len() * ROOM_GROWTH).max(self.taken_rows);
+                let (len, expected) = (self.series.len(), self.expected_rows);
+                let rows = if len <= expected { expected } else { len * ROOM_GROWTH };
                 let cells = rows.min(rows_per_tile(self.steps)) * self.steps;
                 column.reserve_exact(cells.saturating_sub(column.len()));
             }
@@ -229,7 +236,7 @@ impl TileBuilder {
     pub fn take(&mut self) -> Result<RecordBatch, OpError> {
         self.settle();
         let rows = self.series.len();
-        self.taken_rows = rows;
+        self.expected_rows = rows;
         let mut columns: Vec<ArrayRef> =
             vec![Arc::new(UInt32Array::from(std::mem::take(&mut self.series)))];
         for column in &mut self.columns {

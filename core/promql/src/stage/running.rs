@@ -86,7 +86,8 @@ impl RunningStage {
             Ok(RunningNode { open: node.operands.len(), node: running, early: EarlyRows::of(node) })
         });
         let nodes = nodes.collect::<Result<_, OpError>>()?;
-        let (row, output) = (Row::absent(steps), TileBuilder::for_series(steps));
+        let row = Row::absent(steps);
+        let output = TileBuilder::for_series(steps).expecting(bound.roster.len());
         Ok(Self { leaves, nodes, has_started: false, row, output, row_bytes, bound })
     }
 

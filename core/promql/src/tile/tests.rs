@@ -61,8 +61,9 @@ fn histograms_come_back_bit_by_bit() {
 
 #[test]
 fn rows_outgrow_the_room_that_they_find() {
-    for rows in [1, 4, 5, 20, 21, 272, 273, 300] {
-        let mut builder = TileBuilder::for_series(240);
+    let counts = [1, 4, 5, 20, 21, 272, 273, 300].into_iter();
+    for (rows, expected) in counts.flat_map(|rows: u32| [0, 1, 20, 1_000].map(|it| (rows, it))) {
+        let mut builder = TileBuilder::for_series(240).expecting(expected);
         for series in 0..rows {
             builder.push_row(series).cells.fill(f64::from(series));
         }
