@@ -27,6 +27,13 @@ pub(super) fn is_ascending(values: &[f64]) -> bool {
     pairs.fold(0, |any, (before, value)| any | if value >= before { 0 } else { u64::MAX }) == 0
 }
 
+/// Whether there are values, and all have the bits of `value`, which is not NaN. The two zeros are different results.
+#[inline]
+pub(crate) fn all_equal(values: &[f64], value: f64) -> bool {
+    let differences = |any: u64, other: &f64| any | (other.to_bits() ^ value.to_bits());
+    values.last() == Some(&value) && values.chunks(64).all(|it| it.iter().fold(0, differences) == 0)
+}
+
 /// Adds `values` to compensated sums, step by step, while everything is finite. Returns how many steps were done; the
 /// others are unchanged.
 pub(super) fn add_finite(sums: &mut [f64], compensations: &mut [f64], values: &[f64]) -> usize {

@@ -222,7 +222,7 @@ impl RowNode for BinaryNode {
             return self.take_many(series, row, rt);
         }
         if self.table.needs_one(series) {
-            self.rows.one.insert(series, row.as_ref(), rt)?;
+            self.rows.one.insert_shared(series, row.as_ref(), rt)?;
         }
         Ok(None)
     }

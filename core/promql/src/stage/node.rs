@@ -1,15 +1,21 @@
 //! What every operator of the final stage can do, and the store of rows it may keep.
 
+use std::ops::Range;
+
 use hashbrown::HashMap;
 
 use crate::annotation::operator::overlapping_series;
 use crate::downsampled::{Run, retain_steps};
 use crate::fragment::MapStep;
+use crate::kernel::lanes::all_equal;
 use crate::kernel::map::map_row;
 use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
-use crate::row::{Row, RowRef, StepHistogram};
+use crate::row::{Row, RowRef, StepHistogram, live_steps};
 use crate::tile::rows_per_tile;
+
+/// Shorter rows are copied faster than an equal one is looked up.
+const SHARED_STEPS_MIN: usize = 32;
 
 /// An operator that gets rows.
 pub(crate) trait RowNode: Send {
@@ -63,14 +69,34 @@ pub(super) struct Rows {
     block_rows: usize,
     /// Blocks of rows, so that growing never copies.
     blocks: Vec<Vec<f64>>,
+    /// The places of the rows that several series may share; at most one entry for each row.
+    constants: HashMap<ConstantRow, u32>,
     /// Of the rows that have any.
     histograms: HashMap<u32, Vec<StepHistogram>>,
     reserved_bytes: usize,
 }
 
+/// Cells that have one number over a range of steps, and are absent elsewhere.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct ConstantRow {
+    steps: Range<usize>,
+    bits: u64,
+}
+
 /// One step per series, in place.
 #[derive(Debug)]
 pub(super) struct MapNode(pub(super) MapStep);
+
+impl ConstantRow {
+    fn of(cells: &[f64]) -> Option<Self> {
+        if cells.len() < SHARED_STEPS_MIN {
+            return None;
+        }
+        let steps = live_steps(cells);
+        let value = *cells.get(steps.start)?;
+        all_equal(&cells[steps.clone()], value).then_some(Self { steps, bits: value.to_bits() })
+    }
+}
 
 impl Rows {
     pub(super) fn new(steps: usize, series: usize) -> Self {
@@ -80,6 +106,7 @@ impl Rows {
             rows: 0,
             block_rows: rows_per_tile(steps).min(series.max(1)),
             blocks: vec![],
+            constants: HashMap::new(),
             histograms: HashMap::new(),
             reserved_bytes: 0,
         }
@@ -142,6 +169,31 @@ impl Rows {
         self.set_histograms(series, row.histograms, rt)
     }
 
+    /// As [`Rows::insert`], but equal constant rows share their cells, as most rows of an info metric can. So
+    /// [`Rows::cells_mut`] must not be used afterwards.
+    pub(super) fn insert_shared(
+        &mut self,
+        series: u32,
+        row: RowRef<'_>,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        let Some(constant) = ConstantRow::of(row.cells) else {
+            return self.insert(series, row, rt);
+        };
+        if let Some(place) = self.constants.get(&constant) {
+            self.places[series as usize] = *place;
+            return self.set_histograms(series, row.histograms, rt);
+        }
+        self.insert(series, row, rt)?;
+        self.constants.insert(constant, self.places[series as usize]);
+        Ok(())
+    }
+
+    /// Whether other series may have the same cells as `series`.
+    fn is_shared(&self, series: u32) -> bool {
+        !self.constants.is_empty() && self.cells(series).and_then(ConstantRow::of).is_some()
+    }
+
     /// Keeps a copy of `row` in place of the one that it has of `series`, or as a new one.
     pub(super) fn replace(
         &mut self,
@@ -149,6 +201,9 @@ impl Rows {
         row: RowRef<'_>,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
+        if self.is_shared(series) {
+            return self.insert_shared(series, row, rt);
+        }
         let Some(cells) = self.cells_mut(series) else { return self.insert(series, row, rt) };
         cells.copy_from_slice(row.cells);
         self.set_histograms(series, row.histograms, rt)
@@ -225,5 +280,59 @@ impl RowNode for MapNode {
     ) -> Result<Option<u32>, OpError> {
         map_row(&self.0, row.as_mut(), rt);
         Ok(row.has_value().then_some(series))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::{Strategy, prop, prop_assert_eq, proptest};
+
+    use super::*;
+    use crate::testing::Ledger;
+    use crate::tile::ABSENT;
+
+    const STEPS: usize = SHARED_STEPS_MIN;
+
+    /// Rows of four runs, of which many are constant and equal.
+    fn row() -> impl Strategy<Value = Row> {
+        let values = vec![ABSENT, ABSENT, ABSENT, ABSENT, 0.0, 0.0, 0.0, -0.0, f64::NAN];
+        prop::collection::vec(prop::sample::select(values), 4).prop_map(|runs| {
+            let cells = runs.into_iter().flat_map(|value| [value; STEPS / 4]).collect();
+            Row { cells, histograms: vec![] }
+        })
+    }
+
+    fn bits(cells: &[f64]) -> Vec<u64> {
+        cells.iter().map(|cell| cell.to_bits()).collect()
+    }
+
+    proptest! {
+        #[test]
+        fn sharing_cells_changes_no_row(
+            writes in prop::collection::vec((0..12_u32, row()), 0..40),
+        ) {
+            let (mut rows, rt) = (Rows::new(STEPS, 12), Ledger::default());
+            let mut expected: HashMap<u32, Vec<u64>> = HashMap::new();
+            for (series, row) in &writes {
+                match expected.insert(*series, bits(&row.cells)) {
+                    None => rows.insert_shared(*series, row.as_ref(), &rt).unwrap(),
+                    Some(_) => rows.replace(*series, row.as_ref(), &rt).unwrap(),
+                }
+            }
+            for (series, cells) in expected {
+                prop_assert_eq!(bits(rows.get(series).unwrap().cells), cells);
+            }
+        }
+    }
+
+    #[test]
+    fn equal_constant_rows_are_kept_once() {
+        let (mut rows, rt) = (Rows::new(STEPS, 100), Ledger::default());
+        for series in 0..100_u32 {
+            let mut row = Row::absent(STEPS);
+            row.cells[series as usize % 3..].fill(1.0);
+            rows.insert_shared(series, row.as_ref(), &rt).unwrap();
+        }
+        assert_eq!(rows.rows, 3);
     }
 }

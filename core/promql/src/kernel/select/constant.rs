@@ -6,6 +6,7 @@
 use model::TimestampMs;
 
 use crate::fragment::RangeFunction;
+use crate::kernel::lanes::all_equal;
 use crate::kernel::window::Windows;
 use crate::source::NumberSamples;
 
@@ -38,12 +39,6 @@ pub(super) fn fill(
     let (_, cells) = windows.narrow(row, live);
     cells.fill(result);
     Some(cells.len())
-}
-
-/// Compares bits, since the two zeros are different results.
-fn all_equal(values: &[f64], value: f64) -> bool {
-    let differences = |any: u64, other: &f64| any | (other.to_bits() ^ value.to_bits());
-    values.last() == Some(&value) && values.chunks(64).all(|it| it.iter().fold(0, differences) == 0)
 }
 
 /// Whether a window of `width_ms` between the first `needed` samples and the last ones can have fewer than that.
