@@ -26,10 +26,11 @@ mod reader;
 mod row;
 mod windows;
 
+pub use cache::size_block_cache;
 pub(crate) use cache::{RECENT_BLOCKS, ReadKey};
 pub use compaction::CompactionStep;
 pub(crate) use compaction::{CompactionLock, STEP_BYTES_MAX};
 pub(crate) use keys::{MetricHash, MetricHashes, chunks_end};
-pub(crate) use reader::{Block, BlockReader, BlockWindow};
+pub(crate) use reader::{Block, BlockReader, BlockWindow, WindowBlocks};
 pub use windows::CompactionBacklog;
 pub(crate) use windows::{BlockWindows, WindowContent};

@@ -73,7 +73,7 @@ mod unseen_chunks;
 
 pub use append::{each_borrowed_histogram, each_histogram};
 pub use applied_frame::{AppliedFrame, refusal_text, why_refused};
-pub use blocks::{CompactionBacklog, CompactionStep};
+pub use blocks::{CompactionBacklog, CompactionStep, size_block_cache};
 pub use checkpoint::restore::HeadError;
 pub use closed::{
     ChangedLabels, ChangedSamples, ChangedSeries, ClosedPartition, ClosedSeries, DamagedChunk,

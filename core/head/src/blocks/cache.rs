@@ -1,18 +1,27 @@
-//! The verified blocks that queries have read recently, for each window and batch of series.
+//! The verified blocks that queries have read recently, for each window and set of series.
 //!
 //! Rules and dashboards select the same series again and again. Even from the store's own cache, finding, verifying and
 //! copying their blocks takes several times as long as using the summaries.
 
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::reader::BlockReader;
+use super::reader::WindowBlocks;
 use crate::read_cache::{ReadCache, RowsVersion};
 
-/// Holds a day of about 3,000 series.
-pub(crate) static RECENT_BLOCKS: LazyLock<ReadCache<ReadKey, BlockReader>> =
-    LazyLock::new(|| ReadCache::new(24 << 20));
+/// The cache takes one part in so many of the memory limit.
+const MEMORY_PARTS: u64 = 32;
+/// Holds a day of about 7,000 series.
+const CACHE_BYTES_MIN: usize = 24 << 20;
+/// Holds a day of about 40,000 series.
+const CACHE_BYTES_MAX: usize = 128 << 20;
+
+static CACHE_BYTES: AtomicUsize = AtomicUsize::new(CACHE_BYTES_MIN);
+
+pub(crate) static RECENT_BLOCKS: LazyLock<ReadCache<ReadKey, WindowBlocks>> =
+    LazyLock::new(|| ReadCache::new(CACHE_BYTES.load(Ordering::Relaxed)));
 
 /// Everything that the blocks of a read depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -23,15 +32,28 @@ pub(crate) struct ReadKey {
 }
 
 impl ReadKey {
-    /// `series` has the ref at each place of the batch, if its blocks are read.
-    pub(crate) fn new(
-        version: RowsVersion,
-        left_by: u64,
-        series: impl Iterator<Item = Option<u32>>,
-    ) -> Self {
-        let refs: Vec<_> = series.map(|it| it.unwrap_or(u32::MAX).to_le_bytes()).collect();
-        // A new series at the end of a batch does not change the keys of earlier windows.
-        let unread = refs.iter().rev().take_while(|it| **it == [u8::MAX; 4]).count();
-        Self { version, left_by, series_hash: xxh3_128(refs[..refs.len() - unread].as_flattened()) }
+    /// `series` has only the refs whose blocks are read. So a series that begins later or has ended does not change the key.
+    pub(crate) fn new(version: RowsVersion, left_by: u64, series: &[[u8; 4]]) -> Self {
+        Self { version, left_by, series_hash: xxh3_128(series.as_flattened()) }
+    }
+}
+
+/// Sizes the cache of blocks, which all heads of the process share. Has no effect once a query has read blocks.
+pub fn size_block_cache(memory_limit_bytes: u64) {
+    CACHE_BYTES.store(cache_bytes(memory_limit_bytes), Ordering::Relaxed);
+}
+
+fn cache_bytes(memory_limit_bytes: u64) -> usize {
+    let share = usize::try_from(memory_limit_bytes / MEMORY_PARTS).unwrap_or(usize::MAX);
+    share.clamp(CACHE_BYTES_MIN, CACHE_BYTES_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_size_follows_the_memory_limit_within_bounds() {
+        assert_eq!([0, 2 << 30, u64::MAX].map(cache_bytes), [24 << 20, 64 << 20, 128 << 20]);
     }
 }

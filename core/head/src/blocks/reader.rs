@@ -74,6 +74,29 @@ struct FoundBlock {
     end: usize,
 }
 
+/// The blocks that some series have in one window, in a compact form for the cache.
+#[derive(Debug)]
+pub(crate) struct WindowBlocks {
+    start_ms: TimestampMs,
+    bytes: Vec<u8>,
+    blocks: Vec<CopiedBlock>,
+    /// Where the blocks of each series begin, and those of the last one end.
+    starts: Vec<u32>,
+}
+
+/// A [`Block`] of [`WindowBlocks`]. Times are relative to the window, and the start runs follow the values.
+#[derive(Debug)]
+struct CopiedBlock {
+    sealed_at: u64,
+    first_ms: u32,
+    last_ms: u32,
+    timestamps_at: usize,
+    values_at: usize,
+    timestamps_len: u32,
+    values_len: u32,
+    runs_len: u32,
+}
+
 impl<'a> Block<'a> {
     /// Parses the headers of its columns; `None` if they are invalid.
     #[inline]
@@ -87,6 +110,29 @@ impl<'a> Block<'a> {
 impl BlockWindow {
     const fn keys(self) -> WindowKeys {
         WindowKeys { state_id: self.state_id, hour: self.hour }
+    }
+}
+
+impl WindowBlocks {
+    /// The blocks of the series at `position` among those that were copied, ascending by time.
+    #[inline]
+    pub(crate) fn of(&self, position: usize) -> impl Iterator<Item = Block<'_>> + Clone {
+        let blocks = self.starts[position] as usize..self.starts[position + 1] as usize;
+        self.blocks[blocks].iter().map(|it| {
+            let (values, rest) = self.bytes[it.values_at..].split_at(it.values_len as usize);
+            Block {
+                sealed_at: it.sealed_at,
+                first_ms: self.start_ms + i64::from(it.first_ms),
+                last_ms: self.start_ms + i64::from(it.last_ms),
+                timestamps: &self.bytes[it.timestamps_at..][..it.timestamps_len as usize],
+                values,
+                start_runs: &rest[..it.runs_len as usize],
+            }
+        })
+    }
+
+    pub(crate) const fn heap_bytes(&self) -> usize {
+        capacity_bytes(&self.bytes) + capacity_bytes(&self.blocks) + capacity_bytes(&self.starts)
     }
 }
 
@@ -130,18 +176,43 @@ impl BlockReader {
         capacity_bytes(&self.bytes) + capacity_bytes(&self.found) + capacity_bytes(&self.lists)
     }
 
-    /// A copy of the blocks that were read, without the buffers for reading more.
-    pub(crate) fn copy_blocks(&self) -> Self {
-        let (bytes, found, lists) = (self.bytes.clone(), self.found.clone(), self.lists.clone());
-        Self { bytes, found, lists, ..Self::default() }
+    /// A copy of the blocks at `places`. Only `window` may have been read.
+    pub(crate) fn copy_blocks(
+        &self,
+        window: BlockWindow,
+        places: impl Iterator<Item = usize>,
+    ) -> WindowBlocks {
+        let start_ms = window.keys().start_ms();
+        let mut blocks = Vec::with_capacity(self.found.len());
+        let mut starts = Vec::with_capacity(self.wanted.len() + 1);
+        starts.push(0);
+        for place in places {
+            blocks.extend(self.found_of(place).map(|found| CopiedBlock {
+                sealed_at: found.sealed_at,
+                first_ms: narrow(found.first_ms - start_ms),
+                last_ms: narrow(found.last_ms - start_ms),
+                timestamps_at: found.timestamps.start,
+                values_at: found.values.start,
+                timestamps_len: narrow(found.timestamps.len()),
+                values_len: narrow(found.values.len()),
+                runs_len: narrow(found.end - found.values.end),
+            }));
+            starts.push(narrow(blocks.len()));
+        }
+        WindowBlocks { start_ms, bytes: self.bytes.clone(), blocks, starts }
     }
 
     /// The blocks of a series, ascending by time if the windows were read in that order.
     #[inline]
     pub(crate) fn of(&self, place: usize) -> impl Iterator<Item = Block<'_>> + Clone {
+        self.found_of(place).map(|found| self.block(found))
+    }
+
+    #[inline]
+    fn found_of(&self, place: usize) -> impl Iterator<Item = &FoundBlock> + Clone {
         let first = self.lists.get(place).and_then(|(first, _)| self.found.get(*first));
         let all = std::iter::successors(first, |found| self.found.get(found.next));
-        all.filter(|found| !found.timestamps.is_empty()).map(|found| self.block(found))
+        all.filter(|found| !found.timestamps.is_empty())
     }
 
     #[inline]
@@ -273,6 +344,11 @@ pub(super) fn move_to(cursor: &mut dyn StateCursor, key: &[u8], steps: Option<us
         cursor.advance();
         steps -= 1;
     }
+}
+
+/// For times within a window, lengths within a row and numbers of blocks, which all fit.
+fn narrow(number: impl TryInto<u32>) -> u32 {
+    number.try_into().unwrap_or(u32::MAX)
 }
 
 #[inline]

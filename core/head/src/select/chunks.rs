@@ -12,7 +12,9 @@ use model::{Failure, FailureKind, SeriesRef, TimeRange, TimestampMs};
 use promql::op::OpError;
 use promql::source::capacity_bytes;
 
-use crate::blocks::{BlockReader, BlockWindow, RECENT_BLOCKS, ReadKey, WindowContent};
+use crate::blocks::{
+    BlockReader, BlockWindow, RECENT_BLOCKS, ReadKey, WindowBlocks, WindowContent,
+};
 use crate::closed::left_by;
 use crate::head::Head;
 use crate::read_cache::RowsVersion;
@@ -43,7 +45,11 @@ pub(crate) struct Chunks {
     of: Vec<Range<usize>>,
     reader: BlockReader,
     /// The blocks of one window after the other, also those outside the snapshot's range.
-    blocks: Vec<Arc<BlockReader>>,
+    blocks: Vec<Arc<WindowBlocks>>,
+    /// For each of them and each place, the position of that series in it, if it was read.
+    positions: Vec<Option<u32>>,
+    /// The refs whose blocks are read in the current window.
+    wanted: Vec<[u8; 4]>,
     /// Series that the open chunk does not answer alone, by place in the batch.
     unanswered: Vec<bool>,
     /// For each place, the time before which all samples that came in order are sealed.
@@ -125,6 +131,7 @@ impl Chunks {
         self.bytes.clear();
         self.found.clear();
         self.blocks.clear();
+        self.positions.clear();
         self.fills_cache = mode != ReadMode::Uncached;
         self.reads_left = if mode == ReadMode::AtHand { AT_HAND_READS_MAX } else { usize::MAX };
         let state = head.read();
@@ -181,7 +188,10 @@ impl Chunks {
             };
             Piece::Chunk { chunk, last_ms: found.range.end_ms }
         });
-        let blocks = self.blocks.iter().flat_map(move |window| window.of(place));
+        let windows = self.blocks.iter().zip(self.positions.chunks_exact(self.of.len()));
+        let blocks = windows
+            .filter_map(move |(window, positions)| Some(window.of(positions[place]? as usize)))
+            .flatten();
         pieces::merge(chunks, blocks.map(Piece::Block))
     }
 
@@ -194,7 +204,8 @@ impl Chunks {
     /// Releases the blocks, and returns about how much memory the buffers take.
     pub(super) fn recycle(&mut self) -> usize {
         self.blocks.clear();
-        capacity_bytes(&self.bytes) + capacity_bytes(&self.found) + self.reader.heap_bytes()
+        let blocks = capacity_bytes(&self.positions) + self.reader.heap_bytes();
+        capacity_bytes(&self.bytes) + capacity_bytes(&self.found) + blocks
     }
 
     fn count_reads(&mut self, reads: usize) -> Result<(), Interruption> {
@@ -338,21 +349,31 @@ impl Chunks {
         batch: &[SelectedSeries],
     ) -> Result<(), Interruption> {
         let (hour, left_by) = (window.hour, left_by(&snapshot.closed, window.hour));
-        let is_wanted =
-            |place: usize| self.unanswered[place] && window.may_have(&batch[place], true);
-        let wanted = (0..batch.len()).map(|place| is_wanted(place).then_some(batch[place].series));
-        let key = window.version.map(|version| ReadKey::new(version, left_by, wanted));
+        let (start, mut count) = (self.positions.len(), 0);
+        self.wanted.clear();
+        for (found, is_unanswered) in batch.iter().zip(&self.unanswered) {
+            let is_wanted = *is_unanswered && window.may_have(found, true);
+            self.positions.push(is_wanted.then_some(count));
+            if is_wanted {
+                self.wanted.push(found.series.to_le_bytes());
+                count += 1;
+            }
+        }
+        let key = window.version.map(|version| ReadKey::new(version, left_by, &self.wanted));
         if let Some(blocks) = key.and_then(|key| RECENT_BLOCKS.get(key)) {
             self.blocks.push(blocks);
             return Ok(());
         }
         self.reader.begin(batch.iter().map(|found| (found.series, found.metric)));
         let whole = BlockWindow { state_id, hour, range: window.range, left_by };
+        let positions = &self.positions[start..];
+        let is_wanted = |place: usize| positions[place].is_some();
         let rows = self.reader.read(cursor, whole, is_wanted);
         if let Some(key) = self.reader.damaged().first() {
             return Err(Interruption::Damaged(*key));
         }
-        let blocks = Arc::new(self.reader.copy_blocks());
+        let places = (0..batch.len()).filter(|place| is_wanted(*place));
+        let blocks = Arc::new(self.reader.copy_blocks(whole, places));
         if let Some(key) = key.filter(|_| self.fills_cache && matches!(cursor.status(), Ok(true))) {
             RECENT_BLOCKS.put(key, &blocks, blocks.heap_bytes());
         }

@@ -221,3 +221,18 @@ fn windows_at_the_ends_of_time_keep_their_chunks() {
     assert_eq!((rig.compact(), chunks(&rig)), (3, 2));
     assert_eq!(rig.read(&[], TimeRange::ALL), by_series(samples));
 }
+
+#[test]
+fn cached_blocks_are_used_after_an_ended_series_has_left_the_range() {
+    let samples = [scrapes([0], 0..10), scrapes(1..20, 0..1_000)].concat();
+    let mut rig = checkpointed(&samples);
+    rig.compact();
+    assert_eq!((chunks(&rig), rig.read(&[], TimeRange::ALL)), (0, by_series(samples.clone())));
+    // From here on, only the cache has the blocks.
+    let mut batch = rig.store.batch();
+    rows(&rig).keys().for_each(|key| batch.delete(Column::Chunks, key));
+    rig.store.write(batch).unwrap();
+    let range = TimeRange::new(BASE_MS + 600 * 15_000, BASE_MS + 1_001 * 15_000);
+    let expected = by_series(samples.into_iter().filter(|(_, t, _)| range.contains(*t)));
+    assert_eq!(rig.read(&[], range), expected);
+}
