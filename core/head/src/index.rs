@@ -17,6 +17,7 @@ pub(crate) mod postings;
 pub(crate) mod symbols;
 
 use hashbrown::HashTable;
+use model::prefetch::{prefetch, probe};
 use model::{Labels, TenantId};
 
 use crate::dirty_pages::DirtyPages;
@@ -33,7 +34,7 @@ pub(crate) struct PairId(pub(crate) u32);
 
 /// The number of a label name of one tenant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct NameId(u32);
+pub(crate) struct NameId(pub(crate) u32);
 
 /// Everything that is known about label pairs.
 #[derive(Debug, Default)]
@@ -183,6 +184,31 @@ impl Index {
     #[inline]
     pub(crate) fn pair_texts(&self, pair: PairId) -> (&str, &str) {
         (self.name_text(self.name(pair)), self.value(pair))
+    }
+
+    /// Loads the values of a few series' pairs into the CPU's cache, except those that the previous series has in the same
+    /// place. `buffer` is recycled.
+    pub(crate) fn prefetch_values<'a>(
+        &self,
+        series: impl Iterator<Item = &'a [u32]>,
+        buffer: &mut Vec<u32>,
+    ) {
+        buffer.clear();
+        let mut previous: &[u32] = &[];
+        for pairs in series {
+            buffer.reserve(pairs.len());
+            let changed = pairs.iter().zip(previous).filter(|(ours, theirs)| ours != theirs);
+            buffer.extend(changed.map(|(ours, _)| *ours));
+            buffer.extend_from_slice(pairs.get(previous.len()..).unwrap_or_default());
+            previous = pairs;
+        }
+        // One pass for each step from a pair to its text, so that no load waits for another.
+        for number in &mut *buffer {
+            *number = self.pairs[*number as usize].value.0;
+        }
+        let texts = buffer.iter().map(|symbol| self.symbols.text(Symbol(*symbol)));
+        prefetch(texts.clone().map(|text| text.len() as u64));
+        prefetch(texts.map(|text| probe(text.as_bytes())));
     }
 
     /// The labels of a series; `buffer` is recycled.

@@ -5,6 +5,7 @@
 //! page whose series are all gone costs one null pointer. Pages are also what a checkpoint writes.
 
 use model::chunk::XorChunk;
+use model::prefetch::{prefetch, probe};
 
 use crate::dirty_pages::PAGE_LEN;
 use crate::live_refs::LiveRefs;
@@ -65,8 +66,38 @@ impl Pages {
     }
 
     /// The pairs of a series that lives; none otherwise.
+    #[inline]
     pub(crate) fn pairs(&self, series: u32) -> &[u32] {
         self.find(series).map_or(&[], |(page, at)| page.pairs(at))
+    }
+
+    /// Loads the pairs of a few series into the CPU's cache. Refs ascend.
+    pub(crate) fn prefetch_pairs(&self, refs: impl Iterator<Item = u32> + Clone) {
+        prefetch(self.scattered(refs).map(|(page, at)| probe(page.pairs(at))));
+    }
+
+    /// The same for their first hours and newest samples.
+    pub(crate) fn prefetch_times(&self, refs: impl Iterator<Item = u32> + Clone) {
+        prefetch(self.scattered(refs).map(|(page, at)| {
+            let open = &page.open[at];
+            page.series[at].fingerprint ^ open.last_bits() ^ open.samples() as u64
+        }));
+    }
+
+    /// The same for the bodies of their open chunks, each of which is an allocation of its own.
+    pub(crate) fn prefetch_open_chunks(&self, refs: impl Iterator<Item = u32>) {
+        let found = refs.filter_map(|series| self.find(series));
+        prefetch(found.map(|(page, at)| probe(page.open[at].body().0)));
+    }
+
+    /// The places of `refs`; none if these are so close that the CPU prefetches them by itself.
+    fn scattered(
+        &self,
+        refs: impl Iterator<Item = u32> + Clone,
+    ) -> impl Iterator<Item = (&Page, usize)> {
+        let (count, ends) = (refs.clone().count(), refs.clone().next().zip(refs.clone().last()));
+        let is_dense = ends.is_none_or(|(first, last)| last.abs_diff(first) as usize <= 2 * count);
+        refs.take(if is_dense { 0 } else { count }).filter_map(move |series| self.find(series))
     }
 
     /// Adds a series without samples, whose ref is greater than all others of its page.
@@ -180,6 +211,7 @@ impl Page {
     }
 
     /// Pairs of the series of a place.
+    #[inline]
     pub(crate) fn pairs(&self, at: usize) -> &[u32] {
         let start = at.checked_sub(1).map_or(0, |before| self.series[before].pairs_end);
         &self.pairs[start as usize..self.series[at].pairs_end as usize]

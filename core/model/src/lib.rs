@@ -38,6 +38,7 @@ pub mod machine;
 pub mod matcher;
 pub mod metadata;
 pub mod no_proxy;
+pub mod prefetch;
 pub mod recent_map;
 pub mod records;
 pub mod relabel;

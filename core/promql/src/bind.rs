@@ -11,6 +11,7 @@ use std::hash::BuildHasher;
 use hashbrown::{DefaultHashBuilder, HashTable};
 use model::Labels;
 use model::labels::{METRIC_NAME, NameFilter, SelectedLabels};
+use model::prefetch::{PREFETCHED_SERIES, prefetch, probe};
 
 use crate::ast::{Grouping, Matching};
 use crate::meter::Meter;
@@ -38,6 +39,9 @@ pub(crate) const METRIC_TYPE: &str = "__type__";
 
 /// What a [`KeyIndex`] takes for a key besides its labels, in bytes: a hash and a table entry, with room to grow.
 const KEY_BYTES: usize = 2 * (size_of::<u64>() + size_of::<u32>() + 1);
+
+/// Keys for which a [`KeyIndex`] makes room before it knows how many are distinct, at most.
+const RESERVED_KEYS_MAX: usize = 2048;
 
 /// Which group each series belongs to.
 #[derive(Debug, Clone)]
@@ -130,8 +134,18 @@ impl KeyIndex {
         meter: &mut Meter<'_>,
     ) -> Result<Vec<u32>, OpError> {
         let mut numbers = Vec::with_capacity(roster.len());
-        for labels in &roster.series {
-            numbers.push(self.get_or_insert(filter.select(labels), meter)?);
+        if self.keys.is_empty() {
+            let keys = roster.len().min(RESERVED_KEYS_MAX);
+            self.table = HashTable::with_capacity(keys);
+            self.keys.reserve(keys);
+            self.hashes.reserve(keys);
+        }
+        for part in roster.series.chunks(PREFETCHED_SERIES) {
+            // Another core has written most labels.
+            prefetch(part.iter().map(|labels| probe(labels.encoded())));
+            for labels in part {
+                numbers.push(self.get_or_insert(filter.select(labels), meter)?);
+            }
         }
         Ok(numbers)
     }

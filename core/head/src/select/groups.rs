@@ -1,24 +1,30 @@
 //! Groups of series by the numbers of their label pairs.
 //!
 //! Equal labels have equal numbers, so which group a series is in is decided without looking at a
-//! text, but once a pair; labels are written down once a group. The rules are those of
+//! text, but once a name; labels are written down once a group, at the end. The rules are those of
 //! `promql::bind::GroupMap::bind`.
 
-use hashbrown::HashMap;
-use model::Labels;
-use model::labels::METRIC_NAME;
+use std::hash::BuildHasher;
+
+use hashbrown::{DefaultHashBuilder, HashTable};
+use model::labels::{LabelsWriter, METRIC_NAME};
+use model::prefetch::{PREFETCHED_SERIES, prefetch};
 use promql::ast::Grouping;
 use promql::bind::{GroupMap, METADATA_LABELS};
-use promql::roster::{Roster, labels_bytes};
+use promql::op::OpError;
+use promql::roster::{Roster, labels_bytes, series_index};
 use smallvec::SmallVec;
 
-use crate::index::{PairId, TenantNumber};
+use crate::index::{Index, NameId, PairId, TenantNumber};
 use crate::state::State;
 
-/// The pairs that make a group.
-type Key = SmallVec<[u32; 6]>;
+/// What a group takes besides its pairs and labels, in bytes: where its key ends, and a table entry with room to grow.
+const GROUP_BYTES: usize = size_of::<usize>() + 2 * (size_of::<u32>() + 1);
 
-/// Whether a pair counts, as far as that is known.
+/// Groups for which there is room from the start, at most.
+const RESERVED_GROUPS_MAX: usize = 1024;
+
+/// Whether the pairs of a name count, as far as that is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Counts {
     #[default]
@@ -32,30 +38,49 @@ enum Counts {
 pub(crate) struct Groups<'a> {
     grouping: &'a Grouping,
     drops_name: bool,
-    /// By pair.
+    /// By name.
     counts: Vec<Counts>,
     /// How many pairs of one series can count; `None` before the first series.
     key_len_max: Option<usize>,
     /// Where the previous series has those pairs.
     places: SmallVec<[usize; 6]>,
-    by_key: HashMap<Key, u32>,
-    labels: Vec<Labels>,
+    /// The pairs that count of the current series.
+    key: Vec<u32>,
+    keys: Keys,
+    by_key: HashTable<u32>,
+    hasher: DefaultHashBuilder,
     of: Vec<u32>,
-    buffer: Vec<u8>,
+}
+
+/// The pairs that make each group, one group after the other.
+#[derive(Debug)]
+struct Keys {
+    pairs: Vec<u32>,
+    ends: Vec<usize>,
+}
+
+impl Keys {
+    fn get(&self, group: usize) -> &[u32] {
+        let start = group.checked_sub(1).map_or(0, |before| self.ends[before]);
+        &self.pairs[start..self.ends[group]]
+    }
 }
 
 impl<'a> Groups<'a> {
-    pub(crate) fn new(grouping: &'a Grouping, drops_name: bool) -> Self {
+    /// For so many `series`.
+    pub(crate) fn new(grouping: &'a Grouping, drops_name: bool, series: usize) -> Self {
+        let groups = series.min(RESERVED_GROUPS_MAX);
         Self {
             grouping,
             drops_name,
             counts: Vec::new(),
             key_len_max: None,
             places: SmallVec::new(),
-            by_key: HashMap::new(),
-            labels: Vec::new(),
-            of: Vec::new(),
-            buffer: Vec::new(),
+            key: Vec::new(),
+            keys: Keys { pairs: Vec::with_capacity(4 * groups), ends: Vec::with_capacity(groups) },
+            by_key: HashTable::with_capacity(groups),
+            hasher: DefaultHashBuilder::default(),
+            of: Vec::with_capacity(series),
         }
     }
 
@@ -66,64 +91,92 @@ impl<'a> Groups<'a> {
 
     /// Adds the next series where that is so; returns how many bytes that took.
     pub(crate) fn add_to_the_one(&mut self) -> usize {
-        if self.labels.is_empty() {
-            self.labels.push(Labels::empty());
+        if self.keys.ends.is_empty() {
+            self.keys.ends.push(0);
         }
         self.of.push(0);
         size_of::<u32>()
     }
 
+    /// Loads what [`Groups::add`] will probably read for these series into the CPU's cache.
+    pub(crate) fn prefetch(&self, state: &State, refs: impl Iterator<Item = u32> + Clone) {
+        state.pages.prefetch_pairs(refs.clone());
+        // The names of a few pairs stay in the cache.
+        if self.keys.ends.len() >= PREFETCHED_SERIES / 4 {
+            prefetch(refs.map(|series| {
+                let pairs = state.pages.pairs(series);
+                let counted = self.places.iter().filter_map(|place| pairs.get(place + 1));
+                counted.fold(0, |all, pair| all ^ u64::from(state.index.name(PairId(*pair)).0))
+            }));
+        }
+    }
+
     /// Adds the next series, which has these pairs; returns about how many bytes that took. `None` when it is gone.
     pub(crate) fn add(&mut self, state: &State, pairs: &[u32]) -> Option<usize> {
-        let key = self.key(state, pairs)?;
-        let next = u32::try_from(self.labels.len()).unwrap_or(u32::MAX);
-        let mut bytes = size_of::<u32>();
-        let group = match self.by_key.get(&key) {
-            Some(known) => *known,
-            None => {
-                self.labels.push(Labels::from_sorted(
-                    key.iter().map(|pair| state.index.pair_texts(PairId(*pair))),
-                    &mut self.buffer,
-                ));
-                bytes += self.labels.last().map_or(0, labels_bytes) + size_of::<Key>();
-                self.by_key.insert(key, next);
-                next
+        self.find_key(state, pairs)?;
+        let Self { key, keys, by_key, hasher, of, .. } = self;
+        let key = key.as_slice();
+        let hash = hasher.hash_one(key);
+        if let Some(known) = by_key.find(hash, |group| keys.get(*group as usize) == key) {
+            of.push(*known);
+            return Some(size_of::<u32>());
+        }
+        let next = series_index(keys.ends.len());
+        keys.pairs.extend_from_slice(key);
+        keys.ends.push(keys.pairs.len());
+        by_key.insert_unique(hash, next, |group| hasher.hash_one(keys.get(*group as usize)));
+        of.push(next);
+        Some(size_of::<u32>() + size_of_val(key) + GROUP_BYTES)
+    }
+
+    /// Writes the labels of the groups, under the lock under which series were added. `charge` gets the bytes of each.
+    pub(crate) fn finish(
+        self,
+        index: &Index,
+        mut charge: impl FnMut(usize) -> Result<(), OpError>,
+    ) -> Result<GroupMap, OpError> {
+        let count = self.keys.ends.len();
+        let (mut labels, mut buffer) = (Vec::with_capacity(count), Vec::new());
+        let mut writer = LabelsWriter::default();
+        for start in (0..count).step_by(PREFETCHED_SERIES) {
+            let keys = (start..count.min(start + PREFETCHED_SERIES)).map(|it| self.keys.get(it));
+            index.prefetch_values(keys.clone(), &mut buffer);
+            for key in keys {
+                let group = writer.write(key, |pair| index.pair_texts(PairId(pair)));
+                charge(labels_bytes(&group))?;
+                labels.push(group);
             }
-        };
-        self.of.push(group);
-        Some(bytes)
+        }
+        Ok(GroupMap { groups: Roster::shared(labels), of: self.of })
     }
 
-    pub(crate) fn finish(self) -> GroupMap {
-        GroupMap { groups: Roster::shared(self.labels), of: self.of }
-    }
-
-    /// The pairs of a series that count. They are mostly in the same places as those of the previous series, and then the
-    /// others need no lookup.
-    fn key(&mut self, state: &State, pairs: &[u32]) -> Option<Key> {
+    /// Sets `key` to the pairs of a series that count. They are mostly in the same places as those of the previous series,
+    /// and then the others need no lookup.
+    fn find_key(&mut self, state: &State, pairs: &[u32]) -> Option<()> {
         // The first one is the root.
-        let (own, mut key) = (pairs.split_first()?.1, Key::new());
+        let own = pairs.split_first()?.1;
         if self.key_len_max.is_none() {
             self.key_len_max = Some(self.names_that_count(state, state.index.tenant_of(pairs)?));
         }
+        self.key.clear();
         for i in 0..self.places.len() {
             match own.get(self.places[i]) {
-                Some(pair) if self.counts(state, *pair) => key.push(*pair),
+                Some(pair) if self.counts(state, *pair) => self.key.push(*pair),
                 _ => break,
             }
         }
-        if Some(key.len()) == self.key_len_max {
-            return Some(key);
+        if Some(self.key.len()) == self.key_len_max {
+            return Some(());
         }
-        key.clear();
+        self.key.clear();
         self.places.clear();
         for (place, pair) in own.iter().enumerate() {
             if self.counts(state, *pair) {
-                key.push(*pair);
+                self.key.push(*pair);
                 self.places.extend((!self.grouping.is_without).then_some(place));
             }
         }
-        Some(key)
+        Some(())
     }
 
     /// An upper bound. Dashboards often group by a label that no series has, such as `cluster`.
@@ -135,16 +188,23 @@ impl<'a> Groups<'a> {
         self.grouping.labels.iter().filter(exists).count()
     }
 
+    #[inline]
     fn counts(&mut self, state: &State, pair: u32) -> bool {
-        let at = pair as usize;
+        let name = state.index.name(PairId(pair));
+        match self.counts.get(name.0 as usize).copied().unwrap_or_default() {
+            Counts::Unknown => self.decide(&state.index, name),
+            known => known == Counts::Yes,
+        }
+    }
+
+    #[cold]
+    fn decide(&mut self, index: &Index, name: NameId) -> bool {
+        let (at, is_kept) = (name.0 as usize, self.is_kept(index.name_text(name)));
         if at >= self.counts.len() {
             self.counts.resize(at + 1, Counts::Unknown);
         }
-        if self.counts[at] == Counts::Unknown {
-            let name = state.index.name_text(state.index.name(PairId(pair)));
-            self.counts[at] = if self.is_kept(name) { Counts::Yes } else { Counts::No };
-        }
-        self.counts[at] == Counts::Yes
+        self.counts[at] = if is_kept { Counts::Yes } else { Counts::No };
+        is_kept
     }
 
     fn is_kept(&self, name: &str) -> bool {
@@ -160,6 +220,7 @@ impl<'a> Groups<'a> {
 mod tests {
     use std::collections::BTreeSet;
 
+    use model::Labels;
     use proptest::prelude::{prop, prop_assert_eq, proptest};
 
     use super::*;
@@ -170,7 +231,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_group_has_the_kept_labels_wherever_they_are(
-            all in prop::collection::btree_set(prop::collection::btree_map(0..4_usize, "[01]", 1..5), 1..12),
+            all in prop::collection::btree_set(prop::collection::btree_map(0..4_usize, "[0-3]", 1..5), 1..100),
             listed in prop::collection::vec(0..5_usize, 1..4),
             is_without: bool,
         ) {
@@ -181,11 +242,13 @@ mod tests {
             let labels: Vec<String> = listed.iter().map(|name| NAMES[*name].to_owned()).collect();
             let names: BTreeSet<&str> = listed.iter().map(|name| NAMES[*name]).collect();
             let (grouping, state) = (Grouping { is_without, labels }, rig.head.read());
-            let mut groups = Groups::new(&grouping, false);
+            let mut groups = Groups::new(&grouping, false, 0);
             for series in &all {
+                groups.prefetch(&state, [rig.refs[series].0, 1000].into_iter());
                 groups.add(&state, state.pages.pairs(rig.refs[series].0)).unwrap();
             }
-            let GroupMap { groups, of } = groups.finish();
+            let GroupMap { groups, of } = groups.finish(&state.index, |_| Ok(())).unwrap();
+            prop_assert_eq!(groups.series.iter().collect::<BTreeSet<_>>().len(), groups.len());
             for (series, group) in all.iter().zip(of) {
                 let expected = series.retain(|name| names.contains(name) != is_without);
                 prop_assert_eq!(&groups.series[group as usize], &expected);

@@ -9,6 +9,7 @@
 
 use std::hash::{Hash, Hasher};
 
+use model::prefetch::PREFETCHED_SERIES;
 use model::{Matcher, TenantId};
 
 use crate::dirty_pages::PAGE_LEN;
@@ -17,7 +18,7 @@ use crate::state::State;
 
 /// How many refs of a postings list are walked while the pairs of one series are looked at: these are mostly not in the
 /// processor's cache.
-const WALKED_PER_LOOK: u64 = 8;
+const WALKED_PER_LOOK: u64 = 16;
 
 /// Testing a deferred matcher on one candidate costs as much as inspecting this many values.
 const VALUES_PER_CANDIDATE: u64 = 2;
@@ -176,13 +177,25 @@ impl Search {
             [PairCondition::Needs { pairs, .. }, rest @ ..] => (union(state, pairs), rest),
             all => (union(state, &[root]), all),
         };
-        let rest = narrow(state, &mut refs, rest);
-        if !refs.is_empty() && (!rest.is_empty() || !self.deferred.0.is_empty()) {
+        // A condition that all of the tenant's series satisfy, such as the name of the only cluster, needs no test.
+        let all = u64::from(state.index.postings(root).len());
+        let excludes_any = |it: &&PairCondition| match it {
+            PairCondition::Needs { series, .. } => *series < all,
+            PairCondition::Forbids { .. } => true,
+        };
+        let rest = narrow(state, &mut refs, rest).iter().filter(excludes_any);
+        if !refs.is_empty() && (rest.clone().next().is_some() || !self.deferred.0.is_empty()) {
             let filter = PairFilter::new(rest, DeferredMatchers::default());
-            refs.retain(|series| {
+            let matches = |series: &u32| {
                 let pairs = state.pages.pairs(*series);
                 filter.may_match(pairs) && self.deferred.matches(&state.index, pairs)
-            });
+            };
+            let mut kept = Vec::with_capacity(refs.len());
+            for part in refs.chunks(PREFETCHED_SERIES) {
+                state.pages.prefetch_pairs(part.iter().copied());
+                kept.extend(part.iter().copied().filter(matches));
+            }
+            refs = kept;
         }
         state.retain_own(&mut refs);
         refs
@@ -222,7 +235,7 @@ impl Search {
     /// What tells of any series whether it is found, be it another tenant's; `None` if none is.
     pub(crate) fn filter(&self) -> Option<PairFilter> {
         let root = self.root?;
-        let mut filter = PairFilter::new(&self.conditions, self.deferred.clone());
+        let mut filter = PairFilter::new(self.conditions.iter(), self.deferred.clone());
         filter.sets.push((PairSet::One(root.0), true));
         Some(filter)
     }
@@ -329,8 +342,11 @@ fn narrow<'a>(
 }
 
 impl PairFilter {
-    fn new(conditions: &[PairCondition], deferred: DeferredMatchers) -> Self {
-        let sets = conditions.iter().filter_map(|condition| match condition {
+    fn new<'a>(
+        conditions: impl Iterator<Item = &'a PairCondition>,
+        deferred: DeferredMatchers,
+    ) -> Self {
+        let sets = conditions.filter_map(|condition| match condition {
             PairCondition::Needs { is_hint: true, .. } => None,
             PairCondition::Needs { pairs, .. } => Some((PairSet::new(pairs), true)),
             PairCondition::Forbids { pairs } => Some((PairSet::new(pairs), false)),

@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use model::closed_days::ClosedDays;
+use model::prefetch::PREFETCHED_SERIES;
 use model::storage::ReadMode;
 use model::{FailureKind, Labels, SeriesRef, TimeRange, TimestampMs};
 use promql::ast::Grouping;
@@ -183,7 +184,8 @@ impl<'a> HeadScan<'a> {
         plan: ScanPlan,
     ) -> Self {
         let snapshot = ScanSnapshot::new(state, range, plan);
-        let mut series: Vec<SelectedSeries> = in_range(state, refs, snapshot.range).collect();
+        let mut series = Vec::<SelectedSeries>::with_capacity(refs.len().min(BATCH_SERIES));
+        series.extend(in_range(state, refs, snapshot.range));
         let mut hashes = MetricHashes::default();
         for found in series.iter_mut().filter(|found| !snapshot.is_answered(found)) {
             let of_labels = || hashes.of(&state.index, state.pages.pairs(found.series));
@@ -289,9 +291,10 @@ impl<'a> HeadScan<'a> {
 
     /// Gathers the series at `places`; `false` if they are not at hand.
     fn gather(&mut self, places: Range<usize>, mode: ReadMode) -> Result<bool, OpError> {
+        let series = &self.series[places.clone()];
+        self.head.read().pages.prefetch_open_chunks(series.iter().map(|found| found.series));
         let batch = self.batch.get_or_insert_with(Batch::pooled);
-        let is_whole =
-            batch.gather(self.head, &self.snapshot, &self.series[places.clone()], mode)?;
+        let is_whole = batch.gather(self.head, &self.snapshot, series, mode)?;
         if is_whole {
             (self.next, self.gathered) = (places.end, (places.start, places));
         }
@@ -474,7 +477,8 @@ pub(crate) fn in_range(
 ) -> impl Iterator<Item = SelectedSeries> {
     let refs = if range.is_empty() { &[] } else { refs };
     let left_before_ms = state.left_before_ms();
-    refs.iter().filter_map(move |series| {
+    let prefetch = move |part: &&[u32]| state.pages.prefetch_times(part.iter().copied());
+    refs.chunks(PREFETCHED_SERIES).inspect(prefetch).flatten().filter_map(move |series| {
         let (page, at) = state.pages.find(*series)?;
         SelectedSeries::of(*series, page, at, range, left_before_ms)
     })

@@ -2,6 +2,7 @@
 
 use model::Labels;
 use model::labels::LabelsWriter;
+use model::prefetch::PREFETCHED_SERIES;
 use promql::ast::Grouping;
 use promql::bind::GroupMap;
 use promql::meter::Meter;
@@ -56,13 +57,18 @@ impl<'a> ScanLabels<'a> {
         mut note: impl FnMut(&[Labels], bool) -> Result<(), OpError>,
     ) -> Result<SharedRoster, OpError> {
         let mut labels = Vec::with_capacity(series.len());
-        let mut reader = PairReader::new(self.head);
+        let (mut reader, mut buffer) = (PairReader::new(self.head), Vec::new());
         for part in series.chunks(SERIES_UNDER_LOCK) {
             let (state, start, mut is_whole) = (self.head.read(), labels.len(), true);
             // The numbers of pairs are valid only under one lock.
             let mut writer = LabelsWriter::default();
             let texts = |pair| state.index.pair_texts(PairId(pair));
-            for found in part {
+            for (at, found) in part.iter().enumerate() {
+                if at.is_multiple_of(PREFETCHED_SERIES) {
+                    let refs = next_refs(&part[at..]);
+                    state.pages.prefetch_pairs(refs.clone());
+                    state.index.prefetch_values(refs.map(|it| state.pages.pairs(it)), &mut buffer);
+                }
                 let pairs = self.pairs(&state, found.series, &mut reader)?;
                 is_whole &= !pairs.is_empty();
                 // The first pair is the root.
@@ -88,18 +94,21 @@ impl<'a> ScanLabels<'a> {
         // One lock for all of them: between two, a pair's number could come to mean another pair.
         let state = self.head.read();
         let (mut groups, mut reader) =
-            (Groups::new(grouping, drops_name), PairReader::new(self.head));
-        for found in series {
+            (Groups::new(grouping, drops_name, series.len()), PairReader::new(self.head));
+        for (at, found) in series.iter().enumerate() {
             let bytes = match groups.is_one() {
                 true => groups.add_to_the_one(),
                 false => {
+                    if at.is_multiple_of(PREFETCHED_SERIES) {
+                        groups.prefetch(&state, next_refs(&series[at..]));
+                    }
                     let pairs = self.pairs(&state, found.series, &mut reader)?;
                     groups.add(&state, pairs).ok_or_else(has_moved)?
                 }
             };
             meter.series(bytes)?;
         }
-        Ok(groups.finish())
+        groups.finish(&state.index, |bytes| meter.series(bytes))
     }
 
     #[inline]
@@ -118,4 +127,9 @@ impl<'a> ScanLabels<'a> {
         }
         reader.pairs(state, series).map_err(|error| unreadable(&error))
     }
+}
+
+/// The refs of as many of `series` as are prefetched together.
+fn next_refs(series: &[SelectedSeries]) -> impl Iterator<Item = u32> + Clone {
+    series[..series.len().min(PREFETCHED_SERIES)].iter().map(|found| found.series)
 }

@@ -16,7 +16,7 @@ pub struct LabelsWriter {
     current: EncodedPairs,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct EncodedPairs {
     bytes: Vec<u8>,
     /// Where each pair ends.
@@ -44,6 +44,13 @@ impl LabelsWriter {
         }
         pairs.clone_into(known);
         Labels(Arc::from(current.bytes.as_slice()))
+    }
+}
+
+impl Default for EncodedPairs {
+    /// With room for the labels of a container. Growing to that size costs more than writing a few series.
+    fn default() -> Self {
+        Self { bytes: Vec::with_capacity(1024), ends: Vec::with_capacity(32) }
     }
 }
 
