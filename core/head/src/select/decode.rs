@@ -20,9 +20,10 @@ use crate::select::pieces::Piece;
 use crate::select::plan::ScanPlan;
 use crate::select::scan::LateOfSeries;
 use crate::start_timestamps::{StartRun, start_at, take_runs};
-use blocks::BlockDecoder;
+use timestamps::TimestampCache;
 
 mod blocks;
+mod timestamps;
 
 /// What [`GatheredHistogram::part`] is for late samples that no chunk holds.
 const NO_PART: u32 = u32::MAX;
@@ -31,7 +32,7 @@ const NO_PART: u32 = u32::MAX;
 #[derive(Debug)]
 pub(crate) struct Decoder {
     plan: ScanPlan,
-    blocks: BlockDecoder,
+    timestamps: TimestampCache,
     /// Timestamps that are wanted.
     range: RangeInclusive<TimestampMs>,
     /// Except for these.
@@ -73,7 +74,7 @@ impl Default for Decoder {
     fn default() -> Self {
         Self {
             plan: ScanPlan::ALL,
-            blocks: BlockDecoder::default(),
+            timestamps: TimestampCache::default(),
             range: 0..=0,
             deleted: None,
             start: 0,
@@ -92,7 +93,7 @@ impl Default for Decoder {
 impl ReusableBuffer for Decoder {
     fn recycle(&mut self) -> usize {
         (self.merged, self.runs, self.columns, self.histograms) = Default::default();
-        self.blocks.bytes() + 2 * capacity_bytes(&self.early.0)
+        self.timestamps.bytes() + 2 * capacity_bytes(&self.early.0)
     }
 }
 
@@ -147,12 +148,8 @@ impl Decoder {
             (block.values.len(), TimeRange::new(*self.range.start(), *self.range.end()));
         // A step needs older samples if its newest ones are deleted.
         let is_whole = !self.omits_any(TimeRange::new(stored.first_ms, stored.last_ms));
-        self.blocks.decode(
-            stored,
-            range,
-            self.plan.windows.as_ref().filter(|_| is_whole),
-            block,
-        )?;
+        let windows = self.plan.windows.as_ref().filter(|_| is_whole);
+        blocks::decode(stored, range, windows, &mut self.timestamps, block)?;
         if !stored.start_runs.is_empty() {
             take_runs(stored.start_runs, &mut self.runs)?;
             self.add_starts(before, block);
@@ -196,14 +193,28 @@ impl Decoder {
         block: &mut SampleBlock,
     ) -> Option<()> {
         let SampleBlock { timestamps_ms, values, .. } = block;
-        if first_ms >= *self.range.start() {
+        let parts = xor::ChunkParts::of(chunk);
+        if let Some(parts) = &parts
+            && let Some(all_ms) = self.timestamps.of_constant(parts)
+        {
+            let wanted_ms = &all_ms[all_ms.partition_point(|t| t < self.range.start())..];
+            timestamps_ms.extend_from_slice(wanted_ms);
+            values.resize(values.len() + wanted_ms.len(), parts.first_value);
+        } else if first_ms >= *self.range.start() {
+            let start = values.len();
             xor::decode(chunk, timestamps_ms, values).ok()?;
+            if let Some(parts) = &parts {
+                self.timestamps.offer(parts, &timestamps_ms[start..], &values[start..]);
+            }
         } else {
             // What comes before the range would have to be cut off from in front of the others.
             let (early_ms, early) = &mut self.early;
             early_ms.clear();
             early.clear();
             xor::decode(chunk, early_ms, early).ok()?;
+            if let Some(parts) = &parts {
+                self.timestamps.offer(parts, early_ms, early);
+            }
             let before = early_ms.partition_point(|t| t < self.range.start());
             timestamps_ms.extend_from_slice(&early_ms[before..]);
             values.extend_from_slice(&early[before..]);

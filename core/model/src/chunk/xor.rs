@@ -16,7 +16,7 @@ mod state;
 use crate::codec::FieldReader;
 use crate::time::TimestampMs;
 use crate::varint::zigzag;
-pub use decode::decode;
+pub use decode::{ChunkParts, decode};
 pub use state::XorState;
 
 /// The samples after which a chunk is sealed, as in Prometheus.

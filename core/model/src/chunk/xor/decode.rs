@@ -40,6 +40,33 @@ struct Window {
     mask: u64,
 }
 
+/// A chunk, split behind its first sample. If chunks differ only in `first_value`, they have the same timestamps, and the same
+/// bits of their values change.
+#[derive(Debug, Clone, Copy)]
+pub struct ChunkParts<'a> {
+    /// The number of samples, by the header.
+    pub samples: usize,
+    /// The first timestamp.
+    pub first_ms: TimestampMs,
+    /// The first value.
+    pub first_value: f64,
+    /// The encoded samples after the first.
+    pub differences: &'a [u8],
+}
+
+impl<'a> ChunkParts<'a> {
+    /// `None` if `chunk` ends before its first sample does.
+    #[inline]
+    #[must_use]
+    pub fn of(chunk: &'a [u8]) -> Option<Self> {
+        let mut reader = FieldReader(chunk);
+        let samples = usize::from(u16::from_be_bytes(reader.take().ok()?));
+        let first_ms = reader.varint().ok()?;
+        let first_value = f64::from_be_bytes(reader.take().ok()?);
+        Some(Self { samples, first_ms, first_value, differences: reader.0 })
+    }
+}
+
 /// Decodes a whole chunk and appends its samples to the two columns; returns their number.
 ///
 /// # Errors
