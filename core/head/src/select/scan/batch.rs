@@ -104,7 +104,7 @@ impl Batch {
             && !late.is_some_and(is_in_range)
         {
             let mut pieces = SmallVec::<[_; 32]>::new();
-            pieces.extend(chunks.pieces(place));
+            chunks.pieces(place).for_each(|piece| pieces.push(piece));
             if plan.is_cheaper(&pieces, range)
                 && let Some(rolled) = summarizer.roll_up(plan, &pieces, range, decoder)?
             {
@@ -114,7 +114,12 @@ impl Batch {
             }
         }
         decoder.begin(range.start_ms..=range.end_ms, block);
-        chunks.pieces(place).try_for_each(|piece| decoder.add_piece(&piece, block))?;
+        // Only `for_each` iterates internally; `try_for_each` would call `next`.
+        let mut outcome = Ok(());
+        chunks.pieces(place).for_each(|piece| {
+            outcome = outcome.and_then(|()| decoder.add_piece(&piece, block));
+        });
+        outcome?;
         if let Some(late) = late {
             decoder.add_late(late, block);
         }
