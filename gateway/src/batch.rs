@@ -16,6 +16,7 @@ use std::borrow::Cow;
 use std::num::NonZeroU16;
 
 pub(crate) use exposition::ByteRange;
+use model::chunk::histogram::{EncodedHistogram, TranscodeBuffer};
 use model::{Failure, Histogram, TimestampMs};
 
 use crate::exemplar::SentExemplar;
@@ -72,6 +73,15 @@ pub(crate) trait BatchSource: Send {
         at: ByteRange,
         buffer: &'s mut RawHistogram,
     ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure>;
+
+    /// The same histogram, if it is valid and the source can encode it for a frame without decoding it first.
+    fn plain_histogram<'s>(
+        &self,
+        _at: ByteRange,
+        _buffer: &'s mut RawHistogram,
+    ) -> Option<EncodedHistogram<'s>> {
+        None
+    }
 
     /// An exemplar of the batch.
     ///
@@ -203,6 +213,8 @@ pub(crate) struct RawHistogram {
     pub(crate) timestamp_ms: TimestampMs,
     /// 0 when it is not known.
     pub(crate) start_ms: TimestampMs,
+    /// Holds the result of [`RawHistogram::read_plain`].
+    pub(crate) transcoded: TranscodeBuffer,
 }
 
 impl Batch {

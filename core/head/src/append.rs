@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use model::append::RejectReason;
 use model::chunk::XorChunk;
-use model::chunk::histogram::{DecodedSample, HistogramReader};
+use model::chunk::histogram::{CounterSample, DecodedSample, HistogramReader};
 use model::chunk::xor::SAMPLES_MAX;
-use model::frame::{FrameRef, FrameView, OUT_OF_ORDER_WINDOW_MS};
+use model::frame::{FrameRef, FrameView, HistogramRun, OUT_OF_ORDER_WINDOW_MS};
 use model::{SeriesRef, TimestampMs};
 
 use crate::applied_frame::{AppliedFrame, SampleOutcome};
 use crate::deletes::DeletedInFrame;
-use crate::histograms::HistogramSample;
+use crate::histograms::{HistogramSample, PREFETCHED_SERIES};
 use crate::late_samples::LateSample;
 use crate::lookup::StoredValue;
 use crate::new_series::why_missing;
@@ -160,15 +160,51 @@ impl State {
         applied: &mut AppliedFrame,
         store: &StoreView<'_>,
     ) {
-        each_borrowed_histogram(frame, |series, sample| {
-            let is_deleted = deleted.contains(series.encode(), sample.timestamp_ms);
-            let (series, late_ms) = (applied.series(series), frame.out_of_order_window_ms());
-            let outcome = match is_deleted {
-                true => SampleOutcome::Rejected(RejectReason::Deleted),
-                false => self.append_histogram(series.0, sample, late_ms, store),
-            };
-            self.count(applied, outcome, series, sample.timestamp_ms);
-        });
+        let (mut reader, mut ahead) = (HistogramReader::default(), frame.histograms());
+        let late_ms = frame.out_of_order_window_ms();
+        for (i, run) in frame.histograms().enumerate() {
+            if i.is_multiple_of(PREFETCHED_SERIES) {
+                let next = ahead.by_ref().take(PREFETCHED_SERIES);
+                let refs = next.map(|run| applied.series(FrameRef::decode(run.series)).0);
+                self.histograms.prefetch(refs);
+            }
+            let series = applied.series(FrameRef::decode(run.series));
+            if let Some(sample) = CounterSample::of(run.chunk)
+                && !deleted.contains(run.series, sample.timestamp_ms)
+                && self.append_counter(series.0, sample).is_some()
+            {
+                self.count(applied, SampleOutcome::Accepted, series, sample.timestamp_ms);
+                continue;
+            }
+            each_of_run(&mut reader, run, |sample| {
+                let outcome = match deleted.contains(run.series, sample.timestamp_ms) {
+                    true => SampleOutcome::Rejected(RejectReason::Deleted),
+                    false => self.append_histogram(series.0, sample, late_ms, store),
+                };
+                self.count(applied, outcome, series, sample.timestamp_ms);
+            });
+        }
+    }
+
+    /// A faster [`State::append_histogram`] for the next sample of a counter. Otherwise returns `None` and changes nothing.
+    fn append_counter(&mut self, series: u32, sample: CounterSample<'_>) -> Option<()> {
+        let (t, index) = (sample.timestamp_ms, self.counters.applied);
+        let (page, at) = self.pages.find_mut(series)?;
+        let open = page.open_mut(at);
+        if t <= open.last_ms() || t < self.counters.dropped_before_ms || open.samples() > 0 {
+            return None;
+        }
+        self.histograms.append_counter(
+            series,
+            sample,
+            window_start_ms(t),
+            index,
+            &mut self.sealed,
+        )?;
+        open.pass_over(t);
+        page.changed = self.progress.epoch;
+        page.include_hour(at, window_hour(t));
+        Some(())
     }
 
     /// Counts what became of a sample.
@@ -340,10 +376,18 @@ pub fn each_borrowed_histogram(
     let mut reader = HistogramReader::default();
     for run in frame.histograms() {
         let series = FrameRef::decode(run.series);
-        if let Err(error) = reader.each(run.chunk, |sample| visit(series, sample)) {
-            // The leader checks before it proposes, so no log has such a chunk. Its earlier samples have been visited.
-            tracing::error!(%error, "skipping histograms of a frame");
-        }
+        each_of_run(&mut reader, run, |sample| visit(series, sample));
+    }
+}
+
+fn each_of_run(
+    reader: &mut HistogramReader,
+    run: HistogramRun<'_>,
+    visit: impl FnMut(DecodedSample<'_>),
+) {
+    if let Err(error) = reader.each(run.chunk, visit) {
+        // Frames are checked before they are proposed, so no log has such a chunk. Its earlier samples have been visited.
+        tracing::error!(%error, "skipping histograms of a frame");
     }
 }
 

@@ -6,16 +6,17 @@
 //! ([`model::chunk::XorChunk::pass_over`]), so that floats need not ask here.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use model::chunk::HistogramChunk;
-use model::chunk::histogram::{DecodedSample, SAMPLES_MAX};
+use model::chunk::histogram::{CounterSample, DecodedSample, SAMPLES_MAX, TranscodeBuffer};
 use model::histogram::{HistogramError, ResetHint};
 use model::{Histogram, TimestampMs};
+use smallvec::SmallVec;
 
 use crate::dirty_pages::DirtyPages;
+use crate::ref_map::RefMap;
 use crate::sealed_chunks::{
     ChunkContent, ChunkKey, ChunkKind, ChunkOrigin, SealedChunks, window_hour,
 };
@@ -24,6 +25,8 @@ use crate::sealed_chunks::{
 const LATE_SAMPLES: usize = 32;
 /// Bytes of an open chunk beyond which it is sealed, so that wide histograms do not fill the memory.
 const OPEN_BYTES: usize = 32 << 10;
+/// Enough for their cache misses to overlap, and few enough to stay in the first-level cache.
+pub(crate) const PREFETCHED_SERIES: usize = 32;
 
 /// One histogram and its times.
 #[derive(Debug, Clone)]
@@ -49,9 +52,10 @@ pub(crate) struct SeriesHistograms {
 /// The histograms of all series that have some.
 #[derive(Debug, Default)]
 pub(crate) struct Histograms {
-    series: BTreeMap<u32, SeriesHistograms>,
+    series: RefMap<SeriesHistograms>,
     /// Pages in which histograms came or went.
     pub(crate) dirty: DirtyPages,
+    buffer: TranscodeBuffer,
 }
 
 impl SeriesHistograms {
@@ -122,6 +126,10 @@ impl SeriesHistograms {
         seal_late(series, &late, index, sealed);
     }
 
+    fn is_full(&self) -> bool {
+        self.open.samples() >= SAMPLES_MAX || self.open.bytes().len() >= OPEN_BYTES
+    }
+
     fn is_empty(&self) -> bool {
         self.open.samples() == 0 && self.late.is_empty()
     }
@@ -141,17 +149,17 @@ impl Histograms {
 
     /// The histograms of a series.
     pub(crate) fn of(&self, series: u32) -> Option<&SeriesHistograms> {
-        self.series.get(&series)
+        self.series.get(series)
     }
 
     /// The histograms of some series, ascending by ref.
     pub(crate) fn range(&self, refs: Range<u32>) -> impl Iterator<Item = (u32, &SeriesHistograms)> {
-        self.series.range(refs).map(|(series, histograms)| (*series, histograms))
+        self.series.range(refs)
     }
 
     /// Takes a series' histograms from a checkpoint.
     pub(crate) fn restore(&mut self, series: u32, histograms: SeriesHistograms) {
-        self.series.insert(series, histograms);
+        *self.series.get_or_default(series) = histograms;
     }
 
     /// Appends a sample that is newer than all others of its series; one before `window_start_ms`
@@ -165,16 +173,42 @@ impl Histograms {
         sealed: &mut SealedChunks,
     ) -> Result<(), HistogramError> {
         self.dirty.mark(series);
-        let own = self.series.entry(series).or_default();
+        let own = self.series.get_or_default(series);
         if own.open.last_ms().is_some_and(|last_ms| last_ms < window_start_ms) {
             own.seal_open(series, index, sealed);
         }
         own.append(sample)?;
-        if own.open.samples() >= SAMPLES_MAX || own.open.bytes().len() >= OPEN_BYTES {
-            own.seal_open(series, index, sealed);
-            self.forget_empty(series);
+        if own.is_full() {
+            self.seal_open(series, index, sealed);
         }
         Ok(())
+    }
+
+    /// As [`Histograms::append`], if the sample continues the counter in the open chunk. Otherwise returns `None` and changes
+    /// nothing.
+    pub(crate) fn append_counter(
+        &mut self,
+        series: u32,
+        sample: CounterSample<'_>,
+        window_start_ms: TimestampMs,
+        index: u64,
+        sealed: &mut SealedChunks,
+    ) -> Option<()> {
+        let own = self.series.get_mut(series)?;
+        own.open.last_ms().filter(|last_ms| *last_ms >= window_start_ms)?;
+        own.open.append_counter(sample, &mut self.buffer)?;
+        self.dirty.mark(series);
+        if own.is_full() {
+            self.seal_open(series, index, sealed);
+        }
+        Some(())
+    }
+
+    /// Prepares the CPU's caches for appends to up to [`PREFETCHED_SERIES`] series.
+    pub(crate) fn prefetch(&self, refs: impl Iterator<Item = u32>) {
+        let chunks: SmallVec<[&HistogramChunk; PREFETCHED_SERIES]> =
+            refs.filter_map(|series| Some(&self.of(series)?.open)).collect();
+        HistogramChunk::prefetch(&chunks);
     }
 
     /// Adds a sample whose timestamp the series does not have; a full buffer is sealed.
@@ -186,7 +220,7 @@ impl Histograms {
         sealed: &mut SealedChunks,
     ) {
         self.dirty.mark(series);
-        let own = self.series.entry(series).or_default();
+        let own = self.series.get_or_default(series);
         let at = own.late.partition_point(|other| other.t < sample.t);
         let hint = first_hint(sample.value.hint);
         let mut value = Arc::clone(&sample.value);
@@ -202,7 +236,7 @@ impl Histograms {
 
     /// Seals the open chunk of a series, if it has one.
     pub(crate) fn seal_open(&mut self, series: u32, index: u64, sealed: &mut SealedChunks) {
-        if let Some(own) = self.series.get_mut(&series) {
+        if let Some(own) = self.series.get_mut(series) {
             self.dirty.mark(series);
             own.seal_open(series, index, sealed);
             self.forget_empty(series);
@@ -217,11 +251,15 @@ impl Histograms {
         is_idle: impl Fn(u32) -> bool,
     ) {
         let dirty = &mut self.dirty;
-        for (series, mut own) in self.series.extract_if(.., |series, _| is_idle(*series)) {
+        self.series.retain(|series, own| {
+            if !is_idle(series) {
+                return true;
+            }
             dirty.mark(series);
             own.seal_open(series, index, sealed);
             own.seal_late(series, TimestampMs::MAX, index, sealed);
-        }
+            false
+        });
     }
 
     /// Seals what is older than `before_ms`, which is the end of a window.
@@ -235,11 +273,11 @@ impl Histograms {
         self.series.retain(|series, own| {
             let is_open_older = own.open.samples() > 0 && own.first_ms < before_ms;
             if is_open_older {
-                own.seal_open(*series, index, sealed);
+                own.seal_open(series, index, sealed);
             }
             if is_open_older || own.late.first().is_some_and(|sample| sample.t < before_ms) {
-                dirty.mark(*series);
-                own.seal_late(*series, before_ms, index, sealed);
+                dirty.mark(series);
+                own.seal_late(series, before_ms, index, sealed);
             }
             !own.is_empty()
         });
@@ -252,7 +290,7 @@ impl Histograms {
             let dropped = own.late.partition_point(|sample| sample.t < before_ms);
             if dropped > 0 {
                 own.late.drain(..dropped);
-                dirty.mark(*series);
+                dirty.mark(series);
             }
             !own.is_empty()
         });
@@ -261,15 +299,15 @@ impl Histograms {
     /// Forgets series that are gone.
     pub(crate) fn remove(&mut self, dead: &[u32]) {
         for series in dead {
-            if self.series.remove(series).is_some() {
+            if self.series.remove(*series).is_some() {
                 self.dirty.mark(*series);
             }
         }
     }
 
     fn forget_empty(&mut self, series: u32) {
-        if self.series.get(&series).is_some_and(SeriesHistograms::is_empty) {
-            self.series.remove(&series);
+        if self.series.get(series).is_some_and(SeriesHistograms::is_empty) {
+            self.series.remove(series);
         }
     }
 
@@ -277,7 +315,7 @@ impl Histograms {
     #[cfg(test)]
     pub(crate) fn heap_bytes(&self) -> usize {
         let one = |own: &SeriesHistograms| 256 + own.open.bytes().len() * 2 + own.late.len() * 256;
-        self.series.values().map(one).sum()
+        self.range(0..u32::MAX).map(|(_, own)| one(own)).sum()
     }
 }
 

@@ -59,6 +59,7 @@ mod pages;
 mod read_cache;
 mod record;
 mod records;
+mod ref_map;
 mod ref_reuse;
 mod reply;
 mod retention;

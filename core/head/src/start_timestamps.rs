@@ -4,15 +4,13 @@
 //! open chunks and not in them: as runs of samples, by time. A sealed chunk carries its runs in front
 //! of it (`docs/internals/formats/chunk.md`).
 
-mod ref_map;
-
 use model::TimestampMs;
 use model::codec::FieldReader;
 use model::varint::{put_uvarint, put_varint};
 use smallvec::SmallVec;
 
 use crate::dirty_pages::DirtyPages;
-use ref_map::RefMap;
+use crate::ref_map::RefMap;
 
 /// Samples that have been counted since the same moment: those from one timestamp to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,6 +12,7 @@ mod exemplars;
 mod formats;
 mod forwarding;
 mod fragments;
+mod histogram_runs;
 mod laws;
 mod limits;
 mod metadata;

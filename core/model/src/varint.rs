@@ -32,6 +32,25 @@ pub fn take_uvarint(bytes: &mut &[u8]) -> Option<u64> {
     None
 }
 
+/// The varint at the low end of `word` and its length, if it ends within the word.
+///
+/// Today's timestamps take six bytes. Seven bits of every byte are pushed together in three steps
+/// (1 × 8 → 2 × 7 → 4 × 14 → 8 × 28 bits), which costs no branch a byte.
+#[inline]
+pub const fn varint_of_word(word: u64) -> Option<(u64, usize)> {
+    const CONTINUES: u64 = 0x8080_8080_8080_8080;
+    let ends = !word & CONTINUES;
+    if ends == 0 {
+        return None;
+    }
+    let bits = ends.trailing_zeros() + 1;
+    let x = word & (u64::MAX >> (64 - bits)) & !CONTINUES;
+    let x = (x & 0x007f_007f_007f_007f) | (x & 0x7f00_7f00_7f00_7f00) >> 1;
+    let x = (x & 0x0000_3fff_0000_3fff) | (x & 0x3fff_0000_3fff_0000) >> 2;
+    let x = (x & 0x0fff_ffff) | (x & 0x0fff_ffff_0000_0000) >> 4;
+    Some((x, (bits / 8) as usize))
+}
+
 /// Makes small numbers of small numbers, whatever their sign: 0, −1, 1, −2 become 0, 1, 2, 3.
 #[inline]
 #[must_use]

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use cluster::frame::{ExemplarRecord, MetadataRecord};
 use cluster::{FrameBuilder, FrameRef};
+use model::chunk::histogram::EncodedHistogram;
 use model::histogram::HistogramError;
 use model::{TenantId, TimestampMs};
 
@@ -149,6 +150,16 @@ impl PartitionBuffer {
         let pushed = self.builder.push_histogram(known, *timestamp_ms, *start_ms, value);
         self.close_for(series);
         pushed
+    }
+
+    pub(super) fn push_encoded_histogram(
+        &mut self,
+        series: &mut BufferedSeries<'_>,
+        histogram: EncodedHistogram<'_>,
+    ) {
+        let known = self.frame_ref(series);
+        self.builder.push_encoded_histogram(known, histogram);
+        self.close_for(series);
     }
 
     /// Adds an exemplar whose labels are encoded.

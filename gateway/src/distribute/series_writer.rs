@@ -78,7 +78,15 @@ impl SeriesWriter<'_> {
         }
         partition.push_samples(series, data.samples, data.starts);
         for at in data.histograms {
-            let sent = self.source.histogram(*at, self.histogram.get_or_insert_default())?;
+            let buffer = self.histogram.get_or_insert_default();
+            // Several histograms of a series are smaller in one chunk.
+            if data.histograms.len() == 1
+                && let Some(histogram) = self.source.plain_histogram(*at, buffer)
+            {
+                partition.push_encoded_histogram(series, histogram);
+                continue;
+            }
+            let sent = self.source.histogram(*at, buffer)?;
             let pushed = sent.and_then(|histogram| {
                 partition.push_histogram(series, &histogram).map_err(InvalidHistogram::Malformed)
             });

@@ -3,6 +3,7 @@
 //! Only series that the cache does not know have their labels looked at. Known ones are found by the bytes that came, with the
 //! label; so they are hashed apart from the same bytes of a tenant whose series keep it.
 
+use model::chunk::histogram::EncodedHistogram;
 use model::{Failure, TimestampMs};
 
 use crate::batch::{Batch, BatchSeries, BatchSource, ByteRange, RawHistogram, SentHistogram};
@@ -50,6 +51,14 @@ impl BatchSource for WithoutReplicaLabel<'_> {
         buffer: &'s mut RawHistogram,
     ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure> {
         self.source.histogram(at, buffer)
+    }
+
+    fn plain_histogram<'s>(
+        &self,
+        at: ByteRange,
+        buffer: &'s mut RawHistogram,
+    ) -> Option<EncodedHistogram<'s>> {
+        self.source.plain_histogram(at, buffer)
     }
 
     fn exemplar(&self, at: ByteRange) -> Result<SentExemplar<'_>, Failure> {

@@ -15,6 +15,8 @@
 //! Numbers come packed or one by one. No list is longer than the limit of buckets, whatever the
 //! message holds, and nothing is allocated by what a span says about its length.
 
+mod plain;
+
 use std::borrow::Cow;
 
 use exposition::protobuf::{FIXED64, MessageReader, ProtobufError, Tag, VARINT, low32};

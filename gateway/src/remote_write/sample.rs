@@ -5,8 +5,9 @@
 //!  Sample  1 value double  2 timestamp int64  3 start_timestamp int64
 //! ```
 
-use exposition::protobuf::{MessageReader, ProtobufError, varint_of_word};
+use exposition::protobuf::{MessageReader, ProtobufError};
 use model::TimestampMs;
+use model::varint::varint_of_word;
 
 /// The tag of a sample in its series.
 pub(super) const SAMPLE_TAG: u8 = 0x12;

@@ -1,7 +1,7 @@
 //! The decoder of remote write 1.0 against prost, in both directions: what prost writes, and what nobody would.
 
 use cluster::RoutingTable;
-use exposition::protobuf::varint_of_word;
+use model::varint::varint_of_word;
 use model::{SlotMap, TenantId};
 use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest};
 use prost::Message;

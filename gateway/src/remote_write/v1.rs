@@ -19,6 +19,7 @@
 
 use exposition::protobuf::{MessageReader, ProtobufError};
 use model::Failure;
+use model::chunk::histogram::EncodedHistogram;
 
 use super::sample::{self, SAMPLE_TAG, TIMESTAMP_TAG, VALUE_TAG, plain_sample};
 use super::{DecodeError, RequestLimits};
@@ -233,6 +234,14 @@ impl BatchSource for DecoderV1<'_> {
     ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure> {
         let message = MessageReader::new(at.of(self.body), at.start as usize);
         Ok(buffer.read(message, self.limits.buckets_max).map_err(DecodeError::Protobuf)?)
+    }
+
+    fn plain_histogram<'s>(
+        &self,
+        at: ByteRange,
+        buffer: &'s mut RawHistogram,
+    ) -> Option<EncodedHistogram<'s>> {
+        buffer.read_plain(at.of(self.body), self.limits.buckets_max)
     }
 
     fn exemplar(&self, at: ByteRange) -> Result<SentExemplar<'_>, Failure> {

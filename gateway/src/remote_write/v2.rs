@@ -18,6 +18,7 @@ mod symbols;
 
 use cluster::Written;
 use exposition::protobuf::{LEN, MessageReader, ProtobufError, low32};
+use model::chunk::histogram::EncodedHistogram;
 use model::{Failure, shard};
 
 use super::recent_metadata::{MetadataPrint, RecentMetadata, RecentView};
@@ -319,6 +320,14 @@ impl BatchSource for DecoderV2<'_> {
     ) -> Result<Result<SentHistogram<'s>, InvalidHistogram>, Failure> {
         let message = MessageReader::new(at.of(self.body), at.start as usize);
         Ok(buffer.read(message, self.limits.buckets_max).map_err(DecodeError::ProtobufV2)?)
+    }
+
+    fn plain_histogram<'s>(
+        &self,
+        at: ByteRange,
+        buffer: &'s mut RawHistogram,
+    ) -> Option<EncodedHistogram<'s>> {
+        buffer.read_plain(at.of(self.body), self.limits.buckets_max)
     }
 
     fn exemplar(&self, at: ByteRange) -> Result<SentExemplar<'_>, Failure> {

@@ -6,23 +6,27 @@
 //! unchanged buckets cost one byte. The format is written down in `docs/internals/formats/histogram_chunk.md`.
 //!
 //! [`HistogramChunk`] appends, [`decode()`] reads samples into columns, and [`HistogramReader`] reads them one by one.
+//! [`PackedHistogram`] and [`CounterSample`] are faster ways to write the same bytes.
 //! A chunk and a reader allocate only when their buffers grow, or when custom bounds change.
 
 mod bytes;
 mod columns;
 mod decode;
+mod increases;
+mod transcode;
 
 pub(crate) use decode::first_ms;
 pub use decode::{
     Columns, DecodedSample, HistogramChunkError, HistogramReader, decode, decode_range,
 };
+pub use transcode::{CounterSample, EncodedHistogram, PackedHistogram, TranscodeBuffer};
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::histogram::{Histogram, HistogramError, ResetHint};
 use crate::time::TimestampMs;
-use crate::varint::put_varint;
+use crate::varint::{put_varint, zigzag};
 
 /// The first byte of a chunk.
 pub const VERSION: u8 = 1;
@@ -134,6 +138,26 @@ impl HistogramChunk {
         (self.state.samples > 0).then(|| self.state.newest())
     }
 
+    /// Loads what the next append to each of `chunks` uses into the CPU's caches.
+    ///
+    /// A head's chunks leave the caches between two scrapes. In these short loops their misses overlap, while an append
+    /// would wait for each of its own in turn.
+    pub fn prefetch(chunks: &[&Self]) {
+        let mut touched = 0;
+        for Self { bytes: written, .. } in chunks {
+            touched ^= u64::from(written[0] ^ written[written.len() - 1]);
+        }
+        for Self { state, .. } in chunks {
+            touched ^= state.samples as u64 ^ state.histogram.sum.to_bits();
+            for side in [&state.histogram.positive, &state.histogram.negative] {
+                touched ^= side.spans.first().map_or(0, |span| u64::from(span.length));
+                let lines = side.counts.as_chunks::<8>().0;
+                touched = lines.iter().fold(touched, |touched, line| touched ^ line[0].to_bits());
+            }
+        }
+        std::hint::black_box(touched);
+    }
+
     /// The whole chunk.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
@@ -175,23 +199,9 @@ impl HistogramChunk {
         assert!(self.state.samples < SAMPLES_MAX, "the caller seals a full chunk");
         let histogram = histogram.filter(|histogram| !histogram.is_stale());
         histogram.map_or(Ok(()), check)?;
+        let (flags_at, mut flags) = self.begin_sample(timestamp_ms, start_ms);
+        flags |= if histogram.is_some() { hint as u8 } else { flag::STALE };
         let (state, out) = (&mut self.state, &mut self.bytes);
-        let flags_at = out.len();
-        out.push(0);
-        let mut flags = if histogram.is_some() { hint as u8 } else { flag::STALE };
-        let delta_ms = timestamp_ms.wrapping_sub(state.timestamp_ms);
-        put_varint(out, delta_ms.wrapping_sub(state.delta_ms));
-        // The first difference would be the distance to 1970, which tells nothing about the next.
-        state.delta_ms = if state.samples == 0 { 0 } else { delta_ms };
-        state.timestamp_ms = timestamp_ms;
-        if let Some(start_ms) = start_ms {
-            flags |= flag::START;
-            if state.start_ms != Some(start_ms) {
-                flags |= flag::NEW_START;
-                put_varint(out, timestamp_ms.wrapping_sub(start_ms));
-                state.start_ms = Some(start_ms);
-            }
-        }
         state.is_stale = histogram.is_none();
         if let Some(histogram) = histogram {
             state.histogram.hint = hint;
@@ -209,12 +219,43 @@ impl HistogramChunk {
                 flags |= flag::WHOLE;
             }
         }
-        out[flags_at] = flags;
-        state.samples += 1;
-        #[expect(clippy::cast_possible_truncation, reason = "at most SAMPLES_MAX")]
-        let [high, low] = (state.samples as u16).to_be_bytes();
-        (out[1], out[2]) = (high, low);
+        self.end_sample(flags_at, flags);
         Ok(())
+    }
+
+    /// Writes a sample up to its layout. Returns the position of its flags, and those of its start timestamp.
+    #[inline]
+    fn begin_sample(
+        &mut self,
+        timestamp_ms: TimestampMs,
+        start_ms: Option<TimestampMs>,
+    ) -> (usize, u8) {
+        let (state, out) = (&mut self.state, &mut self.bytes);
+        let (flags_at, mut flags) = (out.len(), 0);
+        out.push(0);
+        let delta_ms = timestamp_ms.wrapping_sub(state.timestamp_ms);
+        bytes::put_long_uvarint(out, zigzag(delta_ms.wrapping_sub(state.delta_ms)));
+        // The first difference would be the distance to 1970, which tells nothing about the next.
+        state.delta_ms = if state.samples == 0 { 0 } else { delta_ms };
+        state.timestamp_ms = timestamp_ms;
+        if let Some(start_ms) = start_ms {
+            flags |= flag::START;
+            if state.start_ms != Some(start_ms) {
+                flags |= flag::NEW_START;
+                put_varint(out, timestamp_ms.wrapping_sub(start_ms));
+                state.start_ms = Some(start_ms);
+            }
+        }
+        (flags_at, flags)
+    }
+
+    #[inline]
+    fn end_sample(&mut self, flags_at: usize, flags: u8) {
+        self.bytes[flags_at] = flags;
+        self.state.samples += 1;
+        #[expect(clippy::cast_possible_truncation, reason = "at most SAMPLES_MAX")]
+        let [high, low] = (self.state.samples as u16).to_be_bytes();
+        (self.bytes[1], self.bytes[2]) = (high, low);
     }
 }
 

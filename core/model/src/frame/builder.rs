@@ -1,5 +1,6 @@
 //! Writing a frame: samples in, bytes out; the buffers stay for the next one.
 
+use crate::chunk::histogram::EncodedHistogram;
 use crate::histogram::{Histogram, HistogramError};
 use crate::{TenantId, TimestampMs};
 use bytes::Bytes;
@@ -129,6 +130,11 @@ impl FrameBuilder {
         histogram: &Histogram,
     ) -> Result<(), HistogramError> {
         self.histograms.push(series.encode(), timestamp_ms, start_ms, histogram)
+    }
+
+    /// As [`FrameBuilder::push_histogram`], in a chunk of its own.
+    pub fn push_encoded_histogram(&mut self, series: FrameRef, histogram: EncodedHistogram<'_>) {
+        self.histograms.push_encoded(series.encode(), histogram);
     }
 
     /// Adds an exemplar; the order of a series' exemplars is kept.

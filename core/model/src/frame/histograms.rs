@@ -5,7 +5,7 @@
 
 use crate::TimestampMs;
 use crate::chunk::HistogramChunk;
-use crate::chunk::histogram::{HistogramReader, SAMPLES_MAX, first_ms};
+use crate::chunk::histogram::{EncodedHistogram, HistogramReader, SAMPLES_MAX, first_ms};
 use crate::histogram::{Histogram, HistogramError};
 
 /// Bytes before a chunk: the series' ref and the chunk's length.
@@ -55,6 +55,15 @@ impl HistogramsBuilder {
         self.count += 1;
         self.newest_ms = self.newest_ms.max(Some(timestamp_ms));
         Ok(())
+    }
+
+    pub(super) fn push_encoded(&mut self, series: u32, histogram: EncodedHistogram<'_>) {
+        if let Some(previous) = self.open_series.take().filter(|_| self.open.samples() > 0) {
+            put(&mut self.closed, previous, self.open.bytes());
+        }
+        put(&mut self.closed, series, histogram.bytes());
+        self.count += 1;
+        self.newest_ms = self.newest_ms.max(Some(histogram.timestamp_ms));
     }
 
     /// The open chunk, unless it is empty.

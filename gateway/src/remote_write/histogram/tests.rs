@@ -1,5 +1,6 @@
 //! Against prost: valid histograms come out as their numbers, and each fault has Prometheus' words.
 
+use model::chunk::HistogramChunk;
 use model::{Histogram, TimestampMs};
 use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, proptest};
 use prost::Message;
@@ -243,6 +244,53 @@ fn a_truncated_delta_is_reported_with_its_offset() {
     assert_eq!(read.unwrap_err(), ProtobufError::Varint { offset: 13 });
 }
 
+/// The chunk that a frame has for a valid message: by decoding it, and by encoding it directly.
+fn chunks(bytes: &[u8], buckets_max: usize) -> [Option<Vec<u8>>; 2] {
+    let (mut buffer, mut chunk) = (RawHistogram::default(), HistogramChunk::default());
+    let decoded = match buffer.read(MessageReader::new(bytes, 0), buckets_max) {
+        Ok(Ok(sent)) => chunk.append(sent.timestamp_ms, sent.start_ms, Some(&*sent.value)).ok(),
+        _ => None,
+    };
+    let plain = buffer.read_plain(bytes, buckets_max).map(|encoded| encoded.bytes().to_vec());
+    [decoded.map(|()| chunk.bytes().to_vec()), plain]
+}
+
+#[test]
+fn only_valid_integer_histograms_are_encoded_directly() {
+    let with_counts = |counts: &[i64]| {
+        let mut previous = 0;
+        let delta = |count: &i64| count - std::mem::replace(&mut previous, *count);
+        Sent {
+            count: Some(Count::Int(counts.iter().sum::<i64>().unsigned_abs())),
+            positive_spans: spans(&[(0, u32::try_from(counts.len()).unwrap())]),
+            positive_deltas: counts.iter().map(delta).collect(),
+            ..Sent::default()
+        }
+    };
+    for (message, is_plain) in [
+        (integer(), true),
+        (with_counts(&[31, 32, 4_095, 4_096, 1 << 19, 0, 0, 1 << 51, 0]), true),
+        (with_counts(&[0; 160]), true),
+        (with_counts(&[0; 161]), false),
+        (with_counts(&[1 << 52]), false),
+        (with_counts(&[2, -1]), false),
+        (Sent { count: Some(Count::Int(11)), ..integer() }, false),
+        (Sent { count: Some(Count::Float(10.0)), ..integer() }, false),
+        (Sent { schema: 9, ..integer() }, false),
+        (Sent { sum: f64::NAN, ..integer() }, false),
+        (Sent { positive_spans: spans(&[(0, 1), (-1, 1)]), ..integer() }, false),
+        (Sent { positive_deltas: vec![2, -1, -1], ..integer() }, false),
+        (custom(), false),
+    ] {
+        // The second message has a start timestamp.
+        for start in [vec![], vec![0x88, 1, 5]] {
+            let [decoded, plain] = chunks(&[message.encode_to_vec(), start].concat(), 160);
+            assert_eq!(plain.is_some(), is_plain, "{message:?}");
+            assert_eq!(plain, decoded.filter(|_| is_plain), "{message:?}");
+        }
+    }
+}
+
 fn messages() -> impl Strategy<Value = Sent> {
     let side = || prop::collection::vec((0..9_i32, prop::collection::vec(0..99_i64, 0..4)), 0..3);
     (side(), side(), 0..99_u64, any::<u64>(), -4..9_i32, any::<i64>(), 0..4_i32).prop_map(
@@ -296,6 +344,20 @@ proptest! {
         }
         let hints = [ResetHint::Unknown, ResetHint::Reset, ResetHint::NotReset, ResetHint::Gauge];
         prop_assert_eq!(histogram.hint, hints[usize::try_from(message.reset_hint).unwrap()]);
+    }
+
+    #[test]
+    fn direct_encoding_gives_the_chunk_of_the_decoded_histogram(
+        message in messages(),
+        damage in prop::option::of((any::<prop::sample::Index>(), any::<u8>())),
+        buckets_max in 0..BUCKETS_MAX,
+    ) {
+        let mut bytes = message.encode_to_vec();
+        if let Some((at, byte)) = damage {
+            *at.get_mut(&mut bytes) = byte;
+        }
+        let [decoded, plain] = chunks(&bytes, buckets_max);
+        prop_assert!(plain.is_none() || plain == decoded);
     }
 
     #[test]

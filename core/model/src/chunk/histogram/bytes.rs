@@ -1,20 +1,13 @@
 //! Layouts, and rows of numbers as differences to the row before.
 
-use std::hint::select_unpredictable;
-
+use super::increases::{Increases, ROUND, SHORT_ROW_BYTES};
 use super::{BUCKETS_MAX, Numbers};
 use crate::codec::FieldReader;
 use crate::histogram::{BucketSpan, Histogram, Side};
-use crate::varint::{put_uvarint, put_varint, unzigzag, zigzag};
+use crate::varint::{put_uvarint, put_varint, unzigzag, varint_of_word, zigzag};
 
 /// Every integer up to this one is a float.
 const WHOLE_MAX: u64 = 1 << 53;
-
-/// 2^52. Adding it to a smaller count leaves the nearest integer in the low 52 bits, which is faster than a cast.
-const ROUND: f64 = 4_503_599_627_370_496.0;
-
-/// The longest row that the fast paths handle: enough for 250 buckets with counts of up to 500,000.
-const SHORT_ROW_BYTES: usize = 768;
 
 /// For each one-byte token of a whole row: what it adds to the current number, and how many numbers it covers. Runs and
 /// differences alternate unpredictably, so a table is faster than a branch.
@@ -58,11 +51,31 @@ impl FieldReader<'_> {
         Some(())
     }
 
+    /// As [`FieldReader::uvarint`], but faster for the many bytes of timestamps and floats.
+    #[inline]
+    pub(super) fn long_uvarint(&mut self) -> Option<u64> {
+        if let Some((word, [ninth, rest @ ..])) = self.0.split_first_chunk()
+            && word[0] >= 0x80
+        {
+            let word = u64::from_le_bytes(*word);
+            if let Some((value, len)) = varint_of_word(word) {
+                self.0 = &self.0[len..];
+                return Some(value);
+            }
+            if *ninth < 0x80 {
+                self.0 = rest;
+                return Some(varint_of_word(word & (u64::MAX >> 1))?.0 | (u64::from(*ninth) << 56));
+            }
+        }
+        self.uvarint().ok()
+    }
+
     /// The counterpart of [`put_xor`].
+    #[inline]
     pub(super) fn xor(&mut self, before: f64) -> Option<f64> {
         match self.u8().ok()? {
             trailing @ 0..64 => {
-                let changed = self.uvarint().ok()?;
+                let changed = self.long_uvarint()?;
                 Some(f64::from_bits(before.to_bits() ^ (changed << trailing)))
             }
             64 => Some(before),
@@ -217,7 +230,7 @@ pub(super) fn put_xor(out: &mut Vec<u8>, before: f64, value: f64) {
     let changed = before.to_bits() ^ value.to_bits();
     out.push(changed.trailing_zeros().to_le_bytes()[0]);
     if changed != 0 {
-        put_uvarint(out, changed >> changed.trailing_zeros());
+        put_long_uvarint(out, changed >> changed.trailing_zeros());
     }
 }
 
@@ -272,61 +285,39 @@ fn put_changes(out: &mut Vec<u8>, row: &Row<'_>, is_whole: bool) {
 }
 
 /// A faster [`put_changes`] for counters, whose previous and new numbers are whole. Writes nothing and returns `None` if a
-/// number has decreased, a run needs two bytes, or the tokens do not fit its buffer.
+/// number has decreased, or the row is too long.
+#[inline(never)]
 fn put_increases(out: &mut Vec<u8>, row: &Row<'_>) -> Option<()> {
-    let (mut tokens, mut position) = ([0; SHORT_ROW_BYTES], (0, 0));
+    let mut tokens = [0; SHORT_ROW_BYTES];
+    let mut increases = Increases::new(&mut tokens);
     for (before, numbers) in row {
-        position = encode_increases(&mut tokens, position, before, numbers)?;
+        for (before, number) in before.iter().zip(*numbers) {
+            increases.push_change(*before, *number)?;
+        }
     }
-    out.extend_from_slice(&tokens[..position.0]);
+    out.extend_from_slice(increases.tokens());
     Some(())
 }
 
-/// Continues after `len` bytes of `tokens`, which end with a run of `run` numbers. Returns the next values of both.
-#[inline(never)]
-fn encode_increases(
-    tokens: &mut [u8; SHORT_ROW_BYTES],
-    (mut len, mut run): (usize, u64),
-    before: &[f64],
-    numbers: &[f64],
-) -> Option<(usize, u64)> {
-    let low = |token: u64| token.to_le_bytes()[0];
-    for (before, number) in before.iter().zip(numbers) {
-        let increase = (number - before + ROUND).to_bits() ^ ROUND.to_bits();
-        let mut token = increase << 2;
-        if increase < 1 << 5 {
-            // Unchanged buckets are unpredictable, so this has no branch: a longer run overwrites its token.
-            run = select_unpredictable(increase == 0, run.wrapping_add(1), 0);
-            if run > 64 {
-                return None;
-            }
-            len = len.wrapping_sub(usize::from(run > 1));
-            token = select_unpredictable(increase == 0, (2 * run).wrapping_sub(1), token);
-            *tokens.get_mut(len)? = low(token);
-            len += 1;
-            continue;
-        }
-        run = 0;
-        let bytes: &mut [u8; 8] = tokens.get_mut(len..)?.first_chunk_mut()?;
-        bytes[0] = low(token) | 0x80;
-        bytes[1] = low(token >> 7);
-        len += 2;
-        if increase < 1 << 12 {
-            continue;
-        }
-        if increase >= 1 << 52 {
-            return None;
-        }
-        for last in 2..8 {
-            bytes[last - 1] |= 0x80;
-            bytes[last] = low(token >> 14);
-            (token, len) = (token >> 7, len + 1);
-            if token < 1 << 14 {
-                break;
-            }
-        }
+/// As [`put_uvarint`], but faster for the many bytes of timestamps and floats.
+#[inline]
+pub(super) fn put_long_uvarint(out: &mut Vec<u8>, value: u64) {
+    const CONTINUES: u64 = 0x8080_8080_8080_8080;
+    if value < 0x80 {
+        return put_uvarint(out, value);
     }
-    Some((len, run))
+    // The inverse of `varint_of_word`.
+    let x = (value & 0x0fff_ffff) | ((value << 4) & 0x0fff_ffff_0000_0000);
+    let x = (x & 0x0000_3fff_0000_3fff) | ((x << 2) & 0x3fff_0000_3fff_0000);
+    let x = (x & 0x007f_007f_007f_007f) | ((x << 1) & 0x7f00_7f00_7f00_7f00);
+    if value >> 56 != 0 {
+        out.extend_from_slice(&(x | CONTINUES).to_le_bytes());
+        return put_uvarint(out, value >> 56);
+    }
+    let last = x.ilog2() / 8;
+    let end = out.len() + 1 + last as usize;
+    out.extend_from_slice(&(x | (CONTINUES & !(u64::MAX << (8 * last)))).to_le_bytes());
+    out.truncate(end);
 }
 
 fn are_whole(numbers: &[f64]) -> bool {

@@ -7,6 +7,7 @@ use crate::codec::FieldReader;
 use crate::histogram::{Histogram, ResetHint};
 use crate::sample::stale_nan;
 use crate::time::{TimeRange, TimestampMs};
+use crate::varint::unzigzag;
 
 /// Why bytes are no histogram chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -291,7 +292,7 @@ fn next_numbers(state: &mut State, flags: u8) -> Option<(bool, Numbers)> {
 #[inline]
 fn read_up_to_numbers(reader: &mut FieldReader<'_>, state: &mut State) -> Option<u8> {
     let flags = reader.u8().ok().filter(|flags| flags & flag::UNUSED == 0)?;
-    let delta_ms = state.delta_ms.wrapping_add(reader.varint().ok()?);
+    let delta_ms = state.delta_ms.wrapping_add(unzigzag(reader.long_uvarint()?));
     state.timestamp_ms = state.timestamp_ms.wrapping_add(delta_ms);
     state.delta_ms = if state.samples == 0 { 0 } else { delta_ms };
     if flags & flag::NEW_START != 0 {

@@ -8,6 +8,7 @@ use crate::histogram::{BucketSpan, Side};
 use crate::time::TimeRange;
 
 mod rows;
+mod transcode;
 
 type Samples = Vec<(i64, Option<i64>, Option<Histogram>)>;
 

@@ -35,7 +35,7 @@ fn tokens(before: &[f64], row: &[f64]) -> (bool, Vec<u8>) {
 }
 
 /// Counts whose tokens have any length.
-fn counts() -> impl Strategy<Value = f64> {
+pub(super) fn counts() -> impl Strategy<Value = f64> {
     prop_oneof![
         (0..40_u32).prop_map(f64::from),
         (11..64_u32, any::<u64>()).prop_map(|(shift, bits)| (bits >> shift) as f64),
@@ -44,7 +44,7 @@ fn counts() -> impl Strategy<Value = f64> {
 }
 
 /// A position, a factor for the number there, and what is then added to it.
-fn changes() -> impl Strategy<Value = (prop::sample::Index, f64, f64)> {
+pub(super) fn changes() -> impl Strategy<Value = (prop::sample::Index, f64, f64)> {
     let near_limits = (51..54_u32, -2..3_i64, prop::sample::select(vec![-1, 1_i64]));
     let other = prop_oneof![
         counts(),
@@ -56,11 +56,11 @@ fn changes() -> impl Strategy<Value = (prop::sample::Index, f64, f64)> {
 }
 
 /// Short rows, those whose runs are about to need two bytes, and those beyond the fast paths.
-fn lengths() -> impl Strategy<Value = usize> {
+pub(super) fn lengths() -> impl Strategy<Value = usize> {
     prop_oneof![2..8_usize, 62..68_usize, 2..300_usize]
 }
 
-fn histogram(row: &[f64]) -> Histogram {
+pub(super) fn histogram(row: &[f64]) -> Histogram {
     let (positive, negative) = row[2..].split_at((row.len() - 2) * 2 / 3);
     Histogram {
         count: row[0],

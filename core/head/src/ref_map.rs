@@ -9,7 +9,7 @@ use std::ops::Range;
 const GROUP_LEN: u32 = u64::BITS;
 
 #[derive(Debug, Default)]
-pub(super) struct RefMap<V> {
+pub(crate) struct RefMap<V> {
     /// None is empty.
     groups: BTreeMap<u32, Group<V>>,
     len: usize,
@@ -36,27 +36,27 @@ impl<V> Group<V> {
 }
 
 impl<V: Default> RefMap<V> {
-    pub(super) const fn len(&self) -> usize {
+    pub(crate) const fn len(&self) -> usize {
         self.len
     }
 
-    pub(super) const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    pub(super) fn get(&self, series: u32) -> Option<&V> {
+    pub(crate) fn get(&self, series: u32) -> Option<&V> {
         let group = self.groups.get(&(series / GROUP_LEN))?;
         Some(&group.entries[group.find(series).ok()?].1)
     }
 
-    pub(super) fn get_mut(&mut self, series: u32) -> Option<&mut V> {
+    pub(crate) fn get_mut(&mut self, series: u32) -> Option<&mut V> {
         let group = self.groups.get_mut(&(series / GROUP_LEN))?;
         let at = group.find(series).ok()?;
         Some(&mut group.entries[at].1)
     }
 
     #[inline]
-    pub(super) fn get_or_default(&mut self, series: u32) -> &mut V {
+    pub(crate) fn get_or_default(&mut self, series: u32) -> &mut V {
         let group = self.groups.entry(series / GROUP_LEN).or_default();
         let at = group.find(series).unwrap_or_else(|at| {
             group.present |= bit(series);
@@ -67,7 +67,7 @@ impl<V: Default> RefMap<V> {
         &mut group.entries[at].1
     }
 
-    pub(super) fn remove(&mut self, series: u32) -> Option<V> {
+    pub(crate) fn remove(&mut self, series: u32) -> Option<V> {
         let group = self.groups.get_mut(&(series / GROUP_LEN))?;
         let at = group.find(series).ok()?;
         let (_, value) = group.entries.remove(at);
@@ -81,7 +81,7 @@ impl<V: Default> RefMap<V> {
         Some(value)
     }
 
-    pub(super) fn range(&self, refs: Range<u32>) -> impl Iterator<Item = (u32, &V)> {
+    pub(crate) fn range(&self, refs: Range<u32>) -> impl Iterator<Item = (u32, &V)> {
         let groups = self.groups.range(refs.start / GROUP_LEN..refs.end.div_ceil(GROUP_LEN));
         let entries = groups.flat_map(|(_, group)| &group.entries);
         entries
@@ -89,7 +89,7 @@ impl<V: Default> RefMap<V> {
             .map(|(series, value)| (*series, value))
     }
 
-    pub(super) fn retain(&mut self, mut keeps: impl FnMut(u32, &mut V) -> bool) {
+    pub(crate) fn retain(&mut self, mut keeps: impl FnMut(u32, &mut V) -> bool) {
         let entries = self.groups.values_mut().flat_map(|group| &mut group.entries);
         let removed: Vec<u32> = entries
             .filter_map(|(series, value)| (!keeps(*series, value)).then_some(*series))
