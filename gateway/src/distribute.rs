@@ -247,6 +247,7 @@ impl Distributor {
                 newest_ms,
                 covered_ms,
                 uses_reserve,
+                is_own: true,
                 ..routes.destination(partition)
             };
             let (unsent, ack) = (frames.into_iter(), PartitionAck::default());

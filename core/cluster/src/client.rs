@@ -268,6 +268,8 @@ pub struct Destination {
     pub covered_ms: Option<TimestampMs>,
     /// The frame has only rule results or the `up` of scrapes, whose new series may exceed the series limits.
     pub uses_reserve: bool,
+    /// This process has encoded the frame's histograms, so it need not check that they can be decoded. Never sent to another.
+    pub is_own: bool,
 }
 
 /// The messages of all sources, interleaved; one stream per node.

@@ -46,6 +46,7 @@ impl RoutingTable {
             newest_ms: None,
             covered_ms: None,
             uses_reserve: false,
+            is_own: false,
         }
     }
 }

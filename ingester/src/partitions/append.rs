@@ -207,6 +207,7 @@ impl Appender {
         let moment = Moment { now_ms: self.clock.now_ms(), extent, newest_ms: to.newest_ms };
         let mut terms = self.terms(moment);
         terms.room.uses_reserve = to.uses_reserve;
+        terms.is_own = to.is_own;
         let mut admitted = admission::admit(frame, &terms)?;
         admitted.refused.splice(0..0, covered);
         if self.adds_start_zeros {
@@ -238,7 +239,13 @@ impl Appender {
             reserve: &self.reserve,
             uses_reserve: false,
         };
-        Terms { head: self.group.machine(), moment, retention: &self.retention, room }
+        Terms {
+            head: self.group.machine(),
+            moment,
+            retention: &self.retention,
+            room,
+            is_own: false,
+        }
     }
 
     fn check_generation(&self, generation: u64) -> Result<(), Failure> {

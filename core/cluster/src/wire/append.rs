@@ -12,7 +12,7 @@ use crate::service::{EPOCH, LEADER, TERM};
 
 /// Without the cluster's id.
 pub(crate) fn encode_frame(to: Destination, frame: Bytes) -> pb::AppendRequest {
-    let Destination { partition, generation, epoch, newest_ms, covered_ms, uses_reserve } = to;
+    let Destination { partition, generation, epoch, newest_ms, covered_ms, uses_reserve, .. } = to;
     pb::AppendRequest {
         cluster: Bytes::new(),
         route_epoch: epoch,
@@ -28,7 +28,16 @@ pub(crate) fn encode_frame(to: Destination, frame: Bytes) -> pb::AppendRequest {
 pub(crate) fn decode_frame(request: pb::AppendRequest) -> (Destination, Bytes) {
     let (partition, epoch) = (PartitionId(request.partition), request.route_epoch);
     let pb::AppendRequest { generation, frame, newest_ms, covered_ms, uses_reserve, .. } = request;
-    (Destination { partition, generation, epoch, newest_ms, covered_ms, uses_reserve }, frame)
+    let to = Destination {
+        partition,
+        generation,
+        epoch,
+        newest_ms,
+        covered_ms,
+        uses_reserve,
+        is_own: false,
+    };
+    (to, frame)
 }
 
 pub(crate) fn encode_refusal(status: &Status) -> pb::FrameRefusal {

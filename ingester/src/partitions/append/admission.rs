@@ -42,6 +42,8 @@ pub(super) struct Terms<'a> {
     pub(super) retention: &'a CurrentRetention,
     /// Decides which new series are.
     pub(super) room: Room<'a>,
+    /// As in [`cluster::Destination`].
+    pub(super) is_own: bool,
 }
 
 /// Checks `frame`, and drops the samples that `terms` reject.
@@ -51,7 +53,9 @@ pub(super) struct Terms<'a> {
 pub(super) fn admit(frame: Bytes, terms: &Terms<'_>) -> Result<Admitted, Failure> {
     let view = FrameView::parse(&frame).map_err(|error| invalid(&error))?;
     let tenant = TenantId::new(view.tenant()).map_err(|error| invalid(&error))?;
-    view.check_histograms().map_err(|error| invalid(&error))?;
+    if !terms.is_own {
+        view.check_histograms().map_err(|error| invalid(&error))?;
+    }
     if view.is_moved() {
         // It was admitted to another partition, and is neither more nor older than it was there.
         return Ok(Admitted { frame, oldest_ms: TimestampMs::MAX, ..Admitted::default() });

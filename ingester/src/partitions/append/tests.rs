@@ -38,6 +38,7 @@ const TO: Destination = Destination {
     newest_ms: None,
     covered_ms: None,
     uses_reserve: false,
+    is_own: false,
 };
 /// What the process may use.
 const MEMORY_LIMIT: u64 = 17 << 20;

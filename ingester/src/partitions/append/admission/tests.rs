@@ -47,7 +47,7 @@ fn terms<'a>(rig: &'a TestHead, rules: &'a SeriesRules) -> Terms<'a> {
         reserve: &rules.reserve,
         uses_reserve: false,
     };
-    Terms { head: &rig.head, moment, retention: &RETENTION, room }
+    Terms { head: &rig.head, moment, retention: &RETENTION, room, is_own: false }
 }
 
 /// Something of a series: 0 to 2 are known, others new.
@@ -224,6 +224,21 @@ fn bytes_that_are_no_frame_are_refused_permanently() {
             admit(bytes, &terms(&rig, &limit(0, 1))).unwrap_err().kind,
             FailureKind::Invalid
         );
+    }
+}
+
+#[test]
+fn histograms_are_checked_unless_this_process_has_encoded_them() {
+    let (rig, rules, mut builder) = (TestHead::new(), limit(0, 1), FrameBuilder::default());
+    builder.start(&TenantId::anonymous());
+    let series = FrameRef::New(builder.add_series(labels(&[("__name__", "latency")]).encoded()));
+    builder.push_histogram(series, BASE_MS, None, &Histogram::default()).unwrap();
+    let mut bytes = builder.finish().to_vec();
+    // The last token of the chunk is truncated.
+    *bytes.last_mut().unwrap() = 0x80;
+    for is_own in [false, true] {
+        let admitted = admit(Bytes::from(bytes.clone()), &Terms { is_own, ..terms(&rig, &rules) });
+        assert_eq!(admitted.is_ok(), is_own);
     }
 }
 
