@@ -134,6 +134,15 @@ impl Pages {
 mod tests {
     use super::*;
 
+    /// `.cargo/config.toml` sets it, because the allocator starts before `main`.
+    #[test]
+    fn there_is_one_arena_for_each_core() {
+        let cpus = std::fs::read_to_string("/proc/cpuinfo").unwrap();
+        let cpus = cpus.lines().filter(|line| line.starts_with("processor")).count();
+        let arenas = tikv_jemalloc_ctl::opt::narenas::read().unwrap();
+        assert!(arenas as usize <= cpus, "{arenas} arenas for {cpus} cores");
+    }
+
     #[test]
     fn after_a_burst_little_of_what_was_freed_is_kept() {
         configure();
