@@ -222,6 +222,7 @@ impl Chunks {
     ) -> Result<(), Interruption> {
         self.unanswered.clear();
         self.sealed_before_ms.clear();
+        state.pages.prefetch_open_chunks(batch.iter().map(|found| found.series));
         for (place, found) in batch.iter().enumerate() {
             let first_ms = self.take_open(state, snapshot, place, found);
             self.unanswered

@@ -292,7 +292,6 @@ impl<'a> HeadScan<'a> {
     /// Gathers the series at `places`; `false` if they are not at hand.
     fn gather(&mut self, places: Range<usize>, mode: ReadMode) -> Result<bool, OpError> {
         let series = &self.series[places.clone()];
-        self.head.read().pages.prefetch_open_chunks(series.iter().map(|found| found.series));
         let batch = self.batch.get_or_insert_with(Batch::pooled);
         let is_whole = batch.gather(self.head, &self.snapshot, series, mode)?;
         if is_whole {
