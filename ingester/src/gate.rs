@@ -214,13 +214,15 @@ impl Gate {
         *self.shared.last.read()
     }
 
-    /// Measures, and closes or opens the gate accordingly.
+    /// Measures, and accordingly sizes the cache of blocks and closes or opens the gate.
     pub(crate) fn measure(&self) {
         let shared = &self.shared;
         let reason = |answer: &Result<(), Failure>| answer.as_ref().err().map(|failure| failure.id);
         let before = reason(&self.check());
         let (disk, memory_bytes) = (shared.measure.disk(), shared.measure.memory_bytes());
         *shared.last.write() = Figures { disk, memory_bytes };
+        let free_bytes = shared.series_limit_bytes().saturating_sub(memory_bytes.unwrap_or(0));
+        head::size_block_cache(shared.memory_limit_bytes, free_bytes);
         let answer = self.check();
         if before == reason(&answer) {
             return;

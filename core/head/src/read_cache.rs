@@ -20,7 +20,6 @@ pub(crate) struct RowsVersion(u64);
 #[derive(Debug)]
 pub(crate) struct ReadCache<K, V> {
     entries: ByteCache<K, Arc<V>>,
-    bytes_max: usize,
 }
 
 impl Default for RowsVersion {
@@ -32,7 +31,11 @@ impl Default for RowsVersion {
 
 impl<K: Copy + Eq + Hash, V> ReadCache<K, V> {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { entries: ByteCache::new(bytes_max), bytes_max }
+        Self { entries: ByteCache::new(bytes_max) }
+    }
+
+    pub(crate) fn resize(&self, bytes_max: usize) {
+        self.entries.resize(bytes_max);
     }
 
     pub(crate) fn get(&self, key: K) -> Option<Arc<V>> {
@@ -41,7 +44,7 @@ impl<K: Copy + Eq + Hash, V> ReadCache<K, V> {
 
     /// Keeps the result of a read that was complete and found no damage.
     pub(crate) fn put(&self, key: K, value: &Arc<V>, heap_bytes: usize) {
-        if heap_bytes <= self.bytes_max / 8 {
+        if heap_bytes as u64 <= self.entries.bytes_max() / 8 {
             self.entries.put(&key, Arc::clone(value), VALUE_BYTES + heap_bytes);
         }
     }

@@ -80,6 +80,17 @@ impl<K: Clone + Eq + Hash, V: Clone> ByteCache<K, V> {
         self.0.lock().weight()
     }
 
+    /// The limit.
+    #[must_use]
+    pub fn bytes_max(&self) -> u64 {
+        self.0.lock().capacity()
+    }
+
+    /// Changes the limit, and evicts what exceeds it.
+    pub fn resize(&self, bytes_max: usize) {
+        self.0.lock().set_capacity(bytes_max as u64);
+    }
+
     fn insert(entries: &mut Entries<K, V>, key: &K, value: V, bytes: usize) {
         entries.insert(key.clone(), (value, bytes));
         // Marks it as read.
@@ -119,6 +130,16 @@ mod tests {
         put_all(&cache, 0..100);
         assert_eq!(put_all(&cache, 100..175), 75);
         assert_eq!(cached(&cache, 100..175).len(), 75);
+    }
+
+    #[test]
+    fn a_lower_limit_evicts_at_once_and_a_higher_one_makes_room() {
+        let cache = ByteCache::new(9 * (ENTRY_BYTES + 10));
+        put_all(&cache, 0..9);
+        cache.resize(2 * (ENTRY_BYTES + 10));
+        assert_eq!((cached(&cache, 0..9).len(), cache.bytes()), (2, cache.bytes_max()));
+        cache.resize(9 * (ENTRY_BYTES + 10));
+        assert_eq!(put_all(&cache, 10..17), 0);
     }
 
     #[test]

@@ -223,7 +223,6 @@ impl Ingester {
 
 fn open_gate(measure: Box<dyn Measure>, config: &Config, context: &Context) -> Gate {
     let gate = Gate::new(measure, config.memory_limit_bytes());
-    head::size_block_cache(config.memory_limit_bytes());
     if config.has_archive {
         let relief = "samples are kept until they are in the archive, which is not open yet";
         gate.set_relief(relief.to_owned());

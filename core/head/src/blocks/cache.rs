@@ -4,7 +4,6 @@
 //! copying their blocks takes several times as long as using the summaries.
 
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -18,10 +17,8 @@ const CACHE_BYTES_MIN: usize = 24 << 20;
 /// Holds a day of about 40,000 series.
 const CACHE_BYTES_MAX: usize = 128 << 20;
 
-static CACHE_BYTES: AtomicUsize = AtomicUsize::new(CACHE_BYTES_MIN);
-
 pub(crate) static RECENT_BLOCKS: LazyLock<ReadCache<ReadKey, WindowBlocks>> =
-    LazyLock::new(|| ReadCache::new(CACHE_BYTES.load(Ordering::Relaxed)));
+    LazyLock::new(|| ReadCache::new(CACHE_BYTES_MIN));
 
 /// Everything that the blocks of a read depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -38,14 +35,15 @@ impl ReadKey {
     }
 }
 
-/// Sizes the cache of blocks, which all heads of the process share. Has no effect once a query has read blocks.
-pub fn size_block_cache(memory_limit_bytes: u64) {
-    CACHE_BYTES.store(cache_bytes(memory_limit_bytes), Ordering::Relaxed);
+/// Sizes the cache of blocks, which all heads of the process share. `free_bytes` is what the process may still take before
+/// it refuses new series. The cache gets at most half of that, so it has shrunk to its minimum by then.
+pub fn size_block_cache(memory_limit_bytes: u64, free_bytes: u64) {
+    RECENT_BLOCKS.resize(cache_bytes(memory_limit_bytes, free_bytes));
 }
 
-fn cache_bytes(memory_limit_bytes: u64) -> usize {
-    let share = usize::try_from(memory_limit_bytes / MEMORY_PARTS).unwrap_or(usize::MAX);
-    share.clamp(CACHE_BYTES_MIN, CACHE_BYTES_MAX)
+fn cache_bytes(memory_limit_bytes: u64, free_bytes: u64) -> usize {
+    let share = (memory_limit_bytes / MEMORY_PARTS).min(free_bytes / 2);
+    usize::try_from(share).unwrap_or(usize::MAX).clamp(CACHE_BYTES_MIN, CACHE_BYTES_MAX)
 }
 
 #[cfg(test)]
@@ -54,6 +52,13 @@ mod tests {
 
     #[test]
     fn the_size_follows_the_memory_limit_within_bounds() {
-        assert_eq!([0, 2 << 30, u64::MAX].map(cache_bytes), [24 << 20, 64 << 20, 128 << 20]);
+        let sizes = [0, 2 << 30, u64::MAX].map(|limit| cache_bytes(limit, limit));
+        assert_eq!(sizes, [24 << 20, 64 << 20, 128 << 20]);
+    }
+
+    #[test]
+    fn the_cache_shrinks_before_memory_runs_out() {
+        let sizes = [256 << 20, 100 << 20, 48 << 20, 0].map(|free| cache_bytes(8 << 30, free));
+        assert_eq!(sizes, [128 << 20, 50 << 20, 24 << 20, 24 << 20]);
     }
 }
