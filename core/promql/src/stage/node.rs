@@ -70,7 +70,7 @@ pub(super) struct Rows {
     /// Blocks of rows, so that growing never copies.
     blocks: Vec<Vec<f64>>,
     /// The places of the rows that several series may share; at most one entry for each row.
-    constants: HashMap<ConstantRow, u32>,
+    constants: HashMap<ConstantRow, SharedPlace>,
     /// Of the rows that have any.
     histograms: HashMap<u32, Vec<StepHistogram>>,
     reserved_bytes: usize,
@@ -81,6 +81,14 @@ pub(super) struct Rows {
 struct ConstantRow {
     steps: Range<usize>,
     bits: u64,
+}
+
+/// Where the cells of a [`ConstantRow`] are.
+#[derive(Debug)]
+struct SharedPlace {
+    place: u32,
+    /// How many series were given these cells, less those whose row was replaced.
+    users: u32,
 }
 
 /// One step per series, in place.
@@ -180,18 +188,30 @@ impl Rows {
         let Some(constant) = ConstantRow::of(row.cells) else {
             return self.insert(series, row, rt);
         };
-        if let Some(place) = self.constants.get(&constant) {
-            self.places[series as usize] = *place;
+        if let Some(shared) = self.constants.get_mut(&constant) {
+            shared.users += 1;
+            self.places[series as usize] = shared.place;
             return self.set_histograms(series, row.histograms, rt);
         }
         self.insert(series, row, rt)?;
-        self.constants.insert(constant, self.places[series as usize]);
+        self.constants
+            .insert(constant, SharedPlace { place: self.places[series as usize], users: 1 });
         Ok(())
     }
 
-    /// Whether other series may have the same cells as `series`.
-    fn is_shared(&self, series: u32) -> bool {
-        !self.constants.is_empty() && self.cells(series).and_then(ConstantRow::of).is_some()
+    /// Takes shared cells away from `series`. Their last user keeps them, so sharing never needs more rows than copying.
+    fn unshare(&mut self, series: u32) {
+        let Some(constant) = self.cells(series).and_then(ConstantRow::of) else { return };
+        let place = self.places[series as usize];
+        let Some(shared) = self.constants.get_mut(&constant).filter(|it| it.place == place) else {
+            return;
+        };
+        shared.users -= 1;
+        if shared.users == 0 {
+            self.constants.remove(&constant);
+        } else {
+            self.places[series as usize] = 0;
+        }
     }
 
     /// Keeps a copy of `row` in place of the one that it has of `series`, or as a new one.
@@ -201,8 +221,8 @@ impl Rows {
         row: RowRef<'_>,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
-        if self.is_shared(series) {
-            return self.insert_shared(series, row, rt);
+        if !self.constants.is_empty() {
+            self.unshare(series);
         }
         let Some(cells) = self.cells_mut(series) else { return self.insert(series, row, rt) };
         cells.copy_from_slice(row.cells);
@@ -285,7 +305,7 @@ impl RowNode for MapNode {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::{Strategy, prop, prop_assert_eq, proptest};
+    use proptest::prelude::{Strategy, prop, prop_assert, prop_assert_eq, proptest};
 
     use super::*;
     use crate::testing::Ledger;
@@ -319,6 +339,7 @@ mod tests {
                     Some(_) => rows.replace(*series, row.as_ref(), &rt).unwrap(),
                 }
             }
+            prop_assert!(rows.rows <= expected.len());
             for (series, cells) in expected {
                 prop_assert_eq!(bits(rows.get(series).unwrap().cells), cells);
             }
