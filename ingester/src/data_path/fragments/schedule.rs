@@ -58,18 +58,12 @@ const SLOW_LOOK_NS: usize = 16;
 /// After this time it takes no further head, whatever the estimates say.
 const AT_ONCE_MAX: Duration = Duration::from_micros(600);
 
-/// What the caller's task has taken on so far.
-#[derive(Debug, Default)]
-pub(super) struct TaskLoad {
-    work_ns: usize,
-}
-
 impl Job {
     /// Computes heads in the caller's task, without blocking, and leaves the others to workers.
     pub(super) fn run_in_task(self: &Arc<Self>, sender: &MessageSender) -> Result<(), OpError> {
-        let (until, mut load) = (Instant::now() + AT_ONCE_MAX, TaskLoad::default());
+        let (until, mut load_ns) = (Instant::now() + AT_ONCE_MAX, 0);
         while let Some(head) = self.take() {
-            let at_hand = || (Instant::now() < until).then(|| self.at_hand(head, &mut load))?;
+            let at_hand = || (Instant::now() < until).then(|| self.at_hand(head, &mut load_ns))?;
             let Some(mut selected) = at_once(at_hand) else {
                 let (job, sender) = (Arc::clone(self), sender.clone());
                 blocking::start(move || job.work(&sender, || job.run_worker(Some(head), &sender)));
@@ -88,13 +82,13 @@ impl Job {
         Ok(())
     }
 
-    /// What is selected of a head, if the caller's task can compute it in addition to its `load`.
-    pub(super) fn at_hand(&self, head: usize, load: &mut TaskLoad) -> Option<Selected<'_>> {
+    /// What is selected of a head, if the caller's task can compute it in addition to the `load_ns` that it has taken on.
+    pub(super) fn at_hand(&self, head: usize, load_ns: &mut usize) -> Option<Selected<'_>> {
         let (head, known, started) = (&self.heads[head], self.known.as_deref(), Instant::now());
         let checked_max = (CHECKED_AT_ONCE_MAX / self.heads.len()) as u64;
         let remaining = RemainingFragment::at_hand(head, &self.fragment, known, checked_max)?;
-        load.work_ns = load.work_ns.saturating_add(self.remaining_ns(&remaining));
-        (remaining.label_sets() <= LABEL_SETS_AT_ONCE_MAX && load.work_ns <= AT_ONCE_NS_MAX)
+        *load_ns = load_ns.saturating_add(self.remaining_ns(&remaining));
+        (remaining.label_sets() <= LABEL_SETS_AT_ONCE_MAX && *load_ns <= AT_ONCE_NS_MAX)
             .then(|| Selected { partition: head.partition(), remaining, took: started.elapsed() })
     }
 

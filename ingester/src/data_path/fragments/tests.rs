@@ -24,7 +24,6 @@ use promql::op::OperatorRuntime;
 use promql::source::{SampleBlock, SampleSource, Selection};
 
 use super::job_rt::JobRt;
-use super::schedule::TaskLoad;
 use super::*;
 
 fn fragment(window: Window, aggregate: Option<PartialAggregate>) -> Fragment {
@@ -107,8 +106,8 @@ async fn a_short_range_needs_no_worker_and_a_long_one_does() {
         fragment.selector.matchers.extend((!series.is_empty()).then_some(by_id));
         fragment.grid = Grid { start_ms: BASE_MS, step_ms: 15_000, steps };
         let job = Job::new(heads.clone(), fragment, None, limits());
-        let mut load = TaskLoad::default();
-        let is_at_hand = (0..heads.len()).all(|head| job.at_hand(head, &mut load).is_some());
+        let mut load_ns = 0;
+        let is_at_hand = (0..heads.len()).all(|head| job.at_hand(head, &mut load_ns).is_some());
         assert_eq!(is_at_hand, expected, "{why}");
     }
 }

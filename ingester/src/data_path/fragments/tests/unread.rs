@@ -113,6 +113,35 @@ fn fragments_that_wait_for_others_leave_them_a_thread() {
 }
 
 #[test]
+fn a_second_worker_starts_with_the_first_if_it_has_a_head_a_core_and_a_place() {
+    let loaded = loaded_heads(41);
+    for (heads, workers, places, expected) in
+        [(4, 8, 2, 2), (1, 8, 2, 1), (4, 1, 2, 1), (4, 8, 0, 1)]
+    {
+        let pool = WorkerPool::new(2 * places);
+        let limits = QueryLimits { workers, pool: pool.clone(), ..limits() };
+        let heads: Vec<Arc<Head>> = loaded.iter().cycle().take(heads).cloned().collect();
+        let job = Arc::new(Job::new(heads, by_worker(fragment(NEWEST, None)), None, limits));
+        with_threads(1, async {
+            // No worker runs while the only thread is held.
+            let (hold, held) = std::sync::mpsc::channel::<()>();
+            blocking::start(move || assert!(held.recv().is_err()));
+            let (sender, mut messages) = channel(Semaphore::MAX_PERMITS);
+            job.run_in_task(&sender).unwrap();
+            assert_eq!(job.workers.load(Ordering::Relaxed), expected);
+            drop((hold, sender));
+            let mut ends = 0;
+            while let Some(message) = soon(messages.recv()).await {
+                ends += usize::from(matches!(message.unwrap(), FragmentMessage::End { .. }));
+            }
+            assert_eq!(ends, job.heads.len());
+        });
+        let free: Vec<_> = std::iter::from_fn(|| pool.worker()).collect();
+        assert_eq!(free.len(), places);
+    }
+}
+
+#[test]
 fn a_worker_that_finds_no_place_to_wait_gives_up() {
     with_threads(1, async {
         let limits = QueryLimits { pool: WorkerPool::new(0), ..limits() };
