@@ -65,8 +65,8 @@ impl Job {
         while let Some(head) = self.take() {
             let at_hand = || (Instant::now() < until).then(|| self.at_hand(head, &mut load_ns))?;
             let Some(mut selected) = at_once(at_hand) else {
-                let (job, sender) = (Arc::clone(self), sender.clone());
-                blocking::start(move || job.work(&sender, || job.run_worker(Some(head), &sender)));
+                let (job, own) = (Arc::clone(self), sender.clone());
+                blocking::start(move || job.work(&own, || job.run_worker(Some(head), &own)));
                 self.start_workers(1, sender);
                 break;
             };
