@@ -122,9 +122,7 @@ impl PackedValues {
     fn append_to(&self, positions: Range<usize>, values: &mut Vec<f64>) {
         values.reserve(positions.len());
         match self {
-            Self::Integers(scale, integers) => {
-                integers.cursor().visit(positions, |integers| scale.join(integers, values));
-            }
+            Self::Integers(scale, integers) => integers.append_values(positions, *scale, values),
             Self::Floats(floats) => values.extend_from_slice(&floats[positions]),
         }
     }

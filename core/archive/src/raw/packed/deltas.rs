@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use model::block::scale::Scale;
 use model::varint::{take_uvarint, unzigzag};
 
 /// The fewest integers of a segment. The length of a miniblock is a multiple of it.
@@ -76,9 +77,7 @@ impl Deltas {
                 }
                 let offset = offset_of(rest)?;
                 let mut segment = Segment { first, min_delta, offset, width, may_fall: false };
-                first = segment.decode(&packed, decoded);
-                segment.may_fall =
-                    min_delta < 0 && (first < decoded[size - 1] || !decoded.is_sorted());
+                (first, segment.may_fall) = segment.survey(&packed, decoded);
                 segments.push(segment);
                 rest = rest.get(size / 8 * usize::from(width)..).unwrap_or_default();
             }
@@ -121,6 +120,26 @@ impl Deltas {
     pub(super) fn append_to(&self, positions: Range<usize>, integers: &mut Vec<i64>) {
         integers.reserve(positions.len());
         self.cursor().visit(positions, |decoded| integers.extend_from_slice(decoded));
+    }
+
+    /// Appends the values that the integers at `positions` stand for. Many series rarely change, and a constant segment
+    /// is converted only once.
+    pub(super) fn append_values(
+        &self,
+        positions: Range<usize>,
+        scale: Scale,
+        values: &mut Vec<f64>,
+    ) {
+        let mut cursor = self.cursor();
+        for segment in self.segments_of(&positions) {
+            let Range { start, end } = self.positions_of(segment);
+            let wanted = start.max(positions.start)..end.min(positions.end);
+            if let Segment { first, min_delta: 0, width: 0, .. } = self.segments[segment] {
+                values.resize(values.len() + wanted.len(), scale.value(first));
+            } else {
+                scale.join(&cursor.rest_of_segment(wanted.start)[..wanted.len()], values);
+            }
+        }
     }
 
     /// Ascending ranges within `positions`. If an integer is less than the one before, exactly one range has both.
@@ -197,6 +216,17 @@ impl DeltaCursor<'_> {
 }
 
 impl Segment {
+    /// The first integer of the next segment, and [`Self::may_fall`]. `scratch` has the length of a segment.
+    fn survey(&self, packed: &[u8], scratch: &mut [i64]) -> (i64, bool) {
+        let has_negative_delta = self.min_delta < 0;
+        if self.width == 0 {
+            let rise = self.min_delta.wrapping_mul(scratch.len() as i64);
+            return (self.first.wrapping_add(rise), has_negative_delta);
+        }
+        let next = self.decode(packed, scratch);
+        (next, has_negative_delta && (next < scratch[scratch.len() - 1] || !scratch.is_sorted()))
+    }
+
     /// Fills `integers`, and returns the one after them.
     fn decode(&self, packed: &[u8], integers: &mut [i64]) -> i64 {
         let packed = &packed[self.offset as usize..];
@@ -240,6 +270,23 @@ mod tests {
     use super::*;
 
     proptest! {
+        #[test]
+        fn segments_without_bits_have_the_values_of_a_line(
+            slope in -2..3_i64,
+            start in 0..129_usize,
+            end in 0..130_usize,
+        ) {
+            let zigzag = u8::try_from((slope << 1) ^ (slope >> 63)).unwrap();
+            let list = Deltas::parse(&[128, 1, 4, 129, 1, 9, zigzag, 0, 0, 0, 0], 129).unwrap();
+            let (scale, end) = (Scale { mul: 3, div: 10.0 }, end.max(start));
+            let line = (start..end).map(|at| scale.value(-5 + slope * at as i64));
+            let (expected, mut values, mut sliced) = (line.collect::<Vec<_>>(), vec![], vec![]);
+            list.append_values(start..end, scale, &mut values);
+            list.slice(start..end).append_values(0..end - start, scale, &mut sliced);
+            prop_assert_eq!((&values, &sliced), (&expected, &expected));
+            prop_assert_eq!(list.falls(0..129).count(), if slope < 0 { 4 } else { 0 });
+        }
+
         #[test]
         fn any_bytes_are_rejected_or_can_be_read(
             widths in prop::array::uniform4(0..70_u8),
