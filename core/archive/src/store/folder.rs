@@ -15,7 +15,7 @@ use std::fmt;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -28,6 +28,8 @@ use object_store::{
     MultipartUpload, ObjectMeta, ObjectStore, PutMode, PutMultipartOptions, PutOptions, PutPayload,
     PutResult,
 };
+use rustix::buffer::spare_capacity;
+use rustix::io::{pread, retry_on_intr};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use self::disk::{Disk, Naming};
@@ -244,8 +246,16 @@ fn pieces(
 
 fn read(file: &File, range: Range<u64>) -> object_store::Result<Bytes> {
     let length = usize::try_from(range.end - range.start).map_err(generic)?;
-    let mut bytes = vec![0; length];
-    file.read_exact_at(&mut bytes, range.start).map_err(generic)?;
+    // `read_exact_at` needs a buffer that was filled with zeros first.
+    let mut bytes = Vec::<u8>::with_capacity(length);
+    while bytes.len() < length {
+        let offset = range.start + bytes.len() as u64;
+        let count = retry_on_intr(|| pread(file, spare_capacity(&mut bytes), offset));
+        if count.map_err(|errno| generic(io::Error::from(errno)))? == 0 {
+            return Err(generic(io::Error::from(io::ErrorKind::UnexpectedEof)));
+        }
+    }
+    bytes.truncate(length);
     Ok(bytes.into())
 }
 

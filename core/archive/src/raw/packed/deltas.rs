@@ -17,6 +17,9 @@ const SEGMENT_MAX: usize = 2 * SEGMENT_MIN;
 /// Bytes after the packed ones, so that every integer can be read with one wide load.
 const PADDING: usize = 16;
 
+/// The widest differences of which four fit into a word, so that they can be added together.
+const SUMMED_WIDTH_MAX: u8 = 16;
+
 /// A list of integers.
 #[derive(Debug, Default)]
 pub(super) struct Deltas {
@@ -219,12 +222,35 @@ impl Segment {
     /// The first integer of the next segment, and [`Self::may_fall`]. `scratch` has the length of a segment.
     fn survey(&self, packed: &[u8], scratch: &mut [i64]) -> (i64, bool) {
         let has_negative_delta = self.min_delta < 0;
-        if self.width == 0 {
-            let rise = self.min_delta.wrapping_mul(scratch.len() as i64);
+        if self.width <= SUMMED_WIDTH_MAX {
+            let line = self.min_delta.wrapping_mul(scratch.len() as i64);
+            let rise = line.wrapping_add(self.sum(packed, scratch.len()));
             return (self.first.wrapping_add(rise), has_negative_delta);
         }
         let next = self.decode(packed, scratch);
         (next, has_negative_delta && (next < scratch[scratch.len() - 1] || !scratch.is_sorted()))
+    }
+
+    /// The sum of `count` packed differences of at most [`SUMMED_WIDTH_MAX`] bits, without unpacking them.
+    fn sum(&self, packed: &[u8], count: usize) -> i64 {
+        let width = usize::from(self.width);
+        if width == 0 {
+            return 0;
+        }
+        let (one, two) = ((1_u64 << width) - 1, (1_u64 << (2 * width)) - 1);
+        let first_and_third = one | (one << (2 * width));
+        let sum_of_four = |word: u64| {
+            let pairs = (word & first_and_third).wrapping_add((word >> width) & first_and_third);
+            (pairs & two).wrapping_add(pairs >> (2 * width))
+        };
+        let (mut rest, mut sum) = (&packed[self.offset as usize..], 0_u64);
+        for _ in 0..count / 8 {
+            let word = |at: usize| rest[at..].first_chunk().map_or(0, |it| u64::from_le_bytes(*it));
+            let (low, high) = (word(0), word(width / 2) >> (width % 2 * 4));
+            sum = sum.wrapping_add(sum_of_four(low)).wrapping_add(sum_of_four(high));
+            rest = &rest[width..];
+        }
+        sum.cast_signed()
     }
 
     /// Fills `integers`, and returns the one after them.
@@ -270,6 +296,19 @@ mod tests {
     use super::*;
 
     proptest! {
+        #[test]
+        fn a_survey_ends_where_decoding_does(
+            width in 0..20_u8,
+            min_delta in -9..9_i64,
+            packed in prop::collection::vec(any::<u8>(), 200),
+        ) {
+            let segment = Segment { first: 7, min_delta, offset: 3, width, may_fall: false };
+            let mut integers = [0; SEGMENT_MAX];
+            let (next, may_fall) = segment.survey(&packed, &mut integers);
+            prop_assert_eq!(next, segment.decode(&packed, &mut integers));
+            prop_assert_eq!(may_fall || integers.is_sorted(), true);
+        }
+
         #[test]
         fn segments_without_bits_have_the_values_of_a_line(
             slope in -2..3_i64,

@@ -112,8 +112,12 @@ pub(super) fn is_named(column: &ColumnChunkMetaData, name: &str) -> bool {
 }
 
 impl ColumnCells {
-    /// Moves on to the page with the next chosen row.
+    /// Moves on to the page with the next chosen row. Pages before it are not decompressed.
     pub(super) fn seek(&mut self, row: usize) -> Result<()> {
+        while self.later_rows.as_slice().first().is_some_and(|rows| rows.end <= row) {
+            self.later_rows.next();
+            self.pages.skip_next_page()?;
+        }
         while !self.page.rows.contains(&row) {
             let next = self.pages.get_next_page()?.zip(self.later_rows.next());
             self.page = next.and_then(|(page, rows)| self.parse(page, rows)).ok_or_else(|| {
@@ -130,11 +134,16 @@ impl ColumnCells {
         (positions.end <= integers.len()).then(|| integers.slice(positions))
     }
 
+    /// Whether a row has exactly one integer.
+    pub(super) fn has_integer(&self, row: usize) -> bool {
+        let positions = self.positions(row);
+        positions.len() == 1 && positions.end <= self.page.integers.len()
+    }
+
     /// The only integer of a row.
     pub(super) fn integer(&self, row: usize) -> Option<i64> {
         let (positions, integers) = (self.positions(row), &self.page.integers);
-        let is_one = positions.len() == 1 && positions.end <= integers.len();
-        let integer = is_one.then(|| integers.cursor().get(positions.start))?;
+        let integer = self.has_integer(row).then(|| integers.cursor().get(positions.start))?;
         // Differences wrap at the width of the column's type.
         Some(if self.column.physical_type() == Type::INT32 { integer << 32 >> 32 } else { integer })
     }
@@ -187,12 +196,16 @@ fn take_levels(page: &mut &[u8], max: u8, mut count: usize) -> Option<Vec<LevelR
         _ => return None,
     };
     let length = u32::from_le_bytes(page.split_off(..4)?.try_into().ok()?);
-    let (mut bytes, mut runs) = (page.split_off(..length as usize)?, vec![]);
+    let (mut bytes, mut runs) = (page.split_off(..length as usize)?, Vec::<LevelRun>::new());
     while count > 0 {
         let header = usize::try_from(take_uvarint(&mut bytes)?).ok()?;
-        let mut push = |level, repeats: usize| {
-            runs.push(LevelRun { level, count: repeats.min(count) });
-            count -= repeats.min(count);
+        let mut push = |level: u8, repeats: usize| {
+            let repeats = repeats.min(count);
+            count -= repeats;
+            match runs.last_mut() {
+                Some(run) if run.level == level => run.count += repeats,
+                _ => runs.push(LevelRun { level, count: repeats }),
+            }
         };
         if header & 1 == 0 {
             push(*bytes.split_off_first()?, header >> 1);

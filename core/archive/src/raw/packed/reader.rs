@@ -69,13 +69,25 @@ impl TableFile {
 impl FetchedRows {
     /// Reads the next of the chosen rows.
     pub(crate) fn read(&mut self, row: usize) -> Result<PackedRow, FileError> {
-        for column in &mut self.columns {
-            column.seek(row).map_err(|error| FileError::of_reader(&self.file, error))?;
-        }
+        self.seek(row).map_err(|error| FileError::of_reader(&self.file, error))?;
         self.assemble(row).ok_or_else(|| FileError::Foreign {
             file: Arc::clone(&self.file),
             what: format!("the columns of row {row} contradict each other"),
         })
+    }
+
+    /// Opens the pages that [`Self::assemble`] reads. A row has only one kind of timestamps and one kind of values.
+    fn seek(&mut self, row: usize) -> parquet::errors::Result<()> {
+        let [start, step_ms, n, times, stale, starts, mul, div, ints, floats] =
+            self.columns.as_mut_slice()
+        else {
+            return Ok(());
+        };
+        step_ms.seek(row)?;
+        mul.seek(row)?;
+        let times = if step_ms.has_integer(row) { start } else { times };
+        let values = if mul.has_integer(row) { ints } else { floats };
+        [times, n, stale, starts, div, values].into_iter().try_for_each(|it| it.seek(row))
     }
 
     fn assemble(&mut self, row: usize) -> Option<PackedRow> {
