@@ -64,22 +64,21 @@ mod tests {
 
     use super::*;
 
+    async fn numbered(number: usize, barrier: Arc<Barrier>) -> Result<usize, Failure> {
+        if number < 2 {
+            barrier.wait();
+        }
+        if number != 3 {
+            tokio::task::yield_now().await;
+        }
+        Ok(number)
+    }
+
     #[tokio::test(flavor = "multi_thread")]
     async fn results_keep_their_order_on_two_threads() {
         // The task cannot go on before the other thread has taken all but the first.
         let barrier = Arc::new(Barrier::new(2));
-        let work = |number: usize| -> Work<usize> {
-            let barrier = Arc::clone(&barrier);
-            Box::pin(async move {
-                if number < 2 {
-                    barrier.wait();
-                }
-                if number != 3 {
-                    tokio::task::yield_now().await;
-                }
-                Ok(number)
-            })
-        };
+        let work = |number| -> Work<usize> { Box::pin(numbered(number, Arc::clone(&barrier))) };
         let results = try_join_in_parallel((0..5).map(work).collect()).await;
         assert_eq!(results.unwrap(), [0, 1, 2, 3, 4]);
     }
