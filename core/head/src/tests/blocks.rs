@@ -225,7 +225,7 @@ fn windows_at_the_ends_of_time_keep_their_chunks() {
 #[test]
 fn cached_blocks_are_used_after_an_ended_series_has_left_the_range() {
     let samples = [scrapes([0], 0..10), scrapes(1..20, 0..1_000)].concat();
-    let mut rig = checkpointed(&samples);
+    let rig = checkpointed(&samples);
     rig.compact();
     assert_eq!((chunks(&rig), rig.read(&[], TimeRange::ALL)), (0, by_series(samples.clone())));
     // From here on, only the cache has the blocks.
