@@ -12,9 +12,9 @@ use crate::read_cache::{ReadCache, RowsVersion};
 
 /// The cache takes one part in so many of the memory limit.
 const MEMORY_PARTS: u64 = 32;
-/// Holds a day of about 7,000 series.
+/// Holds a day of an estimated 7,000 series.
 const CACHE_BYTES_MIN: usize = 24 << 20;
-/// Holds a day of about 40,000 series.
+/// Holds a day of an estimated 40,000 series.
 const CACHE_BYTES_MAX: usize = 128 << 20;
 
 pub(crate) static RECENT_BLOCKS: LazyLock<ReadCache<ReadKey, WindowBlocks>> =
