@@ -62,6 +62,11 @@ impl ArchivePlace {
 
     /// Waits until each day that can be archived is, with as many samples as were sent, and has left the partitions.
     pub(crate) fn await_samples(&self, node: &Varve, sent: &Stored) {
+        self.await_more_samples(node, sent, i64::MIN);
+    }
+
+    /// The same, if the days before `gone_ms` have already left for an earlier archive. Returns that time for the next one.
+    pub(crate) fn await_more_samples(&self, node: &Varve, sent: &Stored, gone_ms: i64) -> i64 {
         let newest_ms = sent.values().flatten().map(|(t, _)| *t).max().expect("there are samples");
         let archived = Day::of(closed_before(newest_ms, LATE_MS)).previous();
         let mut days = BTreeMap::<Day, u64>::new();
@@ -74,6 +79,7 @@ impl ArchivePlace {
         let is_local = node.data.join("archive").as_os_str() == self.url.as_str();
         let leaves_early = is_local && archived.end_ms() + LOCAL_KEPT_MS <= newest_ms;
         let left_ms = if leaves_early { archived } else { archived.previous() }.end_ms();
+        let left_ms = left_ms.max(gone_ms);
         // A listing takes dozens of requests, and moto is slow: constant listings would keep the node from archiving.
         let is_listed = || {
             pause(LISTING_INTERVAL);
@@ -84,6 +90,7 @@ impl ArchivePlace {
             (node.has_left(left_ms) && is_listed()).then_some(())
         });
         assert!(seen.is_some(), "expected {days:?}, found {:?}\n{}", self.ls(), node.log());
+        left_ms
     }
 }
 

@@ -41,7 +41,7 @@ fn a_nodes_own_archive_is_read_by_others_and_moves_while_samples_come() {
     await_state(&first, "used");
     days.send_first(&first.url());
     let before = days.stored_first();
-    place(&first.data.join("archive")).await_samples(&first, &before);
+    let left_ms = place(&first.data.join("archive")).await_more_samples(&first, &before, i64::MIN);
 
     first.stop();
     let [one, two] = [free_address(), free_address()];
@@ -81,7 +81,7 @@ fn a_nodes_own_archive_is_read_by_others_and_moves_while_samples_come() {
         has_moved.store(true, Ordering::Relaxed);
     });
     let sent = days.stored();
-    shared.await_samples(&second, &sent);
+    shared.await_more_samples(&second, &sent, left_ms);
     second.stop();
     second.start();
     for process in [&first, &second, &front] {
