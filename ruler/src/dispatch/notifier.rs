@@ -112,7 +112,7 @@ impl Notifier {
             let delivery = self.track(delivery, &name, flush.interval());
             let delivered = tokio::select! {
                 biased;
-                // Whoever owns the tenant by then sends it.
+                // The tenant's next owner sends the notification.
                 () = self.lease_lost(), if !is_alone => return Told::CutOff,
                 delivered = delivery => delivered,
             };

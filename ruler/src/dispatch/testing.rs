@@ -59,7 +59,7 @@ pub(crate) struct Receivers {
     /// The integration that keeps its thread busy until another one has been told.
     pub(crate) busy: Mutex<Option<usize>>,
     has_told: Condvar,
-    /// Held by whoever is notified, if that is one at a time.
+    /// Serializes deliveries, if the receiver accepts only one at a time.
     line: tokio::sync::Mutex<()>,
 }
 
