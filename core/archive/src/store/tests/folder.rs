@@ -115,6 +115,26 @@ async fn a_folder_that_is_deleted_because_it_is_empty_is_made_again() {
     tokio::try_join!(churn("a"), churn("b"), churn("c")).unwrap();
 }
 
+#[test]
+fn processes_that_open_a_folder_together_do_not_disturb_each_other() {
+    let above = tempfile::tempdir().unwrap();
+    let open_and_write = |name: &str| {
+        let runtime = Builder::new_current_thread().build().unwrap();
+        for _ in 0..200 {
+            fs::write(above.path().join(".unfinished").join(Uuid::new_v4().to_string()), "left")
+                .ok();
+            let store = open_folder(above.path());
+            runtime.block_on(store.objects().put(&name.into(), "a".into())).unwrap();
+        }
+    };
+    std::thread::scope(|scope| {
+        for name in ["a", "b", "c", "d", "e", "f"] {
+            scope.spawn(move || open_and_write(name));
+        }
+    });
+    assert_eq!(names(above.path()).len(), 7);
+}
+
 #[tokio::test]
 async fn what_a_killed_writer_left_is_deleted_and_what_is_written_stays() {
     let (above, store) = folder();
