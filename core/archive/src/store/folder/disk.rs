@@ -15,7 +15,7 @@ use super::{at_path, e_tag, generic, meta};
 /// Where files are written before they are objects. No object's name may begin so.
 pub(super) const UNFINISHED: &str = ".unfinished";
 
-/// How often a folder is made anew that another process deleted because it was empty.
+/// How often an empty directory or an unlocked file is created again after another process has deleted it.
 const NAMINGS_MAX: usize = 8;
 
 /// A folder with objects.
@@ -97,6 +97,9 @@ impl Disk {
     ) -> object_store::Result<()> {
         let (source, target) = (self.locate(from)?, self.locate(to)?);
         let link = self.root.join(UNFINISHED).join(Uuid::new_v4().to_string());
+        // The link shares this lock, so a process that opens the directory does not take it for abandoned.
+        let file = File::open(&source).map_err(|error| named(from, error))?;
+        let _ = file.lock_shared();
         fs::hard_link(&source, &link).map_err(|error| named(from, error))?;
         let copied = self.name(&link, &target, naming);
         // Still there after a link, and after renaming a file to another of its own names, which does nothing.
@@ -196,11 +199,17 @@ impl Disk {
 
 impl Unfinished {
     fn begin(root: &Path) -> io::Result<Self> {
-        let path = root.join(UNFINISHED).join(Uuid::new_v4().to_string());
-        let file = OpenOptions::new().write(true).create_new(true).open(&path)?;
-        // Where files cannot be locked, nobody deletes what was left either.
-        let _ = file.lock();
-        Ok(Self { path, file })
+        for _ in 0..NAMINGS_MAX {
+            let path = root.join(UNFINISHED).join(Uuid::new_v4().to_string());
+            let file = OpenOptions::new().write(true).create_new(true).open(&path)?;
+            // Where files cannot be locked, abandoned ones are not deleted either.
+            let _ = file.lock();
+            // Until it was locked, another process that opens the directory could take it for abandoned.
+            if path.try_exists()? {
+                return Ok(Self { path, file });
+            }
+        }
+        Err(io::Error::other("another process keeps deleting new files"))
     }
 
     /// Gives up what was written.
@@ -225,7 +234,11 @@ impl Drop for Unfinished {
 fn delete_if_left(path: &Path) -> io::Result<()> {
     let Ok(file) = File::open(path) else { return Ok(()) };
     match file.try_lock() {
-        Ok(()) => fs::remove_file(path),
+        Ok(()) => match fs::remove_file(path) {
+            // Its writer has finished meanwhile, or another process has deleted it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        },
         Err(TryLockError::WouldBlock | TryLockError::Error(_)) => Ok(()),
     }
 }

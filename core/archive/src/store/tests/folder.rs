@@ -125,6 +125,7 @@ fn processes_that_open_a_folder_together_do_not_disturb_each_other() {
                 .ok();
             let store = open_folder(above.path());
             runtime.block_on(store.objects().put(&name.into(), "a".into())).unwrap();
+            runtime.block_on(store.objects().copy(&name.into(), &"copy".into())).unwrap();
         }
     };
     std::thread::scope(|scope| {
@@ -132,7 +133,7 @@ fn processes_that_open_a_folder_together_do_not_disturb_each_other() {
             scope.spawn(move || open_and_write(name));
         }
     });
-    assert_eq!(names(above.path()).len(), 7);
+    assert_eq!(names(above.path()).len(), 8);
 }
 
 #[tokio::test]
