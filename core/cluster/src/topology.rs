@@ -153,6 +153,13 @@ impl Topology {
         self.nodes.keys().any(|other| *other != node).then_some(node)
     }
 
+    /// Whether both nodes have a zone, and not the same one.
+    #[must_use]
+    pub fn crosses_zones(&self, from: u64, to: u64) -> bool {
+        let zone = |id: u64| self.nodes.get(&id).map(|it| &it.zone).filter(|it| !it.is_empty());
+        zone(from).is_some_and(|own| zone(to).is_some_and(|other| other != own))
+    }
+
     fn partition_mut(&mut self, id: PartitionId) -> Option<&mut PartitionReplicas> {
         let at = self.partitions.binary_search_by_key(&id, |partition| partition.id).ok()?;
         self.partitions.get_mut(at)
@@ -279,6 +286,16 @@ mod tests {
         assert_eq!(topology, view(3, "s3://new"));
         topology.take_over(view(4, "s3://newer"));
         assert_eq!(topology, view(4, "s3://newer"));
+    }
+
+    #[test]
+    fn only_different_known_zones_are_crossed() {
+        let place = |zone: &str| NodeLocation { address: String::new(), zone: zone.to_owned() };
+        let nodes = (1..).zip(["a", "a", "b", ""].map(place)).collect();
+        let topology = Topology { nodes, ..Topology::default() };
+        let crossed = [(1, 2), (1, 3), (3, 1), (1, 4), (4, 1), (1, 5)]
+            .map(|(from, to)| topology.crosses_zones(from, to));
+        assert_eq!(crossed, [false, true, true, false, false, false]);
     }
 
     #[test]

@@ -10,6 +10,11 @@ pub trait Environment: Debug + Send + Sync + 'static {
     /// Where other nodes reach `node`, as `host:port`; `None` while nobody knows.
     fn address(&self, node: u64) -> Option<String>;
 
+    /// Whether both nodes are known to have a zone, and not the same one.
+    fn crosses_zones(&self, _from: u64, _to: u64) -> bool {
+        false
+    }
+
     /// Whether `replica` has left its group for good, or has never belonged to it. What it says is refused then.
     ///
     /// A group's own members would not do: a replica that is behind has not heard yet of a voter that was taken in

@@ -52,6 +52,12 @@ pub(crate) enum Malformed {
         /// What it should be.
         expected: u64,
     },
+    /// A compressed message is damaged.
+    #[error("it cannot be decompressed: {0}")]
+    Compressed(String),
+    /// A compressed message declares this size, which is too large.
+    #[error("it has {0} bytes after decompression, more than the limit of {MESSAGE_BYTES_MAX}")]
+    Oversized(usize),
 }
 
 /// From `from` to the replica `to` of its group.

@@ -48,7 +48,7 @@ impl RaftNode {
         let cluster = *identity.cluster.as_bytes();
         let log =
             LogParts { writer: storage.writer().clone(), budget: Arc::new(CacheBudget::default()) };
-        let transport = Transport::new(cluster, Arc::clone(&environment), dialer);
+        let transport = Transport::new(cluster, identity.node, Arc::clone(&environment), dialer);
         let replicas = Replicas::new(cluster, environment);
         liveness::start(&replicas, &transport, storage.disk_latency().clone());
         Self { id: identity.node, storage, log, transport, replicas }

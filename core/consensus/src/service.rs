@@ -23,6 +23,7 @@ use crate::early_election::HeartbeatStream;
 use crate::liveness;
 use crate::message::{self, MESSAGE_BYTES_MAX, Malformed};
 use crate::network::install::INSTALLS_MAX;
+use crate::network::shared_stream::compression;
 use crate::network::shared_stream::inbox::{self, Appender, Arrivals};
 use crate::replicas::{LocalReplica, MessageRefusal, Replicas};
 use crate::snapshot::delete_state;
@@ -204,13 +205,19 @@ impl Raft for RaftService {
         request: Request<Streaming<AppendBatch>>,
     ) -> Result<Response<Self::ReplicateStream>, Status> {
         let (broken, replicas) = (self.replicas.clone(), self.replicas.clone());
-        let batches = request.into_inner().map_err(move |status| broken.broken(status));
+        let batches = request.into_inner().map(move |batch| {
+            let batch = batch.map_err(|status| broken.broken(status))?;
+            compression::decompress(batch).map_err(|error| broken.refuse(&error.into()))
+        });
         let append: Appender =
             Box::new(move |way, requests| match replicas.append(way, requests) {
                 Ok(answers) => answers.boxed(),
                 Err(refusal) => stream::iter([Err(refusal)]).boxed(),
             });
-        Ok(Response::new(inbox::answers(batches.boxed(), append, self.arrivals.clone())))
+        let answers = inbox::answers(batches.boxed(), append, self.arrivals.clone());
+        let mut response = Response::new(answers);
+        compression::accept(response.metadata_mut());
+        Ok(response)
     }
 
     async fn kept(&self, request: Request<KeptRequest>) -> Result<Response<KeptAnswer>, Status> {

@@ -31,6 +31,8 @@ pub(crate) struct Journal {
 #[derive(Debug, Default)]
 pub(crate) struct Surroundings {
     pub(crate) addresses: Mutex<BTreeMap<u64, String>>,
+    /// Whether each node is in a zone of its own.
+    pub(crate) has_zones: AtomicBool,
     /// Whether the disk has room for small things only.
     pub(crate) is_full: AtomicBool,
     pub(crate) snapshot_level: AtomicU32,
@@ -113,6 +115,10 @@ impl Surroundings {
 impl Environment for Surroundings {
     fn address(&self, node: u64) -> Option<String> {
         self.addresses.lock().get(&node).cloned()
+    }
+
+    fn crosses_zones(&self, from: u64, to: u64) -> bool {
+        from != to && self.has_zones.load(Ordering::SeqCst)
     }
 
     fn has_room(&self, bytes: usize) -> bool {

@@ -26,6 +26,7 @@ use crate::network::append::SendWindow;
 use crate::network::control::ControlStream;
 use crate::network::install::{INSTALLS_MAX, SendRate};
 use crate::network::shared_stream::SharedStream;
+use crate::network::shared_stream::compression::ZoneRoute;
 
 /// A node's connections to all others; clones are the same.
 #[derive(Debug, Clone)]
@@ -36,6 +37,7 @@ pub struct Transport {
 #[derive(Debug)]
 struct Shared {
     cluster: Bytes,
+    node: u64,
     environment: Arc<dyn Environment>,
     dialer: Dialer,
     snapshot_rate: SendRate,
@@ -55,6 +57,8 @@ pub(crate) struct PeerLink {
     pub(crate) data: Channel,
     /// The stream that carries them, once a group has needed it.
     shared_stream: Mutex<Option<SharedStream>>,
+    /// Whether they cross zones.
+    route: ZoneRoute,
     /// How many bytes of them may be in flight.
     pub(crate) window: SendWindow,
     /// For checkpoints.
@@ -80,14 +84,16 @@ pub enum TransportError {
 }
 
 impl Transport {
-    /// Connections of a node of `cluster` to wherever `environment` says that the others are.
+    /// Connections of `node` of `cluster` to wherever `environment` says that the others are.
     pub(crate) fn new(
         cluster: [u8; 16],
+        node: u64,
         environment: Arc<dyn Environment>,
         dialer: Dialer,
     ) -> Self {
         let shared = Shared {
             cluster: Bytes::copy_from_slice(&cluster),
+            node,
             environment,
             dialer,
             snapshot_rate: SendRate::new(),
@@ -132,6 +138,12 @@ impl Transport {
         &self.shared.environment
     }
 
+    /// How much has been sent to other zones.
+    #[cfg(test)]
+    pub(crate) fn cross_zone_bytes(&self) -> u64 {
+        self.shared.dialer.cross_zone_bytes().get()
+    }
+
     /// Where the connections spawn their tasks.
     pub(crate) fn tasks(&self) -> &Tasks {
         self.shared.dialer.tasks()
@@ -147,7 +159,13 @@ impl Transport {
         if let Some(link) = links.get(&node).filter(|link| link.address == address) {
             return Ok(Arc::clone(link));
         }
-        let link = PeerLink::new(address, &self.shared.dialer)
+        let route = ZoneRoute {
+            environment: Arc::clone(&self.shared.environment),
+            from: self.shared.node,
+            to: node,
+            sent_bytes: self.shared.dialer.cross_zone_bytes().clone(),
+        };
+        let link = PeerLink::new(address, route, &self.shared.dialer)
             .map_err(|error| TransportError::Address { node, reason: error.to_string() })?;
         let link = Arc::new(link);
         links.insert(node, Arc::clone(&link));
@@ -156,7 +174,7 @@ impl Transport {
 }
 
 impl PeerLink {
-    fn new(address: String, dialer: &Dialer) -> Result<Self, grpc::Error> {
+    fn new(address: String, route: ZoneRoute, dialer: &Dialer) -> Result<Self, grpc::Error> {
         let calls = dialer.channel(&address)?;
         Ok(Self {
             control: Mutex::new(ControlStream::open(calls.clone(), dialer.tasks())),
@@ -164,6 +182,7 @@ impl PeerLink {
             calls,
             data: dialer.channel(&address)?,
             shared_stream: Mutex::default(),
+            route,
             window: SendWindow::new(),
             snapshot: dialer.channel(&address)?,
             installs: Semaphore::new(INSTALLS_MAX),
@@ -175,7 +194,8 @@ impl PeerLink {
     pub(crate) fn shared_stream(&self) -> SharedStream {
         let mut stream = self.shared_stream.lock();
         stream.take_if(|stream| stream.is_closed());
-        let open = || SharedStream::open(self.data.clone(), self.dialer.tasks());
+        let open =
+            || SharedStream::open(self.data.clone(), self.route.clone(), self.dialer.tasks());
         stream.get_or_insert_with(open).clone()
     }
 

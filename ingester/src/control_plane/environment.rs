@@ -48,6 +48,10 @@ impl Environment for NodeEnvironment {
         self.topology.current().nodes.get(&node).map(|location| location.address.clone())
     }
 
+    fn crosses_zones(&self, from: u64, to: u64) -> bool {
+        self.topology.current().crosses_zones(from, to)
+    }
+
     fn has_left(&self, replica: GroupId) -> bool {
         let meta = self.meta.get().and_then(Weak::upgrade);
         meta.is_some_and(|meta| meta.has_left(replica))

@@ -103,6 +103,7 @@ async fn open_groups(
     };
     let dialer = membership.as_ref().map(|membership| membership.dialer.clone());
     let dialer = dialer.unwrap_or_else(|| Dialer::new(context.tasks.clone(), None));
+    dialer.register(&mut context.metrics.lock());
     let cluster = *identity.cluster.as_bytes();
     let topology = TopologyWatch::new(Topology { cluster, ..Topology::default() });
     let environment =

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::registry::{Registry, Unit};
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::{BoxError, ServiceExt, service_fn};
@@ -31,13 +33,20 @@ pub struct Dialer {
     local_address: Option<IpAddr>,
     /// What it calls through, if not the machine's own network.
     network: Option<Arc<dyn Network>>,
+    cross_zone_bytes: Counter,
 }
 
 impl Dialer {
     /// Connections do their work in `tasks`. Without certificates nothing is encrypted.
     #[must_use]
-    pub const fn new(tasks: Tasks, certificates: Option<Certificates>) -> Self {
-        Self { tasks, certificates, local_address: None, network: None }
+    pub fn new(tasks: Tasks, certificates: Option<Certificates>) -> Self {
+        Self {
+            tasks,
+            certificates,
+            local_address: None,
+            network: None,
+            cross_zone_bytes: Counter::default(),
+        }
     }
 
     /// The same, calling from `address`, if it is one: others then see who calls, and on a machine with
@@ -66,6 +75,22 @@ impl Dialer {
     #[must_use]
     pub const fn tasks(&self) -> &Tasks {
         &self.tasks
+    }
+
+    /// Counts the writes that go to other zones. Callers add to it, because only they know the zones.
+    #[must_use]
+    pub const fn cross_zone_bytes(&self) -> &Counter {
+        &self.cross_zone_bytes
+    }
+
+    /// Registers the metrics of all clones.
+    pub fn register(&self, registry: &mut Registry) {
+        registry.register_with_unit(
+            "varve_ingester_cross_zone_sent",
+            "Size of the writes and Raft log entries that this node has sent to other zones, after compression",
+            Unit::Bytes,
+            self.cross_zone_bytes.clone(),
+        );
     }
 
     /// What the node proves itself with.

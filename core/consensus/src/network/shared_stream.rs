@@ -14,11 +14,13 @@
 //! A node that does not know the call answers `UNIMPLEMENTED`. That is not remembered: sessions last until something fails,
 //! so the next one asks again, and finds a node that has been upgraded.
 
+pub(crate) mod compression;
 pub(crate) mod inbox;
 mod outbox;
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::Poll;
 
@@ -28,9 +30,9 @@ use futures::{Stream, StreamExt, future, stream};
 use model::machine::GroupId;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use parking_lot::Mutex;
-use proto::raft::Way;
 use proto::raft::batched_answer::Outcome;
 use proto::raft::raft_client::RaftClient;
+use proto::raft::{AppendBatch, Way};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -41,6 +43,7 @@ use super::append::{AppendError, BEGIN_TIMEOUT, SendWindow, Unanswered, admitted
 use super::commit_notices::Pace;
 use crate::message;
 use crate::types::TypeConfig;
+use compression::ZoneRoute;
 use outbox::{NOTICE_HOLD, Outbox};
 
 /// The leaders' end of the stream. Clones share it; once it breaks, it stays broken.
@@ -63,13 +66,13 @@ struct SessionRef {
 
 impl SharedStream {
     /// Begins to connect.
-    pub(crate) fn open(channel: Channel, tasks: &Tasks) -> Self {
+    pub(crate) fn open(channel: Channel, route: ZoneRoute, tasks: &Tasks) -> Self {
         let (sender, accepted) = watch::channel(None);
         let stream = Self { outbox: Arc::default(), accepted };
         let (outbox, stopping) = (Arc::clone(&stream.outbox), tasks.stopping());
         tasks.spawn("raft-entries", async move {
             let call = async {
-                if let Err(status) = call(channel, &outbox, &sender).await {
+                if let Err(status) = call(channel, route, &outbox, &sender).await {
                     debug!(error = describe(&status), "log entry stream failed");
                     outbox.close();
                     sender.send_replace(Some(Err(status)));
@@ -156,19 +159,32 @@ impl GroupSessions {
 /// Carries messages and answers until the stream ends.
 async fn call(
     channel: Channel,
+    route: ZoneRoute,
     outbox: &Arc<Outbox>,
     accepted: &watch::Sender<Option<Result<(), Status>>>,
 ) -> Result<(), Status> {
     let mut client = RaftClient::new(channel);
-    let begun = client.replicate(Arc::clone(outbox).batches());
+    let may_compress = Arc::<AtomicBool>::default();
+    let begun = client.replicate(messages(Arc::clone(outbox), route, Arc::clone(&may_compress)));
     let begun = tokio::time::timeout(BEGIN_TIMEOUT, begun).await;
     let begun = begun.map_err(|_| Status::unavailable(AppendError::Silence.to_string()))?;
-    let mut answers = begun?.into_inner();
+    let response = begun?;
+    may_compress.store(compression::is_accepted(response.metadata()), Ordering::Release);
+    let mut answers = response.into_inner();
     accepted.send_replace(Some(Ok(())));
     while let Some(batch) = answers.message().await? {
         outbox.deliver(batch);
     }
     Ok(())
+}
+
+/// The messages of `outbox`, as they are sent.
+fn messages(
+    outbox: Arc<Outbox>,
+    route: ZoneRoute,
+    may_compress: Arc<AtomicBool>,
+) -> impl Stream<Item = AppendBatch> + Send + 'static {
+    outbox.batches().map(move |batch| route.prepare(batch, may_compress.load(Ordering::Acquire)))
 }
 
 fn take_outcome(outcome: Option<Outcome>) -> Result<StreamAppendResult<TypeConfig>, AppendError> {

@@ -132,7 +132,7 @@ async fn hear(speak: impl AsyncFnOnce(Transport)) -> Heard {
     let surroundings = Arc::<Surroundings>::default();
     surroundings.addresses.lock().insert(NODE, server.local_address().to_string());
     let dialer = Dialer::new(context.tasks.clone(), None);
-    speak(Transport::new(CLUSTER, surroundings, dialer)).await;
+    speak(Transport::new(CLUSTER, 1, surroundings, dialer)).await;
     server.drain(Duration::from_millis(100)).await;
     context.tasks.drain(SOON).await.unwrap();
     std::mem::take(&mut *listener.0.lock())

@@ -11,6 +11,7 @@ mod resume;
 mod room;
 mod slow;
 mod stopping;
+mod zones;
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

@@ -273,6 +273,6 @@ impl State {
         if self.notices.is_empty() {
             self.held_since = None;
         }
-        Some(AppendBatch { requests, ended: mem::take(&mut self.ended) })
+        Some(AppendBatch { requests, ended: mem::take(&mut self.ended), ..AppendBatch::default() })
     }
 }

@@ -262,7 +262,8 @@ async fn a_leader_that_ignores_its_window_is_refused() {
         let request = Some(message::put_append(Way::default(), &request(index, Some(10))));
         BatchedAppend { session: 1, request, is_notice: false }
     };
-    let batch = AppendBatch { requests: (1..=1_000).map(batched).collect(), ended: Vec::new() };
+    let batch =
+        AppendBatch { requests: (1..=1_000).map(batched).collect(), ..AppendBatch::default() };
     let batches: Messages<AppendBatch> = stream::iter([Ok(batch)]).chain(stream::pending()).boxed();
     let answers = inbox::answers(batches, followers(), arrivals());
     let answers: Vec<_> = answers.take_until(sleep(100 * SYNC)).try_collect().await.unwrap();
