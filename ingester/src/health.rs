@@ -9,7 +9,8 @@
 //! Refused writes and a lost quorum are problems of every process, also of one without an ingester: its rules read the same
 //! partitions.
 //!
-//! A process is ready once each partition has had a quorum since its start, and a [`replacement`] once it has its replicas.
+//! A node is ready once each partition with a replica on it has had a quorum since its start, and these replicas have caught up.
+//! A process without replicas needs a quorum of any partition, and a [`replacement`] also needs its replicas.
 //! It stays ready when a quorum is lost later: all processes would leave their load balancer at once, and clients would get
 //! neither the reason nor stale reads.
 
@@ -39,7 +40,7 @@ use crate::gate::Gate;
 use crate::partitions::LocalPartitions;
 use crate::status::NodeStatus;
 use crate::status::overview::OverviewWatch;
-use verdict::{Verdict, without_quorum};
+use verdict::{Verdict, catching_up, without_quorum};
 
 /// Between two checks.
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -178,13 +179,21 @@ impl HealthMonitor {
         let own_lease = *health.archive.lease.lock();
         let leases = if overview.nodes.len() == 1 { own_lease } else { overview.leases() };
         self.verdict.note_leases(leases, &overview);
-        let lacking_quorum = self.verdict.note_cluster(&overview);
+        self.verdict.note_cluster(&overview);
         if *self.was_ready.borrow() {
             return None;
         }
-        lacking_quorum
-            .or_else(|| unknown_address(ingester, &overview))
-            .or_else(|| replacement::awaited(ingester, &overview))
+        let replacing = replacement::awaited(ingester, &overview);
+        // A replacement may be waiting for a lost partition in which it has no replica yet.
+        let quorum = self.verdict.awaited_quorum(&overview, |partition| {
+            replacing.is_some() || partition.replicas.iter().any(|it| it.node == health.node)
+        });
+        let awaited = quorum.or_else(|| unknown_address(ingester, &overview)).or(replacing);
+        if awaited.is_some() {
+            return awaited;
+        }
+        // The watched overview does not follow the progress of replicas.
+        catching_up(&status.overview().await, health.node)
     }
 
     /// As [`HealthMonitor::check_node`], for a process without an ingester.
@@ -203,7 +212,8 @@ impl HealthMonitor {
             Ok(overview) => {
                 self.displaced = None;
                 self.verdict.note_leases(overview.leases(), overview);
-                self.verdict.note_cluster(overview)
+                self.verdict.note_cluster(overview);
+                self.verdict.awaited_quorum(overview, |_| false)
             }
             Err(failure) => {
                 if let Some(other) = observer.other_cluster().await {

@@ -63,8 +63,8 @@ impl Verdict {
         }
     }
 
-    /// Takes a view of the cluster. Returns what the process waits for unless each partition has had a quorum.
-    pub(super) fn note_cluster(&mut self, overview: &Overview) -> Option<String> {
+    /// Takes a view of the cluster.
+    pub(super) fn note_cluster(&mut self, overview: &Overview) {
         self.writes.note(refused_writes(overview), &self.problems);
         self.series.note(self.problems.refused_series().message(), &self.problems);
         self.note_reported(overview);
@@ -79,7 +79,18 @@ impl Verdict {
             Some(format!("no quorum for {partitions}, so writes and queries fail; {remedy}"))
         };
         self.quorum.note(lost, &self.problems);
-        let unseen: Vec<u32> = lacking.into_iter().filter(|id| !self.seen.contains(id)).collect();
+    }
+
+    /// What the process waits for, unless its own partitions have had a quorum. While no partition has, it waits for any.
+    pub(super) fn awaited_quorum(
+        &self,
+        overview: &Overview,
+        is_own: impl Fn(&PartitionOverview) -> bool,
+    ) -> Option<String> {
+        let serving = || overview.partitions.iter().filter(|it| it.made_from.is_none());
+        let is_any_seen = serving().any(|it| self.seen.contains(&it.partition));
+        let needed = serving().filter(|it| !is_any_seen || is_own(it)).map(|it| it.partition);
+        let unseen: Vec<u32> = needed.filter(|id| !self.seen.contains(id)).collect();
         (!unseen.is_empty()).then(|| {
             format!("waiting for a quorum for {}; {}", partitions(&unseen), remedy(overview))
         })
@@ -179,6 +190,27 @@ impl Condition {
 pub(super) fn without_quorum(overview: &Overview) -> Vec<u32> {
     let serving = overview.partitions.iter().filter(|partition| partition.made_from.is_none());
     serving.filter(|partition| !partition.has_quorum()).map(|it| it.partition).collect()
+}
+
+/// What `node` waits for while its replicas are behind their leaders. It does not wait for those that cannot catch up.
+pub(super) fn catching_up(overview: &Overview, node: u64) -> Option<String> {
+    if overview.nodes.iter().any(|it| it.node == node && it.shortage.is_some()) {
+        return None;
+    }
+    let led = overview.partitions.iter().filter(|it| it.made_from.is_none() && it.has_quorum());
+    let behind = led.filter(|partition| {
+        partition.replicas.iter().any(|it| {
+            let is_behind = matches!(it.state, ReplicaState::Lags | ReplicaState::Silent);
+            it.node == node && is_behind && !it.is_straggler && !it.has_reverted
+        })
+    });
+    let ids: Vec<u32> = behind.map(|it| it.partition).collect();
+    (!ids.is_empty()).then(|| {
+        format!(
+            "waiting for the replicas of {} to catch up; `varve cluster status` shows the progress",
+            partitions(&ids)
+        )
+    })
 }
 
 fn refused_writes(overview: &Overview) -> Option<String> {
@@ -310,12 +342,39 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_process_waits_until_each_partition_has_had_a_quorum() {
+    async fn a_process_waits_until_its_own_partitions_have_had_a_quorum() {
         let mut verdict = Verdict::new(Problems::default());
+        let mut awaited = |lacking: &[usize], own: &[u32]| {
+            let overview = without(lacking);
+            verdict.note_cluster(&overview);
+            verdict.awaited_quorum(&overview, |it| own.contains(&it.partition))
+        };
         let text = "waiting for a quorum for partitions 0, 1; start or reconnect node 4 at n4:9095";
-        assert!(verdict.note_cluster(&without(&[0, 1])).unwrap().starts_with(text));
-        assert!(verdict.note_cluster(&without(&[1])).unwrap().contains("for partition 1;"));
-        assert_eq!(verdict.note_cluster(&without(&[0])), None);
+        assert!(awaited(&[0, 1], &[]).unwrap().starts_with(text));
+        assert_eq!(awaited(&[1], &[]), None);
+        assert_eq!(awaited(&[1], &[0]), None);
+        assert!(awaited(&[1], &[0, 1]).unwrap().contains("for partition 1;"));
+        assert_eq!(awaited(&[0], &[0, 1]), None);
+    }
+
+    #[test]
+    fn a_node_waits_for_its_own_replicas_that_can_catch_up() {
+        let mut overview = moving();
+        assert_eq!(catching_up(&overview, 1), None);
+        overview.partitions[1].replicas[1].state = ReplicaState::Lags;
+        assert!(catching_up(&overview, 1).unwrap().contains("of partition 1 to catch up"));
+        assert_eq!(catching_up(&overview, 2), None);
+        let obstacles: [fn(&mut Overview); 4] = [
+            |it| it.partitions[1].is_leader_isolated = true,
+            |it| it.partitions[1].replicas[1].is_straggler = true,
+            |it| it.partitions[1].replicas[1].has_reverted = true,
+            |it| it.nodes[0].shortage = Some("the disk is full".to_owned()),
+        ];
+        for obstacle in obstacles {
+            let mut hindered = overview.clone();
+            obstacle(&mut hindered);
+            assert_eq!(catching_up(&hindered, 1), None);
+        }
     }
 
     #[tokio::test(start_paused = true)]
