@@ -8,14 +8,16 @@
 //! It also remembers which series a tenant's drop rules drop. The version of the rules is part of each key, so changing them
 //! makes that tenant's series unknown and affects no other tenant. Sweeps remove the old entries.
 //!
-//! Invariants: an entry is used only with the routes and rules under which it was learned; the number of
+//! Invariants: an entry is used only with the partition, generation, slots and rules under which it was learned; the number of
 //! entries never exceeds the limit; the hash is keyed by a secret that never leaves the process, so
 //! nobody outside can make two series collide.
 
 pub(crate) mod recent_points;
+mod relearned;
 mod sweep_timer;
 mod table;
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 
@@ -28,6 +30,7 @@ use xxhash_rust::xxh3::xxh3_128_with_secret;
 
 use crate::origins::{CacheKey, Origins};
 use recent_points::RecentPoints;
+use relearned::RelearnedSeries;
 use sweep_timer::SWEEP_INTERVAL;
 use table::{Key, Table};
 
@@ -74,11 +77,12 @@ pub(crate) struct SeriesLocation {
 /// The cache; see the module's documentation.
 pub(crate) struct SeriesCache {
     secret: [u8; SECRET_BYTES],
-    /// The routes under which all entries were learned. Held for reading by whoever reads or
+    /// The routes under which all entries are valid. Held for reading by whoever reads or
     /// inserts, for writing by whoever forgets.
     routes: RwLock<Arc<RoutingTable>>,
     shards: [RwLock<Table>; SHARDS],
     recent_points: Mutex<RecentPoints>,
+    relearned: Mutex<RelearnedSeries>,
     pub(crate) origins: Origins,
 }
 
@@ -227,6 +231,7 @@ impl SeriesCache {
                 RwLock::new(Table::new(per_shard, next_sweep))
             }),
             recent_points: Mutex::default(),
+            relearned: Mutex::default(),
             origins: Origins::new(),
         }
     }
@@ -252,25 +257,26 @@ impl SeriesCache {
         CacheView { cache: self, routes, hasher: self.hasher(tenant), finds, rules_version: 0 }
     }
 
-    /// Forgets what `routes` has made invalid: everything when slots have moved, else the
-    /// partitions with another generation.
+    /// Forgets the partitions that have other slots, another generation or another position in `routes`, which may be older or
+    /// newer. A ref has one meaning for a partition and generation, so the others keep their entries.
     pub(crate) fn follow(&self, routes: &Arc<RoutingTable>) {
         if Arc::ptr_eq(&self.routes.read(), routes) {
             return;
         }
         let mut current = self.routes.write();
-        let ids =
-            |routes: &RoutingTable| routes.partitions.iter().map(|p| p.id).collect::<Vec<_>>();
-        let same_slots =
-            current.slots.epoch() == routes.slots.epoch() && ids(&current) == ids(routes);
-        let stays = |position: u16| {
-            let of = |routes: &RoutingTable| routes.partitions.get(usize::from(position)).copied();
-            same_slots && of(&current) == of(routes)
-        };
+        let owners = current.slots.owners().iter().zip(routes.slots.owners());
+        let moved = owners.filter(|(old, new)| old != new);
+        let resized: BTreeSet<_> = moved.flat_map(|(old, new)| [*old, *new]).collect();
+        let is_unchanged: Vec<bool> = (current.partitions.iter().enumerate())
+            .map(|(at, old)| routes.partitions.get(at) == Some(old) && !resized.contains(&old.id))
+            .collect();
+        // Dropped series are in no partition.
+        let stays = |position: u16| is_unchanged.get(usize::from(position)).is_none_or(|it| *it);
         for shard in &self.shards {
             shard.write().retain(stays);
         }
         self.recent_points.lock().clear();
+        self.relearned.lock().forget_refs();
         *current = Arc::clone(routes);
     }
 
@@ -315,14 +321,24 @@ impl SeriesCache {
             return 0;
         }
         let now = Instant::now();
-        learned
-            .map(|(print, series)| {
-                let mut table = self.shards[print.shard()].write();
-                let evicted = table.sweep(now, newest_ms);
-                table.insert(print.key(), SeriesLocation { position, series });
-                evicted
-            })
-            .sum()
+        let old_end = self.relearned.lock().old_refs_end(position, now);
+        let (mut evicted, mut relearned, mut end) = (0, 0, 0);
+        for (print, series) in learned {
+            let mut table = self.shards[print.shard()].write();
+            evicted += table.sweep(now, newest_ms);
+            table.insert(print.key(), SeriesLocation { position, series });
+            relearned += u64::from(series.0 < old_end);
+            end = series.0.saturating_add(1).max(end);
+        }
+        if usize::from(position) < routes.partitions.len() {
+            self.relearned.lock().add(position, now, end, relearned);
+        }
+        evicted
+    }
+
+    /// How often a series was sent with its labels although its partition had had it for a while.
+    pub(crate) fn relearned(&self) -> u64 {
+        self.relearned.lock().total
     }
 
     /// Forgets a partition's series: it has said that it does not know one of them.

@@ -1,10 +1,11 @@
-//! The size of the series cache, as metrics.
+//! The size of the series cache and its avoidable misses, as metrics.
 
 use std::fmt;
 use std::sync::Weak;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 
@@ -31,6 +32,9 @@ impl Collector for CacheSizeCollector {
             let descriptor = encoder.encode_descriptor(name, help, unit, gauge.metric_type())?;
             gauge.encode(descriptor)?;
         }
-        Ok(())
+        let name = "series_cache_relearned";
+        let help = "Cache misses of series that were already stored, estimated";
+        let counter = ConstCounter::new(distributor.cache().relearned());
+        counter.encode(encoder.encode_descriptor(name, help, None, counter.metric_type())?)
     }
 }

@@ -1,5 +1,8 @@
 //! One part of the cache: an open-addressing table that grows by a quarter and forgets what nobody
-//! has asked for between two sweeps.
+//! has asked for in a while.
+//!
+//! Behind a load balancer, each of 100 gateways sees a series every 25 minutes, at random. So idle entries stay for up to two hours,
+//! but only while the table has room and they do not far outnumber the entries in use. Otherwise the oldest ones go first.
 //!
 //! A slot has 20 bytes and a table is between 64 % and 80 % full, so an entry costs 25 to 31 bytes.
 //! (A power-of-two table would need up to twice that, at the worst moment.) A key's home is its
@@ -8,7 +11,7 @@
 //! A full table keeps what it has. Series come in cycles, so the entry that has waited longest is the next one that is needed:
 //! making room for each newcomer left a table with four fifths of the series a quarter of its hits.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use model::{SeriesRef, TimestampMs};
 use tokio::time::Instant;
@@ -25,6 +28,12 @@ const SLOTS_MIN: usize = 64;
 /// Slots that a look-up compares at once.
 const NEAR_SLOTS: usize = 4;
 
+/// An entry without a hit for this many whole intervals between sweeps is forgotten.
+const IDLE_INTERVALS_MAX: u8 = 12;
+
+/// The most entries that a sweep keeps for each one with a hit since the last sweep. It bounds the memory under churn.
+const KEPT_PER_HIT_MAX: usize = 4;
+
 /// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct Table {
@@ -32,6 +41,8 @@ pub(super) struct Table {
     entries: usize,
     entries_max: usize,
     timer: SweepTimer,
+    /// Whether the last sweep may have kept idle entries.
+    has_idle: bool,
 }
 
 #[derive(Debug, Default)]
@@ -40,13 +51,14 @@ struct Slot {
     series: u32,
     position: u16,
     is_used: bool,
-    /// Set by the insert and every hit, taken away by a sweep.
-    was_hit: AtomicBool,
+    /// Sweeps since the insert or the last hit.
+    sweeps: AtomicU8,
 }
 
 impl Table {
     pub(super) const fn new(entries_max: usize, next_sweep: Instant) -> Self {
-        Self { slots: Vec::new(), entries: 0, entries_max, timer: SweepTimer::new(next_sweep) }
+        let timer = SweepTimer::new(next_sweep);
+        Self { slots: Vec::new(), entries: 0, entries_max, timer, has_idle: false }
     }
 
     /// Brings the slots where `key` would be into the CPU's cache. They lie in two or three of its lines, and to wait
@@ -63,8 +75,8 @@ impl Table {
         if !slot.is_used {
             return None;
         }
-        if !slot.was_hit.load(Ordering::Relaxed) {
-            slot.was_hit.store(true, Ordering::Relaxed);
+        if slot.sweeps.load(Ordering::Relaxed) != 0 {
+            slot.sweeps.store(0, Ordering::Relaxed);
         }
         Some(SeriesLocation { position: slot.position, series: SeriesRef(slot.series) })
     }
@@ -73,8 +85,8 @@ impl Table {
     pub(super) fn insert(&mut self, key: Key, location: SeriesLocation) {
         // No series limit applies to dropped series, so a flood of them must leave room for stored ones.
         let is_dropped = location.position == SeriesLocation::DROPPED_BY_TENANT;
-        let reserved = if is_dropped { self.entries_max / 4 } else { 0 };
-        let has_room = self.entries + reserved < self.entries_max;
+        let limit = if is_dropped { self.crowded_from() } else { self.entries_max };
+        let has_room = self.entries < limit;
         if has_room && (self.entries + 1) * 5 > self.slots.len() * 4 {
             let slots = (self.slots.len() / 4 * 5).max(SLOTS_MIN);
             self.rebuild(slots, |_| true);
@@ -87,7 +99,7 @@ impl Table {
                 series: location.series.0,
                 position: location.position,
                 is_used: true,
-                was_hit: AtomicBool::new(true),
+                sweeps: AtomicU8::new(0),
             };
         }
     }
@@ -122,21 +134,52 @@ impl Table {
         CacheSize { entries: self.entries, bytes: self.slots.capacity() * size_of::<Slot>() }
     }
 
-    /// If it is time for that, forgets what was not hit since the last sweep, and shrinks. Returns how many entries those were.
+    /// If it is time for that, or the table has become crowded, forgets idle entries and shrinks. Returns how many those were.
     pub(super) fn sweep(&mut self, now: Instant, newest_ms: Option<TimestampMs>) -> usize {
-        if !self.timer.is_due(now, newest_ms) {
+        let is_due = self.timer.is_due(now, newest_ms);
+        let sweeps_max = if is_due {
+            self.idle_intervals_kept()
+        } else if self.has_idle && self.entries >= self.crowded_from() {
+            // Entries that the last sweep found in use stay.
+            1
+        } else {
             return 0;
-        }
-        let was_hit = |slot: &Slot| slot.was_hit.load(Ordering::Relaxed);
-        let kept = self.slots.iter().filter(|slot| was_hit(slot)).count();
+        };
+        self.has_idle = is_due && sweeps_max > 0;
+        let stays = |slot: &Slot| slot.is_used && slot.sweeps.load(Ordering::Relaxed) <= sweeps_max;
+        let kept = self.slots.iter().filter(|slot| stays(slot)).count();
         let idle = self.entries - kept;
         if idle > 0 {
-            self.rebuild((kept * 3 / 2).max(SLOTS_MIN), was_hit);
+            self.rebuild((kept * 3 / 2).max(SLOTS_MIN), stays);
         }
-        for slot in &mut self.slots {
-            *slot.was_hit.get_mut() = false;
+        if is_due {
+            for slot in &mut self.slots {
+                *slot.sweeps.get_mut() += u8::from(slot.is_used);
+            }
         }
         idle
+    }
+
+    /// For how many intervals the entries that a sweep keeps may have been idle.
+    fn idle_intervals_kept(&self) -> u8 {
+        let mut by_sweeps = [0_usize; IDLE_INTERVALS_MAX as usize + 1];
+        for slot in self.slots.iter().filter(|slot| slot.is_used) {
+            by_sweeps[usize::from(slot.sweeps.load(Ordering::Relaxed))] += 1;
+        }
+        let mut kept = by_sweeps[0];
+        let kept_max = (kept * KEPT_PER_HIT_MAX).min(self.crowded_from());
+        for intervals in 1..IDLE_INTERVALS_MAX {
+            kept += by_sweeps[usize::from(intervals)];
+            if kept > kept_max {
+                return intervals - 1;
+            }
+        }
+        IDLE_INTERVALS_MAX - 1
+    }
+
+    /// The last quarter of the table is reserved for stored series that are in use.
+    const fn crowded_from(&self) -> usize {
+        self.entries_max - self.entries_max / 4
     }
 
     fn rebuild(&mut self, slots: usize, keep: impl Fn(&Slot) -> bool) {

@@ -4,7 +4,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use cluster::PartitionRoute;
-use model::{PartitionId, SlotMap};
+use model::{PartitionId, Slot, SlotMap};
+use proptest::prelude::{ProptestConfig, prop, prop_assert_eq, proptest};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::*;
 
@@ -60,13 +62,85 @@ fn a_new_generation_forgets_its_partition() {
     assert_eq!(known(&cache, &after), [Some((0, 10)), None, None]);
 }
 
+/// `routes` after the partition at `position` has given the upper half of its slots to the new partition `id`.
+fn split(routes: &RoutingTable, position: usize, id: u32) -> Arc<RoutingTable> {
+    let (mut owners, mut partitions) = (routes.slots.owners().to_vec(), routes.partitions.clone());
+    let (old, id) = (partitions[position].id, PartitionId(id));
+    let half = owners.iter().filter(|owner| **owner == old).count() / 2;
+    for owner in owners.iter_mut().filter(|owner| **owner == old).skip(half) {
+        *owner = id;
+    }
+    partitions.push(PartitionRoute { id, generation: 1 });
+    partitions.sort_by_key(|partition| partition.id);
+    let slots = SlotMap::from_owners(routes.slots.epoch() + 1, owners).unwrap();
+    Arc::new(RoutingTable { slots, partitions })
+}
+
 #[test]
-fn moved_slots_forget_everything() {
-    for after in [routes(2, &[1, 1]), routes(1, &[1, 1, 1])] {
-        let cache = cache(&routes(1, &[1, 1]));
-        cache.follow(&after);
-        assert_eq!(known(&cache, &after), [None, None, None]);
-        assert_eq!(cache.size(), CacheSize { entries: 0, bytes: 0 });
+fn a_split_forgets_only_its_partition() {
+    let (before, dropped) = (routes(1, &[1, 1]), SeriesLocation::DROPPED.position);
+    let cache = cache(&before);
+    cache.learn(&before, dropped, None, std::iter::once((print(&cache, "c"), SeriesRef(0))));
+    // The new partition is listed before it owns slots.
+    let listed = routes(2, &[1, 1, 1]);
+    cache.follow(&listed);
+    assert_eq!(known(&cache, &listed), [Some((0, 10)), Some((1, 20)), Some((dropped, 0))]);
+    let after = split(&listed, 0, 3);
+    cache.follow(&after);
+    assert_eq!(known(&cache, &after), [None, Some((1, 20)), Some((dropped, 0))]);
+}
+
+#[test]
+fn the_memory_of_forgotten_partitions_is_given_back() {
+    let cache = cache(&routes(1, &[1, 1]));
+    cache.follow(&routes(1, &[2, 2]));
+    assert_eq!(cache.size(), CacheSize { entries: 0, bytes: 0 });
+}
+
+/// The location of one of 64 series. No two partitions or generations have the same ref.
+fn true_location(routes: &RoutingTable, series: u16) -> SeriesLocation {
+    let owner = routes.slots.owner(Slot(series << 10));
+    let (position, route) = (0_u16..).zip(&routes.partitions).find(|it| it.1.id == owner).unwrap();
+    let generation = u32::try_from(route.generation).unwrap();
+    let series = SeriesRef((owner.0 << 16) + (generation << 8) + u32::from(series));
+    SeriesLocation { position, series }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    /// Splits end in any order, gateways skip routes, and requests and responses may be late.
+    #[test]
+    fn a_hit_is_right_for_the_routes_of_its_request(
+        steps in prop::collection::vec((0..6_u8, 0..60_usize, 0..100_u32), 0..30),
+    ) {
+        let mut history = vec![routes(1, &[1, 1])];
+        let (cache, mut found) = (SeriesCache::new(10_000, Arc::clone(&history[0])), Vec::new());
+        let prints: Vec<_> = (0..64_u16).map(|series| print(&cache, &series.to_string())).collect();
+        for (number, (kind, choice, order)) in (2_u32..).zip(steps) {
+            let newest = Arc::clone(history.last().unwrap());
+            let position = choice % newest.partitions.len();
+            let chosen = Arc::clone(&history[choice % history.len()]);
+            match kind {
+                0 => history.push(split(&newest, position, order * 32 + number)),
+                1 => {
+                    let mut next = RoutingTable::clone(&newest);
+                    next.partitions[position].generation += 1;
+                    history.push(Arc::new(next));
+                }
+                2 => cache.follow(&chosen),
+                _ => cache.follow(&newest),
+            }
+            for routes in [&chosen, &newest] {
+                cache.probe(routes, 0, &prints, &mut found);
+                for (series, (print, hit)) in (0_u16..).zip(prints.iter().zip(&found)) {
+                    let right = true_location(routes, series);
+                    prop_assert_eq!(hit.unwrap_or(right), right);
+                    let learned = std::iter::once((*print, right.series));
+                    cache.learn(routes, right.position, None, learned);
+                }
+            }
+        }
     }
 }
 
@@ -131,18 +205,21 @@ async fn a_cache_that_is_too_small_knows_as_many_series_as_it_has_room_for() {
         tokio::time::advance(Duration::from_mins(1)).await;
         assert_eq!((write(&cache, &routes, 0..3_200), cache.size().entries), (1_600, 1_600));
     }
+    // Refs count as old after two minutes at most.
+    assert!((29 * 1_600..=30 * 1_600).contains(&cache.relearned()), "{}", cache.relearned());
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_churn_the_cache_has_the_series_of_the_last_minutes() {
+async fn with_churn_the_cache_stays_bounded_and_relearns_nothing() {
     let routes = routes(1, &[1, 1]);
     let cache = SeriesCache::new(1_000_000, Arc::clone(&routes));
     write(&cache, &routes, 0..1_000);
     for ended in (1..100).map(|minute| minute * 200) {
         tokio::time::advance(Duration::from_mins(1)).await;
         assert_eq!(write(&cache, &routes, ended..ended + 1_000), 800);
-        assert!(cache.size().entries <= 1_000 + 21 * 200, "{:?}", cache.size());
+        assert!(cache.size().entries <= 16_000, "{:?}", cache.size());
     }
+    assert_eq!(cache.relearned(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -158,4 +235,20 @@ async fn hours_of_churn_in_an_instant_leave_room_for_the_living_series() {
             "{minute}"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_of_a_hundred_gateways_behind_a_load_balancer_rarely_misses() {
+    let routes = routes(1, &[1, 1]);
+    let (cache, mut hits) = (SeriesCache::new(1_000_000, Arc::clone(&routes)), 0);
+    for minute in 0..280_u32 {
+        tokio::time::advance(Duration::from_mins(1)).await;
+        // A hundredth of four scrapes of 8,000 series.
+        for draw in minute * 320..(minute + 1) * 320 {
+            let series = u32::try_from(xxh3_64(&draw.to_le_bytes()) % 8_000).unwrap();
+            hits += write(&cache, &routes, Range { start: series, end: series + 1 })
+                * usize::from(minute >= 180);
+        }
+    }
+    assert!(hits >= 98 * 320, "{hits} of 32,000");
 }

@@ -1,9 +1,9 @@
 //! The table against a map, and what it keeps when it is full.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::time::Duration;
 
-use proptest::prelude::{Strategy, any, prop, prop_assert_eq, prop_oneof, proptest};
+use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest};
 
 use super::*;
 use crate::series_cache::sweep_timer::SWEEP_INTERVAL;
@@ -42,20 +42,20 @@ proptest! {
         max in prop_oneof![1..20_usize, 20..400_usize],
     ) {
         let (mut now, mut next_sweep) = (Instant::now(), Instant::now());
-        let (mut table, mut model) = (Table::new(max, next_sweep), HashMap::new());
-        let mut used = HashSet::new();
+        let (mut table, mut model) = (Table::new(max, next_sweep), HashMap::<u32, SeriesLocation>::new());
+        let mut sweeps = HashMap::<u32, u8>::new();
         for step in steps {
             match step {
                 Step::Insert(k, p, s) => {
                     table.insert(key(k), location(p, s));
                     if model.len() < max || model.contains_key(&k) {
                         model.insert(k, location(p, s));
-                        used.insert(k);
+                        sweeps.insert(k, 0);
                     }
                 }
                 Step::Find(k) => {
                     prop_assert_eq!(table.find(key(k)), model.get(&k).copied());
-                    used.insert(k);
+                    sweeps.insert(k, 0);
                 }
                 Step::Forget(position) => {
                     table.retain(|p| p != position);
@@ -64,12 +64,23 @@ proptest! {
                 Step::Wait(time) => {
                     let before = model.len();
                     now += time;
-                    if now >= next_sweep {
+                    let (is_due, evicted) = (now >= next_sweep, table.sweep(now, None));
+                    let has = |k: u32| table.seek(key(k)).is_some_and(|at| table.slots[at].is_used);
+                    let in_use = model.keys().filter(|k| sweeps[*k] == 0).count();
+                    let youngest_gone = model.keys().filter(|k| !has(**k)).map(|k| sweeps[k]).min();
+                    model.retain(|k, _| has(*k));
+                    prop_assert_eq!(evicted, before - model.len());
+                    let limit = youngest_gone.unwrap_or(u8::MAX);
+                    prop_assert!(limit > u8::from(!is_due));
+                    prop_assert!(model.keys().all(|k| sweeps[k] < limit));
+                    if is_due {
                         next_sweep = now + SWEEP_INTERVAL;
-                        model.retain(|k, _| used.contains(k));
-                        used.clear();
+                        prop_assert!(model.len() <= in_use * KEPT_PER_HIT_MAX);
+                        prop_assert!(model.keys().all(|k| sweeps[k] < IDLE_INTERVALS_MAX));
+                        for count in sweeps.values_mut() {
+                            *count = count.saturating_add(1);
+                        }
                     }
-                    prop_assert_eq!(table.sweep(now, None), before - model.len());
                 }
             }
             prop_assert_eq!(table.size().entries, model.len());
@@ -118,4 +129,25 @@ fn a_removal_keeps_the_other_entries() {
         }
         assert_eq!(table.size().entries, if removed < 12 { 11 } else { 12 });
     }
+}
+
+#[test]
+fn an_idle_entry_stays_for_two_hours_unless_its_room_is_needed() {
+    let start = Instant::now();
+    let after_sweeps = |sweeps: u32| {
+        let mut table = Table::new(8, start);
+        table.insert(key(0), location(0, 0));
+        for sweep in 0..sweeps {
+            table.insert(key(1), location(0, 1));
+            table.sweep(start + SWEEP_INTERVAL * sweep, None);
+        }
+        table
+    };
+    assert_eq!([12, 13].map(|sweeps| after_sweeps(sweeps).size().entries), [2, 1]);
+    let mut table = after_sweeps(2);
+    for i in 2..9 {
+        table.sweep(start + SWEEP_INTERVAL, None);
+        table.insert(key(i), location(0, i));
+    }
+    assert!((0..9).all(|i| table.find(key(i)).is_some() == (i > 0)));
 }
