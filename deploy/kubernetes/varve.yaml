@@ -673,6 +673,18 @@ data:
               summary: "{{ $value | humanize }} samples per second are being discarded: {{ $labels.reason }}"
               description: Senders do not retry these samples.
               runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvesamplesdiscarded"
+          # New series do not count, and a restarted gateway has filled its cache within the hour.
+          - alert: VarveSeriesCacheMisses
+            expr: |
+              (rate(varve_gateway_series_cache_relearned_total[10m]) > 1000)
+                / (rate(varve_gateway_series_cache_hits_total[10m]) + rate(varve_gateway_series_cache_misses_total[10m])) > 0.2
+            for: 1h
+            labels:
+              severity: warning
+            annotations:
+              summary: "{{ $value | humanizePercentage }} of the series that {{ $labels.instance }} receives are missing from its cache."
+              description: A miss takes ten times the CPU time. Configure sender affinity in the load balancer, or raise --gateway.series-cache-entries-max.
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveseriescachemisses"
           - alert: VarveScrapedPagesDropped
             expr: sum by (instance) (rate(varve_scrape_dropped_pages_total[5m])) > 0
             for: 5m
@@ -908,6 +920,7 @@ spec:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: gateway
+  sessionAffinity: None
   ports:
     - {name: api, port: 9009, targetPort: api}
 ---

@@ -18,6 +18,27 @@ tests:
         exp_samples:
           - { labels: '{certificate="cluster"}', value: 1 }
 
+  - name: lasting cache misses are reported, but not new series, a restart or a small load
+    interval: 1m
+    input_series:
+      - { series: 'varve_gateway_series_cache_hits_total{instance="balanced"}', values: 0+420000x180 }
+      - { series: 'varve_gateway_series_cache_misses_total{instance="balanced"}', values: 0+180000x180 }
+      - { series: 'varve_gateway_series_cache_relearned_total{instance="balanced"}', values: 0+180000x180 }
+      - { series: 'varve_gateway_series_cache_hits_total{instance="churning"}', values: 0+300000x180 }
+      - { series: 'varve_gateway_series_cache_misses_total{instance="churning"}', values: 0+300000x180 }
+      - { series: 'varve_gateway_series_cache_relearned_total{instance="churning"}', values: 0x180 }
+      - { series: 'varve_gateway_series_cache_hits_total{instance="small"}', values: 0+600x180 }
+      - { series: 'varve_gateway_series_cache_misses_total{instance="small"}', values: 0+6000x180 }
+      - { series: 'varve_gateway_series_cache_relearned_total{instance="small"}', values: 0+6000x180 }
+      - { series: 'varve_gateway_series_cache_hits_total{instance="restarted"}', values: 0+600000x59 0+200000x44 9400000+600000x75 }
+      - { series: 'varve_gateway_series_cache_misses_total{instance="restarted"}', values: 0x59 0+400000x44 17600000x75 }
+      - { series: 'varve_gateway_series_cache_relearned_total{instance="restarted"}', values: 0x59 0+400000x44 17600000x75 }
+    promql_expr_test:
+      - eval_time: 3h
+        expr: count by (instance) (count_over_time(ALERTS{alertname="VarveSeriesCacheMisses", alertstate="firing"}[3h]))
+        exp_samples:
+          - { labels: '{instance="balanced"}', value: 1 }
+
   - name: all is well
     interval: 1m
     input_series:

@@ -80,6 +80,23 @@ fn ingesters_share_a_node_only_if_that_is_allowed() {
     assert_eq!(shared.pod("ingester")["spec"]["affinity"], Value::Null);
 }
 
+#[test]
+fn senders_are_pinned_only_to_many_gateways_without_an_ingress() {
+    for (values, expected) in [
+        ("gateway: {replicas: 8}", "None"),
+        ("gateway: {replicas: 9}", "ClientIP"),
+        ("gateway: {replicas: 9, sessionAffinity: null}", "ClientIP"),
+        ("gateway: {replicas: 9, sessionAffinity: None}", "None"),
+        ("gateway: {sessionAffinity: ClientIP}", "ClientIP"),
+        ("{gateway: {replicas: 9}, ingress: {enabled: true}}", "None"),
+    ] {
+        let release = Release::render(values);
+        let affinity = |name: &str| &release.object("Service", name)["spec"]["sessionAffinity"];
+        assert_eq!(text(affinity("varve-gateway")), expected, "{values}");
+        assert_eq!(affinity("varve-querier"), &Value::Null);
+    }
+}
+
 /// `helm upgrade --reuse-values` does not add the defaults of newer values. A null removes a default, too.
 #[test]
 fn values_that_an_earlier_release_lacks_have_their_defaults() {

@@ -38,6 +38,11 @@ metadata:
   labels: {{- include "varve.labels" $part | nindent 4 }}
 spec:
   selector: {{- include "varve.selector" $part | nindent 4 }}
+  {{- if eq $component "gateway" }}
+  {{- /* Few gateways see each series often enough. An ingress controller may hide all senders behind its address. */}}
+  {{- $pins := and (gt (int $.Values.gateway.replicas) 8) (not $.Values.ingress.enabled) }}
+  sessionAffinity: {{ $.Values.gateway.sessionAffinity | default (ternary "ClientIP" "None" $pins) }}
+  {{- end }}
   ports:
     - {name: api, port: 9009, targetPort: api}
     {{- if and (eq $component "gateway") $.Values.otlpGrpc }}
