@@ -65,8 +65,8 @@ const WINDOW_BYTES: (u32, u32) = (4 << 20, 32 << 20);
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 /// The most bytes of a call's headers.
 const HEADER_BYTES_MAX: u32 = 16 << 10;
-/// How long a connection may be silent before the caller pings the server, and how long the answer may take. Idle ones are
-/// pinged too: a broken connection that is only noticed by the next call would delay a failover.
+/// How long a connection may be silent before the caller pings the server, and how long the answer may take. Only
+/// connections with an open call are pinged. Those that a failover needs carry a long-lived stream, which is such a call.
 const PING: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(4));
 /// The same interval for the server, whose ping only releases what a lost caller has held.
 const SERVER_PING_INTERVAL: Duration = Duration::from_secs(10);

@@ -169,10 +169,18 @@ impl Round<'_> {
         if !self.transport.environment().ends_quiescence() && replica.liveness.is_quiescent() {
             replica.liveness.confirm_leader(leader, self.now, || false);
         }
+        // An election must not wait for a connection to another voter, or find that it is broken.
+        let members = &state.membership_config;
+        if members.voter_ids().any(|voter| voter == id.replica) {
+            let others = members.voter_ids().filter(|voter| *voter != id.replica);
+            for member in others.filter_map(|voter| members.get_node(&voter)) {
+                self.stream_to(member.node);
+            }
+        }
         let decision = replica.liveness.follow(leader, self.now);
         if decision.is_listed
             && !self.disk_hangs
-            && let Some(member) = state.membership_config.get_node(&leader.node_id)
+            && let Some(member) = members.get_node(&leader.node_id)
         {
             self.heartbeat_to(member.node).followers.push(entry(id, leader.node_id, state));
         }

@@ -49,7 +49,8 @@ struct Shared {
 #[derive(Debug)]
 pub(crate) struct PeerLink {
     address: String,
-    control: Mutex<ControlStream>,
+    /// Opened when a group needs it, because a connection with an open stream is pinged.
+    control: Mutex<Option<ControlStream>>,
     dialer: Dialer,
     /// For votes and heartbeats, and whatever else is small.
     calls: Channel,
@@ -177,7 +178,7 @@ impl PeerLink {
     fn new(address: String, route: ZoneRoute, dialer: &Dialer) -> Result<Self, grpc::Error> {
         let calls = dialer.channel(&address)?;
         Ok(Self {
-            control: Mutex::new(ControlStream::open(calls.clone(), dialer.tasks())),
+            control: Mutex::default(),
             dialer: dialer.clone(),
             calls,
             data: dialer.channel(&address)?,
@@ -202,9 +203,8 @@ impl PeerLink {
     /// The stream of votes and heartbeats; a new one when the last has broken.
     pub(crate) fn control(&self) -> ControlStream {
         let mut control = self.control.lock();
-        if control.is_closed() {
-            *control = ControlStream::open(self.calls.clone(), self.dialer.tasks());
-        }
-        control.clone()
+        control.take_if(|control| control.is_closed());
+        let open = || ControlStream::open(self.calls.clone(), self.dialer.tasks());
+        control.get_or_insert_with(open).clone()
     }
 }

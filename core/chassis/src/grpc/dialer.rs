@@ -128,7 +128,7 @@ impl Dialer {
             .http2_max_header_list_size(HEADER_BYTES_MAX)
             .http2_keep_alive_interval(PING.0)
             .keep_alive_timeout(PING.1)
-            .keep_alive_while_idle(true);
+            .keep_alive_while_idle(false);
         let dialer = self.clone();
         Ok(endpoint.connect_with_connector_lazy(service_fn(move |uri| dialer.clone().connect(uri))))
     }
