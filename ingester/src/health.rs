@@ -150,7 +150,13 @@ impl HealthMonitor {
             let is_waiting = awaited.is_some() || self.verdict.lacks_quorum();
             let displaced = || self.displaced.clone();
             self.publish(forgotten.or_else(displaced).or_else(|| self.suspension()).or(awaited));
-            jitter::sleep(if is_waiting { WAITING_INTERVAL } else { INTERVAL }).await;
+            let interval = if is_waiting { WAITING_INTERVAL } else { INTERVAL };
+            match &self.source {
+                Source::Ingester(ingester) => {
+                    self.overview.pause(&ingester.status, interval, &self.context.tasks).await;
+                }
+                Source::Observer(_) => jitter::sleep(interval).await,
+            }
         }
     }
 
@@ -159,9 +165,11 @@ impl HealthMonitor {
         locate(ingester).await;
         let status = &ingester.status;
         let (meta, health) = (&status.meta, &status.health);
-        let overview = self.overview.current(status).await;
+        let was_ready = *self.was_ready.borrow();
+        let overview = self.overview.current(status, was_ready).await;
         self.activity.set_idle(overview.is_archive_idle());
         if let Some(membership) = &ingester.membership
+            && !self.overview.follows_leader()
             && overview.nodes.iter().any(|node| !node.answers)
         {
             // The silent ones may have moved. The peers are how this node was told to find them.

@@ -24,6 +24,7 @@ use crate::meta::access::MetaAccess;
 use crate::partitions::LocalPartitionsView;
 use announcement::AnnouncedMerge;
 use health::NodeHealth;
+use overview::ReportCollector;
 
 /// A part of the ingester that has something to report to other nodes.
 pub(crate) trait ReportSource: Debug + Send + Sync {
@@ -42,6 +43,7 @@ pub(crate) struct NodeStatus {
     pub(crate) health: NodeHealth,
     /// Whether the hand-over should read the store now.
     pub(crate) announced_merge: AnnouncedMerge,
+    collector: Arc<ReportCollector>,
     partitions: LocalPartitionsView,
     sources: Arc<Mutex<Vec<Arc<dyn ReportSource>>>>,
 }
@@ -53,7 +55,7 @@ impl NodeStatus {
         partitions: LocalPartitionsView,
     ) -> Self {
         let (announced_merge, sources) = (AnnouncedMerge::default(), Arc::default());
-        Self { meta, health, announced_merge, partitions, sources }
+        Self { meta, health, announced_merge, collector: Arc::default(), partitions, sources }
     }
 
     /// Includes `source` in all later reports.

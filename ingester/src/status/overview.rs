@@ -4,6 +4,7 @@
 //! does not answer.
 
 mod reports;
+mod shared;
 mod watch;
 
 use std::collections::BTreeMap;
@@ -23,7 +24,8 @@ use crate::meta::table::{Duty, Partition, Table};
 use crate::meta::{clock, placement};
 use reports::ask_all;
 
-pub(crate) use reports::{ask, ask_at, ask_briefly, ask_each, report, report_all};
+pub(crate) use reports::{ask, ask_at, ask_briefly, ask_each, digest, report, report_all};
+pub(crate) use shared::ReportCollector;
 pub(crate) use watch::OverviewWatch;
 
 impl NodeStatus {

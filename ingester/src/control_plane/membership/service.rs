@@ -25,6 +25,7 @@ use crate::level::{self, TooOld};
 use crate::meta::{MetaCommand, MetaReply};
 use crate::status::NodeStatus;
 use crate::status::health::hello;
+use crate::status::overview;
 
 /// The largest message; addresses and zones are short.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
@@ -196,26 +197,35 @@ impl Meta for MembershipService {
         &self,
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportAnswer>, Status> {
-        let ReportRequest { cluster, caller, is_brief, retention } = request.into_inner();
+        let ReportRequest { cluster, caller, is_brief, retention, digest, known_version } =
+            request.into_inner();
         let membership = self.membership_in(&cluster)?;
         let (status, node) = (&membership.status, caller.as_ref().map(|it| it.node));
         let health = status.health.answer(&status.meta, caller, &self.dialer);
-        if let Some(node) = node.filter(|_| !health.has_forgotten_caller) {
+        let node = node.filter(|_| !health.has_forgotten_caller);
+        if let Some(node) = node {
             status.hear_retention(node, &retention);
         }
+        let (shared_version, shared) = match node.zip(digest) {
+            Some((node, digest)) => status.share_reports(node, digest, known_version).await,
+            None => (0, Vec::new()),
+        };
         let (latency, now) = (&membership.disk_latency, Instant::now());
         let slow_sync_ms = latency.is_only_slow(now).then(|| latency.sync_time().as_millis());
         let level = membership.level.load(Ordering::Relaxed);
         let lacks_copies = membership.lacks_copies.load(Ordering::Relaxed);
-        Ok(Response::new(ReportAnswer {
+        let answer = ReportAnswer {
             has_slow_disk: latency.should_not_lead(now),
             slow_sync_ms: slow_sync_ms.map_or(0, |ms| u32::try_from(ms).unwrap_or(u32::MAX).max(1)),
             level,
             lacks_copies,
             clock_ms: status.meta.clock.now_ms(),
             health: Some(health),
+            shared_version,
+            shared,
             ..status.report(is_brief, status.report_of_sources())
-        }))
+        };
+        Ok(Response::new(ReportAnswer { digest: overview::digest(&answer), ..answer }))
     }
 
     async fn overview(

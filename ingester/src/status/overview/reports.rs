@@ -1,6 +1,7 @@
 //! What nodes report about themselves, and how they are asked for it.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -42,7 +43,7 @@ pub(crate) fn report(local: &LocalPartition) -> ReplicaReport {
     }
 }
 
-/// What this node says of its `replicas`. A brief report only says which of them lead, and whether they have a quorum.
+/// What this node says of its `replicas`. A brief report only says which of them lead, and whom these reach.
 pub(crate) fn report_all(replicas: &[LocalPartition], is_brief: bool) -> Vec<ReplicaReport> {
     if !is_brief {
         return replicas.iter().map(report).collect();
@@ -52,6 +53,7 @@ pub(crate) fn report_all(replicas: &[LocalPartition], is_brief: bool) -> Vec<Rep
         replica: local.group.id().replica,
         leads: true,
         lacks_quorum: !local.group.has_quorum(),
+        unreachable: local.group.unreachable_voters(),
         ..ReplicaReport::default()
     };
     replicas.iter().filter(|local| local.group.leads()).map(brief).collect()
@@ -67,12 +69,32 @@ pub(super) async fn ask_all(status: &NodeStatus, is_brief: bool) -> BTreeMap<u64
     let of_sources = status.report_of_sources();
     let mut reports = ask_each(status, &others, is_brief, of_sources.retention.clone()).await;
     machine.with_table(|table| status.health.note_if_forgotten(table, reports.values()));
-    let own = ReportAnswer {
-        health: Some(status.health.report(meta)),
-        ..status.report(is_brief, of_sources)
-    };
-    reports.insert(node, own);
+    reports.insert(node, own_report(status, is_brief, of_sources));
     reports
+}
+
+/// The report of this node, with its health and its digest.
+pub(super) fn own_report(
+    status: &NodeStatus,
+    is_brief: bool,
+    of_sources: ReportAnswer,
+) -> ReportAnswer {
+    let health = Some(status.health.report(&status.meta));
+    let own = ReportAnswer { health, ..status.report(is_brief, of_sources) };
+    ReportAnswer { digest: digest(&own), ..own }
+}
+
+/// A hash of what in a node's report decides the health of the cluster, the same for a brief report as for a full one. It
+/// may differ between versions of Varve, so only digests from the same process are compared.
+pub(crate) fn digest(report: &ReportAnswer) -> u64 {
+    let led = report.replicas.iter().filter(|it| it.leads);
+    let led: Vec<_> = led.map(|it| (it.partition, it.lacks_quorum, &it.unreachable)).collect();
+    // Messages with a list of messages do not implement `Hash`.
+    hash(&(report.level, format!("{:?}", report.health), led))
+}
+
+pub(super) fn hash(value: &impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 /// The reports of those of `nodes` that answer. The request carries this node's `retention`.
