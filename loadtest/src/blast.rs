@@ -60,9 +60,6 @@ pub struct Pace {
     pub connections: u32,
     /// Samples a second over all connections; none: as fast as the server takes them.
     pub rate: Option<f64>,
-    /// A stopwatch that several loads share, and the time on it at which the first request is due. With it, the report
-    /// lists every acknowledgement.
-    pub origin: Option<(Stopwatch, Duration)>,
     /// In which version of remote write.
     pub protocol: Protocol,
     /// Further headers, each with its line's end.
@@ -100,9 +97,6 @@ pub struct BlastReport {
     pub server_cpu_us_per_sample: Option<f64>,
     /// The most memory the server had, in bytes.
     pub server_peak_bytes: Option<u64>,
-    /// The number of each acknowledged request, and the time of that on the stopwatch of [`Pace::origin`].
-    #[serde(skip)]
-    pub acks: Vec<(u64, Duration)>,
 }
 
 /// Percentiles in milliseconds.
@@ -152,7 +146,6 @@ struct Tally {
     requests: u64,
     unacked: std::collections::BTreeMap<u16, u64>,
     latencies_us: Vec<u32>,
-    acks: Vec<(u64, Duration)>,
 }
 
 impl Default for Pace {
@@ -161,7 +154,6 @@ impl Default for Pace {
         Self {
             connections: 4,
             rate: None,
-            origin: None,
             protocol: Protocol::V1,
             headers: "",
             compression: Compression::Patched,
@@ -244,15 +236,13 @@ impl Blast {
             server_cpu_us_per_sample: server_cpu,
             server_peak_bytes: self.server_pid.and_then(|pid| process::peak_memory_bytes(pid).ok()),
             unacked: tally.unacked,
-            acks: tally.acks,
         })
     }
 
     /// When the request with this number is due, regardless of how long earlier ones take. None without a rate.
-    pub(crate) fn due(&self, request: u64) -> Option<Duration> {
+    fn due(&self, request: u64) -> Option<Duration> {
         let samples = request * u64::from(self.load.samples_per_request);
-        let first = self.pace.origin.map_or(Duration::ZERO, |(_, first)| first);
-        Some(first + Duration::from_secs_f64(samples as f64 / self.pace.rate?))
+        Some(Duration::from_secs_f64(samples as f64 / self.pace.rate?))
     }
 
     /// Whether [`Pace::is_paused`] is set.
@@ -299,7 +289,6 @@ impl Run<'_> {
         let mut tally = Tally::default();
         let mut connection = None;
         let n_groups = self.groups.len() as u64;
-        let shared_watch = self.blast.pace.origin.map(|(watch, _)| watch);
         while !self.is_stopped() {
             let i = self.next.fetch_add(1, Ordering::Relaxed);
             let Ok(q) = u32::try_from(i / n_groups) else { break };
@@ -307,7 +296,7 @@ impl Run<'_> {
                 break;
             }
             if let Some(due) = self.blast.due(i) {
-                shared_watch.unwrap_or(self.watch).wait_until(due);
+                self.watch.wait_until(due);
             }
             while self.blast.is_paused() && !self.is_stopped() {
                 pause(RESUME_POLL_INTERVAL);
@@ -315,9 +304,7 @@ impl Run<'_> {
             let group = usize::try_from(i % n_groups).map(|i| &self.groups[i])?;
             let Some(mut state) = self.await_turn(group, q)? else { break };
             let sample = self.blast.pace.sample(q);
-            if self.settle(&mut state.template, sample, &mut connection, &mut tally)? {
-                tally.acks.extend(shared_watch.map(|watch| (i, watch.elapsed())));
-            }
+            self.settle(&mut state.template, sample, &mut connection, &mut tally)?;
             state.next_q = q + 1;
             group.turned.notify_all();
         }
@@ -342,14 +329,14 @@ impl Run<'_> {
         Ok(Some(state))
     }
 
-    /// Sends one request until it is acked. Returns false if the run was stopped before that.
+    /// Sends one request until it is acked, or the run is stopped.
     fn settle(
         &self,
         template: &mut RequestTemplate,
         q: u32,
         connection: &mut Option<HttpConnection>,
         tally: &mut Tally,
-    ) -> anyhow::Result<bool> {
+    ) -> anyhow::Result<()> {
         let span =
             RequestSpan { series_from: template.series.start, series_to: template.series.end, q };
         let body = template.at(self.blast.load.cadence, q)?;
@@ -372,7 +359,7 @@ impl Run<'_> {
                 );
             }
             if self.is_stopped() {
-                return Ok(false);
+                return Ok(());
             }
             if watch.elapsed() > self.blast.pace.patience {
                 bail!("no ack within {:?}; last: {status} {text}", self.blast.pace.patience);
@@ -385,7 +372,7 @@ impl Run<'_> {
         {
             self.attempt(span, body, connection, tally)?;
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Sends one request once. None: no answer.
@@ -435,7 +422,6 @@ impl Tally {
         self.samples_acked += other.samples_acked;
         self.requests += other.requests;
         self.latencies_us.extend(other.latencies_us);
-        self.acks.extend(other.acks);
         for (status, count) in other.unacked {
             *self.unacked.entry(status).or_default() += count;
         }

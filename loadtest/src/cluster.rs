@@ -8,9 +8,12 @@ mod relocation;
 mod revival;
 mod saturation;
 mod scaling;
+mod sender;
 mod steady_load;
+mod targets;
 mod traffic;
 pub(crate) mod victoria_metrics;
+mod workload;
 
 use std::io::Write;
 use std::net::SocketAddr;

@@ -38,10 +38,16 @@ impl Counters {
 
     /// All series of a name.
     pub(crate) fn sum(&self, name: &str) -> f64 {
+        self.find(name).unwrap_or_default()
+    }
+
+    /// The same; none if no node has such a metric.
+    pub(crate) fn find(&self, name: &str) -> Option<f64> {
         let is_it = |series: &str| {
             series.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('{'))
         };
-        self.0.iter().filter(|(series, _)| is_it(series)).map(|(_, value)| value).sum()
+        let values = self.0.iter().filter(|(series, _)| is_it(series)).map(|(_, value)| *value);
+        values.reduce(|sum, value| sum + value)
     }
 
     /// The same as [`Counters::p99_ms`], as a table shows it.
@@ -86,6 +92,7 @@ mod tests {
             after.add("a{x=\"1 2\"} 2\na{x=\"3\"} 1.5\na_b 7\n");
         }
         assert!((after.since(&before).sum("a") - 6.0).abs() < f64::EPSILON);
+        assert_eq!(after.find("b"), None);
     }
 
     #[test]

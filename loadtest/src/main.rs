@@ -72,7 +72,7 @@ enum Command {
     Stores(StoresArgs),
     /// Scrape the same targets as a Prometheus, or shard them across three nodes, and compare what is stored.
     Scrape(ScrapeArgs),
-    /// Measure clusters of 1 to 12 nodes, idle and under a steady load; or three nodes at their maximum rate.
+    /// Measure clusters of 1 to 48 nodes, idle and under a steady load; or three nodes at their maximum rate.
     Cluster(ClusterArgs),
     /// Measure rules, alerts and notifications.
     AlertsBench(AlertsArgs),

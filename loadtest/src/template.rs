@@ -75,6 +75,28 @@ impl RequestTemplate {
         Self::of_message(fleet, series.clone(), v2::encode(fleet, series), compression)
     }
 
+    /// One sample of each series, with the values of a usual fleet. The ids that decide the values begin at `first_id`.
+    pub(crate) fn of_scraped(first_id: u32, series: &[&Vec<(&'static str, String)>]) -> Self {
+        let (mut message, mut fixed, mut ids) = (Vec::new(), Vec::new(), first_id..first_id);
+        for labels in series {
+            let mut timeseries = encode_labels(labels);
+            put_float(&mut timeseries);
+            put_field(&mut message, 1, &timeseries);
+            fixed.push(message.len() - SAMPLE_BYTES..message.len());
+            ids.end += 1;
+        }
+        let block = compress(&message, &fixed);
+        Self {
+            series: ids,
+            lanes: vec![Lane::Scraped; series.len()],
+            ticks: 1,
+            body: block.bytes,
+            places: block.places,
+            compression: Compression::Patched,
+            compressed: Vec::new(),
+        }
+    }
+
     fn of_message(
         fleet: &Fleet,
         series: Range<u32>,
@@ -166,18 +188,12 @@ fn encode(fleet: &Fleet, series: Range<u32>, ticks: u32, replica: Option<&str>) 
     let mut message = Message { bytes: Vec::new(), places: Vec::new(), ticks };
     let ticks = ticks as usize;
     for s in series {
-        let mut timeseries = Vec::new();
         let mut labels = fleet.labels(s);
         if let Some(replica) = replica {
             // In the order of names, behind `__name__`.
             labels.insert(1, ("__replica__", replica.to_owned()));
         }
-        for (name, value) in labels {
-            let mut label = Vec::new();
-            put_field(&mut label, 1, name.as_bytes());
-            put_field(&mut label, 2, value.as_bytes());
-            put_field(&mut timeseries, 1, &label);
-        }
+        let mut timeseries = encode_labels(&labels);
         let lane = fleet.lane(s);
         let mut field = Vec::new();
         if lane == Lane::Native {
@@ -197,6 +213,18 @@ fn encode(fleet: &Fleet, series: Range<u32>, ticks: u32, replica: Option<&str>) 
         message.places.extend((0..ticks).rev().map(|behind| end - behind * field.len()));
     }
     message
+}
+
+/// The beginning of a `prometheus.TimeSeries`.
+fn encode_labels(labels: &[(&str, String)]) -> Vec<u8> {
+    let mut timeseries = Vec::new();
+    for (name, value) in labels {
+        let mut label = Vec::new();
+        put_field(&mut label, 1, name.as_bytes());
+        put_field(&mut label, 2, value.as_bytes());
+        put_field(&mut timeseries, 1, &label);
+    }
+    timeseries
 }
 
 /// Appends a sample to a series; both versions have it in the same field. It ends with what is patched.

@@ -15,7 +15,7 @@ use crate::overview::Overview;
 use crate::server::{Product, ServerProcess};
 
 /// Longest wait for every node of a new cluster to be ready.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The size of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,19 +35,9 @@ pub(crate) enum Deployment {
 }
 
 impl Deployment {
-    /// Starts it below `folder`, and waits until it is ready. For the peer, `program` is the folder with its programs.
+    /// Starts it below `folder`, with further `flags` for Varve, and waits until it is ready. For the peer, `program` is the
+    /// folder with its programs.
     pub(crate) fn start(
-        product: Product,
-        program: &Path,
-        topology: Topology,
-        is_tls: bool,
-        folder: &Path,
-    ) -> anyhow::Result<Self> {
-        Self::start_with(product, program, topology, is_tls, folder, &[])
-    }
-
-    /// The same with further flags for Varve.
-    pub(crate) fn start_with(
         product: Product,
         program: &Path,
         topology: Topology,
@@ -80,8 +70,8 @@ impl Deployment {
         Ok(Self::Varve(nodes))
     }
 
-    /// Waits until replicas are spread evenly and every node leads a partition: a new cluster creates its partitions on
-    /// its first node, and moves them afterwards. Returns whether that happened in time; none if nothing can move.
+    /// Waits until replicas are spread evenly and every node leads a partition. Returns whether that happened in time; none
+    /// if nothing can move.
     pub(crate) fn await_balance(&self, timeout: Duration) -> anyhow::Result<Option<bool>> {
         let Self::Varve(nodes) = self else { return Ok(None) };
         let client = QueryClient::new(&nodes.urls()[0]);
@@ -137,7 +127,12 @@ impl Deployment {
 
     /// The CPU time of all processes since their start.
     pub(crate) fn cpu_seconds(&self) -> anyhow::Result<f64> {
-        self.process_ids()?.into_iter().map(process::cpu_seconds).sum()
+        Ok(self.process_cpu_seconds()?.iter().sum())
+    }
+
+    /// That of each process, in the order of the nodes. The peer has two such sequences, and then `vmselect`.
+    pub(crate) fn process_cpu_seconds(&self) -> anyhow::Result<Vec<f64>> {
+        self.process_ids()?.into_iter().map(process::cpu_seconds).collect()
     }
 
     /// The number of partitions that it reports; the peer has none.

@@ -3,25 +3,28 @@
 use std::fmt;
 
 use super::deployment::Topology;
-use super::steady_load::LoadFigures;
+use super::steady_load::{EVENTS, Inflow, LoadFigures};
 use crate::peers::table::{Better, Table};
+use crate::report::median;
 use crate::server::Product;
 
-/// Samples per second and node.
-pub(super) const LOW_RATE: u32 = 10_000;
-pub(super) const HIGH_RATE: u32 = 50_000;
+pub(super) const LOWEST_RATE: Inflow = Inflow { rate: 4_000, is_in_phase: false };
+pub(super) const LOW_RATE: Inflow = Inflow { rate: 10_000, is_in_phase: false };
+pub(super) const IN_PHASE: Inflow = Inflow { is_in_phase: true, ..LOW_RATE };
+pub(super) const HIGH_RATE: Inflow = Inflow { rate: 50_000, is_in_phase: false };
 
 /// Loads whose CPU per sample is compared: the first is divided by the second.
-const COMPARISONS: [(Load, Load); 5] = [
+const COMPARISONS: [(Load, Load); 6] = [
     (load(3, None, HIGH_RATE), load(1, None, HIGH_RATE)),
     (load(3, Some(16), HIGH_RATE), load(1, None, HIGH_RATE)),
     (load(6, None, LOW_RATE), load(3, None, LOW_RATE)),
     (load(12, None, LOW_RATE), load(3, None, LOW_RATE)),
+    (load(24, None, LOWEST_RATE), load(3, None, LOWEST_RATE)),
     (load(1, Some(256), HIGH_RATE), load(1, Some(4), HIGH_RATE)),
 ];
 
-/// A cluster, and the samples per second that each of its nodes receives.
-type Load = (Topology, u32);
+/// A cluster, and what each of its nodes receives.
+pub(super) type Load = (Topology, Inflow);
 
 /// What was measured of one cluster in one round.
 #[derive(Debug)]
@@ -31,9 +34,27 @@ pub(super) struct ClusterFigures {
     pub(super) round: u32,
     pub(super) partitions: Option<usize>,
     pub(super) is_balanced: Option<bool>,
-    pub(super) idle_cores: Option<f64>,
-    /// By rate; none for a load that failed.
-    pub(super) loads: Vec<(u32, Option<LoadFigures>)>,
+    pub(super) idle: Option<IdleFigures>,
+    /// Of one series, before any load.
+    pub(super) query_ms: Option<f64>,
+    /// None for a load that failed.
+    pub(super) loads: Vec<(Inflow, Option<LoadFigures>)>,
+}
+
+/// The CPU usage of a cluster before its first write.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct IdleFigures {
+    pub(super) cores: f64,
+    pub(super) median_node_cores: f64,
+}
+
+/// The figures of one product in one round.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Round<'a> {
+    /// Of all products and rounds.
+    pub(super) all: &'a [ClusterFigures],
+    pub(super) product: Product,
+    pub(super) number: u32,
 }
 
 impl fmt::Display for Topology {
@@ -43,14 +64,19 @@ impl fmt::Display for Topology {
     }
 }
 
-const fn load(nodes: usize, partitions: Option<u32>, rate: u32) -> Load {
-    (Topology { nodes, partitions }, rate)
+pub(super) const fn default_topology(nodes: usize) -> Topology {
+    Topology { nodes, partitions: None }
+}
+
+const fn load(nodes: usize, partitions: Option<u32>, inflow: Inflow) -> Load {
+    (Topology { nodes, partitions }, inflow)
 }
 
 /// What the table and the progress messages call a load.
-pub(super) fn load_name((topology, rate): Load) -> String {
+pub(super) fn load_name((topology, inflow): Load) -> String {
     let each = if topology.nodes == 1 { "" } else { " each" };
-    format!("{topology} at {} k/s{each}", rate / 1000)
+    let phase = if inflow.is_in_phase { ", in phase" } else { "" };
+    format!("{topology} at {} k/s{each}{phase}", inflow.rate / 1000)
 }
 
 /// The rows of each measurement stand together.
@@ -60,21 +86,39 @@ pub(super) fn table(all: &[ClusterFigures]) -> Table {
     for (load, base) in COMPARISONS {
         let name = format!("CPU per sample, {} ÷ {}", load_name(load), load_name(base));
         for it in all {
-            let mut same_run =
-                all.iter().filter(|of| (of.product, of.round) == (it.product, it.round));
-            let base_us = same_run.find_map(|of| of.cpu_us(base));
-            if let Some((own_us, base_us)) = it.cpu_us(load).zip(base_us) {
-                table.add(&name, Better::Less, it.product, Some(own_us / base_us));
+            let round = Round { all, product: it.product, number: it.round };
+            if let Some((own, base)) = it.load(load).zip(round.load(base)) {
+                let ratio = own.cpu_us_per_sample / base.cpu_us_per_sample;
+                table.add(&name, Better::Less, it.product, Some(ratio));
             }
         }
     }
-    add_clusters(&mut table, all, "Idle, cores", Better::Less, |it| it.idle_cores);
+    add_clusters(&mut table, all, "Idle, cores", Better::Less, |it| Some(it.idle?.cores));
     add_clusters(&mut table, all, "Idle, % of a core per node", Better::Less, |it| {
-        Some(it.idle_cores? * 100.0 / it.topology.nodes as f64)
+        Some(it.idle?.cores * 100.0 / it.topology.nodes as f64)
     });
+    add_clusters(&mut table, all, "Idle, % of a core on the median node", Better::Less, |it| {
+        Some(it.idle?.median_node_cores * 100.0)
+    });
+    add_clusters(&mut table, all, "Query of one series, ms", Better::Less, |it| it.query_ms);
     add_loads(&mut table, all, "Query of one series, ms", Better::Less, |it| it.query_ms);
     add_loads(&mut table, all, "Write p99, ms", Better::Less, |it| it.write_p99_ms);
     add_loads(&mut table, all, "Rate kept, %", Better::Neither, |it| it.kept_percent as f64);
+    add_counts(&mut table, all, "Series cache misses, %", |_, it| it.cache_miss_percent);
+    for (at, (event, _)) in EVENTS.into_iter().enumerate() {
+        let name = format!("{event} per node and second");
+        add_counts(&mut table, all, &name, |_, it| it.events[at]);
+    }
+    // No metric counts frames.
+    add_counts(
+        &mut table,
+        all,
+        "Frames per node and second, as requests × partitions",
+        |of, it| {
+            let [requests, ..] = it.events;
+            Some(requests? * of.partitions? as f64)
+        },
+    );
     add_clusters(&mut table, all, "Partitions", Better::Neither, |it| Some(it.partitions? as f64));
     add_clusters(&mut table, all, "Balanced before measuring, 1 for yes", Better::Neither, |it| {
         it.is_balanced.map(f64::from)
@@ -90,9 +134,26 @@ fn add_loads(
     read: fn(LoadFigures) -> f64,
 ) {
     for it in all {
-        for (rate, figures) in &it.loads {
-            let name = format!("{name}: {}", load_name((it.topology, *rate)));
+        for (inflow, figures) in &it.loads {
+            let name = format!("{name}: {}", load_name((it.topology, *inflow)));
             table.add(&name, better, it.product, figures.map(read));
+        }
+    }
+}
+
+/// Adds a figure from the servers' metrics, which not every product or version has.
+fn add_counts(
+    table: &mut Table,
+    all: &[ClusterFigures],
+    name: &str,
+    read: impl Fn(&ClusterFigures, LoadFigures) -> Option<f64>,
+) {
+    for it in all {
+        for (inflow, figures) in &it.loads {
+            if let Some(count) = figures.and_then(|figures| read(it, figures)) {
+                let name = format!("{name}: {}", load_name((it.topology, *inflow)));
+                table.add(&name, Better::Less, it.product, Some(count));
+            }
         }
     }
 }
@@ -110,9 +171,38 @@ fn add_clusters(
 }
 
 impl ClusterFigures {
-    fn cpu_us(&self, load: Load) -> Option<f64> {
-        let (_, figures) = self.loads.iter().find(|(rate, _)| (self.topology, *rate) == load)?;
-        figures.map(|it| it.cpu_us_per_sample)
+    fn load(&self, load: Load) -> Option<LoadFigures> {
+        self.loads.iter().find(|(inflow, _)| (self.topology, *inflow) == load)?.1
+    }
+}
+
+impl IdleFigures {
+    /// From the cores that each process uses, in the order of [`super::deployment::Deployment::process_cpu_seconds`].
+    pub(super) fn of(process_cores: &[f64], nodes: usize) -> Self {
+        let of_node =
+            |node: usize| process_cores.chunks_exact(nodes).map(|it| it[node]).sum::<f64>();
+        let node_cores: Vec<f64> = (0..nodes).map(of_node).collect();
+        Self { cores: process_cores.iter().sum(), median_node_cores: median(&node_cores) }
+    }
+}
+
+impl Round<'_> {
+    pub(super) fn load(self, load: Load) -> Option<LoadFigures> {
+        self.find(|it| it.load(load))
+    }
+
+    /// A figure of a cluster with the default number of partitions.
+    pub(super) fn cluster<T>(
+        self,
+        nodes: usize,
+        read: fn(&ClusterFigures) -> Option<T>,
+    ) -> Option<T> {
+        self.find(|it| read(it).filter(|_| it.topology == default_topology(nodes)))
+    }
+
+    fn find<T>(self, read: impl Fn(&ClusterFigures) -> Option<T>) -> Option<T> {
+        let own = |it: &&ClusterFigures| (it.product, it.round) == (self.product, self.number);
+        self.all.iter().filter(own).find_map(read)
     }
 }
 
@@ -123,9 +213,8 @@ mod tests {
     fn cluster(product: Product, nodes: usize, cpu_us: Option<f64>) -> ClusterFigures {
         let figures = cpu_us.map(|cpu_us_per_sample| LoadFigures {
             cpu_us_per_sample,
-            write_p99_ms: 20.0,
-            kept_percent: 100,
-            query_ms: 1.0,
+            events: [(!product.is_peer()).then_some(5.0), None, None, None, None],
+            ..LoadFigures::default()
         });
         ClusterFigures {
             product,
@@ -133,7 +222,8 @@ mod tests {
             round: 1,
             partitions: (!product.is_peer()).then_some(4 * nodes),
             is_balanced: None,
-            idle_cores: Some(0.3),
+            idle: Some(IdleFigures::of(&[0.05, 0.2, 0.05][..nodes], nodes)),
+            query_ms: None,
             loads: vec![(HIGH_RATE, figures)],
         }
     }
@@ -150,6 +240,7 @@ mod tests {
         ];
         let mut out = Vec::new();
         table(&all).print(&mut out).unwrap();
+        crate::cluster::targets::report(&all).print(&mut out).unwrap();
         let out = String::from_utf8(out).unwrap();
         for expected in [
             "| | VictoriaMetrics | Varve before | Varve | Varve / before | ratio | noise |",
@@ -157,6 +248,11 @@ mod tests {
             "| CPU, µs per sample: 3 nodes at 50 k/s each | 10.0 | 8.00 | 4.00 | 0.50 | 0.40 | – |",
             "| CPU per sample, 3 nodes at 50 k/s each ÷ 1 node at 50 k/s | – | 8.00 | 2.00 | 0.25 | – | – |",
             "| Idle, % of a core per node: 3 nodes | 10.0 | 10.0 | 10.0 | 1.00 | 1.00 | – |",
+            "| Idle, % of a core on the median node: 3 nodes | 5.00 | 5.00 | 5.00 | 1.00 | 1.00 | – |",
+            "| Write requests per node and second: 1 node at 50 k/s | – | 5.00 | 5.00 | 1.00 | – | – |",
+            "| CPU per sample, 1 node at 50 k/s ÷ before | ≤ 1 | 2.000, **not met** |",
+            "| CPU per sample, 3 nodes at 50 k/s each ÷ before | ≤ 1 | 0.500, met |",
+            "| Query of one series, 48 ÷ 12 nodes | ≤ 1.5 | – |",
             "| Partitions: 3 nodes | – | 12 | 12 | – | – | – |",
         ] {
             assert!(out.lines().any(|line| line == expected), "{expected}\n{out}");

@@ -1,4 +1,4 @@
-//! How the costs of a cluster with default settings grow with its nodes, idle and under a steady load.
+//! How the costs of a cluster with default settings and tenants grow with its nodes, idle and under a steady load.
 //!
 //! One cluster runs at a time. All products take their turn at one size before the next size begins, so that the figures of
 //! a row are measured close together. A failure leaves a gap in the table, and fails the command at the end.
@@ -12,12 +12,19 @@ use clap::{Args, ValueEnum, value_parser};
 use testkit::clock::{Stopwatch, pause};
 
 use super::deployment::{Deployment, Topology};
-use super::figures::{self, ClusterFigures, HIGH_RATE, LOW_RATE, load_name};
-use super::steady_load::SteadyLoad;
-use super::victoria_metrics;
+use super::figures::{
+    self, ClusterFigures, HIGH_RATE, IN_PHASE, IdleFigures, LOW_RATE, LOWEST_RATE,
+    default_topology, load_name,
+};
+use super::steady_load::{Inflow, SteadyLoad, quiet_query_ms};
+use super::{targets, victoria_metrics};
 use crate::overview::REPLICAS;
 use crate::report::Report;
 use crate::server::Product;
+
+/// The largest cluster that two cores sustain at the low rate. The peer runs only up to this size.
+const LOW_RATE_NODES_MAX: usize = 12;
+const LOWEST_RATE_NODES_MAX: usize = 24;
 
 /// Which clusters to run, and for how long.
 #[derive(Debug, Args)]
@@ -32,18 +39,18 @@ pub(super) struct ScalingArgs {
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Product>,
     /// Numbers of nodes: 1, or at least 3.
-    #[arg(long, value_delimiter = ',', default_value = "1,3,6,12")]
+    #[arg(long, value_delimiter = ',', default_value = "1,3,6,12,24,48")]
     nodes: Vec<usize>,
     /// Rows to measure.
     #[arg(
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "idle,low-rate,high-rate,partitions,idle-partitions"
+        default_value = "idle,query,lowest-rate,low-rate,in-phase,high-rate,partitions,idle-partitions"
     )]
     rows: Vec<Rows>,
     /// Longest wait, in seconds, for a new cluster to spread its replicas evenly. After that, it is measured while they move.
-    #[arg(long, default_value_t = 600)]
+    #[arg(long, default_value_t = 120)]
     balance_s: u64,
     /// Seconds between that and the measurement of its idle CPU.
     #[arg(long, default_value_t = 10)]
@@ -57,9 +64,15 @@ pub(super) struct ScalingArgs {
     /// Seconds for which a load is measured. The default includes a checkpoint of each partition.
     #[arg(long, default_value_t = 60, value_parser = value_parser!(u64).range(1..))]
     load_s: u64,
-    /// Series that are sent to each node, rounded up to whole requests of 2,000.
+    /// Series that are sent to each node, rounded up to a multiple of 10,000.
     #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=200_000))]
     series_per_node: u32,
+    /// Send each request to a random gateway, as a load balancer does, instead of the sender's own.
+    #[arg(long)]
+    random_gateways: bool,
+    /// Decides the senders' targets, the times of their requests, and random gateways.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
     /// How often everything is measured. The table has the median.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=9))]
     rounds: u32,
@@ -70,8 +83,14 @@ pub(super) struct ScalingArgs {
 enum Rows {
     /// Default settings, without load.
     Idle,
-    /// Default settings, 10,000 samples per second to each of three or more nodes.
+    /// Default settings, a query of one series after a single write request.
+    Query,
+    /// Default settings, 4,000 samples per second to each of 3, or 13 to 24 nodes.
+    LowestRate,
+    /// Default settings, 10,000 samples per second to each of 3 to 12 nodes.
     LowRate,
+    /// That rate for 12 nodes, which all get their requests at the same instants.
+    InPhase,
     /// Default settings, 50,000 samples per second to each of up to three nodes.
     HighRate,
     /// That rate for one node with 4 and 256 partitions, and for three nodes with 16.
@@ -85,7 +104,8 @@ enum Rows {
 struct Scenario {
     topology: Topology,
     has_idle_row: bool,
-    rates: Vec<u32>,
+    has_query_row: bool,
+    inflows: Vec<Inflow>,
 }
 
 /// A run in progress.
@@ -106,6 +126,8 @@ impl ScalingArgs {
     ) -> anyhow::Result<()> {
         let is_valid = |nodes: &usize| *nodes == 1 || *nodes >= REPLICAS;
         ensure!(self.nodes.iter().all(is_valid), "--nodes must be 1, or at least {REPLICAS}");
+        // With random gateways, each shard has a connection to each node.
+        rlimit::increase_nofile_limit(u64::MAX)?;
         let scenarios = scenarios(&self.nodes, &self.rows);
         let mut run = Run { args: self, is_tls, report: Report::default(), failures: Vec::new() };
         let mut all = Vec::new();
@@ -120,14 +142,17 @@ impl ScalingArgs {
         ensure!(all.len() + run.failures.len() > 0, "--nodes, --rows and --only select nothing");
         run.report.tell("done")?;
         figures::table(&all).print(out)?;
+        writeln!(out)?;
+        targets::report(&all).print(out)?;
         ensure!(run.failures.is_empty(), "some figures are missing:\n{}", run.failures.join("\n"));
         Ok(())
     }
 
     fn products<'a>(&'a self, varve: &'a Path, topology: Topology) -> Vec<(Product, &'a Path)> {
         let peer = self.victoria_metrics_cluster.as_deref();
+        let has_peer = topology.partitions.is_none() && topology.nodes <= LOW_RATE_NODES_MAX;
         let all = [
-            (Product::VictoriaMetrics, peer.filter(|_| topology.partitions.is_none())),
+            (Product::VictoriaMetrics, peer.filter(|_| has_peer)),
             (Product::Before, self.before.as_deref()),
             (Product::Varve, Some(varve)),
         ];
@@ -141,13 +166,33 @@ impl ScalingArgs {
 fn scenarios(sizes: &[usize], rows: &[Rows]) -> Vec<Scenario> {
     let mut scenarios = Vec::new();
     for &nodes in sizes {
-        // The low rate comes first, so that it finds an empty cluster at every size.
-        let low = (nodes >= REPLICAS && rows.contains(&Rows::LowRate)).then_some(LOW_RATE);
-        let high = (nodes <= REPLICAS && rows.contains(&Rows::HighRate)).then_some(HIGH_RATE);
+        let is_low = (REPLICAS..=LOW_RATE_NODES_MAX).contains(&nodes);
+        let is_lowest =
+            nodes == REPLICAS || (LOW_RATE_NODES_MAX + 1..=LOWEST_RATE_NODES_MAX).contains(&nodes);
+        // Loads that are compared between sizes come first, so that they find an empty cluster at every size.
+        let mut inflows: Vec<Inflow> = [
+            (Rows::LowRate, is_low, LOW_RATE),
+            (Rows::LowestRate, is_lowest, LOWEST_RATE),
+            (Rows::InPhase, nodes == LOW_RATE_NODES_MAX, IN_PHASE),
+            (Rows::HighRate, nodes <= REPLICAS, HIGH_RATE),
+        ]
+        .into_iter()
+        .filter_map(|(row, fits, inflow)| (fits && rows.contains(&row)).then_some(inflow))
+        .collect();
+        let second = if inflows.starts_with(&[LOW_RATE, LOWEST_RATE]) {
+            inflows.split_off(1)
+        } else {
+            Vec::new()
+        };
+        let topology = default_topology(nodes);
+        let (has_idle_row, has_query_row) =
+            (rows.contains(&Rows::Idle), rows.contains(&Rows::Query));
+        scenarios.push(Scenario { topology, has_idle_row, has_query_row, inflows });
         scenarios.push(Scenario {
-            topology: Topology { nodes, partitions: None },
-            has_idle_row: rows.contains(&Rows::Idle),
-            rates: low.into_iter().chain(high).collect(),
+            topology,
+            has_idle_row: false,
+            has_query_row: false,
+            inflows: second,
         });
     }
     for (group, nodes, partitions) in [
@@ -159,12 +204,12 @@ fn scenarios(sizes: &[usize], rows: &[Rows]) -> Vec<Scenario> {
     ] {
         if rows.contains(&group) && sizes.contains(&nodes) {
             let has_idle_row = group == Rows::IdlePartitions;
-            let rates = if has_idle_row { Vec::new() } else { vec![HIGH_RATE] };
+            let inflows = if has_idle_row { Vec::new() } else { vec![HIGH_RATE] };
             let topology = Topology { nodes, partitions: Some(partitions) };
-            scenarios.push(Scenario { topology, has_idle_row, rates });
+            scenarios.push(Scenario { topology, has_idle_row, has_query_row: false, inflows });
         }
     }
-    scenarios.retain(|scenario| scenario.has_idle_row || !scenario.rates.is_empty());
+    scenarios.retain(|it| it.has_idle_row || it.has_query_row || !it.inflows.is_empty());
     scenarios
 }
 
@@ -180,7 +225,9 @@ impl Run<'_> {
         let name = format!("{product}, {topology}");
         self.report.tell(&format!("{name}: starting"))?;
         let folder = tempfile::tempdir()?;
-        let cluster = Deployment::start(product, program, topology, self.is_tls, folder.path())?;
+        let flags = ["--tenancy.enabled"];
+        let cluster =
+            Deployment::start(product, program, topology, self.is_tls, folder.path(), &flags)?;
         self.report.tell(&format!("{name}: ready, pids {}", cluster.pid_list()?))?;
         let is_balanced = cluster.await_balance(Duration::from_secs(self.args.balance_s))?;
         if let Some(is_balanced) = is_balanced {
@@ -188,14 +235,24 @@ impl Run<'_> {
             self.report.tell(&format!("{name}: {state}"))?;
         }
         let partitions = cluster.partitions()?;
-        let idle_cores =
-            scenario.has_idle_row.then(|| self.idle_cores(&name, &cluster)).transpose()?;
+        let idle = scenario
+            .has_idle_row
+            .then(|| self.idle(&name, &cluster, topology.nodes))
+            .transpose()?;
+        let query_ms = if scenario.has_query_row {
+            let query_ms = quiet_query_ms(&cluster, self.args.seed);
+            self.record(&format!("{name}, query"), query_ms)?
+        } else {
+            None
+        };
         let mut loads = Vec::new();
-        for &rate in &scenario.rates {
-            let name = format!("{product}, {}", load_name((topology, rate)));
+        for &inflow in &scenario.inflows {
+            let name = format!("{product}, {}", load_name((topology, inflow)));
             let load = SteadyLoad {
-                rate,
+                inflow,
                 series: self.args.series_per_node,
+                seed: self.args.seed,
+                has_random_gateways: self.args.random_gateways,
                 warm_up: Duration::from_secs(self.args.warm_up_s),
                 window: Duration::from_secs(self.args.load_s),
             };
@@ -208,20 +265,30 @@ impl Run<'_> {
                     it.cpu_us_per_sample, it.write_p99_ms, it.query_ms
                 ))?;
             }
-            loads.push((rate, figures));
+            loads.push((inflow, figures));
         }
-        Ok(ClusterFigures { product, topology, round, partitions, is_balanced, idle_cores, loads })
+        Ok(ClusterFigures {
+            product,
+            topology,
+            round,
+            partitions,
+            is_balanced,
+            idle,
+            query_ms,
+            loads,
+        })
     }
 
-    fn idle_cores(&self, name: &str, cluster: &Deployment) -> anyhow::Result<f64> {
+    fn idle(&self, name: &str, cluster: &Deployment, nodes: usize) -> anyhow::Result<IdleFigures> {
         pause(Duration::from_secs(self.args.settle_s));
         self.report.tell(&format!("{name}: measuring idle CPU for {}s", self.args.idle_s))?;
-        let (watch, before) = (Stopwatch::start(), cluster.cpu_seconds()?);
+        let (watch, before) = (Stopwatch::start(), cluster.process_cpu_seconds()?);
         pause(Duration::from_secs(self.args.idle_s));
-        let (seconds, after) = (watch.seconds(), cluster.cpu_seconds()?);
-        let cores = (after - before) / seconds;
-        self.report.tell(&format!("{name}: {cores:.3} cores when idle"))?;
-        Ok(cores)
+        let (seconds, after) = (watch.seconds(), cluster.process_cpu_seconds()?);
+        let cores = after.iter().zip(&before).map(|(after, before)| (after - before) / seconds);
+        let idle = IdleFigures::of(&cores.collect::<Vec<f64>>(), nodes);
+        self.report.tell(&format!("{name}: {:.3} cores when idle", idle.cores))?;
+        Ok(idle)
     }
 
     /// Reports a failure at once, and keeps it for the end of the run.
@@ -240,8 +307,10 @@ mod tests {
     use super::*;
 
     fn summary(sizes: &[usize], rows: &[Rows]) -> Vec<String> {
-        let describe =
-            |it: &Scenario| format!("{} {} {:?}", it.topology, it.has_idle_row, it.rates);
+        let describe = |it: &Scenario| {
+            let rates: Vec<u32> = it.inflows.iter().map(|inflow| inflow.rate).collect();
+            format!("{} {} {rates:?}", it.topology, it.has_idle_row)
+        };
         scenarios(sizes, rows).iter().map(describe).collect()
     }
 
@@ -250,6 +319,19 @@ mod tests {
         assert_eq!(
             summary(&[1, 3, 12], &[Rows::Idle, Rows::LowRate, Rows::HighRate]),
             ["1 node true [50000]", "3 nodes true [10000, 50000]", "12 nodes true [10000]"]
+        );
+        assert_eq!(
+            summary(
+                &[3, 12, 24, 48],
+                &[Rows::Query, Rows::LowestRate, Rows::LowRate, Rows::InPhase]
+            ),
+            [
+                "3 nodes false [10000]",
+                "3 nodes false [4000]",
+                "12 nodes false [10000, 10000]",
+                "24 nodes false [4000]",
+                "48 nodes false []",
+            ]
         );
         assert_eq!(
             summary(&[3, 12], &[Rows::Partitions, Rows::IdlePartitions]),

@@ -5,11 +5,9 @@
 //!                                └── one uninterrupted schedule ──┘
 //! ```
 //!
-//! Each node has a sender with its own series. The senders take turns at even intervals, because independent senders do
-//! not all send at the same instant. As in Prometheus, a series has one request in flight at most; the time that a request
-//! waits for its predecessor counts towards its latency.
+//! Each node has its own [senders](super::sender). The time that a request waits for its predecessor in its shard counts
+//! towards its latency. The peer ignores the tenant header, and stores all series under one tenant.
 
-use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -20,15 +18,23 @@ use testkit::clock::{Stopwatch, now_ms, pause};
 use testkit::query::{NO_CACHE, QueryClient};
 use testkit::wait::await_some;
 
-use super::SERIES_PER_HOST;
 use super::deployment::Deployment;
-use crate::blast::{Blast, BlastReport, Latency, Pace, join, run_all};
-use crate::fleet::{Fleet, Shape};
+use super::sender::{
+    SAMPLES_PER_REQUEST, SHARDS_PER_GATEWAY, Schedule, Sender, SenderPlan, Timing,
+};
+use crate::blast::{Latency, join};
+use crate::counters::Counters;
 use crate::identity::Cadence;
-use crate::ledger::LoadPlan;
 use crate::report::median;
 
-const SAMPLES_PER_REQUEST: u32 = 2000;
+/// The names of events, and the metrics that count them.
+pub(super) const EVENTS: [(&str, &str); 5] = [
+    ("Write requests", "varve_gateway_requests_total"),
+    ("Log writes", "varve_ingester_log_batch_bytes_count"),
+    ("Log syncs", "varve_ingester_log_sync_seconds_count"),
+    ("Raft messages received", "varve_ingester_log_message_entries_count"),
+    ("Log entries received", "varve_ingester_log_message_entries_sum"),
+];
 /// A cluster has kept the rate if it has acknowledged all requests this long after the end of the window.
 const GRACE: Duration = Duration::from_secs(1);
 /// Longest wait for the peer, which acknowledges samples before it stores them, to return them.
@@ -37,29 +43,46 @@ const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(30);
 const QUERY_DELAY: Duration = Duration::from_secs(1);
 const QUERIES: usize = 101;
 
+/// How requests arrive at each node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Inflow {
+    /// Samples per second.
+    pub(super) rate: u32,
+    /// Whether all nodes get their requests at the same instants, instead of random ones.
+    pub(super) is_in_phase: bool,
+}
+
 /// What each node receives.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SteadyLoad {
-    /// Samples per second.
-    pub(super) rate: u32,
-    /// Rounded up to whole requests.
+    pub(super) inflow: Inflow,
+    /// Rounded up to whole requests of each shard.
     pub(super) series: u32,
+    pub(super) seed: u64,
+    pub(super) has_random_gateways: bool,
     pub(super) warm_up: Duration,
     pub(super) window: Duration,
 }
 
 /// The results of a load.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct LoadFigures {
     pub(super) cpu_us_per_sample: f64,
     pub(super) write_p99_ms: f64,
     /// Of the requests that were due in the window, those acknowledged by its end and [`GRACE`]; rounded down.
     pub(super) kept_percent: usize,
     pub(super) query_ms: f64,
+    pub(super) cache_miss_percent: Option<f64>,
+    /// Each of [`EVENTS`] per node and second, if the servers count it.
+    pub(super) events: [Option<f64>; EVENTS.len()],
 }
 
-/// When a request was due, and when it was acknowledged, if it was.
-type Timing = (Duration, Option<Duration>);
+/// What a cluster did while it was measured.
+struct Measurement {
+    window: Range<Duration>,
+    cpu_seconds: f64,
+    counters: Counters,
+}
 
 impl SteadyLoad {
     /// Runs it, and passes the name of each phase to `progress`.
@@ -69,99 +92,123 @@ impl SteadyLoad {
         progress: impl Fn(&str) -> anyhow::Result<()>,
     ) -> anyhow::Result<LoadFigures> {
         progress("creating series")?;
-        let first = self.senders(cluster);
-        let reports = run_all(&first, &AtomicBool::new(false))?;
-        verify(cluster, &first, &reports).context("create the series")?;
+        let Inflow { rate, is_in_phase } = self.inflow;
+        let (name, urls) = (format!("{rate}-{is_in_phase}"), cluster.write_urls());
+        let plan = SenderPlan {
+            name: &name,
+            urls: &urls,
+            requests_per_tick: self.series.div_ceil(SHARDS_PER_GATEWAY * SAMPLES_PER_REQUEST),
+            seed: self.seed,
+            has_random_gateways: self.has_random_gateways,
+        };
+        let mut senders = plan.senders()?;
+        let created_ms = create(cluster, &mut senders, plan.requests_per_tick)?;
 
         progress(&format!("warming up, pids {}", cluster.pid_list()?))?;
-        let watch = Stopwatch::start();
-        let senders = self.on_schedule(first, watch)?;
+        let schedule = self.schedule(plan.requests_per_tick)?;
         let stop = AtomicBool::new(false);
-        let (measured, reports) = thread::scope(|scope| {
-            let sending = scope.spawn(|| run_all(&senders, &stop));
-            let measured = self.measure(cluster, watch, &progress).and_then(|measured| {
+        let (measured, timings) = thread::scope(|scope| {
+            let sending = scope.spawn(|| schedule.run(&mut senders, &stop));
+            let measured = self.measure(cluster, schedule.watch, &progress).and_then(|measured| {
                 await_some(GRACE, || anyhow::Ok(sending.is_finished().then_some(())))?;
                 Ok(measured)
             });
             stop.store(true, Ordering::Relaxed);
             (measured, join(sending))
         });
-        let (reports, (window, cpu_seconds), end) = (reports?, measured?, watch.elapsed());
+        let (timings, end) = (timings?, schedule.watch.elapsed());
+        let Measurement { window, cpu_seconds, counters } = measured?;
 
         progress("counting samples, then querying")?;
-        verify(cluster, &senders, &reports)?;
-        let timings = senders.iter().zip(&reports).flat_map(|(it, report)| timings(it, report));
-        let timings: Vec<Timing> = timings.collect();
+        let last_ms = schedule.cadence.at(schedule.requests.div_ceil(plan.requests_per_tick));
+        verify(cluster, &senders, created_ms, last_ms)?;
         let acked = timings.iter().filter_map(|(_, acked)| *acked);
         let acked = acked.filter(|acked| window.contains(acked)).count();
         ensure!(acked > 0, "no request was acknowledged in {:?}", self.window);
         let (write_p99_ms, kept_percent) = punctuality(&timings, &window, end);
+        let node_seconds =
+            window.end.saturating_sub(window.start).as_secs_f64() * urls.len() as f64;
         Ok(LoadFigures {
             cpu_us_per_sample: cpu_seconds * 1e6 / (acked as f64 * f64::from(SAMPLES_PER_REQUEST)),
             write_p99_ms,
             kept_percent,
-            query_ms: query_ms(cluster, &senders[0])?,
+            query_ms: query_ms(cluster, &senders[0], last_ms)?,
+            cache_miss_percent: cache_miss_percent(&counters),
+            events: EVENTS.map(|(_, metric)| Some(counters.find(metric)? / node_seconds)),
         })
     }
 
-    /// For each node, a sender of one sample per series.
-    fn senders(&self, cluster: &Deployment) -> Vec<Blast> {
-        let series = self.series.next_multiple_of(SAMPLES_PER_REQUEST);
-        let step_ms = i64::from(series) * 1000 / i64::from(self.rate);
-        // One step ago, so that the following samples are newer.
-        let cadence = Cadence { start_ms: now_ms() - step_ms, step_ms };
-        let sender = |(node, url): (usize, String)| {
-            // Each counter is hashed to a partition on its own, and none has stale markers, which counts would miss.
-            let fleet = Fleet {
-                hosts: series / SERIES_PER_HOST,
-                series_per_host: SERIES_PER_HOST,
-                run: format!("{}-{node}", self.rate),
-                shape: Shape::Counters,
-            };
-            let load = LoadPlan { fleet, cadence, samples_per_request: SAMPLES_PER_REQUEST };
-            let pace = Pace { connections: series / SAMPLES_PER_REQUEST, ..Pace::default() };
-            Blast { pace, ..Blast::new(url, load, 1) }
-        };
-        cluster.write_urls().into_iter().enumerate().map(sender).collect()
+    /// Continues the series at the rate, from the present until the end of the window.
+    fn schedule(&self, requests_per_tick: u32) -> anyhow::Result<Schedule> {
+        let Inflow { rate, is_in_phase } = self.inflow;
+        let interval =
+            Duration::from_secs((SHARDS_PER_GATEWAY * SAMPLES_PER_REQUEST).into()) / rate;
+        let step_ms = i64::try_from((interval * requests_per_tick).as_millis())?;
+        let requests = (self.warm_up + self.window).as_micros().div_ceil(interval.as_micros());
+        Ok(Schedule {
+            watch: Stopwatch::start(),
+            cadence: Cadence { start_ms: now_ms() - step_ms, step_ms },
+            first_tick: 1,
+            requests: u32::try_from(requests)?,
+            interval,
+            is_in_phase,
+        })
     }
 
-    /// The same senders, continuing their series at the rate until the end of the window.
-    fn on_schedule(&self, mut senders: Vec<Blast>, watch: Stopwatch) -> anyhow::Result<Vec<Blast>> {
-        let interval = Duration::from_secs(SAMPLES_PER_REQUEST.into()) / self.rate;
-        let (nodes, start_ms) = (u32::try_from(senders.len())?, now_ms());
-        let samples = (self.warm_up + self.window).as_secs() * u64::from(self.rate);
-        for (node, sender) in (0..nodes).zip(&mut senders) {
-            sender.load.cadence.start_ms = start_ms;
-            sender.ticks = u32::try_from(samples.div_ceil(sender.load.fleet.n_series().into()))?;
-            sender.pace.rate = Some(self.rate.into());
-            sender.pace.origin = Some((watch, interval * node / nodes));
-        }
-        Ok(senders)
-    }
-
-    /// Waits for the end of the window. Returns its actual bounds, and the cluster's CPU seconds between them.
+    /// Waits for the end of the window. Metrics are read outside of it, because that takes CPU time.
     fn measure(
         &self,
         cluster: &Deployment,
         watch: Stopwatch,
         progress: &impl Fn(&str) -> anyhow::Result<()>,
-    ) -> anyhow::Result<(Range<Duration>, f64)> {
+    ) -> anyhow::Result<Measurement> {
+        let urls = cluster.storage_urls();
         watch.wait_until(self.warm_up);
+        let counted = Counters::read(&urls)?;
         let (start, before) = (watch.elapsed(), cluster.cpu_seconds()?);
         progress(&format!("measuring for {:?}", self.window))?;
         watch.wait_until(self.warm_up + self.window);
-        Ok((start..watch.elapsed(), cluster.cpu_seconds()? - before))
+        let (window, cpu_seconds) = (start..watch.elapsed(), cluster.cpu_seconds()? - before);
+        Ok(Measurement { window, cpu_seconds, counters: Counters::read(&urls)?.since(&counted) })
     }
 }
 
-/// Those of all requests on a sender's schedule, including any that it did not get to send.
-fn timings(sender: &Blast, report: &BlastReport) -> Vec<Timing> {
-    let acks: HashMap<u64, Duration> = report.acks.iter().copied().collect();
-    let per_tick = sender.load.fleet.n_series() / SAMPLES_PER_REQUEST;
-    let requests = 0..u64::from(sender.ticks) * u64::from(per_tick);
-    requests
-        .filter_map(|request| Some((sender.due(request)?, acks.get(&request).copied())))
-        .collect()
+/// The latency of a query of one series, in a cluster that has got a single request.
+pub(super) fn quiet_query_ms(cluster: &Deployment, seed: u64) -> anyhow::Result<f64> {
+    let urls = cluster.write_urls();
+    let plan = SenderPlan {
+        name: "query",
+        urls: &urls,
+        requests_per_tick: 1,
+        seed,
+        has_random_gateways: false,
+    };
+    let mut senders = [plan.sender(0, "large", 0..1)?];
+    let created_ms = create(cluster, &mut senders, 1)?;
+    query_ms(cluster, &senders[0], created_ms)
+}
+
+/// Sends the first sample of each series as fast as possible, and returns its timestamp.
+fn create(cluster: &Deployment, senders: &mut [Sender], requests: u32) -> anyhow::Result<i64> {
+    // In the past, so that the following samples are newer.
+    let start_ms = now_ms() - 1000;
+    let schedule = Schedule {
+        watch: Stopwatch::start(),
+        cadence: Cadence { start_ms, step_ms: 1 },
+        first_tick: 0,
+        requests,
+        interval: Duration::ZERO,
+        is_in_phase: true,
+    };
+    schedule.run(senders, &AtomicBool::new(false)).context("create the series")?;
+    verify(cluster, senders, start_ms, start_ms).context("create the series")?;
+    Ok(start_ms)
+}
+
+fn cache_miss_percent(counters: &Counters) -> Option<f64> {
+    let hits = counters.find("varve_gateway_series_cache_hits_total")?;
+    let misses = counters.find("varve_gateway_series_cache_misses_total")?;
+    Some(misses * 100.0 / (hits + misses).max(1.0))
 }
 
 /// The p99 latency in milliseconds of the requests that were due in `window`, and the percentage that was acknowledged in
@@ -177,58 +224,51 @@ fn punctuality(timings: &[Timing], window: &Range<Duration>, end: Duration) -> (
     (Latency::of(latencies_us).p99, percent)
 }
 
-/// Checks that queries count the acknowledged samples of each sender.
-fn verify(cluster: &Deployment, senders: &[Blast], reports: &[BlastReport]) -> anyhow::Result<()> {
+/// Checks that queries count the acknowledged samples of each sender, whose timestamps are from `first_ms` to `last_ms`.
+fn verify(
+    cluster: &Deployment,
+    senders: &[Sender],
+    first_ms: i64,
+    last_ms: i64,
+) -> anyhow::Result<()> {
     let clients = cluster.query_clients();
-    for ((sender, report), client) in senders.iter().zip(reports).zip(clients.iter().cycle()) {
-        let LoadPlan { fleet, cadence, .. } = &sender.load;
-        // The range begins and ends between two samples.
-        let time_ms = cadence.at(sender.ticks) - cadence.step_ms / 2;
-        let range_ms = i64::from(sender.ticks) * cadence.step_ms;
-        let (run, mut attempt) = (&fleet.run, 0);
+    let (time_ms, range_ms) = (last_ms + 500, last_ms - first_ms + 1000);
+    for (sender, client) in senders.iter().zip(clients.iter().cycle()) {
+        let client = client.clone().of_tenant(&sender.tenant);
+        let (name, expected, mut attempt) = (&sender.name, sender.expected_samples(), 0);
         let mut count = || {
             // The peer caches the series of a selector for ten seconds, even while it is still creating them.
             attempt += 1;
-            let selector = format!(r#"{{run="{run}",attempt!="{attempt}"}}"#);
+            let selector = format!(r#"{{prometheus="{name}",attempt!="{last_ms}-{attempt}"}}"#);
             let query = format!("sum(count_over_time({selector}[{range_ms}ms]))");
             let counted = client.vector_with(&query, time_ms, &[NO_CACHE])?;
             anyhow::Ok(counted.first().map_or(Ok(0), |sample| sample.value.1.parse::<u64>())?)
         };
-        let mut stored = count()?;
+        let (acked, mut stored) = (*expected.start(), count()?);
         if let Deployment::VictoriaMetrics(peer) = cluster
-            && stored < report.samples_acked
+            && stored < acked
         {
             await_some(VISIBILITY_TIMEOUT, || {
                 peer.flush()?;
                 stored = count()?;
-                anyhow::Ok((stored >= report.samples_acked).then_some(()))
+                anyhow::Ok((stored >= acked).then_some(()))
             })?;
         }
-        let acked = report.samples_acked;
         ensure!(
-            is_complete(stored, report),
-            "{acked} samples of sender {run} were acknowledged, but queries count {stored}"
+            expected.contains(&stored),
+            "{acked} samples of sender {name} were acknowledged, but queries count {stored}"
         );
     }
     Ok(())
 }
 
-/// Whether `stored` is what was acknowledged. A request that failed may have been stored as well.
-fn is_complete(stored: u64, report: &BlastReport) -> bool {
-    let uncertain = report.unacked.values().sum::<u64>() * u64::from(SAMPLES_PER_REQUEST);
-    (report.samples_acked..=report.samples_acked + uncertain).contains(&stored)
-}
-
 /// The median latency of an instant query of one series, which is sent to each node in turn.
-fn query_ms(cluster: &Deployment, sender: &Blast) -> anyhow::Result<f64> {
-    let (clients, LoadPlan { fleet, cadence, .. }) = (cluster.query_clients(), &sender.load);
-    let (run, instance) = (&fleet.run, Fleet::instance(0));
-    let query = format!(
-        r#"node_cpu_seconds_total{{run="{run}",instance="{instance}",cpu="0",mode="idle"}}"#
-    );
+fn query_ms(cluster: &Deployment, sender: &Sender, time_ms: i64) -> anyhow::Result<f64> {
+    let clients = cluster.query_clients().into_iter().map(|it| it.of_tenant(&sender.tenant));
+    let (clients, query): (Vec<QueryClient>, &str) = (clients.collect(), sender.selector.as_str());
     let time = |client: &QueryClient| {
         let watch = Stopwatch::start();
-        let found = client.vector_with(&query, cadence.at(sender.ticks - 1), &[NO_CACHE])?;
+        let found = client.vector_with(query, time_ms, &[NO_CACHE])?;
         ensure!(found.len() == 1, "{query} returns {} series", found.len());
         anyhow::Ok(watch.seconds() * 1e3)
     };
@@ -250,19 +290,17 @@ mod tests {
     }
 
     #[test]
-    fn senders_take_turns_and_unsent_requests_stay_on_the_schedule() {
-        let fleet =
-            Fleet { hosts: 4, series_per_host: 1000, run: "a".to_owned(), shape: Shape::Counters };
-        let cadence = Cadence { start_ms: 0, step_ms: 1000 };
-        let plan = LoadPlan { fleet, cadence, samples_per_request: SAMPLES_PER_REQUEST };
-        let senders = vec![Blast::new(String::new(), plan, 1); 2];
-        let load = SteadyLoad { rate: 4000, series: 4000, warm_up: ms(1000), window: ms(1000) };
-        let senders = load.on_schedule(senders, Stopwatch::start()).unwrap();
-        let report = BlastReport { acks: vec![(1, ms(900))], ..BlastReport::default() };
-        assert_eq!(
-            timings(&senders[1], &report),
-            [(ms(250), None), (ms(750), Some(ms(900))), (ms(1250), None), (ms(1750), None)]
-        );
+    fn the_schedule_has_the_rate_and_covers_the_window() {
+        let load = SteadyLoad {
+            inflow: Inflow { rate: 4000, is_in_phase: false },
+            series: 20_000,
+            seed: 1,
+            has_random_gateways: false,
+            warm_up: ms(1000),
+            window: ms(10_000),
+        };
+        let Schedule { interval, cadence, requests, .. } = load.schedule(2).unwrap();
+        assert_eq!((interval, cadence.step_ms, requests), (ms(2500), 5000, 5));
     }
 
     #[test]
@@ -274,15 +312,5 @@ mod tests {
         assert_eq!(punctuality(&timings, &window, end), (1700.0, 50));
         timings.push((ms(1800), None));
         assert_eq!(punctuality(&timings, &window, end), (3200.0, 33));
-    }
-
-    #[test]
-    fn only_failed_requests_excuse_a_difference_and_never_a_loss() {
-        let mut report = BlastReport { samples_acked: 4000, ..BlastReport::default() };
-        let verdicts =
-            |report: &BlastReport| [3999, 4000, 6000, 6001].map(|n| is_complete(n, report));
-        assert_eq!(verdicts(&report), [false, true, false, false]);
-        report.unacked.insert(503, 1);
-        assert_eq!(verdicts(&report), [false, true, true, false]);
     }
 }

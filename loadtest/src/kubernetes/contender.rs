@@ -62,7 +62,7 @@ impl Entrant<'_> {
             let topology = Topology { nodes: self.nodes, partitions: None };
             let (product, flags) = (self.product, [NO_RESULT_CACHE]);
             let cluster =
-                Deployment::start_with(product, self.program, topology, false, folder, &flags)?;
+                Deployment::start(product, self.program, topology, false, folder, &flags)?;
             ensure!(
                 cluster.await_balance(BALANCE_TIMEOUT)? != Some(false),
                 "the cluster is not balanced"
