@@ -148,6 +148,11 @@ impl BatchSource for TimeSeriesSource<'_> {
     fn uses_reserve(&self) -> bool {
         true
     }
+
+    /// A rule group awaits the results of each rule before it evaluates the next.
+    fn is_urgent(&self) -> bool {
+        true
+    }
 }
 
 /// The histogram as it may be stored, which a result of a query need not be: differences can be negative.

@@ -111,6 +111,11 @@ pub(crate) trait BatchSource: Send {
     fn uses_reserve(&self) -> bool {
         false
     }
+
+    /// Whether it must not wait for other writes.
+    fn is_urgent(&self) -> bool {
+        false
+    }
 }
 
 /// Some series with their samples.

@@ -8,7 +8,7 @@
 //!
 //! It knows batches only, and no format in which they came.
 //!
-//! A partition that does not know a ref gets its share of the request once more, with all labels;
+//! Partitions that do not know a ref get their shares of the request once more, together and with all labels;
 //! samples are idempotent, so what it has stored already does no harm. For the same reason a request
 //! whose routes have become stale on the way is distributed once more, by newer ones.
 //!
@@ -82,6 +82,7 @@ struct RequestTerms {
     newest_ms: Option<TimestampMs>,
     covered_ms: Option<TimestampMs>,
     uses_reserve: bool,
+    is_urgent: bool,
 }
 
 /// What one partition has said about its frames.
@@ -126,8 +127,9 @@ impl Distributor {
         reserve: Reserve<'_>,
     ) -> Result<WriteOutcome, Failure> {
         let mut routes = self.client.routes().current();
-        for _ in 0..REROUTES_MAX {
-            let written = self.write_by(&routes, tenant, source, buffers, reserve).await;
+        for reroutes in 0..REROUTES_MAX {
+            let written =
+                self.write_by((&routes, reroutes > 0), tenant, source, buffers, reserve).await;
             let newer = self.client.routes().current();
             match written {
                 Err(failure)
@@ -138,12 +140,12 @@ impl Distributor {
                 written => return written,
             }
         }
-        self.write_by(&routes, tenant, source, buffers, reserve).await
+        self.write_by((&routes, true), tenant, source, buffers, reserve).await
     }
 
     async fn write_by(
         &self,
-        routes: &Arc<RoutingTable>,
+        (routes, is_retry): (&Arc<RoutingTable>, bool),
         tenant: &TenantId,
         source: &mut dyn BatchSource,
         buffers: &mut PartitionBuffers,
@@ -162,20 +164,27 @@ impl Distributor {
             self.metrics.count_evictions(self.cache.learn(routes, position, None, dropped));
         }
         let (newest_ms, covered_ms) = (buffers.newest_ms(), source.covered_ms());
-        let terms = RequestTerms { newest_ms, covered_ms, uses_reserve: source.uses_reserve() };
+        let (uses_reserve, is_urgent) = (source.uses_reserve(), is_retry || source.is_urgent());
+        let terms = RequestTerms { newest_ms, covered_ms, uses_reserve, is_urgent };
         let acks = self.append_all(routes, terms, buffers.take()).await;
         // Not earlier, because the append caches the inputs that this request itself has displaced.
         self.cache.remove(&buffers.displaced);
         // Prometheus counts samples as failed if the response does not report them as written.
         outcome.written = Some(outcome.dropped.total);
-        for (position, mut ack) in acks? {
-            if ack.has_unknown_ref() {
+        let mut acks = acks?;
+        let unknown = acks.extract_if(.., |(_, ack)| ack.has_unknown_ref());
+        let unknown: Vec<u16> = unknown.map(|(position, _)| position).collect();
+        if !unknown.is_empty() {
+            for &position in &unknown {
                 self.cache.forget(position);
-                let one = self.sharder(tenant, routes, limits, rules, Some(position));
-                one.run(source, buffers, reserve).await?;
-                ack = self.append_again(routes, terms, position, buffers.take()).await?;
-                self.cache.remove(&buffers.displaced);
             }
+            let some = self.sharder(tenant, routes, limits, rules, Some(&unknown));
+            some.run(source, buffers, reserve).await?;
+            acks.extend(self.append_again(routes, terms, buffers.take()).await?);
+            acks.sort_unstable_by_key(|(position, _)| *position);
+            self.cache.remove(&buffers.displaced);
+        }
+        for (_, ack) in acks {
             ack.add_to(&mut outcome);
         }
         outcome.warnings.extend(source.merged_points(&all.cache));
@@ -216,14 +225,14 @@ impl Distributor {
         self.metrics.count_evictions(evicted);
     }
 
-    /// A sharder for all partitions, or for `only` one, whose series all go with their labels then.
+    /// A sharder for all partitions, or for `only` some, whose series all go with their labels then.
     fn sharder<'a>(
         &'a self,
         tenant: &'a TenantId,
         routes: &'a Arc<RoutingTable>,
         label_limits: LabelLimits,
         drop_rules: Option<&'a DropRules>,
-        only: Option<u16>,
+        only: Option<&'a [u16]>,
     ) -> Sharder<'a> {
         let cache = self.cache.view(tenant, routes, only.is_none());
         let cache = cache.with_rules(drop_rules.map_or(0, DropRules::version));
@@ -236,7 +245,7 @@ impl Distributor {
     async fn append_all(
         &self,
         routes: &Arc<RoutingTable>,
-        RequestTerms { newest_ms, covered_ms, uses_reserve }: RequestTerms,
+        RequestTerms { newest_ms, covered_ms, uses_reserve, is_urgent }: RequestTerms,
         by_position: Vec<(u16, Vec<Frame>)>,
     ) -> Result<Vec<(u16, PartitionAck)>, Failure> {
         let mut writes = Vec::with_capacity(by_position.len());
@@ -246,6 +255,7 @@ impl Distributor {
             let to = Destination {
                 newest_ms,
                 covered_ms,
+                round_ms: is_urgent.then_some(0),
                 uses_reserve,
                 is_own: true,
                 ..routes.destination(partition)
@@ -275,12 +285,11 @@ impl Distributor {
         &self,
         routes: &Arc<RoutingTable>,
         terms: RequestTerms,
-        position: u16,
         frames: Vec<(u16, Vec<Frame>)>,
-    ) -> Result<PartitionAck, Failure> {
-        let acks = self.append_all(routes, terms, frames).await?;
-        let ack = acks.into_iter().next().map(|(_, ack)| ack).unwrap_or_default();
-        if ack.has_unknown_ref() {
+    ) -> Result<Vec<(u16, PartitionAck)>, Failure> {
+        let acks =
+            self.append_all(routes, RequestTerms { is_urgent: true, ..terms }, frames).await?;
+        if let Some((position, _)) = acks.iter().find(|(_, ack)| ack.has_unknown_ref()) {
             let text = format!(
                 "partition {position} reported an unknown series although its labels were sent with the sample; \
                  please retry, and report this if it persists"
@@ -288,7 +297,7 @@ impl Distributor {
             let id = "err-varve-unknown-series-ref";
             return Err(Failure::new(FailureKind::Unavailable, id, text));
         }
-        Ok(ack)
+        Ok(acks)
     }
 
     /// Appends the next frame of each partition. A partition that fails gets no further ones, and a retryable `failure`
@@ -306,6 +315,8 @@ impl Distributor {
                 let is_deltas = has_deltas(&bytes);
                 let uses_reserve = write.to.uses_reserve && is_generated;
                 frames.push((Destination { uses_reserve, ..write.to }, bytes));
+                // A request waits only once.
+                write.to.round_ms = Some(0);
                 sent.push((write, new, is_deltas, is_generated));
             }
         }

@@ -266,6 +266,9 @@ pub struct Destination {
     /// Up to this instant another sender has brought the same series. Of their samples only those are stored that are newer
     /// than all others of their series; the rest counts as written. `None` when nobody has.
     pub covered_ms: Option<TimestampMs>,
+    /// The leader may hold the frame until the next multiple of this on its clock. `Some(0)` does not wait anywhere, and `None`
+    /// leaves the choice to a [paced](ClusterClient::paced) client.
+    pub round_ms: Option<u32>,
     /// The frame has only rule results or the `up` of scrapes, whose new series may exceed the series limits.
     pub uses_reserve: bool,
     /// This process has encoded the frame's histograms, so it need not check that they can be decoded. Never sent to another.

@@ -24,6 +24,7 @@ mod evaluate;
 pub mod ha_pairs;
 pub mod origins;
 pub mod overview;
+mod pacing;
 pub mod records;
 mod rendezvous;
 pub mod ring;
@@ -43,6 +44,7 @@ pub use client::{
 };
 pub use evaluate::{Evaluate, Evaluated, Evaluation, Expression};
 pub use model::frame::{self, FrameBuilder, FrameError, FrameRef, FrameView};
+pub use pacing::Pacer;
 pub use rendezvous::Rendezvous;
 pub use routing_table::{PartitionRoute, RoutingTable, RoutingTableWatch};
 pub use time_series::TimeSeries;

@@ -45,6 +45,7 @@ impl RoutingTable {
             epoch,
             newest_ms: None,
             covered_ms: None,
+            round_ms: None,
             uses_reserve: false,
             is_own: false,
         }

@@ -105,6 +105,8 @@ pub(crate) struct MemoryNode {
     pub(crate) partition_moods: Mutex<BTreeMap<PartitionId, Mood>>,
     /// The sizes of the batches of frames that it has received.
     pub(crate) batches: Mutex<Vec<usize>>,
+    /// The round of each frame that it has received; 0 for none.
+    pub(crate) rounds_ms: Mutex<Vec<u32>>,
     /// What it was called for, in order.
     pub(crate) calls: Mutex<Vec<Vec<u32>>>,
     /// Calls and streams that somebody still waits for.
@@ -245,6 +247,7 @@ impl MemoryNode {
 #[async_trait]
 impl IngesterNode for MemoryNode {
     async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, NodeError> {
+        self.rounds_ms.lock().push(to.round_ms.unwrap_or(0));
         self.called(&[to.partition]).await?;
         let accepted = u32::try_from(frame.len()).unwrap();
         Ok(AppendAck { accepted, ..AppendAck::default() })

@@ -36,8 +36,8 @@ pub(crate) struct Sharder<'a> {
     pub(crate) cache: CacheView<'a>,
     pub(crate) label_limits: LabelLimits,
     pub(crate) drop_rules: Option<&'a DropRules>,
-    /// The only partition, by position, that gets anything; all do without one.
-    pub(crate) only: Option<u16>,
+    /// The only partitions that get anything, by ascending position; `None` for all.
+    pub(crate) only: Option<&'a [u16]>,
 }
 
 /// The frames of one request while they grow; all buffers are kept for the next request.
@@ -273,7 +273,7 @@ impl Sharder<'_> {
     }
 
     fn has(&self, position: u16) -> bool {
-        self.only.is_none_or(|only| only == position)
+        self.only.is_none_or(|only| only.binary_search(&position).is_ok())
     }
 
     /// The position of the partition that owns a slot.

@@ -134,6 +134,8 @@ async fn a_partition_that_has_lost_its_refs_gets_the_labels_once_more() {
     let outcome = bench.write(&scrape(100, 2)).await.unwrap();
     assert_eq!(outcome.rejections, Rejections::default());
     assert_eq!(bench.traffic_since(before), (4, 100), "each partition twice, labels once");
+    let rounds_ms = bench.partitions.take_rounds_ms();
+    assert_eq!(rounds_ms[2..], [None, None, Some(0), Some(0)], "labels do not wait");
     let before = bench.partitions.traffic();
     bench.write(&scrape(100, 3)).await.unwrap();
     assert_eq!(bench.traffic_since(before), (2, 0), "the new refs are known");

@@ -44,6 +44,8 @@ struct State {
     newest_ms: Vec<Option<i64>>,
     /// Of each append up to when another sender has brought the same series.
     covered_ms: Vec<Option<i64>>,
+    /// Of each append its round.
+    rounds_ms: Vec<Option<u32>>,
 }
 
 #[derive(Debug, Default)]
@@ -179,6 +181,11 @@ impl Partitions {
     pub(crate) fn take_covered_ms(&self) -> Vec<Option<i64>> {
         std::mem::take(&mut self.state.lock().covered_ms)
     }
+
+    /// Of each append since this was last asked its round.
+    pub(crate) fn take_rounds_ms(&self) -> Vec<Option<u32>> {
+        std::mem::take(&mut self.state.lock().rounds_ms)
+    }
 }
 
 impl Head {
@@ -287,6 +294,7 @@ impl IngesterNode for Partitions {
         state.appends += 1;
         state.newest_ms.push(to.newest_ms);
         state.covered_ms.push(to.covered_ms);
+        state.rounds_ms.push(to.round_ms);
         state.new_series_sent += frame.new_series();
         for record in frame.metadata() {
             state.metadata_records += 1;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use chassis::Tasks;
 use chassis::address::{parse_listen_address, parse_peer_address};
 use chassis::grpc::{Certificates, Dialer};
+use config::parse_ms;
 
 use crate::error::Error;
 
@@ -42,6 +43,11 @@ pub struct ClusterConfig {
     /// For upgrades that restart all roles at once.
     #[arg(long = "cluster.wait-for-upgrade")]
     pub wait_for_upgrade: bool,
+
+    /// Maximum time that a write to this node waits to share messages and disk syncs with others. Small clusters wait less,
+    /// and a single node never does. 0 disables waiting.
+    #[arg(long = "cluster.write-wait-ms-max", value_parser = parse_ms, default_value_t = 150)]
+    pub write_wait_ms_max: u64,
 
     /// Number of nodes that store each sample, in a cluster that this node creates. To change it later, use
     /// `varve cluster set-replication`.

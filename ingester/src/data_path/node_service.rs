@@ -49,7 +49,8 @@ pub(crate) struct NodeService {
 impl NodeService {
     /// Reaches all partitions: those that are led here by a method call.
     pub(crate) fn client(self: &Arc<Self>) -> Arc<dyn IngesterClient> {
-        Arc::new(self.cluster_client())
+        let (clock, config) = (Arc::clone(&self.node.context.clock), &self.node.config.cluster);
+        Arc::new(self.cluster_client().paced(clock, config.write_wait_ms_max))
     }
 
     /// The same for the records.

@@ -356,6 +356,7 @@ impl Node {
             newest_ms: None,
             covered_ms: None,
             uses_reserve: false,
+            round_ms: 0,
         };
         let elsewhere = pb::AppendRequest { partition: 77, ..frame.clone() };
         let late = pb::AppendRequest { route_epoch: route_epoch - 1, ..frame.clone() };

@@ -6,9 +6,9 @@
 //!  ack ◄── reply of apply, per frame ◄── Group::propose ◄────────┘ earlier entries were on their way
 //! ```
 //!
-//! One [`Proposer`] per node proposes the entries of all partitions. A lone frame is proposed as soon as nothing else is
-//! ready to run, and under load the entries grow with the time that a sync takes. Only small frames of concurrent requests
-//! [`linger`]. Everything that depends on the clock or on limits is decided here, before the log; from there on only the
+//! One [`Proposer`] per node proposes the entries of all partitions. A frame is proposed at the end of its round, or without one as
+//! soon as nothing else is ready to run. Under load the entries grow with the time that a sync takes.
+//! Everything that depends on the clock or on limits is decided here, before the log; from there on only the
 //! log decides.
 
 mod admission;
@@ -18,7 +18,6 @@ mod covered;
 mod deleted;
 mod deltas;
 mod expired;
-mod linger;
 mod proposer;
 mod queue;
 mod reserve;
@@ -142,6 +141,8 @@ struct AdmittedFrame {
     appender: Arc<Appender>,
     /// The generation that its refs are of.
     generation: u64,
+    /// See [`Destination::round_ms`].
+    round_ms: u32,
     moment: Moment,
     admitted: Admitted,
 }
@@ -213,7 +214,8 @@ impl Appender {
         if self.adds_start_zeros {
             self.add_start_zeros(&mut admitted)?;
         }
-        Ok(AdmittedFrame { appender: self, generation: to.generation, moment, admitted })
+        let round_ms = to.round_ms.unwrap_or(0);
+        Ok(AdmittedFrame { appender: self, generation: to.generation, round_ms, moment, admitted })
     }
 
     fn enqueue(

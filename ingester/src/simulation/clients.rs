@@ -24,6 +24,7 @@ use super::air::Air;
 use super::history::History;
 use super::site::SimulatedClock;
 use super::source::{Sample, SampleTime, Source};
+use crate::config::ClusterConfig;
 
 /// How often a write is sent again before its writer gives up.
 const TRIES: usize = 30;
@@ -94,7 +95,9 @@ pub(super) async fn connect(peers: &[String]) -> (ClusterClient, RoutingTableWat
     let dialer = Dialer::new(context.tasks, None).through(Some(Arc::new(Air)));
     loop {
         if let Ok((routes, topology)) = follow(peers, &dialer).await {
-            return (ClusterClient::new(routes.clone(), topology, None, dialer), routes);
+            let client = ClusterClient::new(routes.clone(), topology, None, dialer);
+            let wait_ms_max = ClusterConfig::default().write_wait_ms_max;
+            return (client.paced(Arc::new(SimulatedClock::default()), wait_ms_max), routes);
         }
         tokio::time::sleep(RETRY).await;
     }

@@ -16,7 +16,7 @@ use chassis::grpc::Dialer;
 use futures::stream::{StreamExt, select_all};
 use model::cardinality::labels_too_large;
 use model::tenant::TENANT_LABEL;
-use model::{Failure, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange};
+use model::{Clock, Failure, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange};
 use promql::fragment::Fragment;
 use promql::roster::SharedRoster;
 
@@ -34,6 +34,7 @@ use super::{
     LabelCardinalityMerger, LabelCardinalityQuery, LabelCardinalityRequest, PartialCardinality,
     SelectedCardinality, SeriesExemplars, SeriesRequest,
 };
+use crate::pacing::RequestPacer;
 use crate::routing_table::{RoutingTable, RoutingTableWatch};
 use crate::topology::TopologyWatch;
 
@@ -50,6 +51,7 @@ pub struct ClusterClient {
     options: ReadOptions,
     barrier: Arc<ReadBarrier>,
     fan_in: Arc<OnceLock<Arc<dyn FanIn>>>,
+    pacer: Option<Arc<RequestPacer>>,
 }
 
 /// The nodes of a cluster, as their client sees them.
@@ -80,6 +82,12 @@ impl ClusterClient {
         Self::of(routes, Cluster::One(node))
     }
 
+    /// The same client, whose writes wait up to `wait_ms_max` for others, here and at their leaders together.
+    #[must_use]
+    pub fn paced(self, clock: Arc<dyn Clock>, wait_ms_max: u64) -> Self {
+        Self { pacer: Some(Arc::new(RequestPacer::new(clock, wait_ms_max))), ..self }
+    }
+
     /// What reaches the records of the same cluster.
     #[must_use]
     pub fn records(&self) -> RecordsClient {
@@ -98,7 +106,14 @@ impl ClusterClient {
 
     fn of(routes: RoutingTableWatch, cluster: Cluster) -> Self {
         let options = ReadOptions::default();
-        Self { routes, cluster, options, barrier: Arc::default(), fan_in: Arc::default() }
+        Self {
+            routes,
+            cluster,
+            options,
+            barrier: Arc::default(),
+            fan_in: Arc::default(),
+            pacer: None,
+        }
     }
 
     /// All partitions, by `routes`.
@@ -213,8 +228,12 @@ impl ClusterClient {
     async fn append_to_leaders(
         &self,
         router: &PartitionRouter,
-        frames: Vec<(Destination, Bytes)>,
+        mut frames: Vec<(Destination, Bytes)>,
     ) -> Vec<AppendOutcome> {
+        if let Some(pacer) = &self.pacer {
+            let nodes = router.topology().nodes.len();
+            pacer.hold(&mut frames, nodes).await;
+        }
         let outcomes = router.append_all(frames).await;
         let wanted = |outcome: &AppendOutcome| match outcome {
             Err(NodeError::StaleRoutes { epoch, .. }) => Some(*epoch),

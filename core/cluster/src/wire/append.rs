@@ -22,18 +22,22 @@ pub(crate) fn encode_frame(to: Destination, frame: Bytes) -> pb::AppendRequest {
         newest_ms,
         covered_ms,
         uses_reserve,
+        round_ms: to.round_ms.unwrap_or(0),
     }
 }
 
 pub(crate) fn decode_frame(request: pb::AppendRequest) -> (Destination, Bytes) {
     let (partition, epoch) = (PartitionId(request.partition), request.route_epoch);
-    let pb::AppendRequest { generation, frame, newest_ms, covered_ms, uses_reserve, .. } = request;
+    let pb::AppendRequest {
+        generation, frame, newest_ms, covered_ms, uses_reserve, round_ms, ..
+    } = request;
     let to = Destination {
         partition,
         generation,
         epoch,
         newest_ms,
         covered_ms,
+        round_ms: Some(round_ms).filter(|ms| *ms > 0),
         uses_reserve,
         is_own: false,
     };
@@ -107,4 +111,20 @@ pub(crate) fn decode_ack(reply: pb::AppendReply) -> Result<AppendAck, MessageErr
             exemplars,
         }),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+
+    use super::*;
+
+    #[test]
+    fn a_frame_has_a_round_only_if_its_sender_says_so() {
+        for (bytes, round_ms) in [(&[0x18, 1][..], None), (&[0x18, 1, 0x48, 80][..], Some(80))] {
+            let (to, frame) = decode_frame(pb::AppendRequest::decode(bytes).unwrap());
+            assert_eq!(to.round_ms, round_ms);
+            assert_eq!(encode_frame(to, frame).encode_to_vec(), bytes);
+        }
+    }
 }

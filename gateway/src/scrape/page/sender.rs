@@ -135,7 +135,10 @@ impl SampleSender {
 
     async fn send(self: &Arc<Self>, scrapes: Vec<ReadScrape>) {
         let sent = match self.writes.try_acquire() {
-            Ok(_turn) => self.write(&scrapes).await,
+            // Writes that wait for their round must leave turns for other tenants.
+            Ok(_turn) => {
+                self.write(&scrapes, self.writes.available_permits() < WRITES_MAX / 2).await
+            }
             Err(_) => Err(too_slow()),
         };
         let mut pending = Vec::new();
@@ -151,11 +154,12 @@ impl SampleSender {
     }
 
     /// Stores the samples of some scrapes of one tenant.
-    async fn write(&self, scrapes: &[ReadScrape]) -> Result<(), Failure> {
+    async fn write(&self, scrapes: &[ReadScrape], is_urgent: bool) -> Result<(), Failure> {
         let Some(first) = scrapes.first() else { return Ok(()) };
         let tenant = &first.scrape.target.tenant;
         let samples = scrapes.iter().flat_map(|read| &read.samples).collect();
         let mut source = SamplesSource::new(samples, &self.recent_metadata);
+        source.is_urgent = is_urgent;
         let mut buffers = self.idle.lock().pop().unwrap_or_default();
         // The frames are smaller than the pages, which have their room.
         let mut reserve = |_| Ok(());
@@ -226,7 +230,7 @@ impl SampleSender {
                     Err(error) => self.give_up(&[scrape], &error),
                 }
             }
-            let sent = self.write(&scrapes).await;
+            let sent = self.write(&scrapes, true).await;
             let scrapes = scrapes.into_iter().map(|read| read.scrape);
             match sent {
                 Ok(()) => continue,

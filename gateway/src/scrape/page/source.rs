@@ -28,12 +28,14 @@ pub(super) struct SamplesSource<'a> {
     recent: RecentView<'a>,
     /// What is stored once all batches are.
     stored: Vec<MetadataPrint>,
+    /// See [`BatchSource::is_urgent`].
+    pub(super) is_urgent: bool,
 }
 
 impl<'a> SamplesSource<'a> {
     pub(super) fn new(targets: Vec<&'a TargetSamples>, recent: &'a RecentMetadata) -> Self {
         let (texts, stored) = (Vec::new(), Vec::new());
-        Self { targets, next: (0, 0), texts, recent: recent.view(), stored }
+        Self { targets, next: (0, 0), texts, recent: recent.view(), stored, is_urgent: false }
     }
 
     /// Notes that all is stored.
@@ -223,6 +225,10 @@ impl BatchSource for SamplesSource<'_> {
 
     fn uses_reserve(&self) -> bool {
         true
+    }
+
+    fn is_urgent(&self) -> bool {
+        self.is_urgent
     }
 }
 

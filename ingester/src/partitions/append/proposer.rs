@@ -2,14 +2,16 @@
 //!
 //! The frames of a batch are queued together and proposed in one turn of the task, so that their entries share the log's
 //! sync and the messages to followers. No partition waits for another: each entry is a separate future of the task.
+//!
+//! Frames that have a round are held in their queues until it ends ([`Pacer`]). A frame without one takes those of its
+//! partition along.
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use chassis::Tasks;
-use cluster::{AppendAck, Destination};
+use cluster::{AppendAck, Destination, Pacer};
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -19,34 +21,42 @@ use tokio::sync::Notify;
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, timeout_at};
 
-use super::linger::{LINGER, Linger};
 use super::{AdmittedFrame, Appender, ENTRY_BYTES, ENTRY_FRAMES_MAX, QueuedFrame, Waiting};
 
 /// How often other tasks run first once there is a frame. Requests that were already read then get their frames into the
 /// same entries. The first turn runs what is queued, the next ones what the sockets have delivered meanwhile.
 const TURNS: u32 = 3;
 
+/// A frame does not wait if none has for this many of its rounds. Two, because a busy gateway sends half rounds.
+const QUIET_ROUNDS: u32 = 2;
+
+/// Held bytes that end a round early: half of the smallest `--ingester.queue-bytes-max`.
+const HELD_BYTES_MAX: usize = 512 << 10;
+
 /// Appends batches of frames to the partitions of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Proposer {
     state: Mutex<State>,
     changed: Notify,
-    /// Batches whose callers wait.
-    unanswered: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// Partitions with queued frames, each once.
+    /// Partitions with frames that are due, each once.
     ready: Vec<Arc<Appender>>,
-    /// They are not proposed before this instant.
-    linger_until: Option<Instant>,
-    linger: Linger,
+    round: Option<Round>,
+    pacer: Pacer,
     is_closed: bool,
 }
 
-/// Counts a batch until it is answered or canceled.
-struct Unanswered<'a>(&'a AtomicUsize);
+/// The frames that are held.
+#[derive(Debug)]
+struct Round {
+    end: Instant,
+    /// The partition of each frame.
+    appenders: Vec<Arc<Appender>>,
+    bytes: usize,
+}
 
 impl Proposer {
     /// Starts the task. The appenders must use the same `tasks`.
@@ -64,9 +74,8 @@ impl Proposer {
         frames: Vec<(Arc<Appender>, Destination, Bytes)>,
     ) -> Vec<Result<AppendAck, Failure>> {
         let admitted = admit_all(frames).await;
-        let _unanswered = Unanswered::new(&self.unanswered);
         let now = Instant::now();
-        let queued = self.enqueue(admitted, now);
+        let queued = self.enqueue(admitted);
         let mut outcomes = Vec::with_capacity(queued.len());
         // Entries tend to commit in order, so waiting for the last one first wakes this task about once.
         for frame in queued.into_iter().rev() {
@@ -82,45 +91,25 @@ impl Proposer {
     fn enqueue(
         &self,
         frames: Vec<Result<AdmittedFrame, Failure>>,
-        now: Instant,
     ) -> Vec<Result<QueuedFrame, Failure>> {
-        let bytes: usize = frames.iter().flatten().map(|frame| frame.admitted.frame.len()).sum();
-        let frame_bytes = bytes.checked_div(frames.iter().flatten().count());
         let mut state = self.state.lock();
-        let was_idle = state.ready.is_empty();
-        let push = |frame: Result<AdmittedFrame, Failure>| {
-            let frame = frame?;
-            let temporality = frame.temporality();
-            let AdmittedFrame { appender, generation, admitted, .. } = frame;
-            if state.is_closed {
-                appender.queue.close();
-            }
-            let queued = appender.enqueue(generation, admitted, temporality)?;
-            if appender.queue.schedule() {
-                state.ready.push(appender);
-            }
-            Ok(queued)
-        };
-        let queued = frames.into_iter().map(push).collect();
-        let Some(frame_bytes) = frame_bytes else { return queued };
-        let lingers =
-            state.linger.arrive(now, frame_bytes, self.unanswered.load(Ordering::Relaxed));
-        // Only the first batch starts a linger, so that later ones cannot extend it.
-        if !state.ready.is_empty() && (was_idle || !lingers) {
-            state.linger_until = lingers.then(|| now + LINGER);
+        // The frames of a batch are of one request, and have the same round.
+        let first = frames.iter().flatten().next();
+        let due = first
+            .and_then(|it| state.pacer.due(it.appender.clock.now_ms(), it.round_ms, QUIET_ROUNDS));
+        let end_before = state.round_end();
+        let queued = frames.into_iter().map(|frame| state.push(frame?, due)).collect();
+        if !state.ready.is_empty() || state.round_end() != end_before {
             drop(state);
             self.changed.notify_one();
         }
         queued
     }
 
-    /// Schedules the frames that had to wait for an earlier entry of their partition. They do not linger again.
+    /// Schedules the frames that are due, and had to wait for an earlier entry of their partition.
     fn reschedule(&self, appender: &Arc<Appender>) {
         if appender.queue.schedule() {
-            let mut state = self.state.lock();
-            state.ready.push(Arc::clone(appender));
-            state.linger_until = None;
-            drop(state);
+            self.state.lock().ready.push(Arc::clone(appender));
             self.changed.notify_one();
         }
     }
@@ -146,8 +135,9 @@ impl Proposer {
         self.state.lock().is_closed = true;
         // Each ends at once, because its appender is stopping too.
         while entries.next().await.is_some() {}
-        let ready = std::mem::take(&mut self.state.lock().ready);
-        for appender in ready {
+        let mut state = self.state.lock();
+        let held = state.round.take().into_iter().flat_map(|round| round.appenders);
+        for appender in held.chain(std::mem::take(&mut state.ready)) {
             appender.queue.close();
         }
     }
@@ -155,14 +145,15 @@ impl Proposer {
     /// Waits until there are partitions whose frames are due.
     async fn next_ready(&self) -> Vec<Arc<Appender>> {
         loop {
-            let (is_idle, linger_until) = {
-                let state = self.state.lock();
-                (state.ready.is_empty(), state.linger_until)
+            let (is_idle, round_end) = {
+                let mut state = self.state.lock();
+                state.release_if_due();
+                (state.ready.is_empty(), state.round_end())
             };
-            match linger_until.filter(|until| Instant::now() < *until) {
-                _ if is_idle => self.changed.notified().await,
-                Some(until) => _ = timeout_at(until, self.changed.notified()).await,
-                None => break,
+            match round_end {
+                _ if !is_idle => break,
+                Some(end) => _ = timeout_at(end, self.changed.notified()).await,
+                None => self.changed.notified().await,
             }
         }
         for _ in 0..TURNS {
@@ -189,16 +180,46 @@ impl Proposer {
     }
 }
 
-impl<'a> Unanswered<'a> {
-    fn new(count: &'a AtomicUsize) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Self(count)
+impl State {
+    /// Queues a frame, and holds it until `due` at most.
+    fn push(&mut self, frame: AdmittedFrame, due: Option<Instant>) -> Result<QueuedFrame, Failure> {
+        let (temporality, bytes) = (frame.temporality(), frame.admitted.frame.len());
+        let AdmittedFrame { appender, generation, admitted, .. } = frame;
+        if self.is_closed {
+            appender.queue.close();
+        }
+        let Some(end) = due else {
+            let queued = appender.enqueue(generation, admitted, temporality)?;
+            self.release(appender);
+            return Ok(queued);
+        };
+        appender.queue.hold();
+        let queued = appender.enqueue(generation, admitted, temporality)?;
+        let round =
+            self.round.get_or_insert_with(|| Round { end, appenders: Vec::new(), bytes: 0 });
+        round.appenders.push(appender);
+        round.bytes += bytes;
+        round.end = round.end.min(if round.bytes < HELD_BYTES_MAX { end } else { Instant::now() });
+        Ok(queued)
     }
-}
 
-impl Drop for Unanswered<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+    fn round_end(&self) -> Option<Instant> {
+        self.round.as_ref().map(|round| round.end)
+    }
+
+    fn release_if_due(&mut self) {
+        if let Some(round) = self.round.take_if(|round| round.end <= Instant::now()) {
+            for appender in round.appenders {
+                self.release(appender);
+            }
+        }
+    }
+
+    fn release(&mut self, appender: Arc<Appender>) {
+        appender.queue.release();
+        if appender.queue.schedule() {
+            self.ready.push(appender);
+        }
     }
 }
 

@@ -17,6 +17,7 @@ pub(super) struct Queue {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct Inner {
     waiting: VecDeque<Waiting>,
     bytes: usize,
@@ -25,6 +26,8 @@ struct Inner {
     entries: Entries,
     /// The proposer has the partition on its list.
     is_scheduled: bool,
+    /// All waiting frames wait for the end of a round.
+    is_held: bool,
     is_closed: bool,
 }
 
@@ -41,7 +44,7 @@ impl Inner {
         // Deltas are added to what earlier entries have stored.
         let is_exclusive = self.delta_frames > 0 && !planted::has(Bug::DeltasBesideEntryInFlight);
         let in_flight_max = if is_exclusive { 1 } else { FRAME_COMMANDS_IN_FLIGHT_MAX };
-        !self.entries.is_proposing && self.entries.in_flight < in_flight_max
+        !self.is_held && !self.entries.is_proposing && self.entries.in_flight < in_flight_max
     }
 }
 
@@ -71,6 +74,17 @@ impl Queue {
         Ok(())
     }
 
+    /// Keeps the next frames from entries until [`Queue::release`], unless they can join frames that are due.
+    pub(super) fn hold(&self) {
+        let mut inner = self.inner.lock();
+        inner.is_held |= inner.waiting.is_empty();
+    }
+
+    /// Makes all waiting frames due.
+    pub(super) fn release(&self) {
+        self.inner.lock().is_held = false;
+    }
+
     /// Returns frames of deltas to the front, for the next entry.
     pub(super) fn put_back(&self, frames: Vec<Waiting>) {
         let mut inner = self.inner.lock();
@@ -80,6 +94,7 @@ impl Queue {
         for waiting in frames.into_iter().rev() {
             inner.bytes += waiting.frame.len();
             inner.delta_frames += 1;
+            inner.is_held = false;
             inner.waiting.push_front(waiting);
         }
     }
@@ -146,6 +161,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
+    use crate::partitions::append::deltas::Temporality;
 
     fn waiting(bytes: usize) -> Waiting {
         let (frame, answer) = (Bytes::from(vec![0; bytes]), oneshot::channel().0);
@@ -153,7 +169,7 @@ mod tests {
             frame,
             generation: 1,
             refused: Vec::new(),
-            temporality: Default::default(),
+            temporality: Temporality::default(),
             answer,
         }
     }
@@ -192,6 +208,35 @@ mod tests {
         assert!(queue.begin_entry(1, 1).is_empty());
         queue.end_entry();
         assert!(queue.schedule());
+    }
+
+    #[test]
+    fn held_frames_wait_for_their_release_but_delay_no_others() {
+        let queue = Queue::new(1_000);
+        let push_held = || {
+            queue.hold();
+            queue.push(waiting(1)).unwrap();
+            queue.schedule()
+        };
+        let take = || {
+            let frames = queue.begin_entry(9, 9).len();
+            queue.end_proposal();
+            queue.end_entry();
+            frames
+        };
+        assert!(!push_held());
+        queue.release();
+        assert!(push_held(), "it joins a frame that is due");
+        assert_eq!(take(), 2);
+        assert!(!push_held());
+        queue.put_back(Vec::new());
+        assert!(!queue.schedule());
+        queue.put_back(vec![Waiting {
+            temporality: Temporality::Deltas { window_ms: 1 },
+            ..waiting(1)
+        }]);
+        assert!(queue.schedule(), "deltas that were put back do not wait again");
+        assert_eq!(take(), 2);
     }
 
     #[test]

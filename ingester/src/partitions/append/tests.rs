@@ -1,6 +1,7 @@
 //! Appending on a paused clock: which frames are refused, which share an entry, what is left unknown.
 
 mod deltas;
+mod pacing;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -37,6 +38,7 @@ const TO: Destination = Destination {
     epoch: 1,
     newest_ms: None,
     covered_ms: None,
+    round_ms: None,
     uses_reserve: false,
     is_own: false,
 };
@@ -230,14 +232,6 @@ async fn each_frame_of_a_batch_has_its_own_outcome() {
         outcomes.map(|outcome| outcome.map(|ack| ack.new_refs).map_err(|it| it.id)).collect();
     let stale = Err("err-varve-stale-routes");
     assert_eq!(outcomes, [Ok(vec![SeriesRef(0)]), stale, Ok(vec![SeriesRef(1)])]);
-}
-
-#[tokio::test]
-async fn a_lingering_frame_is_proposed_although_no_other_arrives() {
-    let bench = Bench::start(Duration::ZERO, LONG).await;
-    let burst = (0..12).map(|series| bench.append(frame(series, NOW_MS, 1.0)));
-    futures::future::try_join_all(burst).await.unwrap();
-    assert_eq!(bench.append(frame(12, NOW_MS, 1.0)).await.unwrap().accepted, 1);
 }
 
 #[tokio::test]

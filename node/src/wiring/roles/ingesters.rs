@@ -82,6 +82,7 @@ impl Ingesters {
                     let queriers =
                         QuerierPeers::new(topology.clone(), own.as_ref(), dialer.clone());
                     let client = ClusterClient::new(routes, topology.clone(), None, dialer);
+                    let client = client.paced(Arc::clone(&context.clock), config.write_wait_ms_max);
                     let records = client.records();
                     return Ok(Self::Elsewhere {
                         client: Arc::new(client),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -54,12 +55,15 @@ impl PartitionRouter {
             Some(node) if frames.len() > 1 => self.attempt(node, &frames, topology).await,
             _ => Vec::new(),
         };
+        let is_retry = node.is_none() || frames.len() > 1;
         let mut attempted = attempted.into_iter();
         let (mut outcomes, mut retries) = (Vec::with_capacity(frames.len()), Vec::new());
         for (position, (to, frame)) in positions.into_iter().zip(frames) {
             match attempted.next().flatten() {
                 Some(outcome) => outcomes.push((position, outcome)),
-                None => retries.push(async move { (position, self.append(to, frame).await) }),
+                None => {
+                    retries.push(async move { (position, self.append(to, frame, is_retry).await) });
+                }
             }
         }
         outcomes.extend(join_all(retries).await);
@@ -104,10 +108,18 @@ impl PartitionRouter {
         outcomes.into_iter().zip(partitions).map(settle).collect()
     }
 
-    /// Appends one frame, with retries until a leader is found.
-    async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, NodeError> {
+    /// Appends one frame, with retries until a leader is found. A retry does not wait for a round.
+    async fn append(
+        &self,
+        to: Destination,
+        frame: Bytes,
+        is_retry: bool,
+    ) -> Result<AppendAck, NodeError> {
+        let is_retry = AtomicBool::new(is_retry);
         let call = |node: Arc<dyn IngesterNode>, _| {
-            let frame = frame.clone();
+            let round_ms =
+                if is_retry.swap(true, Ordering::Relaxed) { Some(0) } else { to.round_ms };
+            let (to, frame) = (Destination { round_ms, ..to }, frame.clone());
             async move { node.append(to, frame).await }
         };
         let mut routed = self.call(vec![to.partition], Consistency::Strong, &call).await?;

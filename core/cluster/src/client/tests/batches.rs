@@ -76,6 +76,20 @@ async fn only_the_frame_whose_leader_has_changed_is_sent_again() {
 }
 
 #[tokio::test]
+async fn a_leader_learns_the_round_of_a_frame_unless_it_is_retried() {
+    for partitions in [&[4][..], &[1, 4][..]] {
+        let mut cluster = Cluster::start().await;
+        cluster.client = cluster.client.clone().paced(Arc::clone(&cluster.context.clock), 150);
+        cluster.set_partition_mood(2, 4, Mood::Refusing(not_leader(Some(3))));
+        assert!(cluster.append_all(partitions).await.iter().all(Result::is_ok));
+        let rounds_ms = |node: u64| cluster.nodes[&node].rounds_ms.lock().clone();
+        assert_eq!(rounds_ms(2)[..partitions.len()], vec![8; partitions.len()]);
+        assert_eq!(rounds_ms(3), [0]);
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test]
 async fn a_refused_frame_does_not_fail_its_batch() {
     let cluster = Cluster::start().await;
     let failure = Failure::new(FailureKind::Unavailable, "err-varve-overloaded", "full");

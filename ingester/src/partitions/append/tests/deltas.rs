@@ -72,6 +72,19 @@ async fn concurrent_deltas_count_once_unless_they_are_summed_beside_an_entry_in_
 }
 
 #[tokio::test]
+async fn held_deltas_count_once_if_they_are_retried() {
+    let bench = start(Duration::ZERO).await;
+    let mut held = bench.hold(vec![deltas(&[(0, 0)]), deltas(&[(0, 1)])]).await;
+    // One sender gives up, and the other retries while its first attempt is still queued.
+    drop(held.remove(0));
+    for n in 0..2 {
+        bench.append(deltas(&[(0, n)])).await.unwrap();
+    }
+    held.remove(0).await.unwrap();
+    assert_eq!(total(&bench, 0), 3.0);
+}
+
+#[tokio::test]
 async fn a_frame_that_a_split_rejects_is_in_no_total() {
     let bench = start(Duration::ZERO).await;
     let slots = SlotSet::owned(SlotMap::even(1, 2).owners(), PartitionId(0));
