@@ -46,6 +46,13 @@ impl Nodes {
         self.local.as_ref().is_some_and(|(local, _)| *local == id)
     }
 
+    /// Counts `bytes` of a write to node `id`, if that is in another zone.
+    pub(super) fn count_write(&self, id: u64, bytes: usize, topology: &Topology) {
+        if self.local.as_ref().is_some_and(|(local, _)| topology.crosses_zones(*local, id)) {
+            self.dialer.cross_zone_bytes().inc_by(bytes as u64);
+        }
+    }
+
     /// Node `id`, if `topology` have an address for it. A connection is made when the first call needs it.
     pub(super) fn get(&self, id: u64, topology: &Topology) -> Option<Arc<Peer>> {
         if let Some((_, local)) = self.local.as_ref().filter(|(local, _)| *local == id) {

@@ -33,6 +33,9 @@ impl PartitionRouter {
         let mut batches = BTreeMap::<Option<u64>, NodeBatch>::new();
         for (position, (to, frame)) in frames.into_iter().enumerate() {
             let node = self.candidate(to.partition, &topology, Consistency::Strong, 0);
+            if let Some(node) = node {
+                self.nodes.count_write(node, frame.len(), &topology);
+            }
             let batch = batches.entry(node).or_default();
             batch.positions.push(position);
             batch.frames.push((to, frame));
