@@ -9,6 +9,7 @@
 //! ```
 
 mod append;
+mod outages;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use super::nodes::Nodes;
 use super::reads::Consistency;
 use super::retry::RetryBudget;
 use crate::topology::{Topology, TopologyWatch};
+use outages::Outages;
 
 /// The pauses before the third and later calls; the second one follows at once.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(200));
@@ -36,6 +38,7 @@ pub(super) struct PartitionRouter {
     nodes: Nodes,
     budget: RetryBudget,
     discovery: LeaderDiscovery,
+    outages: Outages,
     /// How long to look for leaders.
     timeout: Duration,
 }
@@ -61,7 +64,7 @@ impl<T> Routed<T> {
 impl PartitionRouter {
     pub(super) fn new(topology: TopologyWatch, nodes: Nodes, timeout: Duration) -> Self {
         let (budget, discovery) = (RetryBudget::new(), LeaderDiscovery::default());
-        Self { topology, nodes, budget, discovery, timeout }
+        Self { topology, nodes, budget, discovery, outages: Outages::default(), timeout }
     }
 
     /// The current view of the cluster.

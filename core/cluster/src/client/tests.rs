@@ -2,6 +2,7 @@
 
 mod barrier;
 mod batches;
+mod outages;
 mod single;
 mod sources;
 

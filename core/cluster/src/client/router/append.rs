@@ -9,7 +9,8 @@ use futures::future::join_all;
 use model::PartitionId;
 use tokio::time::Instant;
 
-use super::PartitionRouter;
+use super::outages::Delivery;
+use super::{PartitionRouter, no_leader};
 use crate::client::node::{AppendOutcome, IngesterNode, NodeError};
 use crate::client::reads::Consistency;
 use crate::client::{AppendAck, Destination};
@@ -33,6 +34,8 @@ impl PartitionRouter {
         let mut batches = BTreeMap::<Option<u64>, NodeBatch>::new();
         for (position, (to, frame)) in frames.into_iter().enumerate() {
             let node = self.candidate(to.partition, &topology, Consistency::Strong, 0);
+            // Alone, so that it is refused or probes, and delays no batch.
+            let node = node.filter(|_| !self.outages.is_lost(to.partition, &topology));
             if let Some(node) = node {
                 self.nodes.count_write(node, frame.len(), &topology);
             }
@@ -98,7 +101,13 @@ impl PartitionRouter {
         let may_retry = started.elapsed() < self.timeout && (!is_lost || self.budget.spend());
         let settle = |(outcome, partition): (AppendOutcome, PartitionId)| {
             match &outcome {
-                Ok(_) => self.budget.earn(),
+                Ok(_) => {
+                    self.budget.earn();
+                    self.outages.note_stored(partition);
+                }
+                Err(NodeError::Lost(_)) if !may_retry => {
+                    self.outages.note_failed(&Delivery::new(partition, topology, started));
+                }
                 Err(NodeError::NotLeader { leader, .. }) => {
                     self.topology.update(|topology| topology.correct(partition, id, *leader));
                 }
@@ -112,12 +121,15 @@ impl PartitionRouter {
     }
 
     /// Appends one frame, with retries until a leader is found. A retry does not wait for a round.
+    /// Fails at once during an [outage](super::outages).
     async fn append(
         &self,
         to: Destination,
         frame: Bytes,
         is_retry: bool,
     ) -> Result<AppendAck, NodeError> {
+        let delivery = self.outages.admit(to.partition, &self.topology.current());
+        let delivery = delivery.ok_or_else(|| NodeError::Final(no_leader(&[to.partition])))?;
         let is_retry = AtomicBool::new(is_retry);
         let call = |node: Arc<dyn IngesterNode>, _| {
             let round_ms =
@@ -126,6 +138,11 @@ impl PartitionRouter {
             async move { node.append(to, frame).await }
         };
         let mut routed = self.call(vec![to.partition], Consistency::Strong, &call).await?;
-        routed.answers.pop().ok_or_else(|| NodeError::Final(routed.failure()))
+        let Some(ack) = routed.answers.pop() else {
+            self.outages.note_failed(&delivery);
+            return Err(NodeError::Final(routed.failure()));
+        };
+        self.outages.note_stored(to.partition);
+        Ok(ack)
     }
 }
