@@ -20,6 +20,8 @@
 //!
 //! `cargo xtask simulate --seeds 300` runs many; a seed that fails once is kept in
 //! `loadtest/reliability/seeds.txt` and runs in every test. [`crate::planted`] has bugs that it must find.
+//!
+//! `cargo xtask simulate --nodes 102` has no faults: it counts the messages, entries and syncs of one large cluster.
 
 mod air;
 mod ambush;
@@ -29,12 +31,14 @@ mod hasty_log;
 mod history;
 mod invariants;
 mod logs;
+mod meter;
 mod prometheus;
 mod promises;
 mod reader;
 mod rulers;
 mod running;
 mod schedule;
+mod senders;
 mod shape;
 mod site;
 mod source;
@@ -237,6 +241,20 @@ fn a_cluster_on_slow_disks_takes_writes_and_replaces_its_leader() {
                 && served.replaced_after < Duration::from_secs(20);
             assert!(is_well, "seed {seed}, {slow} of 3 disks are slow: {served:?}");
         }
+    }
+}
+
+#[test]
+fn entries_and_health_calls_are_bounded_in_a_large_cluster() {
+    let nodes = number("NODES").map(|nodes| usize::try_from(nodes).unwrap());
+    let counts = world::count(nodes.unwrap_or(12), say).unwrap();
+    say(&counts.to_string());
+    // The bounds are for twelve nodes. Without pacing, each of 150 requests a second can become an entry; and if all nodes
+    // ask each other for their health, each makes more than four calls a second.
+    if nodes.is_none() {
+        assert!(counts.unanswered == 0 && counts.request_rate > 40.0, "{counts}");
+        assert!((1.0..=45.0).contains(&counts.entry_rate), "{counts}");
+        assert!(counts.call_rate <= 2.5, "{counts}");
     }
 }
 

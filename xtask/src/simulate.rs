@@ -17,6 +17,8 @@ use crate::process::{listen, succeed};
 const SEEDS_TEST: &str = "simulation::clusters_that_suffer_lose_nothing";
 /// What looks whether planted bugs are found.
 const BUGS_TEST: &str = "simulation::planted_bugs_are_found";
+/// What counts the work of one large cluster.
+const COUNTS_TEST: &str = "simulation::entries_and_health_calls_are_bounded_in_a_large_cluster";
 
 /// Which simulations to run.
 #[derive(Debug, clap::Args)]
@@ -36,6 +38,9 @@ pub(crate) struct Simulate {
     /// Inject this bug, and report which seed finds it; `all` tries each in turn.
     #[arg(long, value_name = "NAME")]
     bug: Option<String>,
+    /// Inject no faults, and count the messages, log entries and syncs of one cluster with this many nodes.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(3..))]
+    nodes: Option<u16>,
 }
 
 /// What one simulation said.
@@ -68,6 +73,10 @@ impl Simulate {
         let program = cargo.shipped()?.unit_tests("ingester")?;
         if let Some(bug) = &self.bug {
             return self.find(&program, bug);
+        }
+        if let Some(nodes) = self.nodes {
+            let mut command = self.command(&program, COUNTS_TEST);
+            return succeed(command.env("VARVE_SIMULATE_NODES", nodes.to_string()));
         }
         let first = self.first.unwrap_or_else(|| now_ms() / 1_000 % 1_000_000_000);
         let first = first | u64::from(self.no_archive);

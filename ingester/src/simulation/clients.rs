@@ -12,6 +12,7 @@ use archive::store::ArchiveStore;
 use bytes::Bytes;
 use chassis::Context;
 use chassis::grpc::Dialer;
+use chassis::network::Network;
 use cluster::client::follow;
 use cluster::{
     AppendAck, ClusterClient, FrameBuilder, FrameRef, IngesterClient, PartitionRoute, RejectReason,
@@ -91,8 +92,16 @@ pub(super) async fn write(id: usize, seed: u64, shared: Shared) -> turmoil::Resu
 
 /// A client of the cluster, once a node answers.
 pub(super) async fn connect(peers: &[String]) -> (ClusterClient, RoutingTableWatch) {
+    connect_through(peers, Arc::new(Air)).await
+}
+
+/// As [`connect`], through `network`.
+pub(super) async fn connect_through(
+    peers: &[String],
+    network: Arc<dyn Network>,
+) -> (ClusterClient, RoutingTableWatch) {
     let context = Context::new(Arc::new(SimulatedClock::default()));
-    let dialer = Dialer::new(context.tasks, None).through(Some(Arc::new(Air)));
+    let dialer = Dialer::new(context.tasks, None).through(Some(network));
     loop {
         if let Ok((routes, topology)) = follow(peers, &dialer).await {
             let client = ClusterClient::new(routes.clone(), topology, None, dialer);

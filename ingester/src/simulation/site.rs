@@ -1,13 +1,16 @@
 //! What a simulated node stands on: a disk that outlives its process, a clock, and a process now and then, with an
 //! ingester and a gateway as `node` has them.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use archive::store::ArchiveStore;
+use chassis::network::Network;
 use chassis::server::{self, Server};
 use chassis::{Context, Readiness};
+use cluster_archive::ProcessArchive;
 use consensus::Storage;
 use consensus::repair::delete_orphans;
 use consensus::simulation::{MemoryLog, Stalls};
@@ -23,6 +26,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::air::Air;
 use super::forgetful::ForgetfulState;
 use super::hasty_log::{HastyLog, forget_last_entries};
+use super::meter::Meter;
 use super::running::Running;
 use super::shape::Shape;
 use super::store::{RETENTION, compact};
@@ -35,6 +39,8 @@ use crate::role::Ingester;
 
 /// When every simulation begins, in milliseconds since the Unix epoch.
 pub(super) const EPOCH_MS: i64 = 1_700_000_000_000;
+/// Metered nodes are in so many zones, in turn.
+pub(super) const ZONES: usize = 3;
 /// Where nodes listen to each other.
 const PORT: u16 = 9095;
 /// Where they listen to everybody else.
@@ -66,6 +72,10 @@ pub(super) struct Site {
     clock: Arc<SimulatedClock>,
     /// How long a sync takes, in microseconds: something between the two.
     sync_us: Arc<Mutex<(u64, u64)>>,
+    syncs: Arc<AtomicU64>,
+    network: Arc<dyn Network>,
+    /// Whether the process checks the cluster's health.
+    checks_health: bool,
     pub(super) stalls: Stalls,
     is_full: Arc<AtomicBool>,
     /// The runtime of the last process.
@@ -139,6 +149,9 @@ impl Site {
             disk: Mutex::default(),
             clock: Arc::default(),
             sync_us: Arc::new(Mutex::new((SYNC_US_MIN, 2_000))),
+            syncs: Arc::default(),
+            network: Arc::new(Air),
+            checks_health: false,
             stalls: Stalls::default(),
             is_full: Arc::default(),
             runtime: Mutex::default(),
@@ -151,13 +164,29 @@ impl Site {
         })
     }
 
+    /// As [`Site::new`], for a node whose work is counted: it has a zone, a health check, and the intervals and the
+    /// feature level of a real node.
+    pub(super) fn metered(at: usize, shape: Shape, seed: u64, meter: Meter) -> Arc<Self> {
+        let site = Arc::into_inner(Self::new(at, shape, seed, None)).expect("it is not shared");
+        let ClusterConfig { replace_after, loss_memory, .. } = ClusterConfig::default();
+        let cluster = ClusterConfig {
+            zone: Some(format!("zone-{}", at % ZONES)),
+            replace_after,
+            loss_memory,
+            starts_at_founders_level: true,
+            ..site.config.cluster.clone()
+        };
+        let config = Config { partitions: shape.partitions, cluster, ..Config::default() };
+        Arc::new(Self { config, network: Arc::new(meter), checks_health: true, ..site })
+    }
+
     /// The process, from its start until it is killed.
     pub(super) async fn run(self: Arc<Self>) -> turmoil::Result {
         let (stop, stopped) = oneshot::channel();
         *self.stop.lock() = Some(stop);
         *self.runtime.lock() = Some(Handle::current());
         let mut context = Context::new(Arc::<SimulatedClock>::clone(&self.clock));
-        context.network = Some(Arc::new(Air));
+        context.network = Some(Arc::clone(&self.network));
         let Platter { log, state } = self.disk.lock().clone();
         delete_orphans(&*log, &*state, lacks_nothing)?;
         if planted::has(Bug::LastForgotten) {
@@ -165,8 +194,9 @@ impl Site {
         }
         let start = self.starts.fetch_add(1, Ordering::Relaxed);
         let mut dice = SmallRng::seed_from_u64(self.seed ^ (start << 32));
-        let sync_us = Arc::clone(&self.sync_us);
+        let (sync_us, syncs) = (Arc::clone(&self.sync_us), Arc::clone(&self.syncs));
         let sync_time = move || {
+            syncs.fetch_add(1, Ordering::Relaxed);
             let (shortest, longest) = *sync_us.lock();
             Duration::from_micros(dice.random_range(shortest..=longest))
         };
@@ -180,6 +210,9 @@ impl Site {
         let started =
             Ingester::start_on(storage, None, config, &context, measure, readiness.clone());
         let ingester = started.await?;
+        if self.checks_health {
+            Box::pin(check_health(&ingester, &context, &readiness)).await;
+        }
         let settings = gateway::Config::default();
         server.install(Gateway::new(settings, &context, ingester.client())?.router());
         readiness.ready();
@@ -233,6 +266,11 @@ impl Site {
     /// Partitions that were split, or are being split, because this node was told so.
     pub(super) fn splits(&self) -> usize {
         self.splits.load(Ordering::Relaxed)
+    }
+
+    /// How often its log was synced.
+    pub(super) fn syncs(&self) -> u64 {
+        self.syncs.load(Ordering::Relaxed)
     }
 
     /// The ingester, while it runs.
@@ -305,6 +343,14 @@ impl Site {
     pub(super) fn set_clock_off_by_ms(&self, off_by_ms: i64) {
         self.clock.off_by_ms.store(off_by_ms, Ordering::Relaxed);
     }
+}
+
+/// Starts the health check of a process without an archive.
+async fn check_health(ingester: &Ingester, context: &Context, readiness: &Readiness) {
+    let config = archive::store::Config::default();
+    let archive = ProcessArchive::open(&config, Path::new("unused"), false, context);
+    let archive = archive.expect("there is no store to open");
+    ingester.health_monitor(&archive, context, readiness).start().await;
 }
 
 /// Gives an order until it is not refused any more: partitions move, and nodes do not answer. Tells whether it has

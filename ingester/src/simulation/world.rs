@@ -5,6 +5,7 @@
 //! ```
 
 mod archived;
+mod counts;
 mod deaf;
 mod faults;
 mod probe;
@@ -42,6 +43,7 @@ use super::site::{EPOCH_MS, Site, gateways, peers};
 use super::source::SampleTime;
 use super::store::SharedStore;
 
+pub(super) use counts::count;
 pub(super) use deaf::deafen_a_leader;
 pub(super) use ruled::rule_while_leaders_fail;
 pub(super) use scenarios::Scenario;
@@ -189,6 +191,11 @@ impl World<'_> {
     }
 
     fn form(&mut self) -> Result<(), String> {
+        self.start_nodes();
+        self.until("form", Self::is_whole)
+    }
+
+    fn start_nodes(&mut self) {
         self.note(&format!("{:?}", self.shape));
         for (site, life) in self.sites.iter().zip(&self.lives) {
             let software = Arc::clone(site);
@@ -198,7 +205,6 @@ impl World<'_> {
                 self.sim.crash(site.name.clone());
             }
         }
-        self.until("form", Self::is_whole)
     }
 
     /// Waits until the cluster takes what each writer has from now on.
