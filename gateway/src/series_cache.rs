@@ -322,12 +322,15 @@ impl SeriesCache {
         }
         let now = Instant::now();
         let old_end = self.relearned.lock().old_refs_end(position, now);
-        let (mut evicted, mut relearned, mut end) = (0, 0, 0);
+        let (mut evicted, mut relearned, mut end) = (0, 0_u64, 0_u32);
         for (print, series) in learned {
             let mut table = self.shards[print.shard()].write();
             evicted += table.sweep(now, newest_ms);
             table.insert(print.key(), SeriesLocation { position, series });
-            relearned += u64::from(series.0 < old_end);
+            if series.0 < old_end {
+                table.count_return();
+                relearned += 1;
+            }
             end = series.0.saturating_add(1).max(end);
         }
         if usize::from(position) < routes.partitions.len() {

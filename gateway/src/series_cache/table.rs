@@ -2,7 +2,8 @@
 //! has asked for in a while.
 //!
 //! Behind a load balancer, each of 100 gateways sees a series every 25 minutes, at random. So idle entries stay for up to two hours,
-//! but only while the table has room and they do not far outnumber the entries in use. Otherwise the oldest ones go first.
+//! but only while many series return after being idle, which those that have ended never do. The oldest ones go first if the table
+//! is crowded, or if they far outnumber the entries in use.
 //!
 //! A slot has 20 bytes and a table is between 64 % and 80 % full, so an entry costs 25 to 31 bytes.
 //! (A power-of-two table would need up to twice that, at the worst moment.) A key's home is its
@@ -11,7 +12,7 @@
 //! A full table keeps what it has. Series come in cycles, so the entry that has waited longest is the next one that is needed:
 //! making room for each newcomer left a table with four fifths of the series a quarter of its hits.
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 
 use model::{SeriesRef, TimestampMs};
 use tokio::time::Instant;
@@ -34,6 +35,9 @@ const IDLE_INTERVALS_MAX: u8 = 12;
 /// The most entries that a sweep keeps for each one with a hit since the last sweep. It bounds the memory under churn.
 const KEPT_PER_HIT_MAX: usize = 4;
 
+/// A sweep keeps idle entries only if at least one of this many series in use has returned. That holds from about 20 gateways on.
+const IN_USE_PER_RETURN_MAX: usize = 8;
+
 /// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct Table {
@@ -43,6 +47,8 @@ pub(super) struct Table {
     timer: SweepTimer,
     /// Whether the last sweep may have kept idle entries.
     has_idle: bool,
+    /// Series that have returned since the last sweep: hits of idle entries, and series that were learned again.
+    returns: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
@@ -58,7 +64,8 @@ struct Slot {
 impl Table {
     pub(super) const fn new(entries_max: usize, next_sweep: Instant) -> Self {
         let timer = SweepTimer::new(next_sweep);
-        Self { slots: Vec::new(), entries: 0, entries_max, timer, has_idle: false }
+        let returns = AtomicUsize::new(0);
+        Self { slots: Vec::new(), entries: 0, entries_max, timer, has_idle: false, returns }
     }
 
     /// Brings the slots where `key` would be into the CPU's cache. They lie in two or three of its lines, and to wait
@@ -75,10 +82,19 @@ impl Table {
         if !slot.is_used {
             return None;
         }
-        if slot.sweeps.load(Ordering::Relaxed) != 0 {
+        let sweeps = slot.sweeps.load(Ordering::Relaxed);
+        if sweeps != 0 {
             slot.sweeps.store(0, Ordering::Relaxed);
+            if sweeps > 1 {
+                self.count_return();
+            }
         }
         Some(SeriesLocation { position: slot.position, series: SeriesRef(slot.series) })
+    }
+
+    /// Counts a series that would be missed unless idle entries stay.
+    pub(super) fn count_return(&self) {
+        self.returns.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Replaces, or inserts if there is room.
@@ -153,6 +169,7 @@ impl Table {
             self.rebuild((kept * 3 / 2).max(SLOTS_MIN), stays);
         }
         if is_due {
+            *self.returns.get_mut() = 0;
             for slot in &mut self.slots {
                 *slot.sweeps.get_mut() += u8::from(slot.is_used);
             }
@@ -167,6 +184,9 @@ impl Table {
             by_sweeps[usize::from(slot.sweeps.load(Ordering::Relaxed))] += 1;
         }
         let mut kept = by_sweeps[0];
+        if self.returns.load(Ordering::Relaxed) < kept.div_ceil(IN_USE_PER_RETURN_MAX) {
+            return 0;
+        }
         let kept_max = (kept * KEPT_PER_HIT_MAX).min(self.crowded_from());
         for intervals in 1..IDLE_INTERVALS_MAX {
             kept += by_sweeps[usize::from(intervals)];

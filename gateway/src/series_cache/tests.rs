@@ -210,14 +210,14 @@ async fn a_cache_that_is_too_small_knows_as_many_series_as_it_has_room_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_churn_the_cache_stays_bounded_and_relearns_nothing() {
+async fn with_churn_the_cache_has_the_series_of_the_last_minutes() {
     let routes = routes(1, &[1, 1]);
     let cache = SeriesCache::new(1_000_000, Arc::clone(&routes));
     write(&cache, &routes, 0..1_000);
     for ended in (1..100).map(|minute| minute * 200) {
         tokio::time::advance(Duration::from_mins(1)).await;
         assert_eq!(write(&cache, &routes, ended..ended + 1_000), 800);
-        assert!(cache.size().entries <= 16_000, "{:?}", cache.size());
+        assert!(cache.size().entries <= 1_000 + 21 * 200, "{:?}", cache.size());
     }
     assert_eq!(cache.relearned(), 0);
 }

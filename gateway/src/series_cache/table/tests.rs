@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest};
+use proptest::prelude::{
+    Just, Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest,
+};
 
 use super::*;
 use crate::series_cache::sweep_timer::SWEEP_INTERVAL;
@@ -22,6 +24,7 @@ fn key(i: u32) -> Key {
 enum Step {
     Insert(u32, u16, u32),
     Find(u32),
+    Relearn,
     Forget(u16),
     Wait(Duration),
 }
@@ -30,6 +33,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => (0..400_u32, 0..4_u16, any::<u32>()).prop_map(|(k, p, s)| Step::Insert(k, p, s)),
         6 => (0..400_u32).prop_map(Step::Find),
+        2 => Just(Step::Relearn),
         1 => (0..4_u16).prop_map(Step::Forget),
         1 => (0..8_u64).prop_map(|minutes| Step::Wait(Duration::from_mins(minutes))),
     ]
@@ -57,6 +61,7 @@ proptest! {
                     prop_assert_eq!(table.find(key(k)), model.get(&k).copied());
                     sweeps.insert(k, 0);
                 }
+                Step::Relearn => table.count_return(),
                 Step::Forget(position) => {
                     table.retain(|p| p != position);
                     model.retain(|_, location| location.position != position);
@@ -139,6 +144,7 @@ fn an_idle_entry_stays_for_two_hours_unless_its_room_is_needed() {
         table.insert(key(0), location(0, 0));
         for sweep in 0..sweeps {
             table.insert(key(1), location(0, 1));
+            table.count_return();
             table.sweep(start + SWEEP_INTERVAL * sweep, None);
         }
         table
@@ -150,4 +156,23 @@ fn an_idle_entry_stays_for_two_hours_unless_its_room_is_needed() {
         table.insert(key(i), location(0, i));
     }
     assert!((0..9).all(|i| table.find(key(i)).is_some() == (i > 0)));
+}
+
+#[test]
+fn idle_entries_stay_only_while_series_return() {
+    let start = Instant::now();
+    let mut table = Table::new(1_000, start);
+    for i in 0..100 {
+        table.insert(key(i), location(0, i));
+    }
+    assert_eq!(table.sweep(start, None), 0);
+    // The series in use, how many of them are learned again, and how many entries the sweep forgets.
+    let intervals = [(0..80, 10, 0), (10..90, 0, 0), (1..81, 0, 20)];
+    for (sweep, (in_use, relearned, evicted)) in (1_u32..).zip(intervals) {
+        assert_eq!(in_use.filter_map(|i| table.find(key(i))).count(), 80);
+        for _ in 0..relearned {
+            table.count_return();
+        }
+        assert_eq!(table.sweep(start + SWEEP_INTERVAL * sweep, None), evicted, "{sweep}");
+    }
 }
