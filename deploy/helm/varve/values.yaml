@@ -20,9 +20,9 @@ ingester:
 # Gateways accept writes and scrape targets.
 gateway:
   replicas: 2
-  # ClientIP keeps each sender on one gateway, whose cache then has its series. None spreads even a single sender, or senders
-  # that share an address. By default, ClientIP with more than 8 replicas and no ingress, and otherwise None.
-  sessionAffinity: ""
+  # ClientIP keeps each sender on one gateway, whose cache then has its series. It helps with more than about 8 replicas, unless
+  # senders share an address or one is too much for a gateway.
+  sessionAffinity: None
   resources:
     requests: {cpu: 500m, memory: 1Gi}
     limits: {memory: 1Gi}

@@ -81,14 +81,11 @@ fn ingesters_share_a_node_only_if_that_is_allowed() {
 }
 
 #[test]
-fn senders_are_pinned_only_to_many_gateways_without_an_ingress() {
+fn senders_are_pinned_to_gateways_only_on_request() {
     for (values, expected) in [
-        ("gateway: {replicas: 8}", "None"),
-        ("gateway: {replicas: 9}", "ClientIP"),
-        ("gateway: {replicas: 9, sessionAffinity: null}", "ClientIP"),
-        ("gateway: {replicas: 9, sessionAffinity: None}", "None"),
+        ("gateway: {replicas: 20}", "None"),
+        ("gateway: {sessionAffinity: null}", "None"),
         ("gateway: {sessionAffinity: ClientIP}", "ClientIP"),
-        ("{gateway: {replicas: 9}, ingress: {enabled: true}}", "None"),
     ] {
         let release = Release::render(values);
         let affinity = |name: &str| &release.object("Service", name)["spec"]["sessionAffinity"];

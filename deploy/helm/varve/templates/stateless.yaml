@@ -39,9 +39,7 @@ metadata:
 spec:
   selector: {{- include "varve.selector" $part | nindent 4 }}
   {{- if eq $component "gateway" }}
-  {{- /* Few gateways see each series often enough. An ingress controller may hide all senders behind its address. */}}
-  {{- $pins := and (gt (int $.Values.gateway.replicas) 8) (not $.Values.ingress.enabled) }}
-  sessionAffinity: {{ $.Values.gateway.sessionAffinity | default (ternary "ClientIP" "None" $pins) }}
+  sessionAffinity: {{ $.Values.gateway.sessionAffinity | default "None" }}
   {{- end }}
   ports:
     - {name: api, port: 9009, targetPort: api}
