@@ -86,7 +86,9 @@ impl AppendStream {
     ) -> Result<Vec<pb::FrameReply>, StreamEnd> {
         let session = self.session();
         let (reply, replied) = oneshot::channel();
-        let id = session.update(|state| {
+        let is_paced = batch.frames.first().is_some_and(|frame| frame.round_ms > 0);
+        let id = {
+            let mut state = session.0.lock();
             if let Some(end) = &state.end {
                 return Err(end.clone());
             }
@@ -94,9 +96,14 @@ impl AppendStream {
             state.next_id += 1;
             state.unsent.insert(id, pb::AppendBatch { id, ..batch });
             state.waiting.insert(id, reply);
-            Ok(id)
-        })?;
+            id
+        };
         let _pending = PendingBatch { session: &session, id };
+        if is_paced {
+            // The other requests of the round are separate tasks, and tokio would run the writer before them.
+            tokio::task::yield_now().await;
+        }
+        session.wake_writer();
         replied.await.unwrap_or_else(|_| Err(closed()))
     }
 
@@ -170,6 +177,16 @@ impl Session {
         result
     }
 
+    /// Wakes the writer, unless it has already taken all batches.
+    fn wake_writer(&self) {
+        let mut state = self.0.lock();
+        let writer = if state.unsent.is_empty() { None } else { state.writer.take() };
+        drop(state);
+        if let Some(writer) = writer {
+            writer.wake();
+        }
+    }
+
     /// Whether a new batch belongs to this session, rather than to a new one.
     fn is_current(&self) -> bool {
         match self.0.lock().end {
@@ -228,11 +245,31 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn a_canceled_batch_is_not_kept() {
+    fn unconnected() -> AppendStream {
         let tasks = Tasks::new();
         let channel = grpc::Dialer::new(tasks.clone(), None).channel("127.0.0.1:1").unwrap();
-        let stream = AppendStream::new(Calls::new(channel), tasks);
+        AppendStream::new(Calls::new(channel), tasks)
+    }
+
+    #[tokio::test]
+    async fn only_a_paced_batch_yields_before_it_wakes_the_writer() {
+        for (round_ms, expected) in [(0, [true, true]), (40, [false, true])] {
+            let stream = unconnected();
+            let session = stream.session();
+            session.0.lock().writer = Some(Waker::noop().clone());
+            let frames = vec![pb::AppendRequest { round_ms, ..pb::AppendRequest::default() }];
+            let batch = pb::AppendBatch { frames, ..pb::AppendBatch::default() };
+            let mut sending = Box::pin(stream.send(batch));
+            for is_woken in expected {
+                assert!((&mut sending).now_or_never().is_none());
+                assert_eq!(session.0.lock().writer.is_none(), is_woken);
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_canceled_batch_is_not_kept() {
+        let stream = unconnected();
         let held = || {
             let session = stream.session();
             let state = session.0.lock();
