@@ -9,8 +9,9 @@
 //! Refused writes and a lost quorum are problems of every process, also of one without an ingester: its rules read the same
 //! partitions.
 //!
-//! A node is ready once each partition with a replica on it has had a quorum since its start, and these replicas have caught up.
-//! A process without replicas needs a quorum of any partition, and a [`replacement`] also needs its replicas.
+//! A node is ready once each partition with a replica on it has had a quorum since its start, and these replicas have caught up,
+//! for which it waits a limited time. A process without replicas needs a quorum of any partition, and a [`replacement`] also needs
+//! its replicas.
 //! It stays ready when a quorum is lost later: all processes would leave their load balancer at once, and clients would get
 //! neither the reason nor stale reads.
 
@@ -40,7 +41,7 @@ use crate::gate::Gate;
 use crate::partitions::LocalPartitions;
 use crate::status::NodeStatus;
 use crate::status::overview::OverviewWatch;
-use verdict::{Verdict, catching_up, without_quorum};
+use verdict::{Verdict, without_quorum};
 
 /// Between two checks.
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -201,7 +202,8 @@ impl HealthMonitor {
             return awaited;
         }
         // The watched overview does not follow the progress of replicas.
-        catching_up(&status.overview().await, health.node)
+        let overview = status.overview().await;
+        self.verdict.awaited_catch_up(&overview, health.node)
     }
 
     /// As [`HealthMonitor::check_node`], for a process without an ingester.

@@ -16,6 +16,9 @@ const QUORUM_GRACE: Duration = Duration::from_secs(5);
 const ARCHIVE_GRACE: Duration = Duration::from_secs(10);
 /// How long no ruler may run before that is a problem. It takes a few seconds to start, or to find a new leader.
 const RULER_GRACE: Duration = Duration::from_secs(8);
+/// How long a node waits for its replicas to catch up. One that is too slow for the load, or that its leaders cannot reach, would
+/// otherwise never be ready, and block the rollout that repairs it.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 /// The most partitions that a message names.
 const NAMED_MAX: usize = 8;
 /// The remedy for a quorum that is permanently lost.
@@ -28,6 +31,8 @@ pub(super) struct Verdict {
     problems: Problems,
     /// The partitions that have had a quorum since the process started.
     seen: BTreeSet<u32>,
+    /// When the node began to wait for its replicas to catch up.
+    catch_up_started: Option<Instant>,
     writes: Condition,
     quorum: Condition,
     archive: Condition,
@@ -53,6 +58,7 @@ impl Verdict {
         Self {
             problems,
             seen: BTreeSet::new(),
+            catch_up_started: None,
             writes: Condition::new(ProblemKind::WritesRefused, Duration::ZERO),
             quorum: Condition::new(ProblemKind::QuorumLost, QUORUM_GRACE),
             archive: Condition::new(ProblemKind::ArchiveFailing, ARCHIVE_GRACE),
@@ -94,6 +100,12 @@ impl Verdict {
         (!unseen.is_empty()).then(|| {
             format!("waiting for a quorum for {}; {}", partitions(&unseen), remedy(overview))
         })
+    }
+
+    /// What `node` waits for while its replicas catch up, for at most [`CATCH_UP_TIMEOUT`] from the first call.
+    pub(super) fn awaited_catch_up(&mut self, overview: &Overview, node: u64) -> Option<String> {
+        let started = *self.catch_up_started.get_or_insert_with(Instant::now);
+        catching_up(overview, node).filter(|_| started.elapsed() < CATCH_UP_TIMEOUT)
     }
 
     /// Passes on the problems of all processes, except the kinds that this one judges by its own view.
@@ -193,7 +205,7 @@ pub(super) fn without_quorum(overview: &Overview) -> Vec<u32> {
 }
 
 /// What `node` waits for while its replicas are behind their leaders. It does not wait for those that cannot catch up.
-pub(super) fn catching_up(overview: &Overview, node: u64) -> Option<String> {
+fn catching_up(overview: &Overview, node: u64) -> Option<String> {
     if overview.nodes.iter().any(|it| it.node == node && it.shortage.is_some()) {
         return None;
     }
@@ -355,6 +367,18 @@ mod tests {
         assert_eq!(awaited(&[1], &[0]), None);
         assert!(awaited(&[1], &[0, 1]).unwrap().contains("for partition 1;"));
         assert_eq!(awaited(&[0], &[0, 1]), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_wait_for_replicas_to_catch_up_is_bounded() {
+        for state in [ReplicaState::Lags, ReplicaState::Silent] {
+            let (mut verdict, mut overview) = (Verdict::new(Problems::default()), moving());
+            overview.partitions[1].replicas[1].state = state;
+            for is_waiting in [true, true, false] {
+                assert_eq!(verdict.awaited_catch_up(&overview, 1).is_some(), is_waiting);
+                tokio::time::advance(CATCH_UP_TIMEOUT / 2).await;
+            }
+        }
     }
 
     #[test]
