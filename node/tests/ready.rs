@@ -4,6 +4,8 @@
 mod configuration;
 #[path = "ready/founders.rs"]
 mod founders;
+#[path = "ready/lost_partition.rs"]
+mod lost_partition;
 #[path = "ready/replacement.rs"]
 mod replacement;
 #[path = "ready/succession.rs"]
