@@ -11,7 +11,7 @@ use testkit::wait::await_some;
 use super::free_addresses;
 use super::victoria_metrics::VictoriaMetricsCluster;
 use crate::nodes::{Nodes, trust};
-use crate::overview::Overview;
+use crate::overview::{Overview, REPLICAS};
 use crate::server::{Product, ServerProcess};
 
 /// Longest wait for every node of a new cluster to be ready.
@@ -23,6 +23,14 @@ pub(crate) struct Topology {
     pub(crate) nodes: usize,
     /// None for the default.
     pub(crate) partitions: Option<u32>,
+}
+
+/// How the nodes of a Varve cluster are connected.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Interconnect {
+    pub(crate) is_tls: bool,
+    /// Whether the nodes are assigned in turn to as many zones as a partition has replicas.
+    pub(crate) has_zones: bool,
 }
 
 /// Its processes are killed when it is dropped.
@@ -41,7 +49,7 @@ impl Deployment {
         product: Product,
         program: &Path,
         topology: Topology,
-        is_tls: bool,
+        interconnect: Interconnect,
         folder: &Path,
         flags: &[&str],
     ) -> anyhow::Result<Self> {
@@ -57,9 +65,17 @@ impl Deployment {
             node.start()?;
             return Ok(Self::Single(node));
         }
+        let Interconnect { is_tls, has_zones } = interconnect;
         let (trust, addresses) = (trust(program, folder, is_tls)?, free_addresses(topology.nodes)?);
         flags.push(&trust);
-        let nodes = Nodes::start(program, folder, &addresses, &addresses, &flags, None)?;
+        let mut nodes = Nodes::prepare(program, folder, &addresses, &addresses, &flags, None)?;
+        if has_zones {
+            for node in 0..topology.nodes {
+                let zone = format!("zone-{}", node % REPLICAS);
+                nodes.at(node).set_variable("VARVE_CLUSTER_ZONE", zone);
+            }
+        }
+        nodes.start_those_that_are_down()?;
         let is_ready = |url: &String| {
             QueryClient::new(url).get("/-/ready", &[]).is_ok_and(|(status, _)| status == 200)
         };

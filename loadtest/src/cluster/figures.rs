@@ -105,6 +105,9 @@ pub(super) fn table(all: &[ClusterFigures]) -> Table {
     add_loads(&mut table, all, "Write p99, ms", Better::Less, |it| it.write_p99_ms);
     add_loads(&mut table, all, "Rate kept, %", Better::Neither, |it| it.kept_percent as f64);
     add_counts(&mut table, all, "Series cache misses, %", |_, it| it.cache_miss_percent);
+    add_counts(&mut table, all, "Cross-zone bytes per sample", |_, it| {
+        it.cross_zone_bytes_per_sample
+    });
     for (at, (event, _)) in EVENTS.into_iter().enumerate() {
         let name = format!("{event} per node and second");
         add_counts(&mut table, all, &name, |_, it| it.events[at]);
@@ -213,6 +216,7 @@ mod tests {
     fn cluster(product: Product, nodes: usize, cpu_us: Option<f64>) -> ClusterFigures {
         let figures = cpu_us.map(|cpu_us_per_sample| LoadFigures {
             cpu_us_per_sample,
+            cross_zone_bytes_per_sample: (product == Product::Varve).then_some(24.0),
             events: [(!product.is_peer()).then_some(5.0), None, None, None, None],
             ..LoadFigures::default()
         });
@@ -249,6 +253,7 @@ mod tests {
             "| CPU per sample, 3 nodes at 50 k/s each ÷ 1 node at 50 k/s | – | 8.00 | 2.00 | 0.25 | – | – |",
             "| Idle, % of a core per node: 3 nodes | 10.0 | 10.0 | 10.0 | 1.00 | 1.00 | – |",
             "| Idle, % of a core on the median node: 3 nodes | 5.00 | 5.00 | 5.00 | 1.00 | 1.00 | – |",
+            "| Cross-zone bytes per sample: 3 nodes at 50 k/s each | – | – | 24.0 | – | – | – |",
             "| Write requests per node and second: 1 node at 50 k/s | – | 5.00 | 5.00 | 1.00 | – | – |",
             "| CPU per sample, 1 node at 50 k/s ÷ before | ≤ 1 | 2.000, **not met** |",
             "| CPU per sample, 3 nodes at 50 k/s each ÷ before | ≤ 1 | 0.500, met |",

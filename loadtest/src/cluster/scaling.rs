@@ -11,7 +11,7 @@ use anyhow::ensure;
 use clap::{Args, ValueEnum, value_parser};
 use testkit::clock::{Stopwatch, pause};
 
-use super::deployment::{Deployment, Topology};
+use super::deployment::{Deployment, Interconnect, Topology};
 use super::figures::{
     self, ClusterFigures, HIGH_RATE, IN_PHASE, IdleFigures, LOW_RATE, LOWEST_RATE,
     default_topology, load_name,
@@ -70,6 +70,9 @@ pub(super) struct ScalingArgs {
     /// Send each request to a random gateway, as a load balancer does, instead of the sender's own.
     #[arg(long)]
     random_gateways: bool,
+    /// Spread the nodes of Varve's clusters over three zones, and show the bytes per sample that are sent between zones.
+    #[arg(long)]
+    zones: bool,
     /// Decides the senders' targets, the times of their requests, and random gateways.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -111,7 +114,7 @@ struct Scenario {
 /// A run in progress.
 struct Run<'a> {
     args: &'a ScalingArgs,
-    is_tls: bool,
+    interconnect: Interconnect,
     report: Report,
     failures: Vec<String>,
 }
@@ -129,7 +132,9 @@ impl ScalingArgs {
         // With random gateways, each shard has a connection to each node.
         rlimit::increase_nofile_limit(u64::MAX)?;
         let scenarios = scenarios(&self.nodes, &self.rows);
-        let mut run = Run { args: self, is_tls, report: Report::default(), failures: Vec::new() };
+        let interconnect = Interconnect { is_tls, has_zones: self.zones };
+        let mut run =
+            Run { args: self, interconnect, report: Report::default(), failures: Vec::new() };
         let mut all = Vec::new();
         for round in 1..=self.rounds {
             for scenario in &scenarios {
@@ -225,9 +230,9 @@ impl Run<'_> {
         let name = format!("{product}, {topology}");
         self.report.tell(&format!("{name}: starting"))?;
         let folder = tempfile::tempdir()?;
-        let flags = ["--tenancy.enabled"];
+        let (interconnect, flags) = (self.interconnect, ["--tenancy.enabled"]);
         let cluster =
-            Deployment::start(product, program, topology, self.is_tls, folder.path(), &flags)?;
+            Deployment::start(product, program, topology, interconnect, folder.path(), &flags)?;
         self.report.tell(&format!("{name}: ready, pids {}", cluster.pid_list()?))?;
         let is_balanced = cluster.await_balance(Duration::from_secs(self.args.balance_s))?;
         if let Some(is_balanced) = is_balanced {

@@ -73,6 +73,8 @@ pub(super) struct LoadFigures {
     pub(super) kept_percent: usize,
     pub(super) query_ms: f64,
     pub(super) cache_miss_percent: Option<f64>,
+    /// None without zones.
+    pub(super) cross_zone_bytes_per_sample: Option<f64>,
     /// Each of [`EVENTS`] per node and second, if the servers count it.
     pub(super) events: [Option<f64>; EVENTS.len()],
 }
@@ -128,12 +130,16 @@ impl SteadyLoad {
         let (write_p99_ms, kept_percent) = punctuality(&timings, &window, end);
         let node_seconds =
             window.end.saturating_sub(window.start).as_secs_f64() * urls.len() as f64;
+        let samples = acked as f64 * f64::from(SAMPLES_PER_REQUEST);
+        let cross_zone_bytes = counters.sum("varve_ingester_cross_zone_sent_bytes_total");
         Ok(LoadFigures {
-            cpu_us_per_sample: cpu_seconds * 1e6 / (acked as f64 * f64::from(SAMPLES_PER_REQUEST)),
+            cpu_us_per_sample: cpu_seconds * 1e6 / samples,
             write_p99_ms,
             kept_percent,
             query_ms: query_ms(cluster, &senders[0], last_ms)?,
             cache_miss_percent: cache_miss_percent(&counters),
+            cross_zone_bytes_per_sample: (cross_zone_bytes > 0.0)
+                .then_some(cross_zone_bytes / samples),
             events: EVENTS.map(|(_, metric)| Some(counters.find(metric)? / node_seconds)),
         })
     }
@@ -173,7 +179,7 @@ impl SteadyLoad {
     }
 }
 
-/// The latency of a query of one series, in a cluster that has got a single request.
+/// The latency of a query of one series, in a cluster that has received a single write request.
 pub(super) fn quiet_query_ms(cluster: &Deployment, seed: u64) -> anyhow::Result<f64> {
     let urls = cluster.write_urls();
     let plan = SenderPlan {
@@ -184,8 +190,8 @@ pub(super) fn quiet_query_ms(cluster: &Deployment, seed: u64) -> anyhow::Result<
         has_random_gateways: false,
     };
     let mut senders = [plan.sender(0, "large", 0..1)?];
-    let created_ms = create(cluster, &mut senders, 1)?;
-    query_ms(cluster, &senders[0], created_ms)
+    create(cluster, &mut senders, 1)?;
+    query_ms(cluster, &senders[0], now_ms())
 }
 
 /// Sends the first sample of each series as fast as possible, and returns its timestamp.

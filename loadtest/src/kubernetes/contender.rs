@@ -15,7 +15,7 @@ use super::dataset::{Batching, Content, Dataset};
 use super::queries::Query;
 use crate::archive::verdict;
 use crate::background::{self, CHECKPOINT_WAIT};
-use crate::cluster::deployment::{Deployment, Topology};
+use crate::cluster::deployment::{Deployment, Interconnect, Topology};
 use crate::peers::table::{Better, Table};
 use crate::report::Report;
 use crate::server::{Product, ServerProcess, allocated_bytes};
@@ -60,9 +60,10 @@ impl Entrant<'_> {
     fn deploy(self, folder: &Path) -> anyhow::Result<Deployment> {
         if self.nodes > 1 {
             let topology = Topology { nodes: self.nodes, partitions: None };
-            let (product, flags) = (self.product, [NO_RESULT_CACHE]);
+            let (product, plain, flags) =
+                (self.product, Interconnect::default(), [NO_RESULT_CACHE]);
             let cluster =
-                Deployment::start(product, self.program, topology, false, folder, &flags)?;
+                Deployment::start(product, self.program, topology, plain, folder, &flags)?;
             ensure!(
                 cluster.await_balance(BALANCE_TIMEOUT)? != Some(false),
                 "the cluster is not balanced"
