@@ -16,7 +16,7 @@ use super::{at_path, e_tag, generic, meta};
 pub(super) const UNFINISHED: &str = ".unfinished";
 
 /// How often an empty directory or an unlocked file is created again after another process has deleted it.
-const NAMINGS_MAX: usize = 8;
+const NAMINGS_MAX: usize = 32;
 
 /// A folder with objects.
 #[derive(Debug)]
@@ -96,15 +96,20 @@ impl Disk {
         naming: Naming,
     ) -> object_store::Result<()> {
         let (source, target) = (self.locate(from)?, self.locate(to)?);
-        let link = self.root.join(UNFINISHED).join(Uuid::new_v4().to_string());
-        // The link shares this lock, so a process that opens the directory does not take it for abandoned.
-        let file = File::open(&source).map_err(|error| named(from, error))?;
-        let _ = file.lock_shared();
-        fs::hard_link(&source, &link).map_err(|error| named(from, error))?;
-        let copied = self.name(&link, &target, naming);
-        // Still there after a link, and after renaming a file to another of its own names, which does nothing.
-        let _ = fs::remove_file(&link);
-        copied.map_err(|error| named(to, error))
+        let mut tries = 0..NAMINGS_MAX;
+        loop {
+            let link = self.root.join(UNFINISHED).join(Uuid::new_v4().to_string());
+            fs::hard_link(&source, &link).map_err(|error| named(from, error))?;
+            let copied = self.name(&link, &target, naming);
+            // Still there after a link, and after renaming a file to another of its own names, which does nothing.
+            let _ = fs::remove_file(&link);
+            match copied {
+                // Another process has taken the link for abandoned. Locking it would wait for the source's writer.
+                Err(error) if error.kind() == io::ErrorKind::NotFound && tries.next().is_some() => {
+                }
+                copied => return copied.map_err(|error| named(to, error)),
+            }
+        }
     }
 
     /// Opens the object at `location`.
@@ -172,8 +177,19 @@ impl Disk {
                 Err(error) if error.kind() == io::ErrorKind::NotFound && tries.next().is_some() => {
                 }
                 Err(error) => return Err(error),
-                Ok(()) => return sync(parent),
+                Ok(()) => return self.sync_name(parent),
             }
+        }
+    }
+
+    /// Writes a new name in `folder` to disk, unless another writer has already deleted the object and the directory.
+    fn sync_name(&self, folder: &Path) -> io::Result<()> {
+        match sync(folder) {
+            // This still fails if the whole archive has disappeared.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                sync(&self.root.join(UNFINISHED))
+            }
+            synced => synced,
         }
     }
 

@@ -136,6 +136,36 @@ fn processes_that_open_a_folder_together_do_not_disturb_each_other() {
     assert_eq!(names(above.path()).len(), 8);
 }
 
+#[test]
+fn a_write_succeeds_if_another_process_deletes_the_object_at_once() {
+    let above = tempfile::tempdir().unwrap();
+    let write_and_delete = || {
+        let runtime = Builder::new_current_thread().build().unwrap();
+        let store = open_folder(above.path());
+        for _ in 0..100 {
+            runtime.block_on(store.probe_delete()).unwrap();
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(write_and_delete);
+        }
+    });
+    assert_eq!(names(above.path()), [".unfinished"]);
+}
+
+#[tokio::test]
+async fn a_copy_does_not_wait_for_a_completed_upload_to_be_dropped() {
+    let (_above, store) = folder();
+    let (from, to) = (ObjectPath::from("a"), ObjectPath::from("b"));
+    let mut upload = store.objects().put_multipart(&from).await.unwrap();
+    upload.put_part("abc".into()).await.unwrap();
+    upload.complete().await.unwrap();
+    store.objects().copy(&from, &to).await.unwrap();
+    drop(upload);
+    assert_eq!(store.objects().get(&to).await.unwrap().bytes().await.unwrap(), "abc");
+}
+
 #[tokio::test]
 async fn what_a_killed_writer_left_is_deleted_and_what_is_written_stays() {
     let (above, store) = folder();
