@@ -155,6 +155,24 @@ async fn large_frames_travel_in_separate_messages() {
 }
 
 #[tokio::test]
+async fn only_frames_for_other_zones_are_counted() {
+    let mut cluster = Cluster::start().await;
+    cluster.topology.update(|topology| {
+        for (place, zone) in topology.nodes.values_mut().zip(["a", "a", "b"]) {
+            place.zone = zone.to_owned();
+        }
+    });
+    let local: Arc<dyn IngesterNode> = Arc::<MemoryNode>::clone(&cluster.nodes[&1]);
+    let dialer = dialer(&cluster.context);
+    let sent_bytes = dialer.cross_zone_bytes().clone();
+    let (routes, topology) = (cluster.routes.clone(), cluster.topology.clone());
+    cluster.client = ClusterClient::new(routes, topology, Some((1, local)), dialer);
+    assert_eq!(cluster.append_all(&[0, 1, 2, 5]).await, [Ok(1), Ok(2), Ok(3), Ok(6)]);
+    assert_eq!(sent_bytes.get(), 3 + 6);
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn an_open_stream_does_not_delay_a_shutdown() {
     let cluster = Cluster::start().await;
     assert_eq!(cluster.append_all(&[1, 4]).await, [Ok(2), Ok(5)]);
