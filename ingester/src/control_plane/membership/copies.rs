@@ -28,18 +28,24 @@ impl ClusterMembership {
         meta: &MetaAccess,
         progress: &Readiness,
     ) {
-        if !self.lacks_copies(partitions, meta).await {
+        let mut awaited = None;
+        if !self.lacks_copies(partitions, meta, &mut awaited).await {
             return;
         }
         progress.starting("waiting for the first copies of all partitions", 0, 0);
-        while self.lacks_copies(partitions, meta).await {
+        while self.lacks_copies(partitions, meta, &mut awaited).await {
             jitter::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Whether nobody has written anything, and some partition has too few replicas for that. The others are told what
-    /// is so here.
-    async fn lacks_copies(&self, partitions: &LocalPartitions, meta: &MetaAccess) -> bool {
+    /// is so here. `awaited` is as in [`others_lack`].
+    async fn lacks_copies(
+        &self,
+        partitions: &LocalPartitions,
+        meta: &MetaAccess,
+        awaited: &mut Option<u64>,
+    ) -> bool {
         let (local, table) = (partitions.all(), meta.group.machine().table());
         let is_new = local.iter().all(|local| local.group.machine().stats().series == 0);
         let voters_min = voters_min(&self.config, &table);
@@ -48,7 +54,7 @@ impl ClusterMembership {
         };
         let is_here = is_new && local.iter().any(lacks_voters);
         self.service.set_lacks_copies(is_here);
-        is_here || is_new && voters_min > 1 && others_lack(meta, &table).await
+        is_here || is_new && voters_min > 1 && others_lack(meta, &table, awaited).await
     }
 }
 
@@ -61,18 +67,63 @@ fn voters_min(config: &ClusterConfig, table: &Table) -> usize {
     usize::from(replication).min(config.peers.len().saturating_sub(gone)) / 2 + 1
 }
 
-/// Whether another node still waits for copies of what it leads.
-async fn others_lack(meta: &MetaAccess, table: &Table) -> bool {
+/// Whether another node still waits for copies of what it leads. `awaited` keeps that node between calls.
+async fn others_lack(meta: &MetaAccess, table: &Table, awaited: &mut Option<u64>) -> bool {
     let own = meta.group.id().replica;
-    let others = table.members().filter(|node| node.meta_replica != own).map(|node| node.id);
-    let answers = others.map(|node| overview::ask(&meta.transport, node));
-    join_all(answers).await.into_iter().flatten().any(|answer| answer.lacks_copies)
+    let others: Vec<u64> =
+        table.members().filter(|node| node.meta_replica != own).map(|node| node.id).collect();
+    let lacks = |node: u64| async move {
+        let answer = overview::ask_briefly(&meta.transport, node).await;
+        answer.is_some_and(|answer| answer.lacks_copies)
+    };
+    *awaited = find_lacking(&others, *awaited, lacks).await;
+    awaited.is_some()
+}
+
+/// One of `nodes` that `lacks` copies. While the `last` one still does, no other is asked: all nodes of a new cluster wait
+/// together, so each poll of all others would cost calls in the square of their number.
+async fn find_lacking<F: Future<Output = bool> + Send>(
+    nodes: &[u64],
+    last: Option<u64>,
+    lacks: impl Fn(u64) -> F + Send + Sync,
+) -> Option<u64> {
+    if let Some(node) = last
+        && nodes.contains(&node)
+        && lacks(node).await
+    {
+        return last;
+    }
+    let answers: Vec<F> = nodes.iter().copied().map(lacks).collect();
+    let answers = join_all(answers).await;
+    answers.into_iter().position(|is_lacking| is_lacking).map(|at| nodes[at])
 }
 
 #[cfg(test)]
 mod tests {
+    use parking_lot::Mutex;
+
     use super::*;
     use crate::meta::table::Node;
+
+    /// Which of the nodes 1 to 3 is found, and which are asked.
+    async fn find(last: Option<u64>, lacking: &[u64]) -> (Option<u64>, Vec<u64>) {
+        let asked = Mutex::new(Vec::<u64>::new());
+        let lacks = |node: u64| {
+            asked.lock().push(node);
+            std::future::ready(lacking.contains(&node))
+        };
+        let found = find_lacking(&[1, 2, 3], last, lacks).await;
+        (found, asked.into_inner())
+    }
+
+    #[tokio::test]
+    async fn all_nodes_are_asked_unless_the_last_one_still_lacks_copies() {
+        assert_eq!(find(None, &[2, 3]).await, (Some(2), vec![1, 2, 3]));
+        assert_eq!(find(Some(2), &[2, 3]).await, (Some(2), vec![2]));
+        assert_eq!(find(Some(2), &[3]).await, (Some(3), vec![2, 1, 2, 3]));
+        assert_eq!(find(Some(3), &[]).await, (None, vec![3, 1, 2, 3]));
+        assert_eq!(find(Some(4), &[4]).await, (None, vec![1, 2, 3]), "it is no member any more");
+    }
 
     #[test]
     fn most_of_the_replicas_that_there_can_be_have_to_vote() {
