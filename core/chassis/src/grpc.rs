@@ -65,8 +65,9 @@ const WINDOW_BYTES: (u32, u32) = (4 << 20, 32 << 20);
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 /// The most bytes of a call's headers.
 const HEADER_BYTES_MAX: u32 = 16 << 10;
-/// How long a connection may be silent before the caller pings the server, and how long the answer may take. Only
-/// connections with an open call are pinged. Those that a failover needs carry a long-lived stream, which is such a call.
+/// How long a connection may be silent before the caller pings the server, and how long the answer may take. A
+/// connection that a failover needs must carry a long-lived stream, or be a [`Dialer::standby_channel`]: others are not pinged
+/// while idle.
 const PING: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(4));
 /// The same interval for the server, whose ping only releases what a lost caller has held.
 const SERVER_PING_INTERVAL: Duration = Duration::from_secs(10);

@@ -113,6 +113,19 @@ impl Dialer {
     /// # Errors
     /// When `address` is not an address.
     pub fn channel(&self, address: &str) -> Result<Channel, Error> {
+        self.open(address, false)
+    }
+
+    /// As [`Dialer::channel`], but also pinged while no call is open. A broken connection that is only noticed by the next
+    /// call would delay a failover to that node.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn standby_channel(&self, address: &str) -> Result<Channel, Error> {
+        self.open(address, true)
+    }
+
+    fn open(&self, address: &str, pings_while_idle: bool) -> Result<Channel, Error> {
         let wrong = || Error::Address { address: address.to_owned() };
         let port = address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
         if !matches!(port, Some(Ok(_))) {
@@ -128,7 +141,7 @@ impl Dialer {
             .http2_max_header_list_size(HEADER_BYTES_MAX)
             .http2_keep_alive_interval(PING.0)
             .keep_alive_timeout(PING.1)
-            .keep_alive_while_idle(false);
+            .keep_alive_while_idle(pings_while_idle);
         let dialer = self.clone();
         Ok(endpoint.connect_with_connector_lazy(service_fn(move |uri| dialer.clone().connect(uri))))
     }

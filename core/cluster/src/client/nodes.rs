@@ -64,7 +64,7 @@ impl Nodes {
             return Some(Arc::clone(known));
         }
         remotes.retain(|id, _| topology.nodes.contains_key(id));
-        let channel = self.dialer.channel(address);
+        let channel = self.dialer.standby_channel(address);
         let channel = channel
             .inspect_err(|error| {
                 tracing::warn!(node = id, %error, "failed to create a connection to a node");
