@@ -168,6 +168,7 @@ impl HealthMonitor {
         let (meta, health) = (&status.meta, &status.health);
         let was_ready = *self.was_ready.borrow();
         let overview = self.overview.current(status, was_ready).await;
+        status.recent.note(&overview);
         self.activity.set_idle(overview.is_archive_idle());
         if let Some(membership) = &ingester.membership
             && !self.overview.follows_leader()
@@ -208,8 +209,9 @@ impl HealthMonitor {
 
     /// As [`HealthMonitor::check_node`], for a process without an ingester.
     async fn check_standalone(&mut self, observer: &Observer) -> Option<String> {
+        let was_ready = *self.was_ready.borrow();
         // The first node that answers may be the one that is cut off.
-        let overview = observer.gather_until(|overview| without_quorum(overview).is_empty()).await;
+        let overview = observer.gather_until(|it| without_quorum(it).is_empty(), was_ready).await;
         self.activity.set_idle(overview.as_ref().is_ok_and(Overview::is_archive_idle));
         // It reads the archive only for some queries, so the nodes notice first. Their problem is its rules' to report.
         let of_nodes = overview.as_ref().ok().and_then(|overview| {

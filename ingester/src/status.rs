@@ -24,7 +24,7 @@ use crate::meta::access::MetaAccess;
 use crate::partitions::LocalPartitionsView;
 use announcement::AnnouncedMerge;
 use health::NodeHealth;
-use overview::ReportCollector;
+use overview::{RecentOverview, ReportCollector};
 
 /// A part of the ingester that has something to report to other nodes.
 pub(crate) trait ReportSource: Debug + Send + Sync {
@@ -43,6 +43,8 @@ pub(crate) struct NodeStatus {
     pub(crate) health: NodeHealth,
     /// Whether the hand-over should read the store now.
     pub(crate) announced_merge: AnnouncedMerge,
+    /// For the health checks of processes without an ingester.
+    pub(crate) recent: RecentOverview,
     collector: Arc<ReportCollector>,
     partitions: LocalPartitionsView,
     sources: Arc<Mutex<Vec<Arc<dyn ReportSource>>>>,
@@ -55,7 +57,8 @@ impl NodeStatus {
         partitions: LocalPartitionsView,
     ) -> Self {
         let (announced_merge, sources) = (AnnouncedMerge::default(), Arc::default());
-        Self { meta, health, announced_merge, collector: Arc::default(), partitions, sources }
+        let (recent, collector) = (RecentOverview::default(), Arc::default());
+        Self { meta, health, announced_merge, recent, collector, partitions, sources }
     }
 
     /// Includes `source` in all later reports.

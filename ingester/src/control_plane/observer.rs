@@ -154,21 +154,23 @@ impl Observer {
 
     /// The cluster as the first node sees it that answers.
     async fn gather(&self) -> Result<Overview, Failure> {
-        self.gather_until(|_| true).await
+        self.gather_until(|_| true, false).await
     }
 
-    /// The first view of the cluster that `is_enough`; if there is none, the first one at all.
+    /// The first view of the cluster that `is_enough`; if there is none, the first one at all. If the caller
+    /// `accepts_recent` views, that of a healthy cluster may be seconds old, and only its health is reliable.
     ///
     /// # Errors
     /// When no node answers.
     pub(crate) async fn gather_until(
         &self,
         is_enough: fn(&Overview) -> bool,
+        accepts_recent: bool,
     ) -> Result<Overview, Failure> {
         let topology = self.topology.current();
         let (mut first, mut reasons) = (None, Vec::new());
         for (node, address) in candidates(&topology) {
-            match self.ask(topology.cluster, address).await {
+            match self.ask(topology.cluster, address, accepts_recent).await {
                 Ok(overview) if is_enough(&overview) => return Ok(overview),
                 Ok(overview) => first = first.or(Some(overview)),
                 Err(reason) => reasons.push(format!("node {node} at {address}: {reason}")),
@@ -180,14 +182,19 @@ impl Observer {
         })
     }
 
-    async fn ask(&self, cluster: [u8; 16], address: &str) -> Result<Overview, String> {
+    async fn ask(
+        &self,
+        cluster: [u8; 16],
+        address: &str,
+        accepts_recent: bool,
+    ) -> Result<Overview, String> {
         let channel = self.dialer.channel(address).map_err(|error| error.to_string())?;
         let mut client = MetaClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
         let own = self.process.as_ref();
         let own = own.map(|(name, problems)| (name.clone(), reported::of(name, problems)));
         let (process, problems) = own.unwrap_or_default();
-        let request =
-            OverviewRequest { cluster: Bytes::copy_from_slice(&cluster), process, problems };
+        let cluster = Bytes::copy_from_slice(&cluster);
+        let request = OverviewRequest { cluster, process, problems, accepts_recent };
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.overview(request)).await;
         let answer = answer.map_err(|_| format!("no response within {ANSWER_TIMEOUT:?}"))?;
         let answer = answer.map_err(|status| status.message().to_owned())?.into_inner();
@@ -206,7 +213,7 @@ impl ClusterObserver for Observer {
     }
 
     async fn leases(&self) -> LeaseState {
-        let overview = self.gather_until(|it| it.leases() != LeaseState::Undecided).await;
+        let overview = self.gather_until(|it| it.leases() != LeaseState::Undecided, false).await;
         overview.map(|it| it.leases()).unwrap_or_default()
     }
 }

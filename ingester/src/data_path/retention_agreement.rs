@@ -1,8 +1,8 @@
 //! Keeps the nodes' retention ([`record`]) the same on all of them, stores it, and reports a pending change.
 //!
 //! A node compares its record with those of the others in a *round*, which counts only if a majority responds. Its report
-//! also travels with each health check. So the others accept older samples before a node with a longer setting is ready,
-//! and begin a round as soon as anything has changed.
+//! also travels with each health check: to all nodes until it is ready, and then to and from the meta group's leader. So the
+//! others accept older samples before a node with a longer setting is ready, and begin a round as soon as anything has changed.
 
 mod record;
 mod remembered;

@@ -232,11 +232,14 @@ impl Meta for MembershipService {
         &self,
         request: Request<OverviewRequest>,
     ) -> Result<Response<OverviewAnswer>, Status> {
-        let OverviewRequest { cluster, process, problems } = request.into_inner();
+        let OverviewRequest { cluster, process, problems, accepts_recent } = request.into_inner();
         let Membership { status, .. } = self.membership_in(&cluster)?;
         status.health.others.note(&process, &problems);
-        let overview = status.overview().await;
-        let json = serde_json::to_vec(&overview).expect("numbers and texts are always JSON");
+        let overview = match status.recent.get().filter(|_| accepts_recent) {
+            Some(recent) => recent,
+            None => Arc::new(status.overview().await),
+        };
+        let json = serde_json::to_vec(&*overview).expect("numbers and texts are always JSON");
         Ok(Response::new(OverviewAnswer { json: json.into() }))
     }
 

@@ -108,6 +108,8 @@ impl OverviewWatch {
         let answer = tokio::time::timeout(LEADER_TIMEOUT, client.report(request)).await;
         let answer = answer.ok()?.ok()?.into_inner();
         let version = Some(answer.shared_version).filter(|version| *version != 0)?;
+        // A node that has missed a change of the retention would otherwise not hear of it until its next round.
+        status.hear_retention(leader, &answer.retention);
         let known = self.shared.take().filter(|shared| shared.version == version);
         let shared = known.unwrap_or_else(|| {
             let reports = answer.shared.into_iter().filter_map(|it| Some((it.node, it.report?)));
@@ -154,13 +156,15 @@ impl OverviewWatch {
         let table = machine.table();
         let reports = ask_all(status, false).await;
         let overview = assemble(status.health.node, &table, &reports);
-        let is_healthy = overview.nodes.iter().all(|node| node.answers && node.shortage.is_none())
-            && overview
-                .partitions
-                .iter()
-                .all(|it| it.has_quorum() && it.writes_refused_by.is_none());
-        (is_healthy.then(|| Basis::Polled(version(table.epoch, &reports))), Arc::new(overview))
+        let basis = is_healthy(&overview).then(|| Basis::Polled(version(table.epoch, &reports)));
+        (basis, Arc::new(overview))
     }
+}
+
+/// Whether all nodes answer and have room, and all partitions accept writes.
+pub(super) fn is_healthy(overview: &Overview) -> bool {
+    overview.nodes.iter().all(|node| node.answers && node.shortage.is_none())
+        && overview.partitions.iter().all(|it| it.has_quorum() && it.writes_refused_by.is_none())
 }
 
 /// The `others` that node `own` asks itself: those with which it shares a partition whose leader does not reach the follower,
