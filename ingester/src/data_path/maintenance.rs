@@ -168,9 +168,11 @@ impl Retention {
             if std::mem::replace(&mut was_holding, self.archive.is_holding()) && !was_holding {
                 (last, told) = (None, BTreeMap::new());
             }
-            let cut = self.cut().filter(|_| self.agreement.may_delete());
-            let has_moved = cut != last;
-            last = cut;
+            let cut = self.cut().filter(|_| self.current.nodes().is_agreed);
+            // A partition may be waiting for a round.
+            let seen = Some((cut, self.agreement.may_delete()));
+            let has_moved = seen != last;
+            last = seen;
             let Some(cut_ms) = cut.filter(|_| has_moved || Instant::now() >= due) else {
                 continue;
             };
@@ -222,6 +224,10 @@ impl Retention {
         }
         if stats.dropped_before_ms >= cut_ms {
             self.led.lock().insert(local.id);
+            return false;
+        }
+        if !self.agreement.may_delete() {
+            self.agreement.request_round();
             return false;
         }
         let told = self.drop_expired(local).await;

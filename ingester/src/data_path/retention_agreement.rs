@@ -3,6 +3,8 @@
 //! A node compares its record with those of the others in a *round*, which counts only if a majority responds. Its report
 //! also travels with each health check: to all nodes until it is ready, and then to and from the meta group's leader. So the
 //! others accept older samples before a node with a longer setting is ready, and begin a round as soon as anything has changed.
+//!
+//! A round calls every node. So while all have the same report, there is one only before samples are deleted.
 
 mod record;
 mod remembered;
@@ -41,10 +43,9 @@ pub use remembered::had_retention_in_file;
 
 /// Between two checks whether a round is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two rounds while no node reports a change.
-const ROUND_INTERVAL: Duration = Duration::from_secs(30);
-/// How long a round allows deleting. A node that was paused or cut off for longer may have missed a raise.
-const ROUND_VALIDITY: Duration = Duration::from_secs(60);
+/// How long a round allows deleting: a node that was paused or cut off for longer may have missed a raise. Also the time
+/// between two rounds until the nodes have settled.
+const ROUND_VALIDITY: Duration = Duration::from_secs(30);
 
 /// The retention of the nodes. With an archive, the age follows the archive's, and the size applies only while it is paused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,6 +83,8 @@ struct State {
     others: BTreeMap<u64, RetentionReport>,
     /// When a majority has last responded, and what this node reported then.
     agreed: Option<(Instant, RetentionReport)>,
+    /// The other nodes of the last round, if that [was settled](Round::is_settled).
+    settled_with: Option<Vec<u64>>,
     is_from_file: bool,
     stored: Option<Remembered>,
     problem: Option<String>,
@@ -116,8 +119,17 @@ impl RetentionAgreement {
         let is_inferred = record.number == 0 && (has_location || !record.honors_config_file);
         node.retention.update_nodes(|nodes| NodesRetention { is_inferred, ..nodes });
         let is_from_file = stored.is_some_and(|stored| stored.is_from_file);
-        let (others, agreed, problem) = (BTreeMap::new(), None, None);
-        let state = State { requested, record, others, agreed, is_from_file, stored, problem };
+        let (others, agreed, settled_with, problem) = (BTreeMap::new(), None, None, None);
+        let state = State {
+            requested,
+            record,
+            others,
+            agreed,
+            settled_with,
+            is_from_file,
+            stored,
+            problem,
+        };
         let published = ClusterRetention {
             current: record.current,
             pending: None,
@@ -144,7 +156,7 @@ impl RetentionAgreement {
         let (ticker, mut is_due) = (self.context.tasks.ticker(), true);
         loop {
             let turn = self.turn.lock().await;
-            if is_due || self.is_outdated() {
+            if is_due || self.is_outdated(&status) {
                 self.round(&status).await;
             }
             self.publish(&mut self.state.lock());
@@ -158,13 +170,16 @@ impl RetentionAgreement {
         }
     }
 
-    fn is_outdated(&self) -> bool {
+    fn is_outdated(&self, status: &NodeStatus) -> bool {
+        let machine = status.meta.group.machine();
+        let mut others = machine.with_table(|table| table.other_nodes(status.health.node));
+        others.sort_unstable();
         let state = self.state.lock();
-        let own = self.report_of(&state);
+        let (own, is_settled) = (self.report_of(&state), state.settled_with == Some(others));
         self.current.nodes().has_archive != self.archive.exists()
-            || state
-                .agreed
-                .is_none_or(|(at, report)| report != own || at.elapsed() >= ROUND_INTERVAL)
+            || state.agreed.is_none_or(|(at, report)| {
+                report != own || (!is_settled && at.elapsed() >= ROUND_VALIDITY)
+            })
     }
 
     /// Changes the record by the reports of all nodes that respond. Returns whether they are a majority.
@@ -186,7 +201,10 @@ impl RetentionAgreement {
         };
         let next = round.next(&self.report_of(&state));
         self.set_record(&mut state, next);
-        state.agreed = Some((Instant::now(), self.report_of(&state)));
+        let own = self.report_of(&state);
+        state.agreed = Some((Instant::now(), own));
+        let others = state.others.keys().copied().collect();
+        state.settled_with = round.is_settled(&own).then_some(others);
         self.publish(&mut state);
         true
     }
@@ -261,6 +279,11 @@ impl RetentionAgreement {
     /// Whether samples may be deleted by the current retention.
     pub(crate) fn may_delete(&self) -> bool {
         self.state.lock().agreed.is_some_and(|(at, _)| at.elapsed() < ROUND_VALIDITY)
+    }
+
+    /// Begins a round, after which [`Self::may_delete`] holds if a majority responds.
+    pub(crate) fn request_round(&self) {
+        self.changed.notify_one();
     }
 
     /// What this node reports to others.

@@ -137,6 +137,14 @@ impl Round {
         NodesRecord { number: next.number.max(1), ..next }
     }
 
+    /// Whether further rounds are of no use until a report changes. `own` is this node's report after the round.
+    pub(crate) fn is_settled(&self, own: &RetentionReport) -> bool {
+        !self.has_silent_node
+            && !self.has_older_node
+            && own.record.pending.is_none()
+            && self.reports.iter().all(|report| report == own)
+    }
+
     /// What the nodes request together, if the retention is `current`.
     pub(crate) fn target(
         &self,

@@ -122,3 +122,21 @@ fn the_retention_of_an_archive_outlasts_it() {
     assert_eq!(nodes.0.pending, None);
     assert_eq!(nodes.poll(&[flag(3)], 0), (30, Some(24)));
 }
+
+#[test]
+fn rounds_continue_until_all_nodes_report_the_same_and_nothing_is_pending() {
+    let own = RetentionReport { record: Nodes::of(flag(30)).0, ..new_node(flag(30)) };
+    let with = |other| Round { reports: vec![other, own], ..Round::default() };
+    assert!(with(own).is_settled(&own));
+    assert_eq!(Round { now_ms: 999 * DAY_MS, ..with(own) }.next(&own), own.record);
+
+    assert!(!Round { has_silent_node: true, ..with(own) }.is_settled(&own));
+    assert!(!Round { has_older_node: true, ..with(own) }.is_settled(&own));
+    assert!(!with(RetentionReport { requested: flag(3), ..own }).is_settled(&own));
+    assert!(!with(new_node(flag(30))).is_settled(&own), "its record is older");
+
+    let mut nodes = Nodes(own.record);
+    assert_eq!(nodes.poll(&[flag(3)], 0), (30, Some(24)));
+    let waiting = RetentionReport { record: nodes.0, ..new_node(flag(3)) };
+    assert!(!Round { reports: vec![waiting], ..Round::default() }.is_settled(&waiting));
+}
