@@ -177,6 +177,10 @@ impl HealthMonitor {
             // The silent ones may have moved. The peers are how this node was told to find them.
             let answers = membership.peers.reports(&health.request(&meta.transport)).await;
             health.note_if_forgotten(&meta.group.machine().table(), answers.iter());
+        } else if let Some(membership) = &ingester.membership
+            && meta.group.leader_node().is_some()
+        {
+            membership.peers.disconnect();
         }
         let of_hand_over = ingester.archiver.store_failure();
         self.verdict.note_archive(self.archive.failure().or(of_hand_over), None);

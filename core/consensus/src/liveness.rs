@@ -32,7 +32,7 @@ use crate::log_writer::DiskLatency;
 use crate::network::control::ControlStream;
 use crate::replicas::{LocalReplica, Replicas, WeakReplicas};
 use crate::term::ElectionTerm;
-use crate::transport::Transport;
+use crate::transport::{IDLE_INTERVAL, Transport};
 use crate::types::{LeaderId, TypeConfig};
 use replica::LeaderView;
 
@@ -70,9 +70,14 @@ async fn run(
     transport: Transport,
     disk: DiskLatency,
 ) {
+    let mut swept = Instant::now();
     loop {
         changes.mark_unchanged();
         let now = Instant::now();
+        if now.duration_since(swept) >= IDLE_INTERVAL {
+            transport.close_idle();
+            swept = now;
+        }
         let mut round = Round {
             transport: &transport,
             now,

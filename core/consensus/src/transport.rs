@@ -11,6 +11,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,6 +28,9 @@ use crate::network::control::ControlStream;
 use crate::network::install::{INSTALLS_MAX, SendRate};
 use crate::network::shared_stream::SharedStream;
 use crate::network::shared_stream::compression::ZoneRoute;
+
+/// Between two calls of [`Transport::close_idle`]. A link is closed after one to two such intervals without use.
+pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// A node's connections to all others; clones are the same.
 #[derive(Debug, Clone)]
@@ -49,6 +53,8 @@ struct Shared {
 #[derive(Debug)]
 pub(crate) struct PeerLink {
     address: String,
+    /// Whether it was asked for since the last [`Transport::close_idle`].
+    was_used: AtomicBool,
     /// Opened when a group needs it, because a connection with an open stream is pinged.
     control: Mutex<Option<ControlStream>>,
     dialer: Dialer,
@@ -158,6 +164,7 @@ impl Transport {
         let address = self.shared.environment.address(node).ok_or(TransportError::Unknown(node))?;
         let mut links = self.shared.links.lock();
         if let Some(link) = links.get(&node).filter(|link| link.address == address) {
+            link.was_used.store(true, Ordering::Relaxed);
             return Ok(Arc::clone(link));
         }
         let route = ZoneRoute {
@@ -172,12 +179,23 @@ impl Transport {
         links.insert(node, Arc::clone(&link));
         Ok(link)
     }
+
+    /// Drops the links that have no stream and were not used since the last call, because the other node pings every
+    /// connection. A call that is under way keeps its connection until it ends.
+    pub(crate) fn close_idle(&self) {
+        self.shared.links.lock().retain(|_, link| {
+            link.was_used.swap(false, Ordering::Relaxed)
+                || Arc::strong_count(link) > 1
+                || link.has_stream()
+        });
+    }
 }
 
 impl PeerLink {
     fn new(address: String, route: ZoneRoute, dialer: &Dialer) -> Result<Self, grpc::Error> {
         let calls = dialer.channel(&address)?;
         Ok(Self {
+            was_used: AtomicBool::new(true),
             control: Mutex::default(),
             dialer: dialer.clone(),
             calls,
@@ -189,6 +207,11 @@ impl PeerLink {
             installs: Semaphore::new(INSTALLS_MAX),
             address,
         })
+    }
+
+    fn has_stream(&self) -> bool {
+        let has_control = self.control.lock().as_ref().is_some_and(|it| !it.is_closed());
+        has_control || self.shared_stream.lock().as_ref().is_some_and(|it| !it.is_closed())
     }
 
     /// The stream of log entries; a new one when the last has broken.

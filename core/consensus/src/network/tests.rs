@@ -154,6 +154,31 @@ async fn heartbeats_of_many_groups_go_out_in_one_message() {
 }
 
 #[tokio::test]
+async fn a_link_is_closed_unless_it_was_used_is_held_or_has_a_stream() {
+    hear(async |transport| {
+        let link = || Arc::downgrade(&transport.to(NODE).unwrap());
+        let idle = link();
+        transport.close_idle();
+        transport.channel(NODE).unwrap();
+        transport.close_idle();
+        let held = idle.upgrade().expect("it was used in each interval");
+        transport.close_idle();
+        drop(held);
+        assert_eq!(idle.strong_count(), 1);
+        transport.close_idle();
+        assert_eq!(idle.strong_count(), 0);
+
+        let streaming = link();
+        let control = transport.to(NODE).unwrap().control();
+        control.ask(Way::default(), Question::Heartbeat(AppendRequest::default())).await.unwrap();
+        transport.close_idle();
+        transport.close_idle();
+        assert_eq!(streaming.strong_count(), 1);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_vote_that_nobody_needs_does_not_say_how_long_elections_take() {
     hear(async |transport| {
         let network =

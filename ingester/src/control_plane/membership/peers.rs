@@ -11,6 +11,7 @@ use chassis::grpc::Dialer;
 use chassis::{Readiness, jitter};
 use consensus::NodeIdentity;
 use futures::future::join_all;
+use parking_lot::Mutex;
 use proto::meta::meta_client::MetaClient;
 use proto::meta::{HelloAnswer, JoinAnswer, JoinRequest, ReportAnswer, ReportRequest};
 use tonic::transport::Channel;
@@ -47,7 +48,9 @@ pub(crate) enum Formed {
 #[derive(Debug)]
 pub(crate) struct Peers {
     names: Vec<String>,
-    channels: Vec<Channel>,
+    dialer: Dialer,
+    /// One for each name, or none after [`Peers::disconnect`].
+    channels: Mutex<Vec<Channel>>,
     /// What this process says when it is asked itself.
     boot: u64,
 }
@@ -73,20 +76,34 @@ impl Peers {
                 .channel(name)
                 .map_err(|error| Error::Cluster(format!("{error}; check --cluster.peers")))
         };
-        let channels = config.peers.iter().map(channel).collect::<Result<_, _>>()?;
-        Ok(Self { names: config.peers.clone(), channels, boot })
+        let channels = Mutex::new(config.peers.iter().map(channel).collect::<Result<_, _>>()?);
+        Ok(Self { names: config.peers.clone(), dialer: dialer.clone(), channels, boot })
+    }
+
+    /// Closes the connections until the next call, because the peers ping them.
+    pub(crate) fn disconnect(&self) {
+        self.channels.lock().clear();
+    }
+
+    fn channels(&self) -> Vec<Channel> {
+        let mut channels = self.channels.lock();
+        if channels.is_empty() {
+            // `new` has checked the names.
+            channels.extend(self.names.iter().filter_map(|name| self.dialer.channel(name).ok()));
+        }
+        channels.clone()
     }
 
     /// What each of them says; `None` where nobody answers.
     pub(crate) async fn ask(&self) -> Vec<Option<HelloAnswer>> {
-        let hello = |channel: &Channel| hello(channel.clone(), ANSWER_TIMEOUT);
-        join_all(self.channels.iter().map(hello)).await
+        let hello = |channel: Channel| hello(channel, ANSWER_TIMEOUT);
+        join_all(self.channels().into_iter().map(hello)).await
     }
 
     /// The reports of those that answer `request`.
     pub(crate) async fn reports(&self, request: &ReportRequest) -> Vec<ReportAnswer> {
-        let ask = |channel: &Channel| overview::ask_at(channel.clone(), request.clone());
-        join_all(self.channels.iter().map(ask)).await.into_iter().flatten().collect()
+        let ask = |channel: Channel| overview::ask_at(channel, request.clone());
+        join_all(self.channels().into_iter().map(ask)).await.into_iter().flatten().collect()
     }
 
     /// The name under which this node is on the list, if it has answered itself.
@@ -153,7 +170,7 @@ impl Peers {
     }
 
     async fn join(&self, at: usize, request: JoinRequest) -> Result<Formed, tonic::Status> {
-        let mut client = MetaClient::new(self.channels[at].clone());
+        let mut client = MetaClient::new(self.channels().swap_remove(at));
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.join(request)).await;
         let answer = answer.map_err(|_| tonic::Status::deadline_exceeded("no response"))??;
         let JoinAnswer { cluster, node, replica } = answer.into_inner();

@@ -6,7 +6,8 @@ const BOOT: u64 = 7;
 
 fn peers(names: &[&str]) -> Peers {
     let names = names.iter().map(|name| (*name).to_owned()).collect();
-    Peers { names, channels: Vec::new(), boot: BOOT }
+    let dialer = Dialer::new(chassis::Context::system().tasks, None);
+    Peers { names, dialer, channels: Mutex::default(), boot: BOOT }
 }
 
 fn empty(boot: u64, peers: &[&str]) -> Option<HelloAnswer> {
@@ -58,4 +59,14 @@ fn contradictions_are_named() {
 #[test]
 fn a_node_alone_founds_at_once() {
     assert_eq!(peers(&[]).next(&[]).unwrap(), Next::Found);
+}
+
+#[tokio::test]
+async fn each_peer_gets_a_new_channel_after_a_disconnect() {
+    let peers = peers(&["127.0.0.1:1", "127.0.0.1:2"]);
+    for _ in 0..2 {
+        assert_eq!([peers.channels().len(), peers.channels().len()], [2, 2]);
+        peers.disconnect();
+        assert!(peers.channels.lock().is_empty());
+    }
 }
