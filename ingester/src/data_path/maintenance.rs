@@ -169,10 +169,8 @@ impl Retention {
                 (last, told) = (None, BTreeMap::new());
             }
             let cut = self.cut().filter(|_| self.current.nodes().is_agreed);
-            // A partition may be waiting for a round.
-            let seen = Some((cut, self.agreement.may_delete()));
-            let has_moved = seen != last;
-            last = seen;
+            let has_moved = cut != last;
+            last = cut;
             let Some(cut_ms) = cut.filter(|_| has_moved || Instant::now() >= due) else {
                 continue;
             };
@@ -180,7 +178,14 @@ impl Retention {
             let partitions = self.partitions.all();
             told.retain(|id, _| partitions.iter().any(|local| local.id == *id));
             for local in &partitions {
-                if told.get(&local.id) != Some(&cut_ms) && self.tell(local, cut_ms).await {
+                if told.get(&local.id) == Some(&cut_ms) || !self.needs_cut(local, cut_ms) {
+                    continue;
+                }
+                if !self.agreement.may_delete() {
+                    // The next tick tries again. After a round without a majority, there is no cut.
+                    self.agreement.request_round();
+                    due = Instant::now();
+                } else if self.tell(local).await {
                     told.insert(local.id, cut_ms);
                 }
             }
@@ -213,9 +218,8 @@ impl Retention {
         retention::cut(&held, RetentionLimits { age_ms, ..limits }).unwrap_or(i64::MIN)
     }
 
-    /// Has the partition forget what is older than `cut_ms`, and seal what idle series hold open. Followers hear it from
-    /// their leader. Beside an archive, samples leave with their receipts and not here. Returns whether the log has it.
-    async fn tell(&self, local: &LocalPartition, cut_ms: i64) -> bool {
+    /// Whether this node leads the partition, and that has not been cut at `cut_ms` yet. Updates [`Self::led`].
+    fn needs_cut(&self, local: &LocalPartition, cut_ms: i64) -> bool {
         let head = local.group.machine();
         let stats = head.stats();
         if !local.group.leads() || stats.samples == 0 {
@@ -226,10 +230,12 @@ impl Retention {
             self.led.lock().insert(local.id);
             return false;
         }
-        if !self.agreement.may_delete() {
-            self.agreement.request_round();
-            return false;
-        }
+        true
+    }
+
+    /// Has the partition forget what has expired, and seal what idle series hold open. Followers hear it from their
+    /// leader. Beside an archive, samples leave with their receipts and not here. Returns whether the log has it.
+    async fn tell(&self, local: &LocalPartition) -> bool {
         let told = self.drop_expired(local).await;
         if let Err(error) = &told {
             warn!(partition = local.id.0, %error, "failed to apply retention; will retry");

@@ -439,3 +439,6 @@ async fn ask_others(
     let is_known = node == consensus::FIRST_NODE || !others.is_empty() || meta.group.leads();
     (if is_known { others.len() + 1 } else { usize::MAX }, answers.collect())
 }
+
+#[cfg(test)]
+mod tests;

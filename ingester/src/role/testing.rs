@@ -12,6 +12,7 @@ use crate::archiving::Archiver;
 use crate::control_plane::admin::AdminCommand;
 use crate::control_plane::host::Host;
 use crate::coordination::scrapers::EnlistedGateways;
+use crate::data_path::retention_agreement::RetentionAgreement;
 use crate::local_node::LocalNode;
 use crate::meta::access::MetaAccess;
 use crate::partitions::LocalPartition;
@@ -31,6 +32,10 @@ impl Ingester {
 
     pub(crate) fn gateways(&self) -> &EnlistedGateways {
         &self.gateways
+    }
+
+    pub(crate) fn retention_agreement(&self) -> &RetentionAgreement {
+        &self.retention
     }
 
     pub(crate) fn meta(&self) -> &MetaAccess {
