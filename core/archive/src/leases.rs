@@ -166,24 +166,23 @@ impl NodeLease {
     #[chassis::boxed]
     pub async fn transfer(&self) -> Result<LeaseTransfer, Failure> {
         let holder = self.read(LeaseRole::Holder).await?;
-        let Some(mut last) = self.read(LeaseRole::Contender).await? else {
-            return Ok(LeaseTransfer::Uncontested);
-        };
+        // A node that has just become ready may not have written its first one yet.
+        let mut last = self.read(LeaseRole::Contender).await?;
         let mut contenders = BTreeSet::new();
         // Several contenders overwrite each other, so they are read more often than they write.
         for _ in 0..10 * (RESPONSE_POLLS + 1) {
             tokio::time::sleep(POLL_INTERVAL / 10).await;
             let seen = self.read(LeaseRole::Contender).await?;
-            if let Some(seen) = seen.filter(|it| *it != last && !it.is_probe) {
+            if let Some(seen) = seen.filter(|it| Some(it) != last.as_ref() && !it.is_probe) {
                 contenders.insert((seen.run.clone(), seen.process.clone()));
-                last = seen;
+                last = Some(seen);
             }
         }
         let renewed = self.read(LeaseRole::Holder).await?.filter(|it| Some(it) != holder.as_ref());
         contenders.retain(|(run, _)| renewed.as_ref().is_none_or(|holder| holder.run != *run));
-        if contenders.is_empty() {
+        let Some(last) = last.filter(|_| !contenders.is_empty()) else {
             return Ok(LeaseTransfer::Uncontested);
-        }
+        };
         if renewed.is_some() || contenders.len() > 1 {
             let processes = contenders.into_iter().map(|(_, process)| process);
             let processes = processes.chain(renewed.map(|holder| holder.process));
@@ -235,5 +234,19 @@ mod tests {
         let all = NodeLease::all(&store).await.unwrap();
         let [(3, found)] = &all[..] else { panic!("{all:?}") };
         assert_eq!(found.read(LeaseRole::Holder).await.unwrap(), Some(lease));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_contender_that_first_writes_during_a_transfer_gets_the_lease() {
+        let lease = NodeLease::new(empty_archive(), 3);
+        let of = |run: &str| Lease::new(7, run.to_owned(), format!("{run}:/data"));
+        lease.write(LeaseRole::Holder, &of("old")).await.unwrap();
+        assert_eq!(lease.transfer().await.unwrap(), LeaseTransfer::Uncontested);
+        let contend = async {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            lease.write(LeaseRole::Contender, &of("new")).await.unwrap();
+        };
+        let (transfer, ()) = tokio::join!(lease.transfer(), contend);
+        assert_eq!(transfer.unwrap(), LeaseTransfer::Granted("new:/data".to_owned()));
     }
 }
