@@ -216,6 +216,8 @@ impl PeerLink {
 
     /// The stream of log entries; a new one when the last has broken.
     pub(crate) fn shared_stream(&self) -> SharedStream {
+        // Followers notice that their leader has died by the end of this other stream.
+        self.control();
         let mut stream = self.shared_stream.lock();
         stream.take_if(|stream| stream.is_closed());
         let open =
