@@ -3,9 +3,9 @@
 //! The node that is asked asks all the others. So the picture does not depend on who leads, and shows who
 //! does not answer.
 
+mod collector;
 mod recent;
 mod reports;
-mod shared;
 mod watch;
 
 use std::collections::BTreeMap;
@@ -25,9 +25,9 @@ use crate::meta::table::{Duty, Partition, Table};
 use crate::meta::{clock, placement};
 use reports::ask_all;
 
+pub(crate) use collector::ReportCollector;
 pub(crate) use recent::RecentOverview;
 pub(crate) use reports::{ask, ask_at, ask_briefly, ask_each, digest, report, report_all};
-pub(crate) use shared::ReportCollector;
 pub(crate) use watch::OverviewWatch;
 
 impl NodeStatus {

@@ -16,8 +16,8 @@ use proto::meta::meta_client::MetaClient;
 use proto::meta::{ReportAnswer, ReportRequest};
 
 use super::assemble;
+use super::collector::{SharedReports, own_digest, version};
 use super::reports::{ask_all, ask_each, own_report};
-use super::shared::{SharedReports, own_digest, version};
 use crate::status::NodeStatus;
 
 /// How long brief reports may take. A node that hangs is waited for again by the full ones.
