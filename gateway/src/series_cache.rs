@@ -77,8 +77,8 @@ pub(crate) struct SeriesLocation {
 /// The cache; see the module's documentation.
 pub(crate) struct SeriesCache {
     secret: [u8; SECRET_BYTES],
-    /// The routes under which all entries are valid. Held for reading by whoever reads or
-    /// inserts, for writing by whoever forgets.
+    /// The routes under which all entries are valid. Lookups and inserts hold the read lock, and invalidation holds the
+    /// write lock.
     routes: RwLock<Arc<RoutingTable>>,
     shards: [RwLock<Table>; SHARDS],
     recent_points: Mutex<RecentPoints>,

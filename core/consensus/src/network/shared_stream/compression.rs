@@ -1,6 +1,6 @@
 //! Snappy for the messages that cross a zone boundary, where traffic costs money.
 //!
-//! The receiver offers it in a response header, so each stream negotiates anew, and a downgraded node gets plain messages.
+//! The receiver offers it in a response header, so each stream renegotiates, and a downgraded node gets plain messages.
 //! Zones are looked up for each message, because a stream may begin before the cluster's table has both nodes.
 //!
 //! Invariant: a node that has not sent the header gets no compressed message. It would take it for an empty one.
