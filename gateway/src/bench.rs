@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use cluster::{PartitionRoute, RoutingTable};
 use config::scrape_job::HistogramSettings;
-use model::{PartitionId, SeriesRef, SlotMap, TenantId};
+use model::{PartitionId, RegionMap, SeriesRef, TenantId};
 
 use crate::batch::{Batch, BatchSource};
 use crate::distribute::WriteOutcome;
@@ -52,8 +52,8 @@ impl Stages {
     #[must_use]
     pub fn new(partitions: u32) -> Self {
         let ids = (0..partitions).map(|id| PartitionRoute { id: PartitionId(id), generation: 1 });
-        let slots = SlotMap::even(1, partitions);
-        let routes = Arc::new(RoutingTable { slots, partitions: ids.collect() });
+        let slots = RegionMap::even(1, partitions);
+        let routes = Arc::new(RoutingTable { regions: slots, partitions: ids.collect() });
         Self {
             tenant: TenantId::anonymous(),
             cache: SeriesCache::new(4_000_000, Arc::clone(&routes)),

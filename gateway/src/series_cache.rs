@@ -264,7 +264,7 @@ impl SeriesCache {
             return;
         }
         let mut current = self.routes.write();
-        let owners = current.slots.owners().iter().zip(routes.slots.owners());
+        let owners = current.regions.owners().iter().zip(routes.regions.owners());
         let moved = owners.filter(|(old, new)| old != new);
         let resized: BTreeSet<_> = moved.flat_map(|(old, new)| [*old, *new]).collect();
         let is_unchanged: Vec<bool> = (current.partitions.iter().enumerate())

@@ -33,7 +33,7 @@ use model::codec::CodecError;
 use model::deletes::DeleteList;
 use model::machine::{Checkpointed, Machine};
 use model::storage::{Column, PoisonedEntry, StateBatch, StateStore, StorageError};
-use model::{PartitionId, SlotMap};
+use model::{PartitionId, RegionMap};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
@@ -273,14 +273,14 @@ pub(crate) fn read_table(state_id: u64, store: &dyn StateStore) -> Result<Table,
 }
 
 fn routes(table: &Table) -> RoutingTable {
-    let slots = SlotMap::from_owners(table.route_epoch, table.slots.clone());
+    let slots = RegionMap::from_owners(table.route_epoch, table.slots.clone());
     let partitions = table
         .partitions
         .iter()
         .filter(|known| table.copied_by(known.id).is_none())
         .map(|known| PartitionRoute { id: known.id, generation: known.generation })
         .collect();
-    RoutingTable { slots: slots.unwrap_or_else(|| SlotMap::even(0, 1)), partitions }
+    RoutingTable { regions: slots.unwrap_or_else(|| RegionMap::even(0, 1)), partitions }
 }
 
 /// Who leads a partition is not in the table, and stays what it was.

@@ -19,7 +19,7 @@ use futures::future::join_all;
 use ingester::{Config, Ingester};
 use model::clock::ManualClock;
 use model::shard::slot_of;
-use model::{Labels, PartitionId, SeriesRef, SlotMap, TenantId, TimeRange, TimestampMs};
+use model::{Labels, PartitionId, RegionMap, SeriesRef, TenantId, TimeRange, TimestampMs};
 use tempfile::TempDir;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -150,7 +150,7 @@ fn data_directory() -> TempDir {
 
 /// The labels of an instance, with a name by which they belong to `partition`: the node would copy others to their own
 /// partition, and keep them twice as long as they are written to.
-fn labels_of(slots: &SlotMap, partition: PartitionId, instance: i64, generation: i64) -> Labels {
+fn labels_of(slots: &RegionMap, partition: PartitionId, instance: i64, generation: i64) -> Labels {
     let named = |attempt: u32| {
         let host = format!("host-{}-{instance}-{generation}-{attempt}", partition.0);
         Labels::from_pairs([("__name__", "requests_total"), ("instance", &*host)])

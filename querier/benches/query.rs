@@ -17,7 +17,7 @@ use cluster::client::{CachedSteps, FragmentStream};
 use cluster::{AppendAck, ClusterClient, Destination, RoutingTable, RoutingTableWatch};
 use criterion::{Criterion, criterion_group, criterion_main};
 use futures::stream::StreamExt;
-use model::{Failure, FailureKind, SlotMap};
+use model::{Failure, FailureKind, RegionMap};
 use promql::fragment::Fragment;
 use querier::{Config, Querier};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -51,7 +51,7 @@ impl IngesterNode for NoPartitions {
 }
 
 fn router() -> axum::Router {
-    let routes = RoutingTable { slots: SlotMap::even(1, 1), partitions: vec![] };
+    let routes = RoutingTable { regions: RegionMap::even(1, 1), partitions: vec![] };
     let client = ClusterClient::of_one(RoutingTableWatch::new(routes), Arc::new(NoPartitions));
     let context = chassis::Context::system();
     Querier::new(Config::default(), &context, Arc::new(client), None)

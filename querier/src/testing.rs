@@ -22,7 +22,7 @@ use futures::stream::StreamExt;
 use model::matcher::satisfies;
 use model::shard::slot_of;
 use model::{
-    Failure, FailureKind, Labels, Matcher, PartitionId, SeriesRef, SlotMap, TenantId, Tenants,
+    Failure, FailureKind, Labels, Matcher, PartitionId, RegionMap, SeriesRef, TenantId, Tenants,
     TimeRange, TimestampMs,
 };
 use parking_lot::Mutex;
@@ -160,7 +160,7 @@ impl MemoryIngesters {
 
     /// The same of series that may have histograms, too.
     pub(crate) fn of_series(n: u32, series: impl IntoIterator<Item = MemorySeries>) -> Self {
-        let slots = SlotMap::even(1, n);
+        let slots = RegionMap::even(1, n);
         let mut partitions: Vec<Partition> = (0..n).map(|_| Partition::default()).collect();
         for series in series {
             let owner = slots.owner(slot_of(&TenantId::anonymous(), series.labels.iter()));
@@ -168,7 +168,10 @@ impl MemoryIngesters {
         }
         let ids = (0..n).map(|id| PartitionRoute { id: PartitionId(id), generation: 1 });
         Self {
-            routes: RoutingTableWatch::new(RoutingTable { slots, partitions: ids.collect() }),
+            routes: RoutingTableWatch::new(RoutingTable {
+                regions: slots,
+                partitions: ids.collect(),
+            }),
             partitions: Mutex::new(partitions),
             metadata: vec![],
             exemplars: vec![],
@@ -233,7 +236,7 @@ impl MemoryIngesters {
 
     fn put(&self, labels: &Labels, t: TimestampMs, value: f64) -> usize {
         let slots = self.routes.current();
-        let owner = slots.slots.owner(slot_of(&TenantId::anonymous(), labels.iter())).0 as usize;
+        let owner = slots.regions.owner(slot_of(&TenantId::anonymous(), labels.iter())).0 as usize;
         let series = &mut self.partitions.lock()[owner].source.0;
         let known = series.iter().position(|known| known.labels == *labels);
         let at = known.unwrap_or_else(|| {

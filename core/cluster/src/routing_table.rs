@@ -1,9 +1,9 @@
-//! Who owns what: the slot map and each partition's generation, published by the meta group.
+//! Who owns what: the regions and each partition's generation, published by the meta group.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use model::{PartitionId, SlotMap};
+use model::{PartitionId, RegionMap};
 use tokio::sync::watch;
 
 use crate::client::Destination;
@@ -11,8 +11,8 @@ use crate::client::Destination;
 /// One version of the routing table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoutingTable {
-    /// Slot → partition.
-    pub slots: SlotMap,
+    /// Which partition takes the writes of each series.
+    pub regions: RegionMap,
     /// Partitions in order of id.
     pub partitions: Vec<PartitionRoute>,
 }
@@ -38,7 +38,7 @@ impl RoutingTable {
     /// Where a frame for `partition`, one of these routes, goes.
     #[must_use]
     pub const fn destination(&self, partition: &PartitionRoute) -> Destination {
-        let (PartitionRoute { id, generation }, epoch) = (*partition, self.slots.epoch());
+        let (PartitionRoute { id, generation }, epoch) = (*partition, self.regions.epoch());
         Destination {
             partition: id,
             generation,
@@ -82,7 +82,7 @@ impl RoutingTableWatch {
 
     /// Whether somebody waits for newer routes than there are.
     pub(crate) fn lacks_wanted(&self) -> bool {
-        self.wanted.load(Ordering::Relaxed) > self.current.borrow().slots.epoch()
+        self.wanted.load(Ordering::Relaxed) > self.current.borrow().regions.epoch()
     }
 
     /// The newest epoch that somebody has waited for since this was last asked; 0 when nobody has.

@@ -12,7 +12,7 @@ use model::shard::slot_of;
 use model::storage::memory::MemoryState;
 use model::storage::{StateStore, StorageError};
 use model::{
-    Day, Failure, Labels, Matcher, PartitionId, SeriesRef, SlotMap, TenantId, TimeRange,
+    Day, Failure, Labels, Matcher, PartitionId, RegionMap, SeriesRef, TenantId, TimeRange,
     TimestampMs,
 };
 use promql::source::{SampleBlock, SampleScan, SampleSource, Selection};
@@ -221,7 +221,7 @@ pub fn labels(pairs: &[(&str, &str)]) -> Labels {
 /// # Panics
 /// When the partition has no slot.
 #[must_use]
-pub fn metric_of(slots: &SlotMap, partition: PartitionId, series: u32) -> Labels {
+pub fn metric_of(slots: &RegionMap, partition: PartitionId, series: u32) -> Labels {
     let metric = |i: u32| labels(&[("__name__", &format!("metric_{series}_{i}"))]);
     let is_own =
         |labels: &Labels| slots.owner(slot_of(&TenantId::anonymous(), labels)) == partition;

@@ -34,7 +34,7 @@ use model::frame::{FrameBuilder, FrameRef, MetadataRecord};
 use model::machine::Machine;
 use model::storage::memory::MemoryState;
 use model::storage::{Column, StateStore};
-use model::{Labels, Matcher, PartitionId, SeriesRef, SlotMap, TenantId, TimeRange, TimestampMs};
+use model::{Labels, Matcher, PartitionId, RegionMap, SeriesRef, TenantId, TimeRange, TimestampMs};
 use promql::source::{SampleBlock, SampleScan, SampleSource, Selection};
 
 use crate::applied_frame::AppliedFrame;

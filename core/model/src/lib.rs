@@ -4,7 +4,7 @@
 //! IO, nor reads a clock; everything above it depends on it and it depends on nothing of ours.
 //!
 //! ```text
-//!  labels ──► series (key) ──► shard (slot, partition)
+//!  labels ──► series (key) ──► shard (position) ──► region (partition)
 //!  sample, histogram ──► chunk (xor)     time, size, clock     matcher     failure
 //!  sample ──► rollup: what the tiers of the archive keep of old samples
 //!  sample, rollup ──► block: the compact encoding of a series' two-hour window
@@ -41,6 +41,8 @@ pub mod no_proxy;
 pub mod prefetch;
 pub mod recent_map;
 pub mod records;
+mod region;
+mod region_map;
 pub mod relabel;
 pub mod resume_point;
 pub mod rollup;
@@ -62,10 +64,12 @@ pub use failure::{Failure, FailureKind};
 pub use histogram::Histogram;
 pub use labels::{Labels, LabelsBuilder};
 pub use matcher::{GoCaptures, GoRegex, GoSearch, GoTemplate, MatchOp, Matcher};
+pub use region::{Cut, Region};
+pub use region_map::RegionMap;
 pub use rollup::Rollup;
 pub use sample::Sample;
 pub use series::{SeriesKey, SeriesRef};
-pub use shard::{PartitionId, Slot, SlotMap};
+pub use shard::{Key, KeyRange, PartitionId, Position, Slot};
 pub use slot_set::SlotSet;
 pub use tenant::{TenantId, Tenants};
 pub use tier::Tier;

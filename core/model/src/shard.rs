@@ -1,9 +1,10 @@
-//! Which partition owns a series: 65,536 hash slots, each given to a partition by the meta group.
+//! The position of a series: a key from its tenant and metric, and one of 65,536 hash slots. Each partition owns a
+//! [`Region`](crate::Region) of positions.
 
-use std::sync::Arc;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
 use crate::labels::METRIC_NAME;
 use crate::tenant::TenantId;
@@ -14,11 +15,17 @@ pub const SLOT_COUNT: usize = 1 << 16;
 /// The seed of [`slot_of`]; part of the wire and disk contract.
 const SLOT_SEED: u64 = 0x5641_5256_4500_0001; // "VARVE", version 1
 
+/// The seed of [`Key`]; part of the wire and disk contract.
+const KEY_SEED: u64 = 0x5641_5256_4500_0002;
+
+/// The bits of a [`Key`] that depend on the metric.
+const METRIC_BITS: u64 = 0xFFFF_FFFF;
+
 /// One of [`SLOT_COUNT`] hash slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Slot(pub u16);
 
-/// One Raft group's share of the slots.
+/// One Raft group's share of the series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PartitionId(pub u32);
 
@@ -59,54 +66,92 @@ pub fn slot_of<'a>(
     Slot((hash.digest() >> 48) as u16)
 }
 
-/// Slot → partition, with the epoch at which the meta group published it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SlotMap {
-    epoch: u64,
-    owners: Arc<[PartitionId]>,
+/// Orders series by tenant and metric: 32 bits from the tenant, 16 from the first word of the family, and 16 from the
+/// family. The first word keeps the metrics of an exporter together. Part of the wire and disk contract.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Key(pub u64);
+
+/// Consecutive keys, including both ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct KeyRange {
+    /// The lowest key.
+    pub first: Key,
+    /// The highest key.
+    pub last: Key,
 }
 
-impl SlotMap {
-    /// Gives the slots in equal runs to `partitions` partitions numbered from 0.
+/// The two coordinates that determine the partition of a series.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Position {
+    /// From its tenant and metric.
+    pub key: Key,
+    /// From all of its labels.
+    pub slot: Slot,
+}
+
+impl Key {
+    /// The key of all series of `tenant` with this metric name.
     #[must_use]
-    pub fn even(epoch: u64, partitions: u32) -> Self {
-        let partitions = u64::from(partitions.max(1));
-        // Slots have 16 bits, so the quotient is below `partitions` and fits.
-        let owner = |slot: u16| {
-            let share = (u64::from(slot) * partitions) >> 16;
-            PartitionId(u32::try_from(share).unwrap_or(u32::MAX))
-        };
-        Self { epoch, owners: (0..=u16::MAX).map(owner).collect() }
+    pub fn of(tenant: &TenantId, metric_name: &str) -> Self {
+        let family = family(metric_name);
+        let word = family.split(['_', ':', '.']).next().unwrap_or_default();
+        let bits = |text: &str| xxh3_64_with_seed(text.as_bytes(), KEY_SEED) >> 48;
+        Self(KeyRange::of_tenant(tenant).first.0 | (bits(word) << 16) | bits(family))
+    }
+}
+
+impl KeyRange {
+    /// All keys.
+    pub const ALL: Self = Self { first: Key(0), last: Key(u64::MAX) };
+
+    /// The keys that series of `tenant` can have.
+    #[must_use]
+    pub fn of_tenant(tenant: &TenantId) -> Self {
+        let hash = xxh3_64_with_seed(tenant.as_str().as_bytes(), KEY_SEED);
+        Self { first: Key(hash & !METRIC_BITS), last: Key(hash | METRIC_BITS) }
     }
 
-    /// A map with one owner per slot; `None` unless there are [`SLOT_COUNT`] owners.
+    /// The key of one metric of `tenant`.
     #[must_use]
-    pub fn from_owners(epoch: u64, owners: Vec<PartitionId>) -> Option<Self> {
-        (owners.len() == SLOT_COUNT).then(|| Self { epoch, owners: owners.into() })
+    pub fn of_metric(tenant: &TenantId, metric_name: &str) -> Self {
+        let key = Key::of(tenant, metric_name);
+        Self { first: key, last: key }
     }
 
-    /// The version of this map; it only grows.
+    /// Whether `key` is in the range.
     #[must_use]
-    pub const fn epoch(&self) -> u64 {
-        self.epoch
+    pub const fn contains(self, key: Key) -> bool {
+        self.first.0 <= key.0 && key.0 <= self.last.0
     }
 
-    /// The partition that owns `slot`.
+    /// Whether a key is in both ranges.
     #[must_use]
-    pub fn owner(&self, slot: Slot) -> PartitionId {
-        self.owners[usize::from(slot.0)]
+    pub const fn overlaps(self, other: Self) -> bool {
+        self.first.0 <= other.last.0 && other.first.0 <= self.last.0
     }
+}
 
-    /// The owners in order of slot.
-    #[must_use]
-    pub fn owners(&self) -> &[PartitionId] {
-        &self.owners
+/// As `0000000000000000-7fffffffffffffff`.
+impl fmt::Display for KeyRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}-{:016x}", self.first.0, self.last.0)
     }
+}
+
+/// The position of a series, with `labels` as for [`slot_of`].
+pub fn position_of<'a>(
+    tenant: &TenantId,
+    labels: impl IntoIterator<Item = (&'a str, &'a str)> + Clone,
+) -> Position {
+    let name = labels.clone().into_iter().find(|(name, _)| *name == METRIC_NAME);
+    let key = Key::of(tenant, name.map_or("", |(_, value)| value));
+    Position { key, slot: slot_of(tenant, labels) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::RegionMap;
     use crate::labels::Labels;
 
     fn slot(pairs: &[(&str, &str)]) -> Slot {
@@ -145,23 +190,33 @@ mod tests {
 
     #[test]
     fn hot_metrics_and_large_targets_spread_over_partitions() {
-        let map = SlotMap::even(1, 16);
+        let map = RegionMap::even(1, 16);
         let mut counts = [0_u32; 16];
         for i in 0..16_000 {
             let name = format!("metric_{}", i % 160);
             let instance = format!("host-{}", i / 160);
-            let owner = map.owner(slot(&[("__name__", &name), ("instance", &instance)]));
+            let labels = [("__name__", name.as_str()), ("instance", instance.as_str())];
+            let owner = map.owner(position_of(&TenantId::anonymous(), labels));
             counts[owner.0 as usize] += 1;
         }
         assert!(counts.iter().all(|n| (850..1150).contains(n)), "{counts:?}, expected about 1000");
     }
 
     #[test]
-    fn an_even_map_uses_every_partition_equally() {
-        let map = SlotMap::even(3, 4);
-        for partition in 0..4 {
-            let slots = map.owners().iter().filter(|owner| owner.0 == partition).count();
-            assert_eq!(slots, SLOT_COUNT / 4);
+    fn keys_are_a_wire_contract() {
+        assert_eq!(Key::of(&TenantId::anonymous(), "node_load1"), Key(0));
+    }
+
+    #[test]
+    fn keys_keep_a_family_an_exporter_and_a_tenant_together() {
+        let tenant = TenantId::anonymous();
+        let key = |name| Key::of(&tenant, name).0;
+        assert_eq!(["rpc_bucket", "rpc_sum", "rpc_count"].map(key), [key("rpc"); 3]);
+        assert_ne!(key("node_load1"), key("node_load5"));
+        assert_eq!(key("node_load1") >> 16, key("node:load:avg") >> 16);
+        assert_ne!(key("node_load1") >> 16, key("kube_pod_info") >> 16);
+        for name in ["", "up", "_", "é.ü"] {
+            assert!(KeyRange::of_tenant(&tenant).contains(Key(key(name))), "{name}");
         }
     }
 }

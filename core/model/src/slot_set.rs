@@ -1,9 +1,9 @@
-//! Sets of hash slots: what a partition has of the series, and what it gives away when it is split.
+//! Sets of hash slots: one dimension of a [`Region`](crate::Region).
 
 use std::fmt;
 
 use crate::codec::{CodecError, FieldReader};
-use crate::shard::{PartitionId, Slot};
+use crate::shard::Slot;
 
 /// Some of the slots. Those of one partition are mostly neighbours, so a set is a few runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,17 +20,15 @@ struct Run {
 }
 
 impl SlotSet {
-    /// Those that `id` owns, by the owners in order of slot.
+    /// The slots from `first` to `last`; none if `last` is lower.
     #[must_use]
-    pub fn owned(owners: &[PartitionId], id: PartitionId) -> Self {
-        let mut runs: Vec<Run> = Vec::new();
-        for (slot, _) in (0..=u16::MAX).zip(owners).filter(|(_, owner)| **owner == id) {
-            match runs.last_mut() {
-                Some(run) if run.last + 1 == slot => run.last = slot,
-                _ => runs.push(Run { first: slot, last: slot }),
-            }
-        }
-        Self(runs)
+    pub fn range(first: u16, last: u16) -> Self {
+        Self((first <= last).then_some(Run { first, last }).into_iter().collect())
+    }
+
+    /// The first and the last slot of each run, ascending.
+    pub fn runs(&self) -> impl Iterator<Item = (u16, u16)> {
+        self.0.iter().map(|run| (run.first, run.last))
     }
 
     /// Whether `slot` is one of them.
@@ -171,7 +169,6 @@ mod tests {
     use proptest::prelude::{prop_assert, prop_assert_eq, proptest};
 
     use super::*;
-    use crate::SlotMap;
 
     fn members(slots: &SlotSet) -> Vec<u16> {
         (0..=u16::MAX).filter(|slot| slots.contains(Slot(*slot))).collect()
@@ -179,15 +176,18 @@ mod tests {
 
     proptest! {
         #[test]
-        fn halves_share_the_slots_and_nothing_else(lengths in vec(1_usize..9_000, 1..20)) {
-            // Every other run belongs to partition 1.
-            let runs = lengths.iter().zip((0..2).cycle());
-            let owners = runs.flat_map(|(len, id)| std::iter::repeat_n(PartitionId(id), *len));
-            let owners: Vec<PartitionId> = owners.take(1 << 16).collect();
-            let slots = SlotSet::owned(&owners, PartitionId(1));
+        fn halves_share_the_slots_and_nothing_else(lengths in vec(1_u16..9_000, 1..20)) {
+            let (mut slots, mut expected, mut first) = (SlotSet::default(), Vec::new(), 0_u16);
+            for (at, length) in lengths.iter().enumerate() {
+                let Some(next) = first.checked_add(*length) else { break };
+                if at % 2 == 1 {
+                    slots = slots.union(&SlotSet::range(first, next - 1));
+                    expected.extend(first..next);
+                }
+                first = next;
+            }
             let all = members(&slots);
-            prop_assert!(all.iter().all(|slot| owners[usize::from(*slot)] == PartitionId(1)));
-            prop_assert_eq!(all.len(), owners.iter().filter(|owner| owner.0 == 1).count());
+            prop_assert_eq!(&all, &expected);
             let (lower, upper) = slots.halves();
             prop_assert_eq!([members(&lower), members(&upper)].concat(), all);
             prop_assert!(lower.count() - upper.count() <= 1);
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn all_slots_are_a_set_too() {
-        let all = SlotSet::owned(SlotMap::even(1, 1).owners(), PartitionId(0));
+        let all = SlotSet::all();
         assert_eq!((all.count(), all.halves().0.count()), (1 << 16, 1 << 15));
         assert!(all.contains(Slot(0)) && all.contains(Slot(u16::MAX)));
         assert!(!SlotSet::default().contains(Slot(0)));

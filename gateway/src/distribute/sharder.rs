@@ -278,7 +278,7 @@ impl Sharder<'_> {
 
     /// The position of the partition that owns a slot.
     fn position(&self, slot: Slot) -> Result<u16, Failure> {
-        let owner = self.routes.slots.owner(slot);
+        let owner = self.routes.regions.owner(slot);
         let position = self.routes.partitions.binary_search_by_key(&owner, |p| p.id).ok();
         position.and_then(|position| u16::try_from(position).ok()).ok_or_else(|| {
             // The routes are in the middle of a change.

@@ -2,7 +2,7 @@
 
 use cluster::RoutingTable;
 use model::varint::varint_of_word;
-use model::{SlotMap, TenantId};
+use model::{RegionMap, TenantId};
 use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest};
 use prost::Message;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ struct Found {
 }
 
 pub(super) fn routes() -> Arc<RoutingTable> {
-    Arc::new(RoutingTable { slots: SlotMap::even(1, 1), partitions: vec![] })
+    Arc::new(RoutingTable { regions: RegionMap::even(1, 1), partitions: vec![] })
 }
 
 fn read(body: &[u8]) -> Result<Found, Failure> {

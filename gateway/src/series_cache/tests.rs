@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use cluster::PartitionRoute;
-use model::{PartitionId, Slot, SlotMap};
+use model::{PartitionId, RegionMap, Slot};
 use proptest::prelude::{ProptestConfig, prop, prop_assert_eq, proptest};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -15,7 +15,7 @@ fn routes(epoch: u64, generations: &[u64]) -> Arc<RoutingTable> {
     let partitions: Vec<_> = partitions
         .map(|(id, generation)| PartitionRoute { id: PartitionId(id), generation: *generation })
         .collect();
-    Arc::new(RoutingTable { slots: SlotMap::even(epoch, 2), partitions })
+    Arc::new(RoutingTable { regions: RegionMap::even(epoch, 2), partitions })
 }
 
 /// A cache that knows series `a` on position 0 and `b` on position 1.
@@ -64,7 +64,8 @@ fn a_new_generation_forgets_its_partition() {
 
 /// `routes` after the partition at `position` has given the upper half of its slots to the new partition `id`.
 fn split(routes: &RoutingTable, position: usize, id: u32) -> Arc<RoutingTable> {
-    let (mut owners, mut partitions) = (routes.slots.owners().to_vec(), routes.partitions.clone());
+    let (mut owners, mut partitions) =
+        (routes.regions.owners().to_vec(), routes.partitions.clone());
     let (old, id) = (partitions[position].id, PartitionId(id));
     let half = owners.iter().filter(|owner| **owner == old).count() / 2;
     for owner in owners.iter_mut().filter(|owner| **owner == old).skip(half) {
@@ -72,8 +73,8 @@ fn split(routes: &RoutingTable, position: usize, id: u32) -> Arc<RoutingTable> {
     }
     partitions.push(PartitionRoute { id, generation: 1 });
     partitions.sort_by_key(|partition| partition.id);
-    let slots = SlotMap::from_owners(routes.slots.epoch() + 1, owners).unwrap();
-    Arc::new(RoutingTable { slots, partitions })
+    let slots = RegionMap::from_owners(routes.regions.epoch() + 1, owners).unwrap();
+    Arc::new(RoutingTable { regions: slots, partitions })
 }
 
 #[test]
@@ -99,7 +100,7 @@ fn the_memory_of_forgotten_partitions_is_given_back() {
 
 /// The location of one of 64 series. No two partitions or generations have the same ref.
 fn true_location(routes: &RoutingTable, series: u16) -> SeriesLocation {
-    let owner = routes.slots.owner(Slot(series << 10));
+    let owner = routes.regions.owner(Slot(series << 10));
     let (position, route) = (0_u16..).zip(&routes.partitions).find(|it| it.1.id == owner).unwrap();
     let generation = u32::try_from(route.generation).unwrap();
     let series = SeriesRef((owner.0 << 16) + (generation << 8) + u32::from(series));

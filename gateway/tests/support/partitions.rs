@@ -13,7 +13,7 @@ use cluster::{
     RoutingTable, RoutingTableWatch, Written,
 };
 use model::chunk::histogram::{Columns, decode};
-use model::{Failure, FailureKind, Histogram, Labels, PartitionId, SeriesRef, SlotMap};
+use model::{Failure, FailureKind, Histogram, Labels, PartitionId, RegionMap, SeriesRef};
 use parking_lot::Mutex;
 use promql::fragment::Fragment;
 
@@ -72,7 +72,7 @@ impl Partitions {
 
     fn routes_of(epoch: u64, generation: u64, partitions: u32) -> RoutingTable {
         let ids = (0..partitions).map(|id| PartitionRoute { id: PartitionId(id), generation });
-        RoutingTable { slots: SlotMap::even(epoch, partitions), partitions: ids.collect() }
+        RoutingTable { regions: RegionMap::even(epoch, partitions), partitions: ids.collect() }
     }
 
     /// Moves all slots, as if the cluster had grown to `partitions`.
@@ -277,7 +277,7 @@ impl IngesterNode for Partitions {
         if let Some(routes) = state.next_routes.take() {
             self.routes.publish(routes);
         }
-        if to.epoch < self.routes.current().slots.epoch() {
+        if to.epoch < self.routes.current().regions.epoch() {
             let text = "the frame was made by older routes";
             let stale = Failure::new(FailureKind::Unavailable, "err-varve-stale-routes", text);
             return Err(stale.into());

@@ -12,7 +12,7 @@ use cluster::{
     AppendAck, ClusterClient, Destination, FrameView, PartitionRoute, RoutingTable,
     RoutingTableWatch,
 };
-use model::{Failure, FailureKind, PartitionId, SeriesRef, SlotMap};
+use model::{Failure, FailureKind, PartitionId, RegionMap, SeriesRef};
 use promql::fragment::Fragment;
 
 #[derive(Debug)]
@@ -27,8 +27,9 @@ impl Sink {
     /// The client of such a node with so many partitions. Without a `sync_time`, an append never waits.
     pub(crate) fn client(partitions: u32, sync_time: Duration) -> Arc<ClusterClient> {
         let ids = (0..partitions).map(|id| PartitionRoute { id: PartitionId(id), generation: 1 });
-        let slots = SlotMap::even(1, partitions);
-        let routes = RoutingTableWatch::new(RoutingTable { slots, partitions: ids.collect() });
+        let slots = RegionMap::even(1, partitions);
+        let routes =
+            RoutingTableWatch::new(RoutingTable { regions: slots, partitions: ids.collect() });
         let next_ref = AtomicU32::new(0);
         Arc::new(ClusterClient::of_one(routes, Arc::new(Self { sync_time, next_ref })))
     }

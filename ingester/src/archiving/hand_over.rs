@@ -432,7 +432,7 @@ impl HandOver {
             return Vec::new();
         }
         let routes = archiver.node.routes.current();
-        let table = SlotSet::owned(routes.slots.owners(), local.id);
+        let table = SlotSet::owned(routes.regions.owners(), local.id);
         if table.count() == 0 {
             // It has just been split off, and the table does not know it yet.
             return Vec::new();

@@ -27,7 +27,7 @@ use consensus::GroupError;
 use futures::stream::{self, StreamExt};
 use head::command::encode_release;
 use head::misplaced::{MisplacedSeries, Release, SeriesCopy, SeriesVersion};
-use model::{Failure, FailureKind, PartitionId, SeriesRef, SlotMap, SlotSet};
+use model::{Failure, FailureKind, PartitionId, RegionMap, SeriesRef, SlotSet};
 use promql::op::OpError;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -68,7 +68,7 @@ struct Mover {
 #[derive(Default)]
 struct OwnedSlots {
     /// Kept so that no later map can have the same address.
-    map: Option<SlotMap>,
+    map: Option<RegionMap>,
     by_partition: BTreeMap<PartitionId, Arc<SlotSet>>,
 }
 
@@ -210,7 +210,7 @@ impl Mover {
 }
 
 impl OwnedSlots {
-    fn of(&mut self, map: &SlotMap, id: PartitionId) -> Arc<SlotSet> {
+    fn of(&mut self, map: &RegionMap, id: PartitionId) -> Arc<SlotSet> {
         if self.map.as_ref().is_none_or(|known| !std::ptr::eq(known.owners(), map.owners())) {
             *self = Self { map: Some(map.clone()), by_partition: BTreeMap::new() };
         }
@@ -303,7 +303,7 @@ async fn copy(
         let Some(frames) = frames? else { return Ok(Some(copying.version())) };
         for frame in frames {
             let routes = client.routes().current();
-            let owner = routes.slots.owner(copying.slot());
+            let owner = routes.regions.owner(copying.slot());
             let route = routes.partitions.iter().find(|route| route.id == owner);
             let Some(route) = route else { return Err(no_owner(owner).into()) };
             let has_changed = || local.group.machine().deletes_version() != deletes_version;
@@ -352,11 +352,11 @@ mod tests {
 
     #[test]
     fn the_slots_of_a_partition_are_found_once_for_each_slot_map() {
-        let (mut slots, map, id) = (OwnedSlots::default(), SlotMap::even(1, 2), PartitionId(0));
+        let (mut slots, map, id) = (OwnedSlots::default(), RegionMap::even(1, 2), PartitionId(0));
         let first = slots.of(&map, id);
         assert_eq!(first.count(), 1 << 15);
         assert!(Arc::ptr_eq(&first, &slots.of(&map, id)));
         assert_ne!(first, slots.of(&map, PartitionId(1)));
-        assert_eq!(slots.of(&SlotMap::even(1, 4), id).count(), 1 << 14);
+        assert_eq!(slots.of(&RegionMap::even(1, 4), id).count(), 1 << 14);
     }
 }

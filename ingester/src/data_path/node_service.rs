@@ -73,7 +73,7 @@ impl NodeService {
 
     /// A caller with older routes may lack a partition that has taken over some of the series.
     fn check_epoch(&self, epoch: u64) -> Result<(), NodeError> {
-        let newest = self.node.routes.current().slots.epoch();
+        let newest = self.node.routes.current().regions.epoch();
         if epoch >= newest {
             return Ok(());
         }

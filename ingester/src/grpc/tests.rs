@@ -342,7 +342,7 @@ impl Node {
     fn wrong_calls(&self) -> Vec<Wrong> {
         let foreign = foreign(FOREIGN_CALL);
         let stale_routes = |text| Refusal { code: Code::Unavailable, text, reason: "stale_routes" };
-        let route_epoch = self.ingester.routes().current().slots.epoch();
+        let route_epoch = self.ingester.routes().current().regions.epoch();
         let stale = format!(
             "the request used routing epoch {}, this node has {route_epoch}; please retry",
             route_epoch - 1

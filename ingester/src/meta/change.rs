@@ -2,7 +2,7 @@
 
 use consensus::FIRST_NODE;
 use model::machine::ReplicaLocation;
-use model::{PartitionId, SlotMap};
+use model::{PartitionId, RegionMap};
 
 use super::MetaReply;
 use super::command::MetaCommand;
@@ -84,7 +84,7 @@ fn bootstrap(table: &mut Table, cluster: [u8; 16], placement: &[Vec<u64>], level
         table.partitions.push(Partition { id, generation: 1, replicas, leaving });
     }
     let count = u32::try_from(placement.len()).unwrap_or(u32::MAX);
-    table.slots = SlotMap::even(1, count).owners().to_vec();
+    table.slots = RegionMap::even(1, count).owners().to_vec();
     Change::RoutingTable
 }
 

@@ -40,7 +40,7 @@ fn a_cluster_is_founded_once() {
         .collect();
     assert_eq!(replicas, [2, 3, 4, 5]);
     let routes = routes.current();
-    assert_eq!(routes.slots.owners(), SlotMap::even(1, 4).owners());
+    assert_eq!(routes.regions.owners(), RegionMap::even(1, 4).owners());
     assert_eq!(routes.partitions.len(), 4);
 }
 
@@ -314,7 +314,7 @@ fn a_partition_that_is_split_has_a_successor_that_takes_half_of_its_slots_in_the
     assert_eq!(apply(&meta, &confirm_replicas(new, &[6, 7])), MetaReply::Changed);
     let table = meta.table();
     assert_eq!(routes.current().partitions.len(), 5);
-    assert_eq!(routes.current().slots.owners(), before.slots.owners());
+    assert_eq!(routes.current().regions.owners(), before.regions.owners());
     assert_eq!(table.ownership_epoch(PartitionId(1)), table.route_epoch);
     assert!(table.ownership_epoch(new) < table.route_epoch);
     assert_eq!(table.slots_of(PartitionId(1)).count(), 1 << 13);
@@ -323,7 +323,7 @@ fn a_partition_that_is_split_has_a_successor_that_takes_half_of_its_slots_in_the
     let table = meta.table();
     assert_eq!((table.slots_of(new), table.slots_of(PartitionId(1)).count()), (half, 1 << 13));
     assert_eq!(apply(&meta, &MetaCommand::AssignSlots { partition: new }), MetaReply::Unchanged);
-    assert_eq!(routes.current().slots.epoch(), table.route_epoch);
+    assert_eq!(routes.current().regions.epoch(), table.route_epoch);
 }
 
 #[test]

@@ -82,7 +82,7 @@ pub(super) async fn write(id: usize, seed: u64, shared: Shared) -> turmoil::Resu
             continue;
         }
         let routes = writer.routes.current();
-        let owner = |labels: &Labels| routes.slots.owner(slot(labels));
+        let owner = |labels: &Labels| routes.regions.owner(slot(labels));
         let is_for_all = writer.source.count.is_multiple_of(2);
         let samples = writer.source.draw(|kept, once| is_for_all || owner(kept) == owner(once));
         writer.send(samples).await;
@@ -126,7 +126,7 @@ impl Writer {
             let mut parts = Vec::new();
             for route in &routes.partitions {
                 let is_own =
-                    |sample: &mut Sample| routes.slots.owner(slot(&sample.labels)) == route.id;
+                    |sample: &mut Sample| routes.regions.owner(slot(&sample.labels)) == route.id;
                 let own: Vec<Sample> = left.extract_if(.., is_own).collect();
                 if !own.is_empty() {
                     parts.push((route, self.frame(route, &own), own));

@@ -118,7 +118,7 @@ impl Senders {
                 ("instance", format!("sender-{sender}")),
                 ("number", number.to_string()),
             ]);
-            let owner = routes.slots.owner(slot(&labels));
+            let owner = routes.regions.owner(slot(&labels));
             owned.entry(owner.0).or_default().push((number, labels));
         }
         let part = |route: &PartitionRoute| {

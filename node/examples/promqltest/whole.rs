@@ -130,7 +130,7 @@ impl Whole {
         let mut frames: BTreeMap<PartitionId, FrameBuilder> = BTreeMap::new();
         for (Series { labels, .. }, points) in series.iter().zip(runs) {
             let labels = Labels::from(labels);
-            let owner = routes.slots.owner(slot_of(&self.tenant, labels.iter()));
+            let owner = routes.regions.owner(slot_of(&self.tenant, labels.iter()));
             let frame = frames.entry(owner).or_insert_with(|| {
                 let mut frame = FrameBuilder::default();
                 frame.start(&self.tenant);

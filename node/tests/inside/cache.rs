@@ -118,7 +118,7 @@ impl House {
         }
         let client = self.ingester.client();
         let routes = client.routes().current();
-        let owner = routes.slots.owner(slot_of(&TenantId::anonymous(), labels.iter()));
+        let owner = routes.regions.owner(slot_of(&TenantId::anonymous(), labels.iter()));
         let to = routes.destination(&routes.partitions[owner.0 as usize]);
         let ack = client.append(to, frame.finish()).await;
         ack.expect("the partition takes it");

@@ -83,7 +83,7 @@ async fn fill(client: &dyn IngesterClient) {
                 ("instance", &*host),
                 ("mode", mode),
             ]);
-            let owner = routes.slots.owner(slot_of(&TenantId::anonymous(), labels.iter()));
+            let owner = routes.regions.owner(slot_of(&TenantId::anonymous(), labels.iter()));
             let mut frame = FrameBuilder::default();
             frame.start(&TenantId::anonymous());
             let new = frame.add_series(labels.encoded());

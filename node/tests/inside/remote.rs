@@ -156,7 +156,7 @@ fn frames(client: &dyn IngesterClient) -> BTreeMap<PartitionId, Bytes> {
     let (routes, tenant) = (client.routes().current(), TenantId::anonymous());
     let mut builders = BTreeMap::<PartitionId, FrameBuilder>::new();
     let mut add = |labels: &Labels, fill: &mut dyn FnMut(&mut FrameBuilder, FrameRef)| {
-        let owner = routes.slots.owner(slot_of(&tenant, labels.iter()));
+        let owner = routes.regions.owner(slot_of(&tenant, labels.iter()));
         let builder = builders.entry(owner).or_insert_with(|| {
             let mut builder = FrameBuilder::default();
             builder.start(&tenant);

@@ -66,7 +66,7 @@ fn instant(closing: Closing) -> String {
 
 #[cfg(test)]
 mod tests {
-    use model::SlotMap;
+    use model::RegionMap;
     use proptest::prelude::*;
 
     use super::*;
@@ -80,7 +80,7 @@ mod tests {
                 to: Closing { entry: 90, before_ms: 1_795_348_800_000 },
             },
             nothing_since: Day::NONE,
-            slots: SlotSet::owned(SlotMap::even(1, 2).owners(), PartitionId(0)),
+            slots: SlotSet::owned(RegionMap::even(1, 2).owners(), PartitionId(0)),
         }
     }
 

@@ -119,7 +119,7 @@ impl ClusterClient {
     /// All partitions, by `routes`.
     fn scope(&self, routes: &RoutingTable) -> ReadScope {
         let partitions = routes.partitions.iter().map(|partition| partition.id).collect();
-        let (epoch, consistency) = (routes.slots.epoch(), self.options.consistency);
+        let (epoch, consistency) = (routes.regions.epoch(), self.options.consistency);
         ReadScope { partitions, epoch, consistency, proof: None }
     }
 
@@ -147,7 +147,7 @@ impl ClusterClient {
                     return Ok((answers.collect(), routed.lacking));
                 }
                 Err(NodeError::StaleRoutes { failure, epoch }) => {
-                    let wanted = epoch.max(routes.slots.epoch() + 1);
+                    let wanted = epoch.max(routes.regions.epoch() + 1);
                     // Partitions may have joined: all of them are asked anew.
                     routes = self.newer_routes(wanted).await.ok_or(failure)?;
                 }
@@ -252,7 +252,7 @@ impl ClusterClient {
         for _ in 0..looks {
             self.routes.want(epoch);
             let routes = self.routes.current();
-            if routes.slots.epoch() >= epoch {
+            if routes.regions.epoch() >= epoch {
                 return Some(routes);
             }
             tokio::time::sleep(pause).await;

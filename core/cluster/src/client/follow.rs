@@ -147,14 +147,14 @@ impl Follower {
 
 impl ClusterView {
     const fn epoch(&self) -> u64 {
-        self.routes.slots.epoch()
+        self.routes.regions.epoch()
     }
 }
 
 impl Followed {
     /// A node that lags behind, or has no replica of a partition, must not turn the clock back.
     fn learn(&self, view: ClusterView) {
-        if view.epoch() > self.routes.current().slots.epoch() {
+        if view.epoch() > self.routes.current().regions.epoch() {
             self.routes.publish(view.routes);
         }
         self.topology.update(|topology| topology.take_over(view.topology));
@@ -201,13 +201,13 @@ fn read(view: pb::LocateReply) -> Option<ClusterView> {
 #[cfg(test)]
 mod tests {
     use futures::stream;
-    use model::SlotMap;
+    use model::RegionMap;
 
     use super::*;
     use crate::wire::encode_view;
 
     fn routes(epoch: u64) -> RoutingTable {
-        RoutingTable { slots: SlotMap::even(epoch, 1), partitions: Vec::new() }
+        RoutingTable { regions: RegionMap::even(epoch, 1), partitions: Vec::new() }
     }
 
     #[tokio::test(start_paused = true)]
@@ -224,8 +224,11 @@ mod tests {
         let begun = Instant::now();
         followed.routes.want(3);
         assert!(listen(node(2), &followed).await, "it can still be asked");
-        assert_eq!((followed.routes.current().slots.epoch(), begun.elapsed()), (2, Duration::ZERO));
+        assert_eq!(
+            (followed.routes.current().regions.epoch(), begun.elapsed()),
+            (2, Duration::ZERO)
+        );
         assert!(!listen(node(3), &followed).await, "it is as good as gone");
-        assert_eq!((followed.routes.current().slots.epoch(), begun.elapsed().as_secs()), (3, 2));
+        assert_eq!((followed.routes.current().regions.epoch(), begun.elapsed().as_secs()), (3, 2));
     }
 }

@@ -15,7 +15,7 @@ use axum::body::Body;
 use axum::routing::post;
 use chassis::{Context, grpc};
 use futures::stream::StreamExt;
-use model::{FailureKind, SlotMap};
+use model::{FailureKind, RegionMap};
 use promql::roster::NameRemoval;
 use proto::ingester as pb;
 use proto::ingester::ingester_client::IngesterClient as Calls;
@@ -171,7 +171,7 @@ impl Cluster {
 fn routes() -> RoutingTableWatch {
     let partition = |id| PartitionRoute { id: PartitionId(id), generation: 1 };
     let partitions = (0..PARTITIONS).map(partition).collect();
-    RoutingTableWatch::new(RoutingTable { slots: SlotMap::even(5, PARTITIONS), partitions })
+    RoutingTableWatch::new(RoutingTable { regions: RegionMap::even(5, PARTITIONS), partitions })
 }
 
 fn dialer(context: &Context) -> grpc::Dialer {
@@ -527,9 +527,9 @@ async fn reads_follow_newer_routes() {
     cluster.set_mood(2, Mood::Refusing(NodeError::StaleRoutes { failure: stale, epoch: 6 }));
     let reroute = |partitions: u32| {
         let routes = RoutingTable::clone(&cluster.routes.current());
-        let slots = SlotMap::even(routes.slots.epoch() + 1, partitions);
+        let slots = RegionMap::even(routes.regions.epoch() + 1, partitions);
         let partitions = routes.partitions.into_iter().take(partitions as usize).collect();
-        cluster.routes.publish(RoutingTable { slots, partitions });
+        cluster.routes.publish(RoutingTable { regions: slots, partitions });
     };
     let hear = cluster.hear(&cluster.client);
     let publish = async {
@@ -590,7 +590,8 @@ async fn a_process_without_an_ingester_leaves_a_node_that_lacks_the_newest_route
     let dialer = dialer(&cluster.context);
     let (routes, topology) = follow(&peers, &dialer).await.unwrap();
     let client = ClusterClient::new(routes.clone(), topology, None, dialer);
-    let newer = RoutingTable { slots: SlotMap::even(6, PARTITIONS), ..RoutingTable::clone(&old) };
+    let newer =
+        RoutingTable { regions: RegionMap::even(6, PARTITIONS), ..RoutingTable::clone(&old) };
     cluster.routes.publish(newer.clone());
     let stale = Failure::new(FailureKind::Unavailable, "err-varve-stale-routes", "old");
     cluster.set_mood(2, Mood::Refusing(NodeError::StaleRoutes { failure: stale, epoch: 6 }));

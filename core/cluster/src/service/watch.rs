@@ -50,7 +50,7 @@ mod tests {
     use std::pin::pin;
 
     use futures::StreamExt;
-    use model::{PartitionId, SlotMap};
+    use model::{PartitionId, RegionMap};
     use proto::ingester::ingester_server::Ingester;
     use tokio::sync::Semaphore;
     use tokio::time::Instant;
@@ -74,7 +74,7 @@ mod tests {
 
     fn version(epoch: u64) -> RoutingTable {
         let partitions = vec![PartitionRoute { id: PARTITION, generation: 1 }];
-        RoutingTable { slots: SlotMap::even(epoch, 1), partitions }
+        RoutingTable { regions: RegionMap::even(epoch, 1), partitions }
     }
 
     /// Epoch and leader of a view.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{PartitionId, SlotMap};
+use model::{PartitionId, RegionMap};
 use proto::ingester as pb;
 use proto::ingester::cluster_archive::Location;
 
@@ -16,7 +16,7 @@ use crate::topology::{
 };
 
 pub(crate) fn encode_view(routes: &RoutingTable, topology: &Topology) -> pb::LocateReply {
-    let runs = routes.slots.owners().chunk_by(|left, right| left == right);
+    let runs = routes.regions.owners().chunk_by(|left, right| left == right);
     let slots = runs.filter_map(|run| {
         let slots = u32::try_from(run.len()).ok()?;
         Some(pb::SlotRun { partition: run.first()?.0, slots })
@@ -38,7 +38,7 @@ pub(crate) fn encode_view(routes: &RoutingTable, topology: &Topology) -> pb::Loc
     });
     pb::LocateReply {
         cluster: Bytes::copy_from_slice(&topology.cluster),
-        route_epoch: routes.slots.epoch(),
+        route_epoch: routes.regions.epoch(),
         slots: slots.collect(),
         partitions: partitions.collect(),
         nodes: nodes.collect(),
@@ -126,7 +126,7 @@ pub(crate) fn decode_view(
     let owners = slots
         .iter()
         .flat_map(|run| std::iter::repeat_n(PartitionId(run.partition), run.slots as usize));
-    let slots = SlotMap::from_owners(route_epoch, owners.collect());
+    let slots = RegionMap::from_owners(route_epoch, owners.collect());
     let route =
         |it: &pb::Partition| PartitionRoute { id: PartitionId(it.id), generation: it.generation };
     let routes = RoutingTable {

@@ -332,7 +332,7 @@ fn moved_samples_are_kept_until_the_purge_begins() {
 
 #[test]
 fn both_halves_of_a_split_continue_a_purge() {
-    let (lower, upper) = SlotSet::owned(SlotMap::even(1, 1).owners(), PartitionId(0)).halves();
+    let (lower, upper) = SlotSet::owned(RegionMap::even(1, 1).owners(), PartitionId(0)).halves();
     let mut found = Vec::new();
     for slots in [lower, upper] {
         let mut rig = TestHead::new();

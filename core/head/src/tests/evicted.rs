@@ -189,7 +189,7 @@ fn answers(head: &Arc<Head>, Question { tenant, matchers, range }: &Question) ->
 }
 
 fn own_slots() -> SlotSet {
-    SlotSet::owned(SlotMap::even(1, 1).owners(), PartitionId(0)).halves().0
+    SlotSet::owned(RegionMap::even(1, 1).owners(), PartitionId(0)).halves().0
 }
 
 fn everything() -> Question {

@@ -60,7 +60,7 @@ fn a_partition_that_forgets_its_archive_is_complete_and_keeps_its_late_samples()
 
 #[test]
 fn the_reach_is_in_the_digest_and_in_both_halves_of_a_split() {
-    let (stays, leaves) = SlotSet::owned(SlotMap::even(1, 1).owners(), PartitionId(0)).halves();
+    let (stays, leaves) = SlotSet::owned(RegionMap::even(1, 1).owners(), PartitionId(0)).halves();
     let split = Split { to: PartitionId(4), replicas: Vec::new(), slots: leaves.clone() };
     for (partition, slots) in [(PARTITION, stays), (split.to, leaves)] {
         let [one, other] = [REACH_MS, REACH_MS + 1].map(|reach_ms| {

@@ -124,7 +124,7 @@ fn a_missing_record_is_noticed_by_the_next_start() {
 #[test]
 fn a_split_leaves_the_records_where_they_were() {
     let home = PartitionId(0);
-    let (stays, leaves) = SlotSet::owned(SlotMap::even(1, 1).owners(), home).halves();
+    let (stays, leaves) = SlotSet::owned(RegionMap::even(1, 1).owners(), home).halves();
     let split = Split { to: PartitionId(4), replicas: Vec::new(), slots: leaves.clone() };
     let store: [Arc<MemoryState>; 2] = Default::default();
     let head = |at: usize, partition| {

@@ -252,7 +252,7 @@ fn reuses_archived_refs(is_compacted: bool) {
 
 #[test]
 fn after_a_split_reuse_waits_for_the_chunks_of_moved_series_once() {
-    let (stays, leaves) = SlotSet::owned(SlotMap::even(1, 1).owners(), PartitionId(0)).halves();
+    let (stays, leaves) = SlotSet::owned(RegionMap::even(1, 1).owners(), PartitionId(0)).halves();
     let is_leaving = |id: &u32| leaves.contains(slot_of(&TenantId::anonymous(), &series(*id)));
     let leaving: BTreeSet<u32> = (0..).filter(is_leaving).take(256).collect();
     let staying: Vec<u32> = (0..).filter(|id| !is_leaving(id)).take(257).collect();

@@ -15,7 +15,7 @@ const NEW: PartitionId = PartitionId(4);
 
 /// The slots that stay, and those that leave.
 fn halves() -> (SlotSet, SlotSet) {
-    SlotSet::owned(SlotMap::even(1, 1).owners(), PartitionId(0)).halves()
+    SlotSet::owned(RegionMap::even(1, 1).owners(), PartitionId(0)).halves()
 }
 
 fn split() -> Split {
@@ -74,7 +74,7 @@ fn nothing_is_written_to_slots_that_leave_and_all_of_it_is_read() {
     assert_eq!(rig.read(&[], TimeRange::ALL), before, "a frame is applied whole or not at all");
     assert_eq!(rig.write_known(&[one(false, true), one(false, false)]).accepted, 2);
     // It was all for nothing: the partition stays whole.
-    let all = SlotSet::owned(SlotMap::even(1, 1).owners(), PartitionId(0));
+    let all = SlotSet::owned(RegionMap::even(1, 1).owners(), PartitionId(0));
     let outdated = encode_split_end(&SplitEnd { split_entry: 1, epoch: 0, slots: all.clone() });
     rig.apply(outdated);
     assert!(rig.write_known(&[one(true, true)]).is_elsewhere, "it was for an earlier split");

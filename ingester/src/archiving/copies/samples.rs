@@ -163,7 +163,7 @@ impl Copier {
             return Ok(ControlFlow::Break(true));
         }
         let (routes, ownership) = (archiver.node.routes.current(), head.ownership());
-        let routed = SlotSet::owned(routes.slots.owners(), local.id);
+        let routed = SlotSet::owned(routes.regions.owners(), local.id);
         if routed.count() == 0 {
             // It is being split off, which can still be canceled.
             return Ok(ControlFlow::Break(false));
@@ -173,7 +173,8 @@ impl Copier {
         let (former, mut heirs) = (directory.slots().without(&slots), BTreeSet::new());
         if former.count() > 0 {
             let former = (0..=u16::MAX).map(Slot).filter(|slot| former.contains(*slot));
-            heirs.extend(former.map(|slot| routes.slots.owner(slot)).filter(|id| *id != local.id));
+            heirs
+                .extend(former.map(|slot| routes.regions.owner(slot)).filter(|id| *id != local.id));
         }
         let split_off = self.copies.slots_copied_by(heirs, view.log).await?;
         let now = head.changed_samples(0);

@@ -273,7 +273,7 @@ const fn described(command: &MetaCommand) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use model::SlotMap;
+    use model::RegionMap;
 
     use super::*;
     use crate::meta::splits::{SplitOrigin, SplitState};
@@ -294,7 +294,7 @@ mod tests {
         let mut table = Table {
             next_replica: 30,
             partitions: vec![partition(OLD, &[1, 2, 3]), partition(NEW, new)],
-            slots: SlotMap::even(1, 1).owners().to_vec(),
+            slots: RegionMap::even(1, 1).owners().to_vec(),
             ..Table::default()
         };
         table.splits.insert(NEW, SplitState { epoch: 5, origin });
@@ -316,7 +316,7 @@ mod tests {
     }
 
     fn split(new: &[u64]) -> Split {
-        let slots = SlotSet::owned(SlotMap::even(1, 1).owners(), OLD).halves().1;
+        let slots = SlotSet::owned(RegionMap::even(1, 1).owners(), OLD).halves().1;
         Split { to: NEW, replicas: replicas(new), slots }
     }
 
@@ -350,7 +350,7 @@ mod tests {
     #[test]
     fn nothing_is_forgotten_before_the_other_half_is_whole() {
         let learners = members(&[1, 2, 3], &[11, 12]);
-        let (lower, upper) = SlotSet::owned(SlotMap::even(1, 1).owners(), OLD).halves();
+        let (lower, upper) = SlotSet::owned(RegionMap::even(1, 1).owners(), OLD).halves();
         let (copying, copied) =
             (table_during_split(&[11, 12], false), table_during_split(&[11, 12], true));
         let old = |table: &Table, ownership: &Ownership| step(OLD, table, &learners, ownership);
@@ -375,7 +375,7 @@ mod tests {
     #[test]
     fn slots_are_taken_back_only_from_replicas_that_are_given_up_permanently() {
         let learners = members(&[1, 2, 3], &[]);
-        let all = SlotSet::owned(SlotMap::even(1, 1).owners(), OLD);
+        let all = SlotSet::owned(RegionMap::even(1, 1).owners(), OLD);
         let next = |table: &Table, ownership: &Ownership| step(OLD, table, &learners, ownership);
         assert_eq!(
             next(&table_during_split(&[21, 22], false), &during_split(&[11, 12])),

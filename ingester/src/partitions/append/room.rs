@@ -114,7 +114,7 @@ impl Room<'_> {
         // Once a partition was split, its log knows its slots, and a node may hear of them later.
         let own = head.slot_count().unwrap_or_else(|| {
             let is_own = |owner: &&PartitionId| **owner == head.partition();
-            self.routes.current().slots.owners().iter().filter(is_own).count()
+            self.routes.current().regions.owners().iter().filter(is_own).count()
         });
         let share = (series_max as u128 * own as u128).div_ceil(SLOT_COUNT as u128);
         Some(u32::try_from(share).unwrap_or(u32::MAX))

@@ -18,7 +18,7 @@ use model::clock::ManualClock;
 use model::closed_days::Receipt;
 use model::storage::memory::MemoryState;
 use model::tier::SeriesRetention;
-use model::{Day, Labels, SeriesRef, SlotMap, TenantId, TimestampMs};
+use model::{Day, Labels, RegionMap, SeriesRef, TenantId, TimestampMs};
 
 use super::*;
 use crate::config::Config;
@@ -93,7 +93,7 @@ impl Bench {
             group: Arc::clone(&group),
             partitions: partitions.view(),
             routes: RoutingTableWatch::new(RoutingTable {
-                slots: SlotMap::even(1, 1),
+                slots: RegionMap::even(1, 1),
                 partitions: vec![PartitionRoute { id: TO.partition, generation: GENERATION }],
             }),
             gate: gate.clone(),

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use head::testing::read;
-use model::SlotMap;
+use model::RegionMap;
 
 use super::*;
 
@@ -13,7 +13,7 @@ const SERIES: u32 = 1_200;
 const SAMPLES: i64 = 120;
 
 /// A frame that fills a chunk of each of these series of partition 1.
-fn chunks(slots: &SlotMap, series: impl IntoIterator<Item = u32>, start_ms: i64) -> Bytes {
+fn chunks(slots: &RegionMap, series: impl IntoIterator<Item = u32>, start_ms: i64) -> Bytes {
     let mut builder = FrameBuilder::default();
     builder.start(&TenantId::anonymous());
     let labels = series.into_iter().map(|i| metric_of(slots, PartitionId(1), i));

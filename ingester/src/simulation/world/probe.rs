@@ -88,7 +88,7 @@ impl World<'_> {
                 Labels::from_pairs([("__name__", "once"), ("seq", &*seq)])
             });
             let mut candidates = candidates.take(1_000);
-            let labels = candidates.find(|labels| routes.slots.owner(slot(labels)) == *partition);
+            let labels = candidates.find(|labels| routes.regions.owner(slot(labels)) == *partition);
             let labels = labels.expect("every partition owns slots");
             self.history.borrow_mut().send(&labels, t, VALUE.to_bits());
             frames.push((*partition, frame(&labels, t)));

@@ -71,7 +71,7 @@ fn a_picture_shows_who_leads_and_what_moves() {
 fn any_number_of_partitions_share_the_slots_evenly() {
     let partition =
         |id| Partition { id: PartitionId(id), generation: 1, replicas: vec![], leaving: vec![] };
-    let slots = model::SlotMap::even(1, 6).owners().to_vec();
+    let slots = model::RegionMap::even(1, 6).owners().to_vec();
     let table = Table { partitions: (0..6).map(partition).collect(), slots, ..Table::default() };
     let partitions = assemble(1, &table, &BTreeMap::new()).partitions;
     let slots: Vec<usize> = partitions.iter().map(|partition| partition.slots).collect();

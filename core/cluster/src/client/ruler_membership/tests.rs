@@ -2,7 +2,7 @@
 
 use futures::FutureExt;
 use futures::stream::{self, BoxStream, StreamExt};
-use model::SlotMap;
+use model::RegionMap;
 use model::clock::ManualClock;
 use model::records::RecordRefusal;
 use promql::fragment::Fragment;
@@ -108,7 +108,7 @@ impl Conversation {
 
 fn start() -> (Arc<RulerMembership>, Receiver<Conversation>) {
     let (leader, conversations) = mpsc::channel(9);
-    let routes = RoutingTable { slots: SlotMap::even(1, 1), partitions: Vec::new() };
+    let routes = RoutingTable { regions: RegionMap::even(1, 1), partitions: Vec::new() };
     let routes = RoutingTableWatch::new(routes);
     let client = ClusterClient::of_one(routes, Arc::new(Leader(leader))).records();
     let context = Context::new(Arc::new(ManualClock::new(0)));

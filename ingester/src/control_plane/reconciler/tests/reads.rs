@@ -12,7 +12,7 @@ use super::*;
 async fn proof_of(node: &Node) -> ReadProof {
     let led = node.ingester.partitions().into_iter().filter(|local| local.group.leads());
     let partitions: Vec<PartitionId> = led.map(|local| local.id).collect();
-    let (slot, epoch) = (ProofSlot::default(), node.ingester.routes().current().slots.epoch());
+    let (slot, epoch) = (ProofSlot::default(), node.ingester.routes().current().regions.epoch());
     let (consistency, proof) = (Consistency::Strong, Some(Arc::clone(&slot)));
     let (tenant, matcher_sets) = (TenantId::anonymous(), Vec::new());
     let request = SeriesRequest { tenant, matcher_sets, range: TimeRange::ALL, limit: 0 };

@@ -210,7 +210,7 @@ async fn trio_with_a_damaged_entry() -> (Trio, LocalPartition) {
 fn apply_alone(local: &LocalPartition) {
     let head = local.group.machine();
     let mut command = Vec::new();
-    let series = metric_of(&model::SlotMap::even(1, 4), local.id, 99);
+    let series = metric_of(&model::RegionMap::even(1, 4), local.id, 99);
     encode_frames(std::iter::once(&*frame(&series)), &mut command);
     let applied = head.applied();
     head.apply(applied, &command);

@@ -121,7 +121,7 @@ impl Load {
 }
 
 pub(super) fn owner(routes: &RoutingTable, labels: &Labels) -> PartitionId {
-    routes.slots.owner(slot_of(&TenantId::anonymous(), labels))
+    routes.regions.owner(slot_of(&TenantId::anonymous(), labels))
 }
 
 fn frame(series: &[Labels], t: TimestampMs, value: f64) -> Bytes {
@@ -137,7 +137,7 @@ fn frame(series: &[Labels], t: TimestampMs, value: f64) -> Bytes {
 impl Node {
     fn has_split(&self) -> bool {
         let routes = self.ingester.routes().current();
-        routes.slots.owners().contains(&NEW)
+        routes.regions.owners().contains(&NEW)
     }
 
     /// How many partitions it leads.

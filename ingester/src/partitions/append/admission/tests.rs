@@ -12,7 +12,7 @@ use head::split::SplitEnd;
 use head::testing::{BASE_MS, PARTITION, TestHead, labels};
 use head::{Extent, window_start_ms};
 use model::chunk::histogram::{Columns, decode};
-use model::{Histogram, PartitionId, SlotMap, SlotSet, TimestampMs};
+use model::{Histogram, PartitionId, RegionMap, SlotSet, TimestampMs};
 use proptest::prelude::{Strategy, prop, prop_assert_eq, proptest};
 
 use super::*;
@@ -243,10 +243,10 @@ fn histograms_are_checked_unless_this_process_has_encoded_them() {
 }
 
 /// Slots of which the rig's partition has an equal share.
-fn shared_by(partitions: u32) -> SlotMap {
-    let even = SlotMap::even(1, partitions);
+fn shared_by(partitions: u32) -> RegionMap {
+    let even = RegionMap::even(1, partitions);
     let owners = even.owners().iter().map(|owner| PartitionId(PARTITION.0 + owner.0));
-    SlotMap::from_owners(1, owners.collect()).unwrap()
+    RegionMap::from_owners(1, owners.collect()).unwrap()
 }
 
 /// A tenant may have `series_max` series in so many partitions; any number if it is 0.
@@ -258,7 +258,7 @@ fn limit(series_max: usize, partitions: u32) -> SeriesRules {
 }
 
 fn rules(limits: &TenantLimits, partitions: u32) -> SeriesRules {
-    let table = RoutingTable { slots: shared_by(partitions), partitions: vec![] };
+    let table = RoutingTable { regions: shared_by(partitions), partitions: vec![] };
     SeriesRules {
         limits: LimitsWatch::new(limits.clone()),
         routes: RoutingTableWatch::new(table),

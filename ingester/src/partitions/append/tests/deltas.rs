@@ -20,7 +20,7 @@ async fn start(sync_delay: Duration) -> Bench {
 
 /// A series of one half of the slots.
 fn series(half: u32) -> Labels {
-    metric_of(&SlotMap::even(1, 2), PartitionId(half), 0)
+    metric_of(&RegionMap::even(1, 2), PartitionId(half), 0)
 }
 
 /// For each half and second `n`, a delta of 2ⁿ.
@@ -87,7 +87,7 @@ async fn held_deltas_count_once_if_they_are_retried() {
 #[tokio::test]
 async fn a_frame_that_a_split_rejects_is_in_no_total() {
     let bench = start(Duration::ZERO).await;
-    let slots = SlotSet::owned(SlotMap::even(1, 2).owners(), PartitionId(0));
+    let slots = SlotSet::owned(RegionMap::even(1, 2).owners(), PartitionId(0));
     let end = encode_split_end(&SplitEnd { split_entry: 0, epoch: 1, slots });
     bench.appender.group.execute(end.into()).await.unwrap();
     let frames = vec![(TO, deltas(&[(0, 0), (1, 0)])), (TO, deltas(&[(0, 1)]))];
