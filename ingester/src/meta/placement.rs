@@ -19,6 +19,7 @@
 mod balance;
 mod first;
 mod leaders;
+pub(crate) mod load;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +28,7 @@ use consensus::FIRST_NODE;
 use model::PartitionId;
 use model::machine::ReplicaLocation;
 
+use self::load::Loads;
 use crate::meta::table::{Duty, Node, Partition, Table};
 
 /// How many replicas more than another a node may have, or lead, before it gives one up.
@@ -55,6 +57,8 @@ pub(crate) struct Presence {
     pub(crate) chosen: Vec<PartitionId>,
     /// Partitions that are known to be copied in a moment.
     pub(crate) small: BTreeSet<PartitionId>,
+    /// Each partition's share of the cluster's load. Without any, all weigh the same.
+    pub(crate) loads: Loads,
 }
 
 /// Nodes that can take replicas, and how many each has.
