@@ -54,6 +54,11 @@ pub struct ClusterConfig {
     #[arg(long = "cluster.replication-factor", default_value_t = 3, value_name = "COUNT")]
     pub replication_factor: u16,
 
+    /// Minimum number of active series in a partition that is split automatically. 0 disables automatic splits. Use the same
+    /// value on all nodes.
+    #[arg(long = "cluster.split-series-min", default_value_t = 50_000, value_name = "COUNT")]
+    pub split_series_min: u64,
+
     /// Failure domain of the node, such as its rack: replicas of a partition go to different zones.
     #[arg(long = "cluster.zone", value_name = "NAME")]
     pub zone: Option<String>,
@@ -69,7 +74,7 @@ pub struct ClusterConfig {
     pub insecure_internal: bool,
 
     /// How long a silent node is waited for before its replicas are made anew on others. Replicas that are behind get
-    /// a multiple of it. Simulations have less patience.
+    /// a multiple of it, and an automatic split waits twice as long. Simulations have less patience.
     #[arg(skip = REPLACE_AFTER)]
     pub replace_after: Duration,
 
