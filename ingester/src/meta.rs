@@ -144,7 +144,7 @@ impl Meta {
         self.table.read().clone()
     }
 
-    /// Reads the table without the copy of its slots, which is a quarter of a megabyte.
+    /// Reads the table without copying it.
     pub(crate) fn with_table<T>(&self, read: impl FnOnce(&Table) -> T) -> T {
         read(&self.table.read())
     }
@@ -164,7 +164,7 @@ impl Meta {
         self.stored_level.load(Ordering::Acquire)
     }
 
-    /// Whether a replica that answers for its slots only since the routes of `answers_since` may answer by
+    /// Whether a replica that answers for its region only since the routes of `answers_since` may answer by
     /// those of `epoch`. `false` also while this node does not know these yet.
     pub(crate) fn has_ended_split(&self, id: PartitionId, epoch: u64, answers_since: u64) -> bool {
         let table = self.table.read();
@@ -273,14 +273,14 @@ pub(crate) fn read_table(state_id: u64, store: &dyn StateStore) -> Result<Table,
 }
 
 fn routes(table: &Table) -> RoutingTable {
-    let slots = RegionMap::from_owners(table.route_epoch, table.slots.clone());
+    let regions = RegionMap::new(table.route_epoch, table.regions.clone());
     let partitions = table
         .partitions
         .iter()
         .filter(|known| table.copied_by(known.id).is_none())
         .map(|known| PartitionRoute { id: known.id, generation: known.generation })
         .collect();
-    RoutingTable { regions: slots.unwrap_or_else(|| RegionMap::even(0, 1)), partitions }
+    RoutingTable { regions: regions.unwrap_or_else(|| RegionMap::even(0, 1)), partitions }
 }
 
 /// Who leads a partition is not in the table, and stays what it was.

@@ -2,7 +2,7 @@
 
 use consensus::FIRST_NODE;
 use model::machine::ReplicaLocation;
-use model::{PartitionId, RegionMap};
+use model::{Cut, PartitionId, RegionMap};
 
 use super::MetaReply;
 use super::command::MetaCommand;
@@ -50,7 +50,10 @@ pub(crate) fn change(table: &mut Table, command: MetaCommand) -> MetaReply {
         }
         MetaCommand::Replicate { .. } => Change::None,
         MetaCommand::Survive { cluster, node } => survive(table, cluster, node),
-        MetaCommand::Split { partition, nodes } => table.split(partition, &nodes),
+        MetaCommand::Split { partition, nodes } => table.split(partition, &nodes, Cut::Slots),
+        MetaCommand::SplitAtKey { partition, nodes, key } => {
+            table.split(partition, &nodes, Cut::Key(key))
+        }
         MetaCommand::AssignSlots { partition } => table.assign_slots(partition),
         MetaCommand::Replace { partition, replica } => replace(table, partition, replica),
         MetaCommand::Raise { level, nodes } => raise(table, level, &nodes),
@@ -84,7 +87,7 @@ fn bootstrap(table: &mut Table, cluster: [u8; 16], placement: &[Vec<u64>], level
         table.partitions.push(Partition { id, generation: 1, replicas, leaving });
     }
     let count = u32::try_from(placement.len()).unwrap_or(u32::MAX);
-    table.slots = RegionMap::even(1, count).owners().to_vec();
+    table.regions.clone_from(RegionMap::even(1, count).regions());
     Change::RoutingTable
 }
 

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use cluster::ArchiveLocation;
 use cluster::ha_pairs::{HaElection, HaPair};
 use cluster::scrapers::ScraperList;
-use model::PartitionId;
 use model::codec::{CodecError, FieldReader};
 use model::deletes::DeleteList;
+use model::{Key, PartitionId};
 
 use super::archive::{put_location, take_location, take_url};
 use super::count16;
@@ -46,6 +46,7 @@ const SET_DELETES: u8 = 24;
 const RETURN_ARCHIVE: u8 = 25;
 const RELEASE_ARCHIVE: u8 = 26;
 const SET_DRILL: u8 = 28;
+const SPLIT_AT_KEY: u8 = 29;
 
 /// A change of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -126,7 +127,7 @@ pub(crate) enum MetaCommand {
         /// Which node.
         node: u64,
     },
-    /// Half of what the partition has is to become another one.
+    /// Half of the slots of the partition are to become another one.
     Split {
         /// Which partition.
         partition: PartitionId,
@@ -134,7 +135,16 @@ pub(crate) enum MetaCommand {
         /// everything is copied already.
         nodes: Vec<u64>,
     },
-    /// The partition owns its slots from now on: the one that it was made from has let them go.
+    /// The partition's keys from `key` on are to become another one. Without effect unless scaling is enabled.
+    SplitAtKey {
+        /// Which partition.
+        partition: PartitionId,
+        /// As for [`Self::Split`].
+        nodes: Vec<u64>,
+        /// The lowest key of the new partition.
+        key: Key,
+    },
+    /// The partition owns its region from now on: the one that it was made from has let it go.
     AssignSlots {
         /// The new partition.
         partition: PartitionId,
@@ -251,9 +261,10 @@ impl MetaCommand {
             }
             Self::Place { partition, nodes: ids }
             | Self::ConfirmReplicas { partition, replicas: ids }
-            | Self::Split { partition, nodes: ids } => {
-                out.extend_from_slice(&partition.0.to_le_bytes());
-                put_ids(&mut out, ids);
+            | Self::Split { partition, nodes: ids } => put_partition(&mut out, *partition, ids),
+            Self::SplitAtKey { partition, nodes, key } => {
+                put_partition(&mut out, *partition, nodes);
+                out.extend_from_slice(&key.0.to_le_bytes());
             }
             Self::Assign { node, duty } => {
                 out.extend_from_slice(&node.to_le_bytes());
@@ -311,6 +322,7 @@ impl MetaCommand {
             Self::Replicate { .. } => REPLICATE,
             Self::Survive { .. } => SURVIVE,
             Self::Split { .. } => SPLIT,
+            Self::SplitAtKey { .. } => SPLIT_AT_KEY,
             Self::AssignSlots { .. } => ASSIGN_SLOTS,
             Self::Replace { .. } => REPLACE,
             Self::Raise { .. } => RAISE,
@@ -347,11 +359,10 @@ impl MetaCommand {
                 let placement = placement.collect::<Result<_, _>>()?;
                 Self::Bootstrap { cluster, placement, level: level::take(&mut fields)? }
             }
-            RAISE_GENERATION => Self::RaiseGeneration { partition: PartitionId(fields.u32()?) },
-            RAISE_GENERATION_FROM => Self::RaiseGenerationFrom {
-                partition: PartitionId(fields.u32()?),
-                from: fields.u64()?,
-            },
+            RAISE_GENERATION => Self::RaiseGeneration { partition: take_id(&mut fields)? },
+            RAISE_GENERATION_FROM => {
+                Self::RaiseGenerationFrom { partition: take_id(&mut fields)?, from: fields.u64()? }
+            }
             ENROL => Self::Enrol {
                 ident: fields.take()?,
                 address: take_text(&mut fields)?,
@@ -364,22 +375,24 @@ impl MetaCommand {
                 zone: take_text(&mut fields)?,
             },
             PLACE => {
-                Self::Place { partition: PartitionId(fields.u32()?), nodes: take_ids(&mut fields)? }
+                Self::Place { partition: take_id(&mut fields)?, nodes: take_ids(&mut fields)? }
             }
             CONFIRM_REPLICAS => Self::ConfirmReplicas {
-                partition: PartitionId(fields.u32()?),
+                partition: take_id(&mut fields)?,
                 replicas: take_ids(&mut fields)?,
             },
             ASSIGN => Self::Assign { node: fields.u64()?, duty: Duty::numbered(fields.take()?)? },
             REPLICATE => Self::Replicate { replication: fields.u16()? },
             SURVIVE => Self::Survive { cluster: fields.take()?, node: fields.u64()? },
             SPLIT => {
-                Self::Split { partition: PartitionId(fields.u32()?), nodes: take_ids(&mut fields)? }
+                Self::Split { partition: take_id(&mut fields)?, nodes: take_ids(&mut fields)? }
             }
-            ASSIGN_SLOTS => Self::AssignSlots { partition: PartitionId(fields.u32()?) },
-            REPLACE => {
-                Self::Replace { partition: PartitionId(fields.u32()?), replica: fields.u64()? }
+            SPLIT_AT_KEY => {
+                let (partition, nodes) = (take_id(&mut fields)?, take_ids(&mut fields)?);
+                Self::SplitAtKey { partition, nodes, key: Key(fields.u64()?) }
             }
+            ASSIGN_SLOTS => Self::AssignSlots { partition: take_id(&mut fields)? },
+            REPLACE => Self::Replace { partition: take_id(&mut fields)?, replica: fields.u64()? },
             RAISE => Self::Raise { level: fields.u32()?, nodes: take_ids(&mut fields)? },
             FOUND_ARCHIVE => Self::FoundArchive {
                 location: take_location(&mut fields)?.ok_or(CodecError::Kind(kind))?,
@@ -412,6 +425,15 @@ fn put_level(out: &mut Vec<u8>, level: u32) {
     if level > level::FIRST {
         out.extend_from_slice(&level.to_le_bytes());
     }
+}
+
+fn put_partition(out: &mut Vec<u8>, partition: PartitionId, ids: &[u64]) {
+    out.extend_from_slice(&partition.0.to_le_bytes());
+    put_ids(out, ids);
+}
+
+fn take_id(fields: &mut FieldReader<'_>) -> Result<PartitionId, CodecError> {
+    fields.u32().map(PartitionId)
 }
 
 fn put_ids(out: &mut Vec<u8>, ids: &[u64]) {

@@ -22,11 +22,14 @@ pub(crate) enum ClusterFeature {
     Rules,
     /// Ingesters forward samples as `remote_write` of their configuration files says.
     Forwarding,
+    /// Partitions own key ranges, and are split and balanced by load.
+    Scaling,
 }
 
 impl ClusterFeature {
     /// All of them.
-    pub(crate) const ALL: [Self; 3] = [Self::Scraping, Self::Rules, Self::Forwarding];
+    pub(crate) const ALL: [Self; 4] =
+        [Self::Scraping, Self::Rules, Self::Forwarding, Self::Scaling];
 
     /// What commands, the log and the table call it.
     pub(crate) const fn name(self) -> &'static str {
@@ -34,6 +37,7 @@ impl ClusterFeature {
             Self::Scraping => "scraping",
             Self::Rules => "rules",
             Self::Forwarding => "forwarding",
+            Self::Scaling => "scaling",
         }
     }
 
@@ -43,6 +47,7 @@ impl ClusterFeature {
             Self::Scraping => "scraping",
             Self::Rules => "rules and alerts",
             Self::Forwarding => "forwarding",
+            Self::Scaling => "automatic scaling",
         }
     }
 
@@ -54,6 +59,9 @@ impl ClusterFeature {
                 "other Prometheus servers may evaluate the same rules and send notifications for the same alerts"
             }
             Self::Forwarding => "remote storage may receive the same samples from elsewhere",
+            Self::Scaling => {
+                "it prevents a downgrade, and standalone gateways, queriers, rulers and compactors must be upgraded first"
+            }
         }
     }
 
@@ -68,6 +76,7 @@ impl ClusterFeature {
             Self::Scraping => level::SCRAPING,
             Self::Rules => level::RECORDS,
             Self::Forwarding => level::FORWARDING,
+            Self::Scaling => level::KEY_RANGES,
         }
     }
 }
@@ -76,6 +85,11 @@ impl Table {
     /// Whether the cluster does so from the start, because its founder knew the feature.
     pub(crate) const fn is_founded_with(&self, feature: ClusterFeature) -> bool {
         self.founder_level >= feature.level()
+    }
+
+    /// Whether [`ClusterFeature::Scaling`] is enabled.
+    pub(crate) fn scales(&self) -> bool {
+        self.enabled.contains(&ClusterFeature::Scaling)
     }
 
     pub(super) fn enable(&mut self, feature: ClusterFeature) -> Change {

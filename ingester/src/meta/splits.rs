@@ -1,28 +1,29 @@
 //! Who has which series while a partition is split, and after: see [`head::split`].
 //!
 //! ```text
-//!  Split            a new partition is listed; its replicas copy what the old one has
-//!  ConfirmReplicas  they have it, and vote: readers ask both, and each answers for its half of the slots
-//!  AssignSlots      the old one has let the other half go: the new one owns those slots
+//!  Split[AtKey]     a new partition is listed; its replicas copy what the old one has
+//!  ConfirmReplicas  they have it, and vote: readers ask both, and each answers for its part of the region
+//!  AssignSlots      the old one has let the upper part go: the new one takes writes for it
 //! ```
 
 use std::collections::BTreeMap;
 
 use archive::copies::lineage;
 use archive::restore::first_generation;
+use cluster::client::records::RECORDS_PARTITION;
 use model::codec::{CodecError, FieldReader};
-use model::{PartitionId, SlotSet};
+use model::{Cut, Key, PartitionId, Region};
 
 use crate::level;
 use crate::meta::change::Change;
 use crate::meta::table::{Partition, Table};
 
-/// What the table says of a partition that has not had the same slots since the cluster began.
+/// What the table says of a partition that has not had the same region since the cluster began.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SplitState {
-    /// By these routes, and by newer ones, the partition answers only for the series of its slots.
+    /// By these routes, and by newer ones, the partition answers only for the series of its region.
     pub(crate) epoch: u64,
-    /// Where it comes from, until it owns slots.
+    /// Where it comes from, until it owns a region.
     pub(crate) origin: Option<SplitOrigin>,
 }
 
@@ -31,6 +32,8 @@ pub(crate) struct SplitState {
 pub(crate) struct SplitOrigin {
     /// Which.
     pub(crate) partition: PartitionId,
+    /// Where its region is divided.
+    pub(crate) cut: Cut,
     /// Whether everything is copied. There is no way back from here.
     pub(crate) is_copied: bool,
 }
@@ -50,26 +53,35 @@ impl Table {
         Some((self.partition(new)?, origin))
     }
 
-    /// From which routes on the partition answers only for its slots.
+    /// From which routes on the partition answers only for its region.
     pub(crate) fn ownership_epoch(&self, id: PartitionId) -> u64 {
         self.splits.get(&id).map_or(0, |split| split.epoch)
     }
 
-    /// The slots for which the partition answers by the newest routes.
-    pub(crate) fn slots_of(&self, id: PartitionId) -> SlotSet {
-        let owned = |id| SlotSet::owned(&self.slots, id);
+    /// The region for which the partition answers reads by the newest routes.
+    pub(crate) fn region_of(&self, id: PartitionId) -> Region {
         if let Some(origin) = self.splits.get(&id).and_then(|split| split.origin) {
-            return owned(origin.partition).halves().1;
+            return self.parts(origin).1;
         }
         match self.successor(id) {
-            Some((_, SplitOrigin { is_copied: true, .. })) => owned(id).halves().0,
-            _ => owned(id),
+            Some((_, origin)) if origin.is_copied => self.parts(origin).0,
+            _ => self.regions.get(&id).cloned().unwrap_or_default(),
         }
     }
 
-    /// Lists a new partition that is to get half of the slots of `id`, on `nodes`; without any, calls that
-    /// off.
-    pub(crate) fn split(&mut self, id: PartitionId, nodes: &[u64]) -> Change {
+    /// What the old partition keeps, and what the new one gets.
+    fn parts(&self, origin: SplitOrigin) -> (Region, Region) {
+        self.regions.get(&origin.partition).and_then(|it| it.split(origin.cut)).unwrap_or_default()
+    }
+
+    /// Whether `id` is the partition of the records, and has given away all keys but 0. It is not split again.
+    pub(crate) fn is_isolated(&self, id: PartitionId) -> bool {
+        let keys = self.regions.get(&id).and_then(Region::keys);
+        id == RECORDS_PARTITION && keys.is_some_and(|keys| keys.last == Key(0))
+    }
+
+    /// Lists a new partition that is to get the part of `id` above `cut`, on `nodes`; without any, calls that off.
+    pub(crate) fn split(&mut self, id: PartitionId, nodes: &[u64], cut: Cut) -> Change {
         let successor = self.successor(id).map(|(new, origin)| (new.id, origin.is_copied));
         if nodes.is_empty() {
             let Some((new, false)) = successor else { return Change::None };
@@ -81,7 +93,8 @@ impl Table {
         let Some(PartitionId(last)) = last.filter(|_| successor.is_none() && is_whole) else {
             return Change::None;
         };
-        if self.slots_of(id).count() < 2 {
+        let is_allowed = (cut == Cut::Slots || self.scales()) && !self.is_isolated(id);
+        if !is_allowed || self.region_of(id).split(cut).is_none() {
             return Change::None;
         }
         // Logs from before there were levels have no `Raise`.
@@ -92,7 +105,7 @@ impl Table {
             self.partitions.first().map_or(1, |it| first_generation(lineage(it.generation)));
         self.partitions.push(Partition { id: new, generation, replicas, leaving });
         // Newer than whatever the partition that it copies has let go before.
-        let origin = Some(SplitOrigin { partition: id, is_copied: false });
+        let origin = Some(SplitOrigin { partition: id, cut, is_copied: false });
         self.splits.insert(new, SplitState { epoch: self.epoch + 1, origin });
         Change::Topology
     }
@@ -125,21 +138,41 @@ impl Table {
         Change::RoutingTable
     }
 
-    /// Gives a partition its slots, which the one that it was made from has let go.
+    /// Gives a partition its region, which the one that it was made from has let go.
     pub(crate) fn assign_slots(&mut self, id: PartitionId) -> Change {
-        let slots = self.slots_of(id);
-        let origin = self.splits.get_mut(&id).map(|split| &mut split.origin);
-        let Some(origin) = origin.filter(|origin| origin.is_some_and(|known| known.is_copied))
-        else {
+        let split = self.splits.get_mut(&id);
+        let Some(origin) = split.and_then(|split| split.origin.take_if(|it| it.is_copied)) else {
             return Change::None;
         };
-        *origin = None;
-        for (slot, owner) in (0..=u16::MAX).zip(&mut self.slots) {
-            if slots.contains(model::Slot(slot)) {
-                *owner = id;
-            }
-        }
+        let (lower, upper) = self.parts(origin);
+        self.regions.extend([(origin.partition, lower), (id, upper)]);
         Change::RoutingTable
+    }
+
+    /// Appends `n u16 │ { partition u32 │ region } …`, and then `key u64` for each unfinished split. Key 0 stands for
+    /// [`Cut::Slots`], since a cut there would leave the old partition nothing.
+    pub(super) fn put_regions(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&crate::meta::count16(self.regions.len()));
+        for (id, region) in &self.regions {
+            out.extend_from_slice(&id.0.to_le_bytes());
+            region.encode(out);
+        }
+        for origin in self.splits.values().filter_map(|split| split.origin) {
+            let key = if let Cut::Key(key) = origin.cut { key } else { Key(0) };
+            out.extend_from_slice(&key.0.to_le_bytes());
+        }
+    }
+
+    /// Reads that back into a table that has its splits.
+    pub(super) fn take_regions(&mut self, fields: &mut FieldReader<'_>) -> Result<(), CodecError> {
+        for _ in 0..fields.u16()? {
+            self.regions.insert(PartitionId(fields.u32()?), Region::decode(fields)?);
+        }
+        for origin in self.splits.values_mut().filter_map(|split| split.origin.as_mut()) {
+            let key = fields.u64()?;
+            origin.cut = if key == 0 { Cut::Slots } else { Cut::Key(Key(key)) };
+        }
+        Ok(())
     }
 }
 
@@ -164,7 +197,7 @@ pub(crate) fn take_splits(
         let ([state], partition) = (fields.take()?, PartitionId(fields.u32()?));
         let origin = match state {
             0 => None,
-            1 | 2 => Some(SplitOrigin { partition, is_copied: state == 2 }),
+            1 | 2 => Some(SplitOrigin { partition, cut: Cut::Slots, is_copied: state == 2 }),
             other => return Err(CodecError::Kind(other)),
         };
         Ok((id, SplitState { epoch, origin }))

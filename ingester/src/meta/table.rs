@@ -7,10 +7,10 @@ use cluster::ClusterArchive;
 use cluster::scrapers::ScraperSchedule;
 use consensus::storage::{seal, unseal_version};
 use consensus::{FIRST_NODE, Members};
-use model::PartitionId;
 use model::codec::{CodecError, FieldReader};
 use model::deletes::DeleteList;
 use model::machine::ReplicaLocation;
+use model::{PartitionId, Region, RegionMap};
 
 use super::archive::{put_archive, take_archive};
 use super::deletes::{put_deletes, take_deletes};
@@ -51,8 +51,8 @@ pub(crate) struct Table {
     pub(crate) nodes: Vec<Node>,
     /// In order of id.
     pub(crate) partitions: Vec<Partition>,
-    /// The owner of each slot.
-    pub(crate) slots: Vec<PartitionId>,
+    /// What each partition takes writes for. A new partition is listed at the end of its split.
+    pub(crate) regions: BTreeMap<PartitionId, Region>,
     /// What is to be known of partitions that were split, or came of that.
     pub(crate) splits: BTreeMap<PartitionId, SplitState>,
     /// Where old samples are.
@@ -143,14 +143,7 @@ impl Table {
             ReplicaLocation::encode_all(&partition.replicas, &mut out);
             ReplicaLocation::encode_all(&partition.leaving, &mut out);
         }
-        // Owners as runs: slots of a partition are mostly neighbours.
-        let runs: Vec<_> = self.slots.chunk_by(|left, right| left == right).collect();
-        out.extend_from_slice(&u32::try_from(runs.len()).unwrap_or(u32::MAX).to_le_bytes());
-        for run in runs {
-            let count = u32::try_from(run.len()).unwrap_or(u32::MAX);
-            out.extend_from_slice(&run.first().map_or(0, |owner| owner.0).to_le_bytes());
-            out.extend_from_slice(&count.to_le_bytes());
-        }
+        put_slots(&mut out, self);
         if self.level >= level::SPLITS {
             put_splits(&mut out, &self.splits);
         }
@@ -172,6 +165,9 @@ impl Table {
         }
         if self.level >= level::DRILLS {
             out.push(u8::from(self.archive.is_drill));
+        }
+        if self.scales() {
+            self.put_regions(&mut out);
         }
         // At the end, where older versions do not look.
         if self.founder_level > level::FIRST {
@@ -224,7 +220,7 @@ impl Table {
                 leaving: ReplicaLocation::decode_all(&mut fields)?,
             });
         }
-        table.slots = take_slots(&mut fields)?;
+        table.regions = take_slots(&mut fields)?;
         if level >= level::SPLITS {
             table.splits = take_splits(&mut fields)?;
         }
@@ -247,6 +243,9 @@ impl Table {
         if level >= level::DRILLS {
             table.archive.is_drill = fields.take::<1>()? != [0];
         }
+        if table.scales() {
+            table.take_regions(&mut fields)?;
+        }
         table.founder_level = level::take(&mut fields)?;
         Ok(table)
     }
@@ -265,7 +264,7 @@ impl Table {
                 leaving: Vec::new(),
             });
         }
-        table.slots = take_slots(fields)?;
+        table.regions = take_slots(fields)?;
         Ok(table)
     }
 
@@ -315,7 +314,7 @@ impl Default for Table {
             replication: 1,
             nodes: Vec::new(),
             partitions: Vec::new(),
-            slots: Vec::new(),
+            regions: BTreeMap::new(),
             splits: BTreeMap::new(),
             archive: ClusterArchive::default(),
             enabled: BTreeSet::new(),
@@ -381,14 +380,22 @@ pub(crate) fn take_text(fields: &mut FieldReader<'_>) -> Result<String, CodecErr
     fields.text(len).map(str::to_owned)
 }
 
-fn take_slots(fields: &mut FieldReader<'_>) -> Result<Vec<PartitionId>, CodecError> {
-    let mut slots = Vec::new();
-    for _ in 0..fields.u32()? {
-        let (owner, count) = (PartitionId(fields.u32()?), fields.u32()? as usize);
-        if slots.len() + count > model::shard::SLOT_COUNT {
-            return Err(CodecError::Cut);
-        }
-        slots.resize(slots.len() + count, owner);
+/// Appends the owners of all slots as runs; none if the table has regions instead.
+fn put_slots(out: &mut Vec<u8>, table: &Table) {
+    let map = (!table.scales()).then(|| RegionMap::new(0, table.regions.clone())).flatten();
+    let runs = map.and_then(|map| map.slot_runs()).unwrap_or_default();
+    out.extend_from_slice(&u32::try_from(runs.len()).unwrap_or(u32::MAX).to_le_bytes());
+    for (owner, count) in runs {
+        out.extend_from_slice(&owner.0.to_le_bytes());
+        out.extend_from_slice(&count.to_le_bytes());
     }
-    Ok(slots)
+}
+
+fn take_slots(fields: &mut FieldReader<'_>) -> Result<BTreeMap<PartitionId, Region>, CodecError> {
+    let runs = (0..fields.u32()?).map(|_| Ok((PartitionId(fields.u32()?), fields.u32()?)));
+    let runs = runs.collect::<Result<Vec<_>, CodecError>>()?;
+    if runs.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    Ok(RegionMap::from_slot_runs(0, runs).ok_or(CodecError::Cut)?.regions().clone())
 }

@@ -1,8 +1,8 @@
 //! The meta table as a function of its commands, and through a restart.
 
-use model::PartitionId;
 use model::machine::ReplicaLocation;
 use model::storage::memory::MemoryState;
+use model::{Key, KeyRange, PartitionId};
 
 use super::*;
 
@@ -40,7 +40,7 @@ fn a_cluster_is_founded_once() {
         .collect();
     assert_eq!(replicas, [2, 3, 4, 5]);
     let routes = routes.current();
-    assert_eq!(routes.regions.owners(), RegionMap::even(1, 4).owners());
+    assert_eq!(routes.regions.regions(), RegionMap::even(1, 4).regions());
     assert_eq!(routes.partitions.len(), 4);
 }
 
@@ -308,20 +308,26 @@ fn a_partition_that_is_split_has_a_successor_that_takes_half_of_its_slots_in_the
     assert_eq!(apply(&meta, &split(&[2, 1])), MetaReply::Changed);
     assert_eq!(apply(&meta, &split(&[2, 1])), MetaReply::Unchanged, "once at a time");
     assert_eq!(*routes.current(), *before, "nobody is told of a copy");
-    let half = meta.table().slots_of(new);
-    assert_eq!((half.count(), meta.table().slots_of(PartitionId(1)).count()), (1 << 13, 1 << 14));
+    let half = meta.table().region_of(new);
+    assert_eq!(
+        (half.slots().count(), meta.table().region_of(PartitionId(1)).slots().count()),
+        (1 << 13, 1 << 14)
+    );
     assert_eq!(apply(&meta, &MetaCommand::AssignSlots { partition: new }), MetaReply::Unchanged);
     assert_eq!(apply(&meta, &confirm_replicas(new, &[6, 7])), MetaReply::Changed);
     let table = meta.table();
     assert_eq!(routes.current().partitions.len(), 5);
-    assert_eq!(routes.current().regions.owners(), before.regions.owners());
+    assert_eq!(routes.current().regions.regions(), before.regions.regions());
     assert_eq!(table.ownership_epoch(PartitionId(1)), table.route_epoch);
     assert!(table.ownership_epoch(new) < table.route_epoch);
-    assert_eq!(table.slots_of(PartitionId(1)).count(), 1 << 13);
+    assert_eq!(table.region_of(PartitionId(1)).slots().count(), 1 << 13);
     assert_eq!(apply(&meta, &split(&[])), MetaReply::Unchanged, "there is no way back");
     assert_eq!(apply(&meta, &MetaCommand::AssignSlots { partition: new }), MetaReply::Changed);
     let table = meta.table();
-    assert_eq!((table.slots_of(new), table.slots_of(PartitionId(1)).count()), (half, 1 << 13));
+    assert_eq!(
+        (table.region_of(new), table.region_of(PartitionId(1)).slots().count()),
+        (half, 1 << 13)
+    );
     assert_eq!(apply(&meta, &MetaCommand::AssignSlots { partition: new }), MetaReply::Unchanged);
     assert_eq!(routes.current().regions.epoch(), table.route_epoch);
 }
@@ -353,6 +359,60 @@ fn a_split_table_is_the_golden_bytes() {
     assert_eq!(Table::decode(&key, &written).unwrap(), meta.table());
 }
 
+fn split_at(partition: u32, key: u64) -> MetaCommand {
+    MetaCommand::SplitAtKey { partition: PartitionId(partition), nodes: vec![1], key: Key(key) }
+}
+
+fn enable_scaling(meta: &Meta) {
+    apply(meta, &MetaCommand::Raise { level: level::KEY_RANGES, nodes: vec![1] });
+    apply(meta, &MetaCommand::Enable { feature: ClusterFeature::Scaling });
+}
+
+#[test]
+fn keys_are_cut_only_with_scaling_and_only_inside_a_region() {
+    let (meta, old, new) = (new(), PartitionId(0), PartitionId(4));
+    apply(&meta, &bootstrap());
+    assert_eq!(apply(&meta, &split_at(0, 1)), MetaReply::Unchanged);
+    enable_scaling(&meta);
+    assert_eq!(apply(&meta, &split_at(0, 0)), MetaReply::Unchanged);
+    let whole = meta.table().region_of(old);
+    assert_eq!(apply(&meta, &split_at(0, 1)), MetaReply::Changed);
+    apply(&meta, &confirm_replicas(new, &[6]));
+    let parts = [old, new].map(|id| meta.table().region_of(id));
+    assert_eq!(parts[0].keys(), Some(KeyRange { first: Key(0), last: Key(0) }));
+    assert_eq!(parts[0].union(&parts[1]), whole);
+    assert_eq!(meta.routes().current().regions.region(old), whole, "writes move last");
+    assert!(!meta.table().is_isolated(old));
+    apply(&meta, &MetaCommand::AssignSlots { partition: new });
+    assert_eq!([old, new].map(|id| meta.routes().current().regions.region(id)), parts);
+    assert_eq!([old, new].map(|id| meta.table().is_isolated(id)), [true, false]);
+    let halve = MetaCommand::Split { partition: old, nodes: vec![1] };
+    assert_eq!(apply(&meta, &halve), MetaReply::Unchanged);
+    assert_eq!(apply(&meta, &split_at(4, 1)), MetaReply::Unchanged);
+}
+
+#[test]
+fn with_scaling_the_table_ends_with_regions_and_cuts() {
+    let (meta, new, key) = (new(), PartitionId(1), table_key(1));
+    let (cluster, placement) = ([7; 16], vec![vec![1]]);
+    apply(&meta, &MetaCommand::Bootstrap { cluster, placement, level: level::FIRST });
+    enable_scaling(&meta);
+    assert_eq!(split_at(0, 9).encode(), bytes("011d00000000010001000000000000000900000000000000"));
+    apply(&meta, &split_at(0, 9));
+    apply(&meta, &confirm_replicas(new, &[3]));
+    apply(&meta, &MetaCommand::AssignSlots { partition: new });
+    apply(&meta, &split_at(0, 5));
+    apply(&meta, &split(&[1]));
+    let end = "0200 \
+        00000000 ffff 01000000 0000000000000000 0800000000000000 0100 0000 ffff \
+        01000000 ffff 01000000 0900000000000000 ffffffffffffffff 0100 0000 ffff \
+        0500000000000000 0000000000000000";
+    let written = meta.table().encode(&key);
+    let fields = consensus::storage::unseal_version(17, &key[8..], &written).unwrap();
+    assert!(fields.0.ends_with(&bytes(&end.replace(' ', ""))), "{written:02x?}");
+    assert_eq!(Table::decode(&key, &written).unwrap(), meta.table());
+}
+
 #[test]
 fn commands_survive_their_encoding() {
     let text = || "n:1".to_owned();
@@ -368,6 +428,7 @@ fn commands_survive_their_encoding() {
         MetaCommand::Replicate { replication: 5 },
         MetaCommand::Survive { cluster: [6; 16], node: 3 },
         split(&[2, 3]),
+        split_at(1, 7),
         MetaCommand::AssignSlots { partition: PartitionId(4) },
         MetaCommand::Replace { partition: PartitionId(1), replica: 8 },
         MetaCommand::Raise { level: 2, nodes: vec![1, 2] },
