@@ -6,8 +6,8 @@
 //!  kind 2, retention        before_ms i64
 //!  kind 3, limits           exemplars of one tenant u32
 //!  kind 6, digest           rule u8
-//!  kind 10, begin split     new partition u32 │ its replicas │ the slots that leave
-//!  kind 11, end split       split's entry u64 │ epoch u64 │ the slots that stay
+//!  kind 10, begin split     new partition u32 │ its replicas │ the region that leaves
+//!  kind 11, end split       split's entry u64 │ epoch u64 │ the region that stays
 //!  kind 12, forget foreign  series u32
 //!  kind 13, release         copied after u64 │ { series u32 │ newest ms i64 │ late hash u64 } …
 //!  kind 14, close           before_ms i64
@@ -87,9 +87,9 @@ pub(crate) enum Command<'a> {
     },
     /// Each replica takes a digest of its state, if it knows the rule. Changes nothing.
     Digest,
-    /// From here on some slots are for another partition, whose replicas begin with this very state.
+    /// From here on a region is for another partition, whose replicas begin with this very state.
     BeginSplit(Split),
-    /// The partition has these slots, and nobody sees the series of others any more.
+    /// The partition has this region, and nobody sees the series of others any more.
     EndSplit(SplitEnd),
     /// Forget series that nobody sees.
     ForgetForeign {
@@ -240,7 +240,7 @@ pub(crate) fn is_long(payload: &[u8]) -> bool {
         )
 }
 
-/// The command after which a part of the slots is for another partition.
+/// The command after which a part of the region is for another partition.
 #[must_use]
 pub fn encode_split(split: &Split) -> Vec<u8> {
     let mut out = vec![VERSION, BEGIN_SPLIT];
@@ -248,7 +248,7 @@ pub fn encode_split(split: &Split) -> Vec<u8> {
     out
 }
 
-/// The command that leaves the partition with the slots of `end`.
+/// The command that leaves the partition with the region of `end`.
 #[must_use]
 pub fn encode_split_end(end: &SplitEnd) -> Vec<u8> {
     let mut out = vec![VERSION, END_SPLIT];

@@ -1,7 +1,7 @@
 //! A hash of a head's logical state, by which replicas find out that one of them differs.
 //!
 //! It covers what commands decide: series with their refs and fingerprints, samples of open chunks, late samples,
-//! histograms, starts, exemplars, metadata, records, counters, the partition's slots, and which windows there are. It leaves
+//! histograms, starts, exemplars, metadata, records, counters, the partition's region, and which windows there are. It leaves
 //! out what a process decides for itself: the numbers of symbols and pairs, whether a sealed chunk has reached the
 //! store yet, and how samples are encoded, which another version may do better. The sealed chunks themselves have
 //! checksums of their own.
@@ -94,14 +94,14 @@ impl State {
         }
     }
 
-    /// Which slots the partition has, and which it gives away. What of others is still on disk is up to each
+    /// Which region the partition has, and which it gives away. What of others is still on disk is up to each
     /// replica.
     fn hash_ownership(&self, hash: &mut Xxh3Default) {
         let ownership = &self.ownership;
-        let (slots, split) = ownership.encoded();
+        let (region, split) = ownership.encoded();
         let foreign_from = ownership.foreign_from_page.map_or(u64::MAX, u64::from);
         update(hash, [ownership.epoch, ownership.split_entry(), foreign_from]);
-        put_bytes(hash, &slots);
+        put_bytes(hash, &region);
         put_bytes(hash, &split);
     }
 

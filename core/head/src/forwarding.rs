@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use model::machine::CommandLog;
-use model::shard::slot_of;
+use model::shard::position_of;
 use model::storage::StorageError;
 use model::{Labels, TenantId};
 
@@ -153,8 +153,8 @@ impl Head {
         };
         let state = self.read();
         // Its own partition has the same commands, and forwards them.
-        let slots = state.slots_among_foreign();
-        let is_own = slots.is_none_or(|slots| slots.contains(slot_of(tenant, &labels)));
+        let region = state.region_among_foreign();
+        let is_own = region.is_none_or(|region| region.contains(position_of(tenant, &labels)));
         is_own.then_some(labels)
     }
 

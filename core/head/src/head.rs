@@ -8,7 +8,7 @@ use model::frame::FrameView;
 use model::machine::{Checkpointed, CommandLog, GroupId, Machine};
 use model::records::RecordMap;
 use model::storage::{Column, PoisonedEntry, StateBatch, StateStore, StorageError};
-use model::{Labels, PartitionId, SeriesRef, SlotSet, TenantId, TimestampMs};
+use model::{Labels, PartitionId, Region, SeriesRef, TenantId, TimestampMs};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use crate::blocks::CompactionLock;
@@ -148,7 +148,7 @@ impl Head {
         self.read().counters.applied
     }
 
-    /// Which slots the partition has.
+    /// Which region the partition has.
     #[must_use]
     pub fn ownership(&self) -> Ownership {
         self.read().ownership.clone()
@@ -160,10 +160,16 @@ impl Head {
         self.read().ownership.epoch
     }
 
-    /// How many slots the partition has; `None` until its log has told it.
+    /// The partition's region; `None` until its log has told it.
     #[must_use]
-    pub fn slot_count(&self) -> Option<usize> {
-        self.read().ownership.slots.as_ref().map(SlotSet::count)
+    pub fn region(&self) -> Option<Region> {
+        self.read().ownership.region.clone()
+    }
+
+    /// How many series of `tenant` count toward its limit. None do until those that left in a split are forgotten.
+    #[must_use]
+    pub fn series_of(&self, tenant: &TenantId) -> u64 {
+        self.read().counted_series(tenant).map_or(0, u64::from)
     }
 
     /// The most exemplars of one tenant.

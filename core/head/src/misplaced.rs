@@ -1,4 +1,4 @@
-//! Misplaced series: those that are here although their slot is another partition's.
+//! Misplaced series: those that are here although their position is another partition's.
 //!
 //! ```text
 //!  here                   find ─► SeriesCopy ─► frames ─┐                       ┌─► Release: forgotten, unless changed
@@ -15,7 +15,7 @@ use std::ops::ControlFlow;
 
 use model::codec::FieldReader;
 use model::storage::StorageError;
-use model::{SeriesRef, SlotSet, TimestampMs};
+use model::{Region, SeriesRef, TimestampMs};
 use promql::op::OpError;
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -92,13 +92,13 @@ impl Release {
 }
 
 impl Head {
-    /// Looks at the next `count` series or a page more, from a page on, for those of other slots than `own`.
+    /// Looks at the next `count` series or a page more, from a page on, for those outside `own`.
     ///
     /// # Errors
     /// When an evicted page cannot be read.
     pub fn find_misplaced(
         &self,
-        own: &SlotSet,
+        own: &Region,
         from_page: u32,
         count: u32,
     ) -> Result<MisplacedSeries, OpError> {
@@ -107,7 +107,8 @@ impl Head {
         for number in &numbers {
             let page = state.read_any_page(*number, &self.store());
             let Some(page) = page.map_err(|error| unreadable(&error))? else { continue };
-            let is_misplaced = |at| state.slot(page.pairs(at)).is_some_and(|it| !own.contains(it));
+            let is_misplaced =
+                |at| state.position(page.pairs(at)).is_some_and(|it| !own.contains(it));
             let found = page.refs(*number).filter(|(_, at)| is_misplaced(*at));
             misplaced.extend(found.map(|(series, _)| SeriesRef(series)));
         }

@@ -83,19 +83,23 @@ impl State {
         Ok(refs)
     }
 
-    /// How many more series a tenant may have here if `series_max` are the most. While some of its series belong to
-    /// another partition, any number: they are not told apart before they are forgotten. Those that are evicted, or only
-    /// here for their exemplars, take no room.
+    /// How many more series a tenant may have here if `series_max` are the most; any number while that is not known.
     pub(crate) fn room(&self, tenant: &TenantId, series_max: u32) -> usize {
+        let count = self.counted_series(tenant);
+        count.map_or(usize::MAX, |count| series_max.saturating_sub(count) as usize)
+    }
+
+    /// How many series of a tenant take room: not those that are evicted, or only here for their exemplars. `None` while some
+    /// belong to another partition, because they are not told apart before they are forgotten.
+    pub(crate) fn counted_series(&self, tenant: &TenantId) -> Option<u32> {
         if self.ownership.foreign_from_page.is_some() {
-            return usize::MAX;
+            return None;
         }
         let number = self.index.find_tenant(tenant.as_str());
         let root = number.and_then(|number| self.index.root(number));
         let count = root.map_or(0, |root| self.index.postings(root).len());
         let without_samples = number.and_then(|number| self.without_samples.get(&number));
-        let count = count.saturating_sub(without_samples.copied().unwrap_or_default());
-        series_max.saturating_sub(count) as usize
+        Some(count.saturating_sub(without_samples.copied().unwrap_or_default()))
     }
 
     /// Which limit keeps each of a frame's new series out, in the frame's order; `None` when all fit. What is there

@@ -1,10 +1,10 @@
 //! Splitting a partition that has become too large or too hot, while it is written to and read.
 //!
 //! ```text
-//!  old group      ─ entries ─┬─ begin ── nothing new for the slots that leave ── end ── entries ─►
+//!  old group      ─ entries ─┬─ begin ── nothing new for the part that leaves ── end ── entries ─►
 //!  its learners   ─ copies ──┘ stop there
 //!  new group                   └─ first membership ── end ── all of it votes ───────── entries ─►
-//!  table          new partition, copies …                      readers ask it │ it owns the slots
+//!  table          new partition, copies …                      readers ask it │ it owns its region
 //! ```
 //!
 //! The new partition's replicas begin as learners of the old group, which get all that it has. The entry with the
@@ -18,11 +18,12 @@
 //! `unseen_chunks` deletes what the others leave on disk. The ingester schedules the steps, and
 //! `docs/internals/decisions/replication.md` explains their order.
 
+mod median;
 pub(crate) mod ownership;
 
 use model::codec::{CodecError, FieldReader};
 use model::machine::ReplicaLocation;
-use model::{PartitionId, SlotSet};
+use model::{PartitionId, Region};
 
 pub use ownership::{CurrentSplit, Ownership};
 
@@ -34,7 +35,7 @@ pub struct Split {
     /// The new partition's replicas. The first one is its first voter.
     pub replicas: Vec<ReplicaLocation>,
     /// What leaves.
-    pub slots: SlotSet,
+    pub region: Region,
 }
 
 /// What a partition is left with when a split ends, whichever way.
@@ -43,18 +44,18 @@ pub struct SplitEnd {
     /// The entry with the split that ends here; 0 for none. Whoever proposes this may not have seen the newest one: then
     /// nothing happens.
     pub split_entry: u64,
-    /// The oldest routes by which readers look only for series of these slots here.
+    /// The oldest routes by which readers look only for series of this region here.
     pub epoch: u64,
-    /// The slots.
-    pub slots: SlotSet,
+    /// What stays.
+    pub region: Region,
 }
 
 impl Split {
-    /// Appends `to u32 │ replicas │ slots`.
+    /// Appends `to u32 │ replicas │ region`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.to.0.to_le_bytes());
         ReplicaLocation::encode_all(&self.replicas, out);
-        self.slots.encode(out);
+        self.region.encode(out);
     }
 
     /// Reads a split back.
@@ -63,16 +64,16 @@ impl Split {
     /// When the bytes end too early.
     pub(crate) fn decode(fields: &mut FieldReader<'_>) -> Result<Self, CodecError> {
         let (to, replicas) = (PartitionId(fields.u32()?), ReplicaLocation::decode_all(fields)?);
-        Ok(Self { to, replicas, slots: SlotSet::decode(fields)? })
+        Ok(Self { to, replicas, region: Region::decode(fields)? })
     }
 }
 
 impl SplitEnd {
-    /// Appends `split's entry u64 │ epoch u64 │ slots`.
+    /// Appends `split's entry u64 │ epoch u64 │ region`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.split_entry.to_le_bytes());
         out.extend_from_slice(&self.epoch.to_le_bytes());
-        self.slots.encode(out);
+        self.region.encode(out);
     }
 
     /// Reads the end of a split back.
@@ -81,6 +82,6 @@ impl SplitEnd {
     /// When the bytes end too early.
     pub(crate) fn decode(fields: &mut FieldReader<'_>) -> Result<Self, CodecError> {
         let (split_entry, epoch) = (fields.u64()?, fields.u64()?);
-        Ok(Self { split_entry, epoch, slots: SlotSet::decode(fields)? })
+        Ok(Self { split_entry, epoch, region: Region::decode(fields)? })
     }
 }

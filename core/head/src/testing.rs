@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use model::frame::{FrameBuilder, FrameRef};
 use model::machine::{CommandLog, Machine};
-use model::shard::slot_of;
+use model::shard::position_of;
 use model::storage::memory::MemoryState;
 use model::storage::{StateStore, StorageError};
 use model::{
@@ -219,13 +219,13 @@ pub fn labels(pairs: &[(&str, &str)]) -> Labels {
 /// Labels of the partition's series of this number: one that belongs elsewhere would be moved there.
 ///
 /// # Panics
-/// When the partition has no slot.
+/// When the partition has no key of the anonymous tenant.
 #[must_use]
-pub fn metric_of(slots: &RegionMap, partition: PartitionId, series: u32) -> Labels {
+pub fn metric_of(regions: &RegionMap, partition: PartitionId, series: u32) -> Labels {
     let metric = |i: u32| labels(&[("__name__", &format!("metric_{series}_{i}"))]);
     let is_own =
-        |labels: &Labels| slots.owner(slot_of(&TenantId::anonymous(), labels)) == partition;
-    (0..).map(metric).find(is_own).expect("each partition has some slots")
+        |labels: &Labels| regions.owner(position_of(&TenantId::anonymous(), labels)) == partition;
+    (0..).map(metric).find(is_own).expect("each partition has a region")
 }
 
 /// Labels of one of the series of [`loaded_heads`].

@@ -1,4 +1,4 @@
-//! Moves misplaced series, those in a partition that does not own their slot, to their own.
+//! Moves misplaced series, those in a partition that does not own their position, to their own.
 //!
 //! Gateways of the first version counted labels without a value when they chose the partition of a series, although
 //! these are no labels. So `m{a="1",b=""}` and `m{a="1"}`, which are one series, came to two partitions. Such gateways
@@ -27,7 +27,7 @@ use consensus::GroupError;
 use futures::stream::{self, StreamExt};
 use head::command::encode_release;
 use head::misplaced::{MisplacedSeries, Release, SeriesCopy, SeriesVersion};
-use model::{Failure, FailureKind, PartitionId, RegionMap, SeriesRef, SlotSet};
+use model::{Failure, FailureKind, PartitionId, Region, SeriesRef};
 use promql::op::OpError;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -61,15 +61,6 @@ struct Mover {
     looked_at: BTreeMap<PartitionId, u32>,
     /// Why some could not be moved the last time.
     obstacle: Option<String>,
-    slots: OwnedSlots,
-}
-
-/// Caches the slots of partitions, because finding them reads the whole slot map.
-#[derive(Default)]
-struct OwnedSlots {
-    /// Kept so that no later map can have the same address.
-    map: Option<RegionMap>,
-    by_partition: BTreeMap<PartitionId, Arc<SlotSet>>,
 }
 
 /// Why misplaced series stay where they are for now.
@@ -104,16 +95,15 @@ pub(crate) enum MoveError {
 /// Starts looking for misplaced series.
 pub(crate) fn start(service: &Arc<NodeService>, tasks: &Tasks) {
     let service = Arc::downgrade(service);
-    let slots = OwnedSlots::default();
-    let mover = Mover { service, looked_at: BTreeMap::new(), obstacle: None, slots };
+    let mover = Mover { service, looked_at: BTreeMap::new(), obstacle: None };
     tasks.spawn_until_stopping("misplaced", mover.run());
 }
 
-/// Whether a partition has any series of other slots than `own`.
+/// Whether a partition has any series outside `own`.
 ///
 /// # Errors
 /// When the node is stopping, or series cannot be read.
-pub(crate) async fn has_any(local: &LocalPartition, own: &Arc<SlotSet>) -> Result<bool, MoveError> {
+pub(crate) async fn has_any(local: &LocalPartition, own: &Arc<Region>) -> Result<bool, MoveError> {
     let mut page = 0;
     loop {
         let found = find(local, own, page).await?;
@@ -126,7 +116,7 @@ pub(crate) async fn has_any(local: &LocalPartition, own: &Arc<SlotSet>) -> Resul
 
 async fn find(
     local: &LocalPartition,
-    own: &Arc<SlotSet>,
+    own: &Arc<Region>,
     page: u32,
 ) -> Result<MisplacedSeries, MoveError> {
     let (head, own) = (Arc::clone(local.group.machine()), Arc::clone(own));
@@ -148,8 +138,8 @@ impl Mover {
         let mut obstacle = None;
         for local in service.node.partitions.all() {
             let routes = service.node.routes.current();
-            let own = may_have_misplaced(&local).then(|| self.slots.of(&routes.slots, local.id));
-            let Some(own) = own.filter(|own| own.count() > 0) else {
+            let own = may_have_misplaced(&local).then(|| routes.regions.region(local.id));
+            let Some(own) = own.filter(|own| !own.is_empty()).map(Arc::new) else {
                 self.looked_at.remove(&local.id);
                 continue;
             };
@@ -168,7 +158,7 @@ impl Mover {
         &mut self,
         service: &Arc<NodeService>,
         local: &LocalPartition,
-        own: &Arc<SlotSet>,
+        own: &Arc<Region>,
     ) -> Result<(), MoveError> {
         let mut page = self.looked_at.get(&local.id).copied().unwrap_or_default();
         let (mut moved, mut obstacle) = (0, None);
@@ -206,16 +196,6 @@ impl Mover {
             );
         }
         obstacle.map_or(Ok(()), Err)
-    }
-}
-
-impl OwnedSlots {
-    fn of(&mut self, map: &RegionMap, id: PartitionId) -> Arc<SlotSet> {
-        if self.map.as_ref().is_none_or(|known| !std::ptr::eq(known.owners(), map.owners())) {
-            *self = Self { map: Some(map.clone()), by_partition: BTreeMap::new() };
-        }
-        let find = || Arc::new(SlotSet::owned(map.owners(), id));
-        Arc::clone(self.by_partition.entry(id).or_insert_with(find))
     }
 }
 
@@ -303,7 +283,7 @@ async fn copy(
         let Some(frames) = frames? else { return Ok(Some(copying.version())) };
         for frame in frames {
             let routes = client.routes().current();
-            let owner = routes.regions.owner(copying.slot());
+            let owner = routes.regions.owner(copying.position());
             let route = routes.partitions.iter().find(|route| route.id == owner);
             let Some(route) = route else { return Err(no_owner(owner).into()) };
             let has_changed = || local.group.machine().deletes_version() != deletes_version;
@@ -348,15 +328,5 @@ mod tests {
             let outcome = unless_deletes_change(|| Instant::now() >= change, append).await;
             assert_eq!(outcome.is_ok(), is_stored);
         }
-    }
-
-    #[test]
-    fn the_slots_of_a_partition_are_found_once_for_each_slot_map() {
-        let (mut slots, map, id) = (OwnedSlots::default(), RegionMap::even(1, 2), PartitionId(0));
-        let first = slots.of(&map, id);
-        assert_eq!(first.count(), 1 << 15);
-        assert!(Arc::ptr_eq(&first, &slots.of(&map, id)));
-        assert_ne!(first, slots.of(&map, PartitionId(1)));
-        assert_eq!(slots.of(&RegionMap::even(1, 4), id).count(), 1 << 14);
     }
 }

@@ -5,7 +5,7 @@ use std::ops::{Range, RangeInclusive};
 
 use model::closed_days::{ClosedDays, ClosedSpan};
 use model::storage::{Column, ReadMode, StateCursor, StorageError};
-use model::{Day, Failure, Labels, SeriesRef, SlotSet, TenantId, TimeRange, TimestampMs};
+use model::{Day, Failure, Labels, Region, SeriesRef, TenantId, TimeRange, TimestampMs};
 
 use crate::blocks::{BlockReader, BlockWindow, MetricHash};
 use crate::closed::shipped_chunks::put_block;
@@ -25,10 +25,10 @@ const SERIES_AT_A_TIME: u32 = 1 << 14;
 pub struct ClosedPartition {
     /// Which there are.
     pub days: ClosedDays,
-    /// The slots whose series are seen here; `None` for a partition that its log has never told them: those that the
+    /// The region whose series are seen here; `None` for a partition that its log has never told it: the one that the
     /// cluster's table gives it.
-    pub slots: Option<SlotSet>,
-    /// Since which routes it has these slots; another one means that there was a split.
+    pub region: Option<Region>,
+    /// Since which routes it has this region; another one means that there was a split.
     pub ownership_epoch: u64,
 }
 
@@ -102,7 +102,7 @@ impl Head {
         let state = self.read();
         ClosedPartition {
             days: state.closed.clone(),
-            slots: state.ownership.slots.clone(),
+            region: state.ownership.region.clone(),
             ownership_epoch: state.ownership.epoch,
         }
     }

@@ -1,11 +1,11 @@
-//! A misplaced series on its way: read a day at a time, and written as frames for the partition that owns its slot.
+//! A misplaced series on its way: read a day at a time, and written as frames for the partition that owns it.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use model::frame::{ExemplarRecord, FrameBuilder, FrameRef};
-use model::shard::slot_of;
-use model::{Labels, SeriesRef, Slot, TenantId, TimeRange, TimestampMs};
+use model::shard::position_of;
+use model::{Labels, Position, SeriesRef, TenantId, TimeRange, TimestampMs};
 use promql::op::OpError;
 use promql::source::{SampleBlock, SampleScan, SeriesSamples};
 
@@ -63,8 +63,8 @@ impl SeriesCopy {
 
     /// Where it belongs.
     #[must_use]
-    pub fn slot(&self) -> Slot {
-        slot_of(&self.tenant, &self.labels)
+    pub fn position(&self) -> Position {
+        position_of(&self.tenant, &self.labels)
     }
 
     /// What it was when it was begun.

@@ -7,7 +7,7 @@ use std::hash::Hash as _;
 use std::sync::{Arc, LazyLock};
 
 use model::storage::StorageError;
-use model::{FailureKind, SlotSet, TimeRange, TimestampMs};
+use model::{FailureKind, Region, TimeRange, TimestampMs};
 use promql::op::OpError;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -40,7 +40,7 @@ pub(crate) struct EvictedSelection<'a> {
     range: TimeRange,
     left_before_ms: TimestampMs,
     /// The partition's, while it has series of others.
-    slots: Option<SlotSet>,
+    region: Option<Region>,
 }
 
 /// What is shown each series that is found: the head's state, the series, and its pairs.
@@ -82,7 +82,7 @@ impl<'a> EvictedSelection<'a> {
             filters: None,
             range,
             left_before_ms: state.left_before_ms(),
-            slots: state.slots_among_foreign().cloned(),
+            region: state.region_among_foreign().cloned(),
         }
     }
 
@@ -184,8 +184,8 @@ impl<'a> EvictedSelection<'a> {
     }
 
     fn is_own(&self, state: &State, pairs: &[u32]) -> bool {
-        let Some(slots) = &self.slots else { return true };
-        state.slot(pairs).is_none_or(|slot| slots.contains(slot))
+        let Some(region) = &self.region else { return true };
+        state.position(pairs).is_none_or(|position| region.contains(position))
     }
 }
 

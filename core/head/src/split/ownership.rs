@@ -1,30 +1,30 @@
 //! Which series belong to the partition: all that it is sent, until it is split.
 //!
-//! Where the log has a [`Split`], the slots that leave stay readable, and no frame with anything for them is applied. A
-//! [`SplitEnd`] ends that: only the series of the partition's slots are seen then, and others are refused for good.
+//! Where the log has a [`Split`], the region that leaves stays readable, and no frame with anything for it is applied. A
+//! [`SplitEnd`] ends that: only the series of the partition's region are seen then, and others are refused for good.
 //! Whoever sends them has old routes.
 
 use model::codec::FieldReader;
 use model::frame::{FrameRef, FrameView};
 use model::labels::{LabelsIter, METRIC_NAME};
-use model::shard::slot_of;
+use model::shard::position_of;
 use model::storage::StorageError;
-use model::{PartitionId, Slot, SlotSet, TenantId};
+use model::{PartitionId, Position, Region, TenantId};
 
 use crate::record::{RecordError, RecordWriter};
 use crate::split::{Split, SplitEnd};
 use crate::state::{State, StoreView};
 
-/// Which slots a partition has.
+/// Which region a partition has.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ownership {
-    /// Since which routes it answers only for its slots; 0 for a partition that was never split.
+    /// Since which routes it answers only for its region; 0 for a partition that was never split.
     pub epoch: u64,
-    /// Its slots; `None` until it is told.
-    pub slots: Option<SlotSet>,
+    /// Its region; `None` until it is told.
+    pub region: Option<Region>,
     /// The split that is under way.
     pub split: Option<CurrentSplit>,
-    /// The first page in which there may still be series of other slots, which nobody sees any more.
+    /// The first page in which there may still be series of other regions, which nobody sees any more.
     pub foreign_from_page: Option<u32>,
     /// The hour of the first window of which such series may still have something on disk. Each replica's own.
     pub foreign_from_hour: Option<i32>,
@@ -42,7 +42,7 @@ pub struct CurrentSplit {
 impl Ownership {
     /// Whether anything is not for this partition.
     const fn is_partial(&self) -> bool {
-        self.slots.is_some() || self.split.is_some()
+        self.region.is_some() || self.split.is_some()
     }
 
     /// Whether some series that are still here take no samples.
@@ -50,10 +50,10 @@ impl Ownership {
         self.split.is_some() || self.foreign_from_page.is_some()
     }
 
-    /// Whether samples for `slot` are taken.
-    fn takes(&self, slot: Slot) -> bool {
-        let leaves = |current: &CurrentSplit| current.split.slots.contains(slot);
-        self.slots.as_ref().is_none_or(|slots| slots.contains(slot))
+    /// Whether samples for `position` are taken.
+    fn takes(&self, position: Position) -> bool {
+        let leaves = |current: &CurrentSplit| current.split.region.contains(position);
+        self.region.as_ref().is_none_or(|region| region.contains(position))
             && !self.split.as_ref().is_some_and(leaves)
     }
 
@@ -68,18 +68,18 @@ impl Ownership {
         self.split.as_ref().filter(|current| current.split.to == own)
     }
 
-    /// Its slots and its split as bytes, none for what it does not have.
+    /// Its region and its split as bytes, none for what it does not have.
     pub(crate) fn encoded(&self) -> (Vec<u8>, Vec<u8>) {
-        let (mut slots, mut split) = (Vec::new(), Vec::new());
-        self.slots.iter().for_each(|own| own.encode(&mut slots));
+        let (mut region, mut split) = (Vec::new(), Vec::new());
+        self.region.iter().for_each(|own| own.encode(&mut region));
         self.split.iter().for_each(|current| current.split.encode(&mut split));
-        (slots, split)
+        (region, split)
     }
 
     /// Adds it to the counters' record.
     pub(crate) fn put(&self, record: &mut RecordWriter) {
-        let (slots, split) = self.encoded();
-        record.u64(self.epoch).bytes(&slots).bytes(&split);
+        let (region, split) = self.encoded();
+        record.u64(self.epoch).bytes(&region).bytes(&split);
         record.u64(self.split_entry());
         record.u32(self.foreign_from_page.unwrap_or(u32::MAX));
         record.u32(self.foreign_from_hour.unwrap_or(i32::MAX).cast_unsigned());
@@ -87,20 +87,20 @@ impl Ownership {
 
     /// Reads it from the counters' record, which ends before it if there is nothing to say.
     pub(crate) fn take(record: &mut FieldReader<'_>) -> Result<Self, RecordError> {
-        const MALFORMED: RecordError = RecordError::Malformed("its slots cannot be read");
+        const MALFORMED: RecordError = RecordError::Malformed("its region cannot be read");
         if record.is_empty() {
             return Ok(Self::default());
         }
-        let (epoch, slots, split) =
+        let (epoch, region, split) =
             (record.u64()?, record.prefixed_bytes()?, record.prefixed_bytes()?);
         let (entry, foreign_from_page) = (record.u64()?, record.u32()?);
         let foreign_from_hour = record.u32()?.cast_signed();
-        let slots = (!slots.is_empty()).then(|| SlotSet::decode(&mut FieldReader(slots)));
+        let region = (!region.is_empty()).then(|| Region::decode(&mut FieldReader(region)));
         let split = (!split.is_empty()).then(|| Split::decode(&mut FieldReader(split)));
         let split = split.transpose().map_err(|_| MALFORMED)?;
         Ok(Self {
             epoch,
-            slots: slots.transpose().map_err(|_| MALFORMED)?,
+            region: region.transpose().map_err(|_| MALFORMED)?,
             split: split.map(|split| CurrentSplit { entry, split }),
             foreign_from_page: (foreign_from_page != u32::MAX).then_some(foreign_from_page),
             foreign_from_hour: (foreign_from_hour != i32::MAX).then_some(foreign_from_hour),
@@ -117,11 +117,11 @@ impl State {
         }
         let is_foreign = |encoded| {
             LabelsIter::checked(encoded)
-                .is_ok_and(|labels| !self.ownership.takes(slot_of(tenant, labels)))
+                .is_ok_and(|labels| !self.ownership.takes(position_of(tenant, labels)))
         };
         let mut families = frame.metadata().map(|record| record.family);
         frame.series().any(is_foreign)
-            || families.any(|family| !self.ownership.takes(family_slot(tenant, family)))
+            || families.any(|family| !self.ownership.takes(family_position(tenant, family)))
             || self.ownership.has_foreign_series() && self.is_for_foreign_series(frame)
     }
 
@@ -135,32 +135,32 @@ impl State {
         })
     }
 
-    /// From here on the slots of `split` are not written to. One ends before the next one begins.
+    /// From here on the region of `split` is not written to. One ends before the next one begins.
     pub(crate) fn begin_split(&mut self, split: Split) {
         let entry = self.counters.applied;
         self.ownership.split.get_or_insert(CurrentSplit { entry, split });
     }
 
-    /// Ends a split, if it is the one that is under way. Nobody sees the series of other slots from here on;
+    /// Ends a split, if it is the one that is under way. Nobody sees the series of other regions from here on;
     /// [`State::forget_foreign`] forgets them bit by bit, since that takes a second a million.
-    pub(crate) fn end_split(&mut self, SplitEnd { split_entry, epoch, slots }: SplitEnd) {
+    pub(crate) fn end_split(&mut self, SplitEnd { split_entry, epoch, region }: SplitEnd) {
         if split_entry != self.ownership.split_entry() || epoch < self.ownership.epoch {
             return;
         }
-        let (slots, foreign_from_hour) = (Some(slots), self.ownership.foreign_from_hour);
+        let (region, foreign_from_hour) = (Some(region), self.ownership.foreign_from_hour);
         self.ownership =
-            Ownership { epoch, slots, split: None, foreign_from_page: Some(0), foreign_from_hour };
+            Ownership { epoch, region, split: None, foreign_from_page: Some(0), foreign_from_hour };
         let (ownership, tenants) = (&self.ownership, self.index.tenants());
         self.metadata.retain(self.progress.epoch, |tenant, family| {
             let tenant = tenants.get(tenant.0 as usize);
-            tenant.is_none_or(|tenant| ownership.takes(family_slot(tenant, family)))
+            tenant.is_none_or(|tenant| ownership.takes(family_position(tenant, family)))
         });
         self.records.leave(self.partition, self.counters.applied, self.progress.epoch);
         // Whoever has kept an answer has one with series that are elsewhere now.
         self.changes.begin_after(self.counters.applied);
     }
 
-    /// Looks at the next `count` series or a page more, and forgets those of other slots.
+    /// Looks at the next `count` series or a page more, and forgets those of other regions.
     ///
     /// # Errors
     /// When an evicted page cannot be read.
@@ -200,34 +200,34 @@ impl State {
 
     /// Leaves those of `refs` that belong to the partition. What is about to leave still does.
     pub(crate) fn retain_own(&self, refs: &mut Vec<u32>) {
-        let Some(slots) = self.slots_among_foreign() else { return };
-        let slot = |series: u32| self.slot(self.pages.pairs(series));
-        refs.retain(|series| slot(*series).is_none_or(|slot| slots.contains(slot)));
+        let Some(region) = self.region_among_foreign() else { return };
+        let position = |series: u32| self.position(self.pages.pairs(series));
+        refs.retain(|series| position(*series).is_none_or(|it| region.contains(it)));
     }
 
-    /// The partition's slots, as long as it has series of others that nobody must see.
-    pub(crate) fn slots_among_foreign(&self) -> Option<&SlotSet> {
-        self.ownership.slots.as_ref().filter(|_| self.ownership.foreign_from_page.is_some())
+    /// The partition's region, as long as it has series of others that nobody must see.
+    pub(crate) fn region_among_foreign(&self) -> Option<&Region> {
+        self.ownership.region.as_ref().filter(|_| self.ownership.foreign_from_page.is_some())
     }
 
     /// Whether samples are taken for a series with these pairs.
     fn is_own(&self, pairs: &[u32]) -> bool {
-        self.slot(pairs).is_none_or(|slot| self.ownership.takes(slot))
+        self.position(pairs).is_none_or(|position| self.ownership.takes(position))
     }
 
-    /// The slot of a series with these pairs; `None` for none.
-    pub(crate) fn slot(&self, pairs: &[u32]) -> Option<Slot> {
+    /// The position of a series with these pairs; `None` for none.
+    pub(crate) fn position(&self, pairs: &[u32]) -> Option<Position> {
         let tenant = self.index.tenants().get(self.index.tenant_of(pairs)?.0 as usize)?;
-        Some(slot_of(tenant, self.index.texts(pairs)))
+        Some(position_of(tenant, self.index.texts(pairs)))
     }
 }
 
 /// Metadata lives where the series of its family without labels would.
-fn family_slot(tenant: &TenantId, family: &str) -> Slot {
-    slot_of(tenant, [(METRIC_NAME, family)])
+fn family_position(tenant: &TenantId, family: &str) -> Position {
+    position_of(tenant, [(METRIC_NAME, family)])
 }
 
-/// What of `number` goes with `kept` of `all` series. Nobody counts by series, and slots are even.
+/// What of `number` goes with `kept` of `all` series. Nobody counts by series, so this assumes that they are alike.
 pub(crate) fn proportion(number: u64, kept: u64, all: u64) -> u64 {
     let part = u128::from(number) * u128::from(kept) / u128::from(all.max(1));
     u64::try_from(part).unwrap_or(u64::MAX).max(u64::from(number > 0 && kept > 0))

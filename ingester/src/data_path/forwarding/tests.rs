@@ -117,7 +117,7 @@ impl Node {
     async fn write(&self, second: i64) {
         for partition in 0..PARTITIONS {
             let routes = self.ingester.routes().current();
-            let labels = metric_of(&routes.slots, PartitionId(partition), 0);
+            let labels = metric_of(&routes.regions, PartitionId(partition), 0);
             let mut builder = FrameBuilder::default();
             builder.start(&TenantId::anonymous());
             let new = builder.add_series(labels.encoded());

@@ -3,7 +3,7 @@
 use head::command::encode_split;
 use head::split::Split;
 use head::testing::BASE_MS;
-use model::SlotSet;
+use model::Region;
 
 use super::closing::{samples, until};
 use super::*;
@@ -22,7 +22,7 @@ async fn a_leader_knows_that_its_partition_was_split_before_it_moves_anything() 
     // Whether it is there already is looked up in the store.
     let late = local.group.propose(samples([7]).into()).await.unwrap();
     until("being applied", async || state.waiting() == 1).await;
-    let split = Split { to: PartitionId(9), replicas: vec![], slots: SlotSet::default() };
+    let split = Split { to: PartitionId(9), replicas: vec![], region: Region::default() };
     let was_split = local.group.propose(encode_split(&split).into()).await.unwrap();
     let (is_whole, ()) = tokio::join!(is_whole(&local), async { state.hold(false) });
     assert!(!is_whole.unwrap());
