@@ -10,7 +10,9 @@ use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::{BoxStream, StreamExt};
 use model::labels::METRIC_NAME;
-use model::{Failure, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange, TimestampMs};
+use model::{
+    Failure, KeyRange, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange, TimestampMs,
+};
 use promql::annotation::Annotation;
 use promql::fragment::{Fragment, Selector, Window};
 use promql::observe::StepCounts;
@@ -24,6 +26,7 @@ mod cluster_client;
 mod enlist;
 mod follow;
 mod ha_pairs;
+mod keys;
 mod leader_discovery;
 mod meta_leader;
 pub mod node;
@@ -47,6 +50,7 @@ pub use cluster_client::ClusterClient;
 pub use enlist::Registration;
 pub use follow::follow;
 pub use ha_pairs::{HaPairsClient, HaPairsError, HaPairsNode};
+pub use keys::{fragment_keys, selected_keys};
 pub use meta_leader::not_leader;
 // What requests and answers are made of: state machines speak it as well.
 pub use model::append::{AppendAck, RejectReason, Written};
@@ -95,8 +99,8 @@ pub trait IngesterClient: IngesterReader {
 /// Reads the partitions, on whichever nodes hold them.
 #[async_trait]
 pub trait IngesterReader: Debug + Send + Sync + 'static {
-    /// The partitions that answer a fragment now.
-    fn partitions(&self) -> Vec<PartitionId>;
+    /// The partitions that answer a read of `keys` now, such as [`fragment_keys`]; ascending.
+    fn partitions(&self, keys: &[KeyRange]) -> Vec<PartitionId>;
 
     /// The same reader, with `options` for all of its reads. `None` when they change nothing: a single
     /// node is always fresh and whole.
@@ -107,7 +111,7 @@ pub trait IngesterReader: Debug + Send + Sync + 'static {
     /// Uses `fan_in` from now on, in all clones. Without one, all nodes are read in the caller's task.
     fn set_fan_in(&self, _fan_in: Arc<dyn FanIn>) {}
 
-    /// Runs one fragment on every partition of the tenant. Each partition sends its roster first,
+    /// Runs one fragment on every partition that can have its series. Each partition sends its roster first,
     /// then tiles, then its end.
     ///
     /// # Errors
@@ -130,7 +134,7 @@ pub trait IngesterReader: Debug + Send + Sync + 'static {
         self.run(fragment).await
     }
 
-    /// The state of each partition for the times of `fragment`, without reading any series. `known` is as in
+    /// The state of each partition of `keys` for the times of `fragment`, without reading any series. `known` is as in
     /// [`IngesterReader::run_since`].
     ///
     /// # Errors
@@ -138,19 +142,14 @@ pub trait IngesterReader: Debug + Send + Sync + 'static {
     async fn partition_states(
         &self,
         fragment: &Fragment,
+        _keys: &[KeyRange],
         known: Option<Vec<CachedSteps>>,
     ) -> Result<Vec<PartitionState>, Failure> {
-        let mut messages = match known {
+        let messages = match known {
             Some(known) => self.run_since(without_series(fragment), known).await?,
             None => self.run(without_series(fragment)).await?,
         };
-        let mut states = vec![];
-        while let Some(message) = messages.next().await {
-            if let FragmentMessage::Roster { source, complete, resume_point, .. } = message? {
-                states.push(PartitionState { source, complete, resume_point });
-            }
-        }
-        Ok(states)
+        states_of(messages).await
     }
 
     /// Labels of the series that satisfy any of the matcher sets and have samples in `range`.
@@ -225,6 +224,17 @@ pub struct PartitionState {
     pub complete: TimeRange,
     /// Its version, and how many cached steps are still valid, if the caller keeps answers.
     pub resume_point: Option<ResumePoint>,
+}
+
+/// What the rosters in `messages` report.
+async fn states_of(mut messages: FragmentStream) -> Result<Vec<PartitionState>, Failure> {
+    let mut states = vec![];
+    while let Some(message) = messages.next().await {
+        if let FragmentMessage::Roster { source, complete, resume_point, .. } = message? {
+            states.push(PartitionState { source, complete, resume_point });
+        }
+    }
+    Ok(states)
 }
 
 /// The times of `fragment` with matchers that contradict each other. Nodes report their state in rosters, so it needs no

@@ -1,4 +1,5 @@
-//! The client of a cluster: each partition is asked at the node that leads it, with one call a node.
+//! The client of a cluster: each partition is asked at the node that leads it, with one call a node. A read asks
+//! only the partitions that can have its [keys](super::keys).
 //!
 //! Appends can be repeated because samples are idempotent. A stream is repeated only before its first
 //! message, because whoever reads it has used the others. The partitions of this node itself are asked
@@ -16,10 +17,11 @@ use chassis::grpc::Dialer;
 use futures::stream::{StreamExt, select_all};
 use model::cardinality::labels_too_large;
 use model::tenant::TENANT_LABEL;
-use model::{Clock, Failure, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange};
+use model::{Clock, Failure, KeyRange, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange};
 use promql::fragment::Fragment;
 use promql::roster::SharedRoster;
 
+use super::keys::{fragment_keys, question_keys};
 use super::node::{
     AppendOutcome, IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope,
 };
@@ -32,7 +34,7 @@ use super::{
     AppendAck, CachedSteps, Cardinality, CardinalityMerger, Count, Destination, FamilyMetadata,
     FanIn, FragmentMessage, FragmentStream, IngesterClient, IngesterReader, LabelCardinality,
     LabelCardinalityMerger, LabelCardinalityQuery, LabelCardinalityRequest, PartialCardinality,
-    SelectedCardinality, SeriesExemplars, SeriesRequest,
+    PartitionState, SelectedCardinality, SeriesExemplars, SeriesRequest, states_of, without_series,
 };
 use crate::pacing::RequestPacer;
 use crate::routing_table::{RoutingTable, RoutingTableWatch};
@@ -116,18 +118,20 @@ impl ClusterClient {
         }
     }
 
-    /// All partitions, by `routes`.
-    fn scope(&self, routes: &RoutingTable) -> ReadScope {
-        let partitions = routes.partitions.iter().map(|partition| partition.id).collect();
+    /// The partitions that can have one of `keys`, by `routes`.
+    fn scope(&self, routes: &RoutingTable, keys: &[KeyRange]) -> ReadScope {
+        let all = routes.partitions.iter().map(|partition| partition.id);
+        let partitions = all.filter(|id| routes.regions.may_have(*id, keys)).collect();
         let (epoch, consistency) = (routes.regions.epoch(), self.options.consistency);
         ReadScope { partitions, epoch, consistency, proof: None }
     }
 
-    /// Makes `call` for all partitions. The second list has those that the answer lacks, which is also
+    /// Makes `call` for the partitions of `keys`. The second list has those that the answer lacks, which is also
     /// written down in the omissions that the caller gave.
     async fn read<T, F>(
         &self,
         router: &PartitionRouter,
+        keys: &[KeyRange],
         call: impl Fn(Arc<dyn IngesterNode>, ReadScope) -> F + Sync,
     ) -> Result<(Vec<T>, Vec<PartitionId>), Failure>
     where
@@ -137,7 +141,8 @@ impl ClusterClient {
         let mut routes = self.routes.current();
         loop {
             let omissions = self.options.omissions.as_deref();
-            match self.barrier.read(router, self.scope(&routes), omissions.is_some(), &call).await {
+            let scope = self.scope(&routes, keys);
+            match self.barrier.read(router, scope, omissions.is_some(), &call).await {
                 Ok(routed) => {
                     if !routed.lacking.is_empty() {
                         let failure = routed.failure();
@@ -172,32 +177,42 @@ impl ClusterClient {
         request: SeriesRequest,
     ) -> Result<Vec<IndexAnswer>, Failure> {
         let question = IndexQuery { subject, request };
+        let keys = question_keys(&question);
         let router = match &self.cluster {
             Cluster::Many(router) => router,
-            Cluster::One(node) => {
-                let answer = node.ask(question, self.scope(&self.routes.current())).await;
-                return Ok(vec![answer.map_err(NodeError::into_failure)?]);
-            }
+            Cluster::One(node) => loop {
+                let scope = self.scope(&self.routes.current(), &keys);
+                let epoch = scope.epoch;
+                match node.ask(question.clone(), scope).await {
+                    // A partition was split meanwhile.
+                    Err(NodeError::StaleRoutes { .. })
+                        if self.routes.current().regions.epoch() > epoch => {}
+                    answer => return Ok(vec![answer.map_err(NodeError::into_failure)?]),
+                }
+            },
         };
         let call = |node: Arc<dyn IngesterNode>, scope| {
             let question = question.clone();
             async move { node.ask(question, scope).await }
         };
-        Ok(self.read(router, call).await?.0)
+        Ok(self.read(router, &keys, call).await?.0)
     }
 
     async fn run_for(
         &self,
         fragment: Fragment,
+        keys: &[KeyRange],
         known: Option<Vec<CachedSteps>>,
     ) -> Result<FragmentStream, Failure> {
         match &self.cluster {
             Cluster::One(node) => {
-                let messages = node.run(fragment, known, self.scope(&self.routes.current())).await;
-                messages.map_err(NodeError::into_failure)
+                let scope = self.scope(&self.routes.current(), keys);
+                node.run(fragment, known, scope).await.map_err(NodeError::into_failure)
             }
             // Boxed, so that the call of a single node does not take the memory of all that a cluster may need.
-            Cluster::Many(router) => Box::pin(self.run_on_many(router, fragment, known)).await,
+            Cluster::Many(router) => {
+                Box::pin(self.run_on_many(router, fragment, keys, known)).await
+            }
         }
     }
 
@@ -205,6 +220,7 @@ impl ClusterClient {
         &self,
         router: &PartitionRouter,
         fragment: Fragment,
+        keys: &[KeyRange],
         known: Option<Vec<CachedSteps>>,
     ) -> Result<FragmentStream, Failure> {
         let call = |node: Arc<dyn IngesterNode>, scope: ReadScope| {
@@ -215,7 +231,7 @@ impl ClusterClient {
             }
             async move { begun(node.run(fragment, known, scope).await?).await }
         };
-        let (mut streams, lacking) = self.read(router, call).await?;
+        let (mut streams, lacking) = self.read(router, keys, call).await?;
         streams.extend(lacking.into_iter().map(nothing));
         Ok(match (<[FragmentStream; 1]>::try_from(streams), self.fan_in.get()) {
             (Ok([stream]), _) => stream,
@@ -287,8 +303,8 @@ impl IngesterClient for ClusterClient {
 
 #[async_trait]
 impl IngesterReader for ClusterClient {
-    fn partitions(&self) -> Vec<PartitionId> {
-        self.scope(&self.routes.current()).partitions
+    fn partitions(&self, keys: &[KeyRange]) -> Vec<PartitionId> {
+        self.scope(&self.routes.current(), keys).partitions
     }
 
     fn reading(&self, options: ReadOptions) -> Option<Arc<dyn IngesterReader>> {
@@ -303,7 +319,8 @@ impl IngesterReader for ClusterClient {
     }
 
     async fn run(&self, fragment: Fragment) -> Result<FragmentStream, Failure> {
-        self.run_for(fragment, None).await
+        let keys = fragment_keys(&fragment);
+        self.run_for(fragment, &keys, None).await
     }
 
     async fn run_since(
@@ -311,7 +328,17 @@ impl IngesterReader for ClusterClient {
         fragment: Fragment,
         known: Vec<CachedSteps>,
     ) -> Result<FragmentStream, Failure> {
-        self.run_for(fragment, Some(known)).await
+        let keys = fragment_keys(&fragment);
+        self.run_for(fragment, &keys, Some(known)).await
+    }
+
+    async fn partition_states(
+        &self,
+        fragment: &Fragment,
+        keys: &[KeyRange],
+        known: Option<Vec<CachedSteps>>,
+    ) -> Result<Vec<PartitionState>, Failure> {
+        states_of(self.run_for(without_series(fragment), keys, known).await?).await
     }
 
     async fn series(&self, request: SeriesRequest) -> Result<Vec<Labels>, Failure> {

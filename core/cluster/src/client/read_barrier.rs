@@ -8,7 +8,7 @@
 //!                      call those leaders again; they use ReadIndex
 //! ```
 //!
-//! Where most nodes lead some partition, the first step is the only one.
+//! Where most voters lead some partition of the read, the first step is the only one.
 //!
 //! Invariant: no answer is returned with a claim that is not confirmed by votes requested during the same read.
 

@@ -3,6 +3,7 @@
 mod barrier;
 mod batches;
 mod outages;
+mod pruning;
 mod single;
 mod sources;
 
@@ -261,10 +262,11 @@ async fn who_keeps_answers_hears_of_each_node_what_is_new() {
     };
     let expected = (0..PARTITIONS).map(of).collect::<BTreeMap<_, _>>();
     assert_eq!(Cluster::gather(stream).await.unwrap(), format!("{expected:?}"));
-    let states = cluster.client.partition_states(&fragment, None).await.unwrap();
+    let keys = fragment_keys(&fragment);
+    let states = cluster.client.partition_states(&fragment, &keys, None).await.unwrap();
     let mut sources: Vec<_> = states.iter().filter_map(|state| state.source.partition()).collect();
     sources.sort_unstable();
-    assert_eq!(sources, cluster.client.partitions());
+    assert_eq!(sources, cluster.client.partitions(&keys));
     cluster.stop().await;
 }
 
