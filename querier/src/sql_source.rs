@@ -192,7 +192,8 @@ impl SqlSource for QuerierSource {
     async fn recent_since_ms(&self) -> Result<Option<TimestampMs>, Failure> {
         self.run(|reads| async move {
             let client = reads.engine.archive_client();
-            let is_complete = client.is_complete(reads.tenants.first(), ALL_TIME.start_ms).await?;
+            let is_complete =
+                client.is_complete(reads.tenants.first(), &[], ALL_TIME.start_ms).await?;
             Ok((!is_complete).then(|| client.complete().start_ms))
         })
         .await

@@ -20,10 +20,10 @@ use cluster::routing_table::PartitionRoute;
 use cluster::{FragmentMessage, RoutingTable, RoutingTableWatch};
 use futures::stream::StreamExt;
 use model::matcher::satisfies;
-use model::shard::slot_of;
+use model::shard::position_of;
 use model::{
-    Failure, FailureKind, Labels, Matcher, PartitionId, RegionMap, SeriesRef, TenantId, Tenants,
-    TimeRange, TimestampMs,
+    Failure, FailureKind, KeyRange, Labels, Matcher, PartitionId, RegionMap, SeriesRef, TenantId,
+    Tenants, TimeRange, TimestampMs,
 };
 use parking_lot::Mutex;
 use promql::annotation::{Annotation, AnnotationSet};
@@ -163,7 +163,7 @@ impl MemoryIngesters {
         let slots = RegionMap::even(1, n);
         let mut partitions: Vec<Partition> = (0..n).map(|_| Partition::default()).collect();
         for series in series {
-            let owner = slots.owner(slot_of(&TenantId::anonymous(), series.labels.iter()));
+            let owner = slots.owner(position_of(&TenantId::anonymous(), series.labels.iter()));
             partitions[owner.0 as usize].source.0.push(series);
         }
         let ids = (0..n).map(|id| PartitionRoute { id: PartitionId(id), generation: 1 });
@@ -236,7 +236,8 @@ impl MemoryIngesters {
 
     fn put(&self, labels: &Labels, t: TimestampMs, value: f64) -> usize {
         let slots = self.routes.current();
-        let owner = slots.regions.owner(slot_of(&TenantId::anonymous(), labels.iter())).0 as usize;
+        let owner =
+            slots.regions.owner(position_of(&TenantId::anonymous(), labels.iter())).0 as usize;
         let series = &mut self.partitions.lock()[owner].source.0;
         let known = series.iter().position(|known| known.labels == *labels);
         let at = known.unwrap_or_else(|| {
@@ -339,7 +340,7 @@ fn limited<T>(entries: BTreeSet<T>, limit: usize) -> Vec<T> {
 
 #[async_trait]
 impl IngesterReader for MemoryIngesters {
-    fn partitions(&self) -> Vec<PartitionId> {
+    fn partitions(&self, _: &[KeyRange]) -> Vec<PartitionId> {
         self.routes.current().partitions.iter().map(|route| route.id).collect()
     }
 

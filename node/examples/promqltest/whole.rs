@@ -16,7 +16,7 @@ use compactor::{Compactor, Retention};
 use ingester::Ingester;
 use loadtest::answer;
 use model::clock::ManualClock;
-use model::shard::slot_of;
+use model::shard::position_of;
 use model::{Labels, PartitionId, TenantId, TimestampMs};
 use promql::plan::Pushdown;
 use promql_oracle::product::push_series;
@@ -130,7 +130,7 @@ impl Whole {
         let mut frames: BTreeMap<PartitionId, FrameBuilder> = BTreeMap::new();
         for (Series { labels, .. }, points) in series.iter().zip(runs) {
             let labels = Labels::from(labels);
-            let owner = routes.regions.owner(slot_of(&self.tenant, labels.iter()));
+            let owner = routes.regions.owner(position_of(&self.tenant, labels.iter()));
             let frame = frames.entry(owner).or_insert_with(|| {
                 let mut frame = FrameBuilder::default();
                 frame.start(&self.tenant);

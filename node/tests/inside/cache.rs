@@ -11,7 +11,7 @@ use chassis::{Context, Readiness};
 use cluster::{FrameBuilder, FrameRef};
 use ingester::Ingester;
 use model::clock::ManualClock;
-use model::shard::slot_of;
+use model::shard::position_of;
 use model::{Histogram, Labels, TenantId};
 use querier::Querier;
 use tower::util::ServiceExt;
@@ -118,7 +118,7 @@ impl House {
         }
         let client = self.ingester.client();
         let routes = client.routes().current();
-        let owner = routes.regions.owner(slot_of(&TenantId::anonymous(), labels.iter()));
+        let owner = routes.regions.owner(position_of(&TenantId::anonymous(), labels.iter()));
         let to = routes.destination(&routes.partitions[owner.0 as usize]);
         let ack = client.append(to, frame.finish()).await;
         ack.expect("the partition takes it");

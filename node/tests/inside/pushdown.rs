@@ -21,7 +21,7 @@ use cluster::{
 use futures::StreamExt;
 use ingester::Ingester;
 use model::clock::ManualClock;
-use model::shard::slot_of;
+use model::shard::position_of;
 use model::{Labels, TenantId};
 use promql::fragment::Fragment;
 use querier::Querier;
@@ -83,7 +83,7 @@ async fn fill(client: &dyn IngesterClient) {
                 ("instance", &*host),
                 ("mode", mode),
             ]);
-            let owner = routes.regions.owner(slot_of(&TenantId::anonymous(), labels.iter()));
+            let owner = routes.regions.owner(position_of(&TenantId::anonymous(), labels.iter()));
             let mut frame = FrameBuilder::default();
             frame.start(&TenantId::anonymous());
             let new = frame.add_series(labels.encoded());

@@ -23,7 +23,7 @@ use cluster::{
 use ingester::Ingester;
 use model::clock::ManualClock;
 use model::histogram::Side;
-use model::shard::slot_of;
+use model::shard::position_of;
 use model::{FailureKind, Histogram, Labels, Matcher, PartitionId, TenantId, TimeRange};
 use querier::Querier;
 use tempfile::TempDir;
@@ -156,7 +156,7 @@ fn frames(client: &dyn IngesterClient) -> BTreeMap<PartitionId, Bytes> {
     let (routes, tenant) = (client.routes().current(), TenantId::anonymous());
     let mut builders = BTreeMap::<PartitionId, FrameBuilder>::new();
     let mut add = |labels: &Labels, fill: &mut dyn FnMut(&mut FrameBuilder, FrameRef)| {
-        let owner = routes.regions.owner(slot_of(&tenant, labels.iter()));
+        let owner = routes.regions.owner(position_of(&tenant, labels.iter()));
         let builder = builders.entry(owner).or_insert_with(|| {
             let mut builder = FrameBuilder::default();
             builder.start(&tenant);

@@ -38,6 +38,15 @@ pub(crate) fn cut_off() -> Failure {
     )
 }
 
+/// Other partitions have answered than were expected.
+pub(crate) fn routes_changed() -> Failure {
+    Failure::new(
+        FailureKind::Unavailable,
+        "err-varve-routes-changed",
+        "a partition was split while the query was running; please retry",
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -34,7 +34,8 @@ impl Reads {
         for tenant in tenants {
             let Some(matchers) = tenant.matchers(matchers) else { continue };
             let mut days = vec![];
-            if !range.is_empty() && !client.is_complete(tenant.id(), range.start_ms).await? {
+            let sets = std::slice::from_ref(&matchers);
+            if !range.is_empty() && !client.is_complete(tenant.id(), sets, range.start_ms).await? {
                 let tiers = self
                     .list(range.start_ms, client.tier_days(tenant.id(), &matchers, range))
                     .await?;

@@ -47,15 +47,18 @@ use std::sync::Arc;
 
 use cluster::FragmentMessage;
 use cluster::client::reads::Omissions;
-use cluster::client::{CachedSteps, FragmentStream, IngesterReader, PartitionVersion, ResumePoint};
+use cluster::client::{
+    CachedSteps, FragmentStream, IngesterReader, PartitionVersion, ResumePoint, fragment_keys,
+};
 use futures::stream::StreamExt;
-use model::{Failure, TimestampMs};
+use model::{Failure, PartitionId, TimestampMs};
 use promql::annotation::Annotation;
 use promql::fragment::{Fragment, Window};
 use promql::meter::Meter;
 
 use crate::metrics::{CacheOutcome, QuerierMetrics};
 use crate::query::cache_use::CacheUse;
+use crate::query::failure::routes_changed;
 use crate::query::limiter::QueryLimiter;
 use crate::query::yield_timer::YieldTimer;
 use crate::storage::archive::{ArchiveBasis, ArchiveClient, ResumableAnswer, without_names};
@@ -141,23 +144,41 @@ impl Cache {
         Ok(())
     }
 
-    /// As [`IngesterReader::run`], with as much of the answer from the cache as possible, if the query uses it.
+    /// As [`IngesterReader::run`], with as much of the answer from the cache as possible, if the query uses it. Also
+    /// returns the partitions that answer.
     ///
     /// # Errors
-    /// As [`IngesterReader::run`], and when the query may not go on.
+    /// As [`IngesterReader::run`], when the query may not go on, and when a split has changed these partitions meanwhile.
     pub(crate) async fn run(
         &self,
         fragment: Fragment,
         limiter: &QueryLimiter,
-    ) -> Result<FragmentStream, Failure> {
+    ) -> Result<(FragmentStream, Vec<PartitionId>), Failure> {
         self.enter_archive_from(fragment.needs().start_ms, limiter).await?;
+        let keys = fragment_keys(&fragment);
+        let partitions = self.client.partitions(&keys);
+        let messages = self.answer(fragment, partitions.len(), limiter).await?;
+        // The client follows newer routes by itself. The caller would not wait for a partition that it does not know of.
+        if self.client.partitions(&keys) != partitions {
+            return Err(routes_changed());
+        }
+        Ok((messages, partitions))
+    }
+
+    /// The answer of so many `partitions`.
+    async fn answer(
+        &self,
+        fragment: Fragment,
+        partitions: usize,
+        limiter: &QueryLimiter,
+    ) -> Result<FragmentStream, Failure> {
         let is_kept = is_worth_keeping(&fragment) && self.lru.extent_bytes_max() > 0;
         let Some(cache_use) = limiter.cache_use().filter(|_| is_kept) else {
             return self.client.run(fragment).await;
         };
         let (keyed, mut meter) = (KeyedFragment::new(&fragment), Meter::new(limiter));
         let resumed = match self.lru.get(&keyed.key) {
-            Some(extent) => self.resume(&fragment, &keyed, &extent, &mut meter).await?,
+            Some(extent) => self.resume(&fragment, &keyed, &extent, partitions, &mut meter).await?,
             None => None,
         };
         // Whoever receives the answer is charged for it.
@@ -166,7 +187,10 @@ impl Cache {
         self.note(cache_use, known, fragment.grid.steps);
         let answer = match resumed {
             Some(resumed) => self.put(keyed, resumed),
-            None => self.keep(keyed, self.client.resume(fragment.clone(), vec![], None).await?),
+            None => {
+                let answer = self.client.resume(fragment.clone(), vec![], None).await?;
+                self.keep(keyed, answer, partitions)
+            }
         };
         Ok(match answer.basis {
             Some(_) => without_names(&fragment, answer.messages),
@@ -180,6 +204,7 @@ impl Cache {
         fragment: &Fragment,
         keyed: &KeyedFragment,
         extent: &CachedExtent,
+        partitions: usize,
         meter: &mut Meter<'_>,
     ) -> Result<Option<ResumedAnswer>, Failure> {
         let Some(overlap) = keyed.overlap(&extent.keyed) else { return Ok(None) };
@@ -191,7 +216,7 @@ impl Cache {
         let known = extent.answers.iter().map(known).collect();
         let answer = self.client.resume(fragment.clone(), known, extent.basis.as_ref()).await?;
         let ResumableAnswer { mut messages, basis } = answer;
-        let mut collector = self.collector();
+        let mut collector = self.collector(partitions);
         while !collector.is_complete() {
             let Some(message) = messages.next().await else { return Ok(None) };
             let mut message = message?;
@@ -243,11 +268,16 @@ impl Cache {
     }
 
     /// Passes the messages of `answer` on, and caches them once they are complete.
-    fn keep(&self, keyed: KeyedFragment, answer: ResumableAnswer) -> ResumableAnswer {
+    fn keep(
+        &self,
+        keyed: KeyedFragment,
+        answer: ResumableAnswer,
+        partitions: usize,
+    ) -> ResumableAnswer {
         let ResumableAnswer { messages, basis } = answer;
         let (lru, kept_basis) = (Arc::clone(&self.lru), basis.clone());
         let omissions = self.omissions.clone();
-        let mut keeping = Some((keyed, self.collector()));
+        let mut keeping = Some((keyed, self.collector(partitions)));
         let messages = messages.map(move |mut message| {
             if let Some((keyed, mut collector)) = keeping.take()
                 && let Ok(message) = &mut message
@@ -266,8 +296,8 @@ impl Cache {
         ResumableAnswer { messages: messages.boxed(), basis }
     }
 
-    fn collector(&self) -> AnswerCollector {
-        AnswerCollector::new(self.client.partitions().len(), self.lru.extent_bytes_max())
+    fn collector(&self, partitions: usize) -> AnswerCollector {
+        AnswerCollector::new(partitions, self.lru.extent_bytes_max())
     }
 
     fn note(&self, cache_use: &CacheUse, known: usize, steps: usize) {

@@ -25,7 +25,7 @@ use promql::roster::SharedRoster;
 use super::archive::SAMPLES_ARCHIVED;
 use super::cache::Cache;
 use crate::metrics::QuerierMetrics;
-use crate::query::failure::cut_off;
+use crate::query::failure::{cut_off, routes_changed};
 use crate::query::limiter::QueryLimiter;
 
 /// The metric for the samples that a source has read.
@@ -99,9 +99,8 @@ impl OpenFragment {
         limiter: Arc<QueryLimiter>,
         metrics: Arc<QuerierMetrics>,
     ) -> Result<Self, Failure> {
-        let partitions = cache.client().partitions().into_iter();
-        let sources = partitions.map(|id| Source::new(id.into())).collect();
-        let stream = cache.run(fragment, &limiter).await?;
+        let (stream, partitions) = cache.run(fragment, &limiter).await?;
+        let sources = partitions.into_iter().map(|id| Source::new(id.into())).collect();
         let report = limiter.recorder().map(|_| ExecutionPlanMetricsSet::new());
         let mut open =
             Self { stream, sources, tenant, origin: None, current: 0, limiter, metrics, report };
@@ -247,14 +246,7 @@ impl OpenFragment {
     }
 
     fn source(&mut self, id: SourceId) -> Result<&mut Source, Failure> {
-        let source = self.sources.iter_mut().find(|source| source.id == id);
-        source.ok_or_else(|| {
-            Failure::new(
-                FailureKind::Unavailable,
-                "err-varve-routes-changed",
-                format!("{id} joined while the query was running; please retry"),
-            )
-        })
+        self.sources.iter_mut().find(|source| source.id == id).ok_or_else(routes_changed)
     }
 }
 

@@ -7,7 +7,7 @@ use cluster::client::{
     CachedSteps, Cardinality, FamilyMetadata, FragmentStream, IngesterReader,
     LabelCardinalityRequest, SelectedCardinality, SeriesExemplars, SeriesRequest,
 };
-use model::{Failure, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange};
+use model::{Failure, KeyRange, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange};
 use parking_lot::Mutex;
 use promql::fragment::Fragment;
 
@@ -42,8 +42,8 @@ impl TenantIngesters {
 
 #[async_trait]
 impl IngesterReader for TenantIngesters {
-    fn partitions(&self) -> Vec<PartitionId> {
-        self.ingesters.values().next().expect("there is a tenant").partitions()
+    fn partitions(&self, keys: &[KeyRange]) -> Vec<PartitionId> {
+        self.ingesters.values().next().expect("there is a tenant").partitions(keys)
     }
 
     async fn run(&self, fragment: Fragment) -> Result<FragmentStream, Failure> {

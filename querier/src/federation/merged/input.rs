@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use cluster::FragmentMessage;
 use cluster::client::{FragmentStream, SourceId};
 use futures::stream::{self, StreamExt};
-use model::{Failure, FailureKind, Labels, Matcher, TimeRange, TimestampMs};
+use model::{Failure, Labels, Matcher, TimeRange, TimestampMs};
 use promql::annotation::Annotation;
 use promql::fragment::{Fragment, SeriesPage, StoredPart};
 use promql::op::OperatorRuntime;
@@ -18,7 +18,7 @@ use promql::roster::labels_bytes;
 use sources::FetchedSeries;
 
 use super::scan::{Batch, BatchSamples, InputSeries};
-use crate::query::failure::cut_off;
+use crate::query::failure::{cut_off, routes_changed};
 use crate::query::limiter::QueryLimiter;
 use crate::storage::archive::{LocalRuntime, PartitionAnswers};
 use crate::storage::cache::Cache;
@@ -163,8 +163,8 @@ impl ClusterResponse {
 #[async_trait]
 impl FragmentReader for LocalReader<'_> {
     async fn run(&self, fragment: Fragment) -> Result<FragmentStream, Failure> {
-        let pending = self.cache.client().partitions().into_iter().map(SourceId::from).collect();
-        Ok(checked(self.cache.run(fragment, self.limiter).await?, pending))
+        let (messages, partitions) = self.cache.run(fragment, self.limiter).await?;
+        Ok(checked(messages, partitions.into_iter().map(SourceId::from).collect()))
     }
 }
 
@@ -177,10 +177,7 @@ fn checked(mut messages: FragmentStream, mut pending: BTreeSet<SourceId>) -> Fra
                 pending.insert(SourceId::Archive);
             }
             Some(Ok(FragmentMessage::Roster { source, .. })) if !pending.contains(source) => {
-                let text = format!("{source} joined while the query was running; please retry");
-                let failure =
-                    Failure::new(FailureKind::Unavailable, "err-varve-routes-changed", text);
-                return Poll::Ready(Some(Err(failure)));
+                return Poll::Ready(Some(Err(routes_changed())));
             }
             Some(Ok(FragmentMessage::End { source, .. })) => {
                 pending.remove(source);

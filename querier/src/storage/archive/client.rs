@@ -15,10 +15,13 @@ use cluster::client::reads::{ReadOptions, SourceResolution};
 use cluster::client::{
     CachedSteps, Cardinality, FamilyMetadata, FragmentStream, IngesterReader,
     LabelCardinalityRequest, SelectedCardinality, SeriesExemplars, SeriesRequest, SourceId,
+    fragment_keys, selected_keys,
 };
 use futures::future::{BoxFuture, try_join};
 use futures::stream::{self, StreamExt};
-use model::{Failure, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange, TimestampMs};
+use model::{
+    Failure, KeyRange, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange, TimestampMs,
+};
 use promql::fragment::{Fragment, Selector, StoredPart, Window};
 use promql::grid::Grid;
 use promql::op::OperatorRuntime;
@@ -97,6 +100,11 @@ impl ArchiveClient {
         TimeRange::new(self.completeness.since_ms(), TimestampMs::MAX)
     }
 
+    /// The partitions that answer `fragment` now.
+    pub(super) fn partitions_of(&self, fragment: &Fragment) -> Vec<PartitionId> {
+        self.partitions(&fragment_keys(fragment))
+    }
+
     /// What the partitions answer to `fragment`, whether or not they are complete.
     pub(super) async fn run_unchecked(
         &self,
@@ -152,7 +160,7 @@ impl ArchiveClient {
             let (older, newer) = (divided.pad_older(older, &rt), divided.pad_newer(newer, &rt));
             return begin_with_archive(older, newer).await;
         }
-        let newer = PartitionAnswers::receive(newer, &self.partitions(), &*rt).await?;
+        let newer = PartitionAnswers::receive(newer, &self.partitions_of(fragment), &*rt).await?;
         let joined = divided.join(older, &newer, Arc::clone(&rt)).await?;
         // They have been copied.
         rt.release(newer.tile_bytes());
@@ -213,11 +221,12 @@ impl ArchiveClient {
         self.archive.incomplete_reason(start_ms)
     }
 
-    /// Whether the partitions have all series and samples from `since_ms` on. Call it after they have answered: days
-    /// only leave, so they were complete before if they are now.
+    /// Whether the partitions of `matcher_sets` have all series and samples from `since_ms` on. Call it after they have
+    /// answered: days only leave, so they were complete before if they are now.
     pub(crate) async fn is_complete(
         &self,
         tenant: &TenantId,
+        matcher_sets: &[Vec<Matcher>],
         since_ms: TimestampMs,
     ) -> Result<bool, Failure> {
         if since_ms < self.completeness.since_ms() {
@@ -232,7 +241,8 @@ impl ArchiveClient {
         };
         let (selector, window) = (Selector::new(vec![]), Window::Instant { lookback_ms: 1 });
         let fragment = Fragment::new(tenant.clone(), Grid::instant(since_ms), selector, window);
-        let states = ingesters.partition_states(&fragment, None).await?;
+        let keys = selected_keys(tenant, matcher_sets);
+        let states = ingesters.partition_states(&fragment, &keys, None).await?;
         let latest_ms = states.iter().map(|state| state.complete.start_ms).max();
         Ok(latest_ms.is_none_or(|start_ms| self.completeness.observe(start_ms, since_ms)))
     }
@@ -246,8 +256,8 @@ impl ArchiveClient {
 
 #[async_trait]
 impl IngesterReader for ArchiveClient {
-    fn partitions(&self) -> Vec<PartitionId> {
-        self.ingesters.as_ref().map_or_else(Vec::new, |ingesters| ingesters.partitions())
+    fn partitions(&self, keys: &[KeyRange]) -> Vec<PartitionId> {
+        self.ingesters.as_ref().map_or_else(Vec::new, |ingesters| ingesters.partitions(keys))
     }
 
     fn reading(&self, options: ReadOptions) -> Option<Arc<dyn IngesterReader>> {
@@ -271,7 +281,7 @@ impl IngesterReader for ArchiveClient {
 
     async fn series(&self, request: SeriesRequest) -> Result<Vec<Labels>, Failure> {
         let held = or_empty(self.ingesters.as_ref().map(|it| it.series(request.clone()))).await?;
-        if self.is_complete(&request.tenant, request.range.start_ms).await? {
+        if self.is_complete(&request.tenant, &request.matcher_sets, request.range.start_ms).await? {
             return Ok(held);
         }
         let archive = self.snapshot(&request.tenant, request.range).await?;
@@ -282,7 +292,7 @@ impl IngesterReader for ArchiveClient {
     async fn label_names(&self, request: SeriesRequest) -> Result<Vec<String>, Failure> {
         let held =
             or_empty(self.ingesters.as_ref().map(|it| it.label_names(request.clone()))).await?;
-        if self.is_complete(&request.tenant, request.range.start_ms).await? {
+        if self.is_complete(&request.tenant, &request.matcher_sets, request.range.start_ms).await? {
             return Ok(held);
         }
         let archive = self.snapshot(&request.tenant, request.range).await?;
@@ -298,7 +308,7 @@ impl IngesterReader for ArchiveClient {
         let held =
             or_empty(self.ingesters.as_ref().map(|it| it.label_values(name, request.clone())))
                 .await?;
-        if self.is_complete(&request.tenant, request.range.start_ms).await? {
+        if self.is_complete(&request.tenant, &request.matcher_sets, request.range.start_ms).await? {
             return Ok(held);
         }
         let archive = self.snapshot(&request.tenant, request.range).await?;

@@ -12,7 +12,7 @@ use promql::annotation::Annotation;
 use promql::op::OperatorRuntime;
 use promql::roster::SharedRoster;
 
-use crate::query::failure::cut_off;
+use crate::query::failure::{cut_off, routes_changed};
 
 /// What all partitions have answered.
 #[derive(Debug, Clone, Default)]
@@ -60,11 +60,13 @@ impl PartitionAnswers {
         while let Some(message) = stream.next().await {
             answer.add(message?, rt)?;
         }
-        let has_ended = |id: &PartitionId| {
-            let mut answered = answer.partitions.iter();
-            answered.any(|partition| partition.source == (*id).into() && partition.has_ended)
-        };
-        if partitions.iter().all(has_ended) { Ok(answer) } else { Err(cut_off()) }
+        for source in partitions.iter().copied().map(SourceId::from) {
+            let answered = answer.partitions.iter().find(|partition| partition.source == source);
+            if !answered.ok_or_else(routes_changed)?.has_ended {
+                return Err(cut_off());
+            }
+        }
+        Ok(answer)
     }
 
     /// The series of each partition.

@@ -126,7 +126,7 @@ pub(super) async fn compute(
     let stream = client.run_unchecked(stored(&fragment, fragment.needs())).await?;
     // Nothing fails this check. It notes which days have left by now, and so have to be in the archive.
     let stream = client.completeness.check(stream, TimestampMs::MAX);
-    let samples = PartitionAnswers::receive(stream, &client.partitions(), &*rt).await?;
+    let samples = PartitionAnswers::receive(stream, &client.partitions_of(&fragment), &*rt).await?;
     let sent = Sent::new(samples, None, client.completeness.whole_days_since_ms())?;
     let answers = sent.samples.without_series();
     let whole = join_with_archive(client, fragment, sent, &rt).await?;

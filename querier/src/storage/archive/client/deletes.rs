@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, HashSet};
 
 use ::archive::select::TierPreview;
-use cluster::client::IngesterReader;
 use model::{Failure, Matcher, SeriesKey, TenantId, Tier, TimeRange};
 use promql::account::Account;
 use promql::ast::Span;
@@ -59,9 +58,10 @@ impl ArchiveClient {
         for selector in selectors {
             let fragment =
                 Fragment { account: account.clone(), ..counting(tenant, selector, range) };
+            let partitions = self.partitions_of(&fragment);
             let (messages, rt) =
                 (self.run_unchecked(fragment).await?, LocalRuntime::new(account.clone()));
-            let answers = PartitionAnswers::receive(messages, &self.partitions(), &rt).await?;
+            let answers = PartitionAnswers::receive(messages, &partitions, &rt).await?;
             counts.ingester_samples += add_series(&answers, &mut series)?;
             keys.reserve((series.len() - counts.ingester_series) * 2 * size_of::<SeriesKey>())?;
             counts.ingester_series = series.len();

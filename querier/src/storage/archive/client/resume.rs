@@ -24,7 +24,7 @@ use cluster::FragmentMessage;
 use cluster::client::reads::{Omissions, ReadOptions};
 use cluster::client::{
     CachedSteps, FragmentStream, IngesterReader, PartitionState, PartitionVersion, ResumePoint,
-    SourceId,
+    SourceId, fragment_keys,
 };
 use futures::future::try_join;
 use futures::stream::StreamExt;
@@ -131,7 +131,9 @@ impl ArchiveClient {
         fragment: &Fragment,
         known: Vec<CachedSteps>,
     ) -> Result<PartitionStates, Failure> {
-        let states = self.ingesters.as_ref().map(|it| it.partition_states(fragment, Some(known)));
+        let keys = fragment_keys(fragment);
+        let states =
+            self.ingesters.as_ref().map(|it| it.partition_states(fragment, &keys, Some(known)));
         let (mut versions, mut standing) = (vec![(SourceId::Archive, ARCHIVE_VERSION)], usize::MAX);
         for PartitionState { source, complete, resume_point } in or_empty(states).await? {
             self.completeness.observe(complete.start_ms, TimestampMs::MAX);

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use cluster::client::IngesterReader;
 use futures::future::try_join;
 use model::failure::FailureCause;
 use model::rollup::CutGrid;
@@ -67,7 +66,7 @@ async fn ask_for_rollups(
     since_ms: TimestampMs,
     rt: &LocalRuntime,
 ) -> Result<Attempt<Sent>, Failure> {
-    let (partitions, needs) = (client.partitions(), fragment.needs());
+    let (partitions, needs) = (client.partitions_of(fragment), fragment.needs());
     let latecomers = async {
         let range = TimeRange::new(needs.start_ms, needs.end_ms.min(since_ms - 1));
         let stream = client.run_unchecked(stored(fragment, range)).await?;
