@@ -33,6 +33,8 @@ pub(super) struct Verdict {
     seen: BTreeSet<u32>,
     /// When the node began to wait for its replicas to catch up.
     catch_up_started: Option<Instant>,
+    /// Whether the log says that this wait has expired.
+    has_warned_of_catch_up: bool,
     writes: Condition,
     quorum: Condition,
     archive: Condition,
@@ -59,6 +61,7 @@ impl Verdict {
             problems,
             seen: BTreeSet::new(),
             catch_up_started: None,
+            has_warned_of_catch_up: false,
             writes: Condition::new(ProblemKind::WritesRefused, Duration::ZERO),
             quorum: Condition::new(ProblemKind::QuorumLost, QUORUM_GRACE),
             archive: Condition::new(ProblemKind::ArchiveFailing, ARCHIVE_GRACE),
@@ -105,7 +108,14 @@ impl Verdict {
     /// What `node` waits for while its replicas catch up, for at most [`CATCH_UP_TIMEOUT`] from the first call.
     pub(super) fn awaited_catch_up(&mut self, overview: &Overview, node: u64) -> Option<String> {
         let started = *self.catch_up_started.get_or_insert_with(Instant::now);
-        catching_up(overview, node).filter(|_| started.elapsed() < CATCH_UP_TIMEOUT)
+        let awaited = catching_up(overview, node)?;
+        if started.elapsed() < CATCH_UP_TIMEOUT {
+            return Some(awaited);
+        }
+        if !std::mem::replace(&mut self.has_warned_of_catch_up, true) {
+            warn!(timeout = ?CATCH_UP_TIMEOUT, "timed out {awaited}");
+        }
+        None
     }
 
     /// Passes on the problems of all processes, except the kinds that this one judges by its own view.
@@ -376,6 +386,7 @@ mod tests {
             overview.partitions[1].replicas[1].state = state;
             for is_waiting in [true, true, false] {
                 assert_eq!(verdict.awaited_catch_up(&overview, 1).is_some(), is_waiting);
+                assert_eq!(verdict.has_warned_of_catch_up, !is_waiting);
                 tokio::time::advance(CATCH_UP_TIMEOUT / 2).await;
             }
         }
