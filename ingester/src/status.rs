@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`overview`] | asks all nodes, and assembles the status of the cluster |
 //! | [`health`], [`reported`] | the health of this node, and the problems that other processes report to it |
+//! | [`tenant_series`] | adds up the series of tenants that have several key ranges |
 //! | [`levels`] | raises the feature level |
 //! | [`announcement`] | notifies all leaders of a merge |
 
@@ -12,6 +13,7 @@ pub(crate) mod health;
 pub(crate) mod levels;
 pub(crate) mod overview;
 pub(crate) mod reported;
+mod tenant_series;
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -25,6 +27,7 @@ use crate::partitions::LocalPartitionsView;
 use announcement::AnnouncedMerge;
 use health::NodeHealth;
 use overview::{RecentOverview, ReportCollector};
+use tenant_series::TenantLedger;
 
 /// A part of the ingester that has something to report to other nodes.
 pub(crate) trait ReportSource: Debug + Send + Sync {
@@ -46,6 +49,7 @@ pub(crate) struct NodeStatus {
     /// For the health checks of processes without an ingester.
     pub(crate) recent: RecentOverview,
     collector: Arc<ReportCollector>,
+    tenants: Arc<TenantLedger>,
     partitions: LocalPartitionsView,
     sources: Arc<Mutex<Vec<Arc<dyn ReportSource>>>>,
 }
@@ -58,7 +62,8 @@ impl NodeStatus {
     ) -> Self {
         let (announced_merge, sources) = (AnnouncedMerge::default(), Arc::default());
         let (recent, collector) = (RecentOverview::default(), Arc::default());
-        Self { meta, health, announced_merge, recent, collector, partitions, sources }
+        let tenants = Arc::default();
+        Self { meta, health, announced_merge, recent, collector, tenants, partitions, sources }
     }
 
     /// Includes `source` in all later reports.

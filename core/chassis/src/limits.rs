@@ -217,6 +217,14 @@ impl LimitsWatch {
         Arc::clone(table.overrides.get(tenant).unwrap_or(&table.default))
     }
 
+    /// Whether the series of any tenant are limited.
+    #[must_use]
+    pub fn has_series_limit(&self) -> bool {
+        let table = self.table.load();
+        table.default.max_global_series_per_user != 0
+            || table.overrides.values().any(|limits| limits.max_global_series_per_user != 0)
+    }
+
     /// The out-of-order window that is set for `tenant`, or for all tenants; 0 if there is none.
     #[must_use]
     pub fn out_of_order_window_ms(&self, tenant: &TenantId) -> i64 {

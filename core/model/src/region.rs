@@ -107,6 +107,13 @@ impl Region {
         self.0.iter().any(|(own, _)| own.overlaps(keys))
     }
 
+    /// Whether it has some of `keys`, and one of its bounds excludes others.
+    #[must_use]
+    pub fn crosses(&self, keys: KeyRange) -> bool {
+        let has_all = |own: KeyRange| own.contains(keys.first) && own.contains(keys.last);
+        self.overlaps(keys) && !self.keys().is_some_and(has_all)
+    }
+
     /// The positions of either region.
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {

@@ -107,8 +107,13 @@ impl KeyRange {
     /// The keys that series of `tenant` can have.
     #[must_use]
     pub fn of_tenant(tenant: &TenantId) -> Self {
-        let hash = xxh3_64_with_seed(tenant.as_str().as_bytes(), KEY_SEED);
-        Self { first: Key(hash & !METRIC_BITS), last: Key(hash | METRIC_BITS) }
+        Self::of_tenant_at(Key(xxh3_64_with_seed(tenant.as_str().as_bytes(), KEY_SEED)))
+    }
+
+    /// The keys of a tenant that can have `key`.
+    #[must_use]
+    pub const fn of_tenant_at(key: Key) -> Self {
+        Self { first: Key(key.0 & !METRIC_BITS), last: Key(key.0 | METRIC_BITS) }
     }
 
     /// The key of one metric of `tenant`.

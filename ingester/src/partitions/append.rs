@@ -23,6 +23,7 @@ mod queue;
 mod reserve;
 mod room;
 mod sift;
+mod totals;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -56,10 +57,12 @@ use queue::Queue;
 use reserve::SeriesReserve;
 use room::Room;
 use sift::Refused;
+use totals::TenantTotals;
 
 pub(crate) use archived::ArchiveLookup;
 pub(crate) use bounds::FUTURE_MS_MAX;
 pub(crate) use proposer::Proposer;
+pub(crate) use totals::TenantCounts;
 
 /// Frames of an entry before it is full; its command counts them in 16 bits.
 const ENTRY_FRAMES_MAX: usize = 1 << 12;
@@ -79,6 +82,7 @@ pub(crate) struct Appender {
     limits: LimitsWatch,
     refused_series: RefusedSeries,
     reserve: SeriesReserve,
+    totals: TenantTotals,
     retention: CurrentRetention,
     archived: ArchiveLookup,
     out_of_order: OutOfOrderPermits,
@@ -169,6 +173,7 @@ impl Appender {
             limits: parts.limits,
             refused_series: parts.refused_series,
             reserve: SeriesReserve::default(),
+            totals: TenantTotals::default(),
             retention: parts.retention,
             archived: parts.archived,
             out_of_order: parts.out_of_order,
@@ -239,6 +244,7 @@ impl Appender {
             routes: &self.routes,
             refused: &self.refused_series,
             reserve: &self.reserve,
+            totals: &self.totals,
             uses_reserve: false,
         };
         Terms {

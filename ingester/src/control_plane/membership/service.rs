@@ -197,8 +197,15 @@ impl Meta for MembershipService {
         &self,
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportAnswer>, Status> {
-        let ReportRequest { cluster, caller, is_brief, retention, digest, known_version } =
-            request.into_inner();
+        let ReportRequest {
+            cluster,
+            caller,
+            is_brief,
+            retention,
+            digest,
+            known_version,
+            tenant_counts,
+        } = request.into_inner();
         let membership = self.membership_in(&cluster)?;
         let (status, node) = (&membership.status, caller.as_ref().map(|it| it.node));
         let health = status.health.answer(&status.meta, caller, &self.dialer);
@@ -210,6 +217,8 @@ impl Meta for MembershipService {
             Some((node, digest)) => status.share_reports(node, digest, known_version).await,
             None => (0, Vec::new()),
         };
+        let tenant_totals =
+            if shared_version == 0 { Vec::new() } else { status.sum_tenants(&tenant_counts) };
         let (latency, now) = (&membership.disk_latency, Instant::now());
         let slow_sync_ms = latency.is_only_slow(now).then(|| latency.sync_time().as_millis());
         let level = membership.level.load(Ordering::Relaxed);
@@ -223,6 +232,7 @@ impl Meta for MembershipService {
             health: Some(health),
             shared_version,
             shared,
+            tenant_totals,
             ..status.report(is_brief, status.report_of_sources())
         };
         Ok(Response::new(ReportAnswer { digest: overview::digest(&answer), ..answer }))

@@ -12,7 +12,7 @@ use model::labels::{METRIC_NAME, RawLabels};
 use model::{Labels, TenantId, TimestampMs};
 use parking_lot::Mutex;
 
-/// The smallest reserve of a tenant, in all partitions.
+/// The smallest reserve of a tenant, in all partitions of a key range.
 const SERIES_MIN: usize = 10_000;
 
 /// How often series that have left memory are released. A series admitted within this time may not be applied yet.
@@ -45,7 +45,7 @@ struct Account {
 }
 
 impl Writer {
-    /// The size of its reserve in all partitions, if the tenant's series limit is `series_max`.
+    /// The size of its reserve in all partitions of a key range, if the tenant's series limit is `series_max`.
     pub(super) fn reserve_size(self, series_max: usize) -> usize {
         let size = SERIES_MIN.max(series_max / 10);
         match self {

@@ -7,10 +7,10 @@ use chassis::limits::LimitsWatch;
 use chassis::problems::RefusedSeries;
 use cluster::{FrameView, RoutingTableWatch};
 use head::{Head, ReachedLimit, SeriesLimits};
-use model::shard::SLOT_COUNT;
-use model::{PartitionId, TenantId, TimestampMs};
+use model::{TenantId, TimestampMs};
 
 use super::reserve::{SeriesReserve, Writer};
+use super::totals::{TenantTotals, region_of, slot_share};
 use crate::gate::Shortage;
 
 /// What decides whether there is room.
@@ -20,8 +20,10 @@ pub(super) struct Room<'a> {
     pub(super) shortage: Option<Shortage>,
     /// How many series each tenant may have, in all partitions.
     pub(super) limits: &'a LimitsWatch,
-    /// Who owns which slots: each partition has as much of the series as it has of them.
+    /// Who owns which slots: each partition has as much of a metric's series as it has of them.
     pub(super) routes: &'a RoutingTableWatch,
+    /// The series of the tenants that other key ranges have, too.
+    pub(super) totals: &'a TenantTotals,
     /// Records whose series did not fit.
     pub(super) refused: &'a RefusedSeries,
     /// The series that were admitted beyond a limit.
@@ -66,7 +68,9 @@ impl Room<'_> {
         let mut no_room = self.check_limits(head, view, tenant)?;
         let writer = if self.uses_reserve { Writer::Varve } else { Writer::Sender };
         let size = writer.reserve_size(self.limits.of(tenant).max_global_series_per_user);
-        let share = self.share(head, size).unwrap_or_default() as usize;
+        // Each key range has the whole reserve, because the results of a rule are in one.
+        let share = slot_share(&region_of(head, self.routes), size as u64);
+        let share = usize::try_from(share).unwrap_or(usize::MAX);
         for (position, labels) in writer.candidates(view) {
             if no_room[position].is_some()
                 && self.reserve.take(tenant, writer, labels, share, now_ms)
@@ -94,9 +98,12 @@ impl Room<'_> {
         if of_tenant == 0 && of_metric == 0 {
             return None;
         }
+        let region = region_of(head, self.routes);
+        let narrow = |share: u64| u32::try_from(share).unwrap_or(u32::MAX);
         let shares = SeriesLimits {
-            of_tenant: self.share(head, of_tenant),
-            of_metric: self.share(head, of_metric),
+            of_tenant: (of_tenant != 0)
+                .then(|| narrow(self.totals.allowance(&region, tenant, of_tenant as u64))),
+            of_metric: (of_metric != 0).then(|| narrow(slot_share(&region, of_metric as u64))),
         };
         let reached = head.reached_limits(tenant, view, shares)?.into_iter();
         let why = |limit| match limit {
@@ -104,19 +111,5 @@ impl Room<'_> {
             ReachedLimit::Metric => NoRoom::Metric { series_max: of_metric },
         };
         Some(reached.map(|limit| limit.map(why)).collect())
-    }
-
-    /// How many of `series_max` series the partition of `head` may have; `None` if there is no limit.
-    fn share(&self, head: &Head, series_max: usize) -> Option<u32> {
-        if series_max == 0 {
-            return None;
-        }
-        // Once a partition was split, its log knows its slots, and a node may hear of them later.
-        let own = head.slot_count().unwrap_or_else(|| {
-            let is_own = |owner: &&PartitionId| **owner == head.partition();
-            self.routes.current().regions.owners().iter().filter(is_own).count()
-        });
-        let share = (series_max as u128 * own as u128).div_ceil(SLOT_COUNT as u128);
-        Some(u32::try_from(share).unwrap_or(u32::MAX))
     }
 }

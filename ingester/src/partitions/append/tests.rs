@@ -93,7 +93,7 @@ impl Bench {
             group: Arc::clone(&group),
             partitions: partitions.view(),
             routes: RoutingTableWatch::new(RoutingTable {
-                slots: RegionMap::even(1, 1),
+                regions: RegionMap::even(1, 1),
                 partitions: vec![PartitionRoute { id: TO.partition, generation: GENERATION }],
             }),
             gate: gate.clone(),

@@ -85,7 +85,9 @@ impl OverviewWatch {
     /// `None` without a leader that has a quorum, shares reports, and reaches this node.
     async fn ask_leader(&mut self, status: &NodeStatus) -> Option<Arc<SharedReports>> {
         let (meta, health) = (&status.meta, &status.health);
+        let counts = status.count_tenants();
         if meta.group.has_quorum() {
+            status.note_totals(&counts, &status.sum_tenants(&counts));
             return Some(status.collector.current(status).await);
         }
         let leader = meta.group.leader_node().filter(|leader| *leader != health.node)?;
@@ -101,6 +103,7 @@ impl OverviewWatch {
             retention: status.report_of_sources().retention,
             digest: Some(digest),
             known_version: self.shared.as_ref().map_or(0, |shared| shared.version),
+            tenant_counts: counts.clone(),
             ..health.request(&meta.transport)
         };
         let channel = meta.transport.channel(leader).ok()?;
@@ -108,6 +111,7 @@ impl OverviewWatch {
         let answer = tokio::time::timeout(LEADER_TIMEOUT, client.report(request)).await;
         let answer = answer.ok()?.ok()?.into_inner();
         let version = Some(answer.shared_version).filter(|version| *version != 0)?;
+        status.note_totals(&counts, &answer.tenant_totals);
         // A node that has missed a change of the retention would otherwise not hear of it until its next round.
         status.hear_retention(leader, &answer.retention);
         let known = self.shared.take().filter(|shared| shared.version == version);

@@ -12,13 +12,14 @@ use head::split::SplitEnd;
 use head::testing::{BASE_MS, PARTITION, TestHead, labels};
 use head::{Extent, window_start_ms};
 use model::chunk::histogram::{Columns, decode};
-use model::{Histogram, PartitionId, RegionMap, SlotSet, TimestampMs};
+use model::{Cut, Histogram, Key, KeyRange, PartitionId, Region, RegionMap, TimestampMs};
 use proptest::prelude::{Strategy, prop, prop_assert_eq, proptest};
 
 use super::*;
 use crate::config::Config;
 use crate::partitions::append::bounds::FUTURE_MS_MAX;
 use crate::partitions::append::reserve::SeriesReserve;
+use crate::partitions::append::totals::{TenantCounts, TenantTotals};
 use crate::partitions::retention::CurrentRetention;
 
 const NO_REF: SeriesRef = SeriesRef(SeriesRef::LIMIT);
@@ -31,6 +32,7 @@ struct SeriesRules {
     limits: LimitsWatch,
     routes: RoutingTableWatch,
     reserve: SeriesReserve,
+    totals: TenantTotals,
     refused: RefusedSeries,
 }
 
@@ -45,6 +47,7 @@ fn terms<'a>(rig: &'a TestHead, rules: &'a SeriesRules) -> Terms<'a> {
         routes: &rules.routes,
         refused: &rules.refused,
         reserve: &rules.reserve,
+        totals: &rules.totals,
         uses_reserve: false,
     };
     Terms { head: &rig.head, moment, retention: &RETENTION, room, is_own: false }
@@ -245,8 +248,9 @@ fn histograms_are_checked_unless_this_process_has_encoded_them() {
 /// Slots of which the rig's partition has an equal share.
 fn shared_by(partitions: u32) -> RegionMap {
     let even = RegionMap::even(1, partitions);
-    let owners = even.owners().iter().map(|owner| PartitionId(PARTITION.0 + owner.0));
-    RegionMap::from_owners(1, owners.collect()).unwrap()
+    let regions = even.regions().iter();
+    let regions = regions.map(|(id, region)| (PartitionId(PARTITION.0 + id.0), region.clone()));
+    RegionMap::new(1, regions.collect()).unwrap()
 }
 
 /// A tenant may have `series_max` series in so many partitions; any number if it is 0.
@@ -263,6 +267,7 @@ fn rules(limits: &TenantLimits, partitions: u32) -> SeriesRules {
         limits: LimitsWatch::new(limits.clone()),
         routes: RoutingTableWatch::new(table),
         reserve: SeriesReserve::default(),
+        totals: TenantTotals::default(),
         refused: RefusedSeries::default(),
     }
 }
@@ -278,12 +283,30 @@ fn a_split_partition_has_room_for_its_half_once_it_has_forgotten_the_other() {
         admit(frame, &terms(rig, &limit(series_max, 1))).unwrap().refused.is_empty()
     };
     assert!(has_room(&rig, 5) && !has_room(&rig, 4));
-    let slots = SlotSet::owned(shared_by(1).owners(), PARTITION).halves().0;
-    rig.apply(encode_split_end(&SplitEnd { split_entry: 0, epoch: 1, slots }));
+    let (region, _) = Region::all().split(Cut::Slots).unwrap();
+    rig.apply(encode_split_end(&SplitEnd { split_entry: 0, epoch: 1, region }));
     assert!(has_room(&rig, 0), "nobody knows yet how many series are its own");
     rig.apply(encode_forget_foreign(u32::MAX));
     let series = usize::try_from(rig.head.stats().series).unwrap();
     assert!(has_room(&rig, 2 * series + 1) && !has_room(&rig, 2 * series));
+}
+
+#[test]
+fn a_tenant_in_several_key_ranges_is_limited_by_its_total() {
+    let (mut rig, tenant) = (TestHead::new(), TenantId::anonymous());
+    let cut = Cut::Key(Key(KeyRange::of_tenant(&tenant).first.0 + 1));
+    let (_, region) = Region::all().split(cut).unwrap();
+    rig.apply(encode_split_end(&SplitEnd { split_entry: 0, epoch: 1, region: region.clone() }));
+    rig.apply(encode_forget_foreign(u32::MAX));
+    rig.write(&[(name(0), BASE_MS, 1), (name(1), BASE_MS, 1)]);
+    let (rules, sent) = (limit(6, 1), frame(&[3, 4, 5, 6, 7].map(|it| Thing::Float(it, BASE_MS))));
+    let admitted = || things(&admit(sent.clone(), &terms(&rig, &rules)).unwrap().frame).1.len();
+    assert_eq!(admitted(), 4, "without a total, one range may have all series");
+    for (total, expected) in [(2, 4), (5, 1), (6, 0)] {
+        let own = TenantCounts { region: region.clone(), series: [(tenant.clone(), 2)].into() };
+        rules.totals.note(own, [(tenant.clone(), total)].into());
+        assert_eq!(admitted(), expected, "{total} in all");
+    }
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use head::command::encode_split_end;
 use head::split::SplitEnd;
 use head::testing::{metric_of, read};
+use model::TimeRange;
 use model::frame::DeltaStart;
-use model::{SlotSet, TimeRange};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
@@ -87,8 +87,8 @@ async fn held_deltas_count_once_if_they_are_retried() {
 #[tokio::test]
 async fn a_frame_that_a_split_rejects_is_in_no_total() {
     let bench = start(Duration::ZERO).await;
-    let slots = SlotSet::owned(RegionMap::even(1, 2).owners(), PartitionId(0));
-    let end = encode_split_end(&SplitEnd { split_entry: 0, epoch: 1, slots });
+    let region = RegionMap::even(1, 2).region(PartitionId(0));
+    let end = encode_split_end(&SplitEnd { split_entry: 0, epoch: 1, region });
     bench.appender.group.execute(end.into()).await.unwrap();
     let frames = vec![(TO, deltas(&[(0, 0), (1, 0)])), (TO, deltas(&[(0, 1)]))];
     let outcomes = bench.append_all(frames).await;
