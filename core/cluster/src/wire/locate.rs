@@ -1,10 +1,14 @@
 //! Views of the cluster, and of who leads some partitions.
+//!
+//! A view with key ranges has no runs of slots. Versions without key ranges reject it, and keep their stale routes, by which
+//! partitions refuse writes and any read that would be incomplete.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{PartitionId, RegionMap};
+use model::codec::FieldReader;
+use model::{PartitionId, Region, RegionMap};
 use proto::ingester as pb;
 use proto::ingester::cluster_archive::Location;
 
@@ -16,19 +20,20 @@ use crate::topology::{
 };
 
 pub(crate) fn encode_view(routes: &RoutingTable, topology: &Topology) -> pb::LocateReply {
-    let runs = routes.regions.owners().chunk_by(|left, right| left == right);
-    let slots = runs.filter_map(|run| {
-        let slots = u32::try_from(run.len()).ok()?;
-        Some(pb::SlotRun { partition: run.first()?.0, slots })
-    });
+    let runs = routes.regions.slot_runs().unwrap_or_default();
+    let slots = runs.iter().map(|(id, slots)| pb::SlotRun { partition: id.0, slots: *slots });
     let partitions = routes.partitions.iter().map(|PartitionRoute { id, generation }| {
-        let place = topology.partition(*id);
+        let (place, mut region) = (topology.partition(*id), Vec::new());
+        if runs.is_empty() {
+            routes.regions.region(*id).encode(&mut region);
+        }
         pb::Partition {
             id: id.0,
             generation: *generation,
             leader: place.and_then(|place| place.leader),
             nodes: place.map(|place| place.nodes.clone()).unwrap_or_default(),
             term: place.map(|place| place.term).unwrap_or_default(),
+            region: region.into(),
         }
     });
     let nodes = topology.nodes.iter().map(|(id, NodeLocation { address, zone })| pb::Node {
@@ -118,22 +123,14 @@ pub(crate) fn decode_view(
     if !partitions.is_sorted_by(|left, right| left.id < right.id) {
         return Err(wrong("partitions are not in order"));
     }
-    // Summed up first: the slots must not take more memory than there are.
-    let count: u64 = slots.iter().map(|run| u64::from(run.slots)).sum();
-    if count != model::shard::SLOT_COUNT as u64 {
-        return Err(wrong(format!("{count} slots have owners")));
-    }
-    let owners = slots
-        .iter()
-        .flat_map(|run| std::iter::repeat_n(PartitionId(run.partition), run.slots as usize));
-    let slots = RegionMap::from_owners(route_epoch, owners.collect());
     let route =
         |it: &pb::Partition| PartitionRoute { id: PartitionId(it.id), generation: it.generation };
     let routes = RoutingTable {
-        slots: slots.ok_or_else(|| wrong("slots lack owners"))?,
+        regions: decode_regions(route_epoch, &slots, &partitions)
+            .ok_or_else(|| wrong("some series have no owner, or several"))?,
         partitions: partitions.iter().map(route).collect(),
     };
-    let place = |pb::Partition { id, generation: _, leader, nodes, term }| {
+    let place = |pb::Partition { id, leader, nodes, term, .. }| {
         let id = PartitionId(id);
         PartitionReplicas { id, leader, term, nodes }
     };
@@ -146,6 +143,21 @@ pub(crate) fn decode_view(
     }
     let scrapers = ScraperSchedule { lists: scrapers.into_iter().map(decode_scrapers).collect() };
     Ok((routes, Topology { cluster, nodes, partitions, archive, scrapers }))
+}
+
+fn decode_regions(
+    epoch: u64,
+    runs: &[pb::SlotRun],
+    partitions: &[pb::Partition],
+) -> Option<RegionMap> {
+    if !runs.is_empty() {
+        let runs = runs.iter().map(|run| (PartitionId(run.partition), run.slots));
+        return RegionMap::from_slot_runs(epoch, runs);
+    }
+    let region = |it: &pb::Partition| {
+        Some((PartitionId(it.id), Region::decode(&mut FieldReader(&it.region)).ok()?))
+    };
+    RegionMap::new(epoch, partitions.iter().map(region).collect::<Option<_>>()?)
 }
 
 /// Who leads those of `partitions` that there are, and nothing else: no question makes the answer larger than a view.
@@ -167,4 +179,39 @@ pub(crate) fn decode_leaders(reply: pb::LocateReply) -> Vec<(PartitionId, Leader
         Some((PartitionId(id), Leader { node: leader?, term }))
     };
     reply.partitions.into_iter().filter_map(leader).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{Cut, Key};
+
+    use super::*;
+
+    /// Partition 2 serves reads, and has no region yet.
+    fn routes(cut: Cut) -> RoutingTable {
+        let (lower, upper) = Region::all().split(cut).unwrap();
+        let regions = RegionMap::new(7, [(PartitionId(0), lower), (PartitionId(1), upper)].into());
+        let partitions = (0..3).map(|id| PartitionRoute { id: PartitionId(id), generation: 1 });
+        RoutingTable { regions: regions.unwrap(), partitions: partitions.collect() }
+    }
+
+    #[test]
+    fn a_view_without_key_ranges_is_that_of_older_versions() {
+        let view = encode_view(&routes(Cut::Slots), &Topology::default());
+        assert_eq!(view.slots, [0, 1].map(|partition| pb::SlotRun { partition, slots: 32_768 }));
+        assert!(view.partitions.iter().all(|partition| partition.region.is_empty()));
+        assert_eq!(decode_view(view).unwrap().0, routes(Cut::Slots));
+    }
+
+    #[test]
+    fn a_view_with_key_ranges_has_regions_instead_of_slots() {
+        let routes = routes(Cut::Key(Key(1)));
+        let mut view = encode_view(&routes, &Topology::default());
+        assert!(view.slots.is_empty(), "older versions demand an owner for each slot");
+        let first = [&[255_u8, 255, 1, 0, 0, 0][..], &[0; 16], &[1, 0, 0, 0, 255, 255]].concat();
+        assert_eq!(view.partitions[0].region, first);
+        assert_eq!(decode_view(view.clone()).unwrap().0, routes);
+        view.partitions.remove(1);
+        assert!(decode_view(view).is_err());
+    }
 }
