@@ -1,7 +1,7 @@
 //! Labels of a series that the cache does not know: sorted, checked, encoded.
 //!
 //! Senders may send labels in any order, and an empty value is no label. So the labels are brought
-//! into their one canonical form first, and slot, limits and [`model::Labels`]' encoding, in which
+//! into their one canonical form first, and position, limits and [`model::Labels`]' encoding, in which
 //! they travel on, see only that. A series is checked once, when it is new: its cache entry vouches
 //! for the same bytes later.
 
@@ -12,7 +12,7 @@ use chassis::limits::TenantLimits;
 use chassis::limits::drop_rules::DropRules;
 use model::TenantId;
 use model::labels::{LABEL_BYTES_MAX, METRIC_NAME, is_legacy_name, put_text};
-use model::shard::{Slot, slot_of};
+use model::shard::{Position, position_of};
 use smallvec::SmallVec;
 
 use crate::rejections::Reason;
@@ -259,9 +259,9 @@ impl InvalidLabels<'_> {
 }
 
 impl CheckedLabels<'_> {
-    /// The slot of their series.
-    pub(crate) fn slot(&self, tenant: &TenantId) -> Slot {
-        slot_of(tenant, self.0.iter().copied())
+    /// The position of their series.
+    pub(crate) fn position(&self, tenant: &TenantId) -> Position {
+        position_of(tenant, self.0.iter().copied())
     }
 
     /// Writes them in [`model::Labels`]' encoding.

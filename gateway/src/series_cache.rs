@@ -8,7 +8,7 @@
 //! It also remembers which series a tenant's drop rules drop. The version of the rules is part of each key, so changing them
 //! makes that tenant's series unknown and affects no other tenant. Sweeps remove the old entries.
 //!
-//! Invariants: an entry is used only with the partition, generation, slots and rules under which it was learned; the number of
+//! Invariants: an entry is used only with the partition, generation, region and rules under which it was learned; the number of
 //! entries never exceeds the limit; the hash is keyed by a secret that never leaves the process, so
 //! nobody outside can make two series collide.
 
@@ -17,7 +17,6 @@ mod relearned;
 mod sweep_timer;
 mod table;
 
-use std::collections::BTreeSet;
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 
@@ -257,18 +256,18 @@ impl SeriesCache {
         CacheView { cache: self, routes, hasher: self.hasher(tenant), finds, rules_version: 0 }
     }
 
-    /// Forgets the partitions that have other slots, another generation or another position in `routes`, which may be older or
+    /// Forgets the partitions that have another region, another generation or another position in `routes`, which may be older or
     /// newer. A ref has one meaning for a partition and generation, so the others keep their entries.
     pub(crate) fn follow(&self, routes: &Arc<RoutingTable>) {
         if Arc::ptr_eq(&self.routes.read(), routes) {
             return;
         }
         let mut current = self.routes.write();
-        let owners = current.regions.owners().iter().zip(routes.regions.owners());
-        let moved = owners.filter(|(old, new)| old != new);
-        let resized: BTreeSet<_> = moved.flat_map(|(old, new)| [*old, *new]).collect();
+        let (before, after) = (current.regions.regions(), routes.regions.regions());
         let is_unchanged: Vec<bool> = (current.partitions.iter().enumerate())
-            .map(|(at, old)| routes.partitions.get(at) == Some(old) && !resized.contains(&old.id))
+            .map(|(at, old)| {
+                routes.partitions.get(at) == Some(old) && before.get(&old.id) == after.get(&old.id)
+            })
             .collect();
         // Dropped series are in no partition.
         let stays = |position: u16| is_unchanged.get(usize::from(position)).is_none_or(|it| *it);

@@ -8,8 +8,8 @@ use chassis::limits::drop_rules::DropRules;
 use cluster::frame::MetadataRecord;
 use cluster::{FrameRef, RoutingTable};
 use model::labels::METRIC_NAME;
-use model::shard::slot_of;
-use model::{Failure, FailureKind, SeriesRef, Slot, TenantId, TimestampMs};
+use model::shard::position_of;
+use model::{Failure, FailureKind, Position, SeriesRef, TenantId, TimestampMs};
 
 use super::WriteOutcome;
 use super::partition_buffer::{BufferedSeries, Frame, LABELS_BYTES_MAX, PartitionBuffer};
@@ -193,7 +193,7 @@ impl Sharder<'_> {
                 return Ok(());
             }
         };
-        let position = self.position(labels.slot(self.tenant))?;
+        let position = self.owner(labels.position(self.tenant))?;
         if !self.has(position) {
             return Ok(());
         }
@@ -262,7 +262,7 @@ impl Sharder<'_> {
             rejections.count(Reason::InvalidMetadata, 1);
             return Ok(());
         };
-        let position = self.position(slot_of(self.tenant, [(METRIC_NAME, family)]))?;
+        let position = self.owner(position_of(self.tenant, [(METRIC_NAME, family)]))?;
         if self.has(position) {
             let kind = u8::try_from(metadata.kind).ok().filter(|kind| *kind <= METADATA_KIND_MAX);
             let kind = kind.unwrap_or_default();
@@ -276,15 +276,15 @@ impl Sharder<'_> {
         self.only.is_none_or(|only| only.binary_search(&position).is_ok())
     }
 
-    /// The position of the partition that owns a slot.
-    fn position(&self, slot: Slot) -> Result<u16, Failure> {
-        let owner = self.routes.regions.owner(slot);
+    /// The index, in the routes, of the partition that owns a series.
+    fn owner(&self, series: Position) -> Result<u16, Failure> {
+        let owner = self.routes.regions.owner(series);
         let position = self.routes.partitions.binary_search_by_key(&owner, |p| p.id).ok();
         position.and_then(|position| u16::try_from(position).ok()).ok_or_else(|| {
             // The routes are in the middle of a change.
             let text = format!(
                 "slot {} belongs to partition {}, which is missing from the routing table",
-                slot.0, owner.0
+                series.slot.0, owner.0
             );
             Failure::new(FailureKind::Unavailable, "err-varve-no-owner", text)
         })

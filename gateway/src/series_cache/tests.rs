@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use cluster::PartitionRoute;
-use model::{PartitionId, RegionMap, Slot};
+use model::{Cut, PartitionId, Position, RegionMap, Slot};
 use proptest::prelude::{ProptestConfig, prop, prop_assert_eq, proptest};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -62,19 +62,18 @@ fn a_new_generation_forgets_its_partition() {
     assert_eq!(known(&cache, &after), [Some((0, 10)), None, None]);
 }
 
-/// `routes` after the partition at `position` has given the upper half of its slots to the new partition `id`.
-fn split(routes: &RoutingTable, position: usize, id: u32) -> Arc<RoutingTable> {
-    let (mut owners, mut partitions) =
-        (routes.regions.owners().to_vec(), routes.partitions.clone());
+/// `routes` after the partition at `position` has given the part above `cut`, if there is one, to the new partition `id`.
+fn split(routes: &RoutingTable, position: usize, id: u32, cut: Cut) -> Arc<RoutingTable> {
+    let (mut regions, mut partitions) =
+        (routes.regions.regions().clone(), routes.partitions.clone());
     let (old, id) = (partitions[position].id, PartitionId(id));
-    let half = owners.iter().filter(|owner| **owner == old).count() / 2;
-    for owner in owners.iter_mut().filter(|owner| **owner == old).skip(half) {
-        *owner = id;
+    if let Some((lower, upper)) = routes.regions.region(old).split(cut) {
+        regions.extend([(old, lower), (id, upper)]);
     }
     partitions.push(PartitionRoute { id, generation: 1 });
     partitions.sort_by_key(|partition| partition.id);
-    let slots = RegionMap::from_owners(routes.regions.epoch() + 1, owners).unwrap();
-    Arc::new(RoutingTable { regions: slots, partitions })
+    let regions = RegionMap::new(routes.regions.epoch() + 1, regions).unwrap();
+    Arc::new(RoutingTable { regions, partitions })
 }
 
 #[test]
@@ -82,13 +81,16 @@ fn a_split_forgets_only_its_partition() {
     let (before, dropped) = (routes(1, &[1, 1]), SeriesLocation::DROPPED.position);
     let cache = cache(&before);
     cache.learn(&before, dropped, None, std::iter::once((print(&cache, "c"), SeriesRef(0))));
-    // The new partition is listed before it owns slots.
+    // The new partition is listed before it owns a region.
     let listed = routes(2, &[1, 1, 1]);
     cache.follow(&listed);
     assert_eq!(known(&cache, &listed), [Some((0, 10)), Some((1, 20)), Some((dropped, 0))]);
-    let after = split(&listed, 0, 3);
+    let after = split(&listed, 0, 3, Cut::Slots);
     cache.follow(&after);
     assert_eq!(known(&cache, &after), [None, Some((1, 20)), Some((dropped, 0))]);
+    let by_key = split(&after, 1, 4, Cut::Key(model::Key(5)));
+    cache.follow(&by_key);
+    assert_eq!(known(&cache, &by_key), [None, None, Some((dropped, 0))]);
 }
 
 #[test]
@@ -100,7 +102,8 @@ fn the_memory_of_forgotten_partitions_is_given_back() {
 
 /// The location of one of 64 series. No two partitions or generations have the same ref.
 fn true_location(routes: &RoutingTable, series: u16) -> SeriesLocation {
-    let owner = routes.regions.owner(Slot(series << 10));
+    let key = model::Key(u64::from(series % 8));
+    let owner = routes.regions.owner(Position { key, slot: Slot(series << 10) });
     let (position, route) = (0_u16..).zip(&routes.partitions).find(|it| it.1.id == owner).unwrap();
     let generation = u32::try_from(route.generation).unwrap();
     let series = SeriesRef((owner.0 << 16) + (generation << 8) + u32::from(series));
@@ -123,7 +126,11 @@ proptest! {
             let position = choice % newest.partitions.len();
             let chosen = Arc::clone(&history[choice % history.len()]);
             match kind {
-                0 => history.push(split(&newest, position, order * 32 + number)),
+                0 => {
+                    let key = model::Key(u64::from(order % 16));
+                    let cut = if key.0 < 8 { Cut::Key(key) } else { Cut::Slots };
+                    history.push(split(&newest, position, order * 32 + number, cut));
+                }
                 1 => {
                     let mut next = RoutingTable::clone(&newest);
                     next.partitions[position].generation += 1;
