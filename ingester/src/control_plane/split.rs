@@ -1,9 +1,9 @@
-//! Splitting a partition: half of its slots become a partition of their own, while it is written to and read.
+//! Splitting a partition: a part of its region becomes a partition of its own, while it is written to and read.
 //!
 //! ```text
 //!  learners  the new partition's replicas copy everything, as learners of the old group
 //!  fork      they have come to the entry with the split, and go on from it as a group of their own
-//!  steps     the leaders of both partitions take one step after the other until the slots have moved
+//!  steps     the leaders of both partitions take one step after the other until that part has moved
 //! ```
 //!
 //! [`crate::meta::splits`] has what the meta group knows of it, and [`crate::data_path::split_reads`] keeps reads complete.

@@ -54,7 +54,7 @@ impl Running {
         timestamp_ms: i64,
     ) -> Result<AppendAck, Failure> {
         let routes = self.ingester.routes().current();
-        let labels = metric_of(&routes.slots, routes.partitions[partition as usize].id, series);
+        let labels = metric_of(&routes.regions, routes.partitions[partition as usize].id, series);
         self.append_to(partition, &labels, timestamp_ms).await
     }
 
@@ -137,8 +137,8 @@ async fn a_node_alone_moves_series_to_their_own_partition_and_an_older_version_d
     let folder = tempfile::tempdir().unwrap();
     let node = try_start(folder.path()).await.unwrap();
     assert_eq!(node.ingester.meta().group.machine().table().level, level::FIRST);
-    let slots = node.ingester.routes().current().slots.clone();
-    let series: Vec<Labels> = (0..20).map(|i| metric_of(&slots, PartitionId(2), i)).collect();
+    let regions = node.ingester.routes().current().regions.clone();
+    let series: Vec<Labels> = (0..20).map(|i| metric_of(&regions, PartitionId(2), i)).collect();
     for labels in &series {
         for (partition, hour) in [(2, 0), (1, -20), (1, -1)] {
             let appended = node.append_to(partition, labels, NOW_MS + hour * 3_600_000).await;

@@ -30,7 +30,8 @@ fn a_replica_is_replaced_when_the_others_are_a_majority() {
 
 #[test]
 fn what_a_partition_is_made_from_has_everything() {
-    let origin = Some(SplitOrigin { partition: PartitionId(7), is_copied: false });
+    let origin =
+        Some(SplitOrigin { partition: PartitionId(7), cut: model::Cut::Slots, is_copied: false });
     let mut table = Table::default();
     table.splits.insert(PartitionId(0), SplitState { epoch: 1, origin });
     let plan = |table: &Table| repair_plan(table, &partition(&[1]), ID, &Members::default());

@@ -154,7 +154,7 @@ impl Node {
     async fn append(&self, partition: u32, series: u32) -> bool {
         let routes = self.ingester.routes().current();
         let route = &routes.partitions[partition as usize];
-        let frame = frame(&metric_of(&routes.slots, route.id, series));
+        let frame = frame(&metric_of(&routes.regions, route.id, series));
         self.ingester.service().append(routes.destination(route), frame).await.is_ok()
     }
 

@@ -91,10 +91,12 @@ mod tests {
     use consensus::simulation::{Content, MemoryLog, log_of, read_entries, replica_record};
     use model::machine::Machine;
     use model::storage::memory::MemoryState;
+    use model::{Cut, Key, Region};
     use uuid::Uuid;
 
     use super::*;
     use crate::meta::Meta;
+    use crate::meta::scrapers::ClusterFeature;
 
     const META: GroupId = GroupId { partition: GroupId::META_PARTITION, replica: 1 };
     const STID: u64 = 1;
@@ -113,19 +115,29 @@ mod tests {
 
     #[test]
     fn a_partition_that_was_just_split_has_both_halves_afterwards() {
+        let level = MetaCommand::Raise { level: level::SPLITS, nodes: vec![1] };
+        let split = MetaCommand::Split { partition: PartitionId(0), nodes: vec![1] };
+        assert_split_is_completed(vec![level, split], Cut::Slots);
+    }
+
+    #[test]
+    fn a_split_at_a_key_is_completed_at_that_key() {
+        let commands = vec![
+            MetaCommand::Raise { level: level::KEY_RANGES, nodes: vec![1] },
+            MetaCommand::Enable { feature: ClusterFeature::Scaling },
+            MetaCommand::SplitAtKey { partition: PartitionId(0), nodes: vec![1], key: Key(9) },
+        ];
+        assert_split_is_completed(commands, Cut::Key(Key(9)));
+    }
+
+    /// Recovers a new cluster whose log has `commands`, of which only the first is in its checkpoint.
+    fn assert_split_is_completed(mut commands: Vec<MetaCommand>, cut: Cut) {
         let (log, state) = (MemoryLog::default(), Arc::new(MemoryState::default()));
         log.write(&[NodeIdentity { cluster: Uuid::from_bytes([7; 16]), node: 1 }.record()])
             .unwrap();
         // Replica 2 is of partition 0, and 3 of what is made from it.
-        let commands = [
-            MetaCommand::Bootstrap {
-                cluster: [7; 16],
-                placement: vec![vec![1]],
-                level: level::FIRST,
-            },
-            MetaCommand::Raise { level: level::SPLITS, nodes: vec![1] },
-            MetaCommand::Split { partition: PartitionId(0), nodes: vec![1] },
-        ];
+        let (cluster, placement) = ([7; 16], vec![vec![1]]);
+        commands.insert(0, MetaCommand::Bootstrap { cluster, placement, level: level::FIRST });
         let before = meta(&state);
         for command in &commands[..2] {
             before.apply(0, &command.encode());
@@ -148,8 +160,8 @@ mod tests {
         })
         .unwrap();
         let table = after.table();
-        let halves = [0, 1].map(|id| table.slots_of(PartitionId(id)).count());
-        assert_eq!((halves, table.partitions.len()), ([1 << 15; 2], 2));
+        let parts = (table.region_of(PartitionId(0)), table.region_of(PartitionId(1)));
+        assert_eq!((Some(parts), table.partitions.len()), (Region::all().split(cut), 2));
         assert!(table.successor(PartitionId(0)).is_none(), "nothing is left to do");
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use consensus::Members;
 use head::command::{encode_deletes, encode_forget_foreign, encode_split, encode_split_end};
 use head::split::{CurrentSplit, Ownership, Split, SplitEnd};
-use model::{PartitionId, SlotSet};
+use model::{PartitionId, Region};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -21,9 +21,9 @@ use crate::meta::table::{Partition, Table};
 use crate::partitions::LocalPartition;
 use crate::planted::{self, Bug};
 
-/// How long the slots that leave may be without anybody who takes writes for them. It mostly takes a second, and
+/// How long the region that leaves may be without anybody who takes writes for it. It mostly takes a second, and
 /// some more when millions of series have to be stored first. When a node is lost in that very moment, the
-/// partition takes them back and the split begins anew.
+/// partition takes it back and the split begins anew.
 const SPLIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Series that a partition looks at in one command to forget what has left. Readers and writers wait for some
@@ -48,7 +48,7 @@ struct SplitInputs<'a> {
 enum SplitStep {
     /// Nothing is, or others have to do something first.
     None,
-    /// As before, and nobody takes writes for some slots meanwhile.
+    /// As before, and nobody takes writes for a region meanwhile.
     Wait,
     /// Have this replica, on this node, listen.
     AddLearner(u64, u64),
@@ -103,8 +103,7 @@ pub(crate) async fn lead(
             group.execute(encode_split(&split).into()).await.map(|_| ())
         }
         SplitStep::EndSplit(end) => {
-            let slots = end.slots.count();
-            info!(partition = id, slots, "ending a split; the partition keeps some slots");
+            info!(partition = id, region = %end.region, "ending a split; the partition keeps a region");
             group.execute(encode_split_end(&end).into()).await.map(|_| ())
         }
         SplitStep::ForgetForeign => {
@@ -142,13 +141,13 @@ async fn after_misplaced(
     if has_been_split || !matches!(step, SplitStep::BeginSplit(_) | SplitStep::ForgetForeign) {
         return step;
     }
-    let slots = Arc::new(table.slots_of(local.id));
-    match (misplaced::has_any(local, &slots).await, step) {
-        (Ok(false), SplitStep::BeginSplit(_)) if ownership.slots.is_none() => {
+    let region = Arc::new(table.region_of(local.id));
+    match (misplaced::has_any(local, &region).await, step) {
+        (Ok(false), SplitStep::BeginSplit(_)) if ownership.region.is_none() => {
             SplitStep::EndSplit(SplitEnd {
                 split_entry: 0,
                 epoch: 0,
-                slots: SlotSet::clone(&slots),
+                region: Region::clone(&region),
             })
         }
         // While it is split, older nodes would not show what leaves if there were still something to forget.
@@ -223,16 +222,16 @@ impl SplitInputs<'_> {
         if self.members.is_changing || !is_ready {
             return SplitStep::None;
         }
-        let (replicas, slots) = (new.replicas.clone(), self.leaving_slots(new.id));
-        SplitStep::BeginSplit(Split { to: new.id, replicas, slots })
+        let (replicas, region) = (new.replicas.clone(), self.leaving_region(new.id));
+        SplitStep::BeginSplit(Split { to: new.id, replicas, region })
     }
 
     /// What is not written to from here on, until `new` has it.
-    fn leaving_slots(&self, new: PartitionId) -> SlotSet {
+    fn leaving_region(&self, new: PartitionId) -> Region {
         if planted::has(Bug::TakesWhatHasLeft) {
-            return SlotSet::default();
+            return Region::default();
         }
-        self.table.slots_of(new)
+        self.table.region_of(new)
     }
 
     fn end_split(&self, epoch: u64) -> SplitStep {
@@ -240,14 +239,14 @@ impl SplitInputs<'_> {
         SplitStep::EndSplit(SplitEnd {
             split_entry,
             epoch,
-            slots: self.table.slots_of(self.partition.id),
+            region: self.table.region_of(self.partition.id),
         })
     }
 }
 
 impl SplitWaits {
     /// What to do instead of waiting for too long: have the table give the new partition other replicas,
-    /// after which this one takes its slots back.
+    /// after which this one takes its region back.
     fn limit(&mut self, id: PartitionId, step: SplitStep, table: &Table) -> SplitStep {
         if step != SplitStep::Wait {
             self.0.remove(&id);
@@ -273,7 +272,7 @@ const fn described(command: &MetaCommand) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use model::RegionMap;
+    use model::{Cut, Key};
 
     use super::*;
     use crate::meta::splits::{SplitOrigin, SplitState};
@@ -290,11 +289,11 @@ mod tests {
     fn table_during_split(new: &[u64], is_copied: bool) -> Table {
         let partition =
             |id, ids| Partition { id, generation: 1, replicas: replicas(ids), leaving: Vec::new() };
-        let origin = Some(SplitOrigin { partition: OLD, is_copied });
+        let origin = Some(SplitOrigin { partition: OLD, cut: Cut::Slots, is_copied });
         let mut table = Table {
             next_replica: 30,
             partitions: vec![partition(OLD, &[1, 2, 3]), partition(NEW, new)],
-            slots: RegionMap::even(1, 1).owners().to_vec(),
+            regions: [(OLD, Region::all())].into(),
             ..Table::default()
         };
         table.splits.insert(NEW, SplitState { epoch: 5, origin });
@@ -316,8 +315,8 @@ mod tests {
     }
 
     fn split(new: &[u64]) -> Split {
-        let slots = SlotSet::owned(RegionMap::even(1, 1).owners(), OLD).halves().1;
-        Split { to: NEW, replicas: replicas(new), slots }
+        let region = Region::all().split(Cut::Slots).unwrap().1;
+        Split { to: NEW, replicas: replicas(new), region }
     }
 
     fn during_split(new: &[u64]) -> Ownership {
@@ -326,8 +325,8 @@ mod tests {
     }
 
     /// Ends the split of [`during_split`].
-    fn end_split(epoch: u64, slots: SlotSet) -> SplitStep {
-        SplitStep::EndSplit(SplitEnd { split_entry: 7, epoch, slots })
+    fn end_split(epoch: u64, region: Region) -> SplitStep {
+        SplitStep::EndSplit(SplitEnd { split_entry: 7, epoch, region })
     }
 
     fn ownership(epoch: u64) -> Ownership {
@@ -350,7 +349,7 @@ mod tests {
     #[test]
     fn nothing_is_forgotten_before_the_other_half_is_whole() {
         let learners = members(&[1, 2, 3], &[11, 12]);
-        let (lower, upper) = SlotSet::owned(RegionMap::even(1, 1).owners(), OLD).halves();
+        let (lower, upper) = Region::all().split(Cut::Slots).unwrap();
         let (copying, copied) =
             (table_during_split(&[11, 12], false), table_during_split(&[11, 12], true));
         let old = |table: &Table, ownership: &Ownership| step(OLD, table, &learners, ownership);
@@ -373,9 +372,24 @@ mod tests {
     }
 
     #[test]
+    fn a_cut_at_a_key_gives_the_upper_keys_away() {
+        let (cut, learners) = (Cut::Key(Key(9)), members(&[1, 2, 3], &[11, 12]));
+        let (lower, upper) = Region::all().split(cut).unwrap();
+        let next = |is_copied, ownership: &Ownership| {
+            let mut table = table_during_split(&[11, 12], is_copied);
+            let origin = Some(SplitOrigin { partition: OLD, cut, is_copied });
+            table.splits.insert(NEW, SplitState { epoch: 5, origin });
+            step(OLD, &table, &learners, ownership)
+        };
+        let begin = SplitStep::BeginSplit(Split { region: upper, ..split(&[11, 12]) });
+        assert_eq!(next(false, &Ownership::default()), begin);
+        assert_eq!(next(true, &during_split(&[11, 12])), end_split(6, lower));
+    }
+
+    #[test]
     fn slots_are_taken_back_only_from_replicas_that_are_given_up_permanently() {
         let learners = members(&[1, 2, 3], &[]);
-        let all = SlotSet::owned(RegionMap::even(1, 1).owners(), OLD);
+        let all = Region::all();
         let next = |table: &Table, ownership: &Ownership| step(OLD, table, &learners, ownership);
         assert_eq!(
             next(&table_during_split(&[21, 22], false), &during_split(&[11, 12])),

@@ -19,7 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 async fn write_history(ingester: &Arc<Ingester>) {
     let (client, routes) = (ingester.client(), ingester.routes().current());
     let route = &routes.partitions[0];
-    let labels = metric_of(&routes.slots, route.id, 0);
+    let labels = metric_of(&routes.regions, route.id, 0);
     for step in (0..=34).rev() {
         let mut builder = FrameBuilder::default();
         builder.start(&TenantId::anonymous());

@@ -32,7 +32,7 @@ fn chunks(slots: &RegionMap, series: impl IntoIterator<Item = u32>, start_ms: i6
 async fn append(node: &Running, series: impl IntoIterator<Item = u32>, start_ms: i64) -> u32 {
     let routes = node.ingester.routes().current();
     let to = routes.destination(&routes.partitions[1]);
-    let frame = chunks(&routes.slots, series, start_ms);
+    let frame = chunks(&routes.regions, series, start_ms);
     node.ingester.client().append(to, frame).await.unwrap().accepted
 }
 

@@ -31,7 +31,7 @@ pub(super) async fn write_at(
     let (route, mut builder) = (&routes.partitions[0], FrameBuilder::default());
     builder.start(&TenantId::anonymous());
     for series in series {
-        let new = builder.add_series(metric_of(&routes.slots, route.id, series).encoded());
+        let new = builder.add_series(metric_of(&routes.regions, route.id, series).encoded());
         builder.push(FrameRef::New(new), timestamp_ms, 1.5);
     }
     let (client, frame) = (node.ingester.client(), builder.finish());
