@@ -5,7 +5,8 @@ use tracing::warn;
 
 use crate::control_plane::host::Host;
 use crate::control_plane::membership::ClusterMembership;
-use crate::level::{FIRST, FOUNDERS, NEWEST};
+use crate::level::{FIRST, FOUNDERS, KEY_RANGES, NEWEST};
+use crate::meta::scrapers::ClusterFeature;
 use crate::meta::table::{Duty, Table};
 use crate::meta::{Meta, MetaCommand};
 
@@ -28,7 +29,22 @@ pub(crate) async fn start_at_founders(
     Ok(())
 }
 
-/// The same before the first placement, for founders older than [`FOUNDERS`]: they report their levels only as members.
+/// Enables scaling in a cluster that was founded with it and has its level. This node leads the meta group.
+///
+/// # Errors
+/// When the meta group has stopped.
+pub(crate) async fn enable_scaling(group: &Group<Meta>) -> Result<(), GroupError> {
+    let feature = ClusterFeature::Scaling;
+    let is_due = |table: &Table| {
+        table.is_founded_with(feature) && table.level >= KEY_RANGES && !table.scales()
+    };
+    if group.machine().with_table(is_due) {
+        group.execute(MetaCommand::Enable { feature }.encode()).await?;
+    }
+    Ok(())
+}
+
+/// Sets the level before the first placement, for founders older than [`FOUNDERS`]: they report their levels only as members.
 pub(crate) async fn start_at_older_founders(table: &Table, host: &Host) {
     // A recovered cluster is placed again, too.
     let is_new =
@@ -41,5 +57,8 @@ pub(crate) async fn start_at_older_founders(table: &Table, host: &Host) {
         && let Err(error) = host.status.raise(overview.level, &overview).await
     {
         warn!(%error, "failed to set the feature level of the new cluster; it rises when features are used");
+    }
+    if let Err(error) = enable_scaling(&host.status.meta.group).await {
+        warn!(%error, "failed to enable scaling in the new cluster; run `varve cluster enable scaling`");
     }
 }

@@ -181,6 +181,10 @@ impl Opener {
                 Box::pin(founders::start_at_founders(&group, membership)).await?;
             }
         }
+        // On every start, because the first may have ended between two commands.
+        if group.may_read() && config.cluster.starts_at_founders_level {
+            Box::pin(founders::enable_scaling(&group)).await?;
+        }
         let cluster = group.machine().table().cluster;
         if cluster != [0; 16] && cluster != *identity.cluster.as_bytes() {
             return Err(Error::OtherCluster {

@@ -59,6 +59,9 @@ impl PreparedRestore {
             (false, true) => level::DELETES,
             (false, false) => level::REACH,
         };
+        let features = self.features.iter().filter_map(|name| ClusterFeature::named(name));
+        let features: Vec<ClusterFeature> = features.collect();
+        let level = features.iter().map(|feature| feature.level()).fold(level, u32::max);
         let mut commands = vec![
             MetaCommand::Raise { level, nodes: vec![FIRST_NODE] },
             MetaCommand::BeginRestore { lineage: self.lineage },
@@ -68,8 +71,7 @@ impl PreparedRestore {
         // A node without peers can have only one replica.
         let replication = self.replication().filter(|_| membership.is_some());
         commands.extend(replication.map(|replication| MetaCommand::Replicate { replication }));
-        let features = self.features.iter().filter_map(|name| ClusterFeature::named(name));
-        commands.extend(features.map(|feature| MetaCommand::Enable { feature }));
+        commands.extend(features.into_iter().map(|feature| MetaCommand::Enable { feature }));
         for command in commands {
             meta.group.execute(command.encode()).await?;
         }

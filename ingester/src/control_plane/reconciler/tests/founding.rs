@@ -45,3 +45,18 @@ async fn no_node_of_a_new_cluster_is_ready_before_a_write_would_be_on_two_disks(
         node.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_node_scales_from_the_start_and_an_upgraded_one_does_not() {
+    let scales = async |folder: &TempDir, starts_at_founders_level: bool| {
+        let cluster = ClusterConfig { starts_at_founders_level, ..ClusterConfig::default() };
+        let node = Node::start(folder.path(), cluster).await;
+        let scales = node.ingester.overview().await.scales;
+        node.stop().await;
+        scales
+    };
+    let [new, upgraded] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    assert!(scales(&new, true).await);
+    assert!(!scales(&upgraded, false).await);
+    assert!(!scales(&upgraded, true).await);
+}
