@@ -30,6 +30,9 @@ pub struct Overview {
     pub level: u32,
     /// How many replicas a partition should have.
     pub replication_factor: u16,
+    /// Whether partitions are split and balanced automatically.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub scales: bool,
     /// The nodes, ascending by id, without those that have left.
     pub nodes: Vec<NodeOverview>,
     /// The partitions, ascending by id.
@@ -99,6 +102,9 @@ pub struct PartitionOverview {
     /// How many hash slots it owns. 0 until the split that creates it is complete, and if an older node was asked.
     #[serde(default)]
     pub slots: usize,
+    /// The keys for which it owns these slots, as [`model::KeyRange`] prints them. `None` for all keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<String>,
     /// The partition that it is being made from, if it does not have its series to itself yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub made_from: Option<u32>,
@@ -162,6 +168,12 @@ const fn first_level() -> u32 {
 }
 
 impl PartitionOverview {
+    /// Whether it has given away its series, to hold only the cluster's records.
+    #[must_use]
+    pub fn is_isolated(&self) -> bool {
+        self.partition == 0 && self.keys.as_deref() == Some("0000000000000000-0000000000000000")
+    }
+
     /// Whether it has a leader that a quorum answers.
     #[must_use]
     pub fn has_quorum(&self) -> bool {

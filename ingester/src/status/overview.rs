@@ -45,14 +45,7 @@ impl NodeStatus {
 
 /// What the table and the nodes' reports say together. A node without a report is silent.
 fn assemble(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> Overview {
-    let mut slots = BTreeMap::<_, usize>::new();
-    for run in table.slots.chunk_by(|left, right| left == right) {
-        *slots.entry(run[0]).or_default() += run.len();
-    }
-    let overview = |known: &Partition| {
-        let slots = slots.get(&known.id).copied().unwrap_or_default();
-        assemble_partition(known, slots, table, reports)
-    };
+    let overview = |known: &Partition| assemble_partition(known, table, reports);
     let partitions: Vec<PartitionOverview> = table.partitions.iter().map(overview).collect();
     let count = |node: u64, counts: &dyn Fn(ReplicaState) -> bool| {
         let replicas = partitions.iter().flat_map(|partition| &partition.replicas);
@@ -90,6 +83,7 @@ fn assemble(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> 
         node,
         level,
         replication_factor: table.replication,
+        scales: table.scales(),
         nodes,
         partitions,
         archive,
@@ -105,7 +99,6 @@ fn assemble(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> 
 
 fn assemble_partition(
     partition: &Partition,
-    slots: usize,
     table: &Table,
     reports: &BTreeMap<u64, ReportAnswer>,
 ) -> PartitionOverview {
@@ -156,10 +149,12 @@ fn assemble_partition(
     let replicas: Vec<ReplicaOverview> = listed.chain(leave).collect();
     let series = leaders.iter().map(|leader| leader.series).max();
     let origin = table.splits.get(&partition.id).and_then(|split| split.origin);
+    let region = table.regions.get(&partition.id);
     PartitionOverview {
         partition: partition.id.0,
         series: series.unwrap_or_default(),
-        slots,
+        slots: region.map_or(0, |region| region.slots().count()),
+        keys: region.and_then(key_range),
         made_from: origin.map(|origin| origin.partition.0),
         // Nodes that are older than the archive tell nothing.
         closed_before_ms: leaders.iter().filter_map(|leader| leader.closed_before_ms).max(),
@@ -168,6 +163,10 @@ fn assemble_partition(
         writes_refused_by: health::refusing_node(&replicas, reports),
         replicas,
     }
+}
+
+fn key_range(region: &model::Region) -> Option<String> {
+    region.keys().filter(|_| region.has_key_ranges()).map(|keys| keys.to_string())
 }
 
 /// What a replica's node says of it: nothing at all if it is silent, `Some(None)` if it does not have it.

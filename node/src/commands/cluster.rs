@@ -116,10 +116,12 @@ pub(crate) enum Cluster {
     /// Enable a feature on a cluster created by an older version. `scraping`: gateways run `scrape_configs`. Stop other
     /// servers that scrape the same targets, or samples are stored twice. `rules`: rulers evaluate `rule_files` and
     /// send alert notifications. Stop other servers that do so, or notifications are duplicated. `forwarding`: new
-    /// samples are forwarded as configured in `remote_write`.
+    /// samples are forwarded as configured in `remote_write`. `scaling`: partitions are split by tenant and metric,
+    /// and balanced, automatically. Upgrade standalone gateways, queriers, rulers and compactors first; a downgrade is
+    /// impossible afterwards.
     Enable {
         /// Feature to enable.
-        #[arg(value_parser = ["scraping", "rules", "forwarding"])]
+        #[arg(value_parser = ["scraping", "rules", "forwarding", "scaling"])]
         feature: String,
         #[command(flatten)]
         args: CommandArgs,
@@ -172,6 +174,7 @@ impl Cluster {
                 let shown = match feature.as_str() {
                     "rules" => show::rules,
                     "forwarding" => show::forwarding,
+                    "scaling" => show::scaling,
                     _ => show::scraping,
                 };
                 args.give_and_show(&format!("enable?feature={feature}"), shown)
@@ -212,6 +215,7 @@ mod tests {
             node: 1,
             level: 2,
             replication_factor: 3,
+            scales: false,
             nodes: Vec::new(),
             partitions,
             archive: None,
@@ -241,6 +245,7 @@ mod tests {
             partition: id,
             series: 1000,
             slots: 0,
+            keys: None,
             made_from,
             closed_before_ms,
             left_ms,

@@ -71,11 +71,25 @@ fn a_picture_shows_who_leads_and_what_moves() {
 fn any_number_of_partitions_share_the_slots_evenly() {
     let partition =
         |id| Partition { id: PartitionId(id), generation: 1, replicas: vec![], leaving: vec![] };
-    let slots = model::RegionMap::even(1, 6).owners().to_vec();
-    let table = Table { partitions: (0..6).map(partition).collect(), slots, ..Table::default() };
+    let regions = model::RegionMap::even(1, 6).regions().clone();
+    let table = Table { partitions: (0..6).map(partition).collect(), regions, ..Table::default() };
     let partitions = assemble(1, &table, &BTreeMap::new()).partitions;
     let slots: Vec<usize> = partitions.iter().map(|partition| partition.slots).collect();
     assert_eq!(slots, [10_923, 10_923, 10_922, 10_923, 10_923, 10_922]);
+    assert!(partitions.iter().all(|partition| partition.keys.is_none()));
+}
+
+#[test]
+fn key_ranges_are_shown_with_their_slots() {
+    let partition =
+        |id| Partition { id: PartitionId(id), generation: 1, replicas: vec![], leaving: vec![] };
+    let (lower, upper) = model::Region::all().split(model::Cut::Key(model::Key(1))).unwrap();
+    let regions = [(PartitionId(0), lower), (PartitionId(1), upper)].into();
+    let table = Table { partitions: (0..2).map(partition).collect(), regions, ..Table::default() };
+    let shown = assemble(1, &table, &BTreeMap::new()).partitions;
+    assert_eq!((shown[0].is_isolated(), shown[1].is_isolated()), (true, false));
+    let keys = Some("0000000000000001-ffffffffffffffff");
+    assert_eq!((shown[1].slots, shown[1].keys.as_deref()), (65_536, keys));
 }
 
 #[test]

@@ -186,16 +186,24 @@ pub(super) fn unevaluated(overview: &Overview) -> Option<String> {
 /// A hint for a cluster that has outgrown its partitions. It is healthy all the same.
 fn few_partitions(overview: &Overview) -> Option<String> {
     let nodes = overview.nodes.iter().filter(|node| node.answers && !node.drains).count();
-    let (partitions, wanted) =
-        (overview.partitions.len(), ingester::Config::default_partitions(nodes));
+    let partitions = overview.partitions.len();
     // Below 1.5 partitions per node, most nodes lead one or none.
-    let is_few = nodes > 1 && 2 * partitions < 3 * nodes;
-    (is_few && (1..wanted as usize).contains(&partitions)).then(|| {
+    let is_few = nodes > 1 && partitions > 0 && 2 * partitions < 3 * nodes;
+    (is_few && !overview.scales).then(|| {
         format!(
-            "hint: {partitions} partitions are too few to balance the load of {nodes} nodes. To get two per node: \
-             varve cluster split --to={wanted}"
+            "hint: {partitions} partitions are too few to balance the load of {nodes} nodes. To split them \
+             automatically: varve cluster enable scaling"
         )
     })
+}
+
+/// What follows, now that the cluster scales.
+pub(super) fn scaling(overview: &Overview) -> String {
+    format!(
+        "the {} partitions are split and balanced by load from now on. The cluster cannot be downgraded, and \
+         standalone gateways, queriers, rulers and compactors of older versions stop working",
+        overview.partitions.len()
+    )
 }
 
 /// Who evaluates rules, now that the cluster does.
@@ -288,8 +296,9 @@ pub(super) fn nodes(nodes: &[NodeOverview]) -> String {
     table(&heads, nodes.iter().map(row))
 }
 
-/// A line for each partition.
+/// A line for each partition, with its region once any has a key range.
 pub(super) fn partitions(partitions: &[PartitionOverview]) -> String {
+    let columns = if partitions.iter().any(|partition| partition.keys.is_some()) { 5 } else { 3 };
     let row = |partition: &PartitionOverview| {
         let replicas = partition.replicas.iter().map(|replica| {
             let word = match replica.state {
@@ -304,9 +313,13 @@ pub(super) fn partitions(partitions: &[PartitionOverview]) -> String {
             format!("{} ({word}{})", replica.node, percent.unwrap_or_default())
         });
         let replicas = replicas.collect::<Vec<_>>().join(", ");
-        vec![partition.partition.to_string(), partition.series.to_string(), replicas]
+        let PartitionOverview { partition: id, series, slots, keys, .. } = partition;
+        let keys = keys.as_deref().unwrap_or(if *slots == 0 { "-" } else { "all" }).to_owned();
+        let mut cells = vec![id.to_string(), series.to_string(), replicas, slots.to_string(), keys];
+        cells.truncate(columns);
+        cells
     };
-    table(&["PARTITION", "SERIES", "NODES"], partitions.iter().map(row))
+    table(&["PARTITION", "SERIES", "NODES", "SLOTS", "KEYS"][..columns], partitions.iter().map(row))
 }
 
 /// A line for each thing that takes a while.

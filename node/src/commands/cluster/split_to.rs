@@ -111,8 +111,13 @@ impl SplitSequence {
             self.running = Some((origin, now.clone()));
             return running(format!("waiting for the split of partition {origin}"));
         }
-        let size = |it: &&PartitionOverview| (it.slots, it.series, Reverse(it.partition));
-        let largest = now.partitions.iter().max_by_key(size).context("there are no partitions")?;
+        // The slots of different key ranges are not comparable.
+        let has_keys = now.partitions.iter().any(|partition| partition.keys.is_some());
+        let size = |it: &&PartitionOverview| {
+            (if has_keys { 0 } else { it.slots }, it.series, Reverse(it.partition))
+        };
+        let candidates = now.partitions.iter().filter(|partition| !partition.is_isolated());
+        let largest = candidates.max_by_key(size).context("there are no partitions")?;
         let id = largest.partition;
         let stopped = || format!("stopped at {partitions} of {target} partitions");
         if largest.is_moving() || !start(id).with_context(stopped)? {
@@ -172,6 +177,13 @@ mod tests {
         assert_eq!(advance(&mut sequence, &three).1, Some(0));
         let done = CommandState::Done("the cluster has 4 partitions".to_owned());
         assert_eq!(advance(&mut sequence, &with(&[(4, 0, None); 4])), (done, None));
+    }
+
+    #[test]
+    fn with_key_ranges_series_decide_and_the_isolated_partition_stays() {
+        let mut now = with(&[(8, 90, None), (8, 10, None), (4, 50, None)]);
+        now.partitions[0].keys = Some("0000000000000000-0000000000000000".to_owned());
+        assert_eq!(advance(&mut to(4), &now).1, Some(2));
     }
 
     #[test]

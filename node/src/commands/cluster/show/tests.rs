@@ -114,10 +114,22 @@ fn a_cluster_with_more_nodes_than_partitions_is_well_and_gets_a_hint() {
     assert_eq!(few_partitions(&overview), None, "a silent node does not count");
     overview.nodes[1].answers = true;
     let text = status(&overview);
-    assert!(text.contains("all is well") && text.ends_with("cluster split --to=4"), "{text}");
+    assert!(text.contains("all is well") && text.ends_with("cluster enable scaling"), "{text}");
     assert!(amiss(&overview).is_empty(), "--wait does not wait for it");
+    assert_eq!(few_partitions(&Overview { scales: true, ..overview.clone() }), None);
     overview.nodes[1].drains = true;
     assert_eq!(few_partitions(&overview), None, "nor does a draining one");
+}
+
+#[test]
+fn regions_are_listed_once_a_partition_has_a_key_range() {
+    let whole = PartitionOverview { slots: 8, ..partition(0, &[(1, ReplicaState::Leads)]) };
+    let part = PartitionOverview { partition: 1, keys: Some("00-7f".to_owned()), ..whole.clone() };
+    expect![[r#"
+        PARTITION  SERIES  NODES  SLOTS  KEYS
+        0          1000    1*     8      all
+        1          1000    1*     8      00-7f"#]]
+    .assert_eq(&partitions(&[whole, part]));
 }
 
 #[test]
