@@ -245,6 +245,11 @@ fn split(now: &Overview, id: u32) -> Result<MetaCommand, Failure> {
             "partition {id} cannot be split while node {node}, which has a replica, does not respond at {address}"
         )));
     }
+    if now.partitions.iter().any(|known| known.partition == id && known.is_isolated()) {
+        return Err(refused(format!(
+            "partition {id} cannot be split: it has no series, only the cluster's records"
+        )));
+    }
     nodes.rotate_left(1);
     Ok(MetaCommand::Split { partition, nodes })
 }
@@ -318,7 +323,7 @@ mod tests {
         let two = MetaCommand::Replicate { replication: 2 };
         assert_eq!(told("set-replication", &[("replicas", "2")]), Ok(two));
         let refused =
-            "enable needs feature=NAME; got \"alerts\", expected one of: scraping, rules, forwarding"
+            "enable needs feature=NAME; got \"alerts\", expected one of: scraping, rules, forwarding, scaling"
                 .to_owned();
         assert_eq!(told("enable", &[("feature", "alerts")]), Err(refused));
     }
