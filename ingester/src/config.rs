@@ -29,7 +29,8 @@ const DEFAULT_PARTITIONS_PER_NODE: u32 = 2;
 /// A single node needs several partitions to use several cores, and to share them with nodes that join later.
 const DEFAULT_PARTITIONS_MIN: u32 = 4;
 
-const DEFAULT_PARTITIONS_MAX: u32 = 2_048;
+/// A metric lives on at least as many partitions as the cluster starts with, because later splits cut by key.
+const DEFAULT_PARTITIONS_MAX: u32 = 6;
 
 /// Settings of the ingester. Sizes are in bytes, times in milliseconds; flags also take `8MiB` and `10s`.
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
@@ -37,7 +38,7 @@ const DEFAULT_PARTITIONS_MAX: u32 = 2_048;
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
     /// Number of partitions in a new cluster, at most 10000; 0 for two per node in `--cluster.peers`, at least 4
-    /// and at most 2048. Has no effect on an existing cluster: use `varve cluster split`.
+    /// and at most 6. Has no effect on an existing cluster, whose partitions are split as it grows.
     #[arg(long = "ingester.partitions", default_value_t = 0)]
     pub partitions: u32,
 
@@ -172,7 +173,7 @@ impl Config {
     /// The most partitions that a cluster can be created with, or split to with `--to`.
     pub const PARTITIONS_MAX: u32 = 10_000;
 
-    /// The number of partitions that suits a cluster of this many nodes.
+    /// The number of partitions that a cluster of this many nodes starts with.
     #[must_use]
     pub fn default_partitions(nodes: usize) -> u32 {
         let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
