@@ -420,9 +420,9 @@ impl SealedChunks {
         window.bytes = proportion(window.bytes, stored.saturating_sub(freed), stored);
     }
 
-    /// Gives each window another size.
-    pub(crate) fn resize_windows(&mut self, size: impl Fn(u64) -> u64) {
-        self.windows.values_mut().for_each(|window| window.bytes = size(window.bytes));
+    /// Gives each window another size, from its hour and its current one.
+    pub(crate) fn resize_windows(&mut self, size: impl Fn(i32, u64) -> u64) {
+        self.windows.iter_mut().for_each(|(hour, it)| it.bytes = size(*hour, it.bytes));
     }
 
     /// Forgets the windows before `hour`.

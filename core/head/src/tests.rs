@@ -13,6 +13,7 @@ mod formats;
 mod forwarding;
 mod fragments;
 mod histogram_runs;
+mod key_cuts;
 mod laws;
 mod limits;
 mod metadata;
@@ -34,7 +35,9 @@ use model::frame::{FrameBuilder, FrameRef, MetadataRecord};
 use model::machine::Machine;
 use model::storage::memory::MemoryState;
 use model::storage::{Column, StateStore};
-use model::{Labels, Matcher, PartitionId, RegionMap, SeriesRef, TenantId, TimeRange, TimestampMs};
+use model::{
+    Cut, Labels, Matcher, PartitionId, Region, SeriesRef, TenantId, TimeRange, TimestampMs,
+};
 use promql::source::{SampleBlock, SampleScan, SampleSource, Selection};
 
 use crate::applied_frame::AppliedFrame;
@@ -59,6 +62,11 @@ impl TestHead {
         let chunks = self.head.state.write().sealed.take_spill(0);
         chunks.into_iter().for_each(|chunks| self.head.spill(&chunks));
     }
+}
+
+/// The slots that stay when the only partition is cut in the middle of its slots, and those that leave.
+fn halves() -> (Region, Region) {
+    Region::all().split(Cut::Slots).unwrap()
 }
 
 /// Compacts what the last checkpoint covers in up to `steps` small steps, and runs `during` inside the last one.

@@ -134,12 +134,29 @@ impl Head {
             ControlFlow::Continue(())
         })?;
         self.store.write(batch)?;
+        // The number of series that stay predicts the size after a cut by slots. Metrics differ too much for that.
+        let is_cut_by_key = self.region().is_some_and(|region| region.has_key_ranges());
+        let measured = is_cut_by_key.then(|| self.measure_window(state_id, hour)).transpose();
         let mut state = self.state.write();
         state.sealed.blocks.change_version(hour);
+        let measured = measured?.map(|bytes| state.sealed.blocks.sealed_bytes(hour, bytes));
         // Another state may have come meanwhile, or other series may have left.
         if self.state_id() == state_id && state.next_foreign_hour() == Some(hour) {
             state.ownership.foreign_from_hour = Some(hour + 1);
+            state.sealed.resize_windows(|of, old| measured.filter(|_| of == hour).unwrap_or(old));
         }
         Ok(())
+    }
+
+    /// The bytes of a window's chunks and blocks in the store.
+    fn measure_window(&self, state_id: u64, hour: i32) -> Result<u64, StorageError> {
+        let [from, to] =
+            [hour, hour + WINDOW_HOURS].map(|hour| ChunkKey::first(hour, 0).encode(state_id));
+        let mut bytes = 0;
+        self.store.scan(Column::Chunks, &from, &to, &mut |key, value| {
+            bytes += (key.len() + value.len()) as u64;
+            ControlFlow::Continue(())
+        })?;
+        Ok(bytes)
     }
 }

@@ -15,6 +15,7 @@ use crate::head::Head;
 use crate::pages::REF_LIMIT;
 use crate::read_cache::RowsVersion;
 use crate::sealed_chunks::{ChunkKey, ChunkOrigin, window_hour};
+use crate::split::ownership::proportion;
 use crate::state::{State, StoreView};
 
 /// How long after its end a window counts as filled. By then, each active series has sealed its last chunk there.
@@ -169,6 +170,13 @@ impl BlockWindows {
         let rows = u128::from(record.block_bytes) * u128::from(replaced);
         let rows = rows.div_ceil(u128::from(record.chunk_bytes.max(1)));
         sealed_bytes - replaced + u64::try_from(rows).unwrap_or(record.block_bytes)
+    }
+
+    /// The inverse of [`Self::stored_bytes`].
+    pub(crate) fn sealed_bytes(&self, hour: i32, stored_bytes: u64) -> u64 {
+        let record = self.windows.get(&hour).map(|window| window.record).unwrap_or_default();
+        let rows = record.block_bytes.min(stored_bytes);
+        stored_bytes - rows + proportion(record.chunk_bytes, rows, record.block_bytes)
     }
 
     /// Records a chunk that was sealed.

@@ -192,7 +192,7 @@ impl State {
         self.forget(series);
         let kept = u64::from(self.counters.series);
         self.counters.samples = proportion(self.counters.samples, kept, before);
-        self.sealed.resize_windows(|bytes| proportion(bytes, kept, before));
+        self.sealed.resize_windows(|_, bytes| proportion(bytes, kept, before));
         self.ownership.foreign_from_hour = Some(i32::MIN);
         self.reuse.note_move();
         self.progress.last_unseen = self.progress.epoch;

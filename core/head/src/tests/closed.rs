@@ -3,9 +3,9 @@
 
 use std::ops::ControlFlow;
 
+use model::Day;
 use model::closed_days::{ClosedSpan, Closing, Receipt};
 use model::series::SeriesRequest;
-use model::{Day, SlotSet};
 use proptest::prelude::{
     Just, Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest,
 };
@@ -431,8 +431,8 @@ fn for_answers_that_were_kept_only_a_latecomer_is_a_change() {
 fn a_partition_that_is_split_closes_nothing() {
     let (mut rig, _) = after_a_day();
     let before = rig.head.closed();
-    let slots = SlotSet::owned(RegionMap::even(1, 1).owners(), PartitionId(0)).halves().1;
-    rig.apply(encode_split(&Split { to: PartitionId(9), replicas: vec![], slots }));
+    let region = halves().1;
+    rig.apply(encode_split(&Split { to: PartitionId(9), replicas: vec![], region }));
     rig.apply(encode_close(BASE_MS + 40 * HOUR_MS));
     assert_eq!(rig.head.closed(), before);
 }

@@ -8,7 +8,7 @@ use model::cardinality::LabelCardinalityQuery;
 use model::closed_days::{ClosedSpan, Closing};
 use model::deletes::{ArchivePurge, Delete, DeleteChange, DeleteList, PurgeCounts};
 use model::series::SeriesRequest;
-use model::{Day, MatchOp, SlotSet};
+use model::{Day, MatchOp};
 
 use super::blocks::{scrapes, write_sealed};
 use super::closed::{first_day_leaves, receive_all_of, ship};
@@ -332,13 +332,13 @@ fn moved_samples_are_kept_until_the_purge_begins() {
 
 #[test]
 fn both_halves_of_a_split_continue_a_purge() {
-    let (lower, upper) = SlotSet::owned(RegionMap::even(1, 1).owners(), PartitionId(0)).halves();
+    let (lower, upper) = halves();
     let mut found = Vec::new();
-    for slots in [lower, upper] {
+    for region in [lower, upper] {
         let mut rig = TestHead::new();
         (0..20).for_each(|i| _ = rig.write(&samples(i, [1, 2])));
         rig.change_deletes(&[addition("i", ".+", minutes(2, 2)), DeleteChange::Purge(1)]);
-        rig.apply(encode_split_end(&SplitEnd { split_entry: 0, epoch: 1, slots }));
+        rig.apply(encode_split_end(&SplitEnd { split_entry: 0, epoch: 1, region }));
         rig.complete_delete(1);
         found.extend((0..20).flat_map(|i| rig.times_of(i)));
     }

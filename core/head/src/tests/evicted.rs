@@ -4,7 +4,7 @@ use model::cardinality::Cardinality;
 use model::closed_days::{ClosedSpan, Closing};
 use model::frame::ExemplarRecord;
 use model::series::SeriesRequest;
-use model::{Day, MatchOp, SlotSet};
+use model::{Day, MatchOp};
 use promql::ast::Grouping;
 use promql::fragment::{Fragment, Selector, Window};
 use promql::grid::Grid;
@@ -183,13 +183,9 @@ fn answers(head: &Arc<Head>, Question { tenant, matchers, range }: &Question) ->
             questions::exemplars(&heads, tenant, std::slice::from_ref(matchers), range)
         ),
         format!("{closed:?}"),
-        format!("{:?}", head.find_misplaced(&own_slots(), 1, 300).unwrap()),
+        format!("{:?}", head.find_misplaced(&halves().0, 1, 300).unwrap()),
         format!("{:?}", [0, 300, 700].map(|series| head.labels(SeriesRef(series)))),
     ]
-}
-
-fn own_slots() -> SlotSet {
-    SlotSet::owned(RegionMap::even(1, 1).owners(), PartitionId(0)).halves().0
 }
 
 fn everything() -> Question {
@@ -249,7 +245,7 @@ impl Replicas {
                 self.apply(encode_split_end(&SplitEnd {
                     split_entry: 0,
                     epoch: 1,
-                    slots: own_slots(),
+                    region: halves().0,
                 }));
             }
             Step::ForgetForeign => _ = self.apply(encode_forget_foreign(400)),

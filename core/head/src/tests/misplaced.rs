@@ -14,15 +14,13 @@ use crate::misplaced::{Release, SeriesCopy, SeriesVersion};
 const HOUR_MS: i64 = 3_600_000;
 
 /// Every slot but that of the series that is numbered so.
-fn all_but(series: usize) -> SlotSet {
-    let misplaced = slot_of(&TenantId::anonymous(), &labels_of(series));
-    let owner = |slot: u16| PartitionId(u32::from(slot == misplaced.0));
-    let owners: Vec<PartitionId> = (0..=u16::MAX).map(owner).collect();
-    SlotSet::owned(&owners, PartitionId(0))
+fn all_but(series: usize) -> Region {
+    let slot = slot_of(&TenantId::anonymous(), &labels_of(series)).0;
+    SlotSet::all().without(&SlotSet::range(slot, slot)).into()
 }
 
 fn misplaced(rig: &TestHead) -> Vec<SeriesRef> {
-    let found = rig.head.find_misplaced(&SlotSet::default(), 0, u32::MAX).unwrap();
+    let found = rig.head.find_misplaced(&Region::default(), 0, u32::MAX).unwrap();
     assert!(found.is_all);
     found.series
 }

@@ -1,7 +1,7 @@
 //! After the receipt of an import, a head is complete only after the newest imported sample.
 
+use model::Day;
 use model::closed_days::{ClosedDays, Receipt};
-use model::{Day, SlotSet};
 use promql::fragment::{Fragment, Selector, Window};
 use promql::grid::Grid;
 
@@ -60,16 +60,16 @@ fn a_partition_that_forgets_its_archive_is_complete_and_keeps_its_late_samples()
 
 #[test]
 fn the_reach_is_in_the_digest_and_in_both_halves_of_a_split() {
-    let (stays, leaves) = SlotSet::owned(RegionMap::even(1, 1).owners(), PartitionId(0)).halves();
-    let split = Split { to: PartitionId(4), replicas: Vec::new(), slots: leaves.clone() };
-    for (partition, slots) in [(PARTITION, stays), (split.to, leaves)] {
+    let (stays, leaves) = halves();
+    let split = Split { to: PartitionId(4), replicas: Vec::new(), region: leaves.clone() };
+    for (partition, region) in [(PARTITION, stays), (split.to, leaves)] {
         let [one, other] = [REACH_MS, REACH_MS + 1].map(|reach_ms| {
             let head = Head::restore(partition, STID, Arc::new(MemoryState::default())).unwrap();
             head.apply(1, &receipt(reach_ms));
             head.apply(2, &encode_split(&split));
             head.apply(
                 3,
-                &encode_split_end(&SplitEnd { split_entry: 2, epoch: 1, slots: slots.clone() }),
+                &encode_split_end(&SplitEnd { split_entry: 2, epoch: 1, region: region.clone() }),
             );
             assert_eq!(complete_since_ms(&head), reach_ms + 1);
             digest(&head)

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use model::SlotSet;
+use model::Key;
 use model::records::{Fence, RecordEvent, RecordRefusal, RecordWrite, owner_key};
 
 use super::*;
@@ -123,9 +123,15 @@ fn a_missing_record_is_noticed_by_the_next_start() {
 
 #[test]
 fn a_split_leaves_the_records_where_they_were() {
+    for cut in [Cut::Slots, Cut::Key(Key(1))] {
+        check_that_records_stay(cut);
+    }
+}
+
+fn check_that_records_stay(cut: Cut) {
     let home = PartitionId(0);
-    let (stays, leaves) = SlotSet::owned(RegionMap::even(1, 1).owners(), home).halves();
-    let split = Split { to: PartitionId(4), replicas: Vec::new(), slots: leaves.clone() };
+    let (stays, leaves) = Region::all().split(cut).unwrap();
+    let split = Split { to: PartitionId(4), replicas: Vec::new(), region: leaves.clone() };
     let store: [Arc<MemoryState>; 2] = Default::default();
     let head = |at: usize, partition| {
         Head::restore(partition, STID, Arc::<MemoryState>::clone(&store[at])).unwrap()
@@ -140,7 +146,7 @@ fn a_split_leaves_the_records_where_they_were() {
     let checkpointed = copy.checkpoint(&mut batch);
     store[1].write(batch).unwrap();
     copy.checkpoint_done(checkpointed);
-    let end = |slots| encode_split_end(&SplitEnd { split_entry: 2, epoch: 1, slots });
+    let end = |region| encode_split_end(&SplitEnd { split_entry: 2, epoch: 1, region });
     origin.apply(3, &end(stays));
     copy.apply(3, &end(leaves));
     assert_eq!((texts(&origin).len(), texts(&copy).len()), (1, 0));

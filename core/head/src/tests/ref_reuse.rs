@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use model::append::RejectReason::{SeriesLimit, UnknownRef};
 use model::machine::ReplicaLocation;
-use model::shard::slot_of;
-use model::{Day, MatchOp, SlotSet};
+use model::shard::position_of;
+use model::{Day, MatchOp};
 
 use super::closed::receive_all_of;
 use super::*;
@@ -252,17 +252,17 @@ fn reuses_archived_refs(is_compacted: bool) {
 
 #[test]
 fn after_a_split_reuse_waits_for_the_chunks_of_moved_series_once() {
-    let (stays, leaves) = SlotSet::owned(RegionMap::even(1, 1).owners(), PartitionId(0)).halves();
-    let is_leaving = |id: &u32| leaves.contains(slot_of(&TenantId::anonymous(), &series(*id)));
+    let (stays, leaves) = halves();
+    let is_leaving = |id: &u32| leaves.contains(position_of(&TenantId::anonymous(), &series(*id)));
     let leaving: BTreeSet<u32> = (0..).filter(is_leaving).take(256).collect();
     let staying: Vec<u32> = (0..).filter(|id| !is_leaving(id)).take(257).collect();
     let (mut rig, mut sender) = (TestHead::new(), Sender::new(PARTITION, 1));
     sender.write(&mut rig, leaving, BASE_MS);
     rig.apply(encode_seal_pages(&[0]));
     let replicas = vec![ReplicaLocation { id: 9, node: 1 }];
-    rig.apply(encode_split(&Split { to: PartitionId(4), replicas, slots: leaves.clone() }));
+    rig.apply(encode_split(&Split { to: PartitionId(4), replicas, region: leaves.clone() }));
     let split_entry = rig.head.ownership().split_entry();
-    rig.apply(encode_split_end(&SplitEnd { split_entry, epoch: 5, slots: stays }));
+    rig.apply(encode_split_end(&SplitEnd { split_entry, epoch: 5, region: stays }));
     rig.apply(encode_forget_foreign(256));
     sender.fence(&mut rig);
     rig.checkpoint();

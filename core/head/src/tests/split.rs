@@ -2,10 +2,10 @@
 
 use std::ops::ControlFlow;
 
-use model::SlotSet;
+use model::Key;
 use model::append::RejectReason;
 use model::machine::{GroupId, ReplicaLocation};
-use model::shard::slot_of;
+use model::shard::position_of;
 
 use super::blocks::{scrapes, stored_bytes, write_sealed};
 use super::*;
@@ -13,27 +13,34 @@ use crate::split::{Split, SplitEnd};
 
 const NEW: PartitionId = PartitionId(4);
 
-/// The slots that stay, and those that leave.
-fn halves() -> (SlotSet, SlotSet) {
-    SlotSet::owned(RegionMap::even(1, 1).owners(), PartitionId(0)).halves()
+/// One by slots, and one by key that leaves 50 of the first hundred [`series`] on each side.
+fn cuts() -> [Cut; 2] {
+    let mut keys = [0, 1].map(|i| Key::of(&TenantId::anonymous(), series(i).metric_name()));
+    keys.sort_unstable();
+    [Cut::Slots, Cut::Key(keys[1])]
 }
 
-fn split() -> Split {
-    Split { to: NEW, replicas: vec![ReplicaLocation { id: 9, node: 1 }], slots: halves().1 }
+/// The region that stays, and the one that leaves.
+fn parts(cut: Cut) -> (Region, Region) {
+    Region::all().split(cut).unwrap()
 }
 
-/// The command that leaves `rig` with `slots`.
-fn keep(rig: &TestHead, epoch: u64, slots: SlotSet) -> Vec<u8> {
+fn split(cut: Cut) -> Split {
+    Split { to: NEW, replicas: vec![ReplicaLocation { id: 9, node: 1 }], region: parts(cut).1 }
+}
+
+/// The command that leaves `rig` with `region`.
+fn keep(rig: &TestHead, epoch: u64, region: Region) -> Vec<u8> {
     let split_entry = rig.head.ownership().split_entry();
-    encode_split_end(&SplitEnd { split_entry, epoch, slots })
+    encode_split_end(&SplitEnd { split_entry, epoch, region })
 }
 
 fn series(i: i64) -> Labels {
-    labels(&[("__name__", "up"), ("i", &i.to_string())])
+    labels(&[("__name__", if i % 2 == 0 { "up" } else { "down" }), ("i", &i.to_string())])
 }
 
-fn leaves(labels: &Labels) -> bool {
-    halves().1.contains(slot_of(&TenantId::anonymous(), labels))
+fn leaves(cut: Cut, labels: &Labels) -> bool {
+    parts(cut).1.contains(position_of(&TenantId::anonymous(), labels))
 }
 
 /// Each series with one sample, of which some are late.
@@ -50,20 +57,24 @@ fn rig() -> TestHead {
     rig
 }
 
-fn expected(rig: &TestHead, leaves_too: bool) -> SamplesBySeries {
+fn expected(rig: &TestHead, cut: Cut, leaves_too: bool) -> SamplesBySeries {
     let mut all = rig.read(&[], TimeRange::ALL);
-    all.retain(|labels, _| leaves(labels) == leaves_too);
+    all.retain(|labels, _| leaves(cut, labels) == leaves_too);
     assert!((30..70).contains(&all.len()), "{}", all.len());
     all
 }
 
 #[test]
-fn nothing_is_written_to_slots_that_leave_and_all_of_it_is_read() {
+fn nothing_is_written_to_a_region_that_leaves_and_all_of_it_is_read() {
+    cuts().into_iter().for_each(check_writes_and_reads);
+}
+
+fn check_writes_and_reads(cut: Cut) {
     let mut rig = rig();
     let before = rig.read(&[], TimeRange::ALL);
-    rig.apply(encode_split(&split()));
+    rig.apply(encode_split(&split(cut)));
     let one = |leaving: bool, known: bool| {
-        let of = |i: &i64| leaves(&series(*i)) == leaving;
+        let of = |i: &i64| leaves(cut, &series(*i)) == leaving;
         let i = if known { 0..100 } else { 100..200 }.find(of).unwrap();
         (series(i), BASE_MS + 40, 8)
     };
@@ -74,27 +85,27 @@ fn nothing_is_written_to_slots_that_leave_and_all_of_it_is_read() {
     assert_eq!(rig.read(&[], TimeRange::ALL), before, "a frame is applied whole or not at all");
     assert_eq!(rig.write_known(&[one(false, true), one(false, false)]).accepted, 2);
     // It was all for nothing: the partition stays whole.
-    let all = SlotSet::owned(RegionMap::even(1, 1).owners(), PartitionId(0));
-    let outdated = encode_split_end(&SplitEnd { split_entry: 1, epoch: 0, slots: all.clone() });
+    let all = Region::all();
+    let outdated = encode_split_end(&SplitEnd { split_entry: 1, epoch: 0, region: all.clone() });
     rig.apply(outdated);
     assert!(rig.write_known(&[one(true, true)]).is_elsewhere, "it was for an earlier split");
     rig.apply(keep(&rig, 0, all));
     assert_eq!(rig.write_known(&[one(true, true)]).accepted, 1);
     // It is split again before it has looked for what it may forget.
     let before = rig.read(&[], TimeRange::ALL);
-    rig.apply(encode_split(&split()));
+    rig.apply(encode_split(&split(cut)));
     assert_eq!(rig.read(&[], TimeRange::ALL), before);
 }
 
 #[test]
-fn what_is_kept_are_the_series_of_the_slots_also_after_a_restart() {
-    for is_stored in [false, true] {
+fn what_is_kept_are_the_series_of_the_region_also_after_a_restart() {
+    for (cut, is_stored) in cuts().into_iter().flat_map(|cut| [(cut, false), (cut, true)]) {
         let mut rig = rig();
         rig.checkpoint();
-        let kept = expected(&rig, false);
+        let kept = expected(&rig, cut, false);
         let version = rig.head.read().counters.applied;
-        rig.apply(encode_split(&split()));
-        rig.apply(keep(&rig, 5, halves().0));
+        rig.apply(encode_split(&split(cut)));
+        rig.apply(keep(&rig, 5, parts(cut).0));
         assert_eq!(rig.read(&[], TimeRange::ALL), kept);
         let state = rig.head.read();
         assert_eq!(
@@ -105,7 +116,7 @@ fn what_is_kept_are_the_series_of_the_slots_also_after_a_restart() {
         let unchanged = state.unchanged_before(&TenantId::anonymous(), BASE_MS, version);
         assert_eq!(unchanged, TimestampMs::MIN, "answers that were kept have other series");
         drop(state);
-        let leaving = (0..100).map(series).find(leaves).unwrap();
+        let leaving = (0..100).map(series).find(|labels| leaves(cut, labels)).unwrap();
         let late = [(leaving, BASE_MS + 50, 1)];
         assert!(rig.write_known(&late).is_elsewhere);
         rig.apply(encode_forget_foreign(1));
@@ -126,6 +137,10 @@ fn what_is_kept_are_the_series_of_the_slots_also_after_a_restart() {
 
 #[test]
 fn what_series_have_left_on_disk_is_swept_once_a_checkpoint_says_that_they_are_gone() {
+    cuts().into_iter().for_each(check_sweep);
+}
+
+fn check_sweep(cut: Cut) {
     const WINDOW_MS: i64 = 2 * 3_600_000;
     let mut rig = rig();
     for window in 1..4 {
@@ -141,8 +156,8 @@ fn what_series_have_left_on_disk_is_swept_once_a_checkpoint_says_that_they_are_g
         rig.store.scan(Column::Chunks, &[0], &[u8::MAX], visit).unwrap();
         series
     };
-    let (kept, all) = (expected(&rig, false), stored(&rig).len());
-    rig.apply(keep(&rig, 5, halves().0));
+    let (kept, all) = (expected(&rig, cut, false), stored(&rig).len());
+    rig.apply(keep(&rig, 5, parts(cut).0));
     rig.apply(encode_forget_foreign(1));
     assert!(rig.head.unseen_chunks().is_none(), "a replay would look at it");
     let before = digest(&rig.head);
@@ -162,12 +177,13 @@ fn what_series_have_left_on_disk_is_swept_once_a_checkpoint_says_that_they_are_g
 
 #[test]
 fn blocks_of_series_that_have_left_are_swept() {
+    let cut = Cut::Slots;
     for is_compacted_first in [true, false] {
         let mut rig = TestHead::new();
         write_sealed(&mut rig, &scrapes(0..100, 0..50));
         rig.compact_windows(|_| is_compacted_first);
-        let (kept, before) = (expected(&rig, false), stored_bytes(&rig));
-        rig.apply(keep(&rig, 5, halves().0));
+        let (kept, before) = (expected(&rig, cut, false), stored_bytes(&rig));
+        rig.apply(keep(&rig, 5, parts(cut).0));
         rig.apply(encode_forget_foreign(1));
         rig.compact();
         while rig.head.unseen_chunks().is_some() {
@@ -182,11 +198,15 @@ fn blocks_of_series_that_have_left_are_swept() {
 
 #[test]
 fn a_copy_has_all_of_the_partition_at_the_split_and_becomes_the_other_half() {
+    cuts().into_iter().for_each(check_copy);
+}
+
+fn check_copy(cut: Cut) {
     let mut rig = rig();
-    let expected = expected(&rig, true);
+    let expected = expected(&rig, cut, true);
     let store: Arc<MemoryState> = Arc::default();
     let copy = Head::restore(NEW, STID, Arc::<MemoryState>::clone(&store)).unwrap();
-    rig.apply(encode_split(&split()));
+    rig.apply(encode_split(&split(cut)));
     let group = |replica| GroupId { partition: PARTITION.0, replica };
     for (index, command) in &rig.log {
         assert!(!copy.has_all_of(group(9)));
@@ -200,7 +220,7 @@ fn a_copy_has_all_of_the_partition_at_the_split_and_becomes_the_other_half() {
     let copy = Head::restore(NEW, STID, store).unwrap();
     assert!(copy.has_all_of(group(9)), "a restart changes nothing");
     let (last, _) = rig.log.last().unwrap();
-    copy.apply(last + 2, &keep(&rig, 1, halves().1));
+    copy.apply(last + 2, &keep(&rig, 1, parts(cut).1));
     assert_eq!(read(&copy, &[], TimeRange::ALL), expected);
     assert!(!copy.is_copy() && !copy.has_all_of(group(9)));
 }
