@@ -58,7 +58,7 @@ pub struct Config {
     #[arg(long = "ingester.write-timeout-ms", value_parser = parse_ms, default_value_t = 10_000)]
     pub write_timeout_ms: u64,
 
-    /// Maximum number of series per tenant, divided evenly among the partitions; samples of further series
+    /// Maximum number of series per tenant, divided among the partitions of each key range; samples of further series
     /// get 400. 0 for no limit.
     #[arg(long = "limits.series-max", default_value_t = 0)]
     pub series_max: u32,
@@ -137,7 +137,7 @@ pub struct Config {
     #[arg(long = "storage.remote.log-bytes-max", value_parser = parse_bytes::<u64>, default_value_t = 4 << 30)]
     pub forward_log_bytes: u64,
 
-    /// Maximum number of exemplars per tenant, divided evenly among the partitions; the oldest are deleted
+    /// Maximum number of exemplars per tenant, divided among the partitions of each key range; the oldest are deleted
     /// first. 0 keeps none.
     #[arg(long = "storage.exemplars.max-exemplars", default_value_t = 100_000)]
     pub exemplars_max: u32,
