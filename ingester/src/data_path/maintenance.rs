@@ -222,7 +222,8 @@ impl Retention {
     fn needs_cut(&self, local: &LocalPartition, cut_ms: i64) -> bool {
         let head = local.group.machine();
         let stats = head.stats();
-        if !local.group.leads() || stats.samples == 0 {
+        // After giving away all its series, a partition still has windows, which would look like a gap in the samples.
+        if !local.group.leads() || (stats.samples == 0 && head.window_bytes().is_empty()) {
             self.led.lock().remove(&local.id);
             return false;
         }
