@@ -73,12 +73,19 @@ impl NodeService {
 
     /// A caller with older routes may lack a partition that has taken over some of the series.
     fn check_epoch(&self, epoch: u64) -> Result<(), NodeError> {
-        let newest = self.node.routes.current().regions.epoch();
+        let routes = self.node.routes.current();
+        let newest = routes.regions.epoch();
         if epoch >= newest {
             return Ok(());
         }
+        // Older versions cannot read such routes, and pass this text on to their clients.
+        let remedy = if routes.regions.has_key_ranges() {
+            "please retry; if this persists, upgrade the gateway, querier or ruler: the cluster has enabled scaling"
+        } else {
+            "please retry"
+        };
         let text =
-            format!("the request used routing epoch {epoch}, this node has {newest}; please retry");
+            format!("the request used routing epoch {epoch}, this node has {newest}; {remedy}");
         let failure = Failure::new(FailureKind::Unavailable, "err-varve-stale-routes", text);
         Err(NodeError::StaleRoutes { failure, epoch: newest })
     }
