@@ -1397,7 +1397,7 @@ paths:
       - name: feature
         in: query
         description: "Required for `enable`."
-        schema: { type: string, enum: [scraping, rules, forwarding] }
+        schema: { type: string, enum: [scraping, rules, forwarding, scaling] }
     post:
       tags: [Cluster]
       summary: Change the cluster
@@ -2330,6 +2330,7 @@ components:
         node: { type: integer, description: The node that responded. }
         level: { type: integer, description: The feature level that all nodes support. }
         replication_factor: { type: integer }
+        scales: { type: boolean, description: Whether partitions are split and balanced automatically. }
         nodes: { type: array, items: { $ref: "#/components/schemas/Node" } }
         partitions: { type: array, items: { $ref: "#/components/schemas/Partition" } }
         archive: { $ref: "#/components/schemas/ClusterArchive" }
@@ -2364,6 +2365,7 @@ components:
         partition: { type: integer }
         series: { type: integer }
         slots: { type: integer, description: The number of hash slots that the partition owns. }
+        keys: { type: string, description: "The first and last key for which it owns these slots, in hexadecimal. Absent for all keys." }
         made_from: { type: integer, description: "The source partition, during a split." }
         closed_before_ms: { type: integer, description: "Older samples are archived, or about to be." }
         left_ms: { type: integer, description: The end of the newest archived day. }
