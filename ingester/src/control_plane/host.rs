@@ -2,6 +2,7 @@
 //! the table says. [`repair`] is what happens when one of them fails, and [`revival`] when that of the meta group does.
 
 mod closing;
+mod exemplars;
 mod openings;
 mod repair;
 mod revival;
@@ -15,8 +16,8 @@ use consensus::{ElectionTimeout, Group, GroupError, GroupId, Storage};
 use futures::future::join_all;
 use head::Head;
 use head::command::encode_limits;
-use model::PartitionId;
 use model::storage::StorageError;
+use model::{PartitionId, Region};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -140,9 +141,11 @@ impl Host {
     /// # Errors
     /// When one cannot be told; all others have been.
     pub(crate) async fn limit_exemplars(&self, table: &Table) -> Result<(), GroupError> {
-        let count = u32::try_from(table.partitions.len()).unwrap_or(u32::MAX).max(1);
-        let share = self.config.exemplars_max.div_ceil(count);
+        let (exemplars_max, count) = (self.config.exemplars_max, table.partitions.len());
+        let has_key_ranges = table.regions.values().any(Region::has_key_ranges);
         let told = self.partitions.all().into_iter().map(|local| async move {
+            let region = has_key_ranges.then(|| table.region_of(local.id));
+            let share = exemplars::share(exemplars_max, count, region.as_ref());
             let known = local.group.machine().exemplars_max();
             if known != share && local.group.leads() {
                 local.group.execute(encode_limits(share).into()).await?;
