@@ -132,6 +132,7 @@ impl Merger<'_> {
                 let tenants = committed.map(|(tenant, _)| tenant.clone()).collect();
                 let inherited =
                     Inherited { archive: &self.resources.archive, history: merge.history };
+                let next = FinishedMerge::after(merge.history.newest());
                 let finished = FinishedMerge {
                     number: merge.plan.number,
                     day,
@@ -141,7 +142,8 @@ impl Merger<'_> {
                     tables: merge.history.tables_after(&self.resources.archive, tenants).await?,
                     recovered: merge.plan.recovered.clone(),
                     reach_ms: inherited.reach_ms(merge.plan, &merge.objects),
-                    ..FinishedMerge::after(merge.history.newest())
+                    has_key_ranges: next.has_key_ranges || merge.plan.has_key_ranges(),
+                    ..next
                 };
                 return Ok(self.finish(finished).await?);
             }

@@ -10,8 +10,7 @@ use head::command::{encode_close, encode_receipt};
 use head::testing::{TestHead, frames};
 use model::frame::{FrameBuilder, FrameRef};
 use model::histogram::ResetHint;
-use model::shard::SLOT_COUNT;
-use model::{Day, Histogram, Labels, PartitionId, SlotSet, TenantId, TimestampMs};
+use model::{Day, Histogram, Labels, PartitionId, Region, RegionMap, TenantId, TimestampMs};
 
 /// A value as it was sent, to the bit.
 #[derive(Debug, Clone)]
@@ -40,7 +39,7 @@ pub(super) struct Partition {
     pub(super) head: TestHead,
     pub(super) log: PartitionLog,
     pub(super) deletes_version: u64,
-    slots: SlotSet,
+    pub(super) region: Region,
 }
 
 impl Sent {
@@ -77,10 +76,8 @@ impl Partition {
     /// The one of `partitions` with this number.
     pub(super) fn new(number: u32, partitions: usize) -> Self {
         let log = PartitionLog { partition: PartitionId(number), generation: 1 };
-        let owner = |slot| PartitionId(u32::try_from(slot * partitions / SLOT_COUNT).unwrap());
-        let owners: Vec<PartitionId> = (0..SLOT_COUNT).map(owner).collect();
-        let slots = SlotSet::owned(&owners, log.partition);
-        Self { head: TestHead::new(), log, deletes_version: 0, slots }
+        let region = RegionMap::even(1, u32::try_from(partitions).unwrap()).region(log.partition);
+        Self { head: TestHead::new(), log, deletes_version: 0, region }
     }
 
     /// Stores samples in one frame each.
@@ -117,7 +114,7 @@ impl Partition {
         let closed = self.head.head.closed();
         let sent = inbox.list().await.unwrap();
         let sent: Vec<_> = sent.into_iter().map(|object| object.shipment).collect();
-        let due = shipments_due(self.log, &closed.days, &self.slots, archived, &sent);
+        let due = shipments_due(self.log, &closed.days, &self.region, archived, &sent);
         let mut objects = Vec::new();
         for shipment in due {
             let (day, span) = (shipment.day, shipment.span);

@@ -5,7 +5,7 @@ use archive::copies::{ArchivedClosings, CopyBuffer, RecoveryCopies};
 use archive::inbox::ShippedSeries;
 use archive::restore::{RestoreLosses, RestoreSurvey, first_generation};
 use model::closed_days::ClosedDays;
-use model::{Failure, SlotSet, TimeRange};
+use model::{Cut, Failure, Key, Region, TimeRange};
 
 use super::deletes::{erase, hide, interrupted, purge, without_history};
 use super::*;
@@ -46,8 +46,8 @@ async fn copy(store: &TestStore, lineage: u32, hours: &[i64]) -> Path {
     let mut plan = copies.prepare(log).await.unwrap().plan(
         log,
         1,
-        SlotSet::all(),
-        &SlotSet::default(),
+        Region::all(),
+        &Region::default(),
         &nothing,
     );
     let path = buffer.encode(&copies, &plan, range).unwrap().remove(0).finish().await.unwrap().path;
@@ -180,6 +180,20 @@ async fn samples_in_the_future_are_merged_without_raising_the_reach() {
     assert_has(&store, &[1, 3, 5, 25]).await;
     let day = Day(DAY.0 + 10);
     assert_eq!(read(&store, day).await, expected(&at_hours(&[241]), day));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_with_other_regions_restores_shipments_with_key_ranges() {
+    let store = TestStore::default();
+    claim(&store).await;
+    let mut lost = partition(0, &[1, 3]);
+    lost.region = Region::all().split(Cut::Key(Key(1))).unwrap().1;
+    lost.ship(&archive(&store).inbox, BASE_MS + 4 * HOUR_MS, DAY.previous()).await;
+    restore(&store).await.unwrap();
+    assert!(merge_all(&store).await.last().unwrap().has_key_ranges);
+    partition(1, &[25, 27]).ship(&archive(&store).inbox, BASE_MS + 50 * HOUR_MS, Day::NONE).await;
+    assert_eq!(merge_all(&store).await.last().unwrap().archived, NEXT_DAY);
+    assert_has(&store, &[1, 3, 25, 27]).await;
 }
 
 #[tokio::test(start_paused = true)]

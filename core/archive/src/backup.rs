@@ -42,6 +42,7 @@ use self::manifest::{Entry, Manifest};
 pub use self::run::{BackupRun, BackupSource, BackupSummary};
 use crate::copy::{ArchiveCopy, checksum};
 use crate::error::ArchiveError;
+use crate::format::{DELETES_FORMAT, KEY_RANGES_FORMAT};
 use crate::merges::Merges;
 use crate::store::ArchiveStore;
 
@@ -296,7 +297,10 @@ impl Backup {
             copy.copy_as(&owner, bytes, &owner).await?;
         }
         if self.manifest.objects.iter().any(|entry| top(&entry.path) == crate::deletes::LISTS) {
-            to.raise_format().await?;
+            to.raise_format(DELETES_FORMAT).await?;
+        }
+        if self.manifest.has_key_ranges() {
+            to.raise_format(KEY_RANGES_FORMAT).await?;
         }
         Ok(damaged)
     }

@@ -84,7 +84,7 @@ impl CopiedDay {
             day: self.day,
             span: ClosedSpan { from: Closing::NONE, to: Closing::NONE },
             nothing_since: self.day.previous(),
-            slots: self.slots.clone(),
+            region: self.region.clone(),
         }
     }
 }

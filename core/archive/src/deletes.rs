@@ -23,7 +23,6 @@ use object_store::{Error as StoreError, ObjectMeta, PutMode};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use uuid::Uuid;
 
 pub use self::purges::{EraseRequest, PurgeReport, PurgeStep, ReplacedFiles};
 use crate::error::ArchiveError;
@@ -145,7 +144,7 @@ impl ArchiveDeletes {
         if list.version == 0 {
             return Ok(());
         }
-        Box::pin(self.raise_format()).await?;
+        Box::pin(self.store.allow_deletes()).await?;
         // If the archive was replaced by an older copy, running readers wait for a higher number than it has.
         let (known, uncached) = (self.known.lock().clone(), Self::new(self.store.clone()));
         let number_min = known.number + u64::from(list.version > known.list.version);
@@ -157,17 +156,6 @@ impl ArchiveDeletes {
             }
             self.write(&path_of(newest.number + 1), &text, PutMode::Create).await?;
         }
-    }
-
-    async fn raise_format(&self) -> Result<(), Failure> {
-        let Some(lineage) = self.store.raise_format().await? else { return Ok(()) };
-        // That write may have replaced the one of a concurrent restore.
-        let newest = Merges::new(self.store.clone()).newest().await?.unwrap_or_default();
-        let owner = newest.owner.and_then(|owner| Uuid::parse_str(&owner).ok());
-        if let Some(owner) = owner.filter(|_| newest.lineage > lineage && newest.is_restoring) {
-            self.store.replace_owner(owner, newest.lineage).await?;
-        }
-        Ok(())
     }
 
     /// Reads all lists and all records of purges.

@@ -4,7 +4,7 @@
 //!  partition's log    close ──────────────── close ────────────────────────────── receipt ─► a day leaves
 //!  its leader           └► shipment ─► inbox   └► shipment ─► inbox                  ▲
 //!  compactor                                           └───────┴► merge N ─► days ───┘
-//!  querier            asks all partitions first, and the archive after them
+//!  querier            asks the partitions first, and the archive after them
 //! ```
 //!
 //! **One rule carries all others: a partition keeps a sample until it has a receipt for it, and until then it is
@@ -13,8 +13,8 @@
 //! began anew still has, and what a split has copied, goes the same way.
 //!
 //! **A partition says for which days it has everything**: those after the newest one that has left. If it is asked for
-//! more, the querier reads the archive as well, and only after all partitions have answered. Whatever one of them had
-//! given up by then, the archive had before.
+//! more, the querier reads the archive as well, and only after the partitions have answered. Whatever one of them had
+//! given up by then, the archive had before. Each speaks for its own region, so a query asks only those that can have its series.
 //!
 //! **Imports and restores bypass the partitions.** Their merges raise [`FinishedMerge::reach_ms`], and a partition with
 //! that receipt has everything only after the reach (`docs/internals/decisions/recovery.md`).

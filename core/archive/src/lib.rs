@@ -52,6 +52,7 @@ pub mod delta;
 pub mod digest;
 mod error;
 mod failure;
+mod format;
 pub mod gaps;
 pub mod hand_over;
 pub mod imports;

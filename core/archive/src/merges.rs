@@ -35,6 +35,7 @@ use self::record::Record;
 use crate::as_text;
 use crate::deletes::PurgeStep;
 use crate::error::ArchiveError;
+use crate::format::names_key_range;
 use crate::hand_over::{FinishedMerge, PartitionLog};
 use crate::store::{self, ArchiveStore};
 
@@ -120,6 +121,12 @@ impl MergePlan {
     #[must_use]
     pub fn takes_samples(&self) -> bool {
         !(self.inputs.is_empty() && self.imports.is_empty() && self.recovered.is_empty())
+    }
+
+    /// Whether it takes an object with a key range.
+    #[must_use]
+    pub fn has_key_ranges(&self) -> bool {
+        self.inputs.iter().map(|input| &input.path).chain(&self.recovered).any(names_key_range)
     }
 }
 

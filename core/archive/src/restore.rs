@@ -50,7 +50,7 @@ pub struct RestoreSurvey {
     pub newest: FinishedMerge,
     /// When that cluster last wrote samples or a claim, by the store's clock.
     pub written_ms: Option<TimestampMs>,
-    /// Everything that was acknowledged by then has a recovery copy. `None` if some slot has none.
+    /// Everything that was acknowledged by then has a recovery copy. `None` if some position has none.
     pub copied_until_ms: Option<TimestampMs>,
     /// The times of each object that is left to merge.
     unmerged: Vec<TimeRange>,
@@ -113,6 +113,7 @@ impl RestoreSurvey {
         missing.extend(losses::uncopied(&copies, coverage.uncovered, newest.lineage));
         missing
             .extend(losses::missing_shipments(&merges, &newest, &inbox, &copies.manifests).await?);
+        let mut missing: Vec<_> = missing.into_iter().flat_map(CopyGap::into_parts).collect();
         let mut recorded = RestoreLosses::new(store.clone()).recorded().await?;
         recorded.retain(|loss| !missing.contains(loss));
         missing.extend(recorded);

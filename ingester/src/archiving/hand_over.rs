@@ -41,8 +41,7 @@ use chassis::{Backoff, jitter};
 use cluster_archive::ArchiveWriter as _;
 use head::command::{encode_close, encode_receipt};
 use model::closed_days::{ClosedDays, Closing};
-use model::shard::SLOT_COUNT;
-use model::{Day, SlotSet, TimestampMs};
+use model::{Day, Region, TimestampMs};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
@@ -348,6 +347,7 @@ impl HandOver {
             if left_out.contains(&local.id) {
                 continue;
             }
+            self.store.allow_region(&shipment.region).await?;
             match ship(archiver, &local, view, &self.inbox, shipment).await {
                 Ok(Some(object)) => {
                     self.status.shipped(object.bytes);
@@ -432,17 +432,17 @@ impl HandOver {
             return Vec::new();
         }
         let routes = archiver.node.routes.current();
-        let table = SlotSet::owned(routes.regions.owners(), local.id);
-        if table.count() == 0 {
+        let table = routes.regions.region(local.id);
+        if table.is_empty() {
             // It has just been split off, and the table does not know it yet.
             return Vec::new();
         }
-        let slots = match planted::has(Bug::ShipsForAllSlots) {
-            true => SlotSet::owned(&vec![local.id; SLOT_COUNT], local.id),
-            false => closed.slots.unwrap_or(table),
+        let region = match planted::has(Bug::ShipsForAllSlots) {
+            true => Region::all(),
+            false => closed.region.unwrap_or(table),
         };
         let inbox = self.state.shipments_of(view.log, closed.days.merge());
-        let due = shipments_due(view.log, &closed.days, &slots, self.state.archived(), &inbox);
+        let due = shipments_due(view.log, &closed.days, &region, self.state.archived(), &inbox);
         let is_ready = |it: &Shipment| !self.is_local || it.span.to.is_past(it.day);
         due.into_iter().filter(is_ready).map(|shipment| (local.clone(), view, shipment)).collect()
     }

@@ -12,6 +12,7 @@ use super::{FOLDER, incomplete, list, top};
 use crate::as_text;
 use crate::deletes::LISTS;
 use crate::error::ArchiveError;
+use crate::format::names_key_range;
 use crate::raw::FileTail;
 use crate::store::ArchiveStore;
 use crate::{checksum, sealed_json};
@@ -21,7 +22,9 @@ const FIRST_FORMAT: u32 = 1;
 /// Versions that would restore deleted samples reject this format.
 const DELETES_FORMAT: u32 = 2;
 /// Versions whose runs would delete all other generations reject this format.
-const FORMAT: u32 = 3;
+const GENERATIONS_FORMAT: u32 = 3;
+/// Versions that would restore without the objects that have key ranges reject this format.
+const FORMAT: u32 = 4;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Manifest {
@@ -91,6 +94,10 @@ impl Manifest {
         self.cluster.is_some()
     }
 
+    pub(super) fn has_key_ranges(&self) -> bool {
+        self.objects.iter().any(|entry| names_key_range(&entry.path))
+    }
+
     /// Whether it lists the stored object that `entry` names.
     pub(super) fn shares(&self, entry: &Entry) -> bool {
         self.get(&entry.path).is_some_and(|own| own.stored_as == entry.stored_as)
@@ -118,7 +125,8 @@ impl Manifest {
         let checksum = checksum::UNSEALED.to_owned();
         let has_deletes = self.objects.iter().any(|entry| top(&entry.path) == LISTS);
         let format = match self.cluster {
-            Some(_) => FORMAT,
+            _ if self.has_key_ranges() => FORMAT,
+            Some(_) => GENERATIONS_FORMAT,
             None if has_deletes => DELETES_FORMAT,
             None => FIRST_FORMAT,
         };

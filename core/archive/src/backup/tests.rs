@@ -319,7 +319,18 @@ async fn a_backup_has_the_deletes_of_the_archive_or_the_newest_staged_ones() {
         let backup = open(&to).await;
         assert!(backup.manifest.encode().unwrap().starts_with(b"{\"format\":3,"));
         backup.copy_to(&restored).await.unwrap();
-        assert_eq!(restored.raise_format().await.unwrap(), None);
+        assert_eq!(restored.raise_format(2).await.unwrap(), None);
         assert_eq!(ArchiveDeletes::new(restored).newest().await.unwrap().version, 5);
+    }
+}
+
+#[test]
+fn older_versions_reject_a_backup_with_key_ranges() {
+    for (region, format) in [("0-9", 3), ("0-9k0000000000000000-00000000000000ff", 4)] {
+        let path = Path::from(format!("unrestored/v1_0_1_{region}"));
+        let objects = vec![Entry { path, ..Entry::default() }];
+        let manifest = Manifest { cluster: Some(String::new()), objects, ..Manifest::default() };
+        let start = format!("{{\"format\":{format},");
+        assert!(manifest.encode().unwrap().starts_with(start.as_bytes()), "{region}");
     }
 }

@@ -139,7 +139,7 @@ impl CopyBuffer {
                 oldest_ms: range.start_ms.max(bounds.start_ms).max(day.previous().end_ms() + 1),
                 newest_ms: range.end_ms.min(bounds.end_ms).min(day.end_ms()),
                 taken_ms: manifest.taken_ms,
-                slots: manifest.slots.clone(),
+                region: manifest.region.clone(),
             };
             if copy.oldest_ms > copy.newest_ms {
                 continue;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::closed_days::{ClosedSpan, Closing};
-use model::{Day, PartitionId, SlotSet, TimestampMs};
+use model::{Day, PartitionId, Region, TimestampMs};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,10 @@ use crate::error::ArchiveError;
 use crate::hand_over::PartitionLog;
 use crate::{checksum, sealed_json};
 
-const FORMAT: u32 = 1;
+/// The format without key ranges.
+const FIRST_FORMAT: u32 = 1;
+/// Versions that would take a key range for damage, and restore without its objects, reject this format.
+const FORMAT: u32 = 2;
 
 /// How far a partition is copied, and by which objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,8 +30,8 @@ pub struct CopyManifest {
     pub taken_ms: i64,
     /// The configured time between two copies.
     pub interval_ms: u64,
-    /// The slots for which that holds.
-    pub slots: SlotSet,
+    /// The region for which that holds.
+    pub region: Region,
     /// The partition's newest timestamp at the entry.
     pub newest_ms: TimestampMs,
     /// The first and last instant of each window in which the leader could not read some samples.
@@ -52,7 +55,8 @@ struct Object {
     entry: u64,
     taken_ms: i64,
     interval_ms: u64,
-    slots: String,
+    #[serde(rename = "slots")]
+    region: String,
     newest_ms: i64,
     unreadable: BTreeSet<(i64, i64)>,
     merge: u64,
@@ -73,7 +77,7 @@ impl CopyManifest {
             entry: 0,
             taken_ms: 0,
             interval_ms: 0,
-            slots: SlotSet::default(),
+            region: Region::default(),
             newest_ms: TimestampMs::MIN,
             unreadable: BTreeSet::new(),
             merge: 0,
@@ -102,14 +106,16 @@ impl CopyManifest {
     pub(super) fn encode(&self) -> Result<Vec<u8>, ArchiveError> {
         let names = self.objects.iter().filter_map(|(path, _)| path.filename());
         let shipped = self.shipped.iter().map(|(day, span)| (*day, [span.from, span.to]));
+        let has_key_ranges = self.region.has_key_ranges()
+            || self.objects.iter().any(|(_, copy)| copy.region.has_key_ranges());
         let object = Object {
-            format: FORMAT,
+            format: if has_key_ranges { FORMAT } else { FIRST_FORMAT },
             partition: self.log.partition,
             generation: self.log.generation,
             entry: self.entry,
             taken_ms: self.taken_ms,
             interval_ms: self.interval_ms,
-            slots: self.slots.to_string(),
+            region: self.region.to_string(),
             newest_ms: self.newest_ms,
             unreadable: self.unreadable.clone(),
             merge: self.merge,
@@ -140,7 +146,7 @@ impl CopyManifest {
             entry: object.entry,
             taken_ms: object.taken_ms,
             interval_ms: object.interval_ms,
-            slots: SlotSet::parse(&object.slots)?,
+            region: Region::parse(&object.region)?,
             newest_ms: object.newest_ms,
             unreadable: object.unreadable,
             merge: object.merge,

@@ -1,6 +1,6 @@
 //! The names of copies. They describe their objects completely, so a restore does not depend on a readable manifest.
 
-use model::{Day, PartitionId, SlotSet, TimestampMs};
+use model::{Day, PartitionId, Region, TimestampMs};
 use object_store::path::Path;
 use uuid::Uuid;
 
@@ -27,8 +27,8 @@ pub struct CopiedDay {
     pub newest_ms: TimestampMs,
     /// When the copy began, by the leader's clock.
     pub taken_ms: i64,
-    /// The slots for which the partition accepted writes then.
-    pub slots: SlotSet,
+    /// The region for which the partition accepted writes then.
+    pub region: Region,
 }
 
 /// Distinguishes a restored cluster from its predecessors: a restore raises the upper half of all generations.
@@ -53,15 +53,15 @@ impl CopiedDay {
             oldest_ms: field()?.parse().ok()?,
             newest_ms: field()?.parse().ok()?,
             taken_ms: field()?.parse().ok()?,
-            slots: SlotSet::parse(field()?)?,
+            region: Region::parse(field()?)?,
         };
         (copy.path(Uuid::try_parse(field()?).ok()?) == *path).then_some(copy)
     }
 
     pub(super) fn path(&self, id: Uuid) -> Path {
-        let Self { log, number, day, from, to, oldest_ms, newest_ms, taken_ms, slots } = self;
+        let Self { log, number, day, from, to, oldest_ms, newest_ms, taken_ms, region } = self;
         let (generation, times) = (log.generation, format!("{oldest_ms}_{newest_ms}_{taken_ms}"));
-        let name = format!("{number:020}_{generation}_{day}_{from}_{to}_{times}_{slots}_{id}");
+        let name = format!("{number:020}_{generation}_{day}_{from}_{to}_{times}_{region}_{id}");
         directory_of(*log).join(name + ".parquet")
     }
 }

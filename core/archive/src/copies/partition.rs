@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::closed_days::{ClosedDays, ClosedSpan, Closing};
-use model::{Day, PartitionId, SlotSet, TimestampMs};
+use model::{Day, PartitionId, Region, TimestampMs};
 use object_store::ObjectMeta;
 use object_store::path::Path;
 
@@ -107,31 +107,31 @@ impl CopyDirectory {
     /// When the last complete copy began.
     #[must_use]
     pub fn taken_ms(&self) -> Option<i64> {
-        self.manifest.as_ref().filter(|it| it.slots.count() > 0).map(|it| it.taken_ms)
+        self.manifest.as_ref().filter(|it| !it.region.is_empty()).map(|it| it.taken_ms)
     }
 
     /// The last entry that is copied, if there is a copy.
     #[must_use]
     pub fn entry(&self) -> Option<u64> {
-        self.manifest.as_ref().filter(|it| it.slots.count() > 0).map(|it| it.entry)
+        self.manifest.as_ref().filter(|it| !it.region.is_empty()).map(|it| it.entry)
     }
 
-    /// The slots of the objects that are still needed, including slots that were split off since.
+    /// The region of the objects that are still needed, including what was split off since.
     #[must_use]
-    pub fn slots(&self) -> SlotSet {
+    pub fn region(&self) -> Region {
         let objects = self.manifest.iter().flat_map(|manifest| &manifest.objects);
-        objects.fold(SlotSet::default(), |all, (_, copy)| all.union(&copy.slots))
+        objects.fold(Region::default(), |all, (_, copy)| all.union(&copy.region))
     }
 
-    /// Plans the next copy of a partition that has applied the entry `applied` and has `slots`. The partitions that were
-    /// split off it have their own copies of the slots `split_off`.
+    /// Plans the next copy of a partition that has applied the entry `applied` and has `region`. The partitions that were
+    /// split off it have their own copies of the region `split_off`.
     #[must_use]
     pub fn plan(
         self,
         log: PartitionLog,
         applied: u64,
-        slots: SlotSet,
-        split_off: &SlotSet,
+        region: Region,
+        split_off: &Region,
         archived: &ArchivedClosings,
     ) -> CopyPlan {
         let mut manifest = self.manifest.unwrap_or_else(|| CopyManifest::empty(log));
@@ -147,33 +147,33 @@ impl CopyDirectory {
             manifest.shipped.iter().any(|(day, had)| archived.of(*day) < had.to);
         manifest.shipped.clone_from(&archived.shipped);
         manifest.merge = archived.merge;
-        let mut lacks_older = has_lost_shipment || manifest.slots.count() == 0;
+        let mut lacks_older = has_lost_shipment || manifest.region.is_empty();
         let mut from =
             if continues && !replaces_all && !has_lost_shipment { manifest.entry } else { 0 };
-        let accounted = slots.union(split_off);
+        let accounted = region.union(split_off);
         manifest.objects.retain(|(path, copy)| {
             let is_present = self.objects.binary_search_by(|it| it.path.cmp(path)).is_ok();
             if copy.number < orphans_before {
                 // A compactor deletes it once it is merged.
                 return is_present;
             }
-            let has_other_slots = copy.slots.without(&accounted).count() > 0;
+            let has_other_series = !copy.region.without(&accounted).is_empty();
             let (first, last) =
                 if copy.number < base_number { (0, base_entry) } else { (copy.from, copy.to) };
             let is_replaced = replaces_all && !archived.damaged.contains(&copy.day);
             if is_replaced || continues && archived.covers(last, copy.newest_ms) {
-                return has_other_slots;
+                return has_other_series;
             }
             if !is_present {
                 (from, lacks_older) = (from.min(first), true);
             }
-            is_present || has_other_slots
+            is_present || has_other_series
         });
         manifest.unreadable.retain(|(_, end_ms)| !archived.covers(0, *end_ms));
         CopyPlan {
             from,
             lacks_older,
-            manifest: CopyManifest { log, slots, number: manifest.number + 1, ..manifest },
+            manifest: CopyManifest { log, region, number: manifest.number + 1, ..manifest },
         }
     }
 
@@ -239,22 +239,22 @@ impl RecoveryCopies {
         Ok(directory)
     }
 
-    /// The slots that other partitions in the lineage of `log` have copied.
+    /// The region that other partitions in the lineage of `log` have copied.
     ///
     /// # Errors
     /// When the store fails, or a manifest has a newer format.
     #[chassis::boxed]
-    pub async fn slots_copied_by(
+    pub async fn region_copied_by(
         &self,
         partitions: BTreeSet<PartitionId>,
         log: PartitionLog,
-    ) -> Result<SlotSet, ArchiveError> {
-        let mut slots = SlotSet::default();
+    ) -> Result<Region, ArchiveError> {
+        let mut region = Region::default();
         for partition in partitions {
             let directory = self.directory(PartitionLog { partition, ..log }).await?;
-            slots = slots.union(&directory.manifest.map(|it| it.slots).unwrap_or_default());
+            region = region.union(&directory.manifest.map(|it| it.region).unwrap_or_default());
         }
-        Ok(slots)
+        Ok(region)
     }
 
     /// Completes a copy. Returns `false` if another leader has taken its number.

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use model::closed_days::ClosedDays;
-use model::{Day, Labels, PartitionId, SeriesKey, SeriesRef, SlotSet, TenantId, TimeRange};
+use model::{
+    Cut, Day, Key, Labels, PartitionId, Region, SeriesKey, SeriesRef, TenantId, TimeRange,
+};
 
 use super::*;
 use crate::copy::ArchiveCopy;
@@ -18,7 +20,7 @@ const KEY: &str = "0123456789abcdef0123456789abcdef\n";
 struct Leader {
     copies: RecoveryCopies,
     log: PartitionLog,
-    slots: SlotSet,
+    region: Region,
     closed: ClosedDays,
     inbox: Vec<Shipment>,
 }
@@ -26,15 +28,15 @@ struct Leader {
 impl Leader {
     fn new(store: &TestStore) -> Self {
         let (copies, closed) = (RecoveryCopies::new(store.open()), ClosedDays::default());
-        Self { copies, log: LOG, slots: SlotSet::all(), closed, inbox: Vec::new() }
+        Self { copies, log: LOG, region: Region::all(), closed, inbox: Vec::new() }
     }
 
     /// Writes the objects of a copy.
     async fn begin(&self, entry: u64) -> CopyPlan {
         let archived = ArchivedClosings::new(self.log, &self.closed, &self.inbox, i64::MIN);
-        let heirs = self.copies.slots_copied_by([PartitionId(4)].into(), self.log).await.unwrap();
+        let heirs = self.copies.region_copied_by([PartitionId(4)].into(), self.log).await.unwrap();
         let directory = self.copies.prepare(self.log).await.unwrap();
-        let mut plan = directory.plan(self.log, entry, self.slots.clone(), &heirs, &archived);
+        let mut plan = directory.plan(self.log, entry, self.region.clone(), &heirs, &archived);
         let [start_ms, end_ms] = [plan.from + 1, entry].map(|entry| entry.cast_signed() * 1_000);
         (plan.manifest.entry, plan.manifest.taken_ms) = (entry, end_ms);
         let (mut buffer, range) = (CopyBuffer::default(), TimeRange::new(start_ms, end_ms));
@@ -68,8 +70,8 @@ impl Leader {
     fn close(&mut self, entry: u64, before_ms: i64) -> Shipment {
         let span = ClosedSpan { from: self.closed.last(), to: Closing { entry, before_ms } };
         self.closed.close(span.to, [Day(0)]);
-        let (log, slots) = (self.log, self.slots.clone());
-        Shipment { log, day: Day(0), span, nothing_since: Day::NONE, slots }
+        let (log, region) = (self.log, self.region.clone());
+        Shipment { log, day: Day(0), span, nothing_since: Day::NONE, region }
     }
 }
 
@@ -97,7 +99,7 @@ async fn a_missing_object_is_a_gap_until_it_is_copied_again() {
     leader.copy(10).await;
     leader.copy(20).await;
     store.delete(&leader.inventory().await.objects[1].path).await;
-    let gap = CopyGap { slots: SlotSet::all(), start_ms: 11_000, end_ms: 20_000 };
+    let gap = CopyGap { region: Region::all(), start_ms: 11_000, end_ms: 20_000 };
     assert_eq!(leader.inventory().await.coverage().gaps, [gap]);
     assert_eq!(leader.copy(30).await, [(0, 10), (10, 30)]);
     assert_eq!(leader.inventory().await.coverage().gaps, []);
@@ -150,20 +152,57 @@ async fn orphans_stay_until_a_compactor_deletes_them_and_are_no_gap_afterwards()
 }
 
 #[tokio::test]
-async fn slots_that_were_split_off_stay_until_their_partition_has_a_copy() {
+async fn what_was_split_off_stays_until_its_partition_has_a_copy() {
+    for cut in [Cut::Slots, Cut::Key(Key(1))] {
+        let store = TestStore::default();
+        let (mut old, mut new) = (Leader::new(&store), Leader::new(&store));
+        old.copy(10).await;
+        (old.region, new.region) = Region::all().split(cut).unwrap();
+        new.log.partition = PartitionId(4);
+        let shipment = old.close(11, 99_000);
+        old.inbox.push(shipment);
+        assert_eq!(old.copy(20).await, [(0, 10), (10, 20)]);
+        let covered = old.inventory().await.coverage().covered;
+        assert_eq!(covered, [(old.region.clone(), 20_000), (new.region.clone(), 10_000)]);
+        new.copy(15).await;
+        assert_eq!(old.copy(20).await, [(10, 20)]);
+        assert_eq!(old.inventory().await.coverage().until_ms(), Some(15_000));
+    }
+}
+
+#[tokio::test]
+async fn all_slots_of_one_key_range_do_not_cover_the_others() {
     let store = TestStore::default();
-    let (mut old, mut new) = (Leader::new(&store), Leader::new(&store));
-    old.copy(10).await;
-    (old.slots, new.slots) = SlotSet::all().halves();
-    new.log.partition = PartitionId(4);
-    let shipment = old.close(11, 99_000);
-    old.inbox.push(shipment);
-    assert_eq!(old.copy(20).await, [(0, 10), (10, 20)]);
-    let covered = old.inventory().await.coverage().covered;
-    assert_eq!(covered, [(old.slots.clone(), 20_000), (new.slots.clone(), 10_000)]);
-    new.copy(15).await;
-    assert_eq!(old.copy(20).await, [(10, 20)]);
-    assert_eq!(old.inventory().await.coverage().until_ms(), Some(15_000));
+    let (mut lower, mut upper) = (Leader::new(&store), Leader::new(&store));
+    (lower.region, upper.region) = Region::all().split(Cut::Key(Key(0x100))).unwrap();
+    upper.log.partition = PartitionId(4);
+    lower.copy(10).await;
+    let inventory = lower.inventory().await;
+    let coverage = inventory.coverage();
+    assert_eq!((coverage.until_ms(), &coverage.uncovered), (None, &upper.region));
+    let manifest = String::from_utf8(inventory.manifests[0].encode().unwrap()).unwrap();
+    assert!(manifest.starts_with(r#"{"format":2,"#), "older versions reject it");
+    assert!(manifest.contains(r#""slots":"0-65535k0000000000000000-00000000000000ff""#));
+    upper.copy(15).await;
+    assert_eq!(lower.inventory().await.coverage().until_ms(), Some(10_000));
+}
+
+#[test]
+fn the_longest_name_with_a_key_range_fits() {
+    let copy = CopiedDay {
+        log: PartitionLog { generation: u64::MAX, ..LOG },
+        number: u64::MAX,
+        day: Day(i32::MIN.into()),
+        from: u64::MAX,
+        to: u64::MAX,
+        oldest_ms: i64::MIN,
+        newest_ms: i64::MIN,
+        taken_ms: i64::MIN,
+        region: Region::parse("32768-65535k0000000000000001-ffffffffffffffff").unwrap(),
+    };
+    let path = copy.path(uuid::Uuid::max());
+    assert!(path.filename().unwrap().len() <= crate::inbox::NAME_BYTES_MAX, "{path}");
+    assert_eq!(CopiedDay::of(&path), Some(copy));
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use object_store::ObjectStoreExt as _;
+use uuid::Uuid;
 
 use super::*;
 use crate::testing::TestStore;

@@ -12,8 +12,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::closed_days::{ClosedSpan, Closing, Receipt};
-use model::shard::SLOT_COUNT;
-use model::{Day, SlotSet, TenantId, TimestampMs};
+use model::{Day, Region, TenantId, TimestampMs};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
@@ -86,6 +85,9 @@ pub struct FinishedMerge {
     /// The newest step of a purge, by this merge or an earlier one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub purge: Option<PurgeStep>,
+    /// Whether this merge or an earlier one has taken an object with a key range, which older versions would overlook.
+    #[serde(default, rename = "key_ranges", skip_serializing_if = "std::ops::Not::not")]
+    pub has_key_ranges: bool,
 }
 
 /// The result of merging an imported day.
@@ -115,8 +117,8 @@ pub type TableMerges = [u64; 8];
 struct Progress {
     /// All days up to this one are there.
     through: Day,
-    /// What its partition has had last. Slots leave partitions, they never come back.
-    slots: SlotSet,
+    /// What its partition has had last. Positions leave partitions, they never come back.
+    region: Region,
 }
 
 /// Chooses what to merge next: the next day if the inbox has all of it, else an archived day for which something has
@@ -153,7 +155,7 @@ pub fn set_aside_after(
     (after.len() <= SET_ASIDE_MAX).then_some(after)
 }
 
-/// The newest day up to which the inbox has the samples of all slots, but for latecomers.
+/// The newest day up to which the inbox has the samples of all positions, but for latecomers.
 fn whole_through(archived: Day, inbox: &[Shipment]) -> Day {
     let mut logs: BTreeMap<PartitionLog, Vec<&Shipment>> = BTreeMap::new();
     for shipment in inbox.iter().filter(|shipment| shipment.day > archived) {
@@ -162,10 +164,10 @@ fn whole_through(archived: Day, inbox: &[Shipment]) -> Day {
     let logs = logs.into_values().map(|shipments| Progress::of(archived, shipments));
     let mut logs: Vec<Progress> = logs.collect();
     logs.sort_unstable_by_key(|log| Reverse(log.through));
-    let mut slots = SlotSet::default();
+    let mut region = Region::default();
     for log in logs {
-        slots = slots.union(&log.slots);
-        if slots.count() == SLOT_COUNT {
+        region = region.union(&log.region);
+        if region.is_all() {
             return log.through;
         }
     }
@@ -187,8 +189,8 @@ impl Progress {
                 through = one.day;
             }
         }
-        let slots = shipments.iter().map(|shipment| &shipment.slots).min_by_key(|s| s.count());
-        Self { through, slots: slots.cloned().unwrap_or_default() }
+        let region = shipments.iter().fold(Region::all(), |kept, it| kept.intersection(&it.region));
+        Self { through, region }
     }
 }
 
@@ -221,6 +223,7 @@ impl Default for FinishedMerge {
             imported: Vec::new(),
             recovered: Vec::new(),
             purge: None,
+            has_key_ranges: false,
         }
     }
 }

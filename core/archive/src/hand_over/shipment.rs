@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::closed_days::{ClosedDay, ClosedDays, ClosedSpan, Closing};
-use model::{Day, PartitionId, SlotSet};
+use model::{Day, PartitionId, Region};
 use serde::{Deserialize, Serialize};
 
 /// The log of a partition from the beginning of a generation on. Entries of two logs cannot be compared.
@@ -26,20 +26,20 @@ pub struct Shipment {
     pub span: ClosedSpan,
     /// The log has no samples between this day and [`Shipment::day`].
     pub nothing_since: Day,
-    /// The slots of the series that its writer saw when it read them: after a split only its half.
-    pub slots: SlotSet,
+    /// The region of the series that its writer saw when it read them: after a split only its part.
+    pub region: Region,
 }
 
 /// What the leader of a partition has to write, in this order, each when the one before is in the store.
 ///
-/// `slots` and `closed` are of one moment, and so are the samples that are then written. `inbox` is without what is
+/// `region` and `closed` are of one moment, and so are the samples that are then written. `inbox` is without what is
 /// known to be damaged, and without what a merge names of which the log has the receipt: `closed` knows what counts of
 /// that. A leader that is none any more, or an answer that got lost, leads to one more object with the same samples.
 #[must_use]
 pub fn shipments_due(
     log: PartitionLog,
     closed: &ClosedDays,
-    slots: &SlotSet,
+    region: &Region,
     archived: Day,
     inbox: &[Shipment],
 ) -> Vec<Shipment> {
@@ -62,7 +62,7 @@ pub fn shipments_due(
         let is_whole = from.is_past(day) || !to.is_past(day);
         if from < to && (from.entry < held.changed || !is_whole) {
             let span = ClosedSpan { from, to };
-            due.push(Shipment { log, day, span, nothing_since, slots: slots.clone() });
+            due.push(Shipment { log, day, span, nothing_since, region: region.clone() });
         }
         nothing_since = day;
     }

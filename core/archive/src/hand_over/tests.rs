@@ -1,8 +1,9 @@
 //! Whatever happens in whatever order, each acknowledged sample is in every answer once, to the bit.
 //!
-//! A small [`World`] takes random steps: writes up to 300 hours late, closes, shipments, merges, receipts, splits, logs
-//! that are cut; folders that are old, leaders and compactors that are behind. Queries begin at every moment, and other
-//! things happen while they last. When it settles, the archive has all that it should have, and the partitions no more than they need.
+//! A small [`World`] takes random steps: writes up to 300 hours late, closes, shipments, merges, receipts, splits by
+//! slots and keys, logs that are cut; folders that are old, leaders and compactors that are behind. Queries of one metric or all
+//! begin at every moment, and other things happen while they last.
+//! When it settles, the archive has all that it should have, and the partitions no more than they need.
 //! Half of the orders also have imports, recovery copies, backups, and restores after the loss of all nodes. Others have deletes.
 //!
 //! `PROPTEST_CASES=100000` tries more orders, another `PROPTEST_RNG_SEED` other ones.
@@ -35,8 +36,12 @@ const LATE_MS: i64 = 12 * HOUR_MS;
 /// What could be done wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Bug {
-    /// After a split a leader says that its shipment has all slots which the partition once had.
+    /// After a split a leader says that its shipment has all positions which the partition once had.
     SlotsAfterKeep,
+    /// A shipment counts for its slots in all key ranges.
+    CoverageBySlots,
+    /// A query skips a partition that serves reads, but takes no writes yet.
+    PrunedByWriteOwnership,
     /// A partition closes windows that its copy goes on with.
     CloseDuringSplit,
     /// A partition takes an object in the inbox for a receipt.
@@ -63,7 +68,7 @@ enum Bug {
     GenerationUsedAgain,
     /// A backup has tables with merges whose records it lacks.
     BackupWithTablesAhead,
-    /// Shipments of half the slots count for a copy from before the split.
+    /// Shipments of part of the region count for a copy from before the split.
     CopyDeletedAfterSplit,
     /// A log that has gone back continues after the last entry that was copied before.
     CopiesContinueOnOldFolder,
@@ -189,6 +194,8 @@ proptest! {
 fn planted_bugs_are_found() {
     for bug in [
         Bug::SlotsAfterKeep,
+        Bug::CoverageBySlots,
+        Bug::PrunedByWriteOwnership,
         Bug::CloseDuringSplit,
         Bug::DropBeforeDone,
         Bug::LatecomersLeaveWithTheirDay,
@@ -243,6 +250,7 @@ fn orders_lead_everywhere() {
         "a merge ends during a query",
         "a node notices that its folder is old",
         "a backup is restored",
+        "a partition is not asked",
         "an import or a restore ends",
         "partitions answer alone",
         "shipments cover a copy",

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //!  inbox/2026-11-22/17_1_40_1795341600000_90_1795348800000_2026-11-21_0-65535_<uuid>.parquet
-//!        day         │ │ │  before        │  before        │          slots
+//!        day         │ │ │  before        │  before        │          region
 //!          partition ┘ │ │ from: entry    │ to: entry      └ nothing since
 //!           generation ┘
 //! ```
 
 use model::closed_days::{ClosedSpan, Closing};
-use model::{Day, PartitionId, SlotSet, TimestampMs};
+use model::{Day, PartitionId, Region, TimestampMs};
 use object_store::path::Path;
 use uuid::Uuid;
 
@@ -18,7 +18,7 @@ use crate::hand_over::{PartitionLog, Shipment};
 pub(super) const FOLDER: &str = "inbox";
 
 /// The longest name that a folder's file can have, in bytes.
-pub(super) const NAME_BYTES_MAX: usize = 255;
+pub(crate) const NAME_BYTES_MAX: usize = 255;
 
 const EXTENSION: &str = ".parquet";
 
@@ -27,10 +27,10 @@ const NONE: &str = "none";
 
 /// The name of an object with this shipment; `id` is its own.
 pub(super) fn path_of(shipment: &Shipment, id: Uuid) -> Path {
-    let Shipment { log, day, span: ClosedSpan { from, to }, nothing_since, slots } = shipment;
+    let Shipment { log, day, span: ClosedSpan { from, to }, nothing_since, region } = shipment;
     let (partition, generation) = (log.partition.0, log.generation);
     let span = format!("{}_{}_{}_{}", from.entry, instant(*from), to.entry, instant(*to));
-    let name = format!("{partition}_{generation}_{span}_{nothing_since}_{slots}_{id}{EXTENSION}");
+    let name = format!("{partition}_{generation}_{span}_{nothing_since}_{region}_{id}{EXTENSION}");
     Path::from_iter([FOLDER, &day.to_string(), &name])
 }
 
@@ -51,9 +51,9 @@ pub(super) fn shipment_of(path: &Path) -> Option<Shipment> {
     };
     let span = ClosedSpan { from: closing()?, to: closing()? };
     let nothing_since = Day::parse(field()?)?;
-    let slots = SlotSet::parse(field()?)?;
+    let region = Region::parse(field()?)?;
     let id = Uuid::try_parse(field()?).ok()?;
-    let shipment = Shipment { log, day: Day::parse(day)?, span, nothing_since, slots };
+    let shipment = Shipment { log, day: Day::parse(day)?, span, nothing_since, region };
     (end.is_none() && path_of(&shipment, id) == *path).then_some(shipment)
 }
 
@@ -66,7 +66,7 @@ fn instant(closing: Closing) -> String {
 
 #[cfg(test)]
 mod tests {
-    use model::RegionMap;
+    use model::{Key, KeyRange, RegionMap, SlotSet};
     use proptest::prelude::*;
 
     use super::*;
@@ -80,7 +80,7 @@ mod tests {
                 to: Closing { entry: 90, before_ms: 1_795_348_800_000 },
             },
             nothing_since: Day::NONE,
-            slots: SlotSet::owned(RegionMap::even(1, 2).owners(), PartitionId(0)),
+            region: RegionMap::even(1, 2).region(PartitionId(0)),
         }
     }
 
@@ -101,6 +101,23 @@ mod tests {
         ] {
             assert_eq!(shipment_of(&Path::from(foreign)), None, "{foreign}");
         }
+    }
+
+    #[test]
+    fn the_longest_name_with_a_key_range_fits() {
+        let keys = KeyRange { first: Key(1), ..KeyRange::ALL };
+        let closing = Closing { entry: u64::MAX, before_ms: i64::MIN + 1 };
+        let shipment = Shipment {
+            log: PartitionLog { partition: PartitionId(u32::MAX), generation: u64::MAX },
+            span: ClosedSpan { from: closing, to: closing },
+            nothing_since: Day(i32::MIN.into()),
+            region: Region::new(keys, SlotSet::range(32_768, 65_535)),
+            ..shipment()
+        };
+        let path = path_of(&shipment, Uuid::max());
+        assert!(path.as_ref().contains("_32768-65535k0000000000000001-ffffffffffffffff_"));
+        assert!(path.filename().unwrap().len() <= NAME_BYTES_MAX, "{path}");
+        assert_eq!(shipment_of(&path), Some(shipment));
     }
 
     proptest! {

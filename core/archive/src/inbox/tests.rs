@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use model::closed_days::{ClosedSpan, Closing};
-use model::shard::SLOT_COUNT;
-use model::{Day, Labels, PartitionId, SeriesRef, SlotSet, TenantId};
+use model::{Day, Labels, PartitionId, Region, SeriesRef, TenantId};
 use object_store::memory::InMemory;
 use object_store::{ObjectStore, PutPayload};
 use proptest::prelude::*;
@@ -27,7 +26,7 @@ pub(crate) fn shipment(day: i64, entry: u64) -> Shipment {
         day: Day(day),
         span: ClosedSpan { from: Closing::NONE, to: Closing { entry, before_ms: 7_200_000 } },
         nothing_since: Day::NONE,
-        slots: SlotSet::owned(&[PartitionId(0); SLOT_COUNT], PartitionId(0)),
+        region: Region::all(),
     }
 }
 

@@ -16,8 +16,11 @@ const FIRST_FORMAT: u32 = 1;
 /// The format for imports and restores. Older versions would ignore their keys, but reject a newer format.
 const IMPORTS_FORMAT: u32 = 2;
 
-/// The newest format, for purges.
-const FORMAT: u32 = 3;
+/// The format for purges.
+const PURGES_FORMAT: u32 = 3;
+
+/// The newest format, for key ranges. Older versions would not find the inputs, and end the merge without them.
+const FORMAT: u32 = 4;
 
 /// What a merge leaves in the store.
 pub(super) trait Record: Serialize + DeserializeOwned + Send + Sync {
@@ -30,13 +33,16 @@ pub(super) trait Record: Serialize + DeserializeOwned + Send + Sync {
 
     fn has_purge(&self) -> bool;
 
+    fn uses_key_ranges(&self) -> bool;
+
     /// What it means that a move of the archive has taken its place.
     fn instead(hold: Hold) -> ArchiveError;
 
     /// The bytes of its object.
     fn encode(&self, path: &Path) -> Result<Vec<u8>, ArchiveError> {
         let older = if self.uses_format_2() { IMPORTS_FORMAT } else { FIRST_FORMAT };
-        encode(path, if self.has_purge() { FORMAT } else { older }, self)
+        let older = if self.has_purge() { PURGES_FORMAT } else { older };
+        encode(path, if self.uses_key_ranges() { FORMAT } else { older }, self)
     }
 
     fn decode(path: &Path, object: &[u8]) -> Result<Self, ArchiveError> {
@@ -94,6 +100,10 @@ impl Record for MergePlan {
         self.purge.is_some()
     }
 
+    fn uses_key_ranges(&self) -> bool {
+        self.has_key_ranges()
+    }
+
     fn instead(hold: Hold) -> ArchiveError {
         ArchiveError::Moving { to: hold.moves_to }
     }
@@ -112,6 +122,10 @@ impl Record for FinishedMerge {
 
     fn has_purge(&self) -> bool {
         self.purge.is_some()
+    }
+
+    fn uses_key_ranges(&self) -> bool {
+        self.has_key_ranges
     }
 
     fn instead(hold: Hold) -> ArchiveError {

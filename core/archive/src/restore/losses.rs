@@ -1,4 +1,4 @@
-//! The samples that a restore could not recover, by slots and time.
+//! The samples that a restore could not recover, by region and time.
 //!
 //! Like [`crate::gaps`], they fail the queries that need them until an operator accepts the loss. They have exact times
 //! instead of days, because they are mostly of the current day, whose other times alerts and dashboards need.
@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use model::closed_days::{ClosedSpan, Closing};
-use model::{Day, Failure, FailureKind, SlotSet, TimestampMs};
+use model::{Day, Failure, FailureKind, Region, TimestampMs};
 use object_store::path::Path;
 
 use crate::copies::{CopiedDay, CopyGap, CopyInventory, CopyManifest, lineage};
@@ -110,7 +110,7 @@ impl RestoreLosses {
     }
 }
 
-/// The slots and times of a shipment or a recovery copy. A shipment may also have late samples from earlier in its day.
+/// The region and times of a shipment or a recovery copy. A shipment may also have late samples from earlier in its day.
 #[must_use]
 pub fn samples_of(object: &ShipmentObject) -> CopyGap {
     match CopiedDay::of(&object.path) {
@@ -131,7 +131,7 @@ pub(super) async fn missing_shipments(
     // Each log ships a day that is not archived from its beginning.
     let mut known: Vec<_> = present().filter(|it| it.day > newest.archived).cloned().collect();
     for manifest in manifests.iter().filter(|it| lineage(it.log.generation) >= newest.lineage) {
-        let (log, slots) = (manifest.log, &manifest.slots);
+        let (log, region) = (manifest.log, &manifest.region);
         for (&day, &ClosedSpan { from, to }) in &manifest.shipped {
             // An empty span at the expected end turns a missing last shipment into a hole.
             let mut spans = vec![ClosedSpan { from: to, to }];
@@ -149,7 +149,8 @@ pub(super) async fn missing_shipments(
                 spans.retain(|span| span.from <= to);
             }
             let nothing_since = Day::NONE;
-            let shipment = |span| Shipment { log, day, span, nothing_since, slots: slots.clone() };
+            let shipment =
+                |span| Shipment { log, day, span, nothing_since, region: region.clone() };
             known.extend(spans.into_iter().map(shipment));
         }
     }
@@ -157,13 +158,13 @@ pub(super) async fn missing_shipments(
     Ok(holes(known))
 }
 
-/// What `slots` without any manifest lack, judging by the copies that lineage `owner` has of other slots.
-pub(super) fn uncopied(copies: &CopyInventory, slots: SlotSet, owner: u32) -> Option<CopyGap> {
+/// What a `region` without any manifest lacks, judging by the copies that lineage `owner` has of other regions.
+pub(super) fn uncopied(copies: &CopyInventory, region: Region, owner: u32) -> Option<CopyGap> {
     let all = copies.objects.iter().map(|it| &it.copy);
     let own = all.filter(|it| lineage(it.log.generation) >= owner);
     let start_ms = own.clone().map(|it| it.oldest_ms).min()?;
     let end_ms = own.map(|it| it.newest_ms).max()?;
-    (slots.count() > 0).then_some(CopyGap { slots, start_ms, end_ms })
+    (!region.is_empty()).then_some(CopyGap { region, start_ms, end_ms })
 }
 
 fn holes(mut shipments: Vec<Shipment>) -> Vec<CopyGap> {
@@ -185,16 +186,16 @@ fn within(shipment: &Shipment, span: ClosedSpan) -> CopyGap {
     let from_ms = span.from.before_ms;
     // Without a newly closed window, it has only late samples.
     let start_ms = if from_ms <= end_ms { from_ms.max(first_ms) } else { first_ms };
-    CopyGap { slots: shipment.slots.clone(), start_ms, end_ms }
+    CopyGap { region: shipment.region.clone(), start_ms, end_ms }
 }
 
-fn path_of(CopyGap { slots, start_ms, end_ms }: &CopyGap) -> Path {
-    Path::from_iter([FOLDER, &format!("v1_{start_ms}_{end_ms}_{slots}")])
+fn path_of(CopyGap { region, start_ms, end_ms }: &CopyGap) -> Path {
+    Path::from_iter([FOLDER, &format!("v1_{start_ms}_{end_ms}_{region}")])
 }
 
 fn loss_of(path: &Path) -> Option<CopyGap> {
     let mut fields = path.filename()?.strip_prefix("v1_")?.split('_');
     let mut time = || fields.next()?.parse::<TimestampMs>().ok();
     let (start_ms, end_ms) = (time()?, time()?);
-    Some(CopyGap { slots: SlotSet::parse(fields.next()?)?, start_ms, end_ms })
+    Some(CopyGap { region: Region::parse(fields.next()?)?, start_ms, end_ms })
 }

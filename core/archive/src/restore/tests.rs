@@ -2,7 +2,7 @@
 
 use model::clock::ManualClock;
 use model::closed_days::{ClosedDays, ClosedSpan, Closing, Receipt};
-use model::{PartitionId, SlotSet, TenantId};
+use model::{KeyRange, PartitionId, Region, SlotSet, TenantId};
 
 use super::*;
 use crate::copies::ArchivedClosings;
@@ -37,7 +37,7 @@ async fn ship(store: &ArchiveStore, generation: u64, hours: [i64; 2]) -> Shipmen
         day: Day(0),
         span: ClosedSpan { from, to },
         nothing_since: Day::NONE,
-        slots: SlotSet::parse("0-99").unwrap(),
+        region: Region::parse("0-99").unwrap(),
     };
     Inbox::new(store.clone()).write(shipment).unwrap().finish().await.unwrap()
 }
@@ -118,7 +118,7 @@ async fn lose_last_shipment(store: &ArchiveStore, hours: [i64; 2], merge: u64) -
     let (copies, log) = (RecoveryCopies::new(store.clone()), last.shipment.log);
     let archived = ArchivedClosings::new(log, &closed, &inbox, TimestampMs::MIN);
     let directory = copies.prepare(log).await.unwrap();
-    let plan = directory.plan(log, 99, SlotSet::all(), &SlotSet::default(), &archived);
+    let plan = directory.plan(log, 99, Region::all(), &Region::default(), &archived);
     assert!(copies.commit(plan).await.unwrap());
     assert_eq!(survey(store).await.missing, []);
     Inbox::new(store.clone()).delete(&last).await.unwrap();
@@ -150,8 +150,21 @@ async fn a_deleted_shipment_of_late_samples_is_missing_unless_it_was_merged() {
     let first = FinishedMerge { number: 1, day, archived: day, ..FinishedMerge::default() };
     merges.finish(first.clone()).await.unwrap();
     let Shipment { log, span, .. } = lose_last_shipment(&store, [26, 28], 1).await;
-    let whole_day = CopyGap { slots: SlotSet::all(), start_ms: 1, end_ms: day.end_ms() };
+    let whole_day = CopyGap { region: Region::all(), start_ms: 1, end_ms: day.end_ms() };
     assert_eq!(survey(&store).await.missing, [whole_day]);
     merges.finish(FinishedMerge { number: 2, received: vec![(log, span)], ..first }).await.unwrap();
     assert_eq!(survey(&store).await.missing, []);
+}
+
+#[tokio::test]
+async fn a_loss_with_key_ranges_is_recorded_in_parts() {
+    let store = empty_archive();
+    let tenants = ["a", "b"].map(|name| TenantId::new(name).unwrap());
+    let slots = SlotSet::parse("0-9.20-29").unwrap();
+    let of = |at: usize| Region::new(KeyRange::of_tenant(&tenants[at]), slots.clone());
+    let region = of(0).union(&of(1));
+    let parts = CopyGap { region, start_ms: 1, end_ms: 2 * HOUR_MS - 1 }.into_parts();
+    assert!(parts[0].to_string().starts_with("slots 0-9 of keys "), "{}", parts[0]);
+    RestoreLosses::new(store.clone()).record(&parts).await.unwrap();
+    assert_eq!((parts.len(), survey(&store).await.missing.len()), (4, 4));
 }

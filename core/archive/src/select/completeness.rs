@@ -34,6 +34,7 @@ impl ArchiveSnapshot {
         let days = Day::of(range.start_ms)..=Day::of(range.end_ms).min(left);
         archived.check(tenant, std::slice::from_ref(&days))?;
         let read = TimeRange::new(range.start_ms, range.end_ms.min(since_ms - 1));
+        // Regions are ignored: a shipment that is missing may be from before a split, and larger than its record says.
         if archived.losses.iter().any(|loss| loss.range().overlaps(read)) {
             // They may have been accepted since.
             let mut losses = catalog.losses.recorded().await?;

@@ -13,9 +13,9 @@ use uuid::Uuid;
 use super::{ArchiveStore, Error};
 
 /// The version of everything in an archive. A program that knows less leaves it alone.
-pub const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
 
-/// The version of an archive that has never had a delete.
+/// The version of an archive that has never had a delete or a key range.
 const FIRST_FORMAT: u32 = 1;
 
 const PATH: &str = "varve.json";
@@ -63,17 +63,17 @@ impl ArchiveStore {
         self.put_owner(old.map_or(FIRST_FORMAT, |old| old.format), owner, lineage).await
     }
 
-    /// Makes versions without deletes reject the archive. Returns the owner's lineage if that took a write.
-    pub(crate) async fn raise_format(&self) -> Result<Option<u32>, Error> {
+    /// Makes versions that do not know `format` reject the archive. Returns the owner's lineage if that took a write.
+    pub(crate) async fn raise_format(&self, format: u32) -> Result<Option<u32>, Error> {
         let text = self.read_if_there(&ObjectPath::from(PATH)).await?;
         let text = text.ok_or_else(|| Error::Gone { archive: self.to_string() })?;
         let owner = self.read(&text)?;
         let old: Owner = serde_json::from_slice(&text).map_err(|error| self.damaged(&error))?;
-        if old.format == FORMAT {
+        if old.format >= format {
             return Ok(None);
         }
         let lineage = old.lineage.unwrap_or_default();
-        self.put_owner(FORMAT, owner, lineage).await.map(|()| Some(lineage))
+        self.put_owner(format, owner, lineage).await.map(|()| Some(lineage))
     }
 
     async fn put_owner(&self, format: u32, owner: Uuid, lineage: u32) -> Result<(), Error> {

@@ -10,7 +10,7 @@ use archive::hand_over::Shipment;
 use archive::inbox::{ShipmentWriter, ShippedSeries};
 use chassis::blocking;
 use head::{ChangedLabels, ChangedSamples, ChangedSeries, Head, ShippedChunks, WINDOW_HOURS};
-use model::{Day, Failure, Slot, SlotSet, TimeRange};
+use model::{Day, Failure, PartitionId, Region, RegionMap, TimeRange};
 use tokio::time::Instant;
 
 use super::last_copy::CopyRole;
@@ -76,7 +76,7 @@ impl Copier {
         is_current
     }
 
-    /// Returns `false` if the partition's leader, generation or slots have changed meanwhile, or a delete has ended.
+    /// Returns `false` if the partition's leader, generation or region has changed meanwhile, or a delete has ended.
     pub(super) async fn copy_samples(
         &self,
         archiver: &Archiver,
@@ -163,24 +163,21 @@ impl Copier {
             return Ok(ControlFlow::Break(true));
         }
         let (routes, ownership) = (archiver.node.routes.current(), head.ownership());
-        let routed = SlotSet::owned(routes.regions.owners(), local.id);
-        if routed.count() == 0 {
+        let routed = routes.regions.region(local.id);
+        if routed.is_empty() {
             // It is being split off, which can still be canceled.
             return Ok(ControlFlow::Break(false));
         }
-        let leaving = ownership.split.map(|current| current.split.slots).unwrap_or_default();
-        let slots = ownership.slots.unwrap_or(routed).without(&leaving);
-        let (former, mut heirs) = (directory.slots().without(&slots), BTreeSet::new());
-        if former.count() > 0 {
-            let former = (0..=u16::MAX).map(Slot).filter(|slot| former.contains(*slot));
-            heirs
-                .extend(former.map(|slot| routes.regions.owner(slot)).filter(|id| *id != local.id));
-        }
-        let split_off = self.copies.slots_copied_by(heirs, view.log).await?;
+        let leaving = ownership.split.map(|current| current.split.region).unwrap_or_default();
+        let region = ownership.region.unwrap_or(routed).without(&leaving);
+        self.store.allow_region(&region).await?;
+        let mut heirs = owners_of(&directory.region().without(&region), &routes.regions);
+        heirs.remove(&local.id);
+        let split_off = self.copies.region_copied_by(heirs, view.log).await?;
         let now = head.changed_samples(0);
         let archived =
             ArchivedClosings::new(view.log, &head.closed().days, inbox, now.dropped_before_ms);
-        let mut plan = directory.plan(view.log, now.to, slots, &split_off, &archived);
+        let mut plan = directory.plan(view.log, now.to, region, &split_off, &archived);
         if plan.manifest.taken_ms < archiver.copies.started_ms {
             // On an older copy of the data directory, new samples get entries that count as copied.
             let is_second_start =
@@ -235,6 +232,13 @@ impl Copier {
             cache: None,
         }
     }
+}
+
+/// The partitions that own a part of `region`.
+fn owners_of(region: &Region, map: &RegionMap) -> BTreeSet<PartitionId> {
+    let Some(keys) = region.keys() else { return BTreeSet::new() };
+    let near = map.regions().iter().filter(|(_, own)| own.overlaps(keys));
+    near.filter(|(_, own)| !own.intersection(region).is_empty()).map(|(id, _)| *id).collect()
 }
 
 /// The start of the oldest window that is not shipped; the maximum if there is none. When its samples arrived is not known.

@@ -41,7 +41,7 @@ pub(crate) struct LeaderView {
     pub(crate) log: PartitionLog,
     /// In which term the leader was elected.
     pub(super) term: u64,
-    /// Since when the partition has its slots.
+    /// Since when the partition has its region.
     pub(super) ownership_epoch: u64,
 }
 

@@ -102,7 +102,7 @@ impl Node {
         for partition in 0..PARTITIONS {
             let routes = self.ingester.routes().current();
             let route = &routes.partitions[partition as usize];
-            let labels = metric_of(&routes.slots, route.id, series);
+            let labels = metric_of(&routes.regions, route.id, series);
             let mut builder = FrameBuilder::default();
             builder.start(&TenantId::anonymous());
             let new = builder.add_series(labels.encoded());

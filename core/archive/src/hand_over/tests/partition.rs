@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use model::closed_days::{ClosedDays, Closing, Receipt};
-use model::{Day, Slot, SlotSet, TimeRange, TimestampMs};
+use model::{Day, Position, Region, Slot, TimeRange, TimestampMs};
 
 use super::{Bug, HOUR_MS};
 use crate::hand_over::{FinishedMerge, PartitionLog, Shipment};
 
 /// How many series there are.
 pub(super) const SERIES: u16 = 12;
+/// How many metrics they belong to. Their keys begin at 1.
+pub(super) const METRICS: u64 = 4;
 /// Earlier states of a partition that a leader may still have, or a log be cut back to.
 const PAST_MAX: usize = 8;
 
@@ -42,10 +44,10 @@ pub(super) enum Outcome {
 #[derive(Debug, Clone)]
 pub(super) struct Head {
     pub(super) entry: u64,
-    /// The slots whose series are seen.
-    pub(super) slots: SlotSet,
-    /// During a split, those that leave.
-    pub(super) leaving: Option<SlotSet>,
+    /// The region whose series are seen.
+    pub(super) region: Region,
+    /// During a split, the part that leaves.
+    pub(super) leaving: Option<Region>,
     pub(super) deletes_version: u64,
     pub(super) days: ClosedDays,
     pub(super) samples: Arc<BTreeMap<Key, Held>>,
@@ -60,7 +62,7 @@ pub(super) struct Partition {
     splits: u32,
     /// How often its log has gone back.
     pub(super) cuts: u32,
-    /// Whether the table gives it slots.
+    /// Whether the table gives it a region.
     pub(super) is_owner: bool,
     pub(super) history: History,
 }
@@ -76,8 +78,9 @@ pub(super) enum History {
 }
 
 impl Key {
-    pub(super) fn slot(self) -> Slot {
-        Slot(self.series * (u16::MAX / SERIES))
+    pub(super) fn position(self) -> Position {
+        let key = model::Key(1 + u64::from(self.series) % METRICS);
+        Position { key, slot: Slot(self.series * (u16::MAX / SERIES)) }
     }
 
     /// The keys of a range of time.
@@ -87,13 +90,13 @@ impl Key {
 }
 
 impl Head {
-    pub(super) fn new(slots: SlotSet) -> Self {
+    pub(super) fn new(region: Region) -> Self {
         let (days, samples) = (ClosedDays::default(), Arc::default());
-        Self { entry: 0, slots, leaving: None, deletes_version: 0, days, samples }
+        Self { entry: 0, region, leaving: None, deletes_version: 0, days, samples }
     }
 
-    pub(super) fn takes(&self, slot: Slot) -> bool {
-        self.slots.contains(slot) && self.leaving.as_ref().is_none_or(|gone| !gone.contains(slot))
+    pub(super) fn takes(&self, at: Position) -> bool {
+        self.region.contains(at) && self.leaving.as_ref().is_none_or(|gone| !gone.contains(at))
     }
 
     /// A head takes samples of active series only if they are 2 h late at most. Here all may be of any age, so there
@@ -147,7 +150,9 @@ impl Head {
     /// The samples that queries see here.
     pub(super) fn read(&self, range: TimeRange) -> impl Iterator<Item = (Key, Held)> {
         let samples = self.samples.range(Key::range(range));
-        samples.filter(|(key, _)| self.slots.contains(key.slot())).map(|(key, held)| (*key, *held))
+        samples
+            .filter(|(key, _)| self.region.contains(key.position()))
+            .map(|(key, held)| (*key, *held))
     }
 
     /// What belongs into a shipment.
@@ -188,7 +193,7 @@ impl Partition {
         let past = self.past.iter().rev().filter(|(splits, _)| *splits == self.splits);
         let head = match past.map(|(_, head)| head).nth(behind) {
             Some(head) => head.clone(),
-            None => Head::new(self.head.slots.clone()),
+            None => Head::new(self.head.region.clone()),
         };
         let lost = std::mem::replace(&mut self.head, head);
         self.past.clear();

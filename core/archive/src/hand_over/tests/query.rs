@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{Day, Slot, SlotSet, TenantId, TimeRange, TimestampMs};
+use model::{Day, KeyRange, Position, Region, TenantId, TimeRange, TimestampMs};
 
-use super::partition::{History, Key};
+use super::partition::{History, Key, METRICS};
 use super::store::{Files, tenant_of};
 use super::world::World;
 use super::{Bug, Dice};
@@ -19,6 +19,8 @@ const STEPS_TO_ANSWER: u64 = 20;
 #[derive(Debug)]
 pub(super) struct OpenQuery {
     range: TimeRange,
+    /// The keys that it selects. Partitions without them are not asked.
+    keys: KeyRange,
     /// Splits that there had been. After another one partitions refuse the routes, and the querier begins anew.
     splits: u32,
     /// What was there when it began.
@@ -27,8 +29,8 @@ pub(super) struct OpenQuery {
     /// Whether each partition has said that it has everything.
     is_complete: bool,
     samples: BTreeMap<Key, u8>,
-    /// Slots of partitions that did not know yet what they have lost.
-    unsure: Vec<SlotSet>,
+    /// Regions of partitions that did not know yet what they have lost.
+    unsure: Vec<Region>,
     /// The archive as it was at the beginning.
     early: ArchiveView,
 }
@@ -42,9 +44,15 @@ struct ArchiveView {
 }
 
 impl OpenQuery {
-    fn is_unsure(&self, slot: Slot) -> bool {
-        self.unsure.iter().any(|slots| slots.contains(slot))
+    fn is_unsure(&self, at: Position) -> bool {
+        self.unsure.iter().any(|region| region.contains(at))
     }
+}
+
+/// The key of some metric.
+fn any_metric(dice: &mut Dice) -> KeyRange {
+    let key = model::Key(1 + dice.below(METRICS));
+    KeyRange { first: key, last: key }
 }
 
 impl World {
@@ -56,26 +64,32 @@ impl World {
             _ => dice.signed(10 * super::DAY_MS),
         };
         let start_ms = self.newest_ms - dice.signed(LONG_MS);
-        self.query(TimeRange::new(start_ms, start_ms + length_ms), dice);
+        let (range, other) = (TimeRange::new(start_ms, start_ms + length_ms), &mut Dice(!dice.0));
+        self.query(range, KeyRange::ALL, dice);
+        let keys = if other.below(4) == 0 { any_metric(other) } else { KeyRange::ALL };
+        if keys != KeyRange::ALL {
+            self.query(range, keys, other);
+        }
 
         let long = TimeRange::new(self.newest_ms - LONG_MS, self.newest_ms);
-        let query = self.query.take().unwrap_or_else(|| self.begin_query(long));
+        let query = self.query.take().unwrap_or_else(|| self.begin_query(long, keys));
         let steps = usize::from(dice.below(STEPS_TO_ANSWER) == 0);
         self.query = self.go_on(query, steps, dice);
     }
 
-    fn query(&mut self, range: TimeRange, dice: &mut Dice) {
-        let query = self.begin_query(range);
+    fn query(&mut self, range: TimeRange, keys: KeyRange, dice: &mut Dice) {
+        let query = self.begin_query(range, keys);
         self.go_on(query, usize::MAX, dice);
     }
 
-    fn begin_query(&self, range: TimeRange) -> OpenQuery {
+    fn begin_query(&self, range: TimeRange, keys: KeyRange) -> OpenQuery {
         let required = self.expected.range(Key::range(range));
         let required = required.filter(|(_, expected)| expected.is_required).map(|(key, _)| *key);
         OpenQuery {
             range,
+            keys,
             splits: self.splits,
-            required: required.collect(),
+            required: required.filter(|key| keys.contains(key.position().key)).collect(),
             answered: 0,
             is_complete: true,
             samples: BTreeMap::new(),
@@ -103,6 +117,11 @@ impl World {
     fn ask_next(&mut self, query: &mut OpenQuery) {
         let partition = &self.partitions[query.answered];
         query.answered += 1;
+        let is_overlooked = self.bug == Some(Bug::PrunedByWriteOwnership) && !partition.is_owner;
+        if is_overlooked || !partition.head.region.overlaps(query.keys) {
+            self.events.insert("a partition is not asked");
+            return;
+        }
         let (start_ms, days) = (query.range.start_ms, &partition.head.days);
         query.is_complete &= match self.bug {
             Some(Bug::CompleteForADayThatLeft) => {
@@ -112,7 +131,7 @@ impl World {
             _ => start_ms >= days.complete_since_ms(),
         };
         if partition.history == History::Unsure {
-            query.unsure.push(partition.head.slots.clone());
+            query.unsure.push(partition.head.region.clone());
         }
         let mut twice = None;
         for (key, held) in partition.head.read(query.range) {
@@ -160,7 +179,10 @@ impl World {
                 query.samples.extend(samples.map(|(key, value)| (*key, *value)));
             }
         }
-        query.samples.retain(|key, _| !self.store.is_hidden(*key));
+        let keys = query.keys;
+        query
+            .samples
+            .retain(|key, _| keys.contains(key.position().key) && !self.store.is_hidden(*key));
         query.required.retain(|key| !self.store.is_hidden(*key));
         self.compare(&query, &archive);
     }
@@ -175,7 +197,7 @@ impl World {
                 None => {
                     !expected.is_required
                         || !query.required.contains(key)
-                        || query.is_unsure(key.slot())
+                        || query.is_unsure(key.position())
                 }
             };
             if !is_right {
@@ -198,7 +220,7 @@ impl World {
         let days = days.iter().map(|day| TimeRange::new(day.previous().end_ms() + 1, day.end_ms()));
         let all = TimeRange::new(TimestampMs::MIN + 1, TimestampMs::MAX);
         for range in days.chain([all]).collect::<Vec<_>>() {
-            self.query(range, dice);
+            self.query(range, KeyRange::ALL, dice);
         }
     }
 

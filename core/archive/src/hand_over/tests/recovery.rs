@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::closed_days::Closing;
-use model::{Day, SlotSet, TimeRange};
+use model::{Day, Region, TimeRange};
 
 use super::imports::Piece;
 use super::partition::Key;
@@ -18,7 +18,7 @@ use crate::hand_over::{FinishedMerge, PartitionLog};
 pub(super) struct RecoveryCopy {
     log: PartitionLog,
     to: u64,
-    slots: SlotSet,
+    region: Region,
     day: Day,
     deletes_version: u64,
     samples: Arc<BTreeMap<Key, u8>>,
@@ -59,29 +59,29 @@ impl World {
             days.entry(Day::of(key.t)).or_default().insert(key, held.value);
         }
         for (day, samples) in days {
-            let (to, slots, samples) = (head.entry, head.slots.clone(), Arc::new(samples));
+            let (to, region, samples) = (head.entry, head.region.clone(), Arc::new(samples));
             self.store.copies.push(RecoveryCopy {
                 log,
                 to,
-                slots,
+                region,
                 day,
                 deletes_version: head.deletes_version,
                 samples,
             });
         }
-        let keys = self.expected.keys().filter(|key| head.slots.contains(key.slot()));
+        let keys = self.expected.keys().filter(|key| head.region.contains(key.position()));
         self.recovery.copied.extend(keys);
     }
 
     /// Deletes the copies that shipments cover.
     pub(super) fn delete_copies(&mut self) {
         let Store { inbox, copies, .. } = &mut self.store;
-        let ignores_slots = self.bug == Some(Bug::CopyDeletedAfterSplit);
+        let ignores_region = self.bug == Some(Bug::CopyDeletedAfterSplit);
         let before = copies.len();
         copies.retain(|copy| {
             let own = inbox.iter().map(|parcel| &parcel.shipment).filter(|it| {
                 (it.log, it.day) == (copy.log, copy.day)
-                    && (ignores_slots || it.slots == copy.slots)
+                    && (ignores_region || it.region == copy.region)
             });
             let shipped = Closing::NONE.joined(own.map(|shipment| shipment.span));
             !copy.samples.keys().all(|key| shipped.has(copy.to, key.t))

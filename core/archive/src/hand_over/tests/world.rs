@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::closed_days::Receipt;
-use model::shard::SLOT_COUNT;
-use model::{Day, PartitionId, SlotSet, TenantId, TimestampMs};
+use model::{Cut, Day, PartitionId, Region, TenantId, TimestampMs};
 
 use super::imports::Command;
-use super::partition::{Head, History, Key, Outcome, Partition, SERIES};
+use super::partition::{Head, History, Key, METRICS, Outcome, Partition, SERIES};
 use super::query::OpenQuery;
 use super::recovery::Recovery;
 use super::store::{Store, tenant_of};
@@ -66,9 +65,8 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(bug: Option<Bug>) -> Self {
-        let owners = vec![PartitionId(0); SLOT_COUNT];
         let log = PartitionLog { partition: PartitionId(0), generation: 1 };
-        let head = Head::new(SlotSet::owned(&owners, PartitionId(0)));
+        let head = Head::new(Region::all());
         Self {
             bug,
             newest_ms: 20 * DAY_MS,
@@ -146,7 +144,7 @@ impl World {
         if self.store.is_hidden(key) {
             return;
         }
-        let takes = |one: &&mut Partition| one.is_owner && one.head.takes(key.slot());
+        let takes = |one: &&mut Partition| one.is_owner && one.head.takes(key.position());
         let Some(partition) = self.partitions.iter_mut().find(takes) else { return };
         let outcome = partition.head.append(key, value);
         let known = self.expected.entry(key).or_default();
@@ -210,11 +208,14 @@ impl World {
         let known = self.known_merges.checked_sub(1).map(|at| self.store.finished[at].archived);
         let archived = known.unwrap_or(Day::NONE);
         let inbox = self.store.shipments_after(head.days.merge());
-        let due = shipments_due(log, &head.days, &head.slots, archived, &inbox);
+        let due = shipments_due(log, &head.days, &head.region, archived, &inbox);
         for mut shipment in due.into_iter().take(count) {
             let samples = head.load(&shipment);
             if self.bug == Some(Bug::SlotsAfterKeep) {
-                shipment.slots = SlotSet::owned(&vec![log.partition; SLOT_COUNT], log.partition);
+                shipment.region = Region::all();
+            }
+            if self.bug == Some(Bug::CoverageBySlots) {
+                shipment.region = shipment.region.slots().into();
             }
             if self.bug == Some(Bug::DropBeforeDone) {
                 self.drop_early(&shipment);
@@ -281,8 +282,8 @@ impl World {
         if dice.below(4) == 0 {
             return;
         }
-        origin.head.slots = origin.head.slots.halves().0;
-        partition.head.slots = gone.unwrap_or_default();
+        partition.head.region = gone.unwrap_or_default();
+        origin.head.region = origin.head.region.without(&partition.head.region);
         self.partitions.push(partition);
     }
 
@@ -299,7 +300,11 @@ impl World {
         let log = PartitionLog { partition: PartitionId(id), generation: self.first_generation };
         let mut partition = Partition::new(log, origin.head.clone());
         (partition.is_owner, partition.history) = (false, origin.history);
-        origin.head.leaving = Some(origin.head.slots.halves().1);
+        // A cut at key 1 leaves a partition without series.
+        let (region, key) = (&origin.head.region, model::Key(1 + dice.0 / 2 % METRICS));
+        let cut = if dice.0.is_multiple_of(2) { Cut::Slots } else { Cut::Key(key) };
+        let parts = region.split(cut).or_else(|| region.split(Cut::Slots));
+        origin.head.leaving = parts.map(|(_, upper)| upper);
         Some(Copy { of, partition })
     }
 
@@ -318,7 +323,7 @@ impl World {
         }
         let head = &partition.head;
         let is_gone =
-            |key: &Key| head.slots.contains(key.slot()) && !head.samples.contains_key(key);
+            |key: &Key| head.region.contains(key.position()) && !head.samples.contains_key(key);
         for (key, expected) in self.expected.iter_mut().filter(|(key, _)| is_gone(key)) {
             expected.is_doubtful = true;
             // Should it be sent again, a query that is under way may have missed it.
@@ -343,7 +348,7 @@ impl World {
         }
         let head = &partition.head;
         let is_lost = |key: &Key| {
-            is_unsure && head.slots.contains(key.slot()) && !head.samples.contains_key(key)
+            is_unsure && head.region.contains(key.position()) && !head.samples.contains_key(key)
         };
         for (key, expected) in self.expected.iter_mut().filter(|(key, _)| is_lost(key)) {
             // The archive may have it all the same, or get it from a leader who does not know that there is a new one.
@@ -364,7 +369,7 @@ impl World {
             self.partitions.iter().filter(|partition| partition.history == History::Whole)
         {
             let seen = partition.head.samples.iter();
-            let seen = seen.filter(|(key, _)| partition.head.slots.contains(key.slot()));
+            let seen = seen.filter(|(key, _)| partition.head.region.contains(key.position()));
             for (key, held) in seen.filter(|(_, held)| !held.is_latecomer) {
                 let (day, tenant) = (Day::of(key.t), tenant_of(*key));
                 let at = (tenant, day);

@@ -244,8 +244,8 @@ async fn a_store_belongs_to_one_owner() {
 async fn a_store_that_cannot_be_read_is_left_alone() {
     for (owner, expected) in [
         (
-            r#"{"format":3,"owner":{"several":[]}}"#.to_owned(),
-            "the archive memory: has format 3, but this version supports 2; upgrade Varve",
+            r#"{"format":4,"owner":{"several":[]}}"#.to_owned(),
+            "the archive memory: has format 4, but this version supports 3; upgrade Varve",
         ),
         (
             format!(r#"{{"format":{FORMAT},"owner":"me"}}"#),

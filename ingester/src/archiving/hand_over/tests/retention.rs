@@ -32,7 +32,7 @@ impl Node {
         for route in &routes.partitions {
             let mut builder = FrameBuilder::default();
             builder.start(&TenantId::anonymous());
-            let labels = metric_of(&routes.slots, route.id, series);
+            let labels = metric_of(&routes.regions, route.id, series);
             let series = FrameRef::New(builder.add_series(labels.encoded())).encode();
             let labels = Labels::from_pairs([("trace_id", trace)]);
             let (timestamp_ms, value, labels) = (t, 1.0, labels.encoded());

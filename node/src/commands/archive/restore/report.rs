@@ -13,6 +13,9 @@ use uuid::Uuid;
 
 use crate::commands::output::{Output, print};
 
+/// Losses that the report names.
+const LOSSES_MAX: usize = 100;
+
 /// What is restored, and what is not.
 #[derive(Debug, Serialize)]
 pub(super) struct RestoreReport {
@@ -151,9 +154,13 @@ fn warnings(survey: &RestoreSurvey, stored: Option<&StoredState>) -> Vec<String>
                     this machine's clock";
         warnings.push(text.to_owned());
     }
-    warnings.extend(survey.missing.iter().map(|gap| {
+    warnings.extend(survey.missing.iter().take(LOSSES_MAX).map(|gap| {
         format!("samples are missing: {gap}; queries of these times fail until you run varve archive accept-loss")
     }));
+    if survey.missing.len() > LOSSES_MAX {
+        let more = survey.missing.len() - LOSSES_MAX;
+        warnings.push(format!("samples are missing in {more} more ranges"));
+    }
     let damaged = survey.damaged.iter().chain(stored.into_iter().flat_map(|it| &it.damaged));
     warnings.extend(
         damaged
