@@ -189,11 +189,14 @@ impl SqlSource for QuerierSource {
         Ok(names)
     }
 
-    async fn recent_since_ms(&self) -> Result<Option<TimestampMs>, Failure> {
+    async fn recent_since_ms(
+        &self,
+        matchers: Vec<Matcher>,
+    ) -> Result<Option<TimestampMs>, Failure> {
         self.run(|reads| async move {
             let client = reads.engine.archive_client();
             let is_complete =
-                client.is_complete(reads.tenants.first(), &[], ALL_TIME.start_ms).await?;
+                client.is_complete(reads.tenants.first(), &[matchers], ALL_TIME.start_ms).await?;
             Ok((!is_complete).then(|| client.complete().start_ms))
         })
         .await

@@ -1,7 +1,7 @@
 //! Who owns which series, and how to reach them.
 //!
 //! ```text
-//!  gateway ── routes (slot → partition, generation) ── frame ─► client.append ─► ingester
+//!  gateway ── routes (region → partition, generation) ─ frame ─► client.append ─► ingester
 //!  querier ── routes ───────────────────────────────── fragment ► client.run ──► ingester
 //! ```
 //!

@@ -27,7 +27,8 @@ pub trait SqlSource: Debug + Send + Sync {
     async fn usage(&self, now_ms: TimestampMs) -> Result<Vec<UsageRow>, Failure>;
 
     /// From when on the ingesters have all samples; `None` if nothing is archived.
-    async fn recent_since_ms(&self) -> Result<Option<TimestampMs>, Failure>;
+    async fn recent_since_ms(&self, matchers: Vec<Matcher>)
+    -> Result<Option<TimestampMs>, Failure>;
 
     /// The sorted label names of the matching series in `range`; without one, in the time that has raw samples.
     async fn label_names(

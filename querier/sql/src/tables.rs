@@ -85,7 +85,7 @@ impl Tables {
     async fn label_names(&self, matchers: &[Matcher]) -> Result<Vec<String>, Failure> {
         let mut range = None;
         if let Some(recent_ms) = &self.recent_ms {
-            let since_ms = self.source.recent_since_ms().await?;
+            let since_ms = self.source.recent_since_ms(matchers.to_vec()).await?;
             let start_ms = since_ms.map_or(ALL_TIME.start_ms, |ms| *recent_ms.get_or_init(|| ms));
             range = Some(TimeRange::new(start_ms, ALL_TIME.end_ms));
         }

@@ -1,5 +1,6 @@
 //! Fragments over several heads.
 
+mod pruned;
 mod unread;
 
 use std::sync::Arc;

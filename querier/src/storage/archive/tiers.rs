@@ -25,8 +25,8 @@ use ::archive::incomplete::IncompleteReason;
 use ::archive::select::{
     ArchiveSnapshot, ArchivedSeries, RolledSelection, SeriesRange, Stretch, TierDays,
 };
+use cluster::client::FragmentStream;
 use cluster::client::reads::{ResolutionMode, SourceResolution};
-use cluster::client::{FragmentStream, IngesterReader};
 use futures::future::{BoxFuture, FutureExt, join, try_join};
 use model::{Day, Failure, Tier, TimeRange, TimestampMs};
 use promql::annotation::{Annotation, Level};
