@@ -8,7 +8,7 @@ use alerting::rule_file::RuleFileOptions;
 use bytes::Bytes;
 use chassis::{Context, Routes};
 use cluster::records::{Records, RulerLease};
-use cluster::{Append, Evaluate};
+use cluster::{Append, Evaluate, RoutingTableWatch};
 use config::RangeError;
 use model::{Failure, TenantId};
 use tokio::sync::watch;
@@ -53,6 +53,8 @@ pub struct RulerParts {
     pub records: Arc<dyn Records>,
     /// What this one owns.
     pub lease: Arc<dyn RulerLease>,
+    /// Which tenants each partition can have.
+    pub routes: RoutingTableWatch,
     /// What the node's configuration says, always current.
     pub settings: watch::Receiver<Arc<RulerSettings>>,
 }
@@ -103,8 +105,8 @@ impl Ruler {
             RuleFileOptions { promql: evaluator.parse_options(), ..RuleFileOptions::default() };
         let (book, following) = RuleBook::new(&parts.records, rule_options);
         tasks.spawn_until_stopping("rule-records", following);
-        let RulerParts { config, context, lease, .. } = parts.clone();
-        let outages = Outages::new(config, context, lease);
+        let RulerParts { config, context, lease, routes, .. } = parts.clone();
+        let outages = Outages::new(config, context, lease, routes);
         tasks.spawn_until_stopping("outages", Arc::clone(&outages).run());
         let alertmanagers = parts.start_alertmanagers(found, &metrics);
         let dispatcher = parts.start_dispatcher(&outages, &alertmanagers);

@@ -15,9 +15,11 @@ use chassis::Context;
 use chassis::limits::LimitsWatch;
 use chassis::problems::ProblemKind;
 use cluster::records::{MemoryRecords, Records};
-use cluster::{Append, Appended, Evaluate, Evaluated, Evaluation, TimeSeries};
+use cluster::{
+    Append, Appended, Evaluate, Evaluated, Evaluation, RoutingTable, RoutingTableWatch, TimeSeries,
+};
 use config::ConfigFile;
-use model::{Clock, Failure, FailureKind, Labels, Sample, TenantId, TimestampMs};
+use model::{Clock, Failure, FailureKind, Labels, RegionMap, Sample, TenantId, TimestampMs};
 use parking_lot::Mutex;
 use promql::fragment::CounterSign;
 use promql::local::{Local, LocalResult};
@@ -298,6 +300,7 @@ impl RulerSite {
     ) -> Self {
         let settings = watch::Sender::new(Arc::new(settings));
         let flawed = FlawedRecords::new(&records, flaws);
+        let routes = RoutingTable { regions: RegionMap::even(1, 1), partitions: Vec::new() };
         let parts = RulerParts {
             config: Arc::new(Config { limits: Some(LimitsWatch::default()), ..Config::default() }),
             context: Context::new(Arc::new(clock)),
@@ -305,6 +308,7 @@ impl RulerSite {
             node,
             records: Arc::<FlawedRecords>::clone(&flawed),
             lease: flawed,
+            routes: RoutingTableWatch::new(routes),
             settings: settings.subscribe(),
         };
         let found = watch::Sender::new(Arc::new(Alertmanagers::default())).subscribe();

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use model::PartitionId;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -86,6 +87,8 @@ pub enum ProblemKind {
 #[derive(Debug, Clone, Default)]
 pub struct Problems {
     own: Arc<Mutex<BTreeMap<ProblemKind, String>>>,
+    /// The partitions that each of them concerns. Locked while `own` is.
+    partitions: Arc<Mutex<BTreeMap<ProblemKind, Vec<PartitionId>>>>,
     /// What the processes of the cluster have reported, one message for each kind.
     reported: Arc<Mutex<BTreeMap<ProblemKind, String>>>,
     refused_series: RefusedSeries,
@@ -172,11 +175,24 @@ impl Problems {
 
     /// Sets a problem, with a message that names the cause and the remedy, or clears it with `None`.
     pub fn set(&self, kind: ProblemKind, message: Option<String>) {
+        self.set_in(kind, message, Vec::new());
+    }
+
+    /// As [`Self::set`], for a problem of only some `partitions`. An empty list stands for all.
+    pub fn set_in(&self, kind: ProblemKind, message: Option<String>, partitions: Vec<PartitionId>) {
         let mut problems = self.own.lock();
+        self.partitions.lock().insert(kind, partitions);
         match message {
             Some(message) => problems.insert(kind, message),
             None => problems.remove(&kind),
         };
+    }
+
+    /// The partitions that a problem concerns, if it is set. An empty list stands for all.
+    #[must_use]
+    pub fn partitions(&self, kind: ProblemKind) -> Option<Vec<PartitionId>> {
+        let problems = self.own.lock();
+        self.partitions.lock().get(&kind).filter(|_| problems.contains_key(&kind)).cloned()
     }
 
     /// Whether a problem of this kind is set.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use chassis::problems::{ProblemKind, Problems};
 use cluster::overview::{LeaseState, Overview, PartitionOverview, ProblemOverview, ReplicaState};
-use model::Failure;
 use model::failure::FailureCause;
+use model::{Failure, PartitionId};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -74,7 +74,9 @@ impl Verdict {
 
     /// Takes a view of the cluster.
     pub(super) fn note_cluster(&mut self, overview: &Overview) {
-        self.writes.note(refused_writes(overview), &self.problems);
+        let refused = overview.partitions.iter().filter(|it| it.writes_refused_by.is_some());
+        let refused: Vec<u32> = refused.map(|partition| partition.partition).collect();
+        self.writes.note_in(refused_writes(overview, &refused), &refused, &self.problems);
         self.series.note(self.problems.refused_series().message(), &self.problems);
         self.note_reported(overview);
         let lacking = without_quorum(overview);
@@ -87,7 +89,8 @@ impl Verdict {
             let (partitions, remedy) = (partitions(&lacking), remedy(overview));
             Some(format!("no quorum for {partitions}, so writes and queries fail; {remedy}"))
         };
-        self.quorum.note(lost, &self.problems);
+        let concerned: &[u32] = if overview.lacks_meta_quorum { &[] } else { &lacking };
+        self.quorum.note_in(lost, concerned, &self.problems);
     }
 
     /// What the process waits for, unless its own partitions have had a quorum. While no partition has, it waits for any.
@@ -192,8 +195,12 @@ impl Condition {
         Self { kind, grace, since: None, is_set: false }
     }
 
-    /// Clears only what it has set itself: other roles may notice the same kind of problem.
     fn note(&mut self, message: Option<String>, problems: &Problems) {
+        self.note_in(message, &[], problems);
+    }
+
+    /// Clears only what it has set itself: other roles may notice the same kind of problem.
+    fn note_in(&mut self, message: Option<String>, partitions: &[u32], problems: &Problems) {
         self.since = message.as_ref().map(|_| self.since.unwrap_or_else(Instant::now));
         let has_lasted = self.since.is_some_and(|since| since.elapsed() >= self.grace);
         let message = message.filter(|_| has_lasted);
@@ -204,7 +211,7 @@ impl Condition {
             (Some(message), false) => warn!(problem, "{message}"),
             (Some(_), true) => {}
         }
-        problems.set(self.kind, message);
+        problems.set_in(self.kind, message, partitions.iter().copied().map(PartitionId).collect());
     }
 }
 
@@ -235,14 +242,12 @@ fn catching_up(overview: &Overview, node: u64) -> Option<String> {
     })
 }
 
-fn refused_writes(overview: &Overview) -> Option<String> {
-    let refused = overview.partitions.iter().filter(|it| it.writes_refused_by.is_some());
-    let ids: Vec<u32> = refused.map(|partition| partition.partition).collect();
+fn refused_writes(overview: &Overview, ids: &[u32]) -> Option<String> {
     let node = overview.partitions.iter().find_map(|partition| partition.writes_refused_by)?;
     let known = overview.nodes.iter().find(|known| known.node == node);
     let shortage = known.and_then(|known| known.shortage.as_deref());
     let shortage = shortage.unwrap_or("disk space or memory is low");
-    Some(format!("writes to {} are rejected: on node {node}, {shortage}", partitions(&ids)))
+    Some(format!("writes to {} are rejected: on node {node}, {shortage}", partitions(ids)))
 }
 
 fn remedy(overview: &Overview) -> String {
@@ -480,6 +485,7 @@ mod tests {
         verdict.note_silence("no answer");
         let text = "writes to partition 1 are rejected: on node 2, the disk is full";
         assert_eq!(problems.current()[&ProblemKind::WritesRefused], text);
+        assert_eq!(problems.partitions(ProblemKind::WritesRefused), Some(vec![PartitionId(1)]));
         verdict.note_cluster(&moving());
         assert!(problems.current().is_empty());
     }

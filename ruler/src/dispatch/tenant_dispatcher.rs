@@ -91,7 +91,8 @@ type Flushes = FuturesUnordered<BoxFuture<'static, FlushEnd>>;
 impl TenantDispatcher {
     pub(super) fn new(notifier: Notifier) -> Self {
         let now_ms = notifier.now_ms();
-        let is_recent = |it: &Outages| now_ms - it.last().until_ms < AFTER_OUTAGE_MS;
+        let is_recent =
+            |it: &Outages| now_ms - it.last(&notifier.tenant.id).until_ms < AFTER_OUTAGE_MS;
         let waits = notifier.fence.is_some() && notifier.outages.as_deref().is_some_and(is_recent);
         Self {
             notifier,
@@ -136,7 +137,7 @@ impl TenantDispatcher {
                 () = tokio::time::sleep(pause) => self.begin_flushes(&mut flushes).await,
                 Some(()) = cleaning.next() => {}
                 _ = clean.tick(), if is_owner && cleaning.is_empty() && self.unsure_since.is_none() => {
-                    let outage = self.notifier.outages.as_deref().map(Outages::last);
+                    let outage = self.notifier.outages.as_deref().map(|it| it.last(&tenant.id));
                     let over = tenant.alerts.read().over(&self.timers.keys(), outage, self.notifier.now_ms());
                     cleaning.push(tidy_records(self.notifier.clone(), over).boxed());
                 }
@@ -227,10 +228,10 @@ impl TenantDispatcher {
         };
         let (problems, now_ms) = (&self.notifier.context.problems, self.notifier.now_ms());
         let outages = self.notifier.outages.as_deref();
-        let is_ongoing = outages.is_some_and(Outages::is_ongoing);
+        let is_ongoing = outages.is_some_and(|it| it.is_ongoing(&self.notifier.tenant.id));
         // A ruler that is alone misses renewals, even before the interruption counts as an outage.
         let outage = is_alone.then(|| outage_until(&self.notifier.store.config, now_ms));
-        let outage = outage.or_else(|| outages.map(Outages::last));
+        let outage = outage.or_else(|| outages.map(|it| it.last(&self.notifier.tenant.id)));
         let is_copy = problems.has(ProblemKind::ClusterCopied);
         let withheld = match is_alone || is_ongoing {
             _ if problems.has(ProblemKind::Drill) => Withheld::All,

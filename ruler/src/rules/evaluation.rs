@@ -218,7 +218,7 @@ impl RuleEvaluation<'_> {
 
     /// Whether an outage has prevented all results of a rule for longer than alerts are kept.
     fn has_exceeded_tolerance(&self, state: &RuleState) -> bool {
-        let working_ms = self.runner.outages.working_ms();
+        let working_ms = self.runner.outages.working_ms(&self.group.id.tenant);
         let since_ms = state.observed_ms.map_or(working_ms, |at_ms| at_ms.max(working_ms));
         self.at_ms - since_ms > self.runner.config.outage_tolerance_ms
     }
@@ -247,7 +247,7 @@ impl RuleEvaluation<'_> {
         let mut answers = QueryAnswers::default();
         let mut asked = 0;
         // A group with a query offset reaches the end of the outage that much later.
-        let last = self.runner.outages.last();
+        let last = self.runner.outages.last(&self.group.id.tenant);
         let outage = LastOutage { until_ms: last.until_ms + self.group.query_offset_ms, ..last };
         loop {
             let step = AlertingStep {
@@ -348,8 +348,10 @@ impl RuleEvaluation<'_> {
             return;
         }
         let (delay_ms, at_ms) = (config.resend_delay_ms, self.at_ms);
-        let (is_outage, is_too_old) =
-            (self.runner.outages.is_ongoing(), self.has_exceeded_tolerance(state));
+        let (is_outage, is_too_old) = (
+            self.runner.outages.is_ongoing(&self.group.id.tenant),
+            self.has_exceeded_tolerance(state),
+        );
         let (alerts, mut told_ms) = (&state.alerts, state.told_ms.lock());
         told_ms.retain(|fingerprint, _| alerts.contains_key(fingerprint));
         let mut due = Vec::new();

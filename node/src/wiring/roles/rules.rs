@@ -68,6 +68,7 @@ impl RulerPlan {
             node: self.ingesters.own().map(|ingester| ingester.node_id()),
             records: Arc::new(client),
             lease: Arc::<RulerMembership>::clone(&membership),
+            routes: self.ingesters.client().routes(),
             settings: self.reloader.rules.clone(),
         };
         let found = alertmanagers::find(loaded, self.discovery, context);

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use chassis::problems::ProblemKind;
+use cluster::RoutingTable;
+use model::{Cut, KeyRange, PartitionId, Region, RegionMap, TenantId};
 use serde_json::Value;
 
 use crate::question::RulerQuestion;
@@ -89,6 +91,29 @@ async fn an_outage_delays_no_alert_and_keeps_firing_ones_until_one_lookback_afte
         assert_eq!(active(&site).await, ["Absent kept", "Down a kept", "Down b kept", "Watchdog"]);
         site.at(1535).await;
         assert_eq!(active(&site).await, ["Watchdog"]);
+        site.parts.context.tasks.stop();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_outage_of_a_partition_keeps_only_the_alerts_of_its_tenants() {
+    // Partition 1 has the tenant of the rules.
+    let cut = Cut::Key(KeyRange::of_tenant(&TenantId::anonymous()).first);
+    let (lower, upper) = Region::all().split(cut).unwrap();
+    let regions = RegionMap::new(2, [(PartitionId(0), lower), (PartitionId(1), upper)].into());
+    let routes = RoutingTable { regions: regions.unwrap(), partitions: Vec::new() };
+    for (lost, expected) in [(0, &["Absent"][..]), (1, &["Absent", "Down a kept"])] {
+        let site = before_the_outage().await;
+        site.parts.routes.publish(routes.clone());
+        let (problems, kind) = (&site.parts.context.problems, ProblemKind::QuorumLost);
+        problems.set_in(kind, Some("no quorum".to_owned()), vec![PartitionId(lost)]);
+        site.at(635).await;
+        assert_eq!(active(&site).await, expected);
+        problems.set(kind, None);
+        site.at(900).await;
+        assert_eq!(active(&site).await, expected);
+        site.at(975).await;
+        assert_eq!(active(&site).await, ["Absent"]);
         site.parts.context.tasks.stop();
     }
 }

@@ -22,7 +22,7 @@ use crate::outages::INTERRUPTION_MS_MIN;
 impl RuleEvaluation<'_> {
     /// The pending alerts that an outage has interrupted, each active since as much later as the interruption has lasted.
     pub(super) async fn resumed(&self, state: &RuleState) -> BTreeMap<Fingerprint, Alert> {
-        let outage_ms = self.runner.outages.last().until_ms;
+        let outage_ms = self.runner.outages.last(&self.group.id.tenant).until_ms;
         let was_interrupted = |observed_ms: TimestampMs| {
             let missed_ms = self.at_ms - observed_ms - self.group.interval_ms();
             observed_ms <= outage_ms && missed_ms >= INTERRUPTION_MS_MIN
