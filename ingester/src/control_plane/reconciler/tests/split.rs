@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use cluster::{FragmentMessage, IngesterClient, RoutingTable};
 use futures::StreamExt;
+use head::command::encode_record_write;
 use head::testing::{SamplesBySeries, read};
-use model::shard::slot_of;
-use model::{PartitionId, TimeRange, TimestampMs};
+use model::records::RecordWrite;
+use model::shard::position_of;
+use model::{Cut, Key, PartitionId, TimeRange, TimestampMs};
 use parking_lot::Mutex;
 use promql::fragment::{Fragment, Selector, Window};
 use promql::grid::Grid;
@@ -18,11 +20,19 @@ use proto::meta::meta_client::MetaClient;
 use super::*;
 use crate::control_plane::admin::AdminCommand;
 use crate::level;
+use crate::meta::scrapers::ClusterFeature;
+use crate::meta::{MetaCommand, MetaReply};
 
 /// Series that get a sample in each round.
 const OLD_SERIES: u32 = 32;
 /// Series that each round adds: whoever lacks one has read what was true before.
 const NEW_SERIES: u32 = 4;
+/// Each has half of the series.
+const METRICS: [&str; 2] = ["split", "other"];
+/// Leaves partition 0 only its records.
+const ISOLATION: Cut = Cut::Key(Key(1));
+/// The key of a record in partition 0.
+const RECORD: &str = "silence/a/1";
 /// The partition that comes of it.
 const NEW: PartitionId = PartitionId(4);
 
@@ -34,7 +44,13 @@ struct Load {
 }
 
 fn series(kind: &str, i: u32) -> Labels {
-    Labels::from_pairs([("__name__", "split"), (kind, &*i.to_string())])
+    Labels::from_pairs([("__name__", METRICS[i as usize % 2]), (kind, &*i.to_string())])
+}
+
+/// Separates the two metrics.
+fn between_metrics() -> Cut {
+    let [first, second] = METRICS.map(|name| Key::of(&TenantId::anonymous(), name));
+    Cut::Key(first.max(second))
 }
 
 impl Load {
@@ -121,7 +137,7 @@ impl Load {
 }
 
 pub(super) fn owner(routes: &RoutingTable, labels: &Labels) -> PartitionId {
-    routes.regions.owner(slot_of(&TenantId::anonymous(), labels))
+    routes.regions.owner(position_of(&TenantId::anonymous(), labels))
 }
 
 fn frame(series: &[Labels], t: TimestampMs, value: f64) -> Bytes {
@@ -137,7 +153,7 @@ fn frame(series: &[Labels], t: TimestampMs, value: f64) -> Bytes {
 impl Node {
     fn has_split(&self) -> bool {
         let routes = self.ingester.routes().current();
-        routes.regions.owners().contains(&NEW)
+        routes.regions.regions().contains_key(&NEW)
     }
 
     /// How many partitions it leads.
@@ -180,6 +196,36 @@ pub(super) async fn order_split(node: &Node) {
     tokio::time::timeout(SOON, order).await.expect("it is obeyed soon");
 }
 
+/// Enables scaling, stores [`RECORD`], and splits partition 0 at `key`. Leaders may still change, so each step is retried.
+async fn order_split_at(nodes: &[Node], key: Key) {
+    let (ingester, partition) = (&nodes[0].ingester, PartitionId(0));
+    let pause = || tokio::time::sleep(Duration::from_millis(50));
+    let order = async {
+        while ingester.execute(AdminCommand::Enable(ClusterFeature::Scaling)).await.is_err() {
+            pause().await;
+        }
+        let puts = vec![(RECORD.to_owned(), Bytes::from_static(b"x"))];
+        let write =
+            Bytes::from(encode_record_write(&RecordWrite { puts, ..RecordWrite::default() }));
+        for node in nodes.iter().cycle() {
+            let local = node.ingester.partition(partition).unwrap();
+            if local.group.execute(write.clone()).await.is_ok() {
+                break;
+            }
+            pause().await;
+        }
+        let ids = nodes.iter().map(|node| node.ingester.host().node()).collect();
+        let split = MetaCommand::SplitAtKey { partition, nodes: ids, key };
+        while !matches!(
+            ingester.meta().execute(&split).await,
+            Ok(MetaReply::Changed | MetaReply::Unchanged)
+        ) {
+            pause().await;
+        }
+    };
+    tokio::time::timeout(SOON, order).await.expect("it is obeyed soon");
+}
+
 /// Waits until nothing of the split is left to do.
 pub(super) async fn all_agree_on_five(nodes: &[Node]) {
     // Until then both partitions have the series that move.
@@ -192,8 +238,11 @@ pub(super) async fn all_agree_on_five(nodes: &[Node]) {
     until("a leader for each", || nodes.iter().map(Node::leads).sum::<usize>() == 5).await;
 }
 
-/// Splits partition 0 under load, while `disturb` does what it wants with the nodes.
-async fn split_under_load(disturb: impl AsyncFnOnce(&mut Vec<Node>, &[TempDir], &[String])) {
+/// Splits partition 0 at `cut` under load, while `disturb` does what it wants with the nodes.
+async fn split_under_load(
+    cut: Cut,
+    disturb: impl AsyncFnOnce(&mut Vec<Node>, &[TempDir], &[String]),
+) {
     let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let peers = free_addresses(3);
     let starts = (0..3).map(|at| start(&folders, &peers, at));
@@ -204,7 +253,10 @@ async fn split_under_load(disturb: impl AsyncFnOnce(&mut Vec<Node>, &[TempDir], 
     let series = || load.acked.lock().len();
     let splitting = async {
         until("some series", || series() > 200).await;
-        order_split(&nodes[0]).await;
+        match cut {
+            Cut::Slots => order_split(&nodes[0]).await,
+            Cut::Key(key) => order_split_at(&nodes, key).await,
+        }
         disturb(&mut nodes, &folders, &peers).await;
         until("five partitions", || nodes.iter().all(Node::has_split)).await;
         let before = series();
@@ -218,8 +270,14 @@ async fn split_under_load(disturb: impl AsyncFnOnce(&mut Vec<Node>, &[TempDir], 
     all_agree_on_five(&nodes).await;
     assert_eq!(content(&nodes), acked);
     for node in &nodes {
-        let halves = [0, 4].map(|at| node.ingester.partitions()[at].group.machine().stats().series);
-        assert!(halves.iter().all(|series| *series > 5), "{halves:?}");
+        let heads = [0, 4].map(|at| Arc::clone(node.ingester.partitions()[at].group.machine()));
+        let [kept, moved] = heads.each_ref().map(|head| read(head, &[], TimeRange::ALL).len());
+        assert!(
+            moved > 5 && if cut == ISOLATION { kept == 0 } else { kept > 5 },
+            "{kept} and {moved}"
+        );
+        let has_record = heads.map(|head| head.records(|map, _| map.get(RECORD).is_some()));
+        assert_eq!(has_record, [cut != Cut::Slots, false]);
     }
     for node in nodes {
         node.stop().await;
@@ -228,12 +286,31 @@ async fn split_under_load(disturb: impl AsyncFnOnce(&mut Vec<Node>, &[TempDir], 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_becomes_two_and_nobody_notices() {
-    split_under_load(async |_, _, _| {}).await;
+    split_under_load(Cut::Slots, async |_, _, _| {}).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_is_split_between_two_metrics_and_nobody_notices() {
+    split_under_load(between_metrics(), async |_, _, _| {}).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partition_0_gives_away_all_its_series_and_keeps_its_records() {
+    split_under_load(ISOLATION, async |_, _, _| {}).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_restarts_where_the_partition_is_split_changes_nothing() {
-    split_under_load(async |nodes, folders, peers| {
+    restart_during_split(Cut::Slots).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_restarts_during_a_split_at_a_key_changes_nothing() {
+    restart_during_split(between_metrics()).await;
+}
+
+async fn restart_during_split(cut: Cut) {
+    split_under_load(cut, async |nodes, folders, peers| {
         until("the split", || nodes[1].is_at_split()).await;
         let node = nodes.remove(1);
         node.stop().await;
