@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn keys_are_a_wire_contract() {
-        assert_eq!(Key::of(&TenantId::anonymous(), "node_load1"), Key(0));
+        assert_eq!(Key::of(&TenantId::anonymous(), "node_load1"), Key(15_539_991_017_104_546_495));
     }
 
     #[test]
