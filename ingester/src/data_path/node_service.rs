@@ -165,10 +165,6 @@ impl IngesterNode for NodeService {
     ) -> Result<FragmentStream, NodeError> {
         let heads = self.heads_in(&scope).await?;
         split_reads::await_split_end(self.node.meta.group.machine(), &heads, &scope).await?;
-        if self.node.dialer.is_none() {
-            // Nobody splits a partition while the query runs.
-            return Ok(fragments::run(heads, fragment, known, self.limits.clone()));
-        }
         let messages = fragments::run(heads.clone(), fragment, known, self.limits.clone());
         Ok(split_reads::check_stream(heads, scope, messages))
     }
