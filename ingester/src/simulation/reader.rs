@@ -138,8 +138,9 @@ impl Reader {
         range: TimeRange,
     ) -> Result<(SamplesBySeries, bool), Failure> {
         let partitions = &self.partitions[way];
+        let keys = cluster::client::fragment_keys(&all_samples(range));
         let mut silent: BTreeSet<SourceId> =
-            partitions.partitions().into_iter().map(SourceId::from).collect();
+            partitions.partitions(&keys).into_iter().map(SourceId::from).collect();
         let (mut rosters, mut found) = (BTreeMap::new(), SamplesBySeries::new());
         let mut is_complete = true;
         let mut messages = partitions.run(all_samples(range)).await?;
