@@ -114,7 +114,7 @@ impl NodeView<'_> {
             !is_lost && !self.is_gone(replica.node)
         });
         let nodes: BTreeSet<u64> = usable.map(|replica| replica.node).collect();
-        let wanted = placement::replica_count(self.table);
+        let wanted = placement::replica_count(self.table, partition.id);
         if lasting.iter().any(|replica| replica.node == self.own.id) {
             nodes.len() <= wanted && !self.voting.contains(&partition.id)
         } else {

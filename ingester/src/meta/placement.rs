@@ -1,9 +1,9 @@
 //! On which nodes the replicas of each partition should live, and who should lead it.
 //!
 //! What is there stays wherever it can: a replica moves only when its node leaves, when it has long been behind,
-//! or when another node has markedly fewer. Replicas of one partition go to different zones as long as there are
+//! or when another node carries markedly less ([`tally`]). Replicas of one partition go to different zones as long as there are
 //! enough; among nodes that are as good, the hash ring decides, so that a node that joins takes its share from all.
-//! Nodes lead about as many partitions each. When one leads too many, those partitions change their leader last for
+//! Nodes lead about as much each. When one leads too much, those partitions change their leader last for
 //! which a person has chosen it.
 //!
 //! A leader sends one message to each node that follows it, for all partitions together. So a new cluster is laid out
@@ -20,6 +20,7 @@ mod balance;
 mod first;
 mod leaders;
 pub(crate) mod load;
+mod tally;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,10 +30,11 @@ use model::PartitionId;
 use model::machine::ReplicaLocation;
 
 use self::load::Loads;
+pub(crate) use self::tally::update_loads;
 use crate::meta::table::{Duty, Node, Partition, Table};
 
-/// How many replicas more than another a node may have, or lead, before it gives one up.
-const IMBALANCE_MAX: usize = 1;
+/// The replicas of the partition that has only records, so that they survive any two failures.
+const ISOLATED_REPLICAS: usize = 5;
 /// Partitions that leave a node at a time: what it sends for them comes on top of all else that it does. A node that
 /// does not answer has nothing to do, and what it had is made anew as fast as others can take it.
 const MOVES_MAX: usize = 2;
@@ -64,9 +66,13 @@ pub(crate) struct Presence {
 /// Nodes that can take replicas, and how many each has.
 struct Nodes<'a> {
     presence: &'a Presence,
+    /// See [`Table::scales`].
+    scales: bool,
     serving: BTreeMap<u64, &'a Node>,
     ring: PreferenceRing,
     replicas: BTreeMap<u64, usize>,
+    /// The load of the replicas that each node has or gets.
+    loads: BTreeMap<u64, u64>,
     leaders: BTreeMap<u64, usize>,
     /// What is leaving each node, by [`move_cost`].
     moves: BTreeMap<u64, usize>,
@@ -79,7 +85,7 @@ struct Nodes<'a> {
 pub(crate) fn lasting(table: &Table, partition: &Partition) -> Vec<ReplicaLocation> {
     let duty =
         |replica: &ReplicaLocation| table.node(replica.node).map_or(Duty::Serves, |node| node.duty);
-    let count = replica_count(table);
+    let count = replica_count(table, partition.id);
     let mut lasting = partition.replicas.clone();
     lasting.retain(|replica| duty(replica) != Duty::Gone);
     // A node that drains keeps what nobody else takes.
@@ -94,11 +100,17 @@ pub(crate) fn lasting(table: &Table, partition: &Partition) -> Vec<ReplicaLocati
     replicas
 }
 
-/// How many replicas each partition can have: as many as wanted, if there are so many nodes. Those that drain count:
-/// however many do at once, no copy is given up for it that others have not got.
-pub(crate) fn replica_count(table: &Table) -> usize {
-    let there = table.members().count();
-    usize::from(table.replication).min(there).max(1)
+/// How many replicas a partition can have: as many as wanted, if there are so many nodes. Those that drain count:
+/// however many do at once, no copy is given up for it that others have not got. They do not count for the additional
+/// replicas of an isolated partition, or a cluster could not shrink below five nodes.
+pub(crate) fn replica_count(table: &Table, id: PartitionId) -> usize {
+    let count = usize::from(table.replication).min(table.members().count()).max(1);
+    let serving = table.nodes.iter().filter(|node| node.duty == Duty::Serves);
+    let has_more = table.scales()
+        && table.replication >= 3
+        && table.is_isolated(id)
+        && serving.count() >= ISOLATED_REPLICAS;
+    if has_more { count.max(ISOLATED_REPLICAS) } else { count }
 }
 
 /// The partitions that should live elsewhere than the table says, each with its nodes: the one that should
@@ -108,28 +120,22 @@ pub(crate) fn plan(table: &Table, presence: &Presence) -> Vec<(PartitionId, Vec<
     if nodes.serving.is_empty() {
         return Vec::new();
     }
-    let count = replica_count(table);
-    if let Some(plan) = nodes.lay_out(table, count) {
+    if let Some(plan) = nodes.lay_out(table) {
         return plan;
     }
     let mut wanted: Vec<(&Partition, Vec<u64>)> = table
         .partitions
         .iter()
-        .map(|partition| (partition, nodes.home(partition, count)))
+        .map(|partition| (partition, nodes.home(partition, replica_count(table, partition.id))))
         .collect();
     let is_copy = |id| table.copied_by(id).is_some();
-    let is_settled = wanted.iter().all(|(partition, home)| {
-        !is_copy(partition.id)
-            && partition.leaving.is_empty()
-            && current(partition).collect::<BTreeSet<_>>() == set(home)
-    });
-    // One round of these moves at a time: for a replica that is behind, or else for balance, and for that none while
-    // something is amiss.
-    if is_settled
-        && !nodes.replace_straggler(&mut wanted)
-        && nodes.serving.keys().all(|node| presence.answering.contains(node))
-    {
-        nodes.even_out(&mut wanted);
+    let copies = nodes.copies(table, &wanted);
+    // A replica that is behind is replaced while nothing else is copied. Only a cluster that scales is balanced during
+    // other copies, and none while a node is away.
+    let may_balance =
+        if copies.is_empty() { !nodes.replace_straggler(&mut wanted) } else { nodes.scales };
+    if may_balance && nodes.serving.keys().all(|node| presence.answering.contains(node)) {
+        nodes.even_out(&mut wanted, copies);
     }
     nodes.choose_leaders(&mut wanted);
     let mut plan = Vec::new();
@@ -183,17 +189,31 @@ impl<'a> Nodes<'a> {
         let ids: Vec<u64> = serving.keys().copied().collect();
         let counts = || ids.iter().map(|id| (*id, 0)).collect();
         let (ring, replicas, leaders) = (PreferenceRing::new(&ids), counts(), counts());
-        let (mut moves, mut pairs) = (BTreeMap::new(), BTreeSet::new());
+        let (mut moves, mut loads, mut pairs) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
         for partition in &table.partitions {
             let lasting = lasting(table, partition);
             for replica in partition.all_replicas().filter(|replica| !lasting.contains(replica)) {
                 *moves.entry(replica.node).or_default() += move_cost(presence, partition.id);
             }
+            for replica in &lasting {
+                *loads.entry(replica.node).or_default() +=
+                    tally::weight(&presence.loads, partition.id);
+            }
             if let Some((leader, followers)) = lasting.split_first() {
                 pairs.extend(followers.iter().map(|follower| (leader.node, follower.node)));
             }
         }
-        Self { presence, serving, ring, replicas, leaders, moves, pairs }
+        Self {
+            presence,
+            scales: table.scales(),
+            serving,
+            ring,
+            replicas,
+            loads,
+            leaders,
+            moves,
+            pairs,
+        }
     }
 
     /// The nodes of a partition: those that it has and may keep, and as many others as it lacks.
@@ -205,6 +225,8 @@ impl<'a> Nodes<'a> {
             let mut order = self.ring.preferred(&key(partition.id), self.serving.len());
             order.retain(|node| self.presence.answering.contains(node));
             let Some(node) = self.another(&order, &home) else { break };
+            *self.loads.entry(node).or_default() +=
+                tally::weight(&self.presence.loads, partition.id);
             home.push(node);
         }
         let lacking = count - home.len();
@@ -218,15 +240,16 @@ impl<'a> Nodes<'a> {
 
     /// One more node for a partition that lives on `home`, out of `order`: in a new zone, if there is one.
     fn another(&self, order: &[u64], home: &[u64]) -> Option<u64> {
-        let free = || order.iter().copied().filter(|node| !home.contains(node));
-        // Those that are not slow first, then fewest replicas, then the leader's followers; then the ring's order.
-        let least = |nodes: &mut dyn Iterator<Item = u64>| {
-            let is_slow = |node: &u64| self.presence.slow.contains(node);
-            let replicas = |node: &u64| self.replicas.get(node).copied();
-            nodes.min_by_key(|node| (is_slow(node), replicas(node), self.is_new_pair(*node, home)))
-        };
-        let elsewhere = least(&mut free().filter(|node| self.is_new_zone(*node, home)));
-        elsewhere.or_else(|| least(&mut free()))
+        // Then those that are not slow, the least load, the fewest replicas, the leader's followers, the ring's order.
+        order.iter().copied().filter(|node| !home.contains(node)).min_by_key(|node| {
+            (
+                self.crowding(*node, home),
+                self.presence.slow.contains(node),
+                self.loads.get(node).copied().unwrap_or_default(),
+                self.replicas.get(node).copied(),
+                self.is_new_pair(*node, home),
+            )
+        })
     }
 
     /// Whether the leader of a partition on `home` sends nothing to `node` yet.
@@ -238,8 +261,12 @@ impl<'a> Nodes<'a> {
         self.serving.get(&node).map_or("", |node| &node.zone)
     }
 
-    fn is_new_zone(&self, node: u64, home: &[u64]) -> bool {
-        home.iter().all(|other| self.zone(*other) != self.zone(node))
+    /// How many nodes of `home` are in the zone of `node`: three of five replicas in one zone would lose their quorum
+    /// with it. Without scaling, it only matters whether there is one.
+    fn crowding(&self, node: u64, home: &[u64]) -> usize {
+        let zone = self.zone(node);
+        let count = home.iter().filter(|other| self.zone(**other) == zone).count();
+        if self.scales { count } else { count.min(1) }
     }
 
     /// Has a replica that is behind made anew on another node, and tells whether that can be done for one.

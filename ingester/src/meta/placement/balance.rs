@@ -1,7 +1,16 @@
-//! Moves of replicas from nodes with many to nodes with few.
+//! Moves of replicas from nodes that carry much to nodes that carry little.
+//!
+//! Single moves suffice. When none helps, two nodes differ by little more than one partition, and splits keep a
+//! partition below a quarter of a node's mean load.
 
-use super::{IMBALANCE_MAX, Nodes};
-use crate::meta::table::Partition;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use model::PartitionId;
+
+use super::tally::{Measure, Tally};
+use super::{Nodes, current, set};
+use crate::meta::table::{Partition, Table};
 
 /// One replica that changes its node.
 #[derive(Debug, Clone, Copy)]
@@ -12,75 +21,154 @@ struct Move {
     to: u64,
 }
 
+/// What is being copied, for a move, a repair or a split.
+#[derive(Debug, Default)]
+pub(super) struct Copies {
+    partitions: BTreeSet<PartitionId>,
+    /// All nodes of those that are not small: the table does not tell which of them sends.
+    nodes: BTreeSet<u64>,
+}
+
+/// Which moves are considered.
+struct Choice<'a> {
+    may_move: &'a dyn Fn(&Partition, &[u64]) -> bool,
+    /// Nodes that neither give nor take.
+    busy: &'a BTreeSet<u64>,
+    /// How many of the nodes with the most give, and how many of those with the least take.
+    candidates: usize,
+}
+
 impl Nodes<'_> {
-    /// Moves as many replicas of small partitions as help, or else one of another partition. That is worth its copy
-    /// only from the node with the most to the node with the fewest.
-    pub(super) fn even_out(&mut self, wanted: &mut [(&Partition, Vec<u64>)]) {
-        let small = &self.presence.small;
-        let mut has_moved = false;
-        let is_small = |partition: &Partition| small.contains(&partition.id);
-        while let Some(next) = self.next_move(wanted, &is_small, usize::MAX) {
-            self.apply(next, wanted);
-            has_moved = true;
+    /// The copies that are under way, or that `wanted` begins.
+    pub(super) fn copies(&self, table: &Table, wanted: &[(&Partition, Vec<u64>)]) -> Copies {
+        let mut copies = Copies::default();
+        let splits = table.splits.iter().filter_map(|(id, split)| Some((*id, split.origin?)));
+        // Without scaling, only the copy of a split counts, not its last steps.
+        for (id, origin) in splits.filter(|(_, origin)| self.scales || !origin.is_copied) {
+            copies.partitions.extend([id, origin.partition]);
         }
-        if !has_moved && let Some(next) = self.next_move(wanted, &|_| true, 1) {
-            self.apply(next, wanted);
+        for (partition, home) in wanted {
+            if !partition.leaving.is_empty()
+                || current(partition).collect::<BTreeSet<_>>() != set(home)
+            {
+                copies.partitions.insert(partition.id);
+            }
+            let origin = table.splits.get(&partition.id).and_then(|split| split.origin);
+            let source = origin.map_or(partition.id, |origin| origin.partition);
+            if copies.partitions.contains(&partition.id) && !self.presence.small.contains(&source) {
+                copies.nodes.extend(partition.all_replicas().map(|replica| replica.node));
+                copies.nodes.extend(home);
+            }
+        }
+        copies
+    }
+
+    /// Moves as many replicas of small partitions as help, or else replicas of other partitions that share no node.
+    /// Without scaling that is only one, from the node with the most to the node with the fewest.
+    pub(super) fn even_out(&self, wanted: &mut [(&Partition, Vec<u64>)], copies: Copies) {
+        let Copies { partitions: copied, nodes: mut busy } = copies;
+        let is_small = |partition: &Partition, _: &[u64]| {
+            self.presence.small.contains(&partition.id) && !copied.contains(&partition.id)
+        };
+        let small = Choice { may_move: &is_small, busy: &BTreeSet::new(), candidates: usize::MAX };
+        let mut has_moved = false;
+        for measure in Measure::ALL {
+            let mut tally = self.tally(measure, wanted, usize::MAX);
+            while let Some(next) = self.next_move(wanted, &tally, &small) {
+                next.apply(wanted, &mut tally);
+                has_moved = true;
+            }
+        }
+        if has_moved {
+            return;
+        }
+        let candidates = if self.scales { usize::MAX } else { 1 };
+        for measure in Measure::ALL {
+            let mut tally = self.tally(measure, wanted, usize::MAX);
+            loop {
+                let is_free = |partition: &Partition, home: &[u64]| {
+                    !copied.contains(&partition.id) && home.iter().all(|node| !busy.contains(node))
+                };
+                let large = Choice { may_move: &is_free, busy: &busy, candidates };
+                let Some(next) = self.next_move(wanted, &tally, &large) else { break };
+                next.apply(wanted, &mut tally);
+                if !self.scales {
+                    return;
+                }
+                busy.extend(&wanted[next.at].1);
+                busy.insert(next.from);
+            }
         }
     }
 
-    /// A move between the two nodes that differ most, of the `candidates` with the most and the fewest replicas.
-    /// Partitions whose leader already sends to the new node come first. The one with the newest replica comes last: a
-    /// person may just have moved it.
+    /// A move between the two nodes that differ most. Partitions whose leader already sends to the new node come
+    /// first, then those that even out most. The one with the newest replica comes last: a person may just have moved it.
     fn next_move(
         &self,
         wanted: &[(&Partition, Vec<u64>)],
-        may_move: &dyn Fn(&Partition) -> bool,
-        candidates: usize,
+        tally: &Tally,
+        choice: &Choice<'_>,
     ) -> Option<Move> {
-        let mut counts: Vec<(usize, u64)> =
-            self.replicas.iter().map(|(node, count)| (*count, *node)).collect();
-        counts.sort_unstable();
-        let mut takers = counts.clone();
+        let mut ranking = tally.ranking();
+        ranking.retain(|(_, node)| !choice.busy.contains(node));
+        let mut takers = ranking.clone();
         takers.retain(|(_, node)| {
-            self.presence.answering.contains(node) && !self.presence.slow.contains(node)
+            self.serving.contains_key(node)
+                && self.presence.answering.contains(node)
+                && !self.presence.slow.contains(node)
         });
-        takers.truncate(candidates);
+        takers.truncate(choice.candidates);
         let lowest = takers.first()?.0;
         let newest = |partition: &Partition| partition.replicas.iter().map(|it| it.id).max();
         let newest_of_all = wanted.iter().filter_map(|(partition, _)| newest(partition)).max();
-        let givers = counts.into_iter().rev().take(candidates);
-        for (high, from) in givers.take_while(|(high, _)| *high > lowest + IMBALANCE_MAX) {
-            let is_own = |at: &usize| wanted[*at].1.contains(&from) && may_move(wanted[*at].0);
-            let own: Vec<usize> = (0..wanted.len()).filter(is_own).collect();
-            for (_, to) in takers.iter().take_while(|(low, _)| high > low + IMBALANCE_MAX) {
-                let moves = own.iter().map(|at| Move { at: *at, from, to: *to });
-                let best = moves.filter(|it| self.is_allowed(*it, wanted)).min_by_key(|it| {
-                    let (partition, home) = &wanted[it.at];
+        let givers = ranking.into_iter().rev().take(choice.candidates);
+        for (high, from) in givers.take_while(|(high, _)| tally.helps(*high, lowest, 1)) {
+            let own = wanted.iter().enumerate().filter(|(_, (partition, home))| {
+                home.contains(&from) && (choice.may_move)(partition, home)
+            });
+            let own: Vec<(usize, u64)> =
+                own.filter_map(|(at, _)| Some((at, tally.weight(at)?))).collect();
+            for &(low, to) in takers.iter().take_while(|(low, _)| tally.helps(high, *low, 1)) {
+                let moves = own.iter().copied().filter(|&(at, weight)| {
+                    tally.helps(high, low, weight) && self.is_allowed(Move { at, from, to }, wanted)
+                });
+                let best = moves.min_by_key(|&(at, weight)| {
+                    let (partition, home) = &wanted[at];
                     (
                         newest(partition) == newest_of_all,
                         home[0] == from,
-                        self.is_new_pair(it.to, home),
+                        self.is_new_pair(to, home),
+                        Reverse(weight.min(high - low - weight)),
                     )
                 });
-                if best.is_some() {
-                    return best;
+                if let Some((at, _)) = best {
+                    return Some(Move { at, from, to });
                 }
             }
         }
         None
     }
 
-    /// Whether the move can end, and leaves the partition in as many zones.
+    /// Whether the move can end, and leaves the partition spread over zones as well as it is.
     fn is_allowed(&self, Move { at, from, to }: Move, wanted: &[(&Partition, Vec<u64>)]) -> bool {
         let (partition, home) = &wanted[at];
         let others: Vec<u64> = home.iter().copied().filter(|node| *node != from).collect();
-        let keeps_zones = self.is_new_zone(to, &others) || !self.is_new_zone(from, &others);
-        !home.contains(&to) && keeps_zones && self.are_well(partition, &others)
+        !home.contains(&to)
+            && self.crowding(to, &others) <= self.crowding(from, &others)
+            && self.are_well(partition, &others)
     }
+}
 
-    fn apply(&mut self, Move { at, from, to }: Move, wanted: &mut [(&Partition, Vec<u64>)]) {
+impl Copies {
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+}
+
+impl Move {
+    fn apply(self, wanted: &mut [(&Partition, Vec<u64>)], tally: &mut Tally) {
+        let Self { at, from, to } = self;
         wanted[at].1.iter_mut().filter(|node| **node == from).for_each(|node| *node = to);
-        *self.replicas.entry(from).or_default() -= 1;
-        *self.replicas.entry(to).or_default() += 1;
+        tally.shift(at, from, to);
     }
 }

@@ -8,22 +8,21 @@ use std::collections::BTreeMap;
 use consensus::FIRST_NODE;
 use model::PartitionId;
 
-use super::{Nodes, current, is_unplaced};
+use super::balance::Copies;
+use super::{Nodes, current, is_unplaced, replica_count};
 use crate::meta::table::{Partition, Table};
 
 impl Nodes<'_> {
-    /// The plan for `count` replicas of each partition. `None` unless all partitions are small and on the founder, and
+    /// The plan for all partitions. `None` unless all partitions are small and on the founder, and
     /// enough nodes are there, none of them slow.
-    pub(super) fn lay_out(
-        &mut self,
-        table: &Table,
-        count: usize,
-    ) -> Option<Vec<(PartitionId, Vec<u64>)>> {
+    pub(super) fn lay_out(&self, table: &Table) -> Option<Vec<(PartitionId, Vec<u64>)>> {
         let is_small = |partition: &Partition| self.presence.small.contains(&partition.id);
         let is_new = is_unplaced(table) && table.splits.is_empty();
         if !is_new || !table.partitions.iter().all(is_small) || !self.presence.slow.is_empty() {
             return None;
         }
+        // Additional replicas of partition 0 follow with the next plan.
+        let count = table.partitions.iter().map(|it| replica_count(table, it.id)).min()?;
         let circle = self.circle();
         if circle.len() < count || circle.first() != Some(&FIRST_NODE) {
             return None;
@@ -31,11 +30,8 @@ impl Nodes<'_> {
         let homes =
             leader_order(circle.len(), count).cycle().map(|at| self.copyset(&circle, at, count));
         let mut wanted: Vec<(&Partition, Vec<u64>)> = table.partitions.iter().zip(homes).collect();
-        for node in wanted.iter().flat_map(|(_, home)| home) {
-            *self.replicas.entry(*node).or_default() += 1;
-        }
         // Zones of different sizes leave the circle uneven.
-        self.even_out(&mut wanted);
+        self.even_out(&mut wanted, Copies::default());
         let mut plan = Vec::new();
         for (partition, mut home) in wanted {
             self.arrange(&mut home);
@@ -69,7 +65,7 @@ impl Nodes<'_> {
         while home.len() < count {
             let next = circle[at..].iter().chain(&circle[..at]).copied();
             let free = next.filter(|node| !home.contains(node));
-            let Some(node) = free.min_by_key(|node| !self.is_new_zone(*node, &home)) else { break };
+            let Some(node) = free.min_by_key(|node| self.crowding(*node, &home)) else { break };
             home.push(node);
         }
         home

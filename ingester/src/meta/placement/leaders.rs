@@ -2,11 +2,12 @@
 
 use std::cmp::Reverse;
 
-use super::{IMBALANCE_MAX, Nodes, current};
+use super::tally::{Measure, Tally};
+use super::{Nodes, current};
 use crate::meta::table::Partition;
 
 impl Nodes<'_> {
-    /// Puts the node first in each home that should lead there: the present one, unless another leads markedly fewer.
+    /// Puts the node first in each home that should lead there: the present one, unless another leads markedly less.
     pub(super) fn choose_leaders(&mut self, wanted: &mut [(&Partition, Vec<u64>)]) {
         let presence = self.presence;
         let stays = |partition: &Partition, home: &[u64]| {
@@ -20,38 +21,42 @@ impl Nodes<'_> {
         }
         for (partition, home) in wanted.iter_mut() {
             if stays(partition, home).is_none()
-                && let Some(leader) = self.least_leading(home)
+                && let Some(leader) = self.least(home, |node| self.led(node))
             {
                 self.have_lead(leader, home);
             }
         }
-        while let Some((at, leader)) = self.relief(wanted) {
-            let home = &mut wanted[at].1;
-            *self.leaders.entry(home[0]).or_default() -= 1;
-            self.have_lead(leader, home);
+        for measure in Measure::ALL {
+            let mut tally = self.tally(measure, wanted, 1);
+            while let Some((at, leader)) = self.relief(wanted, &tally) {
+                let home = &mut wanted[at].1;
+                tally.shift(at, home[0], leader);
+                put_first(leader, home);
+            }
         }
     }
 
-    /// A partition whose leader leads too many, by its place among `wanted`, and who should lead it instead. Those
+    /// A partition whose leader leads too much, by its place among `wanted`, and who should lead it instead. Those
     /// for which a person has chosen come after all others, and the last of them never: where no other one helps, the
     /// choice would be taken back at once.
-    fn relief(&self, wanted: &[(&Partition, Vec<u64>)]) -> Option<(usize, u64)> {
+    fn relief(&self, wanted: &[(&Partition, Vec<u64>)], tally: &Tally) -> Option<(usize, u64)> {
         let chosen = &self.presence.chosen;
         let reliefs = wanted.iter().enumerate().filter_map(|(at, (partition, home))| {
             let (leader, others) = home.split_first()?;
-            let least = self.least_leading(others)?;
-            let more = self.led(*leader).saturating_sub(self.led(least));
+            let weight = tally.weight(at)?;
+            let least = self.least(others, |node| tally.total(node))?;
+            let (high, low) = (tally.total(*leader), tally.total(least));
             let choice = chosen.iter().position(|id| *id == partition.id);
-            let is_due = more > IMBALANCE_MAX && chosen.last() != Some(&partition.id);
-            is_due.then_some((choice, Reverse((more, at)), least))
+            let is_due = tally.helps(high, low, weight) && chosen.last() != Some(&partition.id);
+            is_due.then(|| (choice, Reverse((high - low, at)), least))
         });
         reliefs.min().map(|(_, Reverse((_, at)), least)| (at, least))
     }
 
-    /// The node that leads the fewest partitions, of those that can lead.
-    fn least_leading(&self, nodes: &[u64]) -> Option<u64> {
+    /// The node that leads the least, of those that can lead.
+    fn least<T: Ord>(&self, nodes: &[u64], led: impl Fn(u64) -> T) -> Option<u64> {
         let can_lead = |node: &u64| !self.presence.absent.contains(node);
-        nodes.iter().copied().filter(can_lead).min_by_key(|node| self.led(*node))
+        nodes.iter().copied().filter(can_lead).min_by_key(|node| led(*node))
     }
 
     /// How many partitions a node is to lead, of those that have a leader so far.
@@ -61,8 +66,12 @@ impl Nodes<'_> {
 
     fn have_lead(&mut self, leader: u64, home: &mut [u64]) {
         *self.leaders.entry(leader).or_default() += 1;
-        if let Some(at) = home.iter().position(|node| *node == leader) {
-            home[..=at].rotate_right(1);
-        }
+        put_first(leader, home);
+    }
+}
+
+fn put_first(leader: u64, home: &mut [u64]) {
+    if let Some(at) = home.iter().position(|node| *node == leader) {
+        home[..=at].rotate_right(1);
     }
 }

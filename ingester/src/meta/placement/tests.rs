@@ -1,6 +1,7 @@
 //! Plans for tables of clusters, followed until there is nothing left to do.
 
 mod first;
+mod loads;
 
 use super::*;
 
@@ -97,9 +98,9 @@ fn three_nodes_share_everything_and_lead_alike() {
 }
 
 #[test]
-fn with_the_default_partitions_every_node_leads_about_two() {
+fn with_two_partitions_per_node_every_node_leads_about_two() {
     for nodes in [2, 3, 4, 5, 6, 7, 12, 30] {
-        let mut table = table(crate::Config::default_partitions(nodes), 3, &vec![""; nodes]);
+        let mut table = table(2 * u32::try_from(nodes).unwrap(), 3, &vec![""; nodes]);
         settle(&mut table, &BTreeSet::new());
         let led: Vec<usize> = leaders(&table).into_values().collect();
         assert!(led.len() == nodes && led.iter().all(|led| *led <= 3), "{nodes}: {led:?}");

@@ -40,7 +40,9 @@ fn pairs(table: &Table) -> usize {
 #[test]
 fn one_plan_balances_a_new_cluster_and_gives_each_leader_the_same_followers() {
     for nodes in [2, 3, 4, 5, 6, 7, 12, 30] {
-        for partitions in [Config::default_partitions(nodes), 4, 17, 150] {
+        for partitions in
+            [Config::default_partitions(nodes), 2 * u32::try_from(nodes).unwrap(), 4, 17, 150]
+        {
             for replication in [1, 2, 3, 5] {
                 let (table, plans) = start(partitions, replication, &vec![""; nodes]);
                 let case = format!("{nodes} nodes, {partitions} partitions of {replication}");
