@@ -300,8 +300,8 @@ impl Distributor {
         Ok(acks)
     }
 
-    /// Appends the next frame of each partition. A partition that fails gets no further ones, and a retryable `failure`
-    /// takes precedence over others.
+    /// Appends the next frame of each partition. A partition that fails gets no further ones, unless it has only deferred
+    /// new series. A retryable `failure` takes precedence over others.
     async fn append_round(
         &self,
         routes: &Arc<RoutingTable>,
@@ -336,7 +336,9 @@ impl Distributor {
                     // To an older leader, the frame's mode is unknown.
                     let is_too_old = is_deltas && error.is(FailureCause::BadFrame);
                     let error = if is_too_old { deltas_unsupported() } else { error };
-                    write.unsent = Vec::new().into_iter();
+                    if !error.is(FailureCause::SeriesDeferred) {
+                        write.unsent = Vec::new().into_iter();
+                    }
                     if failure
                         .as_ref()
                         .is_none_or(|old| error.is_retryable() && !old.is_retryable())

@@ -199,6 +199,7 @@ async fn whatever_goes_wrong_between_nodes_a_sender_keeps_its_samples() {
 async fn when_to_come_again_is_said_only_if_it_is_known() {
     for (kind, id, seconds) in [
         (FailureKind::Unavailable, "err-varve-no-leader", Some("1")),
+        (FailureKind::Unavailable, "err-varve-series-deferred", Some("1")),
         (FailureKind::Unavailable, "err-varve-disk-full", None),
         (FailureKind::Unavailable, "err-varve-memory-full", None),
         (FailureKind::Invalid, "err-varve-bad-frame", None),

@@ -74,6 +74,8 @@ pub enum FailureCause {
     QuerySamples,
     /// A tenant has too many records.
     RecordLimit,
+    /// A frame is stored except for new series, which wait for a split.
+    SeriesDeferred,
     /// The caller's routes are older than the node's.
     StaleRoutes,
 }
@@ -94,6 +96,7 @@ impl FailureCause {
             Self::NoHistogramRollups => "err-varve-no-histogram-rollups",
             Self::QuerySamples => "err-varve-query-samples",
             Self::RecordLimit => "err-varve-record-limit",
+            Self::SeriesDeferred => "err-varve-series-deferred",
             Self::StaleRoutes => "err-varve-stale-routes",
         }
     }
