@@ -20,6 +20,8 @@ mod balance;
 mod first;
 mod leaders;
 pub(crate) mod load;
+pub(crate) mod splitting;
+pub(crate) mod survey;
 mod tally;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,0 +1,270 @@
+//! When the leader of the meta group splits a partition, without a command.
+//!
+//! A partition must be due without interruption for the length of the wait. Its parts inherit that, but are judged only by
+//! reports from after the split. Each node takes part in one copy at a time, so splits on disjoint nodes run concurrently.
+//!
+//! Nothing here is stored: a new leader begins all waits again, and forgets which splits were called off.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::PartitionId;
+use tokio::time::Instant;
+
+use super::current;
+use super::load::Usage;
+use super::survey::{NodeRoom, Survey, is_moving};
+use crate::meta::table::{Partition, Table};
+
+/// Partitions cannot be merged, so load never causes more than so many per node.
+const PARTITIONS_PER_NODE_MAX: usize = 8;
+/// From so many nodes on, partition 0 is isolated.
+const ISOLATION_NODES_MIN: usize = 9;
+/// A partition that is this busy is split to use idle cores.
+const BUSY_MILLICORES_MIN: u64 = 500;
+/// It needs so many series for that, unless the flag allows fewer.
+const BUSY_SERIES_MIN: u64 = 1_000;
+/// An automatic split is called off if its copy begins again more often, or takes longer.
+const RESTARTS_MAX: u32 = 3;
+const COPY_TIME_MAX: Duration = Duration::from_secs(2 * 60 * 60);
+/// How long a partition is left whole after its split was called off.
+const CALLED_OFF_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Why a partition is split.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SplitReason {
+    /// A command asks for it.
+    Manual,
+    /// It has too much of the cluster's load.
+    Load,
+    /// Its writes keep a core busy while others are idle.
+    Writes,
+    /// Its queries do.
+    Queries,
+    /// Partition 0 is to have no series.
+    Isolation,
+}
+
+/// What to do next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SplitDecision {
+    Start(PartitionId, SplitReason),
+    /// The split of this partition does not finish.
+    CallOff(PartitionId),
+}
+
+/// What the leader remembers within one term.
+#[derive(Debug)]
+pub(crate) struct SplitPolicy {
+    /// `--cluster.split-series-min`.
+    series_min: u64,
+    wait: Duration,
+    /// The last that is known of each partition. Estimates have no epoch.
+    usage: BTreeMap<PartitionId, Usage>,
+    /// When the wait of each partition that is due ends.
+    waits: BTreeMap<PartitionId, Instant>,
+    /// Until when partitions are not split.
+    pauses: BTreeMap<PartitionId, Instant>,
+    /// By the partition that is split.
+    running: BTreeMap<PartitionId, RunningSplit>,
+    /// The partition of the last decision to start, until the next table is seen.
+    started: Option<PartitionId>,
+}
+
+#[derive(Debug)]
+struct RunningSplit {
+    new: Partition,
+    since: Instant,
+    restarts: u32,
+    is_automatic: bool,
+}
+
+/// Whether a partition with so many active `series` and this share of the `load` is too large for a cluster of so many `nodes`.
+pub(crate) fn is_due(series: u64, load: f64, nodes: usize, series_min: u64) -> bool {
+    // The margin keeps rounding from deciding about a share that equals the threshold.
+    series_min > 0 && series >= series_min && load * nodes as f64 > 2.0 / 3.0 + 1e-9
+}
+
+/// Whether load may cause a further split in a cluster of this size.
+pub(crate) const fn may_add_partition(partitions: usize, nodes: usize) -> bool {
+    partitions < nodes * PARTITIONS_PER_NODE_MAX
+}
+
+impl SplitReason {
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Manual, Self::Load, Self::Writes, Self::Queries, Self::Isolation];
+
+    /// For logs and the metric's label.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Manual => "manual",
+            Self::Load => "load",
+            Self::Writes => "writes",
+            Self::Queries => "queries",
+            Self::Isolation => "isolation",
+        }
+    }
+}
+
+impl SplitPolicy {
+    /// No partition has waited yet.
+    pub(crate) const fn new(series_min: u64, wait: Duration) -> Self {
+        Self {
+            series_min,
+            wait,
+            usage: BTreeMap::new(),
+            waits: BTreeMap::new(),
+            pauses: BTreeMap::new(),
+            running: BTreeMap::new(),
+            started: None,
+        }
+    }
+
+    /// Takes the newest table and what is `reported`. Returns the usage of partitions, with estimates for those that are
+    /// being split or have not reported.
+    pub(crate) fn observe(
+        &mut self,
+        table: &Table,
+        reported: &BTreeMap<PartitionId, Usage>,
+        now: Instant,
+    ) -> BTreeMap<PartitionId, Usage> {
+        self.pauses.retain(|_, until| now < *until);
+        self.end_splits(table, now);
+        self.usage.values_mut().for_each(|known| known.measured_epoch = None);
+        let started = self.started.take();
+        for id in table.partitions.iter().map(|it| it.id) {
+            let successor = table.successor(id);
+            if let Some(usage) = reported.get(&id).filter(|_| !table.is_made_by_split(id)) {
+                if successor.is_none() && usage.measured_epoch >= Some(table.ownership_epoch(id)) {
+                    self.usage.insert(id, *usage);
+                } else {
+                    self.usage.entry(id).or_insert(Usage { measured_epoch: None, ..*usage });
+                }
+            }
+            if let Some((new, _)) = successor {
+                self.follow_split(id, new, started == Some(id), now);
+            }
+        }
+        self.usage.clone()
+    }
+
+    /// Forgets the splits that are complete or were called off.
+    fn end_splits(&mut self, table: &Table, now: Instant) {
+        for (id, split) in std::mem::take(&mut self.running) {
+            let new = split.new.id;
+            if table.successor(id).is_some_and(|(known, _)| known.id == new) {
+                self.running.insert(id, split);
+            } else if table.partition(new).is_none() || table.is_made_by_split(new) {
+                self.pauses.insert(id, now + CALLED_OFF_PAUSE);
+                self.waits.retain(|other, _| ![id, new].contains(other));
+                self.usage.remove(&new);
+            }
+        }
+    }
+
+    fn follow_split(&mut self, id: PartitionId, new: &Partition, is_automatic: bool, now: Instant) {
+        if let Some(split) = self.running.get_mut(&id) {
+            split.restarts += u32::from(split.new.replicas != new.replicas);
+            split.new.clone_from(new);
+            return;
+        }
+        let split = RunningSplit { new: new.clone(), since: now, restarts: 0, is_automatic };
+        self.running.insert(id, split);
+        if let Some(half) = self.usage.get(&id).copied().map(Usage::halved) {
+            self.usage.extend([(id, half), (new.id, half)]);
+        }
+        if let Some(end) = self.waits.get(&id).copied() {
+            self.waits.insert(new.id, end);
+        }
+    }
+
+    /// Leaves a partition whole until then.
+    pub(crate) fn pause(&mut self, id: PartitionId, until: Instant) {
+        self.pauses.insert(id, until);
+    }
+
+    /// One decision, for a `survey` with the result of [`Self::observe`]. The next one needs the table that has its effect.
+    pub(crate) fn next(&mut self, survey: &Survey<'_>, now: Instant) -> Option<SplitDecision> {
+        let table = survey.table;
+        let is_stuck = |split: &RunningSplit| {
+            split.is_automatic
+                && table.copied_by(split.new.id).is_some()
+                && (split.restarts > RESTARTS_MAX || now - split.since > COPY_TIME_MAX)
+        };
+        if let Some((id, _)) = self.running.iter().find(|(_, split)| is_stuck(split)) {
+            return Some(SplitDecision::CallOff(*id));
+        }
+        if self.series_min == 0 || !table.scales() || table.archive.is_restoring {
+            self.waits.clear();
+            return None;
+        }
+        let mut ready = Vec::new();
+        for partition in &table.partitions {
+            if let Some((reason, load)) = self.judge(survey, partition, now)
+                && !self.pauses.contains_key(&partition.id)
+            {
+                ready.push((partition, reason, load));
+            }
+        }
+        ready.sort_by(|(.., one), (.., other)| other.total_cmp(one));
+        let (partition, reason, _) = ready.into_iter().find(|(it, ..)| can_start(survey, it))?;
+        self.started = Some(partition.id);
+        Some(SplitDecision::Start(partition.id, reason))
+    }
+
+    /// Updates the wait of a partition. If that is over, returns why it is to be split, and its load.
+    fn judge(
+        &mut self,
+        survey: &Survey<'_>,
+        partition: &Partition,
+        now: Instant,
+    ) -> Option<(SplitReason, f64)> {
+        let (id, table, nodes) = (partition.id, survey.table, survey.rooms.len());
+        let usage = survey.usage.get(&id).filter(|usage| usage.measured_epoch.is_some())?;
+        let load = *survey.loads.get(&id).filter(|_| !table.is_isolated(id))?;
+        let rooms = || current(partition).filter_map(|node| survey.rooms.get(&node));
+        let is_large = is_due(usage.active_series, load, nodes, self.series_min)
+            && may_add_partition(table.partitions.len(), nodes);
+        let is_busy = usage.busy_millicores() >= BUSY_MILLICORES_MIN
+            && usage.active_series >= self.series_min.min(BUSY_SERIES_MIN)
+            && rooms().all(has_idle_core);
+        // Later, there would be no room for the copy.
+        let lacks_memory = |room: &NodeRoom| room.free_memory_bytes / 2 < usage.memory_bytes();
+        let has_empty_node = || survey.rooms.values().any(|room| room.replicas == 0);
+        if is_large && (has_empty_node() || rooms().any(lacks_memory)) {
+            self.waits.insert(id, now);
+        } else if is_large || is_busy {
+            self.waits.entry(id).or_insert(now + self.wait);
+        } else {
+            self.waits.remove(&id);
+        }
+        if id == PartitionId(0) && nodes >= ISOLATION_NODES_MIN {
+            return Some((SplitReason::Isolation, load));
+        }
+        let reason = match (is_busy, usage.scan_millicores > usage.apply_millicores) {
+            (true, true) => SplitReason::Queries,
+            (true, false) if !is_large => SplitReason::Writes,
+            _ => SplitReason::Load,
+        };
+        self.waits.get(&id).is_some_and(|end| *end <= now).then_some((reason, load))
+    }
+}
+
+/// Whether one more replica would have a core of its own.
+fn has_idle_core(room: &NodeRoom) -> bool {
+    room.replicas < room.cores && room.busy_millicores + 1_000 <= room.cores as u64 * 1_000
+}
+
+/// Whether `partition` is complete and in place, its leader is free to send a copy, and there are nodes to take it.
+fn can_start(survey: &Survey<'_>, partition: &Partition) -> bool {
+    let (table, replicas) = (survey.table, partition.replicas.len());
+    survey.usage.get(&partition.id).is_some_and(|usage| usage.voters == replicas)
+        && replicas >= usize::from(table.replication).min(table.members().count())
+        && !is_moving(table, partition)
+        && current(partition).all(|node| survey.rooms.contains_key(&node))
+        && current(partition).take(1).all(|node| !survey.copying.contains(&node))
+        && survey.nodes_for(partition).is_some()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,139 @@
+//! The load and the free resources of a cluster at one moment, and the nodes that can take a new partition.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::PartitionId;
+use proto::meta::LoadReport;
+
+use super::load::{self, Loads, Usage};
+use super::{current, lasting};
+use crate::meta::table::{Duty, Partition, Table};
+
+/// The memory that the copy of an active series is expected to take.
+const SERIES_BYTES: u64 = 1 << 10;
+
+/// What a node has left for replicas.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(crate) struct NodeRoom {
+    pub(crate) cores: usize,
+    /// Of all its replicas.
+    pub(crate) busy_millicores: u64,
+    pub(crate) free_memory_bytes: u64,
+    pub(crate) free_disk_bytes: u64,
+    /// By the table.
+    pub(crate) replicas: usize,
+    /// The sum of their loads.
+    load: f64,
+}
+
+/// A cluster as its nodes have reported it.
+#[derive(Debug)]
+pub(crate) struct Survey<'a> {
+    pub(crate) table: &'a Table,
+    /// The nodes that have reported, and take replicas.
+    pub(crate) rooms: BTreeMap<u64, NodeRoom>,
+    pub(crate) usage: BTreeMap<PartitionId, Usage>,
+    pub(crate) loads: Loads,
+    /// Nodes that send or receive a copy.
+    pub(crate) copying: BTreeSet<u64>,
+    /// Nodes that are chosen last.
+    pub(crate) slow: BTreeSet<u64>,
+}
+
+impl Usage {
+    /// The memory that a copy of the partition needs.
+    pub(super) const fn memory_bytes(&self) -> u64 {
+        self.active_series.saturating_mul(SERIES_BYTES)
+    }
+}
+
+impl NodeRoom {
+    fn of(report: &LoadReport) -> Option<Self> {
+        let resources = report.resources.as_ref()?;
+        let replicas = report.replicas.iter();
+        let busy =
+            replicas.map(|it| u64::from(it.apply_millicores) + u64::from(it.scan_millicores));
+        Some(Self {
+            cores: resources.cores as usize,
+            busy_millicores: busy.sum(),
+            free_memory_bytes: resources.free_memory_bytes,
+            free_disk_bytes: resources.free_disk_bytes,
+            ..Self::default()
+        })
+    }
+
+    const fn fits(&self, usage: &Usage) -> bool {
+        self.free_memory_bytes > usage.memory_bytes()
+            && self.free_disk_bytes > usage.memory_bytes().saturating_add(usage.sealed_bytes)
+    }
+}
+
+impl<'a> Survey<'a> {
+    /// From the `reports` of nodes. It has loads only if there is a `usage` for every partition.
+    pub(crate) fn new(
+        table: &'a Table,
+        reports: &BTreeMap<u64, LoadReport>,
+        usage: BTreeMap<PartitionId, Usage>,
+    ) -> Self {
+        // A node without a cluster address is not in the table.
+        let serves = |node: u64| table.node(node).is_none_or(|it| it.duty == Duty::Serves);
+        let serving = reports.iter().filter(|(node, _)| serves(**node));
+        let mut rooms: BTreeMap<u64, NodeRoom> =
+            serving.filter_map(|(node, report)| Some((*node, NodeRoom::of(report)?))).collect();
+        let is_complete = table.partitions.iter().all(|it| usage.contains_key(&it.id));
+        let loads = if is_complete { load::shares(&usage, rooms.len()) } else { Loads::new() };
+        let mut copying = BTreeSet::new();
+        for partition in &table.partitions {
+            for node in current(partition) {
+                rooms.entry(node).and_modify(|room| {
+                    room.replicas += 1;
+                    room.load += loads.get(&partition.id).copied().unwrap_or(1.0);
+                });
+            }
+            if table.is_made_by_split(partition.id) || is_moving(table, partition) {
+                copying.extend(partition.all_replicas().map(|replica| replica.node));
+            } else if table.successor(partition.id).is_some() {
+                copying.extend(current(partition).take(1));
+            }
+        }
+        Self { table, rooms, usage, loads, copying, slow: BTreeSet::new() }
+    }
+
+    /// The nodes for the part that is split off `partition`, its leader first: the least loaded ones that have room and are
+    /// not copying. `None` if these are too few, or in fewer zones than the partition's own.
+    pub(crate) fn nodes_for(&self, partition: &Partition) -> Option<Vec<u64>> {
+        let usage = self.usage.get(&partition.id)?;
+        let own: Vec<u64> = current(partition).collect();
+        let zone = |node: &u64| self.table.node(*node).map_or("", |it| it.zone.as_str());
+        let mut free: Vec<(&u64, &NodeRoom)> = self.rooms.iter().collect();
+        free.retain(|(node, room)| !self.copying.contains(*node) && room.fits(usage));
+        free.sort_by(|(left, one), (right, other)| {
+            let by_speed = self.slow.contains(*left).cmp(&self.slow.contains(*right));
+            by_speed.then(one.load.total_cmp(&other.load))
+        });
+        let mut zones = BTreeSet::new();
+        let (first, rest): (Vec<u64>, Vec<u64>) =
+            free.into_iter().map(|(node, _)| *node).partition(|node| zones.insert(zone(node)));
+        let mut nodes: Vec<u64> = first.into_iter().chain(rest).take(own.len()).collect();
+        let own_zones: BTreeSet<&str> = own.iter().map(zone).collect();
+        if nodes.len() < own.len() || zones.len() < own_zones.len() {
+            return None;
+        }
+        if nodes.first() == own.first() {
+            nodes.rotate_left(1);
+        }
+        Some(nodes)
+    }
+}
+
+impl Table {
+    /// Whether a split that is not complete creates the partition.
+    pub(crate) fn is_made_by_split(&self, id: PartitionId) -> bool {
+        self.splits.get(&id).is_some_and(|split| split.origin.is_some())
+    }
+}
+
+/// Whether a replica of `partition` is to leave its node.
+pub(super) fn is_moving(table: &Table, partition: &Partition) -> bool {
+    !partition.leaving.is_empty() || lasting(table, partition).len() < partition.replicas.len()
+}
