@@ -17,6 +17,7 @@
 mod arrivals;
 pub(crate) mod audit;
 mod clock;
+mod departures;
 mod disk;
 mod leader_preferences;
 mod leadership;

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::arrivals::Arrivals;
+use super::departures::Departures;
 use super::disk::{self, Unfit};
 use super::leader_preferences::LeaderPreferences;
 use super::losses::{Losses, losses_max};
@@ -18,6 +19,7 @@ use super::sizes::Sizes;
 use super::stragglers::Stragglers;
 use crate::control_plane::founders;
 use crate::control_plane::host::Host;
+use crate::meta::placement::load::Loads;
 use crate::meta::placement::{self, Presence};
 use crate::meta::table::{Duty, Node, Table};
 use crate::meta::{Meta, MetaCommand};
@@ -40,6 +42,9 @@ pub(super) struct MetaLeader {
     preferences: LeaderPreferences,
     sizes: Sizes,
     arrivals: Arrivals,
+    departures: Departures,
+    /// What plans are made by: see [`placement::update_loads`].
+    loads: Loads,
     /// The term in which the last pass found nothing to do.
     settled_in: Option<u64>,
 }
@@ -53,6 +58,8 @@ impl MetaLeader {
             preferences: LeaderPreferences::default(),
             sizes: Sizes::default(),
             arrivals: Arrivals::default(),
+            departures: Departures::default(),
+            loads: Loads::new(),
             settled_in: None,
         }
     }
@@ -97,6 +104,7 @@ impl MetaLeader {
             warn!(%error, "failed to change the meta group");
             outcome = Outcome::Waiting;
         }
+        self.forget_departed(group, term, &table).await;
         self.losses.limit(Instant::now(), &table, &mut presence.absent);
         self.stragglers.find(&table, &mut presence, host).await;
         presence.chosen = self.preferences.update(&table);
@@ -105,8 +113,24 @@ impl MetaLeader {
         outcome
     }
 
+    /// Forgets a node that has long been silent and without replicas.
+    async fn forget_departed(&mut self, group: &Group<Meta>, term: u64, table: &Table) {
+        let departed = self.departures.next(term, Instant::now(), table, |node| {
+            let is_own = node.meta_replica == group.id().replica;
+            if is_own { Duration::ZERO } else { group.silence(node.meta_replica) }
+        });
+        let Some(node) = departed else { return };
+        info!(node, "forgetting a node that has been down and without replicas for a day");
+        let command = MetaCommand::Assign { node, duty: Duty::Gone };
+        if let Err(error) = group.execute(command.encode()).await {
+            warn!(node, %error, "failed to forget a node; will retry");
+        }
+    }
+
     /// Has the table say where partitions should live.
     async fn place(&mut self, table: &Table, mut presence: Presence, host: &Host) -> Outcome {
+        placement::update_loads(&mut self.loads, std::mem::take(&mut presence.loads));
+        presence.loads.clone_from(&self.loads);
         // Sizes only allow more moves at once, so nobody is asked for them unless there is one.
         presence.small = table.partitions.iter().map(|partition| partition.id).collect();
         if placement::plan(table, &presence).is_empty() {
