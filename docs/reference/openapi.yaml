@@ -2339,6 +2339,7 @@ components:
         forwarding: { type: array, items: { $ref: "#/components/schemas/Forwarding" } }
         awaits_archive: { type: boolean, description: "Whether the node has an `--archive.url` that the cluster has not adopted yet." }
         lacks_meta_quorum: { type: boolean, description: Whether the meta group has no leader with a quorum. }
+        forgotten_voters: { type: array, items: { type: integer }, description: Forgotten nodes that still vote in the meta group. }
         refused_tenants:
           type: array
           items: { type: string }

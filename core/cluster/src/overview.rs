@@ -55,6 +55,9 @@ pub struct Overview {
     /// Whether no node leads the meta group with a quorum.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_meta_quorum: bool,
+    /// Nodes that were forgotten, and still vote in the meta group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forgotten_voters: Vec<u64>,
     /// The tenants whose new series were refused recently.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused_tenants: Vec<String>,

@@ -36,8 +36,12 @@ impl NodeStatus {
         let table = self.meta.group.machine().table();
         let awaits_archive = table.archive.location.is_none()
             && self.health.archive.awaits_archive.load(Ordering::Relaxed);
+        let mut forgotten_voters: Vec<u64> =
+            self.meta.group.members().voters.into_values().collect();
+        forgotten_voters.retain(|node| table.node(*node).is_some_and(|it| it.duty == Duty::Gone));
         Overview {
             awaits_archive,
+            forgotten_voters,
             ..assemble(self.health.node, &table, &ask_all(self, false).await)
         }
     }
@@ -92,6 +96,7 @@ fn assemble(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> 
         rules: RulesOverview::new(table.enabled.contains(&ClusterFeature::Rules), reports),
         forwarding: ForwardingOverview::all(reports),
         lacks_meta_quorum: health::lacks_meta_quorum(reports),
+        forgotten_voters: Vec::new(),
         refused_tenants: health::refused_tenants(reports),
         problems: ProblemOverview::all(reports),
     }

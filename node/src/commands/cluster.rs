@@ -5,6 +5,7 @@ mod certificates;
 pub(crate) mod command;
 mod problems;
 pub(crate) mod progress;
+mod remove;
 mod show;
 mod split_to;
 mod status;
@@ -66,6 +67,14 @@ pub(crate) enum Cluster {
         node: u64,
         #[command(flatten)]
         args: CommandArgs,
+    },
+    /// Drain several nodes, and then forget them. Waits for completion. Run it again to resume after an interruption.
+    Remove {
+        /// Cluster addresses of the nodes, with or without the port. Unknown addresses are ignored.
+        #[arg(required = true)]
+        addresses: Vec<String>,
+        #[command(flatten)]
+        server: Server,
     },
     /// Move a replica of a partition to another node. Waits for completion.
     Move {
@@ -147,6 +156,7 @@ impl Cluster {
             }
             Self::Resume { node, args } => args.give(&format!("resume?node={node}")),
             Self::Forget { node, args } => args.give(&format!("forget?node={node}")),
+            Self::Remove { addresses, server } => remove::run(&server, &addresses),
             Self::Move { partition, from, to, args } => {
                 let command = format!("move?partition={partition}&from={from}&to={to}");
                 args.give(&command, |now| progress::relocation(now, partition, from, to))
@@ -224,6 +234,7 @@ mod tests {
             rules: None,
             forwarding: Vec::new(),
             lacks_meta_quorum: false,
+            forgotten_voters: Vec::new(),
             refused_tenants: Vec::new(),
             problems: Vec::new(),
         }

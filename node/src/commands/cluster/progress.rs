@@ -84,7 +84,11 @@ pub(super) fn replication(now: &Overview, replicas: u16) -> CommandState {
         return CommandState::Gone(format!("another command requested {factor} replicas instead"));
     }
     let differs = |partition: &&PartitionOverview| {
-        partition.is_moving() || partition.replicas.len() != usize::from(replicas)
+        let (has, wanted) = (partition.replicas.len(), usize::from(replicas));
+        // Partition 0 has five once it is isolated.
+        let is_isolated =
+            now.scales && partition.partition == 0 && has == 5 && (3..5).contains(&wanted);
+        partition.is_moving() || (has != wanted && !is_isolated)
     };
     match now.partitions.iter().filter(differs).count() {
         0 => {
@@ -239,6 +243,10 @@ mod tests {
         assert!(nothing(&replication(&now(2, partitions), 3)), "the node has not heard of it");
         let settled = vec![partition(0, &[(2, Follows), (1, Leads)])];
         assert_eq!(replication(&now(2, settled), 2), done("each partition has 2 replicas"));
+        let five =
+            partition(0, &[(1, Leads), (2, Follows), (3, Follows), (4, Follows), (5, Follows)]);
+        let isolated = Overview { scales: true, ..now(3, vec![five]) };
+        assert_eq!(replication(&isolated, 3), done("each partition has 3 replicas"));
     }
 
     #[test]

@@ -1,0 +1,155 @@
+//! `varve cluster remove`: drains nodes together, and then forgets them.
+//!
+//! They are forgotten one at a time, each when the one before has lost its vote in the meta group, so that the group
+//! keeps its quorum. Each step follows from the cluster's state, so an interrupted command can be run again.
+
+use anyhow::ensure;
+use cluster::overview::{NodeOverview, Overview, PartitionOverview};
+
+use super::command::execute;
+use super::{overview, pause};
+use crate::commands::output::print;
+use crate::commands::server::Server;
+
+/// With fewer nodes, the meta group has a single voter.
+const NODES_MIN: usize = 3;
+/// Nodes of older levels do not report forgotten voters.
+const LEVEL_MIN: u32 = 16;
+
+#[derive(Debug, PartialEq, Eq)]
+enum RemovalStep {
+    /// A command for the cluster.
+    Give(String),
+    /// What is being waited for.
+    Wait(String),
+    Done,
+}
+
+/// Removes the nodes at `addresses`.
+pub(super) fn run(server: &Server, addresses: &[String]) -> anyhow::Result<()> {
+    let mut told = String::new();
+    loop {
+        match next(&overview(server)?, addresses)? {
+            RemovalStep::Give(command) => drop(execute(server, &command)?),
+            RemovalStep::Wait(text) if text == told => {}
+            RemovalStep::Wait(text) => {
+                print(&text)?;
+                told = text;
+            }
+            RemovalStep::Done => {
+                return print(&format!(
+                    "the cluster has no node at {}; stop these nodes, and delete their data before you use them again",
+                    addresses.join(", ")
+                ));
+            }
+        }
+        pause();
+    }
+}
+
+fn next(now: &Overview, addresses: &[String]) -> anyhow::Result<RemovalStep> {
+    let is_named = |node: &&NodeOverview| {
+        let host = node.address.rsplit_once(':').map_or("", |(host, _)| host);
+        addresses.iter().any(|it| *it == node.address || it == host)
+    };
+    let leaving: Vec<&NodeOverview> = now.nodes.iter().filter(is_named).collect();
+    if !now.forgotten_voters.is_empty() {
+        return Ok(RemovalStep::Wait("replacing a voter of the meta group".to_owned()));
+    }
+    let Some(first) = leaving.first() else { return Ok(RemovalStep::Done) };
+    check(now, &leaving)?;
+    if let Some(node) = leaving.iter().find(|node| !node.drains) {
+        return Ok(RemovalStep::Give(format!("drain?node={}", node.node)));
+    }
+    let is_left = |partition: &&PartitionOverview| {
+        partition.replicas.iter().any(|replica| leaving.iter().any(|it| it.node == replica.node))
+    };
+    Ok(match now.partitions.iter().filter(is_left).count() {
+        0 => RemovalStep::Give(format!("forget?node={}", first.node)),
+        left => RemovalStep::Wait(format!("partitions left: {left}")),
+    })
+}
+
+fn check(now: &Overview, leaving: &[&NodeOverview]) -> anyhow::Result<()> {
+    let leaves = |id: u64| leaving.iter().any(|node| node.node == id);
+    ensure!(now.level >= LEVEL_MIN, "some nodes run an older version; upgrade them first");
+    ensure!(
+        !leaves(now.node),
+        "node {} cannot remove itself; set --url to one that stays",
+        now.node
+    );
+    ensure!(
+        !now.archive.as_ref().and_then(|archive| archive.node).is_some_and(leaves),
+        "one of these nodes has the only copy of the archive; move it first: varve archive move"
+    );
+    let staying = now.nodes.iter().filter(|node| !node.drains && !leaves(node.node)).count();
+    let needed = NODES_MIN.max(usize::from(now.replication_factor));
+    ensure!(
+        staying >= needed,
+        "only {staying} nodes would stay, and this command needs {needed}; to keep fewer, use varve cluster \
+         set-replication, drain and forget"
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster::overview::ArchiveOverview;
+    use cluster::overview::ReplicaState::{Leads, Leaves};
+
+    use super::*;
+    use crate::commands::cluster::tests::{cluster, partition};
+
+    fn five_nodes() -> Overview {
+        let node = |node| NodeOverview {
+            node,
+            address: format!("n{node}:9095"),
+            zone: String::new(),
+            level: LEVEL_MIN,
+            answers: true,
+            drains: false,
+            replicas: 0,
+            leads: 0,
+            clock_ahead_s: None,
+            shortage: None,
+        };
+        let partitions = vec![partition(0, &[(1, Leads), (5, Leaves)])];
+        Overview { level: LEVEL_MIN, nodes: (1..=5).map(node).collect(), ..cluster(partitions) }
+    }
+
+    #[test]
+    fn nodes_are_drained_together_and_forgotten_one_at_a_time() {
+        let step = |now: &Overview| next(now, &["n4", "n5:9095", "n6"].map(String::from)).unwrap();
+        let give = |command: &str| RemovalStep::Give(command.to_owned());
+        let mut now = five_nodes();
+        assert_eq!(step(&now), give("drain?node=4"));
+        now.nodes[3].drains = true;
+        assert_eq!(step(&now), give("drain?node=5"));
+        now.nodes[4].drains = true;
+        assert_eq!(step(&now), RemovalStep::Wait("partitions left: 1".to_owned()));
+        now.partitions[0].replicas.pop();
+        for node in [4, 5] {
+            assert_eq!(step(&now), give(&format!("forget?node={node}")));
+            now.nodes.remove(3);
+            now.forgotten_voters = vec![node];
+            assert!(matches!(step(&now), RemovalStep::Wait(_)));
+            now.forgotten_voters.clear();
+        }
+        assert_eq!(step(&now), RemovalStep::Done);
+    }
+
+    #[test]
+    fn a_removal_that_could_lose_something_does_not_begin() {
+        let archive = Some(ArchiveOverview { node: Some(4), ..ArchiveOverview::default() });
+        for (now, addresses, expected) in [
+            (five_nodes(), "n3 n4 n5", "only 2 nodes would stay"),
+            (five_nodes(), "n1", "node 1 cannot remove itself"),
+            (Overview { archive, ..five_nodes() }, "n4", "the only copy of the archive"),
+            (Overview { level: 15, ..five_nodes() }, "n4", "upgrade them first"),
+        ] {
+            let addresses: Vec<String> = addresses.split(' ').map(String::from).collect();
+            let error = next(&now, &addresses).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}
