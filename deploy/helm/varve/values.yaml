@@ -6,9 +6,10 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Ingesters store samples. Three are required to survive the loss of one. Run `varve cluster drain` before you scale down.
+# Ingesters store samples. Three are required to survive the loss of one.
 ingester:
   replicas: 3
+  drainTimeoutSeconds: 3600 # for the hook that drains ingesters before `replicas` is lowered; 0 disables the hook
   allowSharedNodes: false   # true: several may run on one Kubernetes node, whose loss can then stop the cluster or lose samples
   imageTag: ""        # overrides image.tag, to upgrade only the ingesters
   storage: 100Gi

@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use serde_json::{Value, json};
+use testkit::command::succeed;
 use testkit::installed::installed;
 
 use crate::{CHART, helm, list, text, yaml};
@@ -78,6 +79,53 @@ fn ingesters_share_a_node_only_if_that_is_allowed() {
     );
     let shared = Release::render("ingester: {allowSharedNodes: true}");
     assert_eq!(shared.pod("ingester")["spec"]["affinity"], Value::Null);
+}
+
+/// The jobs of an upgrade from five ingesters. `helm template` has no cluster to ask, so a copy of the chart has the answer.
+fn jobs_with_five_ingesters(values: &str) -> Vec<Value> {
+    let directory = tempfile::tempdir().unwrap();
+    let (chart, file) = (directory.path().join("chart"), directory.path().join("values.yaml"));
+    succeed(Command::new("cp").args(["-RL", CHART]).arg(&chart));
+    let template = chart.join("templates/remove.yaml");
+    let lookup = r#"lookup "apps/v1" "StatefulSet" .Release.Namespace $set"#;
+    let answered = fs::read_to_string(&template)
+        .unwrap()
+        .replace(lookup, r#"dict "spec" (dict "replicas" 5)"#);
+    fs::write(&template, answered).unwrap();
+    fs::write(&file, values).unwrap();
+    let mut helm = Command::new(installed("VARVE_HELM"));
+    let rendered = succeed(helm.args(["template", "varve"]).arg(&chart).arg("--values").arg(&file));
+    rendered.split("\n---\n").map(yaml).filter(|it| it["kind"] == "Job").collect()
+}
+
+#[test]
+fn only_an_upgrade_to_fewer_ingesters_removes_any() {
+    for values in ["{replicas: 5}", "{replicas: 6}", "{replicas: 3, drainTimeoutSeconds: 0}"] {
+        assert!(jobs_with_five_ingesters(&format!("ingester: {values}")).is_empty(), "{values}");
+    }
+    let job = jobs_with_five_ingesters(
+        "{ingester: {drainTimeoutSeconds: null}, web: {secret: web, scheme: HTTPS}, externalUrl: 'https://a/x'}",
+    )
+    .remove(0);
+    assert_eq!(job["metadata"]["annotations"]["helm.sh/hook"], "pre-upgrade");
+    assert_eq!(job["spec"]["activeDeadlineSeconds"], 3600);
+    let pod = &job["spec"]["template"];
+    assert_eq!(pod["metadata"]["labels"]["app.kubernetes.io/component"], "remove");
+    assert_eq!(pod["spec"]["automountServiceAccountToken"], false);
+    let container = &pod["spec"]["containers"][0];
+    let arguments = json!([
+        "cluster",
+        "remove",
+        "--url=https://varve-ingester-0.varve-ingester:9009/x",
+        "--http.config.file=/etc/varve/client/client.yml",
+        "varve-ingester-3.varve-ingester",
+        "varve-ingester-4.varve-ingester",
+    ]);
+    assert_eq!(container["args"], arguments);
+    for volumes in [&container["volumeMounts"], &pod["spec"]["volumes"]] {
+        let names: Vec<_> = list(volumes).iter().map(|it| text(&it["name"])).collect();
+        assert_eq!(names, ["web", "client"]);
+    }
 }
 
 #[test]
