@@ -85,10 +85,8 @@ pub(super) fn replication(now: &Overview, replicas: u16) -> CommandState {
     }
     let differs = |partition: &&PartitionOverview| {
         let (has, wanted) = (partition.replicas.len(), usize::from(replicas));
-        // Partition 0 has five once it is isolated.
-        let is_isolated =
-            now.scales && partition.partition == 0 && has == 5 && (3..5).contains(&wanted);
-        partition.is_moving() || (has != wanted && !is_isolated)
+        let has_more = partition.is_isolated() && has == 5 && (3..5).contains(&wanted);
+        partition.is_moving() || (has != wanted && !has_more)
     };
     match now.partitions.iter().filter(differs).count() {
         0 => {
@@ -245,7 +243,8 @@ mod tests {
         assert_eq!(replication(&now(2, settled), 2), done("each partition has 2 replicas"));
         let five =
             partition(0, &[(1, Leads), (2, Follows), (3, Follows), (4, Follows), (5, Follows)]);
-        let isolated = Overview { scales: true, ..now(3, vec![five]) };
+        let keys = Some("0000000000000000-0000000000000000".to_owned());
+        let isolated = now(3, vec![PartitionOverview { keys, ..five }]);
         assert_eq!(replication(&isolated, 3), done("each partition has 3 replicas"));
     }
 

@@ -30,7 +30,9 @@ pub(super) fn run(server: &Server, addresses: &[String]) -> anyhow::Result<()> {
     let mut told = String::new();
     loop {
         match next(&overview(server)?, addresses)? {
-            RemovalStep::Give(command) => drop(execute(server, &command)?),
+            RemovalStep::Give(command) => {
+                execute(server, &command)?;
+            }
             RemovalStep::Wait(text) if text == told => {}
             RemovalStep::Wait(text) => {
                 print(&text)?;
