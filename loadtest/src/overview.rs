@@ -9,6 +9,8 @@ use testkit::wait::await_some;
 
 /// How many replicas the partitions of our clusters have.
 pub(crate) const REPLICAS: usize = 3;
+/// Partition 0 has so many once it is isolated.
+const ISOLATED_REPLICAS: usize = 5;
 /// A node that says nothing for so long is asked again.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest wait for what was ordered: some copies are of many series.
@@ -128,9 +130,10 @@ impl Overview {
         answer && !self.partitions.is_empty() && self.partitions.iter().all(Partition::is_whole)
     }
 
-    /// Whether it is whole and every node leads something, so that whichever is lost is missed.
+    /// Whether it is whole and as many nodes as possible lead something, so that whichever is lost is missed.
     pub(crate) fn is_balanced(&self) -> bool {
-        self.is_whole() && self.nodes.iter().all(|node| node.leads > 0)
+        let leaders = self.nodes.iter().filter(|node| node.leads > 0).count();
+        self.is_whole() && leaders >= self.nodes.len().min(self.partitions.len())
     }
 
     /// The node with this id, unless it has left.
@@ -142,7 +145,9 @@ impl Overview {
 impl Partition {
     fn is_whole(&self) -> bool {
         let follow = self.replicas.iter().filter(|replica| replica.state == ReplicaState::Follows);
-        self.replicas.len() == REPLICAS && follow.count() == REPLICAS - 1 && self.leader().is_some()
+        let count = self.replicas.len();
+        let has_all = count == REPLICAS || (self.partition == 0 && count == ISOLATED_REPLICAS);
+        has_all && follow.count() == count - 1 && self.leader().is_some()
     }
 
     /// The node that takes the writes.
@@ -198,6 +203,8 @@ mod tests {
         let mut whole = overview(&["leads", "follows", "follows"]);
         assert!(whole.is_balanced());
         whole.nodes.push(Member { node: 2, leads: 0, ..whole.nodes[0].clone() });
+        assert!(whole.is_balanced(), "there is only one partition to lead");
+        whole.partitions.push(whole.partitions[0].clone());
         assert!(whole.is_whole() && !whole.is_balanced());
         whole.nodes[1].leads = 1;
         assert!(whole.is_balanced());

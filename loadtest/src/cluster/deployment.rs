@@ -86,15 +86,16 @@ impl Deployment {
         Ok(Self::Varve(nodes))
     }
 
-    /// Waits until replicas are spread evenly and every node leads a partition. Returns whether that happened in time; none
+    /// Waits until as many nodes as possible have replicas and lead partitions. Returns whether that happened in time; none
     /// if nothing can move.
     pub(crate) fn await_balance(&self, timeout: Duration) -> anyhow::Result<Option<bool>> {
         let Self::Varve(nodes) = self else { return Ok(None) };
         let client = QueryClient::new(&nodes.urls()[0]);
         let is_balanced = |now: Overview| {
             let replicas = || now.nodes.iter().map(|node| node.replicas);
-            let spread = replicas().max().unwrap_or(0) - replicas().min().unwrap_or(0);
-            now.nodes.len() == nodes.len() && now.is_balanced() && spread <= 1
+            // Nodes are balanced by load, so their numbers of replicas may differ.
+            let is_spread = replicas().min() > Some(0) || replicas().max() <= Some(1);
+            now.nodes.len() == nodes.len() && now.is_balanced() && is_spread
         };
         let balanced = await_some(timeout, || {
             anyhow::Ok(Overview::ask(&client).is_ok_and(is_balanced).then_some(()))
