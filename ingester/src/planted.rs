@@ -55,6 +55,12 @@ pub(crate) enum Bug {
     DeletesByMemory,
     /// What a partition has shipped is said to have the series of all slots. A day is archived without those of others.
     ShipsForAllSlots,
+    /// A shipment is said to have its slots for all keys. A day is archived without the series of other key ranges.
+    CoverageBySlots,
+    /// A reader does not ask a partition that has no region yet. Reads near the end of a split miss its series.
+    PrunesByWriteOwnership,
+    /// A writer takes the key from the metric's name instead of its family. Parts of histograms reach the wrong partition.
+    KeyFromName,
     /// What is in the archive's inbox leaves the partition, whether it has been merged or not. Reads miss it meanwhile.
     LeavesBeforeMerge,
     /// A partition says that it has every sample of days that have left it. Reads do not look at the archive.
@@ -104,7 +110,7 @@ mod switch {
 
     impl Bug {
         /// All that the simulation can find.
-        pub(crate) const ALL: [Self; 23] = [
+        pub(crate) const ALL: [Self; 26] = [
             Self::AckBeforeCommit,
             Self::AckBeforeSync,
             Self::AckWithFirstGroup,
@@ -126,6 +132,9 @@ mod switch {
             Self::OldIdsAgain,
             Self::DeletesByMemory,
             Self::ShipsForAllSlots,
+            Self::CoverageBySlots,
+            Self::PrunesByWriteOwnership,
+            Self::KeyFromName,
             Self::LeavesBeforeMerge,
             Self::CompleteWithoutWhatLeft,
         ];

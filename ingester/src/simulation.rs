@@ -6,6 +6,8 @@
 //!                 ├─ clients      write and read through the client of gateways and queriers, over gRPC
 //!                 ├─ store        an archive in memory, and compactors that crash; every other seed has them, and days
 //!                 │               pass in the time of its samples
+//!                 ├─ workload     seeds 25 to 49, 75 to 99 and so on have key ranges: several tenants and metrics, automatic
+//!                 │               splits, splits at keys, and a reader of single metrics whose routes are late
 //!                 ├─ scenario     one fault in a healthy, idle cluster, with a deadline for its recovery
 //!                 ├─ schedule     kills at any time or at the worst one (ambush), stops, lost disks and nodes,
 //!                 │               cut, torn, one-way and late links, slow, hanging and full disks, stalled groups,
@@ -21,7 +23,8 @@
 //! `cargo xtask simulate --seeds 300` runs many; a seed that fails once is kept in
 //! `loadtest/reliability/seeds.txt` and runs in every test. [`crate::planted`] has bugs that it must find.
 //!
-//! `cargo xtask simulate --nodes 102` has no faults: it counts the messages, entries and syncs of one large cluster.
+//! `cargo xtask simulate --nodes 102` lets one large cluster split by itself, counts its messages, entries and syncs, and
+//! then takes one partition away.
 
 mod air;
 mod ambush;
@@ -41,8 +44,10 @@ mod schedule;
 mod senders;
 mod shape;
 mod site;
+mod small_tenants;
 mod source;
 mod store;
+mod workload;
 mod world;
 
 use std::io::Write as _;
@@ -55,7 +60,7 @@ use chassis::telemetry;
 use parking_lot::Mutex;
 
 use crate::planted::{Bug, plant};
-use world::Scenario;
+use world::{KeySplit, Scenario, SplitCounts};
 
 /// How long faults come and go in a test run, except for seeds that a campaign has kept.
 const SHORT_S: u64 = 60;
@@ -69,7 +74,7 @@ const ONE: &str = "simulation::one_seed_in_a_process_of_its_own";
 /// What a simulation has printed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct SimulationResult {
-    /// Seconds of simulated time, faults, samples acked, writes unanswered, reads: with tabs.
+    /// Seconds of simulated time, faults, samples acked, writes unanswered, reads, automatic and key splits: with tabs.
     figures: String,
     violations: Vec<String>,
     /// What happened when.
@@ -165,7 +170,10 @@ fn one_seed_in_a_process_of_its_own() {
     plant(bug_named(&variable("BUG").unwrap_or_default()));
     let report = world::run(seed.parse().unwrap(), length);
     let world::Report { seconds, faults, acked, unanswered, reads, .. } = report;
-    say(&format!("figures\t{seconds}\t{faults}\t{acked}\t{unanswered}\t{reads}"));
+    let SplitCounts { automatic, by_key } = report.splits;
+    say(&format!(
+        "figures\t{seconds}\t{faults}\t{acked}\t{unanswered}\t{reads}\t{automatic}\t{by_key}"
+    ));
     report.violations.iter().for_each(|violation| say(&format!("violation\t{violation}")));
     report.course.lines().for_each(|line| say(&format!("course\t{line}")));
 }
@@ -189,7 +197,7 @@ fn clusters_that_suffer_lose_nothing() {
         [Some(first), Some(seeds), Some(step), Some(length_s)] => {
             (0..seeds).map(|nth| (first + nth * step, length_s)).collect()
         }
-        _ => kept_seeds().chain([1, 2, 3, 4].map(|seed| (seed, SHORT_S))).collect(),
+        _ => kept_seeds().chain([1, 2, 3, 4, 25, 26].map(|seed| (seed, SHORT_S))).collect(),
     };
     let failed = AtomicUsize::new(0);
     on_all_cores(&seeds, |(seed, length_s)| {
@@ -249,12 +257,48 @@ fn entries_and_health_calls_are_bounded_in_a_large_cluster() {
     let nodes = number("NODES").map(|nodes| usize::try_from(nodes).unwrap());
     let counts = world::count(nodes.unwrap_or(12), say).unwrap();
     say(&counts.to_string());
-    // The bounds are for twelve nodes. Without pacing, each of 150 requests a second can become an entry; and if all nodes
+    if nodes == Some(102) {
+        for (name, count, target) in counts.rows() {
+            assert!(count <= target, "{name}: {count}");
+        }
+    }
+    // The bounds are for twelve nodes. Without pacing, each request can become an entry in six partitions; and if all nodes
     // ask each other for their health, each makes more than four calls a second.
     if nodes.is_none() {
         assert!(counts.unanswered == 0 && counts.request_rate > 40.0, "{counts}");
         assert!((1.0..=45.0).contains(&counts.entry_rate), "{counts}");
         assert!(counts.call_rate <= 2.5, "{counts}");
+        assert!(counts.is_isolated && counts.partitions >= 18, "{counts}");
+        assert!(counts.frames_per_request <= 6.0 && counts.affected_percent < 60.0, "{counts}");
+    }
+}
+
+#[test]
+fn clusters_split_at_keys_on_command_and_by_themselves() {
+    for split in KeySplit::ALL {
+        for seed in 1..=number("SEEDS").unwrap_or(1) {
+            let outcome = split.run(seed);
+            say(&format!("split\t{split:?}\t{seed}\t{outcome:?}"));
+            let SplitCounts { automatic, by_key } = outcome.unwrap();
+            assert!(by_key > 0, "{split:?}");
+            assert_eq!(automatic > 0, split == KeySplit::Automatic, "{split:?}");
+        }
+    }
+}
+
+#[test]
+fn key_splits_find_the_planted_bugs_of_regions() {
+    for (bug, split, symptom) in [
+        (Bug::PrunesByWriteOwnership, KeySplit::AroundHistogram, "a read: "),
+        // A partition refuses such a series, or stores it where reads do not look.
+        (Bug::KeyFromName, KeySplit::AroundHistogram, ""),
+        (Bug::CoverageBySlots, KeySplit::BeforeShipments, "was acked and is lost"),
+    ] {
+        plant(Some(bug));
+        let mut failures = (1..=5).filter_map(|seed| Some((seed, split.run(seed).err()?)));
+        let found = failures.find(|(_, failure)| failure.contains(symptom));
+        let (seed, failure) = found.unwrap_or_else(|| panic!("{split:?} misses {bug:?}"));
+        say(&format!("found\t{bug:?}\t{seed}\t{failure}"));
     }
 }
 

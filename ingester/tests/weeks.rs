@@ -18,7 +18,7 @@ use cluster::{FrameBuilder, FrameRef};
 use futures::future::join_all;
 use ingester::{Config, Ingester};
 use model::clock::ManualClock;
-use model::shard::slot_of;
+use model::shard::position_of;
 use model::{Labels, PartitionId, RegionMap, SeriesRef, TenantId, TimeRange, TimestampMs};
 use tempfile::TempDir;
 use tokio::sync::Mutex;
@@ -88,7 +88,7 @@ impl Sender {
             }
             refs.push(series.map_or_else(
                 || {
-                    let labels = labels_of(&routes.slots, self.partition, instance, now);
+                    let labels = labels_of(&routes.regions, self.partition, instance, now);
                     new.push(place);
                     FrameRef::New(builder.add_series(labels.encoded()))
                 },
@@ -150,13 +150,18 @@ fn data_directory() -> TempDir {
 
 /// The labels of an instance, with a name by which they belong to `partition`: the node would copy others to their own
 /// partition, and keep them twice as long as they are written to.
-fn labels_of(slots: &RegionMap, partition: PartitionId, instance: i64, generation: i64) -> Labels {
+fn labels_of(
+    regions: &RegionMap,
+    partition: PartitionId,
+    instance: i64,
+    generation: i64,
+) -> Labels {
     let named = |attempt: u32| {
         let host = format!("host-{}-{instance}-{generation}-{attempt}", partition.0);
         Labels::from_pairs([("__name__", "requests_total"), ("instance", &*host)])
     };
     let is_own =
-        |labels: &Labels| slots.owner(slot_of(&TenantId::anonymous(), labels)) == partition;
+        |labels: &Labels| regions.owner(position_of(&TenantId::anonymous(), labels)) == partition;
     (0..).map(named).find(is_own).unwrap()
 }
 

@@ -38,7 +38,7 @@ pub(crate) struct Simulate {
     /// Inject this bug, and report which seed finds it; `all` tries each in turn.
     #[arg(long, value_name = "NAME")]
     bug: Option<String>,
-    /// Inject no faults, and count the messages, log entries and syncs of one cluster with this many nodes.
+    /// Let one cluster with this many nodes split by itself, and count its messages, log entries and syncs.
     #[arg(long, value_parser = clap::value_parser!(u16).range(3..))]
     nodes: Option<u16>,
 }
@@ -50,6 +50,8 @@ struct Simulated {
     seconds: u64,
     faults: u64,
     acked: u64,
+    automatic_splits: u64,
+    key_splits: u64,
     verdict: String,
 }
 
@@ -61,6 +63,8 @@ struct Totals {
     seconds: u64,
     faults: u64,
     acked: u64,
+    automatic_splits: u64,
+    key_splits: u64,
 }
 
 impl Simulate {
@@ -82,10 +86,11 @@ impl Simulate {
         let first = first | u64::from(self.no_archive);
         println!("seeds {first} to {}", first + self.seeds.saturating_sub(1) * self.step());
         let totals = self.simulate(&program, first, entry)?;
-        let (Totals { runs, failed, seconds, faults, acked }, failures) =
-            (&totals, totals.failed.len());
+        let Totals { runs, failed, seconds, faults, acked, automatic_splits, key_splits } = &totals;
+        let failures = failed.len();
         println!(
-            "{runs} simulated, {failures} failed: {seconds} s of time, {faults} faults, {acked} acked"
+            "{runs} simulated, {failures} failed: {seconds} s of time, {faults} faults, {acked} acked, \
+             {automatic_splits} automatic splits, {key_splits} splits by key"
         );
         match failed.as_slice() {
             [] if *runs == self.seeds => Ok(()),
@@ -151,18 +156,22 @@ fn now_ms() -> u64 {
 }
 
 impl Simulated {
-    /// Reads a line such as `simulated 7 92 14 5031 12 300 ok`, with tabs.
+    /// Reads a line such as `simulated 7 92 14 5031 12 300 2 3 ok`, with tabs.
     fn read(line: &str) -> Option<Self> {
         // The name of the test may stand before it.
         let (_, fields) = line.split_once("simulated\t")?;
         let fields: Vec<&str> = fields.split('\t').collect();
-        let [seed, seconds, faults, acked, _, _, verdict] = fields[..] else { return None };
+        let [seed, seconds, faults, acked, _, _, automatic, by_key, verdict] = fields[..] else {
+            return None;
+        };
         let number = |text: &str| text.parse().ok();
         Some(Self {
             seed: number(seed)?,
             seconds: number(seconds)?,
             faults: number(faults)?,
             acked: number(acked)?,
+            automatic_splits: number(automatic)?,
+            key_splits: number(by_key)?,
             verdict: verdict.to_owned(),
         })
     }
@@ -174,6 +183,8 @@ impl Totals {
         self.seconds += one.seconds;
         self.faults += one.faults;
         self.acked += one.acked;
+        self.automatic_splits += one.automatic_splits;
+        self.key_splits += one.key_splits;
         if one.verdict != "ok" {
             self.failed.push(one);
         }
@@ -181,7 +192,7 @@ impl Totals {
 
     /// As the ledger has them, of a campaign that began with the seed `first`.
     fn fields(&self, first: u64) -> String {
-        let Self { runs, failed, seconds, faults, acked } = self;
+        let Self { runs, failed, seconds, faults, acked, .. } = self;
         let (now_ms, failed) = (now_ms(), failed.len());
         format!(
             "{now_ms}\t{first}\t\t{runs}\t{failed}\t{faults}\t{acked}\t\t\t\t{seconds}\tsimulated\t"
@@ -198,12 +209,13 @@ mod tests {
         let mut totals = Totals::default();
         for line in [
             "running 1 test",
-            "simulated\t7\t92\t14\t5031\t12\t300\tok",
-            "simulated\t8\t90\t3\t100\t1\t30\tnode-1, partition 0: 1 wrong",
+            "simulated\t7\t92\t14\t5031\t12\t300\t2\t3\tok",
+            "simulated\t8\t90\t3\t100\t1\t30\t0\t1\tnode-1, partition 0: 1 wrong",
         ] {
             Simulated::read(line).into_iter().for_each(|one| totals.add(one));
         }
         assert_eq!((totals.runs, totals.seconds, totals.faults, totals.acked), (2, 182, 17, 5131));
+        assert_eq!((totals.automatic_splits, totals.key_splits), (2, 4));
         let remedy = remedy(&totals.failed, 90);
         let (what, lines) = remedy.split_once(":\n").unwrap();
         assert!(what.contains("loadtest/reliability/seeds.txt"), "{what}");

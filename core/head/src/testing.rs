@@ -280,8 +280,21 @@ pub fn closed_series(head: &Head, day: Day) -> Result<Vec<ClosedSeries>, Failure
 /// When a chunk is damaged, or a series comes twice.
 #[must_use]
 pub fn read(head: &Head, matchers: &[Matcher], range: TimeRange) -> SamplesBySeries {
-    let tenant = TenantId::anonymous();
-    drain(head.select(&Selection { tenant: &tenant, matchers, range }).expect("it selects"))
+    read_tenant(head, &TenantId::anonymous(), matchers, range)
+}
+
+/// As [`read`], for another tenant than the anonymous one.
+///
+/// # Panics
+/// As [`read`].
+#[must_use]
+pub fn read_tenant(
+    head: &Head,
+    tenant: &TenantId,
+    matchers: &[Matcher],
+    range: TimeRange,
+) -> SamplesBySeries {
+    drain(head.select(&Selection { tenant, matchers, range }).expect("it selects"))
 }
 
 /// What is left of a scan.

@@ -437,10 +437,12 @@ impl HandOver {
             // It has just been split off, and the table does not know it yet.
             return Vec::new();
         }
-        let region = match planted::has(Bug::ShipsForAllSlots) {
-            true => Region::all(),
-            false => closed.region.unwrap_or(table),
-        };
+        let mut region = closed.region.unwrap_or(table);
+        if planted::has(Bug::ShipsForAllSlots) {
+            region = Region::all();
+        } else if planted::has(Bug::CoverageBySlots) {
+            region = region.slots().into();
+        }
         let inbox = self.state.shipments_of(view.log, closed.days.merge());
         let due = shipments_due(view.log, &closed.days, &region, self.state.archived(), &inbox);
         let is_ready = |it: &Shipment| !self.is_local || it.span.to.is_past(it.day);

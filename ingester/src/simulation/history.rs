@@ -7,14 +7,15 @@
 //!
 //! Whatever else is there comes from nowhere.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use archive::hand_over::closed_before;
 use head::testing::SamplesBySeries;
-use model::{Labels, TimeRange, TimestampMs};
+use model::{Labels, PartitionId, TenantId, TimeRange, TimestampMs};
 
 use super::clients::READS;
+use super::workload::tenant_of;
 use super::world::WRITERS;
 
 /// How late samples may come until their window is closed: the default of `--archive.late`.
@@ -117,6 +118,23 @@ impl History {
             let violation = format!("a read lacks {count} acked samples, such as {first}");
             self.violate(violation);
         }
+    }
+
+    /// The tenants of all series.
+    pub(super) fn tenants(&self) -> BTreeSet<TenantId> {
+        self.samples.keys().map(tenant_of).collect()
+    }
+
+    /// The samples of each partition, as histories of their own.
+    pub(super) fn divide(
+        &self,
+        owner: impl Fn(&Labels) -> PartitionId,
+    ) -> BTreeMap<PartitionId, Self> {
+        let mut parts = BTreeMap::<PartitionId, Self>::new();
+        for (labels, samples) in &self.samples {
+            parts.entry(owner(labels)).or_default().samples.insert(labels.clone(), samples.clone());
+        }
+        parts
     }
 
     /// Notes what must not have happened.

@@ -8,8 +8,11 @@
 //!
 //! What has to outlive a process is looked at when it is killed ([`super::promises`]).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+use model::{Cut, PartitionId};
 
 use super::logs::Logs;
 use super::running::Watch;
@@ -25,6 +28,8 @@ pub(super) struct Invariants {
     watch: Watch,
     /// The newest table that was seen.
     epoch: u64,
+    /// How each partition was split off.
+    cuts: BTreeMap<PartitionId, Cut>,
     /// When the disks were last looked at.
     looked: Duration,
 }
@@ -43,6 +48,11 @@ impl Invariants {
         self.look(sites)
     }
 
+    /// Whether a partition was split off at a key.
+    pub(super) fn is_cut_by_key(&self, id: PartitionId) -> bool {
+        matches!(self.cuts.get(&id), Some(Cut::Key(_)))
+    }
+
     /// Notes partitions that copy others, in every table: one that begins anew has the same id as before.
     fn read_table(&mut self, sites: &[Arc<Site>]) {
         let known = sites.iter().filter_map(|site| Some((site.epoch()?, site)));
@@ -54,6 +64,8 @@ impl Invariants {
         let table = ingester.meta().group.machine().table();
         let copies = table.partitions.iter().filter(|copy| table.copied_by(copy.id).is_some());
         copies.for_each(|copy| self.logs.begin(copy));
+        let cuts = table.splits.iter().filter_map(|(id, split)| Some((*id, split.origin?.cut)));
+        self.cuts.extend(cuts);
         self.epoch = epoch;
     }
 

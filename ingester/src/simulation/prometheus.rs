@@ -18,9 +18,10 @@ use proto::remote_write::{self, Label, TimeSeries, WriteRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use turmoil::net::TcpStream;
 
-use super::clients::{Shared, Traffic};
+use super::clients::Shared;
 use super::history::History;
 use super::source::{Sample, Source};
+use super::workload::TENANT;
 
 /// How long an answer is waited for. A real one does so for half a minute, and most faults are over by then.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,17 +40,20 @@ struct Prometheus {
 
 /// Writes until it is over.
 pub(super) async fn write(id: usize, seed: u64, shared: Shared) -> turmoil::Result {
-    let Shared { gateways, history, sample_time, traffic, is_over, .. } = shared;
-    let source = Source::new(id, seed, sample_time, Rc::clone(&history));
+    let source = Source::new(id, seed, &shared);
+    let Shared { gateways, history, traffic, is_over, .. } = shared;
     let mut prometheus = Prometheus { source, gateways, history };
     while !is_over.get() {
         tokio::time::sleep(prometheus.source.pause()).await;
-        if traffic.get() != Traffic::All {
+        if !traffic.get().has_writes() {
             continue;
         }
         // Of all partitions: a gateway sends each its own.
-        let samples = prometheus.source.draw(|_, _| true);
-        prometheus.send(&samples).await;
+        let mut samples = prometheus.source.draw(|_, _| true);
+        samples.retain(|sample| traffic.get().admits(&sample.labels));
+        if !samples.is_empty() {
+            prometheus.send(&samples).await;
+        }
     }
     Ok(())
 }
@@ -58,8 +62,10 @@ impl Prometheus {
     /// Sends samples until somebody says what became of them.
     async fn send(&mut self, samples: &[Sample]) {
         let (body, mut pause) = (encode(samples), PAUSE.0);
+        let tenant = samples[0].labels.get(TENANT);
         loop {
-            let answer = tokio::time::timeout(TIMEOUT, post(&self.gateways[0], &body)).await;
+            let posting = post(&self.gateways[0], tenant, &body);
+            let answer = tokio::time::timeout(TIMEOUT, posting).await;
             if self.is_settled(samples, answer.ok().and_then(Result::ok)) {
                 return;
             }
@@ -110,10 +116,11 @@ fn encode(samples: &[Sample]) -> Vec<u8> {
 }
 
 /// Sends one request, on a connection of its own.
-async fn post(gateway: &str, body: &[u8]) -> io::Result<StatusAndBody> {
+async fn post(gateway: &str, tenant: Option<&str>, body: &[u8]) -> io::Result<StatusAndBody> {
     let mut stream = TcpStream::connect(gateway).await?;
+    let tenant = tenant.map(|tenant| format!("X-Scope-OrgID: {tenant}\r\n")).unwrap_or_default();
     let head = format!(
-        "POST /api/v1/write HTTP/1.1\r\nHost: {gateway}\r\nConnection: close\r\n\
+        "POST /api/v1/write HTTP/1.1\r\nHost: {gateway}\r\nConnection: close\r\n{tenant}\
          Content-Type: application/x-protobuf\r\nContent-Encoding: snappy\r\n\
          Content-Length: {}\r\n\r\n",
         body.len()

@@ -10,6 +10,7 @@ use std::mem::discriminant;
 use std::ops::Range;
 use std::time::Duration;
 
+use model::Key;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
@@ -17,6 +18,7 @@ use rand::seq::IndexedRandom;
 use super::ambush::Moment;
 use super::shape::Shape;
 use super::store::StoreTrouble;
+use super::workload::{METRICS, cuts_around};
 
 /// What can happen to nodes, which are counted from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,6 +68,8 @@ pub(super) enum Fault {
     Idle,
     /// A person wants a partition split, and perhaps does not any more when the fault ends.
     Split(u32, bool),
+    /// A partition is to be split before this key.
+    SplitAtKey(Key),
     /// A person has a node give its replicas away, and perhaps take some again when the fault ends.
     Drain(usize, bool),
     /// A person wants a replica of a partition on another node.
@@ -210,6 +214,14 @@ pub(super) fn draw(dice: &mut SmallRng, shape: Shape, length: Duration) -> Vec<E
             }
         }
     }
+}
+
+/// Splits before and after one metric, at any time within `length`.
+pub(super) fn draw_key_splits(dice: &mut SmallRng, length: Duration) -> [Event; 2] {
+    cuts_around(METRICS[dice.random_range(0..METRICS.len())]).map(|key| {
+        let begins = length * dice.random_range(1..90_u32) / 100;
+        Event { fault: Fault::SplitAtKey(key), begins, ends: begins + Duration::from_millis(1) }
+    })
 }
 
 fn draw_kinds(dice: &mut SmallRng, shape: Shape) -> Vec<Kind> {
@@ -416,6 +428,7 @@ impl Fault {
             | Self::Idle
             | Self::Ambush(..)
             | Self::Split(..)
+            | Self::SplitAtKey(_)
             | Self::Drain(..)
             | Self::Move(_)
             | Self::Lead(_)

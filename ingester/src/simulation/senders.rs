@@ -1,7 +1,7 @@
 //! A steady load from standalone gateways, whose cost is counted.
 //!
 //! Each gateway has several senders. Like a shard of Prometheus, a sender has its own series and one request in flight.
-//! Only its first request carries labels.
+//! Only its first request carries labels. Each sender is a small tenant: all its series are in one key range.
 
 #![expect(clippy::future_not_send, reason = "a simulation runs on one thread")]
 
@@ -18,14 +18,15 @@ use cluster::{
 };
 use consensus::simulation::SimulatedRng;
 use futures::future::join_all;
-use model::{Clock, Failure, Labels, Matcher, SeriesRef, TenantId, TimeRange};
+use model::{Clock, Failure, Labels, Matcher, SeriesRef, TimeRange};
 use rand::RngExt;
 use tokio::time::Instant;
 
-use super::clients::{connect_through, slot};
+use super::clients::connect_through;
 use super::history::History;
 use super::meter::Meter;
 use super::site::SimulatedClock;
+use super::workload::{TENANT, position, tenant, tenant_of};
 
 /// Of each gateway. With [`PERIOD_MS`], that is 50 requests a second.
 const SENDERS: usize = 10;
@@ -72,7 +73,7 @@ impl Senders {
         let meter = Meter::default();
         let (client, _) = connect_through(&self.peers, Arc::new(meter.clone())).await;
         let request = SeriesRequest {
-            tenant: TenantId::anonymous(),
+            tenant: tenant("sender-0"),
             matcher_sets: vec![vec![Matcher::equal("__name__", "metric_0")]],
             range: TimeRange::ALL,
             limit: 0,
@@ -115,10 +116,10 @@ impl Senders {
         for number in 0..self.samples_per_request {
             let labels = Labels::from_pairs([
                 ("__name__", format!("metric_{}", number % METRICS)),
-                ("instance", format!("sender-{sender}")),
+                (TENANT, format!("sender-{sender}")),
                 ("number", number.to_string()),
             ]);
-            let owner = routes.regions.owner(slot(&labels));
+            let owner = routes.regions.owner(position(&labels));
             owned.entry(owner.0).or_default().push((number, labels));
         }
         let part = |route: &PartitionRoute| {
@@ -133,7 +134,7 @@ impl PartitionSeries {
     /// A frame with a sample at `t` for each series.
     fn frame(&self, t: i64, history: &mut History) -> Bytes {
         let mut builder = FrameBuilder::default();
-        builder.start(&TenantId::anonymous());
+        builder.start(&tenant_of(&self.series[0].1));
         for (at, (number, labels)) in self.series.iter().enumerate() {
             let series = match self.refs.get(at) {
                 Some(known) => FrameRef::Known(*known),

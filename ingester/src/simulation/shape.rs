@@ -1,7 +1,10 @@
 //! What a simulated cluster consists of, drawn from its seed.
 
-use rand::RngExt;
 use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+
+/// Seeds have key ranges or not in alternating runs of this length.
+const SEED_RUN: u64 = 25;
 
 /// How large a cluster is.
 #[derive(Debug, Clone, Copy)]
@@ -16,22 +19,42 @@ pub(super) struct Shape {
     pub(super) replication: u16,
     /// Whether samples leave for an archive.
     pub(super) has_archive: bool,
+    /// `--cluster.split-series-min`, if it has key ranges and several tenants.
+    pub(super) split_series_min: Option<u64>,
 }
 
 impl Shape {
+    /// One partition, on three nodes.
+    pub(super) const SMALLEST: Self = Self {
+        founders: 3,
+        nodes: 3,
+        partitions: 1,
+        replication: 3,
+        has_archive: false,
+        split_series_min: None,
+    };
+
     /// Mostly three nodes and three replicas: there every failure counts. Every other seed has an archive.
     pub(super) fn draw(seed: u64, dice: &mut SmallRng) -> Self {
         let nodes = [3, 3, 3, 3, 3, 3, 3, 4, 4, 5][dice.random_range(0..10)];
         let has_archive = seed.is_multiple_of(2);
         // With four, groups share their messages. With an archive, they would take too long.
         let partitions = if has_archive { [1, 1, 2, 2] } else { [1, 2, 4, 4] };
+        // From a stream of its own, so that a seed has the same faults with and without key ranges.
+        let series_min = [20, 100, 400, 1_500][SmallRng::seed_from_u64(!seed).random_range(0..4)];
         Self {
             founders: dice.random_range(3..=nodes),
             nodes,
             partitions: partitions[dice.random_range(0..4)],
             replication: [3, 3, 3, 3, 3, 3, 3, 3, 1, 5][dice.random_range(0..10)],
             has_archive,
+            split_series_min: (seed / SEED_RUN % 2 == 1).then_some(series_min),
         }
+    }
+
+    /// Whether it has key ranges and several tenants.
+    pub(super) const fn scales(self) -> bool {
+        self.split_series_min.is_some()
     }
 
     /// How many nodes can leave for good while the others can still take all replicas.

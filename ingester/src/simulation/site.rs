@@ -16,7 +16,7 @@ use consensus::repair::delete_orphans;
 use consensus::simulation::{MemoryLog, Stalls};
 use gateway::Gateway;
 use model::storage::memory::MemoryState;
-use model::{Clock, TimestampMs};
+use model::{Clock, Failure, Key, TimestampMs};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -34,6 +34,7 @@ use crate::config::{ClusterConfig, Config};
 use crate::control_plane::admin::AdminCommand;
 use crate::control_plane::recover::lacks_nothing;
 use crate::gate::{Disk, Measure};
+use crate::meta::{MetaCommand, MetaReply};
 use crate::planted::{self, Bug};
 use crate::role::Ingester;
 
@@ -54,6 +55,10 @@ const REPEAT: Duration = Duration::from_millis(200);
 const SYNC_US_MIN: u64 = 100;
 /// How long a silent node is waited for. Some faults last longer.
 const REPLACE_AFTER: Duration = Duration::from_secs(20);
+/// The same for metered nodes. An automatic split waits twice as long.
+pub(super) const METERED_REPLACE_AFTER: Duration = Duration::from_secs(10);
+/// Between two recovery copies of a cluster with key ranges, so that they overlap splits.
+const COPY_INTERVAL: Duration = Duration::from_secs(10);
 /// How long after one the next node is given up.
 const LOSS_MEMORY: Duration = Duration::from_secs(10);
 /// How long a process that stops gives the requests that it has begun. A real one has more patience than most faults
@@ -61,6 +66,14 @@ const LOSS_MEMORY: Duration = Duration::from_secs(10);
 const REQUESTS_DEADLINE: Duration = Duration::from_secs(1);
 /// How long its tasks may take after that.
 const TASKS_DEADLINE: Duration = Duration::from_secs(5);
+
+/// What a node is told to do.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Order {
+    Admin(AdminCommand),
+    /// As [`AdminCommand::Split`], before this key.
+    SplitAtKey(u32, Key),
+}
 
 /// One node of a simulated cluster.
 #[derive(Debug)]
@@ -76,6 +89,7 @@ pub(super) struct Site {
     network: Arc<dyn Network>,
     /// Whether the process checks the cluster's health.
     checks_health: bool,
+    has_tenants: bool,
     pub(super) stalls: Stalls,
     is_full: Arc<AtomicBool>,
     /// The runtime of the last process.
@@ -83,11 +97,13 @@ pub(super) struct Site {
     running: Mutex<Weak<Ingester>>,
     starts: AtomicU64,
     /// Who hears what a person wants, if the process runs.
-    orders: Mutex<Option<mpsc::Sender<AdminCommand>>>,
+    orders: Mutex<Option<mpsc::Sender<Order>>>,
     /// Has the process stop.
     stop: Mutex<Option<oneshot::Sender<()>>>,
     /// Partitions that the cluster has begun to split because a person told this node so.
     splits: AtomicUsize,
+    /// The same for splits at a key.
+    key_splits: AtomicUsize,
     /// Where its samples go, which are all nodes'.
     archive: Option<ArchiveStore>,
 }
@@ -125,6 +141,7 @@ impl Site {
             insecure_internal: true,
             replace_after: REPLACE_AFTER,
             loss_memory: LOSS_MEMORY,
+            split_series_min: shape.split_series_min.unwrap_or_default(),
             ..ClusterConfig::default()
         };
         let config = Config {
@@ -140,6 +157,11 @@ impl Site {
                 Config::default().retention_time
             },
             has_archive: shape.has_archive,
+            archive_copy_interval: if shape.scales() {
+                COPY_INTERVAL
+            } else {
+                Config::default().archive_copy_interval
+            },
             ..Config::default()
         };
         Arc::new(Self {
@@ -152,6 +174,7 @@ impl Site {
             syncs: Arc::default(),
             network: Arc::new(Air),
             checks_health: false,
+            has_tenants: shape.scales(),
             stalls: Stalls::default(),
             is_full: Arc::default(),
             runtime: Mutex::default(),
@@ -160,19 +183,19 @@ impl Site {
             orders: Mutex::default(),
             stop: Mutex::default(),
             splits: AtomicUsize::new(0),
+            key_splits: AtomicUsize::new(0),
             archive,
         })
     }
 
-    /// As [`Site::new`], for a node whose work is counted: it has a zone, a health check, and the intervals and the
-    /// feature level of a real node.
+    /// As [`Site::new`], for a node whose work is counted: it has a zone, a health check, and the feature level and
+    /// most intervals of a real node.
     pub(super) fn metered(at: usize, shape: Shape, seed: u64, meter: Meter) -> Arc<Self> {
         let site = Arc::into_inner(Self::new(at, shape, seed, None)).expect("it is not shared");
-        let ClusterConfig { replace_after, loss_memory, .. } = ClusterConfig::default();
         let cluster = ClusterConfig {
             zone: Some(format!("zone-{}", at % ZONES)),
-            replace_after,
-            loss_memory,
+            replace_after: METERED_REPLACE_AFTER,
+            loss_memory: ClusterConfig::default().loss_memory,
             starts_at_founders_level: true,
             ..site.config.cluster.clone()
         };
@@ -213,7 +236,8 @@ impl Site {
         if self.checks_health {
             Box::pin(check_health(&ingester, &context, &readiness)).await;
         }
-        let settings = gateway::Config::default();
+        let settings =
+            gateway::Config { tenancy_enabled: self.has_tenants, ..gateway::Config::default() };
         server.install(Gateway::new(settings, &context, ingester.client())?.router());
         readiness.ready();
         *self.running.lock() = Arc::downgrade(&ingester);
@@ -240,12 +264,16 @@ impl Site {
     }
 
     /// Does what people want, one thing after the other, for as long as the process runs.
-    async fn execute(&self, ingester: &Ingester, mut orders: mpsc::Receiver<AdminCommand>) {
+    async fn execute(&self, ingester: &Ingester, mut orders: mpsc::Receiver<Order>) {
         // The other end is there until the next start.
         while let Some(order) = orders.recv().await {
             let obeyed = tokio::time::timeout(PERSISTENCE, insist(ingester, order)).await;
-            let has_split = obeyed.unwrap_or(false) && matches!(order, AdminCommand::Split(_));
-            self.splits.fetch_add(usize::from(has_split), Ordering::Relaxed);
+            let splits = match order {
+                Order::Admin(AdminCommand::Split(_)) => &self.splits,
+                Order::SplitAtKey(..) => &self.key_splits,
+                Order::Admin(_) => continue,
+            };
+            splits.fetch_add(usize::from(obeyed.unwrap_or(false)), Ordering::Relaxed);
         }
     }
 
@@ -259,13 +287,18 @@ impl Site {
     }
 
     /// Tells the process what a person wants. `false` when nobody hears it.
-    pub(super) fn tell(&self, order: AdminCommand) -> bool {
+    pub(super) fn tell(&self, order: Order) -> bool {
         self.orders.lock().as_ref().is_some_and(|orders| orders.try_send(order).is_ok())
     }
 
     /// Partitions that were split, or are being split, because this node was told so.
     pub(super) fn splits(&self) -> usize {
         self.splits.load(Ordering::Relaxed)
+    }
+
+    /// As [`Site::splits`], at a key.
+    pub(super) fn key_splits(&self) -> usize {
+        self.key_splits.load(Ordering::Relaxed)
     }
 
     /// How often its log was synced.
@@ -355,13 +388,24 @@ async fn check_health(ingester: &Ingester, context: &Context, readiness: &Readin
 
 /// Gives an order until it is not refused any more: partitions move, and nodes do not answer. Tells whether it has
 /// changed anything.
-async fn insist(ingester: &Ingester, order: AdminCommand) -> bool {
+async fn insist(ingester: &Ingester, order: Order) -> bool {
     loop {
-        if let Ok(has_changed) = ingester.execute(order).await {
+        if let Ok(has_changed) = obey(ingester, order).await {
             return has_changed;
         }
         tokio::time::sleep(REPEAT).await;
     }
+}
+
+async fn obey(ingester: &Ingester, order: Order) -> Result<bool, Failure> {
+    let (partition, key) = match order {
+        Order::Admin(command) => return ingester.execute(command).await,
+        Order::SplitAtKey(partition, key) => (partition, key),
+    };
+    let command = AdminCommand::Split(partition).command(&ingester.overview().await)?;
+    let MetaCommand::Split { partition, nodes } = command else { panic!("it is {command:?}") };
+    let reply = ingester.meta().propose(&MetaCommand::SplitAtKey { partition, nodes, key }).await?;
+    Ok(reply == MetaReply::Changed)
 }
 
 /// Where the first `count` nodes are to be reached.

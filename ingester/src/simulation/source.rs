@@ -9,8 +9,10 @@ use model::Labels;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
+use super::clients::Shared;
 use super::history::History;
 use super::site::EPOCH_MS;
+use super::workload::{self, METRICS};
 
 /// Series that a writer keeps writing to.
 const SERIES: usize = 8;
@@ -46,6 +48,8 @@ pub(super) struct Source {
     pub(super) count: u64,
     history: Rc<RefCell<History>>,
     time: SampleTime,
+    /// Whether it writes the tenants and metrics of [`METRICS`].
+    scales: bool,
     dice: SmallRng,
     newest: BTreeMap<Labels, i64>,
 }
@@ -67,33 +71,24 @@ impl SampleTime {
 }
 
 impl Source {
-    pub(super) fn new(
-        id: usize,
-        seed: u64,
-        time: SampleTime,
-        history: Rc<RefCell<History>>,
-    ) -> Self {
+    pub(super) fn new(id: usize, seed: u64, shared: &Shared) -> Self {
         Self {
             id,
             count: 0,
-            history,
-            time,
+            history: Rc::clone(&shared.history),
+            time: shared.sample_time,
+            scales: shared.scales,
             dice: SmallRng::seed_from_u64(seed),
             newest: BTreeMap::new(),
         }
     }
 
-    /// One sample of a series that is new, and some of those known ones that go with it.
+    /// One sample of a series that is new, and some of those known ones that go with it. All have one tenant.
     pub(super) fn draw(&mut self, goes_with: impl Fn(&Labels, &Labels) -> bool) -> Vec<Sample> {
         self.count += 1;
         let id = self.id;
-        let seq = format!("{id}-{}", self.count);
-        let once = Labels::from_pairs([("__name__", "once"), ("seq", &*seq)]);
-        let kept = (0..SERIES).map(|at| {
-            let text = format!("{id}-{at}");
-            Labels::from_pairs([("__name__", "kept"), ("id", &*text)])
-        });
-        let mut series: Vec<Labels> = kept.filter(|kept| goes_with(kept, &once)).collect();
+        let (once, mut series) = self.candidates();
+        series.retain(|kept| goes_with(kept, &once));
         series.retain(|_| self.dice.random_bool(0.7));
         series.push(once);
         let value = f64::from(u32::try_from(id).unwrap()) * 1e9 + self.count as f64;
@@ -103,6 +98,24 @@ impl Source {
             Sample { labels, t, value }
         };
         series.into_iter().map(sample).collect()
+    }
+
+    /// The new series, and the known ones of its tenant.
+    fn candidates(&mut self) -> (Labels, Vec<Labels>) {
+        let id = self.id;
+        let seq = format!("{id}-{}", self.count);
+        if self.scales {
+            let metric = METRICS[self.dice.random_range(0..METRICS.len())];
+            let own = METRICS.into_iter().enumerate().filter(|(_, other)| other.0 == metric.0);
+            let kept =
+                own.map(|(at, other)| workload::series(other, ("id", &*format!("{id}-{at}"))));
+            return (workload::series(metric, ("seq", &*seq)), kept.collect());
+        }
+        let kept = (0..SERIES).map(|at| {
+            let text = format!("{id}-{at}");
+            Labels::from_pairs([("__name__", "kept"), ("id", &*text)])
+        });
+        (Labels::from_pairs([("__name__", "once"), ("seq", &*seq)]), kept.collect())
     }
 
     /// Later than all before, or now and then between them.

@@ -8,7 +8,9 @@ mod archived;
 mod counts;
 mod deaf;
 mod faults;
+mod outage;
 mod probe;
+mod ranged;
 mod ruled;
 mod scenarios;
 mod silent;
@@ -24,15 +26,15 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use archive::store::ArchiveStore;
 use archive::testing::seed_ids;
-use head::testing::{digest, read};
-use model::{Labels, TimeRange};
+use head::testing::digest;
+use model::{Labels, RegionMap, TimeRange};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tracing::debug;
 use turmoil::Sim;
 
 use super::ambush::Ambush;
-use super::clients::{self, Shared, Traffic, slot};
+use super::clients::{self, Shared, Traffic};
 use super::history::{Expected, History};
 use super::invariants::Invariants;
 use super::prometheus;
@@ -42,9 +44,11 @@ use super::shape::Shape;
 use super::site::{EPOCH_MS, Site, gateways, peers};
 use super::source::SampleTime;
 use super::store::SharedStore;
+use super::workload::position;
 
 pub(super) use counts::count;
 pub(super) use deaf::deafen_a_leader;
+pub(super) use ranged::KeySplit;
 pub(super) use ruled::rule_while_leaders_fail;
 pub(super) use scenarios::Scenario;
 pub(super) use silent::silence_a_leader;
@@ -65,9 +69,18 @@ pub(super) struct Report {
     pub(super) acked: u64,
     pub(super) unanswered: u64,
     pub(super) reads: u64,
+    pub(super) splits: SplitCounts,
     /// What happened when.
     pub(super) course: String,
     pub(super) violations: Vec<String>,
+}
+
+/// The splits of a simulation. One split can be in both counts.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SplitCounts {
+    /// Those that no order is known to have begun.
+    pub(super) automatic: usize,
+    pub(super) by_key: usize,
 }
 
 /// What has become of a node's process.
@@ -163,36 +176,53 @@ impl World<'_> {
     /// The whole life of the cluster; returns how many faults it had.
     fn live(&mut self, length: Duration) -> Result<usize, String> {
         self.form()?;
-        if !self.shape.has_archive && self.shape.replication > 1 {
+        // The probes of a scenario need partitions that do not change.
+        if !self.shape.has_archive && self.shape.replication > 1 && !self.shape.scales() {
             let scenario = Scenario::ALL[self.dice.random_range(0..Scenario::ALL.len())];
             self.play(scenario)?;
         }
         let reads_before = self.history.borrow().reads;
         let is_over = Rc::new(Cell::new(false));
         self.let_clients_in(&is_over);
-        let events = schedule::draw(&mut self.dice, self.shape, length);
+        let mut events = schedule::draw(&mut self.dice, self.shape, length);
+        if self.shape.scales() {
+            events.extend(schedule::draw_key_splits(&mut self.dice, length));
+        }
         self.suffer(&events, length)?;
         if self.history.borrow().reads == reads_before {
             return Err("no read had an answer while nodes failed, which proves nothing".to_owned());
         }
+        self.conclude(&is_over)?;
+        Ok(events.len())
+    }
+
+    /// Waits for the cluster to recover, stops the clients, and checks what is stored.
+    fn conclude(&mut self, is_over: &Cell<bool>) -> Result<(), String> {
         self.note("left alone");
         self.until("be whole again", Self::is_whole)?;
         self.await_writes()?;
         self.await_reads()?;
+        if self.shape.scales() {
+            self.await_steady_writes()?;
+        }
         is_over.set(true);
         if self.shape.has_archive {
             self.forget_nodes_that_block_the_level();
             self.until("hand over what is closed", Self::has_handed_over)?;
             self.until("compact all filled windows", Self::has_compacted)?;
+            if self.shape.scales() {
+                self.until("copy all regions", Self::has_copies)?;
+            }
         }
         self.until("agree", Self::agrees)?;
         self.audit();
-        Ok(events.len())
+        Ok(())
     }
 
     fn form(&mut self) -> Result<(), String> {
         self.start_nodes();
-        self.until("form", Self::is_whole)
+        self.until("form", Self::is_whole)?;
+        if self.shape.scales() { self.enable_scaling() } else { Ok(()) }
     }
 
     fn start_nodes(&mut self) {
@@ -231,6 +261,7 @@ impl World<'_> {
             gateways: gateways(self.shape.founders),
             history: Rc::clone(&self.history),
             archive: self.archive.clone(),
+            scales: self.shape.scales(),
             sample_time: SampleTime::new(self.shape.has_archive),
             traffic: Rc::clone(&self.traffic),
             is_over: Rc::clone(is_over),
@@ -238,7 +269,29 @@ impl World<'_> {
         let seeds: [u64; WRITERS] = std::array::from_fn(|_| self.dice.random());
         self.sim.client("writer-0", clients::write(0, seeds[0], shared.clone()));
         self.sim.client("writer-1", prometheus::write(1, seeds[1], shared.clone()));
+        if shared.scales {
+            self.sim.client("metric-reader", reader::read_metrics(shared.clone()));
+        }
         self.sim.client("reader", reader::read(shared));
+    }
+
+    /// Runs `work` in a new client, which must finish within `timeout`.
+    fn run_client<T: 'static>(
+        &mut self,
+        name: &str,
+        timeout: Duration,
+        work: impl Future<Output = T> + 'static,
+    ) -> Result<T, String> {
+        let outcome = Rc::new(RefCell::new(None::<T>));
+        let finished = Rc::clone(&outcome);
+        self.sim.client(name, async move {
+            let result = work.await;
+            *finished.borrow_mut() = Some(result);
+            Ok(())
+        });
+        let what = format!("serve the client {name}");
+        self.until_deadline(&what, self.after(timeout), |_| outcome.borrow().is_some())?;
+        Ok(outcome.take().expect("it has finished"))
     }
 
     /// Takes one step of simulated time.
@@ -321,20 +374,27 @@ impl World<'_> {
 
     /// Each series has to be in the partition that owns it, and in no other. What has left it is in the archive.
     fn audit(&mut self) {
-        let (table, archived) = (self.table(), self.read_archive());
+        let (table, tenants) = (self.table(), self.history.borrow().tenants());
+        let regions = RegionMap::new(table.route_epoch, table.regions.clone());
+        let regions = regions.expect("each position has one owner");
+        let owner = |labels: &Labels| regions.owner(position(labels));
+        let mut parts = self.history.borrow().divide(owner);
+        let archived = self.read_archive(&tenants);
         for id in table.partitions.iter().map(|partition| partition.id) {
-            let is_own = |labels: &Labels| table.slots[usize::from(slot(labels).0)] == id;
+            let mut own = parts.remove(&id).unwrap_or_default();
             for (at, local) in self.replicas(id) {
                 let machine = local.group.machine();
-                let (mut found, hash) = (read(machine, &[], TimeRange::ALL), digest(machine));
-                for (labels, samples) in archived.iter().filter(|(labels, _)| is_own(labels)) {
+                let mut found = archived::read_head(machine, &tenants, TimeRange::ALL);
+                for (labels, samples) in archived.iter().filter(|(labels, _)| owner(labels) == id) {
                     found.entry(labels.clone()).or_default().extend(samples);
                 }
-                let place = format!("{}, partition {}", self.name(at), id.0);
-                self.history.borrow_mut().compare(&place, &found, Expected::ALL, is_own);
-                if let Some(violation) = archived::left_behind(machine) {
-                    self.history.borrow_mut().violate(format!("{place}: {violation}"));
+                let (place, hash) =
+                    (format!("{}, partition {}", self.name(at), id.0), digest(machine));
+                own.compare(&place, &found, Expected::ALL, |_| true);
+                if let Some(violation) = archived::left_behind(machine, &tenants) {
+                    own.violate(format!("{place}: {violation}"));
                 }
+                self.history.borrow_mut().violations.append(&mut own.violations);
                 self.note(&format!("{place} has {hash:x}"));
             }
         }
@@ -354,6 +414,7 @@ impl World<'_> {
             acked: history.acked.iter().sum(),
             unanswered: history.unanswered,
             reads: history.reads.iter().sum(),
+            splits: self.split_counts(),
             course: history.course.clone(),
             violations: history.violations.clone(),
         }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use archive::copies::RecoveryCopies;
 use head::Head;
-use head::testing::{SamplesBySeries, read};
-use model::{Day, TimeRange, TimestampMs};
+use head::testing::{SamplesBySeries, read_tenant};
+use model::{Day, Failure, TenantId, TimeRange, TimestampMs};
 
 use super::World;
 use crate::level;
@@ -40,32 +41,55 @@ impl World<'_> {
         table.level >= level::BLOCKS && pending_windows(&replicas) == 0
     }
 
-    /// Everything that the archive has; nothing if there is none.
-    pub(super) fn read_archive(&self) -> SamplesBySeries {
+    /// Whether each position has a recovery copy.
+    pub(super) fn has_copies(&self) -> bool {
+        let Some(store) = self.archive.clone() else { return false };
+        let inventory = outside(async { RecoveryCopies::new(store).inventory().await });
+        let coverage = inventory.map(|inventory| inventory.coverage());
+        coverage.is_ok_and(|coverage| coverage.uncovered.is_empty())
+    }
+
+    /// Everything that the archive has of `tenants`; nothing if there is none.
+    pub(super) fn read_archive(&self, tenants: &BTreeSet<TenantId>) -> SamplesBySeries {
         let mut found = SamplesBySeries::new();
         let Some(store) = self.archive.clone() else { return found };
         let reading = async {
             let archive = reader::open(store).snapshot().await?;
-            reader::add_archived(&archive, TimeRange::ALL, &mut found).await
+            for tenant in tenants {
+                reader::add_archived(&archive, tenant, &[], TimeRange::ALL, &mut found).await?;
+            }
+            Ok::<(), Failure>(())
         };
-        // Outside of the simulation, whose time has come to its end. Requests take none here.
-        let mut runtime = tokio::runtime::Builder::new_current_thread();
-        let runtime = runtime.enable_time().start_paused(true).build().unwrap();
-        if let Err(failure) = runtime.block_on(reading) {
+        if let Err(failure) = outside(reading) {
             self.history.borrow_mut().violate(format!("the archive cannot be read: {failure}"));
         }
         found
     }
 }
 
+/// Runs requests to the store outside of the simulation, where they take no time.
+fn outside<T>(requests: impl Future<Output = T>) -> T {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_time().start_paused(true).build().unwrap().block_on(requests)
+}
+
+/// The samples that a partition has of `tenants`.
+pub(super) fn read_head(
+    head: &Head,
+    tenants: &BTreeSet<TenantId>,
+    range: TimeRange,
+) -> SamplesBySeries {
+    tenants.iter().flat_map(|tenant| read_tenant(head, tenant, &[], range)).collect()
+}
+
 /// The first sample that a partition has of a day that has left it, although the archive has everything of that.
-pub(super) fn left_behind(head: &Head) -> Option<String> {
+pub(super) fn left_behind(head: &Head, tenants: &BTreeSet<TenantId>) -> Option<String> {
     let closed = head.closed().days;
     let kept: BTreeSet<Day> = closed.iter().map(|(day, _)| day).collect();
     // Midnight is in the next day's first window, and stays with that.
     let stays = |t: TimestampMs| kept.contains(&Day::of(t)) || kept.contains(&Day::of(t + 1));
     let range = TimeRange::new(TimestampMs::MIN, closed.left().end_ms().saturating_sub(1));
-    let samples = read(head, &[], range);
+    let samples = read_head(head, tenants, range);
     samples.into_iter().find_map(|(labels, samples)| {
         let t = samples.into_keys().find(|t| !stays(*t))?;
         Some(format!("{labels:?} at {t} has not left with its day"))

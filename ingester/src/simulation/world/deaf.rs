@@ -12,8 +12,7 @@ use crate::simulation::schedule::{Direction, Fault};
 use crate::simulation::shape::Shape;
 
 /// One partition, on all nodes.
-const SHAPE: Shape =
-    Shape { founders: 3, nodes: 3, partitions: 1, replication: 3, has_archive: false };
+const SHAPE: Shape = Shape::SMALLEST;
 
 /// Has a partition's leader hear no other node any more. Returns how long it takes until another one leads, with which
 /// the cluster has to take writes. The first one hears again then, and has to have what the others have in the end.

@@ -15,7 +15,7 @@ use crate::simulation::clients::Traffic;
 use crate::simulation::promises::Promises;
 use crate::simulation::running::Running;
 use crate::simulation::schedule::{Direction, Fault};
-use crate::simulation::site::{Site, address};
+use crate::simulation::site::{Order, Site, address};
 
 impl World<'_> {
     pub(super) fn begin(&mut self, fault: Fault) {
@@ -75,6 +75,7 @@ impl World<'_> {
             Fault::Split(partition, _) => {
                 self.tell(Some(AdminCommand::Split(partition % self.shape.partitions)));
             }
+            Fault::SplitAtKey(key) => self.order_key_split(key),
             Fault::Drain(node, _) => self.tell(self.id(node).map(AdminCommand::Drain)),
             Fault::Move(partition) | Fault::Lead(partition) => {
                 let order = self.choose(partition, matches!(fault, Fault::Lead(_)));
@@ -133,6 +134,7 @@ impl World<'_> {
             Fault::Store(trouble) => self.store.end(trouble),
             Fault::Drain(node, true) => self.tell(self.id(node).map(AdminCommand::Resume)),
             Fault::Split(_, false)
+            | Fault::SplitAtKey(_)
             | Fault::Drain(_, false)
             | Fault::Lose(..)
             | Fault::Join(_)
@@ -190,8 +192,12 @@ impl World<'_> {
         }
     }
 
+    pub(super) fn tell(&self, command: Option<AdminCommand>) {
+        self.give(command.map(Order::Admin));
+    }
+
     /// Tells the first node that listens.
-    fn tell(&self, order: Option<AdminCommand>) {
+    pub(super) fn give(&self, order: Option<Order>) {
         let hears = |order| self.sites.iter().any(|site| site.tell(order));
         match order {
             Some(order) if hears(order) => self.note(&format!("a person says {order:?}")),
@@ -201,7 +207,7 @@ impl World<'_> {
     }
 
     /// The id of a node, by the cluster's word: the node itself may not run.
-    fn id(&self, at: usize) -> Option<u64> {
+    pub(super) fn id(&self, at: usize) -> Option<u64> {
         let (table, address) = (self.table(), address(at));
         let is_it = |node: &&Node| node.address == address && node.duty != Duty::Gone;
         table.nodes.iter().find(is_it).map(|node| node.id)

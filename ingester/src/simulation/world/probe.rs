@@ -13,9 +13,9 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use super::World;
-use crate::simulation::clients::slot;
 use crate::simulation::reader::CONSISTENCIES;
 use crate::simulation::site::EPOCH_MS;
+use crate::simulation::workload::position;
 
 /// Between two attempts.
 const RETRY: Duration = Duration::from_millis(20);
@@ -88,7 +88,8 @@ impl World<'_> {
                 Labels::from_pairs([("__name__", "once"), ("seq", &*seq)])
             });
             let mut candidates = candidates.take(1_000);
-            let labels = candidates.find(|labels| routes.regions.owner(slot(labels)) == *partition);
+            let labels =
+                candidates.find(|labels| routes.regions.owner(position(labels)) == *partition);
             let labels = labels.expect("every partition owns slots");
             self.history.borrow_mut().send(&labels, t, VALUE.to_bits());
             frames.push((*partition, frame(&labels, t)));

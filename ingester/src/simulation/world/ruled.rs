@@ -16,8 +16,7 @@ use crate::simulation::site::{gateways, peers};
 use crate::simulation::source::SampleTime;
 
 /// One partition, on all nodes.
-const SHAPE: Shape =
-    Shape { founders: 3, nodes: 3, partitions: 1, replication: 3, has_archive: false };
+const SHAPE: Shape = Shape::SMALLEST;
 /// The rulers.
 const RULERS: [&str; 2] = ["ruler-0", "ruler-1"];
 /// Leaders that are lost.
@@ -47,6 +46,7 @@ impl World<'_> {
             gateways: gateways(SHAPE.founders),
             history: Rc::clone(&self.history),
             archive: None,
+            scales: false,
             sample_time: SampleTime::new(false),
             traffic: Rc::clone(&self.traffic),
             is_over: Rc::clone(&is_over),

@@ -19,8 +19,7 @@ use crate::simulation::schedule::{Direction, Fault};
 use crate::simulation::shape::Shape;
 
 /// More partitions than nodes, so that some share their messages.
-const SHAPE: Shape =
-    Shape { founders: 3, nodes: 3, partitions: 4, replication: 3, has_archive: false };
+const SHAPE: Shape = Shape { partitions: 4, ..Shape::SMALLEST };
 /// How long nothing is written or read before a fault.
 const IDLE_MS: std::ops::Range<u64> = 2_000..3_000;
 /// Time for an election and a second one, and for clients to find the winner.

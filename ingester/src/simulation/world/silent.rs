@@ -15,8 +15,7 @@ use crate::simulation::site::{gateways, peers};
 use crate::simulation::source::SampleTime;
 
 /// One partition, and one node more than it has replicas.
-const SHAPE: Shape =
-    Shape { founders: 4, nodes: 4, partitions: 1, replication: 3, has_archive: false };
+const SHAPE: Shape = Shape { founders: 4, nodes: 4, ..Shape::SMALLEST };
 /// Who writes, to that node only.
 const WRITER: usize = 1;
 
@@ -40,6 +39,7 @@ impl World<'_> {
             gateways: vec![gateways(SHAPE.founders).swap_remove(self.outsider()?)],
             history: Rc::clone(&self.history),
             archive: None,
+            scales: false,
             sample_time: SampleTime::new(false),
             traffic: Rc::default(),
             is_over: Rc::new(Cell::new(false)),

@@ -11,8 +11,7 @@ use super::{WRITERS, World};
 use crate::simulation::shape::Shape;
 
 /// One partition, on all nodes.
-const SHAPE: Shape =
-    Shape { founders: 3, nodes: 3, partitions: 1, replication: 3, has_archive: false };
+const SHAPE: Shape = Shape::SMALLEST;
 /// How long each sync takes on a slow disk.
 const SYNC_MS: u64 = 300;
 /// How long the cluster is written to before its leader dies.

@@ -11,10 +11,13 @@ use crate::meta::table::{Duty, Partition, Table};
 use crate::partitions::LocalPartition;
 use crate::simulation::site::Site;
 
+/// Of a partition that has only records.
+const ISOLATED_REPLICAS: usize = 5;
+
 impl World<'_> {
     /// What the cluster has agreed on, as far as a node that runs knows.
     pub(super) fn table(&self) -> Table {
-        // One table lists all slots: only the newest is copied.
+        // A table can be large: only the newest is copied.
         let newest = self.sites.iter().max_by_key(|site| site.epoch());
         let ingester = newest.and_then(|site| site.ingester());
         ingester.map(|ingester| ingester.meta().group.machine().table()).unwrap_or_default()
@@ -52,14 +55,15 @@ impl World<'_> {
         let wanted = self.shape.partitions as usize + splits.saturating_sub(self.regrets);
         !is_splitting
             && table.partitions.len() >= wanted
-            && table.partitions.iter().all(|partition| self.is_served(partition, &serving))
+            && table.partitions.iter().all(|partition| self.is_served(&table, partition, &serving))
     }
 
     /// Whether a partition is on as many of the nodes that serve as it can be, and on no others; whether these
     /// replicas vote, and one of them leads.
-    fn is_served(&self, partition: &Partition, serving: &BTreeSet<u64>) -> bool {
+    fn is_served(&self, table: &Table, partition: &Partition, serving: &BTreeSet<u64>) -> bool {
         let nodes: BTreeSet<u64> = partition.replicas.iter().map(|replica| replica.node).collect();
-        let wanted = usize::from(self.shape.replication).min(serving.len());
+        let least = if table.is_isolated(partition.id) { ISOLATED_REPLICAS } else { 1 };
+        let wanted = usize::from(self.shape.replication).max(least).min(serving.len());
         if nodes.len() != wanted || !nodes.is_subset(serving) || !partition.leaving.is_empty() {
             return false;
         }
