@@ -5,7 +5,7 @@
 //!
 //! Nothing here is stored: a new leader begins all waits again, and forgets which splits were called off.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::PartitionId;
@@ -194,7 +194,7 @@ impl SplitPolicy {
         if let Some((id, _)) = self.running.iter().find(|(_, split)| is_stuck(split)) {
             return Some(SplitDecision::CallOff(*id));
         }
-        if self.series_min == 0 || !table.scales() || table.archive.is_restoring {
+        if self.is_stopped(table) {
             self.waits.clear();
             return None;
         }
@@ -212,6 +212,42 @@ impl SplitPolicy {
         Some(SplitDecision::Start(partition.id, reason))
     }
 
+    /// The partitions whose split moves series to another node, and is running or only waits for its turn. A leader that is
+    /// short of memory defers their new series.
+    pub(crate) fn making_room(&self, survey: &Survey<'_>) -> BTreeSet<PartitionId> {
+        let table = survey.table;
+        if self.is_stopped(table) {
+            return BTreeSet::new();
+        }
+        let idle = Survey { copying: BTreeSet::new(), ..survey.clone() };
+        let targets = |partition: &Partition| -> Option<Vec<u64>> {
+            if let Some((new, _)) = table.successor(partition.id) {
+                return Some(current(new).collect());
+            }
+            let may_start = self.is_large(survey, partition.id)
+                && !self.pauses.contains_key(&partition.id)
+                && can_start(&idle, partition);
+            may_start.then(|| idle.nodes_for(partition))?
+        };
+        let moves_series = |partition: &&Partition| {
+            let is_other = |node: &u64| partition.replica_on(*node).is_none();
+            targets(partition).is_some_and(|nodes| nodes.iter().any(is_other))
+        };
+        table.partitions.iter().filter(moves_series).map(|it| it.id).collect()
+    }
+
+    fn is_stopped(&self, table: &Table) -> bool {
+        self.series_min == 0 || !table.scales() || table.archive.is_restoring
+    }
+
+    /// Whether a partition has too much of the load, and the cluster may get another one.
+    fn is_large(&self, survey: &Survey<'_>, id: PartitionId) -> bool {
+        let (known, nodes) = (survey.usage.get(&id).zip(survey.loads.get(&id)), survey.rooms.len());
+        known
+            .is_some_and(|(usage, load)| is_due(usage.active_series, *load, nodes, self.series_min))
+            && may_add_partition(survey.table.partitions.len(), nodes)
+    }
+
     /// Updates the wait of a partition. If that is over, returns why it is to be split, and its load.
     fn judge(
         &mut self,
@@ -223,8 +259,7 @@ impl SplitPolicy {
         let usage = survey.usage.get(&id).filter(|usage| usage.measured_epoch.is_some())?;
         let load = *survey.loads.get(&id).filter(|_| !table.is_isolated(id))?;
         let rooms = || current(partition).filter_map(|node| survey.rooms.get(&node));
-        let is_large = is_due(usage.active_series, load, nodes, self.series_min)
-            && may_add_partition(table.partitions.len(), nodes);
+        let is_large = self.is_large(survey, id);
         let is_busy = usage.busy_millicores() >= BUSY_MILLICORES_MIN
             && usage.active_series >= self.series_min.min(BUSY_SERIES_MIN)
             && rooms().all(has_idle_core);

@@ -27,7 +27,7 @@ pub(crate) struct NodeRoom {
 }
 
 /// A cluster as its nodes have reported it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Survey<'a> {
     pub(crate) table: &'a Table,
     /// The nodes that have reported, and take replicas.

@@ -257,3 +257,37 @@ fn a_split_that_is_called_off_or_does_not_finish_is_not_started_again_for_a_day(
     assert_eq!(model.decide(), Some(SplitDecision::CallOff(FIRST)));
     assert_eq!((model.decide(), model.decide_after(WAIT * 9)), (None, None));
 }
+
+#[test]
+fn only_a_split_onto_another_node_makes_room() {
+    let makes_room = |model: &mut Model| {
+        let (reports, table) = (model.reports(), model.table.clone());
+        let reported = Usage::of_all(reports.values().flat_map(|it| &it.replicas));
+        let usage = model.policy.observe(&table, &reported, model.now);
+        model.policy.making_room(&Survey::new(&table, &reports, usage)).contains(&FIRST)
+    };
+    let grown = || {
+        let mut model = Model::new(3, &[100_000]);
+        model.grow(6);
+        model
+    };
+    let mut model = grown();
+    assert!(makes_room(&mut model), "it can start");
+    assert_eq!(model.decide(), Some(SplitDecision::Start(FIRST, SplitReason::Load)));
+    assert!(makes_room(&mut model), "it is running");
+    for nodes in [1, 3] {
+        assert!(!makes_room(&mut Model::new(nodes, &[100_000])), "{nodes} nodes");
+    }
+    let obstacles: [fn(&mut Model); 5] = [
+        |it| it.resources.free_memory_bytes = 0,
+        |it| it.policy.series_min = 0,
+        |it| it.policy.series_min = 100_001,
+        |it| it.policy.pause(FIRST, it.now + WAIT),
+        |it| it.table.enabled.clear(),
+    ];
+    for (at, obstacle) in obstacles.into_iter().enumerate() {
+        let mut model = grown();
+        obstacle(&mut model);
+        assert!(!makes_room(&mut model), "obstacle {at}");
+    }
+}
