@@ -71,6 +71,8 @@ pub(crate) struct Checkpoints {
     left: Mutex<Option<Applied>>,
     /// The [`Applied::term_bounds`] of the running machine.
     pub(super) term_bounds: Mutex<Vec<LogId>>,
+    /// The time that it has spent on commands since that was last taken.
+    pub(super) apply_ns: AtomicU64,
     ended: watch::Sender<EndedCheckpoints>,
 }
 
@@ -149,6 +151,7 @@ impl Checkpoints {
             outgoing: Mutex::default(),
             left: Mutex::default(),
             term_bounds: Mutex::new(applied.term_bounds.clone()),
+            apply_ns: AtomicU64::new(0),
             ended: watch::Sender::new(EndedCheckpoints { count: 0, last: Ok(()) }),
         };
         Ok((Arc::new(checkpoints), applied))

@@ -6,15 +6,17 @@ use std::io;
 use std::iter;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use chassis::blocking;
 use futures::{Stream, TryStreamExt};
 use model::machine::{Checkpointed, CommandLog, GroupId, Machine};
-use model::storage::{Column, PoisonedEntry, StateBatch, StateStore, StorageError, keys};
+use model::storage::{Column, PoisonedEntry, StateBatch, StorageError, keys};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, Snapshot};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::codec::{self, Applied};
 use crate::raft_log::{AppliedEnd, GroupLog, ReplacedState};
@@ -126,10 +128,10 @@ impl StateMachine {
     async fn execute(&self, index: u64, command: Bytes) -> io::Result<MachineReply> {
         let entry = LogPosition { group: self.log.group(), index };
         if !self.machine.is_long(&command) {
-            return apply(&*self.machine, self.checkpoints.store(), entry, &command);
+            return apply(&*self.machine, &self.checkpoints, entry, &command);
         }
         let (machine, checkpoints) = (Arc::clone(&self.machine), Arc::clone(&self.checkpoints));
-        let apply = move || apply(&*machine, checkpoints.store(), entry, &command);
+        let apply = move || apply(&*machine, &checkpoints, entry, &command);
         blocking::run(apply).await.map_err(io::Error::other)?
     }
 
@@ -168,14 +170,17 @@ struct LogPosition {
 /// too: this one stops, and the node goes on with its other groups. It stops as well if its disk fails it.
 fn apply(
     machine: &dyn AnyMachine,
-    store: &dyn StateStore,
+    checkpoints: &Checkpoints,
     LogPosition { group, index }: LogPosition,
     command: &[u8],
 ) -> io::Result<MachineReply> {
+    let started = Instant::now();
     let applied = catch_unwind(AssertUnwindSafe(|| machine.apply(index, command)));
+    let took_ns = u64::try_from(started.elapsed().as_nanos()).unwrap_or_default();
+    checkpoints.apply_ns.fetch_add(took_ns, Ordering::Relaxed);
     let reply = applied.map_err(|_| {
         let (partition, reason) = (group.partition, "the replica panicked");
-        store.keep_poisoned(&PoisonedEntry { partition, index, command, reason });
+        checkpoints.store().keep_poisoned(&PoisonedEntry { partition, index, command, reason });
         io::Error::other(format!("entry {index} of {group} caused a panic"))
     })?;
     match machine.failure() {

@@ -1,6 +1,7 @@
 //! How far the replicas of a group are, for whoever watches.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use model::machine::Machine;
 use model::storage::StorageError;
@@ -28,6 +29,11 @@ impl<M: Machine> Group<M> {
     /// Bytes that have come of a checkpoint, while the leader sends one.
     pub fn received_bytes(&self) -> Option<u64> {
         self.checkpoints.received_bytes()
+    }
+
+    /// The time that the machine has spent on commands since the last call.
+    pub fn take_apply_time(&self) -> Duration {
+        Duration::from_nanos(self.checkpoints.apply_ns.swap(0, Ordering::Relaxed))
     }
 
     /// The index of the last applied entry.
