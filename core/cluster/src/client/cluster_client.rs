@@ -240,7 +240,6 @@ impl ClusterClient {
         })
     }
 
-    /// With stale routes it fails only when newer ones have come, so that they can be used at once.
     async fn append_to_leaders(
         &self,
         router: &PartitionRouter,
@@ -250,16 +249,19 @@ impl ClusterClient {
             let nodes = router.topology().nodes.len();
             pacer.hold(&mut frames, nodes).await;
         }
-        let outcomes = router.append_all(frames).await;
+        router.append_all(frames).await
+    }
+
+    /// Waits for the routes that stale `outcomes` ask for, so that the caller can use them at once.
+    async fn await_routes(&self, outcomes: &[AppendOutcome]) {
         let wanted = |outcome: &AppendOutcome| match outcome {
             Err(NodeError::StaleRoutes { epoch, .. }) => Some(*epoch),
             _ => None,
         };
         let epoch = outcomes.iter().filter_map(wanted).max();
         if let Some(epoch) = epoch {
-            self.newer_routes(epoch).await;
+            Box::pin(self.newer_routes(epoch)).await;
         }
-        outcomes
     }
 
     /// The routes as soon as they are at least of `epoch`; `None` when they do not come.
@@ -297,6 +299,7 @@ impl IngesterClient for ClusterClient {
             // Boxed for the same reason as a fragment's call.
             Cluster::Many(router) => Box::pin(self.append_to_leaders(router, frames)).await,
         };
+        self.await_routes(&outcomes).await;
         outcomes.into_iter().map(|outcome| outcome.map_err(NodeError::into_failure)).collect()
     }
 }

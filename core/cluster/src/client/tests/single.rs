@@ -29,7 +29,7 @@ async fn a_single_node_is_asked_once_for_everything() {
     assert!(client.reading(options).is_none(), "it is always fresh and whole");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_a_single_node_refuses_is_not_tried_again() {
     let (node, client) = single();
     let to = client.routes().current().destination(&client.routes().current().partitions[4]);
