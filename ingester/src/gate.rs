@@ -199,6 +199,14 @@ impl Gate {
         self.last().memory_bytes.is_some_and(|used| used.saturating_add(bytes) > limit_bytes)
     }
 
+    /// The memory that is left for series, and the disk space that is left until the gate [is near](Self::is_near).
+    pub(crate) fn free_bytes(&self) -> (u64, u64) {
+        let Figures { disk, memory_bytes } = self.last();
+        let memory = self.shared.series_limit_bytes().saturating_sub(memory_bytes.unwrap_or(0));
+        let spare = |disk: Disk| disk.free_bytes.saturating_sub(2 * disk.reserve_bytes());
+        (memory, disk.map_or(u64::MAX, spare))
+    }
+
     /// The time until the next measurement.
     fn interval(&self) -> Duration {
         if self.lacks_memory_for(SHORT_BYTES) { SHORT_INTERVAL } else { INTERVAL }

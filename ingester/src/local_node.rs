@@ -16,6 +16,7 @@ use uuid::Uuid;
 use crate::config::Config;
 use crate::gate::Gate;
 use crate::meta::access::MetaAccess;
+use crate::metrics::SplitMetrics;
 use crate::partitions::LocalPartitions;
 use crate::partitions::retention::CurrentRetention;
 use crate::status::NodeStatus;
@@ -58,9 +59,10 @@ impl LocalNode {
     ) -> Self {
         let (id, partitions) = (raft.id(), LocalPartitions::default());
         let health = NodeHealth::new(id, gate.clone(), topology.clone(), context);
+        let split_metrics = SplitMetrics::register(&mut context.metrics.lock());
         Self {
             routes: meta.group.machine().routes(),
-            status: NodeStatus::new(meta.clone(), health, partitions.view()),
+            status: NodeStatus::new(meta.clone(), health, partitions.view(), split_metrics),
             retention: CurrentRetention::of(&config),
             archive: ArchiveUse::new(config.has_archive, topology.clone()),
             erased_deletes: Arc::default(),

@@ -15,6 +15,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 
+use crate::meta::placement::splitting::SplitReason;
 use crate::partitions::{LocalPartitionsView, pending_windows};
 
 /// Why a message from another node is not taken; each shows before it has happened.
@@ -102,6 +103,31 @@ pub(crate) struct RepairMetrics {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Repair {
     reason: &'static str,
+}
+
+/// The splits that this node has started.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SplitMetrics(Family<[(&'static str, &'static str); 1], Counter>);
+
+impl SplitMetrics {
+    /// Registers the metric.
+    pub(crate) fn register(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        registry.register(
+            "varve_ingester_splits_started",
+            "Splits of partitions that this node has started, by reason",
+            metrics.0.clone(),
+        );
+        for reason in SplitReason::ALL {
+            drop(metrics.0.get_or_create(&[("reason", reason.name())]));
+        }
+        metrics
+    }
+
+    /// Counts one split.
+    pub(crate) fn count(&self, reason: SplitReason) {
+        self.0.get_or_create(&[("reason", reason.name())]).inc();
+    }
 }
 
 impl Repaired {

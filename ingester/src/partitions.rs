@@ -1,6 +1,7 @@
 //! The partitions that have a replica on this node, as requests find them.
 
 pub(crate) mod append;
+pub(crate) mod busy;
 pub(crate) mod permits;
 pub(crate) mod retention;
 
@@ -9,6 +10,7 @@ use std::sync::{Arc, Weak};
 
 use append::Appender;
 use arc_swap::ArcSwap;
+use busy::BusyMeter;
 use consensus::Group;
 use head::{Extent, Head};
 use model::{Day, PartitionId, TimestampMs};
@@ -23,6 +25,8 @@ pub(crate) struct LocalPartition {
     pub(crate) group: Arc<Group<Head>>,
     /// What writes to it.
     pub(crate) appender: Arc<Appender>,
+    /// How busy it is.
+    pub(crate) busy: Arc<BusyMeter>,
 }
 
 /// All of them, in order of id. Clones are the same; replicas come and go while requests run.

@@ -43,9 +43,9 @@ use crate::partitions::retention::RawRetention;
 pub struct Ingester {
     node: Arc<LocalNode>,
     host: Arc<Host>,
-    /// Only in a cluster, like the next field.
+    /// Only in a cluster.
     membership: Option<Arc<ClusterMembership>>,
-    reconciler_tasks: Option<ReconcilerTasks>,
+    reconciler_tasks: ReconcilerTasks,
     retention: Arc<RetentionAgreement>,
     service: Arc<NodeService>,
     deletes: Arc<DeleteControl>,

@@ -5,12 +5,14 @@
 //! | [`overview`] | asks all nodes, and assembles the status of the cluster |
 //! | [`health`], [`reported`] | the health of this node, and the problems that other processes report to it |
 //! | [`tenant_series`] | adds up the series of tenants that have several key ranges |
+//! | [`loads`] | keeps the recent reports of all replicas, for splits and placement |
 //! | [`levels`] | raises the feature level |
 //! | [`announcement`] | notifies all leaders of a merge |
 
 pub(crate) mod announcement;
 pub(crate) mod health;
 pub(crate) mod levels;
+mod loads;
 pub(crate) mod overview;
 pub(crate) mod reported;
 mod tenant_series;
@@ -23,9 +25,11 @@ use proto::meta::ReportAnswer;
 
 use crate::level;
 use crate::meta::access::MetaAccess;
+use crate::metrics::SplitMetrics;
 use crate::partitions::LocalPartitionsView;
 use announcement::AnnouncedMerge;
 use health::NodeHealth;
+use loads::LoadReports;
 use overview::{RecentOverview, ReportCollector};
 use tenant_series::TenantLedger;
 
@@ -48,7 +52,9 @@ pub(crate) struct NodeStatus {
     pub(crate) announced_merge: AnnouncedMerge,
     /// For the health checks of processes without an ingester.
     pub(crate) recent: RecentOverview,
+    pub(crate) split_metrics: SplitMetrics,
     collector: Arc<ReportCollector>,
+    loads: Arc<LoadReports>,
     tenants: Arc<TenantLedger>,
     partitions: LocalPartitionsView,
     sources: Arc<Mutex<Vec<Arc<dyn ReportSource>>>>,
@@ -59,11 +65,23 @@ impl NodeStatus {
         meta: MetaAccess,
         health: NodeHealth,
         partitions: LocalPartitionsView,
+        split_metrics: SplitMetrics,
     ) -> Self {
         let (announced_merge, sources) = (AnnouncedMerge::default(), Arc::default());
         let (recent, collector) = (RecentOverview::default(), Arc::default());
-        let tenants = Arc::default();
-        Self { meta, health, announced_merge, recent, collector, tenants, partitions, sources }
+        let (loads, tenants) = (Arc::default(), Arc::default());
+        Self {
+            meta,
+            health,
+            announced_merge,
+            recent,
+            split_metrics,
+            collector,
+            loads,
+            tenants,
+            partitions,
+            sources,
+        }
     }
 
     /// Includes `source` in all later reports.
@@ -81,6 +99,7 @@ impl NodeStatus {
         ReportAnswer {
             replicas: overview::report_all(&self.partitions.all(), is_brief),
             level: level::NEWEST,
+            resources: Some(self.health.resources()),
             clock_ahead_ms: self.meta.clock.ahead_ms(),
             archive_copy: self.health.archive.move_progress.lock().clone(),
             ..of_sources

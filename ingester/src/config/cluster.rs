@@ -54,8 +54,8 @@ pub struct ClusterConfig {
     #[arg(long = "cluster.replication-factor", default_value_t = 3, value_name = "COUNT")]
     pub replication_factor: u16,
 
-    /// Minimum number of active series in a partition that is split automatically. 0 disables automatic splits. Use the same
-    /// value on all nodes.
+    /// Minimum number of active series for a partition to be split because of its share of the load. 0 disables all
+    /// automatic splits. Use the same value on all nodes.
     #[arg(long = "cluster.split-series-min", default_value_t = 50_000, value_name = "COUNT")]
     pub split_series_min: u64,
 

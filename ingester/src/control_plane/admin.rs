@@ -1,12 +1,16 @@
 //! What a person can tell a cluster to do, and when it cannot be done.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use cluster::overview::{NodeOverview, Overview, PartitionOverview, ReplicaState};
 use model::{Failure, FailureKind, PartitionId};
 
+use crate::control_plane::split::start::start;
 use crate::level;
+use crate::meta::placement::load::Usage;
+use crate::meta::placement::splitting::SplitReason;
+use crate::meta::placement::survey::Survey;
 use crate::meta::scrapers::ClusterFeature;
 use crate::meta::table::Duty;
 use crate::meta::{MetaCommand, MetaReply};
@@ -106,7 +110,12 @@ impl AdminCommand {
             }
             _ => {}
         }
-        meta.propose(&command).await
+        match command {
+            MetaCommand::Split { partition, nodes } if !nodes.is_empty() => {
+                Box::pin(start_split(status, now, partition, nodes)).await
+            }
+            command => meta.propose(&command).await,
+        }
     }
 
     /// What the meta group has to be told, as the cluster is now.
@@ -231,14 +240,26 @@ fn replicate(now: &Overview, replicas: u64) -> Result<MetaCommand, Failure> {
     }
 }
 
-/// The other half begins on the same nodes, led by another one, and is moved like any partition later.
+/// Starts a manual split. Without scaling, or while no better nodes are free, the new partition begins on `own_nodes`.
+async fn start_split(
+    status: &NodeStatus,
+    now: &Overview,
+    id: PartitionId,
+    own_nodes: Vec<u64>,
+) -> Result<MetaReply, Failure> {
+    let table = status.meta.group.machine().table();
+    let answering: BTreeSet<u64> =
+        now.nodes.iter().filter(|it| it.answers).map(|it| it.node).collect();
+    let reports =
+        if table.scales() { status.recent_loads(&answering).await } else { BTreeMap::new() };
+    let usage = Usage::of_all(reports.values().flat_map(|report| &report.replicas));
+    let survey = Survey::new(&table, &reports, usage);
+    start(status, &survey, id, SplitReason::Manual, Some(own_nodes)).await
+}
+
+/// The split that every cluster can make: by slots, on the same nodes, and led by another one. See [`start_split`].
 fn split(now: &Overview, id: u32) -> Result<MetaCommand, Failure> {
     let (partition, mut nodes) = settled(now, id)?;
-    if now.nodes.iter().any(|node| node.address.is_empty()) {
-        return Err(refused(format!(
-            "partition {id} cannot be split on a standalone node: start it with --cluster.listen-address"
-        )));
-    }
     if let Some(node) = now.nodes.iter().find(|node| nodes.contains(&node.node) && !node.answers) {
         let (address, node) = (&node.address, node.node);
         return Err(refused(format!(

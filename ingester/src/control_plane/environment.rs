@@ -9,6 +9,7 @@ use model::PartitionId;
 use tracing::error;
 
 use crate::control_plane::lost_writes;
+use crate::control_plane::split::loopback::OWN_ADDRESS;
 use crate::gate::Gate;
 use crate::level;
 use crate::meta::Meta;
@@ -24,6 +25,8 @@ pub(crate) struct NodeEnvironment {
     problems: Problems,
     /// Lists the replicas of the cluster, once it runs.
     meta: OnceLock<Weak<Meta>>,
+    /// This node, if it has no cluster address.
+    alone: Option<u64>,
 }
 
 impl NodeEnvironment {
@@ -34,7 +37,12 @@ impl NodeEnvironment {
         metrics: MessageMetrics,
         problems: Problems,
     ) -> Self {
-        Self { topology, gate, metrics, problems, meta: OnceLock::new() }
+        Self { topology, gate, metrics, problems, meta: OnceLock::new(), alone: None }
+    }
+
+    /// The same, for a `node` that reaches itself within its process, if there is one.
+    pub(crate) fn with_alone(self, node: Option<u64>) -> Self {
+        Self { alone: node, ..self }
     }
 
     /// Asks `meta` who has left from now on, for as long as it is there.
@@ -45,6 +53,9 @@ impl NodeEnvironment {
 
 impl Environment for NodeEnvironment {
     fn address(&self, node: u64) -> Option<String> {
+        if self.alone == Some(node) {
+            return Some(OWN_ADDRESS.to_owned());
+        }
         self.topology.current().nodes.get(&node).map(|location| location.address.clone())
     }
 

@@ -132,7 +132,7 @@ impl Host {
             queue_bytes_max: usize::try_from(self.config.queue_bytes_max).unwrap_or(usize::MAX),
         };
         let appender = Appender::new(parts, &self.context.tasks);
-        self.partitions.insert(&LocalPartition { id, group, appender });
+        self.partitions.insert(&LocalPartition { id, group, appender, busy: Arc::default() });
     }
 
     /// Tells each partition that is led here its share of the exemplars, through its log: apply must not

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chassis::grpc::Dialer;
+use chassis::network::Network;
 use chassis::readiness::Replay;
 use chassis::{Context, Readiness, blocking};
 use cluster::{Topology, TopologyWatch};
@@ -26,6 +27,7 @@ use crate::control_plane::founders;
 use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::quarantine::{RepairPlan, repair_plan};
 use crate::control_plane::restore::PreparedRestore;
+use crate::control_plane::split::loopback::Loopback;
 use crate::error::Error;
 use crate::gate::Gate;
 use crate::level;
@@ -47,6 +49,8 @@ pub(crate) struct Opened {
     pub(crate) partitions: Vec<(PartitionId, Arc<Group<Head>>)>,
     /// The other nodes, if there are to be any.
     pub(crate) membership: Option<Arc<ClusterMembership>>,
+    /// Otherwise, how the node reaches itself.
+    pub(crate) loopback: Option<Loopback>,
 }
 
 /// What groups are opened with.
@@ -102,13 +106,16 @@ async fn open_groups(
         }
     };
     let dialer = membership.as_ref().map(|membership| membership.dialer.clone());
-    let dialer = dialer.unwrap_or_else(|| Dialer::new(context.tasks.clone(), None));
+    let loopback = membership.is_none().then(Loopback::new);
+    let network = loopback.clone().map(|it| -> Arc<dyn Network> { Arc::new(it) });
+    let dialer =
+        dialer.unwrap_or_else(|| Dialer::new(context.tasks.clone(), None).through(network));
     dialer.register(&mut context.metrics.lock());
     let cluster = *identity.cluster.as_bytes();
     let topology = TopologyWatch::new(Topology { cluster, ..Topology::default() });
     let environment =
         NodeEnvironment::new(topology.clone(), gate.clone(), metrics, context.problems.clone());
-    let environment = Arc::new(environment);
+    let environment = Arc::new(environment.with_alone(loopback.is_some().then_some(identity.node)));
     let known_to_raft = Arc::<NodeEnvironment>::clone(&environment);
     let raft = RaftNode::new(identity, storage, known_to_raft, dialer);
     let opener = Opener { raft, topology };
@@ -141,7 +148,7 @@ async fn open_groups(
         partitions = partitions.len(),
         "the ingester is open"
     );
-    Ok(Opened { opener, meta, partitions, membership })
+    Ok(Opened { opener, meta, partitions, membership, loopback })
 }
 
 /// For a node that does not listen for others. It could not take part in a cluster, and would give it a single node's archive.

@@ -5,7 +5,7 @@
 //!  a partition's leader takes new replicas in, lets old ones go, hands over to who should lead, parts
 //!                       from what is to be a partition of its own ([`crate::control_plane::split`]), compares what
 //!                       replicas have ([`audit`])
-//!  the meta leader      does the same for the meta group, and plans where partitions should live
+//!  the meta leader      does the same for the meta group, starts [`splits`], and plans where partitions should live
 //! ```
 //!
 //! Nobody keeps a list of steps: each look compares what is with what should be and does the next thing
@@ -14,6 +14,7 @@
 //! Invariant: a replica is deleted only when the partition's leader has told the table that its group
 //! consists of others.
 
+mod alone;
 mod arrivals;
 pub(crate) mod audit;
 mod clock;
@@ -26,6 +27,7 @@ mod meta_group;
 mod pace;
 mod partition;
 mod sizes;
+mod splits;
 mod stragglers;
 
 use std::collections::BTreeSet;
@@ -43,6 +45,7 @@ use tracing::{info, warn};
 
 use crate::control_plane::host::Host;
 use crate::control_plane::membership::ClusterMembership;
+use crate::control_plane::split::loopback::Loopback;
 use crate::control_plane::split::steps::{self, SplitWaits};
 use crate::meta::MetaCommand;
 use crate::meta::access::MetaAccess;
@@ -58,12 +61,14 @@ const LIMITS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long one step may take; it is taken up again at the next look.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Looks after one node of a cluster.
+/// Looks after one node.
 #[derive(Debug)]
 pub(crate) struct Reconciler {
     host: Arc<Host>,
     meta: MetaAccess,
-    membership: Arc<ClusterMembership>,
+    /// A node has either this or the next.
+    membership: Option<Arc<ClusterMembership>>,
+    alone: Option<alone::Alone>,
     /// Where others reach this node, once that is known.
     address: Option<String>,
     /// What was last said about this node's flags.
@@ -112,20 +117,23 @@ impl Reconciler {
     /// Starts looking after the replicas of `host`.
     pub(crate) fn start(
         host: Arc<Host>,
-        meta: MetaAccess,
-        membership: Arc<ClusterMembership>,
-        tasks: &Tasks,
+        membership: Option<Arc<ClusterMembership>>,
+        loopback: Option<Loopback>,
     ) -> ReconcilerTasks {
+        let (meta, tasks) = (host.status.meta.clone(), &host.context.tasks.clone());
         let reconciler_tasks =
             ReconcilerTasks { stop: tasks.stop_token(), duties: Mutex::default() };
-        reconciler_tasks.begin("audit", audit::run(Arc::clone(&host)), tasks);
-        reconciler_tasks.begin("disk", disk::watch(Arc::clone(&host)), tasks);
-        reconciler_tasks.begin("clock", clock::watch(Arc::clone(&host)), tasks);
-        let meta_leader = meta_group::MetaLeader::new(membership.config.loss_memory);
+        if membership.is_some() {
+            reconciler_tasks.begin("audit", audit::run(Arc::clone(&host)), tasks);
+            reconciler_tasks.begin("disk", disk::watch(Arc::clone(&host)), tasks);
+            reconciler_tasks.begin("clock", clock::watch(Arc::clone(&host)), tasks);
+        }
+        let meta_leader = meta_group::MetaLeader::new(host.config.cluster.loss_memory);
         let reconciler = Self {
             host,
             meta,
             membership,
+            alone: loopback.map(alone::Alone::new),
             address: None,
             objection: None,
             stored: (0, BTreeSet::new()),
@@ -139,7 +147,7 @@ impl Reconciler {
 
     async fn run(mut self) {
         let mut epoch = self.meta.group.machine().epoch();
-        let mut pace = Pace::new(self.membership.config.replace_after, Instant::now());
+        let mut pace = Pace::new(self.host.config.cluster.replace_after, Instant::now());
         loop {
             epoch.mark_unchanged();
             let led = self.led();
@@ -202,16 +210,23 @@ impl Reconciler {
 
     async fn reconcile(&mut self) -> Outcome {
         let table = self.meta.group.machine().table();
-        self.introduce(&table).await;
-        self.store(&table).await;
+        if let Some(alone) = &mut self.alone {
+            if !alone.has_split(&table, &self.host).await {
+                return self.meta_leader.lead_alone(&self.host).await;
+            }
+        } else {
+            self.introduce(&table).await;
+            self.store(&table).await;
+        }
         self.host.follow(&table, &self.meta).await;
         self.host.fork_partitions(&table).await;
         let limited = tokio::time::timeout(LIMITS_TIMEOUT, self.host.limit_exemplars(&table));
         if !matches!(limited.await, Ok(Ok(()))) {
             warn!("failed to set the exemplar limit of a partition; retrying");
         }
-        let replace_after = self.membership.config.replace_after;
-        let is_complete = self.address.is_some() && self.host.has_opened_all(&table);
+        let replace_after = self.host.config.cluster.replace_after;
+        let is_complete =
+            (self.address.is_some() || self.alone.is_some()) && self.host.has_opened_all(&table);
         let mut outcome =
             Outcome::waiting_if(!is_complete || self.meta.group.machine().is_splitting());
         let (meta, leadership, forwarding) =
@@ -227,7 +242,9 @@ impl Reconciler {
                 outcome = outcome.max(of_members).max(Outcome::waiting_if(is_splitting));
             }
         }
-        if self.meta.group.leads() {
+        if self.alone.is_some() {
+            outcome = outcome.max(self.meta_leader.lead_alone(&self.host).await);
+        } else if self.meta.group.leads() {
             let of_cluster = self.meta_leader.lead(&self.host, replace_after).await;
             outcome = outcome.max(of_cluster);
         } else {
@@ -238,9 +255,11 @@ impl Reconciler {
 
     /// Tells the cluster where this node is. Its founder also says how many replicas it keeps.
     async fn introduce(&mut self, table: &Table) {
-        let config = &self.membership.config;
-        if self.address.is_none() {
-            self.address = self.membership.address().await;
+        let config = &self.host.config.cluster;
+        if self.address.is_none()
+            && let Some(membership) = &self.membership
+        {
+            self.address = membership.address().await;
         }
         let Some(address) = self.address.clone() else { return };
         let (node, zone) = (self.host.node(), config.zone.clone().unwrap_or_default());

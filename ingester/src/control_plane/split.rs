@@ -12,4 +12,6 @@
 
 mod fork;
 mod learners;
+pub(crate) mod loopback;
+pub(crate) mod start;
 pub(crate) mod steps;

@@ -20,7 +20,8 @@ use cluster::client::node::{
 };
 use cluster::client::records::RecordsNode;
 use cluster::client::{CachedSteps, Destination, FragmentStream, LABEL_PAIRS_MAX, RecordsClient};
-use cluster::{AppendAck, ClusterClient, IngesterClient};
+use cluster::{AppendAck, ClusterClient, FragmentMessage, IngesterClient};
+use futures::StreamExt;
 use head::{Head, select};
 use model::{Failure, FailureKind, PartitionId};
 use promql::fragment::Fragment;
@@ -99,6 +100,20 @@ impl NodeService {
         })
     }
 
+    /// Adds the time of each scan in `messages` to the busy time of its replica.
+    fn metered(&self, messages: FragmentStream, scope: &ReadScope) -> FragmentStream {
+        let local = scope.partitions.iter().filter_map(|id| self.node.partitions.get(*id));
+        let meters: Vec<_> = local.map(|local| (local.id, local.busy)).collect();
+        let messages = messages.inspect(move |message| {
+            if let Ok(FragmentMessage::End { source, took, .. }) = message
+                && let Some((_, busy)) = meters.iter().find(|it| source.partition() == Some(it.0))
+            {
+                busy.add_scan(*took);
+            }
+        });
+        messages.boxed()
+    }
+
     /// The heads of the partitions that `scope` names, each as fresh as it wants.
     async fn heads_in(&self, scope: &ReadScope) -> Result<Vec<Arc<Head>>, NodeError> {
         self.check_epoch(scope.epoch)?;
@@ -166,6 +181,7 @@ impl IngesterNode for NodeService {
         let heads = self.heads_in(&scope).await?;
         split_reads::await_split_end(self.node.meta.group.machine(), &heads, &scope).await?;
         let messages = fragments::run(heads.clone(), fragment, known, self.limits.clone());
+        let messages = self.metered(messages, &scope);
         Ok(split_reads::check_stream(heads, scope, messages))
     }
 

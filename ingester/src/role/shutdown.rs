@@ -43,10 +43,8 @@ impl Ingester {
 
     async fn stop(&self) -> Result<(), Error> {
         self.end_forwarding().await;
-        if let Some(reconciler_tasks) = &self.reconciler_tasks {
-            // It would open again what is closed here.
-            reconciler_tasks.end().await;
-        }
+        // It would open again what is closed here.
+        self.reconciler_tasks.end().await;
         self.host.await_revival().await;
         self.host.await_openings(&self.node.meta.group.machine().table()).await;
         let partitions = self.node.partitions.all();

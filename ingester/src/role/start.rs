@@ -112,7 +112,7 @@ impl Ingester {
             config.archive_secrets_key_file.as_deref().map(SecretsKey::read).transpose()?;
         let gate = open_gate(measure, &config, context);
         let opened = opening::open(&config, context, storage, restore, &gate, &progress).await?;
-        let Opened { opener, meta, partitions, membership } = opened;
+        let Opened { opener, meta, partitions, membership, loopback } = opened;
         let dialer = membership.as_ref().map(|membership| membership.dialer.clone());
         let groups = (opener.raft.clone(), opener.topology.clone());
         let node = Arc::new(LocalNode::new(config, context, groups, meta, dialer, gate));
@@ -136,12 +136,11 @@ impl Ingester {
         );
         let retention = maintenance::start(&node);
         levels::store_when_raised(&node.meta.group, &context.tasks);
-        let reconciler_tasks = membership.as_ref().map(|membership| {
+        if let Some(membership) = &membership {
             let latency = host.storage().disk_latency().clone();
             membership.service.accept_nodes(node.status.clone(), latency);
-            let (host, meta) = (Arc::clone(&host), node.meta.clone());
-            Reconciler::start(host, meta, Arc::clone(membership), &context.tasks)
-        });
+        }
+        let reconciler_tasks = Reconciler::start(Arc::clone(&host), membership.clone(), loopback);
         if let Some(membership) = &membership {
             membership.await_copies(&node.partitions, &node.meta, &progress).await;
         }

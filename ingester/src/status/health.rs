@@ -19,6 +19,7 @@ use consensus::Transport;
 use proto::meta::meta_client::MetaClient;
 use proto::meta::{
     CallingNode, HealthReport, HelloAnswer, HelloRequest, Problem, ReportAnswer, ReportRequest,
+    Resources,
 };
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -38,6 +39,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct NodeHealth {
     pub(crate) node: u64,
     gate: Gate,
+    cores: u32,
     topology: TopologyWatch,
     problems: Problems,
     /// This node with its address, once that is known.
@@ -52,9 +54,11 @@ impl NodeHealth {
     /// That of `node`, which runs in `context`.
     pub(crate) fn new(node: u64, gate: Gate, topology: TopologyWatch, context: &Context) -> Self {
         let (problems, others) = (context.problems.clone(), ReportedProblems::default());
+        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         Self {
             node,
             gate,
+            cores: u32::try_from(cores).unwrap_or(u32::MAX),
             topology,
             problems,
             location: Arc::default(),
@@ -68,6 +72,12 @@ impl NodeHealth {
         let unlocated = || CallingNode { node: self.node, ..CallingNode::default() };
         let caller = Some(self.location.get().cloned().unwrap_or_else(unlocated));
         ReportRequest { cluster: transport.cluster().clone(), caller, ..ReportRequest::default() }
+    }
+
+    /// What this node has for further replicas.
+    pub(super) fn resources(&self) -> Resources {
+        let (free_memory_bytes, free_disk_bytes) = self.gate.free_bytes();
+        Resources { cores: self.cores, free_memory_bytes, free_disk_bytes }
     }
 
     /// The health of this node now.

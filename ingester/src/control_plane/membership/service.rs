@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use chassis::audit::{self, AuditRecord};
 use chassis::grpc::{self, Dialer};
 use consensus::{DiskLatency, NodeIdentity};
-use model::{Failure, FailureKind};
+use model::{Failure, FailureKind, PartitionId};
 use proto::meta::meta_server::{Meta, MetaServer};
 use proto::meta::{
     AnnounceMergeAnswer, AnnounceMergeRequest, DeleteProgressAnswer, DeleteProgressRequest,
@@ -204,6 +204,8 @@ impl Meta for MembershipService {
             retention,
             digest,
             known_version,
+            load,
+            median_key_of,
             tenant_counts,
         } = request.into_inner();
         let membership = self.membership_in(&cluster)?;
@@ -217,6 +219,9 @@ impl Meta for MembershipService {
             Some((node, digest)) => status.share_reports(node, digest, known_version).await,
             None => (0, Vec::new()),
         };
+        if let Some((node, load)) = node.zip(load).filter(|_| shared_version != 0) {
+            status.note_load(node, load);
+        }
         let tenant_totals =
             if shared_version == 0 { Vec::new() } else { status.sum_tenants(&tenant_counts) };
         let (latency, now) = (&membership.disk_latency, Instant::now());
@@ -233,6 +238,7 @@ impl Meta for MembershipService {
             shared_version,
             shared,
             tenant_totals,
+            median_key: median_key_of.and_then(|id| status.own_median_key(PartitionId(id))),
             ..status.report(is_brief, status.report_of_sources())
         };
         Ok(Response::new(ReportAnswer { digest: overview::digest(&answer), ..answer }))

@@ -15,7 +15,8 @@ use super::disk::{self, Unfit};
 use super::leader_preferences::LeaderPreferences;
 use super::losses::{Losses, losses_max};
 use super::pace::Outcome;
-use super::sizes::Sizes;
+use super::sizes;
+use super::splits::Splitter;
 use super::stragglers::Stragglers;
 use crate::control_plane::founders;
 use crate::control_plane::host::Host;
@@ -40,7 +41,7 @@ pub(super) struct MetaLeader {
     losses: Losses,
     stragglers: Stragglers,
     preferences: LeaderPreferences,
-    sizes: Sizes,
+    splitter: Splitter,
     arrivals: Arrivals,
     departures: Departures,
     /// What plans are made by: see [`placement::update_loads`].
@@ -56,7 +57,7 @@ impl MetaLeader {
             losses: Losses::new(loss_memory),
             stragglers: Stragglers::default(),
             preferences: LeaderPreferences::default(),
-            sizes: Sizes::default(),
+            splitter: Splitter::default(),
             arrivals: Arrivals::default(),
             departures: Departures::default(),
             loads: Loads::new(),
@@ -108,6 +109,10 @@ impl MetaLeader {
         self.losses.limit(Instant::now(), &table, &mut presence.absent);
         self.stragglers.find(&table, &mut presence, host).await;
         presence.chosen = self.preferences.update(&table);
+        // A split comes first: it copies straight to the nodes that a move would fill.
+        if self.splitter.step(&table, &mut presence, host).await {
+            return outcome.max(Outcome::Waiting);
+        }
         let outcome = outcome.max(self.place(&table, presence, host).await);
         self.settled_in = (outcome == Outcome::Settled).then_some(term);
         outcome
@@ -127,6 +132,12 @@ impl MetaLeader {
         }
     }
 
+    /// The same for a node without a cluster address, which only splits partitions.
+    pub(super) async fn lead_alone(&mut self, host: &Host) -> Outcome {
+        let table = host.status.meta.group.machine().table();
+        Outcome::waiting_if(self.splitter.step(&table, &mut Presence::default(), host).await)
+    }
+
     /// Has the table say where partitions should live.
     async fn place(&mut self, table: &Table, mut presence: Presence, host: &Host) -> Outcome {
         placement::update_loads(&mut self.loads, std::mem::take(&mut presence.loads));
@@ -136,7 +147,7 @@ impl MetaLeader {
         if placement::plan(table, &presence).is_empty() {
             return Outcome::Settled;
         }
-        presence.small = self.sizes.small(&presence.answering, host).await;
+        presence.small = sizes::small(&sizes::reports(&presence.answering, host).await);
         let plan = plan(table, &mut presence, host).await;
         let (ready, expected) = (presence.answering.len(), host.config.cluster.peers.len());
         if placement::is_unplaced(table) {

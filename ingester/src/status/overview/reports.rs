@@ -9,6 +9,7 @@ use consensus::Transport;
 use futures::future::join_all;
 use proto::meta::meta_client::MetaClient;
 use proto::meta::{Digest, ReplicaReport, ReportAnswer, ReportRequest};
+use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use crate::meta::table::Table;
@@ -23,6 +24,10 @@ pub(crate) fn report(local: &LocalPartition) -> ReplicaReport {
     let replica = local.group.id().replica;
     let (digest, stats) = (local.group.machine().last_digest(), local.group.machine().stats());
     let ArchiveProgress { closed_before_ms, left_ms } = ArchiveProgress::of(local);
+    let ownership = local.group.machine().ownership();
+    let is_whole = ownership.split.is_none() && ownership.foreign_from_page.is_none();
+    let epoch = is_whole.then_some(ownership.epoch);
+    let busy = local.busy.read(local.group.take_apply_time(), epoch, Instant::now());
     ReplicaReport {
         partition: local.id.0,
         replica,
@@ -40,6 +45,10 @@ pub(crate) fn report(local: &LocalPartition) -> ReplicaReport {
         left_ms,
         lacks_quorum: local.group.leads() && !local.group.has_quorum(),
         unreachable: local.group.unreachable_voters(),
+        active_series: local.group.machine().active_series(),
+        apply_millicores: busy.apply_millicores,
+        scan_millicores: busy.scan_millicores,
+        measured_epoch: busy.measured_epoch,
     }
 }
 

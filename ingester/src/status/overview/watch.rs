@@ -102,6 +102,7 @@ impl OverviewWatch {
             is_brief: true,
             retention: status.report_of_sources().retention,
             digest: Some(digest),
+            load: status.load_to_send(),
             known_version: self.shared.as_ref().map_or(0, |shared| shared.version),
             tenant_counts: counts.clone(),
             ..health.request(&meta.transport)

@@ -1,0 +1,76 @@
+//! Passes the reports of the nodes to the [policy](crate::meta::placement::splitting) for splits, and carries out its decisions.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tracing::warn;
+
+use crate::control_plane::host::Host;
+use crate::control_plane::split::start::start;
+use crate::meta::placement::load::{Loads, Usage};
+use crate::meta::placement::splitting::{SplitDecision, SplitPolicy};
+use crate::meta::placement::survey::Survey;
+use crate::meta::placement::{Presence, update_loads};
+use crate::meta::table::Table;
+use crate::meta::{MetaCommand, MetaReply};
+
+/// After a split could not be started because a node did not respond.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// What the leader of the meta group remembers of load.
+#[derive(Debug, Default)]
+pub(super) struct Splitter {
+    /// With the term to which it belongs.
+    policy: Option<(u64, SplitPolicy)>,
+    /// Those that placement uses.
+    loads: Loads,
+}
+
+impl Splitter {
+    /// Adds the loads to `presence`, and starts or calls off at most one split. Returns whether `table` may be outdated by that.
+    pub(super) async fn step(
+        &mut self,
+        table: &Table,
+        presence: &mut Presence,
+        host: &Host,
+    ) -> bool {
+        if !table.scales() {
+            return false;
+        }
+        let (status, config) = (&host.status, &host.config.cluster);
+        let (term, wait) = (status.meta.group.status().vote.term, config.replace_after * 2);
+        self.policy.take_if(|(known, _)| *known != term);
+        let (_, policy) = self
+            .policy
+            .get_or_insert_with(|| (term, SplitPolicy::new(config.split_series_min, wait)));
+        let reports = status.recent_loads(&presence.answering).await;
+        let reported = Usage::of_all(reports.values().flat_map(|report| &report.replicas));
+        let now = Instant::now();
+        let mut survey = Survey::new(table, &reports, policy.observe(table, &reported, now));
+        survey.slow.clone_from(&presence.slow);
+        update_loads(&mut self.loads, survey.loads.clone());
+        presence.loads.clone_from(&self.loads);
+        match policy.next(&survey, now) {
+            None => return false,
+            Some(SplitDecision::Start(id, reason)) => {
+                match Box::pin(start(status, &survey, id, reason, None)).await {
+                    Ok(MetaReply::Changed) => {}
+                    // It cannot be divided, or a command was faster.
+                    Ok(_) => policy.pause(id, now + wait),
+                    Err(error) => {
+                        warn!(partition = id.0, %error, "failed to start a split; will retry");
+                        policy.pause(id, now + RETRY_DELAY.min(wait));
+                    }
+                }
+            }
+            Some(SplitDecision::CallOff(partition)) => {
+                warn!(partition = partition.0, "canceling a split whose copy does not finish");
+                let command = MetaCommand::Split { partition, nodes: Vec::new() };
+                if let Err(error) = status.meta.execute(&command).await {
+                    warn!(partition = partition.0, %error, "failed to cancel a split; will retry");
+                }
+            }
+        }
+        true
+    }
+}
