@@ -47,6 +47,8 @@ pub(super) struct Senders {
     pub(super) requests: Cell<usize>,
     /// The frames of these.
     pub(super) frames: Cell<usize>,
+    /// Only series without a ref are written.
+    pub(super) is_paused: Cell<bool>,
     /// Nothing new is written any more.
     pub(super) is_over: Cell<bool>,
 }
@@ -96,6 +98,9 @@ impl Senders {
         while !self.is_over.get() {
             tokio::time::sleep_until(due).await;
             due = (due + Duration::from_millis(PERIOD_MS)).max(Instant::now());
+            if self.is_paused.get() && parts.iter().all(|part| !part.refs.is_empty()) {
+                continue;
+            }
             let (routes, t) = (client.routes().current(), SimulatedClock::default().now_ms());
             let mut frames = Vec::new();
             for part in &parts {

@@ -16,7 +16,7 @@ use consensus::repair::delete_orphans;
 use consensus::simulation::{MemoryLog, Stalls};
 use gateway::Gateway;
 use model::storage::memory::MemoryState;
-use model::{Clock, Failure, Key, TimestampMs};
+use model::{Clock, Cut, Failure, TimestampMs};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -53,10 +53,8 @@ const PERSISTENCE: Duration = Duration::from_secs(10);
 const REPEAT: Duration = Duration::from_millis(200);
 /// The shortest sync of a disk that is well, in microseconds.
 const SYNC_US_MIN: u64 = 100;
-/// How long a silent node is waited for. Some faults last longer.
+/// How long a silent node is waited for. Some faults last longer. An automatic split waits twice as long.
 const REPLACE_AFTER: Duration = Duration::from_secs(20);
-/// The same for metered nodes. An automatic split waits twice as long.
-pub(super) const METERED_REPLACE_AFTER: Duration = Duration::from_secs(10);
 /// Between two recovery copies of a cluster with key ranges, so that they overlap splits.
 const COPY_INTERVAL: Duration = Duration::from_secs(10);
 /// How long after one the next node is given up.
@@ -71,8 +69,8 @@ const TASKS_DEADLINE: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Order {
     Admin(AdminCommand),
-    /// As [`AdminCommand::Split`], before this key.
-    SplitAtKey(u32, Key),
+    /// As [`AdminCommand::Split`], but with this cut and on the same nodes.
+    SplitAt(u32, Cut),
 }
 
 /// One node of a simulated cluster.
@@ -102,8 +100,8 @@ pub(super) struct Site {
     stop: Mutex<Option<oneshot::Sender<()>>>,
     /// Partitions that the cluster has begun to split because a person told this node so.
     splits: AtomicUsize,
-    /// The same for splits at a key.
-    key_splits: AtomicUsize,
+    /// The same for splits with a given cut.
+    given_cuts: AtomicUsize,
     /// Where its samples go, which are all nodes'.
     archive: Option<ArchiveStore>,
 }
@@ -183,7 +181,7 @@ impl Site {
             orders: Mutex::default(),
             stop: Mutex::default(),
             splits: AtomicUsize::new(0),
-            key_splits: AtomicUsize::new(0),
+            given_cuts: AtomicUsize::new(0),
             archive,
         })
     }
@@ -194,7 +192,6 @@ impl Site {
         let site = Arc::into_inner(Self::new(at, shape, seed, None)).expect("it is not shared");
         let cluster = ClusterConfig {
             zone: Some(format!("zone-{}", at % ZONES)),
-            replace_after: METERED_REPLACE_AFTER,
             loss_memory: ClusterConfig::default().loss_memory,
             starts_at_founders_level: true,
             ..site.config.cluster.clone()
@@ -270,7 +267,7 @@ impl Site {
             let obeyed = tokio::time::timeout(PERSISTENCE, insist(ingester, order)).await;
             let splits = match order {
                 Order::Admin(AdminCommand::Split(_)) => &self.splits,
-                Order::SplitAtKey(..) => &self.key_splits,
+                Order::SplitAt(..) => &self.given_cuts,
                 Order::Admin(_) => continue,
             };
             splits.fetch_add(usize::from(obeyed.unwrap_or(false)), Ordering::Relaxed);
@@ -296,9 +293,9 @@ impl Site {
         self.splits.load(Ordering::Relaxed)
     }
 
-    /// As [`Site::splits`], at a key.
-    pub(super) fn key_splits(&self) -> usize {
-        self.key_splits.load(Ordering::Relaxed)
+    /// As [`Site::splits`], with a given cut.
+    pub(super) fn given_cuts(&self) -> usize {
+        self.given_cuts.load(Ordering::Relaxed)
     }
 
     /// How often its log was synced.
@@ -398,14 +395,17 @@ async fn insist(ingester: &Ingester, order: Order) -> bool {
 }
 
 async fn obey(ingester: &Ingester, order: Order) -> Result<bool, Failure> {
-    let (partition, key) = match order {
+    let (partition, cut) = match order {
         Order::Admin(command) => return ingester.execute(command).await,
-        Order::SplitAtKey(partition, key) => (partition, key),
+        Order::SplitAt(partition, cut) => (partition, cut),
     };
     let command = AdminCommand::Split(partition).command(&ingester.overview().await)?;
     let MetaCommand::Split { partition, nodes } = command else { panic!("it is {command:?}") };
-    let reply = ingester.meta().propose(&MetaCommand::SplitAtKey { partition, nodes, key }).await?;
-    Ok(reply == MetaReply::Changed)
+    let command = match cut {
+        Cut::Slots => MetaCommand::Split { partition, nodes },
+        Cut::Key(key) => MetaCommand::SplitAtKey { partition, nodes, key },
+    };
+    Ok(ingester.meta().propose(&command).await? == MetaReply::Changed)
 }
 
 /// Where the first `count` nodes are to be reached.

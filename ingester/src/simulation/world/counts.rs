@@ -1,7 +1,8 @@
 //! What a healthy cluster of many nodes does for its requests, in counts that are the same on every machine.
 //!
 //! ```text
-//!  form ──► small tenants ──► automatic splits ──► idle: calls ──► load: writes, entries, syncs, bytes ──► query ──► audit ──► outage
+//!  form ──► small tenants ──► automatic splits ──► idle: calls ──► senders' series ──► rebalance
+//!       ──► load: writes, entries, syncs, bytes ──► query ──► audit ──► outage
 //! ```
 //!
 //! Everything is counted from outside: at the network, the disks and the clients.
@@ -22,7 +23,7 @@ use crate::meta::table::Partition;
 use crate::simulation::meter::Meter;
 use crate::simulation::senders::Senders;
 use crate::simulation::shape::Shape;
-use crate::simulation::site::{METERED_REPLACE_AFTER, Site, ZONES, peers};
+use crate::simulation::site::{Site, ZONES, peers};
 use crate::simulation::small_tenants::SmallTenants;
 use crate::simulation::workload::tenant;
 
@@ -37,13 +38,13 @@ const TENANTS_PER_NODE: usize = 6;
 const SPLIT_SERIES_MIN: u64 = 10;
 /// How long a cluster may take to form, or to split and place its replicas, in seconds.
 const GROWING_S_MAX: u32 = 1_200;
-/// For so many seconds nothing must have moved. The reconciler's passes are frequent for five.
-const SETTLED_S: u32 = 6;
+/// How long replicas may move for the senders' series, in seconds. The load is counted before these cause a split.
+const REBALANCING_S_MAX: u32 = 30;
+/// For so many seconds nothing must have moved. Nodes report every three, and the reconciler makes a pass every five.
+const SETTLED_S: u32 = 9;
 /// A multiple of the intervals of all frequent checks.
-const IDLE_S: u32 = 30;
-// A split that is due begins within that time.
-const _: () = assert!(IDLE_S as u64 > 2 * METERED_REPLACE_AFTER.as_secs());
-/// Until gateways have their connections and refs.
+const IDLE: Duration = Duration::from_secs(30);
+/// Until gateways have their connections, and know the leaders.
 const WARM_UP: Duration = Duration::from_secs(1);
 /// How long the load is counted.
 const LOADED: Duration = Duration::from_secs(3);
@@ -96,11 +97,11 @@ pub(in crate::simulation) fn count(
 }
 
 impl World<'_> {
-    /// Waits until the cluster is whole, and neither its table nor its leaders change. Returns the calls per node and
-    /// second since then.
-    fn settle(&mut self, meters: &[Meter], progress: fn(&str)) -> Result<f64, String> {
+    /// Waits until the cluster is whole and has split, and neither its table nor its leaders change. Returns whether that
+    /// has happened within `seconds`.
+    fn settle(&mut self, seconds: u32, progress: fn(&str)) -> Result<bool, String> {
         let (mut last, mut since_s) = (None, 0);
-        for second in 1..=GROWING_S_MAX {
+        for second in 1..=seconds {
             self.pass(Duration::from_secs(1))?;
             let table = self.table();
             let leader = |partition: &Partition| {
@@ -108,23 +109,20 @@ impl World<'_> {
                 replicas.find_map(|(at, local)| local.group.leads().then_some(at))
             };
             let leaders: Vec<Option<usize>> = table.partitions.iter().map(leader).collect();
-            let now = self.is_whole().then_some((table.epoch, leaders));
+            // With fewer partitions, one is due to split.
+            let has_split = 2 * table.partitions.len() >= 3 * self.shape.nodes;
+            let now = (has_split && self.is_whole()).then_some((table.epoch, leaders));
             if now.is_none() || now != last {
                 (last, since_s) = (now, second);
             }
-            if second == since_s + SETTLED_S {
-                meters.iter().for_each(Meter::reset);
-            }
-            if second == since_s + SETTLED_S + IDLE_S {
+            if second >= since_s + SETTLED_S {
                 progress(&format!("settled after {since_s} simulated seconds"));
-                let links = meters.iter().flat_map(|meter| meter.take().into_values());
-                let calls: usize = links.map(|link| link.calls).sum();
-                return Ok(calls as f64 / meters.len() as f64 / f64::from(IDLE_S));
+                return Ok(true);
             }
             let partitions = table.partitions.len();
             progress(&format!("{second} s: {partitions} partitions, epoch {}", table.epoch));
         }
-        Err(format!("the cluster did not settle within {GROWING_S_MAX} s"))
+        Ok(false)
     }
 
     /// `meters` are those of the nodes.
@@ -133,7 +131,10 @@ impl World<'_> {
         let deadline = self.after(Duration::from_secs(GROWING_S_MAX.into()));
         self.until_deadline("form", deadline, Self::is_whole)?;
         let tenants = self.write_small_tenants()?;
-        let call_rate = self.settle(meters, progress)?;
+        if !self.settle(GROWING_S_MAX, progress)? {
+            return Err(format!("the cluster did not settle within {GROWING_S_MAX} s"));
+        }
+        let call_rate = self.count_idle_calls(meters)?;
         let table = self.table();
         let senders = Rc::new(Senders {
             peers: peers(self.shape.nodes),
@@ -141,9 +142,10 @@ impl World<'_> {
             samples_per_request: u32::try_from(SAMPLES_PER_NODE * self.shape.nodes).unwrap(),
             requests: Cell::new(0),
             frames: Cell::new(0),
+            is_paused: Cell::new(true),
             is_over: Cell::new(false),
         });
-        let loaded = self.count_load(meters, &senders)?;
+        let loaded = self.count_load(meters, &senders, progress)?;
         senders.is_over.set(true);
         let query = async move { senders.nodes_per_query().await };
         let nodes_per_query = self.run_client("querier", CONVERGENCE_TIMEOUT, query)??;
@@ -176,16 +178,30 @@ impl World<'_> {
         })
     }
 
+    /// Calls per node and second.
+    fn count_idle_calls(&mut self, meters: &[Meter]) -> Result<f64, String> {
+        meters.iter().for_each(Meter::reset);
+        self.pass(IDLE)?;
+        let links = meters.iter().flat_map(|meter| meter.take().into_values());
+        let calls: usize = links.map(|link| link.calls).sum();
+        Ok(calls as f64 / meters.len() as f64 / IDLE.as_secs_f64())
+    }
+
     /// Starts the gateways, and returns the counts that follow from their writes.
     fn count_load(
         &mut self,
         meters: &[Meter],
         senders: &Rc<Senders>,
+        progress: fn(&str),
     ) -> Result<ClusterCounts, String> {
         let gateways: [Meter; GATEWAYS] = Default::default();
         for (at, meter) in gateways.iter().enumerate() {
             self.sim.client(format!("gateway-{at}"), Rc::clone(senders).write(at, meter.clone()));
         }
+        if !self.settle(REBALANCING_S_MAX, progress)? {
+            progress("replicas still move, which adds to the counts");
+        }
+        senders.is_paused.set(false);
         self.pass(WARM_UP)?;
         meters.iter().chain(&gateways).for_each(Meter::reset);
         senders.requests.set(0);

@@ -72,9 +72,7 @@ impl World<'_> {
             Fault::Skew(node, seconds) => self.sites[node].set_clock_off_by_ms(seconds * 1_000),
             Fault::Hush => self.traffic.set(Traffic::ReadsOnly),
             Fault::Idle => self.traffic.set(Traffic::Idle),
-            Fault::Split(partition, _) => {
-                self.tell(Some(AdminCommand::Split(partition % self.shape.partitions)));
-            }
+            Fault::Split(partition, _) => self.order_split(partition % self.shape.partitions),
             Fault::SplitAtKey(key) => self.order_key_split(key),
             Fault::Drain(node, _) => self.tell(self.id(node).map(AdminCommand::Drain)),
             Fault::Move(partition) | Fault::Lead(partition) => {

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use consensus::simulation::Stall;
 use model::{Cut, Key};
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 
 use super::{SplitCounts, World};
 use crate::control_plane::admin::AdminCommand;
@@ -71,12 +71,21 @@ impl World<'_> {
         self.until("enable scaling", |world| world.table().scales())
     }
 
+    /// Orders a split. With key ranges, the command mostly cuts at the median key, so half of the orders cut by slots.
+    pub(super) fn order_split(&mut self, partition: u32) {
+        if self.shape.scales() && self.dice.random_bool(0.5) {
+            self.give(Some(Order::SplitAt(partition, Cut::Slots)));
+        } else {
+            self.tell(Some(AdminCommand::Split(partition)));
+        }
+    }
+
     /// Orders a split of a partition that has keys on both sides of `key`.
     pub(super) fn order_key_split(&self, key: Key) {
         let table = self.table();
         let mut regions = table.regions.iter();
         let divisible = regions.find(|(_, region)| region.split(Cut::Key(key)).is_some());
-        self.give(divisible.map(|(id, _)| Order::SplitAtKey(id.0, key)));
+        self.give(divisible.map(|(id, _)| Order::SplitAt(id.0, Cut::Key(key))));
     }
 
     /// Waits until writes succeed without a retry. A series that is routed wrongly never does.
@@ -99,7 +108,7 @@ impl World<'_> {
     pub(super) fn split_counts(&self) -> SplitCounts {
         let table = self.table();
         let all = table.partitions.len().saturating_sub(self.shape.partitions as usize);
-        let ordered: usize = self.sites.iter().map(|site| site.splits() + site.key_splits()).sum();
+        let ordered: usize = self.sites.iter().map(|site| site.splits() + site.given_cuts()).sum();
         let by_key = table.partitions.iter().filter(|it| self.invariants.is_cut_by_key(it.id));
         SplitCounts { automatic: all.saturating_sub(ordered), by_key: by_key.count() }
     }
