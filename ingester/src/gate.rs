@@ -15,9 +15,10 @@
 //!
 //! Series take most of the memory. So new ones are refused first, a little before all writes are. Their sender is told
 //! not to retry: it would repeat the whole request, and its known series would wait behind it. Checkpoints come early,
-//! too: they free what waits to be stored.
+//! too: they free what waits to be stored. The exception is a split that is about to make room: see [`deferral`].
 
 mod ballast;
+mod deferral;
 
 use std::fmt::Debug;
 use std::path::PathBuf;
@@ -30,6 +31,7 @@ use parking_lot::RwLock;
 use tracing::{info, warn};
 
 pub(crate) use ballast::Ballast;
+use deferral::Deferral;
 
 /// Between two measurements. Short enough that neither fills up in between: at 100 MB/s that is
 /// 50 MB, a fifth of the least reserve.
@@ -83,6 +85,7 @@ struct Shared {
     relief: RwLock<String>,
     /// Why the node serves neither writes nor reads, however much room it has.
     suspension: RwLock<Option<Failure>>,
+    deferral: Deferral,
 }
 
 /// The process uses more memory than it may for something.
@@ -121,8 +124,9 @@ impl Gate {
     pub(crate) fn new(measure: Box<dyn Measure>, memory_limit_bytes: u64) -> Self {
         let last = RwLock::default();
         let relief = RwLock::new("free disk space, or lower --storage.retention.time and run varve archive retention --apply".to_owned());
-        let suspension = RwLock::default();
-        Self { shared: Arc::new(Shared { measure, memory_limit_bytes, last, relief, suspension }) }
+        let (suspension, deferral) = (RwLock::default(), Deferral::default());
+        let shared = Shared { measure, memory_limit_bytes, last, relief, suspension, deferral };
+        Self { shared: Arc::new(shared) }
     }
 
     /// Rejects writes and reads with `failure`, or ends that.

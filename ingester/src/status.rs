@@ -6,10 +6,12 @@
 //! | [`health`], [`reported`] | the health of this node, and the problems that other processes report to it |
 //! | [`tenant_series`] | adds up the series of tenants that have several key ranges |
 //! | [`loads`] | keeps the recent reports of all replicas, for splits and placement |
+//! | [`deferral`] | passes on which splits make room in memory |
 //! | [`levels`] | raises the feature level |
 //! | [`announcement`] | notifies all leaders of a merge |
 
 pub(crate) mod announcement;
+mod deferral;
 pub(crate) mod health;
 pub(crate) mod levels;
 mod loads;
@@ -28,6 +30,7 @@ use crate::meta::access::MetaAccess;
 use crate::metrics::SplitMetrics;
 use crate::partitions::LocalPartitionsView;
 use announcement::AnnouncedMerge;
+use deferral::MakingRoom;
 use health::NodeHealth;
 use loads::LoadReports;
 use overview::{RecentOverview, ReportCollector};
@@ -56,6 +59,7 @@ pub(crate) struct NodeStatus {
     collector: Arc<ReportCollector>,
     loads: Arc<LoadReports>,
     tenants: Arc<TenantLedger>,
+    making_room: Arc<MakingRoom>,
     partitions: LocalPartitionsView,
     sources: Arc<Mutex<Vec<Arc<dyn ReportSource>>>>,
 }
@@ -79,6 +83,7 @@ impl NodeStatus {
             collector,
             loads,
             tenants,
+            making_room: Arc::default(),
             partitions,
             sources,
         }

@@ -237,9 +237,8 @@ impl Appender {
 
     /// What a frame is judged by at this moment.
     fn terms(&self, moment: Moment) -> Terms<'_> {
-        let shortage = self.gate.series_shortage();
         let room = Room {
-            shortage,
+            gate: &self.gate,
             limits: &self.limits,
             routes: &self.routes,
             refused: &self.refused_series,
@@ -326,6 +325,11 @@ impl Appender {
             if applied.is_unsure && !self.group.may_read() {
                 let reason = format!("partition {} has a damaged chunk", self.partition.0);
                 waiting.answer.send(Err(unknown(reason))).ok();
+                continue;
+            }
+            // The rest of the frame is stored, and counts once when it is sent again.
+            if waiting.refused.iter().any(|refused| refused.is_deferred) {
+                waiting.answer.send(Err(room::deferred(self.partition))).ok();
                 continue;
             }
             let mut ack = applied.into_ack(|series| self.group.machine().labels(series));

@@ -38,7 +38,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub(crate) struct NodeHealth {
     pub(crate) node: u64,
-    gate: Gate,
+    pub(super) gate: Gate,
     cores: u32,
     topology: TopologyWatch,
     problems: Problems,

@@ -238,6 +238,7 @@ impl Meta for MembershipService {
             shared_version,
             shared,
             tenant_totals,
+            making_room: if shared_version == 0 { Vec::new() } else { status.making_room() },
             median_key: median_key_of.and_then(|id| status.own_median_key(PartitionId(id))),
             ..status.report(is_brief, status.report_of_sources())
         };

@@ -50,6 +50,7 @@ impl Splitter {
         survey.slow.clone_from(&presence.slow);
         update_loads(&mut self.loads, survey.loads.clone());
         presence.loads.clone_from(&self.loads);
+        status.set_making_room(policy.making_room(&survey));
         match policy.next(&survey, now) {
             None => return false,
             Some(SplitDecision::Start(id, reason)) => {

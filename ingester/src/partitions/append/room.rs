@@ -7,17 +7,18 @@ use chassis::limits::LimitsWatch;
 use chassis::problems::RefusedSeries;
 use cluster::{FrameView, RoutingTableWatch};
 use head::{Head, ReachedLimit, SeriesLimits};
-use model::{TenantId, TimestampMs};
+use model::failure::FailureCause;
+use model::{Failure, FailureKind, PartitionId, TenantId, TimestampMs};
 
 use super::reserve::{SeriesReserve, Writer};
 use super::totals::{TenantTotals, region_of, slot_share};
-use crate::gate::Shortage;
+use crate::gate::{Gate, Shortage};
 
 /// What decides whether there is room.
 #[derive(Debug)]
 pub(super) struct Room<'a> {
-    /// Memory is so short that the node takes no new series at all.
-    pub(super) shortage: Option<Shortage>,
+    /// Whether the node has memory for new series.
+    pub(super) gate: &'a Gate,
     /// How many series each tenant may have, in all partitions.
     pub(super) limits: &'a LimitsWatch,
     /// Who owns which slots: each partition has as much of a metric's series as it has of them.
@@ -38,6 +39,9 @@ pub(super) enum NoRoom {
     /// In the node's memory.
     #[error(transparent)]
     Memory(#[from] Shortage),
+    /// Not before a split has made room.
+    #[error("the partition is waiting for a split")]
+    Deferred,
     /// Among the series of its tenant.
     #[error(
         "the tenant may have {series_max} series (--limits.series-max, or max_global_series_per_user in --limits.file)"
@@ -65,7 +69,7 @@ impl Room<'_> {
             return None;
         }
         self.reserve.sweep(head, now_ms);
-        let mut no_room = self.check_limits(head, view, tenant)?;
+        let mut no_room = self.check_memory_and_limits(head, view, tenant)?;
         let writer = if self.uses_reserve { Writer::Varve } else { Writer::Sender };
         let size = writer.reserve_size(self.limits.of(tenant).max_global_series_per_user);
         // Each key range has the whole reserve, because the results of a rule are in one.
@@ -82,16 +86,38 @@ impl Room<'_> {
     }
 
     /// The same without the reserve.
+    fn check_memory_and_limits(
+        &self,
+        head: &Head,
+        view: &FrameView<'_>,
+        tenant: &TenantId,
+    ) -> Option<Vec<Option<NoRoom>>> {
+        let stats = head.stats();
+        let in_memory = stats.series.saturating_sub(stats.evicted_series);
+        // Nothing retries the results of a rule, and alerts must not wait.
+        if !self.uses_reserve && self.gate.defers_series(head.partition(), in_memory) {
+            let known = head.knows(tenant, view)?;
+            let limited = self.check_limits(head, view, tenant);
+            let limited = limited.unwrap_or_else(|| vec![None; known.len()]);
+            let why = |(is_known, limit): (bool, Option<NoRoom>)| {
+                (!is_known).then(|| limit.unwrap_or(NoRoom::Deferred))
+            };
+            return Some(known.into_iter().zip(limited).map(why).collect());
+        }
+        let Some(shortage) = self.gate.series_shortage() else {
+            return self.check_limits(head, view, tenant);
+        };
+        let known = head.knows(tenant, view)?.into_iter();
+        Some(known.map(|is_known| (!is_known).then_some(shortage.into())).collect())
+    }
+
+    /// The same for the configured limits alone.
     fn check_limits(
         &self,
         head: &Head,
         view: &FrameView<'_>,
         tenant: &TenantId,
     ) -> Option<Vec<Option<NoRoom>>> {
-        if let Some(shortage) = self.shortage {
-            let known = head.knows(tenant, view)?.into_iter();
-            return Some(known.map(|is_known| (!is_known).then_some(shortage.into())).collect());
-        }
         let limits = self.limits.of(tenant);
         let (of_tenant, of_metric) =
             (limits.max_global_series_per_user, limits.max_global_series_per_metric);
@@ -112,4 +138,14 @@ impl Room<'_> {
         };
         Some(reached.map(|limit| limit.map(why)).collect())
     }
+}
+
+/// The response to a frame with [`NoRoom::Deferred`]. Unlike a new reason in an acknowledgement, older gateways pass it on.
+pub(super) fn deferred(partition: PartitionId) -> Failure {
+    let text = format!(
+        "partition {} accepts new series again once a split has made room in memory; samples of existing series \
+         are stored, please retry",
+        partition.0
+    );
+    Failure::new(FailureKind::Unavailable, FailureCause::SeriesDeferred.id(), text)
 }

@@ -17,6 +17,8 @@ pub(super) struct Refused {
     pub(super) first: Option<FirstRefused>,
     /// The error message for the first one.
     pub(super) text: Option<String>,
+    /// Whether new series were taken out that the sender should retry.
+    pub(super) is_deferred: bool,
     /// What was taken out because it is stored already.
     written: Written,
     /// What was added, and so must not be reported to the sender.

@@ -1,5 +1,6 @@
 //! Appending on a paused clock: which frames are refused, which share an entry, what is left unknown.
 
+mod deferral;
 mod deltas;
 mod pacing;
 
@@ -115,6 +116,7 @@ impl Bench {
             id: TO.partition,
             group,
             appender: Arc::clone(&appender),
+            busy: Arc::default(),
         });
         let proposer = Proposer::start(&tasks);
         Self { appender, proposer, usage, gate, _partitions: partitions, tasks }

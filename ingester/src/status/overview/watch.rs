@@ -56,6 +56,10 @@ impl OverviewWatch {
     pub(crate) async fn current(&mut self, status: &NodeStatus, is_ready: bool) -> Arc<Overview> {
         self.sent = None;
         self.shared = if is_ready { self.ask_leader(status).await } else { None };
+        if self.shared.is_none() {
+            // No split makes progress without a leader.
+            status.note_making_room(&[]);
+        }
         let overview = match &self.shared {
             Some(shared) => self.combine(status, shared).await,
             None => self.poll(status).await,
@@ -87,6 +91,7 @@ impl OverviewWatch {
         let (meta, health) = (&status.meta, &status.health);
         let counts = status.count_tenants();
         if meta.group.has_quorum() {
+            status.note_making_room(&status.making_room());
             status.note_totals(&counts, &status.sum_tenants(&counts));
             return Some(status.collector.current(status).await);
         }
@@ -112,6 +117,7 @@ impl OverviewWatch {
         let answer = tokio::time::timeout(LEADER_TIMEOUT, client.report(request)).await;
         let answer = answer.ok()?.ok()?.into_inner();
         let version = Some(answer.shared_version).filter(|version| *version != 0)?;
+        status.note_making_room(&answer.making_room);
         status.note_totals(&counts, &answer.tenant_totals);
         // A node that has missed a change of the retention would otherwise not hear of it until its next round.
         status.hear_retention(leader, &answer.retention);

@@ -1,6 +1,7 @@
 //! What is left of a frame: every sample is judged by itself, whatever else came with it.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use chassis::limits::{LimitsWatch, TenantLimits};
@@ -17,6 +18,7 @@ use proptest::prelude::{Strategy, prop, prop_assert_eq, proptest};
 
 use super::*;
 use crate::config::Config;
+use crate::gate::{Gate, System};
 use crate::partitions::append::bounds::FUTURE_MS_MAX;
 use crate::partitions::append::reserve::SeriesReserve;
 use crate::partitions::append::totals::{TenantCounts, TenantTotals};
@@ -33,6 +35,8 @@ struct SeriesRules {
     routes: RoutingTableWatch,
     reserve: SeriesReserve,
     totals: TenantTotals,
+    /// Never measured, and so open.
+    gate: Gate,
     refused: RefusedSeries,
 }
 
@@ -42,7 +46,7 @@ fn terms<'a>(rig: &'a TestHead, rules: &'a SeriesRules) -> Terms<'a> {
         LazyLock::new(|| CurrentRetention::of(&Config::default()));
     let moment = Moment { now_ms: BASE_MS, extent: Extent::NONE, newest_ms: None };
     let room = Room {
-        shortage: None,
+        gate: &rules.gate,
         limits: &rules.limits,
         routes: &rules.routes,
         refused: &rules.refused,
@@ -268,6 +272,7 @@ fn rules(limits: &TenantLimits, partitions: u32) -> SeriesRules {
         routes: RoutingTableWatch::new(table),
         reserve: SeriesReserve::default(),
         totals: TenantTotals::default(),
+        gate: Gate::new(Box::new(System::new(PathBuf::new())), u64::MAX),
         refused: RefusedSeries::default(),
     }
 }

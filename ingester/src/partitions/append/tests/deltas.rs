@@ -99,6 +99,21 @@ async fn a_frame_that_a_split_rejects_is_in_no_total() {
 }
 
 #[tokio::test]
+async fn deltas_count_once_if_a_new_series_beside_them_is_deferred() {
+    let bench = start(Duration::ZERO).await;
+    bench.append(deltas(&[(0, 0)])).await.unwrap();
+    bench.set_pressure(MEMORY_LIMIT - 1, true);
+    let sent = deltas(&[(0, 1), (1, 1)]);
+    for _ in 0..2 {
+        assert!(bench.append(sent.clone()).await.unwrap_err().is_retryable());
+        assert_eq!(total(&bench, 0), 3.0);
+    }
+    bench.set_pressure(0, false);
+    bench.append(sent).await.unwrap();
+    assert_eq!([total(&bench, 0), total(&bench, 1)], [3.0, 2.0]);
+}
+
+#[tokio::test]
 async fn the_rest_of_a_partly_rejected_frame_is_summed() {
     let bench = start(Duration::ZERO).await;
     let ack = bench.append(deltas(&[(0, 0), (0, 700), (0, 1)])).await.unwrap();

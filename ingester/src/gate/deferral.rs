@@ -1,0 +1,129 @@
+//! Whether senders should retry new series later, because a split is about to make room for them.
+//!
+//! A split copies a partition. So its new series are deferred while the node just has memory for a copy, which is before
+//! they would be refused. The time is limited for the whole node, so neither a new leader nor a new partition extends it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use model::PartitionId;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::Gate;
+
+/// How long a node defers new series. It does so again only after it has had enough memory for as long.
+const DEFERRAL_MAX: Duration = Duration::from_secs(600);
+/// Per series. A split starts without waiting when less than 2 KiB are left, and needs 1 KiB for the copy.
+const SERIES_BYTES: u64 = 1_500;
+
+/// What the health check has found, and since when.
+#[derive(Debug, Default)]
+pub(super) struct Deferral(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// The partitions whose split would make room.
+    splitting: BTreeSet<PartitionId>,
+    period: Option<Period>,
+}
+
+#[derive(Debug)]
+struct Period {
+    started: Instant,
+    /// When memory was last too short for a copy.
+    short: Instant,
+    has_warned: bool,
+}
+
+impl Gate {
+    /// Whether a copy of so many `series` is about to become too large.
+    fn lacks_memory_for_copy(&self, series: u64) -> bool {
+        self.lacks_memory_for(series.saturating_mul(SERIES_BYTES))
+    }
+
+    /// Takes the partitions that are `splitting`, or can be, with a gain of memory; and the series of the `largest` replica.
+    pub(crate) fn note_splits(&self, splitting: BTreeSet<PartitionId>, largest: u64) {
+        let is_short = self.lacks_memory_for_copy(largest);
+        let mut state = self.shared.deferral.0.lock();
+        state.splitting = splitting;
+        if let Some(period) = state.period.as_mut().filter(|_| is_short) {
+            period.short = Instant::now();
+        }
+        state.period.take_if(|period| period.short.elapsed() >= DEFERRAL_MAX);
+    }
+
+    /// Whether the new series of `partition`, which has `series`, are deferred. The first time starts the period.
+    pub(crate) fn defers_series(&self, partition: PartitionId, series: u64) -> bool {
+        if !self.lacks_memory_for_copy(series) {
+            return false;
+        }
+        let (mut state, now) = (self.shared.deferral.0.lock(), Instant::now());
+        if !state.splitting.contains(&partition) {
+            return false;
+        }
+        let period = state.period.get_or_insert_with(|| {
+            info!(partition = partition.0, "deferring new series until a split has made room");
+            Period { started: now, short: now, has_warned: false }
+        });
+        period.short = now;
+        let is_over = now.duration_since(period.started) >= DEFERRAL_MAX;
+        if is_over && !std::mem::replace(&mut period.has_warned, true) {
+            warn!("splits have not made room in time, so new series are no longer deferred");
+        }
+        !is_over
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::gate::{Disk, Measure};
+
+    /// Leaves memory for 1,000 series.
+    #[derive(Debug)]
+    struct Resident;
+
+    impl Measure for Resident {
+        fn disk(&self) -> Option<Disk> {
+            None
+        }
+
+        fn memory_bytes(&self) -> Option<u64> {
+            Some(14_500_000)
+        }
+    }
+
+    fn gate() -> Gate {
+        let gate = Gate::new(Box::new(Resident), 17_000_000);
+        gate.measure();
+        gate
+    }
+
+    #[test]
+    fn only_a_splitting_partition_without_room_for_its_copy_defers() {
+        let gate = gate();
+        gate.note_splits([PartitionId(1)].into(), 0);
+        let defers = |(id, series)| gate.defers_series(PartitionId(id), series);
+        assert_eq!([(1, 1_000), (2, 1_001), (1, 1_001)].map(defers), [false, false, true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_period_ends_and_restarts_only_after_as_long_with_enough_memory() {
+        let gate = gate();
+        let defers = |id| {
+            gate.note_splits([PartitionId(id)].into(), 2_000);
+            gate.defers_series(PartitionId(id), 2_000)
+        };
+        for (id, expected) in [(1, true), (2, true), (3, false), (4, false), (5, false)] {
+            assert_eq!(defers(id), expected, "partition {id}");
+            tokio::time::advance(DEFERRAL_MAX / 2).await;
+        }
+        for (largest, expected) in [(2_000, false), (10, true)] {
+            tokio::time::advance(DEFERRAL_MAX).await;
+            gate.note_splits(BTreeSet::new(), largest);
+            assert_eq!(defers(1), expected);
+        }
+    }
+}
