@@ -20,7 +20,6 @@ use super::splits::Splitter;
 use super::stragglers::Stragglers;
 use crate::control_plane::founders;
 use crate::control_plane::host::Host;
-use crate::meta::placement::load::Loads;
 use crate::meta::placement::{self, Presence};
 use crate::meta::table::{Duty, Node, Table};
 use crate::meta::{Meta, MetaCommand};
@@ -44,8 +43,6 @@ pub(super) struct MetaLeader {
     splitter: Splitter,
     arrivals: Arrivals,
     departures: Departures,
-    /// What plans are made by: see [`placement::update_loads`].
-    loads: Loads,
     /// The term in which the last pass found nothing to do.
     settled_in: Option<u64>,
 }
@@ -60,7 +57,6 @@ impl MetaLeader {
             splitter: Splitter::default(),
             arrivals: Arrivals::default(),
             departures: Departures::default(),
-            loads: Loads::new(),
             settled_in: None,
         }
     }
@@ -140,8 +136,6 @@ impl MetaLeader {
 
     /// Has the table say where partitions should live.
     async fn place(&mut self, table: &Table, mut presence: Presence, host: &Host) -> Outcome {
-        placement::update_loads(&mut self.loads, std::mem::take(&mut presence.loads));
-        presence.loads.clone_from(&self.loads);
         // Sizes only allow more moves at once, so nobody is asked for them unless there is one.
         presence.small = table.partitions.iter().map(|partition| partition.id).collect();
         if placement::plan(table, &presence).is_empty() {

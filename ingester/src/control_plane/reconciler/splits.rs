@@ -16,6 +16,8 @@ use crate::meta::{MetaCommand, MetaReply};
 
 /// After a split could not be started because a node did not respond.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// The partitions of a cluster with fewer active series are spread by count.
+const WEIGHED_SERIES_MIN: u64 = 10_000;
 
 /// What the leader of the meta group remembers of load.
 #[derive(Debug, Default)]
@@ -49,7 +51,10 @@ impl Splitter {
         let mut survey = Survey::new(table, &reports, policy.observe(table, &reported, now));
         survey.slow.clone_from(&presence.slow);
         update_loads(&mut self.loads, survey.loads.clone());
-        presence.loads.clone_from(&self.loads);
+        let series = survey.usage.values().map(|usage| usage.active_series).sum();
+        if is_weighed(series, config.split_series_min) {
+            presence.loads.clone_from(&self.loads);
+        }
         status.set_making_room(policy.making_room(&survey));
         match policy.next(&survey, now) {
             None => return false,
@@ -73,5 +78,21 @@ impl Splitter {
             }
         }
         true
+    }
+}
+
+/// Whether a cluster with so many active `series` is balanced by load. One that is large enough to split is.
+fn is_weighed(series: u64, split_series_min: u64) -> bool {
+    series >= WEIGHED_SERIES_MIN || (1..=series).contains(&split_series_min)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_cluster_is_balanced_by_count() {
+        let cases = [(9_999, 50_000), (9_999, 0), (10_000, 0), (500, 500)];
+        assert_eq!(cases.map(|(series, min)| is_weighed(series, min)), [false, false, true, true]);
     }
 }
