@@ -62,7 +62,10 @@ impl World<'_> {
     /// replicas vote, and one of them leads.
     fn is_served(&self, table: &Table, partition: &Partition, serving: &BTreeSet<u64>) -> bool {
         let nodes: BTreeSet<u64> = partition.replicas.iter().map(|replica| replica.node).collect();
-        let least = if table.is_isolated(partition.id) { ISOLATED_REPLICAS } else { 1 };
+        let has_more = table.is_isolated(partition.id)
+            && self.shape.replication >= 3
+            && serving.len() >= ISOLATED_REPLICAS;
+        let least = if has_more { ISOLATED_REPLICAS } else { 1 };
         let wanted = usize::from(self.shape.replication).max(least).min(serving.len());
         if nodes.len() != wanted || !nodes.is_subset(serving) || !partition.leaving.is_empty() {
             return false;
