@@ -58,7 +58,7 @@ pub struct Config {
     #[arg(long = "ingester.write-timeout-ms", value_parser = parse_ms, default_value_t = 10_000)]
     pub write_timeout_ms: u64,
 
-    /// Maximum number of series per tenant, divided among the partitions of each key range; samples of further series
+    /// Maximum number of series per tenant in the whole cluster; samples of further series
     /// get 400. 0 for no limit.
     #[arg(long = "limits.series-max", default_value_t = 0)]
     pub series_max: u32,

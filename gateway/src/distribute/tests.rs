@@ -241,6 +241,19 @@ async fn one_failing_partition_fails_the_request_and_the_others_still_store() {
 }
 
 #[tokio::test]
+async fn a_partition_that_defers_new_series_gets_the_rest_of_the_request() {
+    let samples: Vec<_> = (0..300_000).map(|t| (t, 1.0)).collect();
+    let timeseries = vec![series(&[("__name__", "up")], &samples)];
+    let request = WriteRequest { timeseries, metadata: vec![] };
+    for (id, gets_all) in [("err-varve-series-deferred", true), ("err-varve-disk-full", false)] {
+        let mut bench = Bench::new(1);
+        bench.partitions.fail_with(0, Failure::new(FailureKind::Unavailable, id, "not now"));
+        assert_eq!(bench.write(&request).await.unwrap_err().id, id);
+        assert_eq!(bench.partitions.failed() > 1, gets_all, "{id}");
+    }
+}
+
+#[tokio::test]
 async fn a_retryable_failure_comes_before_one_that_is_not() {
     let mut bench = Bench::new(4);
     bench.partitions.fail(0, FailureKind::Internal, "a bug");

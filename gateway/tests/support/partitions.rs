@@ -34,6 +34,8 @@ struct State {
     heads: HashMap<PartitionId, Head>,
     metadata: BTreeMap<String, FamilyMetadata>,
     failures: HashMap<PartitionId, Failure>,
+    /// Frames that have got one of these.
+    failed: usize,
     /// Take the place of the routes at the next append.
     next_routes: Option<RoutingTable>,
     appends: usize,
@@ -101,6 +103,11 @@ impl Partitions {
     /// As [`Partitions::fail`], with an id.
     pub(crate) fn fail_with(&self, partition: u32, failure: Failure) {
         self.state.lock().failures.insert(PartitionId(partition), failure);
+    }
+
+    /// How many frames were sent to failing partitions.
+    pub(crate) fn failed(&self) -> usize {
+        self.state.lock().failed
     }
 
     /// Lets no partition fail any more.
@@ -282,8 +289,9 @@ impl IngesterNode for Partitions {
             let stale = Failure::new(FailureKind::Unavailable, "err-varve-stale-routes", text);
             return Err(stale.into());
         }
-        if let Some(failure) = state.failures.get(&to.partition) {
-            return Err(failure.clone().into());
+        if let Some(failure) = state.failures.get(&to.partition).cloned() {
+            state.failed += 1;
+            return Err(failure.into());
         }
         if frame.len() > ENTRY_BYTES_MAX {
             let text = "no log entry has room for the frame";
