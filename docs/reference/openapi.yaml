@@ -2367,6 +2367,7 @@ components:
         series: { type: integer }
         slots: { type: integer, description: The number of hash slots that the partition owns. }
         keys: { type: string, description: "The first and last key for which it owns these slots, in hexadecimal. Absent for all keys." }
+        load_ppm: { type: integer, description: "Its share of the cluster's load, in millionths. Absent without scaling." }
         made_from: { type: integer, description: "The source partition, during a split." }
         closed_before_ms: { type: integer, description: "Older samples are archived, or about to be." }
         left_ms: { type: integer, description: The end of the newest archived day. }

@@ -108,6 +108,9 @@ pub struct PartitionOverview {
     /// The keys for which it owns these slots, as [`model::KeyRange`] prints them. `None` for all keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<String>,
+    /// Its share of the cluster's load, in millionths. `None` without scaling, and until its split is complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load_ppm: Option<u32>,
     /// The partition that it is being made from, if it does not have its series to itself yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub made_from: Option<u32>,

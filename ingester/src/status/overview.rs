@@ -20,6 +20,7 @@ use proto::meta::{ReplicaReport, ReportAnswer};
 
 use super::NodeStatus;
 use crate::level;
+use crate::meta::placement::load::{self, Loads, Usage};
 use crate::meta::scrapers::ClusterFeature;
 use crate::meta::table::{Duty, Partition, Table};
 use crate::meta::{clock, placement};
@@ -49,7 +50,11 @@ impl NodeStatus {
 
 /// What the table and the nodes' reports say together. A node without a report is silent.
 fn assemble(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> Overview {
-    let overview = |known: &Partition| assemble_partition(known, table, reports);
+    let loads = loads(table, reports);
+    let overview = |known: &Partition| PartitionOverview {
+        load_ppm: loads.get(&known.id).copied().map(millionths),
+        ..assemble_partition(known, table, reports)
+    };
     let partitions: Vec<PartitionOverview> = table.partitions.iter().map(overview).collect();
     let count = |node: u64, counts: &dyn Fn(ReplicaState) -> bool| {
         let replicas = partitions.iter().flat_map(|partition| &partition.replicas);
@@ -160,6 +165,7 @@ fn assemble_partition(
         series: series.unwrap_or_default(),
         slots: region.map_or(0, |region| region.slots().count()),
         keys: region.and_then(key_range),
+        load_ppm: None,
         made_from: origin.map(|origin| origin.partition.0),
         // Nodes that are older than the archive tell nothing.
         closed_before_ms: leaders.iter().filter_map(|leader| leader.closed_before_ms).max(),
@@ -168,6 +174,22 @@ fn assemble_partition(
         writes_refused_by: health::refusing_node(&replicas, reports),
         replicas,
     }
+}
+
+/// The loads of the partitions that have reported, if the cluster scales.
+fn loads(table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> Loads {
+    let mut usage = Usage::of_all(reports.values().flat_map(|report| &report.replicas));
+    usage.retain(|id, _| table.scales() && !table.is_made_by_split(*id));
+    load::shares(&usage, reports.len())
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "a share is between 0 and 1"
+)]
+fn millionths(share: f64) -> u32 {
+    (share * 1e6).round() as u32
 }
 
 fn key_range(region: &model::Region) -> Option<String> {

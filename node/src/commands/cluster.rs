@@ -257,6 +257,7 @@ mod tests {
             series: 1000,
             slots: 0,
             keys: None,
+            load_ppm: None,
             made_from,
             closed_before_ms,
             left_ms,

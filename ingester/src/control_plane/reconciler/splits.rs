@@ -7,10 +7,10 @@ use tracing::warn;
 
 use crate::control_plane::host::Host;
 use crate::control_plane::split::start::start;
-use crate::meta::placement::load::{Loads, Usage};
+use crate::meta::placement::Presence;
+use crate::meta::placement::load::Usage;
 use crate::meta::placement::splitting::{SplitDecision, SplitPolicy};
 use crate::meta::placement::survey::Survey;
-use crate::meta::placement::{Presence, update_loads};
 use crate::meta::table::Table;
 use crate::meta::{MetaCommand, MetaReply};
 
@@ -24,8 +24,6 @@ const WEIGHED_SERIES_MIN: u64 = 10_000;
 pub(super) struct Splitter {
     /// With the term to which it belongs.
     policy: Option<(u64, SplitPolicy)>,
-    /// Those that placement uses.
-    loads: Loads,
 }
 
 impl Splitter {
@@ -50,10 +48,9 @@ impl Splitter {
         let now = Instant::now();
         let mut survey = Survey::new(table, &reports, policy.observe(table, &reported, now));
         survey.slow.clone_from(&presence.slow);
-        update_loads(&mut self.loads, survey.loads.clone());
         let series = survey.usage.values().map(|usage| usage.active_series).sum();
         if is_weighed(series, config.split_series_min) {
-            presence.loads.clone_from(&self.loads);
+            presence.loads.clone_from(&survey.loads);
         }
         status.set_making_room(policy.making_room(&survey));
         match policy.next(&survey, now) {

@@ -37,11 +37,21 @@ pub(super) fn status(overview: &Overview) -> String {
     // It is no reason to wait with anything, so it is not amiss.
     let others = problems::others(overview).into_iter().chain(advice());
     let others = others.chain(few_partitions(overview));
-    for line in amiss.into_iter().chain(others).chain(forwarded(overview)) {
+    for line in loads(partitions).into_iter().chain(amiss).chain(others).chain(forwarded(overview))
+    {
         // Writing to a string cannot fail.
         _ = write!(text, "\n{line}");
     }
     text
+}
+
+/// Each partition's share of the load, ten to a line.
+fn loads(partitions: &[PartitionOverview]) -> Vec<String> {
+    let share = |it: &PartitionOverview| {
+        Some(format!("{}: {:.1} %", it.partition, f64::from(it.load_ppm?) / 1e4))
+    };
+    let shares: Vec<String> = partitions.iter().filter_map(share).collect();
+    shares.chunks(10).map(|line| format!("load of partition {}", line.join(", "))).collect()
 }
 
 /// The feature level for the headline. That of the overview counts a silent node with the lowest level that it can have,

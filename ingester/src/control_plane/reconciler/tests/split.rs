@@ -1,6 +1,8 @@
 //! A partition is split while it is written to and read, and a node restarts at the worst moment; but not while one
 //! is too old for it.
 
+mod automatic;
+
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 

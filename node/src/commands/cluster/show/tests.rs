@@ -122,6 +122,14 @@ fn a_cluster_with_more_nodes_than_partitions_is_well_and_gets_a_hint() {
 }
 
 #[test]
+fn the_status_has_the_load_of_each_partition_that_reports_one() {
+    let with = |(id, load_ppm)| PartitionOverview { load_ppm, ..partition(id, &[]) };
+    let partitions = [(0, Some(875_000)), (1, Some(125_000)), (2, None)].map(with);
+    assert_eq!(loads(&partitions), ["load of partition 0: 87.5 %, 1: 12.5 %"]);
+    assert!(loads(&partitions[2..]).is_empty());
+}
+
+#[test]
 fn regions_are_listed_once_a_partition_has_a_key_range() {
     let whole = PartitionOverview { slots: 8, ..partition(0, &[(1, ReplicaState::Leads)]) };
     let part = PartitionOverview { partition: 1, keys: Some("00-7f".to_owned()), ..whole.clone() };
