@@ -78,6 +78,10 @@ pub struct ClusterConfig {
     #[arg(skip = REPLACE_AFTER)]
     pub replace_after: Duration,
 
+    /// Another wait before an automatic split, for tests with real processes, which must not replace nodes as early.
+    #[arg(skip)]
+    pub split_wait: Option<Duration>,
+
     /// Within this time, one node in ten is given up because it is silent, and at least one. Simulations are shorter.
     #[arg(skip = LOSS_MEMORY)]
     pub loss_memory: Duration,

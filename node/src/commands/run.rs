@@ -3,6 +3,7 @@
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use chassis::memory::ProcessMemory;
@@ -36,8 +37,9 @@ const QUIET: [&str; 5] = [
 const WORKER_THREADS_MAX: usize = 4_096;
 
 /// Runs a node until shutdown. `report_variables` logs unknown environment variables, once logging has started.
-pub(crate) fn run(config: Config, report_variables: fn()) -> anyhow::Result<()> {
+pub(crate) fn run(mut config: Config, report_variables: fn()) -> anyhow::Result<()> {
     check_storage_path(&config.storage.storage_path)?;
+    config.ingester.cluster.split_wait = split_wait_of_test();
     let (runtime, log_level) = prepare(&config.log, config.querier.concurrency_max)?;
     let memory = ProcessMemory::new(config.ingester.memory_limit_bytes());
     let context = Context { log_level: Some(log_level), memory, ..Context::system() };
@@ -66,6 +68,12 @@ pub(crate) fn prepare(
         .build()
         .context("cannot start the runtime's threads")?;
     Ok((runtime, log_level))
+}
+
+/// Tests with real processes cannot wait ten minutes for a split.
+fn split_wait_of_test() -> Option<Duration> {
+    let value = std::env::var_os("VARVE_TEST_SPLIT_WAIT_MS")?;
+    value.to_str()?.parse().ok().map(Duration::from_millis)
 }
 
 /// Shells do not expand `--flag=~/data`. A directory that an earlier version created there stays in use.

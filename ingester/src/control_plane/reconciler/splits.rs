@@ -38,7 +38,8 @@ impl Splitter {
             return false;
         }
         let (status, config) = (&host.status, &host.config.cluster);
-        let (term, wait) = (status.meta.group.status().vote.term, config.replace_after * 2);
+        let term = status.meta.group.status().vote.term;
+        let wait = config.split_wait.unwrap_or(config.replace_after * 2);
         self.policy.take_if(|(known, _)| *known != term);
         let (_, policy) = self
             .policy
