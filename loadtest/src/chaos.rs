@@ -38,6 +38,9 @@ use fault::{IDLE_KILL, SLOW, UPGRADE};
 use schedule::{Schedule, ScheduleResult};
 use versions::Versions;
 
+/// The default number of faults in a schedule, which leaves time for automatic splits.
+const FAULTS: u64 = 6;
+
 /// What to run.
 #[derive(Debug, clap::Args)]
 pub struct ChaosArgs {
@@ -60,7 +63,7 @@ pub struct ChaosArgs {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=9))]
     pub nodes: u8,
     /// Faults in a schedule. Without --only, an idle-kill follows them.
-    #[arg(long, default_value_t = 6)]
+    #[arg(long, default_value_t = FAULTS)]
     pub faults: u64,
     /// Inject only this kind of fault.
     #[arg(long, value_parser = PossibleValuesParser::new(all_names()))]
@@ -81,7 +84,8 @@ impl ChaosArgs {
     /// Runs the schedules one after the other. Says whether all of them passed.
     ///
     /// # Errors
-    /// When a schedule proves nothing: the cluster did not form, took no load, or did not feel a fault.
+    /// When a schedule proves nothing: the cluster did not form, took no load, or did not feel a fault. Also when
+    /// no schedule of the default length has split a partition by key.
     pub fn run(&self, out: &mut impl Write) -> anyhow::Result<bool> {
         let first = self.seed.unwrap_or_else(|| mix(now_ms().unsigned_abs()) % 1_000_000);
         let names = self.names()?;
@@ -129,6 +133,11 @@ impl ChaosArgs {
             felt_ms.entry(name).or_default().extend(outages_ms);
         }
         write!(out, "{}", outage::table(felt_ms))?;
+        let splits: usize = outcomes.iter().map(|outcome| outcome.splits).sum();
+        writeln!(out, "{splits} automatic splits")?;
+        let must_split = self.faults >= FAULTS && self.varve_before.is_none();
+        let has_split = outcomes.iter().any(|outcome| outcome.key_ranges > 0);
+        ensure!(has_split || !must_split, "the run was inconclusive: nothing was split by key");
         Ok(failed == 0)
     }
 

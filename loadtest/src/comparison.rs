@@ -43,7 +43,7 @@ pub(crate) fn differing(urls: &[String]) -> anyhow::Result<Vec<Comparison>> {
             for comparison in said {
                 let is_alike = comparison.is_alike();
                 // Whatever is missing may be like the others or not. Two that differ are enough.
-                let is_known = !is_alike || comparison.hashes.len() == REPLICAS;
+                let is_known = !is_alike || comparison.hashes.len() >= REPLICAS;
                 if is_known && left.remove(&comparison.partition) && !is_alike {
                     differing.push(comparison);
                 }
@@ -68,7 +68,7 @@ impl Comparison {
     pub(crate) fn has_majority(&self) -> bool {
         let hashes = || self.hashes.values();
         let count = |hash: &u64| hashes().filter(|other| *other == hash).count();
-        hashes().any(|hash| 2 * count(hash) > REPLICAS)
+        hashes().any(|hash| 2 * count(hash) > self.hashes.len().max(REPLICAS))
     }
 }
 

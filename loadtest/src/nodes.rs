@@ -70,6 +70,7 @@ impl Nodes {
             folder: folder.to_owned(),
             peers: peers.join(","),
             flags: flags.iter().map(ToString::to_string).collect(),
+            variables: Vec::new(),
             shim: clocks_off_by_s.map(|_| shim::build(folder)).transpose()?,
         };
         let node = |(at, (listen, known)): (usize, (&SocketAddr, &SocketAddr))| {
@@ -78,6 +79,14 @@ impl Nodes {
         };
         let nodes = listen.iter().zip(known).enumerate().map(node);
         Ok(Self { nodes: nodes.collect::<anyhow::Result<_>>()?, recipe })
+    }
+
+    /// Sets environment variables of all nodes from their next start on, also of those that join later.
+    pub(crate) fn set_variables(&mut self, variables: &[(&'static str, String)]) {
+        self.recipe.variables.extend_from_slice(variables);
+        for (name, value) in variables {
+            self.nodes.iter_mut().for_each(|node| node.set_variable(name, value.clone()));
+        }
     }
 
     /// Has another node join, which listens on `address`.

@@ -21,6 +21,9 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// What `/api/v1/status/cluster` tells, as far as it matters here.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub(crate) struct Overview {
+    /// Whether it splits and balances partitions by load.
+    #[serde(default)]
+    pub(crate) scales: bool,
     /// The nodes that belong to it.
     pub(crate) nodes: Vec<Member>,
     /// All of its partitions.
@@ -49,6 +52,15 @@ pub(crate) struct Partition {
     pub(crate) partition: u32,
     /// How many series it has.
     pub(crate) series: u64,
+    /// Its key range, unless it has all keys.
+    #[serde(default)]
+    pub(crate) keys: Option<String>,
+    /// Its share of the load by which the cluster plans, in millionths.
+    #[serde(default)]
+    pub(crate) load_ppm: u32,
+    /// The partition that it is being split from.
+    #[serde(default)]
+    pub(crate) made_from: Option<u32>,
     /// The end of the newest day that has left for the archive.
     #[serde(default)]
     pub(crate) left_ms: Option<i64>,
@@ -136,6 +148,11 @@ impl Overview {
         self.is_whole() && leaders >= self.nodes.len().min(self.partitions.len())
     }
 
+    /// How many partitions have a key range.
+    pub(crate) fn partitions_with_keys(&self) -> usize {
+        self.partitions.iter().filter(|partition| partition.keys.is_some()).count()
+    }
+
     /// The node with this id, unless it has left.
     pub(crate) fn node(&self, id: u64) -> Option<&Member> {
         self.nodes.iter().find(|node| node.node == id)
@@ -147,7 +164,10 @@ impl Partition {
         let follow = self.replicas.iter().filter(|replica| replica.state == ReplicaState::Follows);
         let count = self.replicas.len();
         let has_all = count == REPLICAS || (self.partition == 0 && count == ISOLATED_REPLICAS);
-        has_all && follow.count() == count - 1 && self.leader().is_some()
+        has_all
+            && follow.count() == count - 1
+            && self.leader().is_some()
+            && self.made_from.is_none()
     }
 
     /// The node that takes the writes.
@@ -196,6 +216,9 @@ mod tests {
         let mut silent = overview(&["leads", "follows", "follows"]);
         silent.nodes[0].answers = false;
         assert!(!silent.is_whole());
+        let mut splitting = overview(&["leads", "follows", "follows"]);
+        splitting.partitions[0].made_from = Some(1);
+        assert!(!splitting.is_whole());
     }
 
     #[test]

@@ -1,10 +1,12 @@
 //! Random sequences of the manual's procedures, under two steady senders: one of old samples, and Prometheus.
 //!
 //! Each procedure waits only for what an operator's script would wait for: `/-/ready` and exit codes. After each, every node
-//! has to return all acknowledged samples, except those that the manual says the procedure loses.
+//! has to return all acknowledged samples, except those that the manual says the procedure loses. Partitions are
+//! split automatically meanwhile. A further case, [`scale_out`], grows a cluster to 12 nodes.
 
 mod forwarder;
 mod history;
+mod scale_out;
 pub(crate) mod site;
 mod steps;
 
@@ -14,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use anyhow::{Context, anyhow};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use testkit::clock::Stopwatch;
 
 use self::history::SentHistory;
@@ -39,14 +41,40 @@ pub struct ProceduresArgs {
     /// Procedures in each sequence.
     #[arg(long, default_value_t = 6)]
     pub steps: u32,
+    /// Run only this case.
+    #[arg(long, value_enum)]
+    pub only: Option<ProceduresCase>,
+}
+
+/// A part of the campaign.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum ProceduresCase {
+    /// The random sequences.
+    Sequences,
+    /// A cluster grows from 3 to 12 nodes under load from Prometheus.
+    ScaleOut,
 }
 
 impl ProceduresArgs {
-    /// Runs the sequences, and returns whether all have passed. The directory of one that fails is kept.
+    /// Runs the cases, and returns whether all have passed. The directory of one that fails is kept.
     ///
     /// # Errors
     /// When `out` or the temporary directory cannot be written to.
     pub fn run(&self, out: &mut impl Write) -> anyhow::Result<bool> {
+        let skips = |case| self.only.is_some_and(|only| only != case);
+        let sequences = skips(ProceduresCase::Sequences) || self.run_sequences(out)?;
+        let scale_out = skips(ProceduresCase::ScaleOut) || self.run_scale_out(out)?;
+        Ok(sequences && scale_out)
+    }
+
+    fn run_scale_out(&self, out: &mut impl Write) -> anyhow::Result<bool> {
+        let folder = tempfile::Builder::new().prefix("varve-procedures-").tempdir()?;
+        let Err(error) = scale_out::run(&self.varve, folder.path(), out) else { return Ok(true) };
+        writeln!(out, "scale-out FAILED: {error:#}\nlogs are in {}", folder.keep().display())?;
+        Ok(false)
+    }
+
+    fn run_sequences(&self, out: &mut impl Write) -> anyhow::Result<bool> {
         let mut failed = Vec::new();
         for seed in (self.first_seed..).take(usize::try_from(self.seeds)?) {
             let folder = tempfile::Builder::new().prefix("varve-procedures-").tempdir()?;
@@ -71,6 +99,7 @@ impl ProceduresArgs {
                 let (procedure, watch) = (operator.choose(), Stopwatch::start());
                 operator.perform(procedure).with_context(|| format!("{procedure:?}"))?;
                 let samples = operator.check().with_context(|| format!("after {procedure:?}"))?;
+                operator.count_splits()?;
                 let (seconds, state) = (watch.seconds(), operator.describe());
                 Ok(writeln!(out, "  {procedure:?}: {seconds:.0} s, {samples} samples, {state}")?)
             });

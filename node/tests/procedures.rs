@@ -1,12 +1,13 @@
 //! Two seeds of `cargo xtask procedures`: the manual's procedures in a random order lose no sample.
 
-use loadtest::procedures::ProceduresArgs;
+use loadtest::procedures::{ProceduresArgs, ProceduresCase};
 use testkit::command::program;
 
 fn check(first_seed: u64) {
     let weed =
         std::env::var_os("VARVE_WEED").expect("`cargo xtask test` installs SeaweedFS").into();
-    let args = ProceduresArgs { varve: program(), weed, seeds: 1, first_seed, steps: 4 };
+    let only = Some(ProceduresCase::Sequences);
+    let args = ProceduresArgs { varve: program(), weed, seeds: 1, first_seed, steps: 4, only };
     let mut report = Vec::new();
     let has_passed = args.run(&mut report).expect("there is room");
     assert!(has_passed, "{}", String::from_utf8_lossy(&report));

@@ -26,6 +26,8 @@ use crate::fleet::{Fleet, Shape};
 use crate::identity::{Cadence, mix};
 use crate::ledger::LoadPlan;
 use crate::nodes::{Nodes, trust};
+use crate::overview::Overview;
+use crate::splits;
 use crate::verify::{Violation, verify};
 use crate::wires::Wires;
 use crate::witness::{CONNECTIONS, Witness};
@@ -38,6 +40,8 @@ const ACKED_PER_FAULT_MIN: u64 = 10_000;
 /// Clocks that are off by less are near enough to each other: a node leads nothing while its own is more than 30
 /// seconds from most others.
 const CLOCK_OFF_BY_S_NEAR: i64 = 15;
+/// Far below the series of a partition, so that its share of the load decides.
+const SPLIT_SERIES_MIN: u64 = 200;
 
 /// What to do.
 #[derive(Debug)]
@@ -59,6 +63,10 @@ pub(super) struct Schedule<'a> {
 pub(super) struct ScheduleResult {
     pub(super) faults: u64,
     pub(super) samples_acked: u64,
+    /// Automatic splits.
+    pub(super) splits: usize,
+    /// Partitions that have a key range in the end.
+    pub(super) key_ranges: usize,
     /// For each fault: the longest time without an ack from the nodes that it spared.
     pub(super) outages_ms: Vec<u64>,
     /// The same by kind. When a fault takes the majority away, time counts from when it is over.
@@ -122,15 +130,24 @@ impl Schedule<'_> {
         }
         let mut outcome =
             ScheduleResult { faults, samples_acked, shown, breaches, ..ScheduleResult::default() };
+        let end = Overview::await_that(&stage.nodes.urls()[0], |now| Some(now.clone()))?;
+        outcome.splits = end.partitions.len().saturating_sub(self.partitions());
+        outcome.key_ranges = end.partitions_with_keys();
         outcome.read_back(&stage.nodes, &ledgers)?;
         outcome.measure(&happened, &ledgers)?;
         Ok(outcome)
     }
 
+    /// The initial number of partitions: so few that they are split under the load.
+    fn partitions(&self) -> usize {
+        let nodes = usize::from(self.nodes);
+        // A cluster of an earlier version is not split. It gets so many that each node leads one: it has more replicas than
+        // there are others, so one of these would lead two of its partitions, and gives one up.
+        if self.versions.before.is_some() { nodes.pow(2) / 2 } else { nodes.max(4) }
+    }
+
     fn form(&self, wires: &Wires) -> anyhow::Result<Nodes> {
-        // So many that each node leads one: it has more replicas than there are others, so one of these would lead two
-        // of its partitions, and gives one up.
-        let partitions = format!("--ingester.partitions={}", u32::from(self.nodes).pow(2) / 2);
+        let partitions = format!("--ingester.partitions={}", self.partitions());
         // So that logs are cut and replicas are brought up to date by checkpoints.
         let interval = "--ingester.checkpoint-interval-ms=2000";
         let (varve, folder) = (self.versions.first(), self.folder);
@@ -138,7 +155,9 @@ impl Schedule<'_> {
         let clocks: Vec<i64> =
             (0..u64::from(self.nodes)).map(|node| self.clock_off_by_s(node)).collect();
         let mut nodes =
-            Nodes::start(varve, folder, &wires.listen, &wires.known, &flags, Some(&clocks))?;
+            Nodes::prepare(varve, folder, &wires.listen, &wires.known, &flags, Some(&clocks))?;
+        nodes.set_variables(&splits::variables(SPLIT_SERIES_MIN));
+        nodes.start_those_that_are_down()?;
         nodes.await_whole().context("form a cluster")?;
         Ok(nodes)
     }
@@ -270,7 +289,8 @@ impl ScheduleResult {
 impl fmt::Display for ScheduleResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { faults, samples_acked, outages_ms, shown, .. } = self;
-        let Self { breaches, violations, examples, .. } = self;
+        let Self { breaches, violations, examples, splits, key_ranges, .. } = self;
+        write!(f, "{splits} automatic splits, {key_ranges} partitions with key ranges; ")?;
         write!(f, "{faults} faults, outages of {outages_ms:?} ms, {shown} samples read back ")?;
         write!(f, "meanwhile; {samples_acked} samples acked")?;
         if violations.is_empty() {

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
+use testkit::clock::pause;
 use testkit::process;
 use testkit::query::QueryClient;
 use testkit::wait::await_some;
@@ -13,9 +14,12 @@ use super::victoria_metrics::VictoriaMetricsCluster;
 use crate::nodes::{Nodes, trust};
 use crate::overview::{Overview, REPLICAS};
 use crate::server::{Product, ServerProcess};
+use crate::splits::{self, PlacementWatch};
 
 /// Longest wait for every node of a new cluster to be ready.
 const START_TIMEOUT: Duration = Duration::from_secs(180);
+/// Between two overviews of a cluster that is splitting. Each calls all nodes.
+const LOOK_PAUSE: Duration = Duration::from_millis(500);
 
 /// The size of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,12 +29,14 @@ pub(crate) struct Topology {
     pub(crate) partitions: Option<u32>,
 }
 
-/// How the nodes of a Varve cluster are connected.
+/// How the nodes of a Varve cluster are connected, and when they split partitions.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Interconnect {
     pub(crate) is_tls: bool,
     /// Whether the nodes are assigned in turn to as many zones as a partition has replicas.
     pub(crate) has_zones: bool,
+    /// Partitions with so many series are split within seconds. None for the defaults.
+    pub(crate) split_series_min: Option<u64>,
 }
 
 /// Its processes are killed when it is dropped.
@@ -65,10 +71,13 @@ impl Deployment {
             node.start()?;
             return Ok(Self::Single(node));
         }
-        let Interconnect { is_tls, has_zones } = interconnect;
+        let Interconnect { is_tls, has_zones, split_series_min } = interconnect;
         let (trust, addresses) = (trust(program, folder, is_tls)?, free_addresses(topology.nodes)?);
         flags.push(&trust);
         let mut nodes = Nodes::prepare(program, folder, &addresses, &addresses, &flags, None)?;
+        if let Some(series_min) = split_series_min {
+            nodes.set_variables(&splits::variables(series_min));
+        }
         if has_zones {
             for node in 0..topology.nodes {
                 let zone = format!("zone-{}", node % REPLICAS);
@@ -101,6 +110,32 @@ impl Deployment {
             anyhow::Ok(Overview::ask(&client).is_ok_and(is_balanced).then_some(()))
         })?;
         Ok(Some(balanced.is_some()))
+    }
+
+    /// Like [`Self::await_balance`], but a cluster that splits by load has to have stopped splitting and moving partitions.
+    pub(crate) fn await_settled(&self, timeout: Duration) -> anyhow::Result<Option<bool>> {
+        let Self::Varve(nodes) = self else { return Ok(None) };
+        let client = QueryClient::new(&nodes.urls()[0]);
+        if !Overview::ask(&client)?.scales {
+            return self.await_balance(timeout);
+        }
+        let mut watch = PlacementWatch::start();
+        let settled = await_some(timeout, || {
+            pause(LOOK_PAUSE);
+            let now = Overview::ask(&client);
+            anyhow::Ok(now.is_ok_and(|now| watch.is_settled(&now, nodes.len())).then_some(()))
+        })?;
+        Ok(Some(settled.is_some()))
+    }
+
+    /// Fails if the cluster splits by load, and a node has no partition with a key range.
+    pub(crate) fn check_key_ranges(&self) -> anyhow::Result<()> {
+        let Self::Varve(nodes) = self else { return Ok(()) };
+        let now = Overview::ask(&QueryClient::new(&nodes.urls()[0]))?;
+        let has_range = |node| now.partitions.iter().any(|it| it.keys.is_some() && it.is_on(node));
+        let lacking = now.nodes.iter().filter(|it| !has_range(it.node)).count();
+        ensure!(!now.scales || lacking == 0, "{lacking} nodes have no partition with a key range");
+        Ok(())
     }
 
     /// The base URL for remote write of each node.

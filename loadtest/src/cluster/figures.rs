@@ -32,11 +32,14 @@ pub(super) struct ClusterFigures {
     pub(super) product: Product,
     pub(super) topology: Topology,
     pub(super) round: u32,
+    /// Before the first write.
     pub(super) partitions: Option<usize>,
     pub(super) is_balanced: Option<bool>,
     pub(super) idle: Option<IdleFigures>,
     /// Of one series, before any load.
     pub(super) query_ms: Option<f64>,
+    /// During that query.
+    pub(super) query_partitions: Option<usize>,
     /// None for a load that failed.
     pub(super) loads: Vec<(Inflow, Option<LoadFigures>)>,
 }
@@ -104,25 +107,22 @@ pub(super) fn table(all: &[ClusterFigures]) -> Table {
     add_loads(&mut table, all, "Query of one series, ms", Better::Less, |it| it.query_ms);
     add_loads(&mut table, all, "Write p99, ms", Better::Less, |it| it.write_p99_ms);
     add_loads(&mut table, all, "Rate kept, %", Better::Neither, |it| it.kept_percent as f64);
-    add_counts(&mut table, all, "Series cache misses, %", |_, it| it.cache_miss_percent);
-    add_counts(&mut table, all, "Cross-zone bytes per sample", |_, it| {
+    add_counts(&mut table, all, "Series cache misses, %", Better::Less, |it| it.cache_miss_percent);
+    add_counts(&mut table, all, "Cross-zone bytes per sample", Better::Less, |it| {
         it.cross_zone_bytes_per_sample
     });
     for (at, (event, _)) in EVENTS.into_iter().enumerate() {
         let name = format!("{event} per node and second");
-        add_counts(&mut table, all, &name, |_, it| it.events[at]);
+        add_counts(&mut table, all, &name, Better::Less, |it| it.events[at]);
     }
-    // No metric counts frames.
-    add_counts(
-        &mut table,
-        all,
-        "Frames per node and second, as requests × partitions",
-        |of, it| {
-            let [requests, ..] = it.events;
-            Some(requests? * of.partitions? as f64)
-        },
-    );
     add_clusters(&mut table, all, "Partitions", Better::Neither, |it| Some(it.partitions? as f64));
+    add_clusters(&mut table, all, "Partitions for the query", Better::Neither, |it| {
+        Some(it.query_partitions? as f64)
+    });
+    add_counts(&mut table, all, "Partitions", Better::Neither, |it| Some(it.partitions? as f64));
+    add_counts(&mut table, all, "Settled, 1 for yes", Better::Neither, |it| {
+        it.is_settled.map(f64::from)
+    });
     add_clusters(&mut table, all, "Balanced before measuring, 1 for yes", Better::Neither, |it| {
         it.is_balanced.map(f64::from)
     });
@@ -149,13 +149,14 @@ fn add_counts(
     table: &mut Table,
     all: &[ClusterFigures],
     name: &str,
-    read: impl Fn(&ClusterFigures, LoadFigures) -> Option<f64>,
+    better: Better,
+    read: impl Fn(LoadFigures) -> Option<f64>,
 ) {
     for it in all {
         for (inflow, figures) in &it.loads {
-            if let Some(count) = figures.and_then(|figures| read(it, figures)) {
+            if let Some(count) = figures.and_then(&read) {
                 let name = format!("{name}: {}", load_name((it.topology, *inflow)));
-                table.add(&name, Better::Less, it.product, Some(count));
+                table.add(&name, better, it.product, Some(count));
             }
         }
     }
@@ -228,6 +229,7 @@ mod tests {
             is_balanced: None,
             idle: Some(IdleFigures::of(&[0.05, 0.2, 0.05][..nodes], nodes)),
             query_ms: None,
+            query_partitions: None,
             loads: vec![(HIGH_RATE, figures)],
         }
     }

@@ -15,6 +15,7 @@ use super::traffic::{Felt, Traffic};
 use super::{NODES, free_addresses};
 use crate::nodes::{Nodes, trust};
 use crate::overview::{Overview, Partition};
+use crate::splits;
 
 /// With two, the fourth node gets a replica of one by itself, and lacks the other.
 const PARTITIONS: u32 = 2;
@@ -50,7 +51,8 @@ impl Relocation<'_> {
         let partitions = format!("--ingester.partitions={PARTITIONS}");
         let (varve, folder) = (self.varve, folder.path());
         let flags = [&*partitions, &trust(varve, folder, self.is_tls)?];
-        let mut nodes = Nodes::start(varve, folder, founders, founders, &flags, None)?;
+        let mut nodes = Nodes::prepare(varve, folder, founders, founders, &flags, None)?;
+        nodes.set_variables(&splits::variables(0));
         nodes.await_whole().context("form a cluster")?;
         nodes.join(newcomer)?;
         let urls = nodes.urls();
@@ -156,7 +158,15 @@ mod tests {
         };
         let partition = |(partition, nodes): (u32, &[u64; 3])| {
             let replicas = nodes.iter().enumerate().map(replica).collect();
-            Partition { partition, series: 7, left_ms: None, replicas }
+            Partition {
+                partition,
+                series: 7,
+                keys: None,
+                load_ppm: 0,
+                made_from: None,
+                left_ms: None,
+                replicas,
+            }
         };
         let node = |node: u64| {
             let address = if node == 4 { "new:1" } else { "old:1" }.to_owned();
@@ -164,7 +174,11 @@ mod tests {
             Member { node, address, answers: true, replicas, leads: 0 }
         };
         let nodes = (1..=4).map(node).collect();
-        Overview { nodes, partitions: (0..).zip(&partitions).map(partition).collect() }
+        Overview {
+            scales: false,
+            nodes,
+            partitions: (0..).zip(&partitions).map(partition).collect(),
+        }
     }
 
     #[test]

@@ -2,6 +2,9 @@
 //!
 //! One cluster runs at a time. All products take their turn at one size before the next size begins, so that the figures of
 //! a row are measured close together. A failure leaves a gap in the table, and fails the command at the end.
+//!
+//! One machine cannot hold the series at which a cluster splits by default. So the minimum is lowered, and writes and queries are
+//! measured once the cluster has the 1.5 to 3 partitions per node of a loaded one.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -25,9 +28,14 @@ use crate::server::Product;
 /// The largest cluster that two cores sustain at the low rate. The peer runs only up to this size.
 const LOW_RATE_NODES_MAX: usize = 12;
 const LOWEST_RATE_NODES_MAX: usize = 24;
+/// Below what a partition has in any row, so that its share of the load decides about a split.
+const SPLIT_SERIES_MIN: u64 = 500;
+/// Smaller clusters may have enough partitions from the start.
+const SPLIT_NODES_MIN: usize = 6;
 
 /// Which clusters to run, and for how long.
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct ScalingArgs {
     /// An earlier varve binary, which gets a column of its own.
     #[arg(long, value_name = "PROGRAM", value_parser = crate::shipped::program)]
@@ -49,9 +57,12 @@ pub(super) struct ScalingArgs {
         default_value = "idle,query,lowest-rate,low-rate,in-phase,high-rate,partitions,idle-partitions"
     )]
     rows: Vec<Rows>,
-    /// Longest wait, in seconds, for a new cluster to spread its replicas evenly. After that, it is measured while they move.
-    #[arg(long, default_value_t = 120)]
+    /// Longest wait, in seconds, for splits and moves to stop. After that, the cluster is measured while they continue.
+    #[arg(long, default_value_t = 300)]
     balance_s: u64,
+    /// Keep the default minimum and wait of automatic splits. These loads then cause none.
+    #[arg(long)]
+    default_splits: bool,
     /// Seconds between that and the measurement of its idle CPU.
     #[arg(long, default_value_t = 10)]
     settle_s: u64,
@@ -86,7 +97,7 @@ pub(super) struct ScalingArgs {
 enum Rows {
     /// Default settings, without load.
     Idle,
-    /// Default settings, a query of one series after a single write request.
+    /// Default settings, a query of one series after one write request to each node.
     Query,
     /// Default settings, 4,000 samples per second to each of 3, or 13 to 24 nodes.
     LowestRate,
@@ -132,7 +143,8 @@ impl ScalingArgs {
         // With random gateways, each shard has a connection to each node.
         rlimit::increase_nofile_limit(u64::MAX)?;
         let scenarios = scenarios(&self.nodes, &self.rows);
-        let interconnect = Interconnect { is_tls, has_zones: self.zones };
+        let split_series_min = (!self.default_splits).then_some(SPLIT_SERIES_MIN);
+        let interconnect = Interconnect { is_tls, has_zones: self.zones, split_series_min };
         let mut run =
             Run { args: self, interconnect, report: Report::default(), failures: Vec::new() };
         let mut all = Vec::new();
@@ -192,13 +204,17 @@ fn scenarios(sizes: &[usize], rows: &[Rows]) -> Vec<Scenario> {
         let topology = default_topology(nodes);
         let (has_idle_row, has_query_row) =
             (rows.contains(&Rows::Idle), rows.contains(&Rows::Query));
-        scenarios.push(Scenario { topology, has_idle_row, has_query_row, inflows });
-        scenarios.push(Scenario {
-            topology,
-            has_idle_row: false,
-            has_query_row: false,
-            inflows: second,
-        });
+        // The series of the query would decide how the cluster is split.
+        let first = if has_query_row { Vec::new() } else { std::mem::take(&mut inflows) };
+        scenarios.push(Scenario { topology, has_idle_row, has_query_row, inflows: first });
+        for inflows in [inflows, second] {
+            scenarios.push(Scenario {
+                topology,
+                has_idle_row: false,
+                has_query_row: false,
+                inflows,
+            });
+        }
     }
     for (group, nodes, partitions) in [
         (Rows::Partitions, 1, 4),
@@ -218,6 +234,11 @@ fn scenarios(sizes: &[usize], rows: &[Rows]) -> Vec<Scenario> {
     scenarios
 }
 
+/// The end of a progress message.
+fn with_partitions(partitions: Option<usize>) -> String {
+    partitions.map_or_else(String::new, |count| format!(", {count} partitions"))
+}
+
 impl Run<'_> {
     fn measure(
         &mut self,
@@ -234,7 +255,8 @@ impl Run<'_> {
         let cluster =
             Deployment::start(product, program, topology, interconnect, folder.path(), &flags)?;
         self.report.tell(&format!("{name}: ready, pids {}", cluster.pid_list()?))?;
-        let is_balanced = cluster.await_balance(Duration::from_secs(self.args.balance_s))?;
+        let settle_timeout = Duration::from_secs(self.args.balance_s);
+        let is_balanced = cluster.await_settled(settle_timeout)?;
         if let Some(is_balanced) = is_balanced {
             let state = if is_balanced { "balanced" } else { "NOT balanced, replicas still move" };
             self.report.tell(&format!("{name}: {state}"))?;
@@ -244,12 +266,8 @@ impl Run<'_> {
             .has_idle_row
             .then(|| self.idle(&name, &cluster, topology.nodes))
             .transpose()?;
-        let query_ms = if scenario.has_query_row {
-            let query_ms = quiet_query_ms(&cluster, self.args.seed);
-            self.record(&format!("{name}, query"), query_ms)?
-        } else {
-            None
-        };
+        let query = scenario.has_query_row.then(|| self.query(&name, &cluster, topology.nodes));
+        let query = self.record(&format!("{name}, query"), query.transpose())?.flatten();
         let mut loads = Vec::new();
         for &inflow in &scenario.inflows {
             let name = format!("{product}, {}", load_name((topology, inflow)));
@@ -258,6 +276,7 @@ impl Run<'_> {
                 series: self.args.series_per_node,
                 seed: self.args.seed,
                 has_random_gateways: self.args.random_gateways,
+                settle_timeout,
                 warm_up: Duration::from_secs(self.args.warm_up_s),
                 window: Duration::from_secs(self.args.load_s),
             };
@@ -266,8 +285,8 @@ impl Run<'_> {
             if let Some(it) = figures {
                 let verdict = if it.kept_percent == 100 { "kept" } else { "NOT kept" };
                 self.report.tell(&format!(
-                    "{name}: {:.2} µs per sample, write p99 {:.1} ms, query {:.2} ms, rate {verdict}",
-                    it.cpu_us_per_sample, it.write_p99_ms, it.query_ms
+                    "{name}: {:.2} µs per sample, write p99 {:.1} ms, query {:.2} ms, rate {verdict}{}",
+                    it.cpu_us_per_sample, it.write_p99_ms, it.query_ms, with_partitions(it.partitions)
                 ))?;
             }
             loads.push((inflow, figures));
@@ -279,9 +298,34 @@ impl Run<'_> {
             partitions,
             is_balanced,
             idle,
-            query_ms,
+            query_ms: query.map(|(query_ms, _)| query_ms),
+            query_partitions: query.and_then(|(_, partitions)| partitions),
             loads,
         })
+    }
+
+    /// The latency of a query of one series, and the number of partitions.
+    fn query(
+        &self,
+        name: &str,
+        cluster: &Deployment,
+        nodes: usize,
+    ) -> anyhow::Result<(f64, Option<usize>)> {
+        let query_ms = quiet_query_ms(cluster, self.args.seed, || {
+            let is_settled = cluster.await_settled(Duration::from_secs(self.args.balance_s))?;
+            ensure!(
+                is_settled != Some(false),
+                "splits and moves have not stopped within --balance-s"
+            );
+            if self.args.default_splits || nodes < SPLIT_NODES_MIN {
+                return Ok(());
+            }
+            cluster.check_key_ranges()
+        })?;
+        let partitions = cluster.partitions()?;
+        self.report
+            .tell(&format!("{name}: query {query_ms:.2} ms{}", with_partitions(partitions)))?;
+        Ok((query_ms, partitions))
     }
 
     fn idle(&self, name: &str, cluster: &Deployment, nodes: usize) -> anyhow::Result<IdleFigures> {
@@ -331,9 +375,12 @@ mod tests {
                 &[Rows::Query, Rows::LowestRate, Rows::LowRate, Rows::InPhase]
             ),
             [
+                "3 nodes false []",
                 "3 nodes false [10000]",
                 "3 nodes false [4000]",
+                "12 nodes false []",
                 "12 nodes false [10000, 10000]",
+                "24 nodes false []",
                 "24 nodes false [4000]",
                 "48 nodes false []",
             ]

@@ -1,8 +1,8 @@
 //! An open-loop load on every node of a cluster: what it costs, and whether its samples can be queried afterwards.
 //!
 //! ```text
-//!  create the series ─▶ count ─▶ warm-up ─▶ measured window ─▶ count ─▶ queries of one series
-//!                                └── one uninterrupted schedule ──┘
+//!  create the series ─▶ count ─▶ splits ─▶ warm-up ─▶ measured window ─▶ count ─▶ queries of one series
+//!                                          └── one uninterrupted schedule ──┘
 //! ```
 //!
 //! Each node has its own [senders](super::sender). The time that a request waits for its predecessor in its shard counts
@@ -60,6 +60,8 @@ pub(super) struct SteadyLoad {
     pub(super) series: u32,
     pub(super) seed: u64,
     pub(super) has_random_gateways: bool,
+    /// The longest wait for the splits and moves that its series cause.
+    pub(super) settle_timeout: Duration,
     pub(super) warm_up: Duration,
     pub(super) window: Duration,
 }
@@ -72,6 +74,10 @@ pub(super) struct LoadFigures {
     /// Of the requests that were due in the window, those acknowledged by its end and [`GRACE`]; rounded down.
     pub(super) kept_percent: usize,
     pub(super) query_ms: f64,
+    /// At the end of the window.
+    pub(super) partitions: Option<usize>,
+    /// Whether splits and moves had stopped before the load, and it has caused no further split.
+    pub(super) is_settled: Option<bool>,
     pub(super) cache_miss_percent: Option<f64>,
     /// None without zones.
     pub(super) cross_zone_bytes_per_sample: Option<f64>,
@@ -105,6 +111,9 @@ impl SteadyLoad {
         };
         let mut senders = plan.senders()?;
         let created_ms = create(cluster, &mut senders, plan.requests_per_tick)?;
+        progress("waiting for splits and moves")?;
+        let is_settled = cluster.await_settled(self.settle_timeout)?;
+        let before = cluster.partitions()?;
 
         progress(&format!("warming up, pids {}", cluster.pid_list()?))?;
         let schedule = self.schedule(plan.requests_per_tick)?;
@@ -120,6 +129,7 @@ impl SteadyLoad {
         });
         let (timings, end) = (timings?, schedule.watch.elapsed());
         let Measurement { window, cpu_seconds, counters } = measured?;
+        let partitions = cluster.partitions()?;
 
         progress("counting samples, then querying")?;
         let last_ms = schedule.cadence.at(schedule.requests.div_ceil(plan.requests_per_tick));
@@ -137,6 +147,8 @@ impl SteadyLoad {
             write_p99_ms,
             kept_percent,
             query_ms: query_ms(cluster, &senders[0], last_ms)?,
+            partitions,
+            is_settled: is_settled.map(|is_settled| is_settled && partitions == before),
             cache_miss_percent: cache_miss_percent(&counters),
             cross_zone_bytes_per_sample: (cross_zone_bytes > 0.0)
                 .then_some(cross_zone_bytes / samples),
@@ -179,8 +191,12 @@ impl SteadyLoad {
     }
 }
 
-/// The latency of a query of one series, in a cluster that has received a single write request.
-pub(super) fn quiet_query_ms(cluster: &Deployment, seed: u64) -> anyhow::Result<f64> {
+/// The latency of a query of one series, after each node has received one write request and `settle` has returned.
+pub(super) fn quiet_query_ms(
+    cluster: &Deployment,
+    seed: u64,
+    settle: impl FnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<f64> {
     let urls = cluster.write_urls();
     let plan = SenderPlan {
         name: "query",
@@ -189,9 +205,11 @@ pub(super) fn quiet_query_ms(cluster: &Deployment, seed: u64) -> anyhow::Result<
         seed,
         has_random_gateways: false,
     };
-    let mut senders = [plan.sender(0, "large", 0..1)?];
-    create(cluster, &mut senders, 1)?;
-    query_ms(cluster, &senders[0], now_ms())
+    let senders = (0..urls.len()).map(|gateway| plan.sender(gateway, "large", 0..1));
+    let mut senders = senders.collect::<anyhow::Result<Vec<Sender>>>()?;
+    let created_ms = create(cluster, &mut senders, 1)?;
+    settle()?;
+    query_ms(cluster, &senders[0], created_ms + 500)
 }
 
 /// Sends the first sample of each series as fast as possible, and returns its timestamp.
@@ -302,6 +320,7 @@ mod tests {
             series: 20_000,
             seed: 1,
             has_random_gateways: false,
+            settle_timeout: ms(0),
             warm_up: ms(1000),
             window: ms(10_000),
         };

@@ -42,6 +42,7 @@ pub(super) struct Recipe {
     /// Whom a node asks for the cluster.
     pub(super) peers: String,
     pub(super) flags: Vec<String>,
+    pub(super) variables: Vec<(&'static str, String)>,
     /// What stands between a node and its disk and clock.
     pub(super) shim: Option<PathBuf>,
 }
@@ -80,7 +81,7 @@ impl Recipe {
             format!("--cluster.advertise-address={known}"),
             format!("--cluster.peers={}", self.peers),
         ];
-        let mut environment = Vec::new();
+        let mut environment = self.variables.clone();
         if let Some(library) = &self.shim {
             environment.push((shim::PRELOAD, library.display().to_string()));
             environment.push((shim::FAULTS, folder.display().to_string()));

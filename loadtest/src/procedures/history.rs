@@ -19,6 +19,8 @@ use crate::write_request;
 
 /// Enough for every partition to have some.
 const SERIES: u32 = 24;
+/// Enough for splits by key.
+const METRICS: u32 = 12;
 const TICK_MS: i64 = 10 * 60_000;
 const TICKS_PER_DAY: u32 = 144;
 /// The first tick is this old, and the last one is now.
@@ -86,7 +88,7 @@ impl SentHistory {
                 value: SampleValue::Float(value(number, tick)),
                 start_ms: 0,
             };
-            let labels = [("__name__", "sent".to_owned()), ("number", number.to_string())];
+            let labels = [("__name__", metric(number)), ("number", number.to_string())];
             Series {
                 labels: LabelSet::from_pairs(labels),
                 points: ticks.clone().map(point).collect(),
@@ -98,8 +100,11 @@ impl SentHistory {
     /// Compares the raw samples that a node returns with the model, and returns their number. The `lost` ticks may be missing.
     pub(super) fn check(&self, url: &str, lost: &BTreeSet<u32>) -> anyhow::Result<usize> {
         let acknowledged = self.acknowledged();
-        let query = format!("sent[{}ms]", i64::from(acknowledged + 1) * TICK_MS);
-        let found = QueryClient::new(url).matrix(&query, self.cadence.at(acknowledged))?;
+        let (client, mut found) = (QueryClient::new(url), Vec::<MatrixSeries>::new());
+        for name in (0..METRICS).map(metric) {
+            let query = format!("{name}[{}ms]", i64::from(acknowledged + 1) * TICK_MS);
+            found.extend(client.matrix(&query, self.cadence.at(acknowledged))?);
+        }
         for number in 0..SERIES {
             let is_it = |series: &&MatrixSeries| {
                 series.metric.get("number").is_some_and(|text| *text == number.to_string())
@@ -122,6 +127,10 @@ impl SentHistory {
         }
         Ok(found.iter().map(|series| series.values.len()).sum())
     }
+}
+
+fn metric(series: u32) -> String {
+    format!("sent_{}", series % METRICS)
 }
 
 fn value(series: u32, tick: u32) -> f64 {

@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 
 use anyhow::Context;
+use testkit::query::QueryClient;
 
 use super::forwarder::Forwarder;
 use super::history::SentHistory;
 use super::site::{ArchivePlace, MACHINES, Settings, Site};
 use crate::identity::mix;
+use crate::overview::Overview;
+use crate::splits;
 
 /// Longer than the sender's history, so that nothing may expire.
 const RETENTION: &str = "1y";
@@ -15,6 +18,8 @@ const RETENTION: &str = "1y";
 const TICKS_BETWEEN: u32 = 15;
 /// Ticks by which a replica may trail its leader.
 const TICKS_BEHIND_MAX: u32 = 10;
+/// The senders have about 30 series.
+const SPLIT_SERIES_MIN: u64 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Procedure {
@@ -51,6 +56,18 @@ pub(super) struct Operator<'a> {
     backup: Option<(String, BTreeSet<u32>)>,
     /// Where the archive was before its last move.
     previous: Option<String>,
+    splits: SplitCount,
+}
+
+/// Automatic splits, over all clusters that restores have created.
+#[derive(Debug)]
+struct SplitCount {
+    /// The partitions of a new cluster.
+    initial: usize,
+    /// Those at the last count, and how many of them had a key range.
+    partitions: usize,
+    key_ranges: usize,
+    total: usize,
 }
 
 impl<'a> Operator<'a> {
@@ -70,10 +87,26 @@ impl<'a> Operator<'a> {
         };
         let settings =
             Settings { nodes, archive, retentions: [RETENTION; MACHINES], flags: Vec::new() };
+        // A single node splits one partition, and three nodes split up to four.
+        let initial = if seed.is_multiple_of(2) { 2 } else { 1 };
+        site.set_variable("VARVE_INGESTER_PARTITIONS", &initial.to_string());
+        for (name, value) in splits::variables(SPLIT_SERIES_MIN) {
+            site.set_variable(name, &value);
+        }
+        let splits = SplitCount { initial, partitions: initial, key_ranges: 0, total: 0 };
         let (lost, backup, previous) = Default::default();
         let forwarder = Forwarder::start(&site.folder().join("prometheus"), &site.urls()[0])?;
-        let mut operator =
-            Self { site, settings, history, forwarder, random: seed, lost, backup, previous };
+        let mut operator = Self {
+            site,
+            settings,
+            history,
+            forwarder,
+            random: seed,
+            lost,
+            backup,
+            previous,
+            splits,
+        };
         operator.start_all()?;
         Ok(operator)
     }
@@ -84,7 +117,21 @@ impl<'a> Operator<'a> {
             ArchivePlace::Local => "a local",
             ArchivePlace::Shared(_) => "a shared",
         };
-        format!("{} node(s) with {archive} archive", self.settings.nodes)
+        let SplitCount { partitions, key_ranges, total, .. } = self.splits;
+        format!(
+            "{} node(s) with {archive} archive, {partitions} partition(s), {key_ranges} with key ranges, \
+             {total} automatic splits so far",
+            self.settings.nodes
+        )
+    }
+
+    /// Counts the partitions that have appeared since the last call.
+    pub(super) fn count_splits(&mut self) -> anyhow::Result<()> {
+        let now = Overview::ask(&QueryClient::new(&self.site.urls()[0]))?;
+        self.splits.total += now.partitions.len().saturating_sub(self.splits.partitions);
+        self.splits.partitions = now.partitions.len();
+        self.splits.key_ranges = now.partitions_with_keys();
+        Ok(())
     }
 
     /// One of the procedures that apply to the cluster as it is.
@@ -214,6 +261,7 @@ impl<'a> Operator<'a> {
         let flags = flags.into_iter().chain([self.site.storage_flag(machine)]);
         self.site.run("archive restore --apply", flags)?;
         (self.backup, self.previous) = (None, None);
+        self.splits.partitions = self.splits.initial;
         self.start_all()
     }
 
