@@ -4,6 +4,8 @@
 
 #[path = "hand_over/found.rs"]
 mod found;
+#[path = "hand_over/key_split.rs"]
+mod key_split;
 #[path = "hand_over/moved.rs"]
 mod moved;
 #[path = "hand_over/outside.rs"]

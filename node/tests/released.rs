@@ -13,6 +13,8 @@ mod flags;
 mod lifecycle;
 #[path = "released/names.rs"]
 mod names;
+#[path = "released/scaling.rs"]
+mod scaling;
 #[path = "released/single.rs"]
 mod single;
 

@@ -9,6 +9,8 @@ use testkit::clock::now_ms;
 use testkit::earlier::{V0_3_0, unpack};
 use testkit::varve::Varve;
 
+use crate::scaling::Upgrade;
+
 const STORED: &str = "archive.tar.zst";
 const EXPECTED: &str = "archive.json";
 pub(crate) const FILES: [&str; 2] = [STORED, EXPECTED];
@@ -27,6 +29,8 @@ pub(crate) fn check(version: &str) {
     assert!(node.await_blocks() > 0 || version == V0_3_0, "nothing was converted:\n{}", node.log());
     let changed = differences(&read(version, EXPECTED), |question| ask(&node, question));
     assert!(changed.is_empty(), "{changed:#?}\n{}", node.log());
+    let expected = read(version, EXPECTED);
+    Upgrade { tenant: Some(TENANT), moved: "temperature", expected, ask }.check(vec![node]);
 }
 
 /// Starts a node on the data. Its clock is set back if the silence and the alert would have expired.

@@ -7,11 +7,14 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
+use loadtest::splits;
 use testkit::answers::{ask, differences, read};
 use testkit::earlier::unpack;
 use testkit::trio::start_together;
 use testkit::varve::Varve;
 use testkit::wait::await_for;
+
+use crate::scaling::Upgrade;
 
 const STORED: &str = "cluster.tar.zst";
 const EXPECTED: &str = "cluster.json";
@@ -25,6 +28,10 @@ pub(crate) fn check(version: &str) {
         let mut node = Varve::new(&folder.path().join(format!("logs-{at}")))
             .listening(&peers[at])
             .with_variable("VARVE_CLUSTER_PEERS", &peers.join(","));
+        // These have no effect until scaling is enabled.
+        for (name, value) in splits::variables(1) {
+            node = node.with_variable(name, &value);
+        }
         node.data = folder.path().join(format!("n{at}"));
         node
     });
@@ -37,6 +44,8 @@ pub(crate) fn check(version: &str) {
         let changed = differences(&expected, |question| ask(&client, question));
         assert!(changed.is_empty(), "{changed:#?}\n{}", node.log());
     }
+    let ask = |node: &Varve, question: &str| ask(&node.client(), question);
+    Upgrade { tenant: None, moved: "temperature", expected, ask }.check(nodes.into());
 }
 
 /// The ports are ephemeral ones, so another test may have one for a while.

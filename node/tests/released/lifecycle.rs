@@ -8,6 +8,8 @@ use testkit::command::varve;
 use testkit::earlier::unpack;
 use testkit::varve::Varve;
 
+use crate::scaling::Upgrade;
+
 const STORED: &str = "lifecycle.tar.zst";
 const EXPECTED: &str = "lifecycle.json";
 pub(crate) const FILES: [&str; 2] = [STORED, EXPECTED];
@@ -23,18 +25,19 @@ pub(crate) fn check(version: &str) {
     let from = format!("--from={}", backup.display());
     let to = format!("--storage.path={}", restored.display());
     varve(&["archive", "restore", &from, &to, "--apply"]);
-    for data in [original, restored] {
-        check_node(version, &data);
-    }
+    drop(check_node(version, &restored));
+    let (node, expected) = (check_node(version, &original), read(version, EXPECTED));
+    Upgrade { tenant: None, moved: "level", expected, ask }.check(vec![node]);
 }
 
-fn check_node(version: &str, data: &Path) {
+fn check_node(version: &str, data: &Path) -> Varve {
     let mut node = Varve::new(&data.with_extension("logs"));
     node.data = data.to_owned();
     node.start();
     varve(&["cluster", "status", "--wait=2m", "--url", &node.url()]);
     let changed = differences(&read(version, EXPECTED), |question| ask(&node, question));
     assert!(changed.is_empty(), "{}: {changed:#?}\n{}", data.display(), node.log());
+    node
 }
 
 /// Asks a question of `lifecycle.json`: `sql`, or else a range query.

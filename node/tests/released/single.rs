@@ -4,6 +4,8 @@ use testkit::answers::{ask, differences, read};
 use testkit::earlier::unpack;
 use testkit::varve::Varve;
 
+use crate::scaling::Upgrade;
+
 const STORED: &str = "single.tar.zst";
 const EXPECTED: &str = "single.json";
 pub(crate) const FILES: [&str; 2] = [STORED, EXPECTED];
@@ -23,4 +25,7 @@ pub(crate) fn check(version: &str) {
     let client = node.client();
     let changed = differences(&read(version, EXPECTED), |question| ask(&client, question));
     assert!(changed.is_empty(), "from blocks: {changed:#?}\n{}", node.log());
+    let ask = |node: &Varve, question: &str| ask(&node.client(), question);
+    let expected = read(version, EXPECTED);
+    Upgrade { tenant: None, moved: "temperature", expected, ask }.check(vec![node]);
 }
