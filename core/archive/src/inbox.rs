@@ -29,7 +29,7 @@ use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _};
 
 #[cfg(test)]
-pub(crate) use self::name::NAME_BYTES_MAX;
+pub(crate) use self::NAME_BYTES_MAX;
 pub use self::reader::{ShipmentFile, ShipmentReader, ShippedRow};
 pub(crate) use self::series_columns::SeriesColumns;
 pub(crate) use self::writer::ROW_GROUP_BYTES;
@@ -131,9 +131,9 @@ impl Inbox {
     pub fn write(&self, shipment: Shipment) -> Result<ShipmentWriter, ArchiveError> {
         let path = name::path_of(&shipment, random_id());
         let bytes = path.filename().map_or(0, str::len);
-        if bytes > name::NAME_BYTES_MAX {
+        if bytes > NAME_BYTES_MAX {
             // A partition has one key range and one run of slots, and so has each part of a split.
-            let what = format!("its name has {bytes} bytes, the limit is {}", name::NAME_BYTES_MAX);
+            let what = format!("its name has {bytes} bytes, the limit is {NAME_BYTES_MAX}");
             return Err(ArchiveError::Unfit { object: path, what });
         }
         ShipmentWriter::new(self.store.clone(), path, shipment)

@@ -20,6 +20,7 @@ pub use tasks::{Task, Unit};
 
 /// A cluster as one of its nodes sees it; `GET /api/v1/status/cluster`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of a JSON response")]
 pub struct Overview {
     /// The cluster's id.
     pub cluster: String,

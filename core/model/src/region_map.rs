@@ -176,7 +176,7 @@ mod tests {
     fn gaps_and_overlaps_are_rejected() {
         let (lower, upper) = Region::all().split(Cut::Key(Key(5))).unwrap();
         let map = |regions: &[&Region]| {
-            let regions = regions.iter().map(|region| Region::clone(region));
+            let regions = regions.iter().copied().cloned();
             RegionMap::new(1, (0..).map(PartitionId).zip(regions).collect())
         };
         assert_eq!([map(&[]), map(&[&lower]), map(&[&lower, &Region::all()])], [None, None, None]);
