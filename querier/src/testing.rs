@@ -2,6 +2,7 @@
 
 mod counted;
 mod delays;
+mod splits;
 mod tenant_ingesters;
 
 use std::collections::BTreeSet;
@@ -22,8 +23,8 @@ use futures::stream::StreamExt;
 use model::matcher::satisfies;
 use model::shard::position_of;
 use model::{
-    Failure, FailureKind, KeyRange, Labels, Matcher, PartitionId, RegionMap, SeriesRef, TenantId,
-    Tenants, TimeRange, TimestampMs,
+    Cut, Failure, FailureKind, KeyRange, Labels, Matcher, PartitionId, RegionMap, SeriesRef,
+    TenantId, Tenants, TimeRange, TimestampMs,
 };
 use parking_lot::Mutex;
 use promql::annotation::{Annotation, AnnotationSet};
@@ -105,6 +106,8 @@ pub(crate) struct MemoryIngesters {
     pub(crate) streams: Arc<AtomicUsize>,
     /// Fragments for the cache wait while a test holds this.
     pub(crate) gate: tokio::sync::RwLock<()>,
+    /// The split that happens just before the next fragment for the cache arrives.
+    pub(crate) next_split: Mutex<Option<Cut>>,
     /// Unless it is 0, messages are delayed randomly.
     pub(crate) delay_seed: AtomicU64,
     after_rosters: AfterRosters,
@@ -180,6 +183,7 @@ impl MemoryIngesters {
             stored_until_ms: AtomicI64::new(TimestampMs::MIN),
             streams: Arc::default(),
             gate: ().into(),
+            next_split: Mutex::default(),
             delay_seed: AtomicU64::new(0),
             after_rosters: AfterRosters::Tiles,
             complete_since_ms: AtomicI64::new(TimestampMs::MIN),
@@ -354,6 +358,10 @@ impl IngesterReader for MemoryIngesters {
         known: Vec<CachedSteps>,
     ) -> Result<FragmentStream, Failure> {
         drop(self.gate.read().await);
+        let cut = self.next_split.lock().take();
+        if let Some(cut) = cut {
+            self.split(cut);
+        }
         self.answer(&fragment, Some(&known))
     }
 

@@ -32,6 +32,8 @@ pub(super) struct AnswerCollector {
     answers: Vec<SourceAnswer>,
     /// How many sources have not ended.
     open: usize,
+    /// Partitions that have not begun.
+    rosters_left: usize,
     /// How much more may be collected.
     bytes_left: usize,
 }
@@ -59,19 +61,25 @@ impl SourceAnswer {
 impl AnswerCollector {
     /// Collects the answers of so many `partitions`, which may take `bytes_max` together.
     pub(super) const fn new(partitions: usize, bytes_max: usize) -> Self {
-        Self { answers: vec![], open: partitions, bytes_left: bytes_max }
+        Self { answers: vec![], open: partitions, rosters_left: partitions, bytes_left: bytes_max }
     }
 
-    /// Adds `message`, and takes its resume point. `false` when the answers cannot be cached: they are too large, or a
-    /// source does not say what its answer rests on.
+    /// Adds `message`, and takes its resume point. `false` when the answers cannot be cached: they are too large, a
+    /// source does not say what its answer rests on, or a split has added one.
     pub(super) fn add(&mut self, message: &mut FragmentMessage) -> bool {
         let Some(bytes_left) = self.bytes_left.checked_sub(bytes_of(message)) else { return false };
         self.bytes_left = bytes_left;
         match message {
             FragmentMessage::Roster { source, roster, complete, resume_point } => {
                 let Some(resume_point) = resume_point.take() else { return false };
-                // It answers only some fragments, and then before all others.
-                self.open += usize::from(*source == SourceId::Archive);
+                // The archive answers only some fragments, and then before all others.
+                if *source == SourceId::Archive {
+                    self.open += 1;
+                } else {
+                    // With one more, the answers would count as complete while some tiles are missing.
+                    let Some(left) = self.rosters_left.checked_sub(1) else { return false };
+                    self.rosters_left = left;
+                }
                 self.answers.push(SourceAnswer {
                     source: *source,
                     resume_point,

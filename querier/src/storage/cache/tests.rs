@@ -4,6 +4,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use chassis::Context;
 use model::clock::ManualClock;
+use model::{Cut, Key, TenantId};
 use proptest::collection::vec;
 use proptest::prelude::{Just, ProptestConfig, Strategy, prop_assert_eq, prop_oneof, proptest};
 use proptest::test_runner::TestCaseError;
@@ -171,4 +172,25 @@ async fn nothing_is_kept_without_room() {
     (0..25).for_each(|_| fixture.scrape(SERIES));
     assert_eq!(fixture.ask_twice("up", 20).await, None);
     assert_eq!(fixture.ask_twice("up", 20).await, None);
+}
+
+#[tokio::test]
+async fn a_key_split_between_two_queries_or_during_one_changes_no_answer() {
+    let [first, second] = ["up", "http_total"].map(|name| Key::of(&TenantId::anonymous(), name));
+    let cut = Cut::Key(first.max(second));
+    for query in ["up", "http_total", "sum({__name__=~\"up|http_total\"})"] {
+        for (is_cached, is_during) in [(true, false), (true, true), (false, true)] {
+            let fixture = Fixture::with_history();
+            let (expected, _) = fixture.ask(query, 20, if is_cached { "" } else { "1" }).await;
+            if is_during {
+                *fixture.ingesters.next_split.lock() = Some(cut);
+            } else {
+                fixture.ingesters.split(cut);
+            }
+            let (answer, _) = fixture.ask(query, 20, "").await;
+            assert_eq!(answer, expected, "{query} {is_cached} {is_during}");
+            assert_eq!(fixture.ingesters.partitions(&[]).len(), 3);
+            assert_eq!(fixture.ask_twice(query, 20).await.as_deref(), Some("varve; hit"));
+        }
+    }
 }
