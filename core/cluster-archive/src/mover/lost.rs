@@ -1,8 +1,9 @@
 //! Moves whose source cannot be read. The destination has to have the archive already, or the consent to begin a new one.
 
+use archive::gaps::HandedOver;
 use archive::merges::Merges;
 use cluster::ArchiveLocation;
-use model::{Failure, FailureKind};
+use model::{Day, Failure, FailureKind, TimestampMs};
 use tracing::info;
 
 use super::unasked::is_in_memory;
@@ -33,16 +34,25 @@ impl Mover {
                 return (!is_there).then_some(Loss::NodeLeft);
             }
         };
-        let is_emptied =
-            self.ingester.member().has_handed_over && store.ok()?.owner().await.ok()?.is_none();
-        is_emptied.then_some(Loss::Emptied { is_own })
+        let is_empty = store.ok()?.owner().await.ok()?.is_none();
+        (is_empty && self.handed_over().await.merge > 0).then_some(Loss::Emptied { is_own })
+    }
+
+    /// What the partitions know of the archive. A node without receipts asks the others, because it may have no replica.
+    async fn handed_over(&self) -> HandedOver {
+        let own = self.ingester.writer.handed_over();
+        if own.merge > 0 {
+            return own;
+        }
+        let overview = self.ingester.meta.overview().await;
+        with_left(own, overview.partitions.iter().filter_map(|it| it.left_ms).max())
     }
 
     /// Uses the destination as it is.
     pub(super) async fn replace(&self, loss: Loss, to: &Destination) -> Result<(), Failure> {
         let is_duty =
             loss == Loss::Emptied { is_own: true } || self.ingester.meta.ensure_leads().await?;
-        let known = self.ingester.writer.handed_over();
+        let known = self.handed_over().await;
         // An empty destination stays unclaimed, so that `varve archive accept-loss` recognizes it.
         if to.store.owner().await?.is_none() {
             if !is_duty {
@@ -75,6 +85,12 @@ impl Mover {
     }
 }
 
+/// Adds that the days up to `left_ms` have left some partition, which takes at least one merge.
+fn with_left(own: HandedOver, left_ms: Option<TimestampMs>) -> HandedOver {
+    let Some(left_ms) = left_ms else { return own };
+    HandedOver { merge: 1, left: Day::of(left_ms), ..own }
+}
+
 impl Loss {
     fn failure(self, to: &Destination) -> Failure {
         let cause = match self {
@@ -88,5 +104,27 @@ impl Loss {
             to.store
         );
         Failure::new(FailureKind::Unavailable, "err-varve-archive-move", text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use archive::hand_over::FinishedMerge;
+
+    use super::*;
+
+    #[test]
+    fn a_node_without_replicas_misses_the_days_that_have_left_other_nodes() {
+        let known = |left_ms| {
+            let (reach_ms, late_merges) = (TimestampMs::MIN, BTreeMap::new());
+            with_left(HandedOver { merge: 0, left: Day::NONE, reach_ms, late_merges }, left_ms)
+        };
+        assert!(!known(None).is_ahead_of(None));
+        for (archived, is_incomplete) in [(Day(6), true), (Day(7), false)] {
+            let last = FinishedMerge { number: 3, archived, ..FinishedMerge::default() };
+            assert_eq!(known(Some(Day(7).end_ms())).is_ahead_of(Some(&last)), is_incomplete);
+        }
     }
 }
