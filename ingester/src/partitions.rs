@@ -3,6 +3,7 @@
 pub(crate) mod append;
 pub(crate) mod busy;
 pub(crate) mod permits;
+pub(crate) mod recent;
 pub(crate) mod retention;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use busy::BusyMeter;
 use consensus::Group;
 use head::{Extent, Head};
 use model::{Day, PartitionId, TimestampMs};
+use recent::RecentSamples;
 use serde::Serialize;
 
 /// One of them.
@@ -31,7 +33,13 @@ pub(crate) struct LocalPartition {
 
 /// All of them, in order of id. Clones are the same; replicas come and go while requests run.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct LocalPartitions(Arc<ArcSwap<BTreeMap<PartitionId, LocalPartition>>>);
+pub(crate) struct LocalPartitions(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    replicas: ArcSwap<BTreeMap<PartitionId, LocalPartition>>,
+    recent: RecentSamples,
+}
 
 /// How far a partition has handed its samples over to the archive.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -46,7 +54,7 @@ pub(crate) struct ArchiveProgress {
 
 /// Looks at them for as long as somebody else keeps them.
 #[derive(Debug, Clone)]
-pub(crate) struct LocalPartitionsView(Weak<ArcSwap<BTreeMap<PartitionId, LocalPartition>>>);
+pub(crate) struct LocalPartitionsView(Weak<Shared>);
 
 impl LocalPartition {
     /// Whether it is a copy of another partition, which has all of it as well.
@@ -73,34 +81,45 @@ impl LocalPartitionsView {
         self.0.upgrade().map(|partitions| LocalPartitions(partitions).all()).unwrap_or_default()
     }
 
-    /// The time range of all their samples.
+    /// As [`LocalPartitions::recent`].
+    pub(crate) fn recent(&self) -> RecentSamples {
+        self.0.upgrade().map(|shared| shared.recent.clone()).unwrap_or_default()
+    }
+
+    /// The time range of all their samples, up to the newest that is known of any node.
     pub(crate) fn extent(&self) -> Extent {
-        let Some(partitions) = self.0.upgrade() else { return Extent::NONE };
-        let partitions = partitions.load();
+        let Some(shared) = self.0.upgrade() else { return Extent::NONE };
+        let partitions = shared.replicas.load();
         let extents = partitions.values().map(|local| local.group.machine().extent());
-        extents.fold(Extent::NONE, Extent::join)
+        extents.fold(Extent { newest_ms: shared.recent.newest_ms(), ..Extent::NONE }, Extent::join)
     }
 }
 
 impl LocalPartitions {
     /// One partition, if it is here.
     pub(crate) fn get(&self, id: PartitionId) -> Option<LocalPartition> {
-        self.0.load().get(&id).cloned()
+        self.0.replicas.load().get(&id).cloned()
     }
 
     /// Those that are here at this moment.
     pub(crate) fn all(&self) -> Vec<LocalPartition> {
-        self.0.load().values().cloned().collect()
+        self.0.replicas.load().values().cloned().collect()
     }
 
     /// Those that this node leads, without the copies that a split is still filling.
     pub(crate) fn led(&self) -> Vec<LocalPartition> {
         self.0
+            .replicas
             .load()
             .values()
             .filter(|local| local.group.leads() && !local.is_copy())
             .cloned()
             .collect()
+    }
+
+    /// When the cluster has received its newest samples, here or on other nodes.
+    pub(crate) fn recent(&self) -> &RecentSamples {
+        &self.0.recent
     }
 
     /// A view that does not keep them running.
@@ -119,7 +138,7 @@ impl LocalPartitions {
     }
 
     fn change<T>(&self, change: impl Fn(&mut BTreeMap<PartitionId, LocalPartition>) -> T) {
-        self.0.rcu(|partitions| {
+        self.0.replicas.rcu(|partitions| {
             let mut partitions = BTreeMap::clone(partitions);
             change(&mut partitions);
             partitions

@@ -99,6 +99,16 @@ impl NodeStatus {
         self.sources.lock().iter().for_each(|source| source.hear_retention(node, retention));
     }
 
+    /// See [`crate::partitions::recent`].
+    pub(crate) fn recent_samples_ms(&self) -> Vec<i64> {
+        self.partitions.recent().times_ms()
+    }
+
+    /// Notes the [`Self::recent_samples_ms`] of another node.
+    pub(crate) fn hear_recent_samples(&self, times_ms: &[i64]) {
+        self.partitions.recent().note(times_ms, self.meta.clock.now_ms());
+    }
+
     /// What this node reports, without its health, which depends on who asks.
     pub(crate) fn report(&self, is_brief: bool, of_sources: ReportAnswer) -> ReportAnswer {
         ReportAnswer {

@@ -23,6 +23,7 @@ mod page;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use model::{TimeRange, TimestampMs};
 
@@ -48,11 +49,14 @@ pub(crate) struct EvictedPages {
     newest_ms: TimestampMs,
     /// Whether the index lists some that are not evicted any more.
     is_index_stale: bool,
+    /// See [`Head::set_present`].
+    present_ms: AtomicI64,
 }
 
 impl Default for EvictedPages {
     fn default() -> Self {
-        Self { pages: Vec::new(), series: 0, newest_ms: TimestampMs::MIN, is_index_stale: false }
+        let (newest_ms, present_ms) = (TimestampMs::MIN, AtomicI64::new(TimestampMs::MIN));
+        Self { pages: Vec::new(), series: 0, newest_ms, is_index_stale: false, present_ms }
     }
 }
 
@@ -114,6 +118,12 @@ impl EvictedPages {
 }
 
 impl Head {
+    /// Sets the newest sample of other partitions. While it is newer than this partition's, series are idle by that time. It
+    /// decides only what this replica evicts, and is not stored.
+    pub fn set_present(&self, newest_ms: TimestampMs) {
+        self.read().evicted.present_ms.store(newest_ms, Ordering::Relaxed);
+    }
+
     /// The pages that could be evicted if they were sealed ([`crate::command::encode_seal_pages`]), ascending: their newest
     /// sample is `idle_ms` older than the partition's.
     #[must_use]
@@ -207,7 +217,8 @@ impl State {
 
     /// Whether a page gets no new series, and all of its samples are `idle_ms` older than the partition's newest.
     fn is_idle(&self, number: u32, page: &Page, idle_ms: i64) -> bool {
-        let before_ms = self.counters.newest_ms.saturating_sub(idle_ms);
+        let present_ms = self.evicted.present_ms.load(Ordering::Relaxed);
+        let before_ms = self.counters.newest_ms.max(present_ms).saturating_sub(idle_ms);
         refs_of(number).end <= self.counters.next_ref
             && !self.reuse.is_filling(number)
             && page.open_chunks().iter().all(|open| open.last_ms() < before_ms)

@@ -253,7 +253,7 @@ impl HandOver {
         });
     }
 
-    /// Up to where partitions could close by what this node has.
+    /// Up to where partitions could close by the samples that this node knows of.
     fn newest_closed(&self, archiver: &Archiver) -> TimestampMs {
         let (partitions, now_ms) =
             (archiver.node.partitions.all(), archiver.node.context.clock.now_ms());
@@ -262,7 +262,8 @@ impl HandOver {
             // Backfilled, so it was not dated by this clock.
             newest_ms if newest_ms < now_ms.saturating_sub(GAP_MS_MAX) => Some(newest_ms),
             newest_ms => {
-                let mut held = Held { newest_ms: Some(newest_ms), ..Held::of(&partitions) };
+                let held = Held::with_recent(&archiver.node.partitions);
+                let mut held = Held { newest_ms: Some(newest_ms), ..held };
                 // Shows a gap even if the samples before it have left, or are in open chunks.
                 for local in &partitions {
                     held.note(local.group.machine().closed().days.last().before_ms);

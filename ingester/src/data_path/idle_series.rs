@@ -55,13 +55,23 @@ impl IdleSeries {
 
     /// Seals the idle pages of the partitions that this node leads.
     async fn seal(&self) -> Result<(), NotRaised> {
-        for local in self.partitions.all().iter().filter(|local| local.group.leads()) {
+        let now_ms = self.status.meta.clock.now_ms();
+        let present_ms = self.partitions.recent().newest_ms().min(now_ms);
+        let idle_before_ms = present_ms.saturating_sub(millis(self.timeout));
+        for local in &self.partitions.all() {
+            let head = local.group.machine();
+            // Followers need it too: each replica evicts for itself.
+            if present_ms > i64::MIN {
+                head.set_present(present_ms);
+            }
             // Measured from a sample in the future, all series would be idle.
-            if is_ahead(local.group.machine(), self.status.meta.clock.now_ms()) {
+            if !local.group.leads() || is_ahead(head, now_ms) {
                 continue;
             }
-            let pages = local.group.machine().idle_pages(millis(self.timeout));
-            if pages.len() < PAGES_MIN {
+            let pages = head.idle_pages(millis(self.timeout));
+            // Retention seals nothing in a partition without newer samples.
+            let is_quiet = head.extent().newest_ms < idle_before_ms;
+            if pages.is_empty() || (pages.len() < PAGES_MIN && !is_quiet) {
                 continue;
             }
             self.status.begin_level(level::EVICTION).await?;

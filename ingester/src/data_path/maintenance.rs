@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::Ticker;
+use cluster::RoutingTableWatch;
 use cluster_archive::ArchiveUse;
 use consensus::GroupError;
 use head::command::encode_retention;
@@ -62,9 +63,8 @@ pub(crate) fn start(node: &LocalNode) -> Arc<RetentionAgreement> {
     tasks.spawn_until_stopping("checkpoint", checkpoints.run(ticker));
     tasks.spawn_until_stopping("sweep", cleanup::run(partitions.clone(), ticker));
     let (current, clock) = (node.retention.clone(), Arc::clone(&node.context.clock));
-    let agreement = Arc::clone(&opened);
-    let retention =
-        Retention { partitions, current, agreement, clock, archive, led: Mutex::default() };
+    let (agreement, routes, led) = (Arc::clone(&opened), node.routes.clone(), Mutex::default());
+    let retention = Retention { partitions, routes, current, agreement, clock, archive, led };
     tasks.spawn_until_stopping("retention", retention.run(ticker));
     opened
 }
@@ -86,6 +86,7 @@ struct Due {
 
 struct Retention {
     partitions: LocalPartitions,
+    routes: RoutingTableWatch,
     current: CurrentRetention,
     agreement: Arc<RetentionAgreement>,
     clock: Arc<dyn Clock>,
@@ -168,7 +169,11 @@ impl Retention {
             if std::mem::replace(&mut was_holding, self.archive.is_holding()) && !was_holding {
                 (last, told) = (None, BTreeMap::new());
             }
-            let cut = self.cut().filter(|_| self.current.nodes().is_agreed);
+            let held = Held::with_recent(&self.partitions);
+            if self.has_key_ranges() {
+                self.partitions.recent().note(&held.times_ms(), self.clock.now_ms());
+            }
+            let cut = self.cut(held).filter(|_| self.current.nodes().is_agreed);
             let has_moved = cut != last;
             last = cut;
             let Some(cut_ms) = cut.filter(|_| has_moved || Instant::now() >= due) else {
@@ -192,6 +197,11 @@ impl Retention {
         }
     }
 
+    /// Whether some partitions may be quiet while others are busy.
+    fn has_key_ranges(&self) -> bool {
+        self.routes.current().regions.has_key_ranges()
+    }
+
     /// The limits of all partitions together. Beside an archive, only time counts.
     fn limits(&self) -> RetentionLimits {
         let limits = self.current.longest();
@@ -199,8 +209,7 @@ impl Retention {
     }
 
     /// What may go by the newest sample, judged by all heads together. Partitions are notified whenever this moves.
-    fn cut(&self) -> Option<i64> {
-        let mut held = Held::of(&self.partitions.all());
+    fn cut(&self, mut held: Held) -> Option<i64> {
         let latest_ms = self.clock.now_ms().saturating_add(FUTURE_MS_MAX);
         held.newest_ms = held.newest_ms.map(|newest_ms| newest_ms.min(latest_ms));
         retention::cut(&held, self.limits())
@@ -211,7 +220,7 @@ impl Retention {
         if self.archive.exists() && !self.current.is_final() {
             return i64::MIN;
         }
-        let (mut held, limits) = (Held::of(&self.partitions.all()), self.limits());
+        let (mut held, limits) = (Held::with_recent(&self.partitions), self.limits());
         held.newest_ms = held.confirmed_ms(self.clock.now_ms(), limits.gap_ms());
         // While archiving is paused, only the size limit applies.
         let age_ms = if self.archive.is_holding() { 0 } else { limits.age_ms };
@@ -267,7 +276,8 @@ impl Retention {
         }
         // This only seals. A gap before the newest samples does not show while the older ones are in open chunks.
         drop_before(i64::MIN).await?;
-        if self.led.lock().insert(local.id) {
+        // With key ranges no node is of an older version, and an old cut only shows that the partition was empty since.
+        if self.led.lock().insert(local.id) && !self.has_key_ranges() {
             self.adopt_retention(local);
         }
         let before_ms = self.confirmed_cut();

@@ -130,11 +130,13 @@ impl RetentionAgreement {
             stored,
             problem,
         };
+        // Other nodes may have all samples.
+        let may_be_quiet = partitions.is_empty() || node.routes.current().regions.has_key_ranges();
         let published = ClusterRetention {
             current: record.current,
             pending: None,
             honors_config_file: record.honors_config_file,
-            has_earlier_samples: held.newest_ms.is_some(),
+            has_earlier_samples: held.newest_ms.is_some() || (may_be_quiet && stored.is_some()),
         };
         let agreement = Self {
             current: node.retention.clone(),

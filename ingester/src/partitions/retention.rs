@@ -19,8 +19,9 @@ use model::time::format_duration;
 use model::{Tier, TimestampMs};
 use serde::{Deserialize, Serialize};
 
-use crate::partitions::LocalPartition;
 use crate::partitions::append::FUTURE_MS_MAX;
+use crate::partitions::recent::RecentSamples;
+use crate::partitions::{LocalPartition, LocalPartitions};
 
 pub use current::RawRetention;
 pub(crate) use current::{CurrentRetention, NodesRetention};
@@ -159,6 +160,24 @@ impl Held {
             held.add((stats.samples > 0).then_some(stats.newest_ms), head.window_bytes());
         }
         held
+    }
+
+    /// What the node holds, with the times of the newest samples of other nodes.
+    pub(crate) fn with_recent(partitions: &LocalPartitions) -> Self {
+        let mut held = Self::of(&partitions.all());
+        held.add_recent(partitions.recent());
+        held
+    }
+
+    pub(super) fn add_recent(&mut self, recent: &RecentSamples) {
+        for t in recent.times_ms() {
+            self.add(Some(t), []);
+        }
+    }
+
+    /// The start of each window, and the newest timestamp.
+    pub(crate) fn times_ms(&self) -> Vec<TimestampMs> {
+        self.windows.keys().map(|hour| i64::from(*hour) * HOUR_MS).chain(self.newest_ms).collect()
     }
 
     /// Adds what one head holds.

@@ -9,6 +9,8 @@ use proptest::prelude::{ProptestConfig, any, prop, prop_assert, prop_assert_eq, 
 
 use super::blocks::{scrapes, stored_bytes, write_sealed};
 use super::*;
+use crate::IDLE_MS_MIN;
+use crate::command::encode_seal_pages;
 use crate::select::metadata;
 use crate::split::{Split, SplitEnd};
 
@@ -204,4 +206,20 @@ fn commands_with_a_key_range_are_a_disk_contract() {
     assert_eq!(rig.head.ownership().split.map(|current| current.split), Some(split));
     rig.apply(end);
     assert_eq!(rig.head.region(), Some(region));
+}
+
+#[test]
+fn a_quiet_partition_evicts_its_series_by_the_samples_of_others() {
+    let mut rig = TestHead::new();
+    rig.write(&samples("up", 0..300));
+    rig.checkpoint();
+    describe(&mut rig, "up");
+    rig.checkpoint();
+    assert!(rig.head.idle_pages(IDLE_MS_MIN).is_empty());
+    rig.head.set_present(BASE_MS + IDLE_MS_MIN + 1);
+    let (pages, before) = (rig.head.idle_pages(IDLE_MS_MIN), rig.read(&[], TimeRange::ALL));
+    rig.apply(encode_seal_pages(&pages));
+    rig.checkpoint();
+    assert_eq!(rig.head.active_series(), 300 - 256);
+    assert_eq!(rig.read(&[], TimeRange::ALL), before);
 }

@@ -207,6 +207,7 @@ impl Meta for MembershipService {
             load,
             median_key_of,
             tenant_counts,
+            recent_samples_ms,
         } = request.into_inner();
         let membership = self.membership_in(&cluster)?;
         let (status, node) = (&membership.status, caller.as_ref().map(|it| it.node));
@@ -214,6 +215,7 @@ impl Meta for MembershipService {
         let node = node.filter(|_| !health.has_forgotten_caller);
         if let Some(node) = node {
             status.hear_retention(node, &retention);
+            status.hear_recent_samples(&recent_samples_ms);
         }
         let (shared_version, shared) = match node.zip(digest) {
             Some((node, digest)) => status.share_reports(node, digest, known_version).await,
@@ -238,6 +240,7 @@ impl Meta for MembershipService {
             shared_version,
             shared,
             tenant_totals,
+            recent_samples_ms: status.recent_samples_ms(),
             making_room: if shared_version == 0 { Vec::new() } else { status.making_room() },
             median_key: median_key_of.and_then(|id| status.own_median_key(PartitionId(id))),
             ..status.report(is_brief, status.report_of_sources())

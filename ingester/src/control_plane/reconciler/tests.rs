@@ -8,6 +8,7 @@ mod ha_pairs;
 mod hand_over;
 mod lonely;
 mod moves;
+mod quiet;
 mod reads;
 mod records;
 mod ref_reuse;

@@ -119,6 +119,7 @@ pub(crate) async fn ask_each(
         let answer = ask_at(transport.channel(node).ok()?, request.clone()).await?;
         // Another node may have taken its address.
         let is_it = answer.health.as_ref().is_none_or(|health| health.node == node);
+        status.hear_recent_samples(&answer.recent_samples_ms);
         is_it.then_some((node, answer))
     });
     join_all(answers).await.into_iter().flatten().collect()

@@ -110,6 +110,7 @@ impl OverviewWatch {
             load: status.load_to_send(),
             known_version: self.shared.as_ref().map_or(0, |shared| shared.version),
             tenant_counts: counts.clone(),
+            recent_samples_ms: status.recent_samples_ms(),
             ..health.request(&meta.transport)
         };
         let channel = meta.transport.channel(leader).ok()?;
@@ -121,6 +122,7 @@ impl OverviewWatch {
         status.note_totals(&counts, &answer.tenant_totals);
         // A node that has missed a change of the retention would otherwise not hear of it until its next round.
         status.hear_retention(leader, &answer.retention);
+        status.hear_recent_samples(&answer.recent_samples_ms);
         let known = self.shared.take().filter(|shared| shared.version == version);
         let shared = known.unwrap_or_else(|| {
             let reports = answer.shared.into_iter().filter_map(|it| Some((it.node, it.report?)));
