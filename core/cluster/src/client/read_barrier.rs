@@ -26,7 +26,8 @@ use super::cluster_client::everything;
 use super::node::{IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope};
 use super::read_proof::{ProofSlot, ReadProof, UnconfirmedLeader, VoteTally};
 use super::reads::Consistency;
-use super::router::{PartitionRouter, Routed};
+use super::router::outages::Outages;
+use super::router::{PartitionRouter, Routed, no_leader};
 use crate::topology::Topology;
 
 /// How long the voters that are asked first may take before all others are asked.
@@ -41,6 +42,8 @@ const AVOID_FOR: Duration = Duration::from_secs(5);
 pub(super) struct ReadBarrier {
     /// Since when, by node.
     avoided: Mutex<BTreeMap<u64, Instant>>,
+    /// Apart from those of frames: a partition that serves reads may still be unable to commit.
+    outages: Outages,
 }
 
 /// The result of one call.
@@ -62,11 +65,49 @@ impl<T> NodeAnswer<T> {
 
 impl ReadBarrier {
     /// Makes `call` for all partitions of `scope`. Unless the read may be partial, there are no answers if any partition
-    /// is lacking.
+    /// is lacking. One that is known to be [lost](super::router::outages) is lacking at once.
     ///
     /// # Errors
     /// As [`PartitionRouter::call`].
     pub(super) async fn read<T, F>(
+        &self,
+        router: &PartitionRouter,
+        mut scope: ReadScope,
+        may_be_partial: bool,
+        call: &(impl Fn(Arc<dyn IngesterNode>, ReadScope) -> F + Sync),
+    ) -> Result<Routed<NodeAnswer<T>>, NodeError>
+    where
+        T: Send,
+        F: Future<Output = Result<T, NodeError>> + Send,
+    {
+        let (mut deliveries, mut lost) = (Vec::new(), Vec::new());
+        // A stale read needs no quorum.
+        if scope.consistency != Consistency::Stale {
+            let topology = router.topology();
+            for id in &scope.partitions {
+                match self.outages.admit(*id, &topology) {
+                    Some(delivery) => deliveries.push(delivery),
+                    None => lost.push(*id),
+                }
+            }
+        }
+        if !lost.is_empty() && !may_be_partial {
+            return Err(NodeError::Final(no_leader(&lost)));
+        }
+        scope.partitions.retain(|id| !lost.contains(id));
+        let mut routed = self.read_and_confirm(router, scope, may_be_partial, call).await?;
+        for delivery in &deliveries {
+            if routed.lacking.contains(&delivery.partition) {
+                self.outages.note_failed(delivery);
+            } else {
+                self.outages.note_served(delivery.partition);
+            }
+        }
+        routed.lacking.append(&mut lost);
+        Ok(routed)
+    }
+
+    async fn read_and_confirm<T, F>(
         &self,
         router: &PartitionRouter,
         scope: ReadScope,

@@ -9,7 +9,7 @@
 //! ```
 
 mod append;
-mod outages;
+pub(super) mod outages;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

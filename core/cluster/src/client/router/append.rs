@@ -103,7 +103,7 @@ impl PartitionRouter {
             match &outcome {
                 Ok(_) => {
                     self.budget.earn();
-                    self.outages.note_stored(partition);
+                    self.outages.note_served(partition);
                 }
                 Err(NodeError::Lost(_)) if !may_retry => {
                     self.outages.note_failed(&Delivery::new(partition, topology, started));
@@ -142,7 +142,7 @@ impl PartitionRouter {
             self.outages.note_failed(&delivery);
             return Err(NodeError::Final(routed.failure()));
         };
-        self.outages.note_stored(to.partition);
+        self.outages.note_served(to.partition);
         Ok(ack)
     }
 }

@@ -1,14 +1,14 @@
-//! The partitions for which frames do not wait, because one has already waited in vain.
+//! The partitions for which calls do not wait, because one has already waited in vain.
 //!
 //! ```text
-//!           a frame finds no leader for seconds, and no other is stored meanwhile
-//!  served ────────────────────────────────────────────────────────────────────► lost: one frame at a time
+//!           a call finds no leader for seconds, and no other is served meanwhile
+//!  served ────────────────────────────────────────────────────────────────────► lost: one call at a time
 //!     ▲                                                                           │   probes, the others fail
-//!     └───────── a frame is stored, a leader is elected, or nobody probes ────────┘
+//!     └───────── a call is served, a leader is elected, or nobody probes ─────────┘
 //! ```
 //!
-//! A waiting frame holds the memory of its whole request, so retries for one lost partition would otherwise use up the memory
-//! for all others. A frame that is refused here is not sent.
+//! A waiting frame holds the memory of its whole request, and a waiting read holds a query slot. Calls for one lost partition
+//! would otherwise use these up for all others. A call that is refused here is not made.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -20,35 +20,35 @@ use tokio::time::Instant;
 
 use crate::topology::Topology;
 
-/// How long a frame must have waited in vain. Longer than a failover, and a little shorter than the search for a leader.
+/// How long a call must have waited in vain. Longer than a failover, and a little shorter than the search for a leader.
 const WAITED_MIN: Duration = Duration::from_secs(4);
 /// How long an outage is remembered after the last failure, unless a probe is under way.
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
 
-/// What the last frames say about each partition.
+/// What the last calls say about each partition.
 #[derive(Debug, Default)]
-pub(super) struct Outages(Mutex<BTreeMap<PartitionId, Evidence>>);
+pub(in crate::client) struct Outages(Mutex<BTreeMap<PartitionId, Evidence>>);
 
 #[derive(Debug)]
 enum Evidence {
-    /// When the last frame was stored.
+    /// When the last call was served.
     Served(Instant),
     Lost(Outage),
 }
 
 #[derive(Debug)]
 struct Outage {
-    /// The term that was known when the failed frame set out.
+    /// The term that was known when the failed call set out.
     term: u64,
     failed_at: Instant,
-    /// Dropped with its frame, so that a canceled request makes way for the next probe.
+    /// Dropped with its call, so that a canceled request makes way for the next probe.
     probe: Weak<()>,
 }
 
-/// A frame on its way to a partition.
+/// A call on its way to a partition.
 #[derive(Debug)]
-pub(super) struct Delivery {
-    partition: PartitionId,
+pub(in crate::client) struct Delivery {
+    pub(in crate::client) partition: PartitionId,
     term: u64,
     started: Instant,
     probe: Option<Arc<()>>,
@@ -79,8 +79,12 @@ impl Outages {
         matches!(self.0.lock().get(&id), Some(Evidence::Lost(it)) if it.lasts(id, topology))
     }
 
-    /// Lets a frame set out, unless its partition is lost and another frame is probing it.
-    pub(super) fn admit(&self, partition: PartitionId, topology: &Topology) -> Option<Delivery> {
+    /// Lets a call set out, unless its partition is lost and another call is probing it.
+    pub(in crate::client) fn admit(
+        &self,
+        partition: PartitionId,
+        topology: &Topology,
+    ) -> Option<Delivery> {
         let mut delivery = Delivery::new(partition, topology, Instant::now());
         if let Some(Evidence::Lost(outage)) = self.0.lock().get_mut(&partition)
             && outage.lasts(partition, topology)
@@ -95,13 +99,13 @@ impl Outages {
         Some(delivery)
     }
 
-    /// Notes that `partition` has stored a frame.
-    pub(super) fn note_stored(&self, partition: PartitionId) {
+    /// Notes that `partition` has served a call.
+    pub(in crate::client) fn note_served(&self, partition: PartitionId) {
         self.0.lock().insert(partition, Evidence::Served(Instant::now()));
     }
 
-    /// Notes that no leader has answered for a frame, or none could commit it.
-    pub(super) fn note_failed(&self, delivery: &Delivery) {
+    /// Notes that no leader has answered a call, or none had a quorum for it.
+    pub(in crate::client) fn note_failed(&self, delivery: &Delivery) {
         if delivery.probe.is_none() && delivery.started.elapsed() < WAITED_MIN {
             return;
         }
@@ -125,17 +129,17 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_long_wait_during_which_nothing_is_stored_is_evidence() {
+    async fn only_a_long_wait_during_which_nothing_is_served_is_evidence() {
         let (id, topology) = (PartitionId(0), Topology::default());
-        for (waited, is_other_stored, expected) in
+        for (waited, is_other_served, expected) in
             [(WAITED_MIN / 2, false, false), (WAITED_MIN, true, false), (WAITED_MIN, false, true)]
         {
             let outages = Outages::default();
-            outages.note_stored(id);
+            outages.note_served(id);
             let delivery = outages.admit(id, &topology).unwrap();
             tokio::time::advance(waited).await;
-            if is_other_stored {
-                outages.note_stored(id);
+            if is_other_served {
+                outages.note_served(id);
             }
             outages.note_failed(&delivery);
             assert_eq!(outages.is_lost(id, &topology), expected);

@@ -1,10 +1,11 @@
-//! Frames for a partition without a quorum fail at once, and only while it has none. The clock is paused.
+//! Frames and reads for a partition without a quorum fail at once, and only while it has none. The clock is paused.
 
 use futures::FutureExt;
 use futures::future::{join, join_all};
 use tokio::time::advance;
 
 use super::*;
+use crate::client::cluster_client::everything;
 
 type Outcome = Result<(), (FailureKind, &'static str)>;
 
@@ -29,6 +30,7 @@ impl Site {
         let partitions = (0..PARTITIONS).map(place).collect();
         let topology = TopologyWatch::new(Topology { partitions, ..Topology::default() });
         let node = Arc::new(MemoryNode::default());
+        node.partitions.lock().extend((0..PARTITIONS).map(|id| (PartitionId(id), partition(id))));
         let local: Arc<dyn IngesterNode> = Arc::<MemoryNode>::clone(&node);
         let dialer = dialer(&Context::system());
         let client = ClusterClient::new(routes(), topology.clone(), Some((1, local)), dialer);
@@ -53,6 +55,12 @@ impl Site {
         let frame = |at: &usize| (routes.destination(&routes.partitions[*at]), Bytes::new());
         let outcomes = self.client.append_all(partitions.iter().map(frame).collect()).await;
         outcomes.into_iter().map(|it| it.map(drop).map_err(|it| (it.kind, it.id))).collect()
+    }
+
+    async fn read(&self, options: ReadOptions) -> Outcome {
+        let reader = self.client.reading(options).unwrap();
+        let names = reader.label_names(everything(&TenantId::anonymous())).await;
+        names.map(drop).map_err(|it| (it.kind, it.id))
     }
 }
 
@@ -114,4 +122,33 @@ async fn a_canceled_probe_makes_way_for_the_next() {
     assert_eq!(site.append(&[1]).now_or_never(), None);
     site.set_mood(Mood::Good);
     assert_eq!(site.append(&[1]).await, [Ok(())]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_read_waits_for_a_lost_partition_and_the_others_go_without_it() {
+    let site = Site::new();
+    site.set_mood(Mood::Good);
+    let set_nodes = |nodes: &[u64]| {
+        site.topology.update(|topology| {
+            let place = &mut topology.partitions[1];
+            (place.leader, place.nodes) = (None, nodes.to_vec());
+        });
+    };
+    set_nodes(&[]);
+    let strong = || site.read(ReadOptions::default());
+    assert_eq!(strong().await, FAILED);
+    let mut probe = Box::pin(strong());
+    assert_eq!(probe.as_mut().now_or_never(), None);
+    assert_eq!(strong().now_or_never(), Some(FAILED));
+
+    let omissions = Arc::new(Omissions::default());
+    let partial = ReadOptions { omissions: Some(Arc::clone(&omissions)), ..ReadOptions::default() };
+    assert_eq!(site.read(partial).now_or_never(), Some(Ok(())));
+    assert!(omissions.warning().unwrap().contains("series of partition 1 are missing"));
+
+    set_nodes(&[1]);
+    let stale = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
+    assert_eq!(site.read(stale).await, Ok(()));
+    assert_eq!(probe.await, Ok(()));
+    assert_eq!(join(strong(), strong()).await, (Ok(()), Ok(())));
 }
