@@ -25,7 +25,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A shorter time without a lease or without a check, such as an election, is no outage.
 pub(crate) const INTERRUPTION_MS_MIN: i64 = 8_000;
 
-/// The problems that are outages. Every process has them, whichever partition they concern.
+/// The problems that are outages. Every process has them, with the partitions that they concern.
 const CAUSES: [ProblemKind; 3] =
     [ProblemKind::WritesRefused, ProblemKind::QuorumLost, ProblemKind::RestoreInProgress];
 

@@ -27,7 +27,7 @@ pub use scalar_operand::ScalarOperand;
 pub use stored::{SeriesPage, StoredPart};
 pub use window::{SampleTime, Window};
 
-/// One fragment; every partition of the tenant runs it over its own series.
+/// One fragment; every partition that can have its series runs it over its own.
 #[derive(Debug, Clone)]
 pub struct Fragment {
     /// Whose series.

@@ -26,7 +26,7 @@ pub trait SqlSource: Debug + Send + Sync {
     /// The usage report of each tenant.
     async fn usage(&self, now_ms: TimestampMs) -> Result<Vec<UsageRow>, Failure>;
 
-    /// From when on the ingesters have all samples; `None` if nothing is archived.
+    /// From when on the ingesters have all samples of the matching series; `None` if nothing is archived.
     async fn recent_since_ms(&self, matchers: Vec<Matcher>)
     -> Result<Option<TimestampMs>, Failure>;
 

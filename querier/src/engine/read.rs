@@ -43,7 +43,7 @@ const FIRST_PAGE_SERIES: usize = 16;
 /// By how much the number of series may grow from one page to the next.
 const PAGE_GROWTH: usize = 4;
 
-/// Runs of a page. Each is a query of all partitions.
+/// Runs of a page. Each is a query of its own.
 const PAGE_RUNS_MAX: usize = 8;
 
 /// A selection that is read page by page.

@@ -6,7 +6,7 @@
 //! by plain calls.
 //!
 //! A single node is a cluster of one. There is no leader to look for and nobody else to ask, so its client
-//! makes one plain call, and whatever that says is the answer.
+//! makes one plain call, and whatever that says is the answer, unless a split has changed the routes meanwhile.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
