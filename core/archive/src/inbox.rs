@@ -28,8 +28,6 @@ use model::{Day, Labels, SeriesRef, TenantId};
 use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _};
 
-#[cfg(test)]
-pub(crate) use self::NAME_BYTES_MAX;
 pub use self::reader::{ShipmentFile, ShipmentReader, ShippedRow};
 pub(crate) use self::series_columns::SeriesColumns;
 pub(crate) use self::writer::ROW_GROUP_BYTES;
@@ -38,6 +36,7 @@ use crate::error::ArchiveError;
 use crate::hand_over::Shipment;
 use crate::random_id::random_id;
 use crate::store::ArchiveStore;
+pub(crate) use name::NAME_BYTES_MAX;
 
 /// Where damaged objects are kept, for people to look at. What is moved back from there counts again.
 const ASIDE: &str = "damaged";
