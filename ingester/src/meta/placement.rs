@@ -63,6 +63,8 @@ pub(crate) struct Presence {
     pub(crate) small: BTreeSet<PartitionId>,
     /// Each partition's share of the cluster's load. Without any, all weigh the same.
     pub(crate) loads: Loads,
+    /// Whether the load of a partition is unknown. Then nothing is balanced, since the next report would undo it.
+    pub(crate) lacks_reports: bool,
 }
 
 /// Nodes that can take replicas, and how many each has.
@@ -139,7 +141,7 @@ pub(crate) fn plan(table: &Table, presence: &Presence) -> Vec<(PartitionId, Vec<
     if may_balance && nodes.serving.keys().all(|node| presence.answering.contains(node)) {
         nodes.even_out(&mut wanted, copies);
     }
-    nodes.choose_leaders(&mut wanted);
+    nodes.choose_leaders(table, &mut wanted);
     let mut plan = Vec::new();
     for (partition, mut home) in wanted {
         nodes.arrange(&mut home);

@@ -7,10 +7,10 @@ use tracing::warn;
 
 use crate::control_plane::host::Host;
 use crate::control_plane::split::start::start;
-use crate::meta::placement::Presence;
-use crate::meta::placement::load::Usage;
+use crate::meta::placement::load::{Loads, Usage};
 use crate::meta::placement::splitting::{SplitDecision, SplitPolicy};
 use crate::meta::placement::survey::Survey;
+use crate::meta::placement::{Presence, update_loads};
 use crate::meta::table::Table;
 use crate::meta::{MetaCommand, MetaReply};
 
@@ -24,6 +24,8 @@ const WEIGHED_SERIES_MIN: u64 = 10_000;
 pub(super) struct Splitter {
     /// With the term to which it belongs.
     policy: Option<(u64, SplitPolicy)>,
+    /// Those that placement uses. They outlast a drop in series, so that a pause of the senders moves nothing.
+    loads: Loads,
 }
 
 impl Splitter {
@@ -51,8 +53,12 @@ impl Splitter {
         survey.slow.clone_from(&presence.slow);
         let series = survey.usage.values().map(|usage| usage.active_series).sum();
         if is_weighed(series, config.split_series_min) {
-            presence.loads.clone_from(&survey.loads);
+            update_loads(&mut self.loads, survey.loads.clone());
+        } else if self.loads.len() != survey.loads.len() {
+            self.loads.clear();
         }
+        presence.loads.clone_from(&self.loads);
+        presence.lacks_reports = survey.loads.is_empty();
         status.set_making_room(policy.making_room(&survey));
         match policy.next(&survey, now) {
             None => return false,

@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 
 use super::tally::{Measure, Tally};
 use super::{Nodes, current};
-use crate::meta::table::Partition;
+use crate::meta::table::{Partition, Table};
 
 impl Nodes<'_> {
     /// Puts the node first in each home that should lead there: the present one, unless another leads markedly less.
-    pub(super) fn choose_leaders(&mut self, wanted: &mut [(&Partition, Vec<u64>)]) {
+    pub(super) fn choose_leaders(&mut self, table: &Table, wanted: &mut [(&Partition, Vec<u64>)]) {
         let presence = self.presence;
         let stays = |partition: &Partition, home: &[u64]| {
             let can_stay = |node: &u64| home.contains(node) && !presence.absent.contains(node);
@@ -28,6 +28,12 @@ impl Nodes<'_> {
         }
         for measure in Measure::ALL {
             let mut tally = self.tally(measure, wanted, 1);
+            // A split changes the loads when it starts, and another leader would have to send its copy again.
+            for (at, (Partition { id, .. }, _)) in wanted.iter().enumerate() {
+                if self.scales && (table.is_made_by_split(*id) || table.successor(*id).is_some()) {
+                    tally.pin(at);
+                }
+            }
             while let Some((at, leader)) = self.relief(wanted, &tally) {
                 let home = &mut wanted[at].1;
                 tally.shift(at, home[0], leader);

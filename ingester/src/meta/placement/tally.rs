@@ -71,6 +71,11 @@ impl Tally {
         is_uneven && high > low + weight + self.mean * GAIN_MIN_PERCENT / 100
     }
 
+    /// Keeps the partition at this place where it is.
+    pub(super) fn pin(&mut self, at: usize) {
+        self.weights[at] = None;
+    }
+
     /// Counts the partition at this place for another node.
     pub(super) fn shift(&mut self, at: usize, from: u64, to: u64) {
         let weight = self.weight(at).unwrap_or_default();
@@ -98,7 +103,7 @@ impl Nodes<'_> {
                 Measure::Load => (load, load > 0),
                 Measure::Count => (1, is_idle),
             };
-            weights.push(may_move.then_some(weight));
+            weights.push((may_move && !self.presence.lacks_reports).then_some(weight));
             for node in home.iter().take(holders) {
                 *totals.entry(*node).or_default() += weight;
             }
@@ -122,13 +127,13 @@ pub(super) fn weight(loads: &Loads, id: PartitionId) -> u64 {
     if share * (loads.len() as f64) < IDLE_BELOW { 0 } else { (share.min(1.0) * WHOLE) as u64 }
 }
 
-/// Replaces the loads that plans are made by, unless the `new` ones differ only by noise. Any threshold alone would
+/// Replaces the loads that plans are made by, except for those that differ only by noise. Any threshold alone would
 /// let noise move a replica of a node that is close to it.
-pub(crate) fn update_loads(held: &mut Loads, new: Loads) {
+pub(crate) fn update_loads(held: &mut Loads, mut new: Loads) {
     let idle_below = IDLE_BELOW / new.len().max(1) as f64;
-    let is_noise =
-        |(before, now): (&f64, &f64)| (now - before).abs() <= (before * NOISE).max(idle_below);
-    if !held.keys().eq(new.keys()) || !held.values().zip(new.values()).all(is_noise) {
-        *held = new;
+    for (id, now) in &mut new {
+        let is_noise = |before: &f64| (*now - before).abs() <= (before * NOISE).max(idle_below);
+        *now = held.get(id).copied().filter(is_noise).unwrap_or(*now);
     }
+    *held = new;
 }

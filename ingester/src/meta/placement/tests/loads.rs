@@ -188,10 +188,14 @@ fn loads_are_replaced_when_one_has_changed_markedly() {
         update_loads(&mut held, loads(sizes));
         assert_eq!(held == loads(sizes), is_new, "{sizes:?}");
     }
+    let mut held = loads(&[45.0, 45.0, 10.0]);
+    update_loads(&mut held, loads(&[43.0, 43.0, 14.0]));
+    let percent: Vec<f64> = held.values().map(|share| (share * 100.0).round()).collect();
+    assert_eq!(percent, [45.0, 45.0, 14.0], "the others keep theirs");
 }
 
 #[test]
-fn leaders_are_spread_by_load_unless_a_person_has_chosen() {
+fn leaders_are_spread_by_load_unless_a_person_has_chosen_or_a_split_runs() {
     let mut table = scaling(6, 3, 1);
     let homes = [[1, 2, 3], [2, 3, 1], [3, 1, 2]];
     for (partition, nodes) in table.partitions.iter_mut().zip(homes.iter().cycle()) {
@@ -201,6 +205,20 @@ fn leaders_are_spread_by_load_unless_a_person_has_chosen() {
     let mut presence = loaded(&table, &[4.0, 1.0, 1.0, 1.0, 1.0, 1.0]);
     assert_eq!(placement::plan(&table, &presence), [(PartitionId(3), vec![2, 1, 3])]);
     presence.chosen = vec![PartitionId(3)];
+    assert_eq!(placement::plan(&table, &presence), []);
+    presence.chosen.clear();
+    let origin = SplitOrigin { partition: PartitionId(3), is_copied: false, cut: Cut::Slots };
+    table.splits.insert(PartitionId(4), SplitState { epoch: 0, origin: Some(origin) });
+    assert_eq!(placement::plan(&table, &presence), []);
+}
+
+#[test]
+fn nothing_is_balanced_while_reports_are_missing() {
+    let mut table = scaling(12, 3, 1);
+    grow(&mut table, 6, 1);
+    let mut presence = presence(&table, &BTreeSet::new());
+    assert!(!placement::plan(&table, &presence).is_empty());
+    presence.lacks_reports = true;
     assert_eq!(placement::plan(&table, &presence), []);
 }
 
