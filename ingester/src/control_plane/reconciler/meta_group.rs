@@ -251,6 +251,10 @@ fn next(table: &Table, members: &Members, candidates: &Candidates<'_>) -> MetaGr
     // A leader that was given up although it lives stays until another one has taken over.
     let has_to_go = own.duty == Duty::Gone;
     if has_to_go {
+        // Others cannot reach it any more, so a single successor could not be elected.
+        if wanted.len() == 1 {
+            wanted.extend(members.voters.keys().copied());
+        }
         wanted.insert(own.meta_replica);
     }
     let current: BTreeSet<u64> = members.voters.keys().copied().collect();
@@ -368,6 +372,9 @@ mod tests {
         let next = |members: &Members| next(&four, members, &[]);
         assert_eq!(next(&members(&[1, 2, 3], &[4])), set(&[1, 2, 3, 4]));
         assert_eq!(next(&members(&[1, 2, 3, 4], &[])), MetaGroupStep::TransferLeadership);
+        four.nodes.pop();
+        let step = self::next(&four, &members(&[1, 2, 3], &[]), &[]);
+        assert_eq!(step, MetaGroupStep::TransferLeadership, "the successor needs the third vote");
     }
 
     #[test]
