@@ -70,9 +70,9 @@ pub(crate) enum Cluster {
     },
     /// Drain several nodes, and then forget them. Waits for completion. Run it again to resume after an interruption.
     Remove {
-        /// Cluster addresses of the nodes, with or without the port. Unknown addresses are ignored.
+        /// Node IDs, or cluster addresses with or without the port. Unknown nodes are skipped.
         #[arg(required = true)]
-        addresses: Vec<String>,
+        nodes: Vec<String>,
         #[command(flatten)]
         server: Server,
     },
@@ -156,7 +156,7 @@ impl Cluster {
             }
             Self::Resume { node, args } => args.give(&format!("resume?node={node}")),
             Self::Forget { node, args } => args.give(&format!("forget?node={node}")),
-            Self::Remove { addresses, server } => remove::run(&server, &addresses),
+            Self::Remove { nodes, server } => remove::run(&server, &nodes),
             Self::Move { partition, from, to, args } => {
                 let command = format!("move?partition={partition}&from={from}&to={to}");
                 args.give(&command, |now| progress::relocation(now, partition, from, to))

@@ -1,7 +1,9 @@
 //! `varve cluster remove`: drains nodes together, and then forgets them.
 //!
-//! They are forgotten one at a time, each when the one before has lost its vote in the meta group, so that the group
-//! keeps its quorum. Each step follows from the cluster's state, so an interrupted command can be run again.
+//! A forgotten node cannot be reached, even while it votes in the meta group. To keep the quorum, nodes are forgotten one at
+//! a time, those that are down first, and only while all that stay respond.
+//!
+//! Each step follows from the cluster's state, so an interrupted command can be run again.
 
 use anyhow::ensure;
 use cluster::overview::{NodeOverview, Overview, PartitionOverview};
@@ -18,20 +20,27 @@ const LEVEL_MIN: u32 = 16;
 
 #[derive(Debug, PartialEq, Eq)]
 enum RemovalStep {
-    /// A command for the cluster.
-    Give(String),
+    /// Commands for the cluster.
+    Give(Vec<String>),
     /// What is being waited for.
     Wait(String),
     Done,
 }
 
-/// Removes the nodes at `addresses`.
-pub(super) fn run(server: &Server, addresses: &[String]) -> anyhow::Result<()> {
+/// Removes the nodes with these `names`.
+pub(super) fn run(server: &Server, names: &[String]) -> anyhow::Result<()> {
+    let before = overview(server)?;
+    let is_known = |name: &&String| before.nodes.iter().any(|node| has_name(node, name));
+    for name in names.iter().filter(|name| !is_known(name)) {
+        print(&format!("{name} is not a node of the cluster; varve cluster nodes lists them"))?;
+    }
     let mut told = String::new();
     loop {
-        match next(&overview(server)?, addresses)? {
-            RemovalStep::Give(command) => {
-                execute(server, &command)?;
+        match next(&overview(server)?, names)? {
+            RemovalStep::Give(commands) => {
+                for command in commands {
+                    execute(server, &command)?;
+                }
             }
             RemovalStep::Wait(text) if text == told => {}
             RemovalStep::Wait(text) => {
@@ -39,35 +48,45 @@ pub(super) fn run(server: &Server, addresses: &[String]) -> anyhow::Result<()> {
                 told = text;
             }
             RemovalStep::Done => {
-                return print(&format!(
-                    "the cluster has no node at {}; stop these nodes, and delete their data before you use them again",
-                    addresses.join(", ")
-                ));
+                return names.iter().filter(is_known).try_for_each(|name| {
+                    print(&format!("node {name} was removed; stop it, and delete its data"))
+                });
             }
         }
         pause();
     }
 }
 
-fn next(now: &Overview, addresses: &[String]) -> anyhow::Result<RemovalStep> {
-    let is_named = |node: &&NodeOverview| {
-        let host = node.address.rsplit_once(':').map_or("", |(host, _)| host);
-        addresses.iter().any(|it| *it == node.address || it == host)
-    };
-    let leaving: Vec<&NodeOverview> = now.nodes.iter().filter(is_named).collect();
+fn has_name(node: &NodeOverview, name: &str) -> bool {
+    let host = node.address.rsplit_once(':').map(|(host, _)| host);
+    name == node.address || Some(name) == host || name.parse::<u64>() == Ok(node.node)
+}
+
+fn next(now: &Overview, names: &[String]) -> anyhow::Result<RemovalStep> {
+    let is_named = |node: &&NodeOverview| names.iter().any(|name| has_name(node, name));
+    let (leaving, staying): (Vec<&NodeOverview>, Vec<&NodeOverview>) =
+        now.nodes.iter().partition(is_named);
     if !now.forgotten_voters.is_empty() {
         return Ok(RemovalStep::Wait("replacing a voter of the meta group".to_owned()));
     }
-    let Some(first) = leaving.first() else { return Ok(RemovalStep::Done) };
+    let Some(first) = leaving.iter().min_by_key(|node| node.answers) else {
+        return Ok(RemovalStep::Done);
+    };
     check(now, &leaving)?;
-    if let Some(node) = leaving.iter().find(|node| !node.drains) {
-        return Ok(RemovalStep::Give(format!("drain?node={}", node.node)));
+    if let Some(NodeOverview { node, .. }) = staying.iter().find(|node| !node.answers) {
+        let text = format!("waiting for node {node} to respond; start it, or forget it");
+        return Ok(RemovalStep::Wait(text));
+    }
+    let serving = leaving.iter().filter(|node| !node.drains);
+    let drains: Vec<String> = serving.map(|node| format!("drain?node={}", node.node)).collect();
+    if !drains.is_empty() {
+        return Ok(RemovalStep::Give(drains));
     }
     let is_left = |partition: &&PartitionOverview| {
         partition.replicas.iter().any(|replica| leaving.iter().any(|it| it.node == replica.node))
     };
     Ok(match now.partitions.iter().filter(is_left).count() {
-        0 => RemovalStep::Give(format!("forget?node={}", first.node)),
+        0 => RemovalStep::Give(vec![format!("forget?node={}", first.node)]),
         left => RemovalStep::Wait(format!("partitions left: {left}")),
     })
 }
@@ -121,18 +140,22 @@ mod tests {
 
     #[test]
     fn nodes_are_drained_together_and_forgotten_one_at_a_time() {
-        let step = |now: &Overview| next(now, &["n4", "n5:9095", "n6"].map(String::from)).unwrap();
-        let give = |command: &str| RemovalStep::Give(command.to_owned());
+        let step = |now: &Overview| next(now, &["4", "n5:9095", "n6"].map(String::from)).unwrap();
+        let give = |text: &str| RemovalStep::Give(text.split(' ').map(String::from).collect());
         let mut now = five_nodes();
-        assert_eq!(step(&now), give("drain?node=4"));
+        assert_eq!(step(&now), give("drain?node=4 drain?node=5"));
         now.nodes[3].drains = true;
         assert_eq!(step(&now), give("drain?node=5"));
         now.nodes[4].drains = true;
         assert_eq!(step(&now), RemovalStep::Wait("partitions left: 1".to_owned()));
         now.partitions[0].replicas.pop();
-        for node in [4, 5] {
+        now.nodes[1].answers = false;
+        assert!(matches!(step(&now), RemovalStep::Wait(text) if text.contains("node 2")));
+        now.nodes[1].answers = true;
+        now.nodes[4].answers = false;
+        for node in [5, 4] {
             assert_eq!(step(&now), give(&format!("forget?node={node}")));
-            now.nodes.remove(3);
+            now.nodes.pop();
             now.forgotten_voters = vec![node];
             assert!(matches!(step(&now), RemovalStep::Wait(_)));
             now.forgotten_voters.clear();
