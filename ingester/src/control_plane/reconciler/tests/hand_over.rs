@@ -4,9 +4,9 @@
 use archive::hand_over::FinishedMerge;
 use archive::merges::Merges;
 use head::testing::SamplesBySeries;
-use model::{Day, TimestampMs};
+use model::{Cut, Day, Key, TimestampMs};
 
-use super::split::{all_agree_on_five, content, order_split, owner, start};
+use super::split::{all_agree_on_five, content, order_split, order_split_at, owner, start};
 use super::*;
 use crate::archiving::hand_over::HandOver;
 use crate::archiving::hand_over::tests::archive::{TestArchive, add, joined};
@@ -126,15 +126,32 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_sample_is_there_while_leaders_change_a_node_restarts_and_a_partition_is_split() {
+    ship_and_copy_during_split(Cut::Slots).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_sample_is_there_while_a_partition_is_split_at_a_key() {
+    // Partition 0 has m1, m6 and m0, in the order of their keys.
+    ship_and_copy_during_split(Cut::Key(Key::of(&TenantId::anonymous(), "m6"))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_sample_is_there_while_partition_0_gives_away_all_its_series() {
+    ship_and_copy_during_split(Cut::Key(Key(1))).await;
+}
+
+async fn ship_and_copy_during_split(cut: Cut) {
     let mut cluster = Cluster::form().await;
+    cluster.archive.store.claim(uuid::Uuid::nil()).await.unwrap();
     for round in 0..ROUNDS {
         for hour in [0, 3, 6, 9] {
             let ago_hours = (ROUNDS - round) * 12 - hour;
             cluster.write(NOW_MS - ago_hours * HOUR_MS).await;
         }
-        match round {
-            5 => order_split(&cluster.nodes[0]).await,
-            8 => cluster.restart(1).await,
+        match (round, cut) {
+            (5, Cut::Slots) => order_split(&cluster.nodes[0]).await,
+            (5, Cut::Key(key)) => order_split_at(&cluster.nodes, key).await,
+            (8, _) => cluster.restart(1).await,
             _ => {}
         }
         let round = usize::try_from(round).unwrap();
@@ -163,6 +180,9 @@ async fn every_sample_is_there_while_leaders_change_a_node_restarts_and_a_partit
     };
     tokio::time::timeout(SOON, copied).await.expect("all partitions are copied");
     assert_eq!(recoverable(&cluster.archive).await, cluster.written, "without the nodes");
+    let (objects, path) = (cluster.archive.store.objects(), "varve.json".into());
+    let claim = objects.get_opts(&path, <_>::default()).await.unwrap().bytes().await.unwrap();
+    assert_eq!(claim.starts_with(br#"{"format":1,"#), cut == Cut::Slots, "older versions read it");
     cluster.stop().await;
 }
 

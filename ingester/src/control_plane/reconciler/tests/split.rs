@@ -2,6 +2,7 @@
 //! is too old for it.
 
 mod automatic;
+mod overlaps;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,14 +46,22 @@ struct Load {
     is_over: AtomicBool,
 }
 
+fn load_on(node: &Node) -> Load {
+    Load {
+        client: node.ingester.client(),
+        acked: Mutex::default(),
+        is_over: AtomicBool::new(false),
+    }
+}
+
 fn series(kind: &str, i: u32) -> Labels {
     Labels::from_pairs([("__name__", METRICS[i as usize % 2]), (kind, &*i.to_string())])
 }
 
 /// Separates the two metrics.
-fn between_metrics() -> Cut {
+fn key_between_metrics() -> Key {
     let [first, second] = METRICS.map(|name| Key::of(&TenantId::anonymous(), name));
-    Cut::Key(first.max(second))
+    first.max(second)
 }
 
 impl Load {
@@ -199,7 +208,7 @@ pub(super) async fn order_split(node: &Node) {
 }
 
 /// Enables scaling, stores [`RECORD`], and splits partition 0 at `key`. Leaders may still change, so each step is retried.
-async fn order_split_at(nodes: &[Node], key: Key) {
+pub(super) async fn order_split_at(nodes: &[Node], key: Key) {
     let (ingester, partition) = (&nodes[0].ingester, PartitionId(0));
     let pause = || tokio::time::sleep(Duration::from_millis(50));
     let order = async {
@@ -250,8 +259,7 @@ async fn split_under_load(
     let starts = (0..3).map(|at| start(&folders, &peers, at));
     let mut nodes = futures::future::join_all(starts).await;
     until("three replicas of everything", || nodes.iter().all(Node::is_whole)).await;
-    let (client, is_over) = (nodes[0].ingester.client(), AtomicBool::new(false));
-    let load = Load { client, acked: Mutex::default(), is_over };
+    let load = load_on(&nodes[0]);
     let series = || load.acked.lock().len();
     let splitting = async {
         until("some series", || series() > 200).await;
@@ -293,7 +301,7 @@ async fn a_partition_becomes_two_and_nobody_notices() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_is_split_between_two_metrics_and_nobody_notices() {
-    split_under_load(between_metrics(), async |_, _, _| {}).await;
+    split_under_load(Cut::Key(key_between_metrics()), async |_, _, _| {}).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -308,7 +316,7 @@ async fn a_node_that_restarts_where_the_partition_is_split_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_restarts_during_a_split_at_a_key_changes_nothing() {
-    restart_during_split(between_metrics()).await;
+    restart_during_split(Cut::Key(key_between_metrics())).await;
 }
 
 async fn restart_during_split(cut: Cut) {

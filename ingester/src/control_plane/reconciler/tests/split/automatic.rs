@@ -6,14 +6,6 @@ use super::*;
 const SERIES: u32 = 12_000;
 const SERIES_MIN: u64 = 2_000;
 
-fn load_on(node: &Node) -> Load {
-    Load {
-        client: node.ingester.client(),
-        acked: Mutex::default(),
-        is_over: AtomicBool::new(false),
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_with_too_much_load_are_split_by_key_once_scaling_is_enabled() {
     let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
