@@ -25,6 +25,8 @@ pub(crate) fn names_key_range(path: &Path) -> bool {
 impl ArchiveStore {
     /// Call it before writing objects of `region`. Takes one request if that has a key range, and none otherwise.
     ///
+    /// The result is not cached: a move of the archive, or a concurrent write of the owner, can lower the format again.
+    ///
     /// # Errors
     /// When the store fails, or has a newer format.
     #[chassis::boxed]
@@ -91,6 +93,8 @@ mod tests {
             let first = FinishedMerge { has_key_ranges, ..FinishedMerge::after(None) };
             let merges = Merges::new(store.clone());
             merges.begin(plan).await.unwrap();
+            let text = serde_json::to_string(&first).unwrap();
+            assert_eq!(text.ends_with(r#","key_ranges":true}"#), merge == 4, "{text}");
             merges.finish(FinishedMerge::after(Some(&first))).await.unwrap();
             for record in ["merges/00000000000000000001.json", "merges/00000000000000000002.done"] {
                 assert!(has_format(&store, record, merge).await, "{record}");

@@ -2,8 +2,8 @@
 //!
 //! A small [`World`] takes random steps: writes up to 300 hours late, closes, shipments, merges, receipts, splits by
 //! slots and keys, logs that are cut; folders that are old, leaders and compactors that are behind. Queries of one metric or all
-//! begin at every moment, and other things happen while they last.
-//! When it settles, the archive has all that it should have, and the partitions no more than they need.
+//! begin at every moment, and other things happen while they last. When it settles, the archive has all that it should have,
+//! and the partitions no more than they need.
 //! Half of the orders also have imports, recovery copies, backups, and restores after the loss of all nodes. Others have deletes.
 //!
 //! `PROPTEST_CASES=100000` tries more orders, another `PROPTEST_RNG_SEED` other ones.
