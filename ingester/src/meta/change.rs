@@ -54,6 +54,7 @@ pub(crate) fn change(table: &mut Table, command: MetaCommand) -> MetaReply {
         MetaCommand::SplitAtKey { partition, nodes, key } => {
             table.split(partition, &nodes, Cut::Key(key))
         }
+        MetaCommand::Reclaim { partition, newest } => table.reclaim(partition, newest),
         MetaCommand::AssignSlots { partition } => table.assign_slots(partition),
         MetaCommand::Replace { partition, replica } => replace(table, partition, replica),
         MetaCommand::Raise { level, nodes } => raise(table, level, &nodes),

@@ -47,6 +47,7 @@ const RETURN_ARCHIVE: u8 = 25;
 const RELEASE_ARCHIVE: u8 = 26;
 const SET_DRILL: u8 = 28;
 const SPLIT_AT_KEY: u8 = 29;
+const RECLAIM: u8 = 30;
 
 /// A change of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -143,6 +144,13 @@ pub(crate) enum MetaCommand {
         nodes: Vec<u64>,
         /// The lowest key of the new partition.
         key: Key,
+    },
+    /// The partition takes back what it gave away in a split that the table lost with the other nodes.
+    Reclaim {
+        /// Which partition.
+        partition: PartitionId,
+        /// The highest epoch or replica id that the partition has from the lost table.
+        newest: u64,
     },
     /// The partition owns its region from now on: the one that it was made from has let it go.
     AssignSlots {
@@ -261,9 +269,9 @@ impl MetaCommand {
             }
             Self::Place { partition, nodes: ids }
             | Self::ConfirmReplicas { partition, replicas: ids }
-            | Self::Split { partition, nodes: ids } => put_partition(&mut out, *partition, ids),
+            | Self::Split { partition, nodes: ids } => put_numbered(&mut out, partition.0, ids),
             Self::SplitAtKey { partition, nodes, key } => {
-                put_partition(&mut out, *partition, nodes);
+                put_numbered(&mut out, partition.0, nodes);
                 out.extend_from_slice(&key.0.to_le_bytes());
             }
             Self::Assign { node, duty } => {
@@ -276,14 +284,12 @@ impl MetaCommand {
                 out.extend_from_slice(&node.to_le_bytes());
             }
             Self::Replace { partition, replica: number }
+            | Self::Reclaim { partition, newest: number }
             | Self::RaiseGenerationFrom { partition, from: number } => {
                 out.extend_from_slice(&partition.0.to_le_bytes());
                 out.extend_from_slice(&number.to_le_bytes());
             }
-            Self::Raise { level, nodes } => {
-                out.extend_from_slice(&level.to_le_bytes());
-                put_ids(&mut out, nodes);
-            }
+            Self::Raise { level, nodes } => put_numbered(&mut out, *level, nodes),
             Self::FoundArchive { location } => put_location(&mut out, location),
             Self::MoveArchive { url } => put_text(&mut out, url.as_deref().unwrap_or_default()),
             Self::SwitchArchive { version } | Self::GiveUpArchive { version } => {
@@ -323,6 +329,7 @@ impl MetaCommand {
             Self::Survive { .. } => SURVIVE,
             Self::Split { .. } => SPLIT,
             Self::SplitAtKey { .. } => SPLIT_AT_KEY,
+            Self::Reclaim { .. } => RECLAIM,
             Self::AssignSlots { .. } => ASSIGN_SLOTS,
             Self::Replace { .. } => REPLACE,
             Self::Raise { .. } => RAISE,
@@ -353,12 +360,7 @@ impl MetaCommand {
             return Err(CodecError::Version(version));
         }
         Ok(match kind {
-            BOOTSTRAP => {
-                let (cluster, partitions) = (fields.take()?, fields.u16()?);
-                let placement = (0..partitions).map(|_| take_ids(&mut fields));
-                let placement = placement.collect::<Result<_, _>>()?;
-                Self::Bootstrap { cluster, placement, level: level::take(&mut fields)? }
-            }
+            BOOTSTRAP => take_bootstrap(&mut fields)?,
             RAISE_GENERATION => Self::RaiseGeneration { partition: take_id(&mut fields)? },
             RAISE_GENERATION_FROM => {
                 Self::RaiseGenerationFrom { partition: take_id(&mut fields)?, from: fields.u64()? }
@@ -391,6 +393,7 @@ impl MetaCommand {
                 let (partition, nodes) = (take_id(&mut fields)?, take_ids(&mut fields)?);
                 Self::SplitAtKey { partition, nodes, key: Key(fields.u64()?) }
             }
+            RECLAIM => Self::Reclaim { partition: take_id(&mut fields)?, newest: fields.u64()? },
             ASSIGN_SLOTS => Self::AssignSlots { partition: take_id(&mut fields)? },
             REPLACE => Self::Replace { partition: take_id(&mut fields)?, replica: fields.u64()? },
             RAISE => Self::Raise { level: fields.u32()?, nodes: take_ids(&mut fields)? },
@@ -427,9 +430,15 @@ fn put_level(out: &mut Vec<u8>, level: u32) {
     }
 }
 
-fn put_partition(out: &mut Vec<u8>, partition: PartitionId, ids: &[u64]) {
-    out.extend_from_slice(&partition.0.to_le_bytes());
+fn put_numbered(out: &mut Vec<u8>, number: u32, ids: &[u64]) {
+    out.extend_from_slice(&number.to_le_bytes());
     put_ids(out, ids);
+}
+
+fn take_bootstrap(fields: &mut FieldReader<'_>) -> Result<MetaCommand, CodecError> {
+    let (cluster, partitions) = (fields.take()?, fields.u16()?);
+    let placement = (0..partitions).map(|_| take_ids(fields)).collect::<Result<_, _>>()?;
+    Ok(MetaCommand::Bootstrap { cluster, placement, level: level::take(fields)? })
 }
 
 fn take_id(fields: &mut FieldReader<'_>) -> Result<PartitionId, CodecError> {

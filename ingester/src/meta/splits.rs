@@ -149,6 +149,19 @@ impl Table {
         Change::RoutingTable
     }
 
+    /// Continues epochs and replica ids after `newest`, and gives `id` a new epoch, so that its leader ends the lost split
+    /// with the region of this table.
+    pub(crate) fn reclaim(&mut self, id: PartitionId, newest: u64) -> Change {
+        if self.partition(id).is_none() {
+            return Change::None;
+        }
+        self.epoch = self.epoch.max(newest);
+        self.next_replica = self.next_replica.max(newest + 1);
+        let epoch = self.epoch + 1;
+        self.splits.entry(id).or_insert(SplitState { epoch, origin: None }).epoch = epoch;
+        Change::RoutingTable
+    }
+
     /// Appends `n u16 │ { partition u32 │ region } …`, and then `key u64` for each unfinished split. Key 0 stands for
     /// [`Cut::Slots`], since a cut there would leave the old partition nothing.
     pub(super) fn put_regions(&self, out: &mut Vec<u8>) {

@@ -414,6 +414,17 @@ fn with_scaling_the_table_ends_with_regions_and_cuts() {
 }
 
 #[test]
+fn a_reclaim_gives_the_partition_routes_after_the_lost_ones() {
+    let (meta, partition) = (new(), PartitionId(1));
+    apply(&meta, &bootstrap());
+    let reclaim = MetaCommand::Reclaim { partition, newest: 9 };
+    assert_eq!(reclaim.encode(), bytes("011e010000000900000000000000"));
+    assert_eq!(apply(&meta, &reclaim), MetaReply::Changed);
+    let table = meta.table();
+    assert_eq!([table.ownership_epoch(partition), table.route_epoch, table.next_replica], [10; 3]);
+}
+
+#[test]
 fn commands_survive_their_encoding() {
     let text = || "n:1".to_owned();
     for command in [
@@ -429,6 +440,7 @@ fn commands_survive_their_encoding() {
         MetaCommand::Survive { cluster: [6; 16], node: 3 },
         split(&[2, 3]),
         split_at(1, 7),
+        MetaCommand::Reclaim { partition: PartitionId(1), newest: 9 },
         MetaCommand::AssignSlots { partition: PartitionId(4) },
         MetaCommand::Replace { partition: PartitionId(1), replica: 8 },
         MetaCommand::Raise { level: 2, nodes: vec![1, 2] },

@@ -21,10 +21,12 @@ impl Alone {
 
     /// Whether a split has ever begun here. If so, the replicas can reach each other.
     pub(super) async fn has_split(&mut self, table: &Table, host: &Host) -> bool {
-        // A split that was called off is no longer in the table.
+        // A split that was called off, or lost with other nodes, is not in the table.
         let has_traces = |local: &LocalPartition| {
+            let ownership = local.group.machine().ownership();
             !local.group.members().learners.is_empty()
-                || local.group.machine().ownership().split.is_some()
+                || ownership.split.is_some()
+                || ownership.epoch > 0
         };
         if self.server.is_none()
             && (!table.splits.is_empty() || host.partitions.all().iter().any(has_traces))

@@ -88,7 +88,12 @@ pub(crate) async fn lead(
     let (members, is_caught_up) = (&members, &is_caught_up);
     let step =
         SplitInputs { table, partition, members, ownership: &ownership, is_caught_up }.next();
-    let step = after_misplaced(step, local, &ownership, table).await;
+    // Only the sole voter knows that no newer table exists, and `table` is older than `ownership`.
+    let lost = |newest: &Table| reclaim(newest, local.id, &ownership);
+    let step = match meta.group.may_read().then(|| meta.group.machine().with_table(lost)) {
+        Some(Some(command)) => SplitStep::ChangeTable(command),
+        _ => after_misplaced(step, local, &ownership, table).await,
+    };
     let step = waits.limit(local.id, step, table);
     let id = local.id.0;
     let done = match step {
@@ -127,6 +132,16 @@ pub(crate) async fn lead(
         warn!(partition = id, %error, "split step failed; will retry");
     }
     true
+}
+
+/// The command for a partition that has come further in a split than the newest `table`. After `varve cluster recover`, the
+/// survivor may have neither the end of that split in its table, nor a replica of the new partition.
+fn reclaim(table: &Table, id: PartitionId, ownership: &Ownership) -> Option<MetaCommand> {
+    let replicas = ownership.split.iter().flat_map(|current| &current.split.replicas);
+    let replica = replicas.map(|replica| replica.id).max().unwrap_or_default();
+    let is_ahead = ownership.epoch > table.ownership_epoch(id) || replica >= table.next_replica;
+    let command = MetaCommand::Reclaim { partition: id, newest: replica.max(ownership.epoch) };
+    (is_ahead && table.scales() && table.partition(id).is_some()).then_some(command)
 }
 
 /// Has `step` wait for series that belong to other partitions: they would be in neither half, and be forgotten. Once
@@ -265,6 +280,7 @@ const fn described(command: &MetaCommand) -> &'static str {
     match command {
         MetaCommand::ConfirmReplicas { .. } => "replicas have copied the partition",
         MetaCommand::AssignSlots { .. } => "the new partition receives its series",
+        MetaCommand::Reclaim { .. } => "the partition takes back the region of a lost split",
         MetaCommand::Place { .. } => "the new partition is placed on other nodes",
         _ => "the cluster's table has changed",
     }
@@ -275,6 +291,7 @@ mod tests {
     use model::{Cut, Key};
 
     use super::*;
+    use crate::meta::scrapers::ClusterFeature;
     use crate::meta::splits::{SplitOrigin, SplitState};
     use model::machine::ReplicaLocation;
 
@@ -384,6 +401,25 @@ mod tests {
         let begin = SplitStep::BeginSplit(Split { region: upper, ..split(&[11, 12]) });
         assert_eq!(next(false, &Ownership::default()), begin);
         assert_eq!(next(true, &during_split(&[11, 12])), end_split(6, lower));
+    }
+
+    #[test]
+    fn a_survivor_takes_back_the_region_of_a_split_that_its_table_has_lost() {
+        let alone = members(&[1], &[]);
+        for (ownership, newest) in [(ownership(6), 6), (during_split(&[41, 42]), 42)] {
+            let mut table = table_during_split(&[11, 12], false);
+            table.enabled.insert(ClusterFeature::Scaling);
+            assert_eq!(reclaim(&table, OLD, &during_split(&[11, 12])), None);
+            table.call_off_copies();
+            assert_eq!(step(OLD, &table, &alone, &ownership), SplitStep::None);
+            let command = MetaCommand::Reclaim { partition: OLD, newest };
+            assert_eq!(reclaim(&table, OLD, &ownership), Some(command));
+            table.reclaim(OLD, newest);
+            assert_eq!(reclaim(&table, OLD, &ownership), None);
+            let split_entry = ownership.split_entry();
+            let end = SplitEnd { split_entry, epoch: newest + 1, region: Region::all() };
+            assert_eq!(step(OLD, &table, &alone, &ownership), SplitStep::EndSplit(end));
+        }
     }
 
     #[test]
