@@ -52,8 +52,8 @@ impl Stages {
     #[must_use]
     pub fn new(partitions: u32) -> Self {
         let ids = (0..partitions).map(|id| PartitionRoute { id: PartitionId(id), generation: 1 });
-        let slots = RegionMap::even(1, partitions);
-        let routes = Arc::new(RoutingTable { regions: slots, partitions: ids.collect() });
+        let regions = RegionMap::even(1, partitions);
+        let routes = Arc::new(RoutingTable { regions, partitions: ids.collect() });
         Self {
             tenant: TenantId::anonymous(),
             cache: SeriesCache::new(4_000_000, Arc::clone(&routes)),

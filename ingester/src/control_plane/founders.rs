@@ -29,19 +29,22 @@ pub(crate) async fn start_at_founders(
     Ok(())
 }
 
-/// Enables scaling in a cluster that was founded with it and has its level. This node leads the meta group.
+/// Enables scaling in a cluster that this node has founded with it, unless another node has joined.
 ///
 /// # Errors
 /// When the meta group has stopped.
 pub(crate) async fn enable_scaling(group: &Group<Meta>) -> Result<(), GroupError> {
-    let feature = ClusterFeature::Scaling;
-    let is_due = |table: &Table| {
-        table.is_founded_with(feature) && table.level >= KEY_RANGES && !table.scales()
-    };
-    if group.machine().with_table(is_due) {
-        group.execute(MetaCommand::Enable { feature }.encode()).await?;
+    if group.machine().with_table(starts_with_scaling) {
+        group.execute(MetaCommand::Enable { feature: ClusterFeature::Scaling }.encode()).await?;
     }
     Ok(())
+}
+
+/// A cluster that was founded beside an older node reaches the level by an upgrade, after which an operator decides.
+fn starts_with_scaling(table: &Table) -> bool {
+    let is_new =
+        table.is_founded_with(ClusterFeature::Scaling) && table.next_node == FIRST_NODE + 1;
+    is_new && table.level >= KEY_RANGES && !table.scales()
 }
 
 /// Sets the level before the first placement, for founders older than [`FOUNDERS`]: they report their levels only as members.
@@ -58,7 +61,27 @@ pub(crate) async fn start_at_older_founders(table: &Table, host: &Host) {
     {
         warn!(%error, "failed to set the feature level of the new cluster; it rises when features are used");
     }
-    if let Err(error) = enable_scaling(&host.status.meta.group).await {
+    let enable = MetaCommand::Enable { feature: ClusterFeature::Scaling };
+    let meta = &host.status.meta;
+    if meta.group.machine().with_table(|now| now.level) >= KEY_RANGES
+        && let Err(error) = meta.execute(&enable).await
+    {
         warn!(%error, "failed to enable scaling in the new cluster; run `varve cluster enable scaling`");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_upgrade_never_enables_scaling() {
+        let scales = |founder_level, level, next_node| {
+            starts_with_scaling(&Table { level, founder_level, next_node, ..Table::default() })
+        };
+        assert!(scales(16, 16, 2));
+        assert!(!scales(15, 16, 2), "an older version founded it");
+        assert!(!scales(16, 15, 2), "an older node is about to join");
+        assert!(!scales(16, 16, 3), "that node has been upgraded");
     }
 }
