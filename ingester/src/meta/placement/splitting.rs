@@ -3,7 +3,8 @@
 //! A partition must be due without interruption for the length of the wait. Its parts inherit that, but are judged only by
 //! reports from after the split. Each node takes part in one copy at a time, so splits on disjoint nodes run concurrently.
 //!
-//! Nothing here is stored: a new leader begins all waits again, and forgets which splits were called off.
+//! Nothing here is stored: a new leader begins all waits again, and forgets which splits were called off. It treats the
+//! splits that it finds running as automatic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,7 +28,9 @@ const BUSY_SERIES_MIN: u64 = 1_000;
 /// An automatic split is called off if its copy begins again more often, or takes longer.
 const RESTARTS_MAX: u32 = 3;
 const COPY_TIME_MAX: Duration = Duration::from_secs(2 * 60 * 60);
-/// How long a partition is left whole after its split was called off.
+/// Each so many bytes of stored samples allow it one more second.
+const COPY_BYTES_PER_SECOND_MIN: u64 = 4 << 20;
+/// How long a partition is left whole after its split was called off, unless a node joins.
 const CALLED_OFF_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Why a partition is split.
@@ -49,7 +52,7 @@ pub(crate) enum SplitReason {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SplitDecision {
     Start(PartitionId, SplitReason),
-    /// The split of this partition does not finish.
+    /// The split of this partition does not finish, or has run out of room.
     CallOff(PartitionId),
 }
 
@@ -69,24 +72,27 @@ pub(crate) struct SplitPolicy {
     running: BTreeMap<PartitionId, RunningSplit>,
     /// The partition of the last decision to start, until the next table is seen.
     started: Option<PartitionId>,
+    /// How many nodes the last table had; `None` before the first.
+    nodes: Option<usize>,
 }
 
 #[derive(Debug)]
 struct RunningSplit {
     new: Partition,
-    since: Instant,
+    /// When its copy has taken too long.
+    deadline: Instant,
     restarts: u32,
     is_automatic: bool,
 }
 
 /// Whether a partition with so many active `series` and this share of the `load` is too large for a cluster of so many `nodes`.
-pub(crate) fn is_due(series: u64, load: f64, nodes: usize, series_min: u64) -> bool {
+fn is_due(series: u64, load: f64, nodes: usize, series_min: u64) -> bool {
     // The margin keeps rounding from deciding about a share that equals the threshold.
     series_min > 0 && series >= series_min && load * nodes as f64 > 2.0 / 3.0 + 1e-9
 }
 
 /// Whether load may cause a further split in a cluster of this size.
-pub(crate) const fn may_add_partition(partitions: usize, nodes: usize) -> bool {
+const fn may_add_partition(partitions: usize, nodes: usize) -> bool {
     partitions < nodes * PARTITIONS_PER_NODE_MAX
 }
 
@@ -106,6 +112,18 @@ impl SplitReason {
     }
 }
 
+impl RunningSplit {
+    /// Whether it is automatic, and its copy does not finish or leaves a node without memory or disk space.
+    fn has_failed(&self, survey: &Survey<'_>, now: Instant) -> bool {
+        let is_exhausted = |node: u64| survey.rooms.get(&node).is_some_and(NodeRoom::is_exhausted);
+        self.is_automatic
+            && survey.table.copied_by(self.new.id).is_some()
+            && (self.restarts > RESTARTS_MAX
+                || now > self.deadline
+                || current(&self.new).any(is_exhausted))
+    }
+}
+
 impl SplitPolicy {
     /// No partition has waited yet.
     pub(crate) const fn new(series_min: u64, wait: Duration) -> Self {
@@ -117,6 +135,7 @@ impl SplitPolicy {
             pauses: BTreeMap::new(),
             running: BTreeMap::new(),
             started: None,
+            nodes: None,
         }
     }
 
@@ -128,7 +147,9 @@ impl SplitPolicy {
         reported: &BTreeMap<PartitionId, Usage>,
         now: Instant,
     ) -> BTreeMap<PartitionId, Usage> {
-        self.pauses.retain(|_, until| now < *until);
+        let nodes_before = self.nodes.replace(table.nodes.len());
+        let has_grown = nodes_before.is_some_and(|before| before < table.nodes.len());
+        self.pauses.retain(|_, until| now < *until && !has_grown);
         self.end_splits(table, now);
         self.usage.values_mut().for_each(|known| known.measured_epoch = None);
         let started = self.started.take();
@@ -142,7 +163,7 @@ impl SplitPolicy {
                 }
             }
             if let Some((new, _)) = successor {
-                self.follow_split(id, new, started == Some(id), now);
+                self.follow_split(id, new, started == Some(id) || nodes_before.is_none(), now);
             }
         }
         self.usage.clone()
@@ -168,7 +189,9 @@ impl SplitPolicy {
             split.new.clone_from(new);
             return;
         }
-        let split = RunningSplit { new: new.clone(), since: now, restarts: 0, is_automatic };
+        let bytes = self.usage.get(&id).map_or(0, |usage| usage.sealed_bytes);
+        let deadline = now + COPY_TIME_MAX + Duration::from_secs(bytes / COPY_BYTES_PER_SECOND_MIN);
+        let split = RunningSplit { new: new.clone(), deadline, restarts: 0, is_automatic };
         self.running.insert(id, split);
         if let Some(half) = self.usage.get(&id).copied().map(Usage::halved) {
             self.usage.extend([(id, half), (new.id, half)]);
@@ -186,17 +209,12 @@ impl SplitPolicy {
     /// One decision, for a `survey` with the result of [`Self::observe`]. The next one needs the table that has its effect.
     pub(crate) fn next(&mut self, survey: &Survey<'_>, now: Instant) -> Option<SplitDecision> {
         let table = survey.table;
-        let is_stuck = |split: &RunningSplit| {
-            split.is_automatic
-                && table.copied_by(split.new.id).is_some()
-                && (split.restarts > RESTARTS_MAX || now - split.since > COPY_TIME_MAX)
-        };
-        if let Some((id, _)) = self.running.iter().find(|(_, split)| is_stuck(split)) {
-            return Some(SplitDecision::CallOff(*id));
-        }
         if self.is_stopped(table) {
             self.waits.clear();
             return None;
+        }
+        if let Some((id, _)) = self.running.iter().find(|(_, it)| it.has_failed(survey, now)) {
+            return Some(SplitDecision::CallOff(*id));
         }
         let mut ready = Vec::new();
         for partition in &table.partitions {
@@ -264,7 +282,7 @@ impl SplitPolicy {
             && usage.active_series >= self.series_min.min(BUSY_SERIES_MIN)
             && rooms().all(has_idle_core);
         // Later, there would be no room for the copy.
-        let lacks_memory = |room: &NodeRoom| room.free_memory_bytes / 2 < usage.memory_bytes();
+        let lacks_memory = |room: &NodeRoom| room.is_short_for(usage);
         let has_empty_node = || survey.rooms.values().any(|room| room.replicas == 0);
         if is_large && (has_empty_node() || rooms().any(lacks_memory)) {
             self.waits.insert(id, now);

@@ -62,8 +62,20 @@ impl NodeRoom {
         })
     }
 
-    const fn fits(&self, usage: &Usage) -> bool {
+    /// Whether the node could not afford a copy for much longer.
+    pub(super) const fn is_short_for(&self, usage: &Usage) -> bool {
+        self.free_memory_bytes / 2 < usage.memory_bytes()
+    }
+
+    /// Whether it refuses new series, or is about to refuse all writes.
+    pub(super) const fn is_exhausted(&self) -> bool {
+        self.free_memory_bytes == 0 || self.free_disk_bytes == 0
+    }
+
+    /// A node that `has_original` gains no memory by the split, so the copy must not take the last of it.
+    const fn fits(&self, usage: &Usage, has_original: bool) -> bool {
         self.free_memory_bytes > usage.memory_bytes()
+            && !(has_original && self.is_short_for(usage))
             && self.free_disk_bytes > usage.memory_bytes().saturating_add(usage.sealed_bytes)
     }
 }
@@ -106,7 +118,9 @@ impl<'a> Survey<'a> {
         let own: Vec<u64> = current(partition).collect();
         let zone = |node: &u64| self.table.node(*node).map_or("", |it| it.zone.as_str());
         let mut free: Vec<(&u64, &NodeRoom)> = self.rooms.iter().collect();
-        free.retain(|(node, room)| !self.copying.contains(*node) && room.fits(usage));
+        free.retain(|(node, room)| {
+            !self.copying.contains(*node) && room.fits(usage, own.contains(*node))
+        });
         free.sort_by(|(left, one), (right, other)| {
             let by_speed = self.slow.contains(*left).cmp(&self.slow.contains(*right));
             by_speed.then(one.load.total_cmp(&other.load))

@@ -191,7 +191,7 @@ fn a_report_from_before_a_split_starts_no_other() {
 
 #[test]
 fn nothing_is_split_that_is_small_or_cannot_be_copied_safely() {
-    let obstacles: [fn(&mut Model); 8] = [
+    let obstacles: [fn(&mut Model); 9] = [
         |model| model.policy = SplitPolicy::new(0, WAIT),
         |model| model.policy = SplitPolicy::new(500_001, WAIT),
         |model| model.table.enabled.clear(),
@@ -199,6 +199,8 @@ fn nothing_is_split_that_is_small_or_cannot_be_copied_safely() {
         |model| _ = model.down.insert(3),
         |model| model.table.nodes[2].duty = Duty::Drains,
         |model| model.resources.free_memory_bytes = 50 << 20,
+        // Enough for the copy, but on nodes that would gain nothing by it.
+        |model| model.resources.free_memory_bytes = 700 << 20,
         |model| model.resources.free_disk_bytes = 50 << 20,
     ];
     for (at, obstacle) in obstacles.into_iter().enumerate() {
@@ -212,8 +214,12 @@ fn nothing_is_split_that_is_small_or_cannot_be_copied_safely() {
 #[test]
 fn there_is_no_wait_while_memory_is_running_short() {
     let mut model = skewed();
+    model.grow(6);
+    model.table.partitions[5].replicas.iter_mut().for_each(|replica| replica.node += 3);
+    assert_eq!(model.decide(), None);
     model.resources.free_memory_bytes = 700 << 20;
     assert_eq!(model.decide(), start(SplitReason::Load));
+    assert!(current(&model.table.partitions[6]).all(|node| node > 3));
 }
 
 #[test]
@@ -256,6 +262,41 @@ fn a_split_that_is_called_off_or_does_not_finish_is_not_started_again_for_a_day(
     }
     assert_eq!(model.decide(), Some(SplitDecision::CallOff(FIRST)));
     assert_eq!((model.decide(), model.decide_after(WAIT * 9)), (None, None));
+}
+
+#[test]
+fn a_copy_that_exhausts_a_node_is_called_off_until_another_node_joins() {
+    let shortages: [fn(&mut Resources); 2] =
+        [|it| it.free_memory_bytes = 0, |it| it.free_disk_bytes = 0];
+    for shortage in shortages {
+        let mut model = skewed();
+        let (_, ample) = (model.decide(), model.resources);
+        assert!(model.decide_after(WAIT).is_some() && model.decide().is_none());
+        shortage(&mut model.resources);
+        assert_eq!(model.decide(), Some(SplitDecision::CallOff(FIRST)));
+        model.resources = ample;
+        assert_eq!((model.decide(), model.decide_after(WAIT * 9)), (None, None));
+        model.grow(4);
+        assert_eq!(model.decide(), start(SplitReason::Load));
+    }
+}
+
+#[test]
+fn a_stuck_split_is_called_off_by_a_new_leader_but_not_if_it_is_known_to_be_manual() {
+    for (is_new_leader, series_min, expected) in [
+        (true, 50_000, Some(SplitDecision::CallOff(FIRST))),
+        (true, 0, None),
+        (false, 50_000, None),
+    ] {
+        let mut model = Model::new(3, &[1_000; 6]);
+        model.decide();
+        model.table.split(FIRST, &[2, 3, 1], Cut::Slots);
+        if is_new_leader {
+            model.policy = SplitPolicy::new(series_min, WAIT);
+        }
+        assert_eq!((model.decide(), model.decide_after(COPY_TIME_MAX)), (None, None));
+        assert_eq!(model.decide_after(STEP), expected);
+    }
 }
 
 #[test]
