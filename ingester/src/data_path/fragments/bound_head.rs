@@ -62,7 +62,7 @@ impl<'a> BoundHead<'a> {
             source: sink.partition.into(),
             samples_read,
             counts,
-            took: took + started.elapsed(),
+            took: (took + started.elapsed()).saturating_sub(sink.rt.waited()),
             annotations: sink.rt.take_annotations(),
             store_reads: None,
         })

@@ -1,12 +1,14 @@
 //! What the kernels of one head see of a running fragment: its limits, and where results go.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use arrow_array::RecordBatch;
 use cluster::FragmentMessage;
 use cluster::client::ResumePoint;
 use head::select::RemainingFragment;
 use model::{FailureKind, PartitionId, TimeRange};
+use parking_lot::Mutex;
 use promql::annotation::{Annotation, AnnotationSet};
 use promql::meter::Meter;
 use promql::op::{OpError, OperatorRuntime};
@@ -27,6 +29,8 @@ pub(super) struct JobRt<'a> {
     label_bytes: AtomicUsize,
     /// Whether this thread may wait for the reader.
     may_block: bool,
+    /// How long it has waited.
+    waited: Mutex<Duration>,
 }
 
 /// Sends one head's results.
@@ -47,6 +51,7 @@ impl<'a> JobRt<'a> {
             annotations: AnnotationSet::default(),
             label_bytes: 0.into(),
             may_block: true,
+            waited: Mutex::default(),
         }
     }
 
@@ -84,11 +89,18 @@ impl<'a> JobRt<'a> {
             return Ok(());
         }
         let _place = limits.pool.slot_to_wait()?;
-        if backlog.put_within(bytes, deadline.saturating_duration_since(Instant::now())) {
+        let started = Instant::now();
+        if backlog.put_within(bytes, deadline.saturating_duration_since(started)) {
+            *self.waited.lock() += started.elapsed();
             return Ok(());
         }
         self.check()?;
         Err(gone())
+    }
+
+    /// The time spent waiting for the reader. It is not load, so a slow reader causes no split.
+    pub(super) fn waited(&self) -> Duration {
+        *self.waited.lock()
     }
 }
 
