@@ -212,7 +212,7 @@ impl Reconciler {
         let table = self.meta.group.machine().table();
         if let Some(alone) = &mut self.alone {
             if !alone.has_split(&table, &self.host).await {
-                return self.meta_leader.lead_alone(&self.host).await;
+                return self.meta_leader.lead_alone(&table, &self.host).await;
             }
         } else {
             self.introduce(&table).await;
@@ -243,7 +243,7 @@ impl Reconciler {
             }
         }
         if self.alone.is_some() {
-            outcome = outcome.max(self.meta_leader.lead_alone(&self.host).await);
+            outcome = outcome.max(self.meta_leader.lead_alone(&table, &self.host).await);
         } else if self.meta.group.leads() {
             let of_cluster = self.meta_leader.lead(&self.host, replace_after).await;
             outcome = outcome.max(of_cluster);

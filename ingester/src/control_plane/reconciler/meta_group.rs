@@ -129,9 +129,8 @@ impl MetaLeader {
     }
 
     /// The same for a node without a cluster address, which only splits partitions.
-    pub(super) async fn lead_alone(&mut self, host: &Host) -> Outcome {
-        let table = host.status.meta.group.machine().table();
-        Outcome::waiting_if(self.splitter.step(&table, &mut Presence::default(), host).await)
+    pub(super) async fn lead_alone(&mut self, table: &Table, host: &Host) -> Outcome {
+        Outcome::waiting_if(self.splitter.step(table, &mut Presence::default(), host).await)
     }
 
     /// Has the table say where partitions should live.

@@ -127,6 +127,8 @@ impl Load {
                 }
                 Err(failure) => assert!(failure.is_retryable(), "{failure}"),
             }
+            // A single node responds without waiting for anything.
+            tokio::task::yield_now().await;
         }
         answers
     }

@@ -77,3 +77,24 @@ async fn a_node_without_an_address_splits_under_load_and_keeps_both_parts() {
     assert_eq!(content(nodes), acked.into_inner());
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_an_address_completes_a_split_after_a_restart() {
+    let stages: [fn(&Node) -> bool; 2] = [|_| true, |node| node.is_at_split() || node.has_split()];
+    for is_reached in stages {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Node::start(folder.path(), ClusterConfig::default()).await;
+        let load = load_on(&node);
+        load.write_round((0..200).map(|i| series("old", i)).collect(), 1).await;
+        let Load { client, acked, .. } = load;
+        drop(client);
+        order_split(&node).await;
+        until("the stage of the split", || is_reached(&node)).await;
+        node.stop().await;
+        let node = Node::start(folder.path(), ClusterConfig::default()).await;
+        let nodes = std::slice::from_ref(&node);
+        all_agree_on_five(nodes).await;
+        assert_eq!(content(nodes), acked.into_inner());
+        node.stop().await;
+    }
+}
