@@ -1,9 +1,9 @@
 //! Whether senders should retry new series later, because a split is about to make room for them.
 //!
-//! A split copies a partition. So its new series are deferred while the node just has memory for a copy, which is before
-//! they would be refused. The time is limited for the whole node, so neither a new leader nor a new partition extends it.
+//! A split copies a partition. So one that grows fast defers new series before it is too large for that, and any other only
+//! instead of refusing them. The time is limited for the whole node, so neither a new leader nor a new partition extends it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::PartitionId;
@@ -17,6 +17,8 @@ use super::Gate;
 const DEFERRAL_MAX: Duration = Duration::from_secs(600);
 /// Per series. A split starts without waiting when less than 2 KiB are left, and needs 1 KiB for the copy.
 const SERIES_BYTES: u64 = 1_500;
+/// A partition may grow by this part of its series, so that ordinary churn does not stall senders.
+const GROWTH_DIVISOR: u64 = 16;
 
 /// What the health check has found, and since when.
 #[derive(Debug, Default)]
@@ -24,8 +26,8 @@ pub(super) struct Deferral(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The partitions whose split would make room.
-    splitting: BTreeSet<PartitionId>,
+    /// The partitions whose split would make room, each with the fewest series that it has had since.
+    splitting: BTreeMap<PartitionId, u64>,
     period: Option<Period>,
 }
 
@@ -47,7 +49,10 @@ impl Gate {
     pub(crate) fn note_splits(&self, splitting: BTreeSet<PartitionId>, largest: u64) {
         let is_short = self.lacks_memory_for_copy(largest);
         let mut state = self.shared.deferral.0.lock();
-        state.splitting = splitting;
+        state.splitting.retain(|id, _| splitting.contains(id));
+        for id in splitting {
+            state.splitting.entry(id).or_insert(u64::MAX);
+        }
         if let Some(period) = state.period.as_mut().filter(|_| is_short) {
             period.short = Instant::now();
         }
@@ -56,13 +61,14 @@ impl Gate {
 
     /// Whether the new series of `partition`, which has `series`, are deferred. The first time starts the period.
     pub(crate) fn defers_series(&self, partition: PartitionId, series: u64) -> bool {
-        if !self.lacks_memory_for_copy(series) {
+        let mut state = self.shared.deferral.0.lock();
+        let Some(fewest) = state.splitting.get_mut(&partition) else { return false };
+        *fewest = series.min(*fewest);
+        let has_grown = series - *fewest > *fewest / GROWTH_DIVISOR;
+        if !self.lacks_memory_for_copy(if has_grown { series } else { 0 }) {
             return false;
         }
-        let (mut state, now) = (self.shared.deferral.0.lock(), Instant::now());
-        if !state.splitting.contains(&partition) {
-            return false;
-        }
+        let now = Instant::now();
         let period = state.period.get_or_insert_with(|| {
             info!(partition = partition.0, "deferring new series until a split has made room");
             Period { started: now, short: now, has_warned: false }
@@ -102,11 +108,15 @@ mod tests {
     }
 
     #[test]
-    fn only_a_splitting_partition_without_room_for_its_copy_defers() {
+    fn only_a_splitting_partition_that_outgrows_the_room_for_its_copy_defers() {
         let gate = gate();
-        gate.note_splits([PartitionId(1)].into(), 0);
-        let defers = |(id, series)| gate.defers_series(PartitionId(id), series);
-        assert_eq!([(1, 1_000), (2, 1_001), (1, 1_001)].map(defers), [false, false, true]);
+        let defers = |id, series| {
+            gate.note_splits([PartitionId(1), PartitionId(2)].into(), 0);
+            gate.defers_series(PartitionId(id), series)
+        };
+        assert_eq!([10, 1_000, 1_001].map(|series| defers(1, series)), [false, false, true]);
+        assert_eq!([1_600, 1_700, 1_701].map(|series| defers(2, series)), [false, false, true]);
+        assert_eq!([10, 2_000].map(|series| defers(3, series)), [false, false]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -114,6 +124,7 @@ mod tests {
         let gate = gate();
         let defers = |id| {
             gate.note_splits([PartitionId(id)].into(), 2_000);
+            assert!(!gate.defers_series(PartitionId(id), 10));
             gate.defers_series(PartitionId(id), 2_000)
         };
         for (id, expected) in [(1, true), (2, true), (3, false), (4, false), (5, false)] {

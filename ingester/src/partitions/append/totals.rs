@@ -1,8 +1,8 @@
 //! The series limit of a tenant whose keys cross a bound of the partition.
 //!
 //! Slots divide series evenly, but keys do not. So such a partition may have the series that it had at the last count, plus its
-//! slots' share of what the tenant had left then. The meta leader adds up the counts. Without a
-//! total, the partition assumes that other key ranges have nothing, and so never refuses a tenant that is below its limit.
+//! slots' share of what the tenant had left then. The meta leader adds up the counts. Without a total, the partition assumes that
+//! other key ranges have nothing, and so never refuses a tenant that is below its limit.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -20,6 +20,8 @@ async fn new_series_are_retried_and_the_rest_of_their_frame_is_stored() {
     let sent = frame_of(&[("a", None, NOW_MS + 1, 1.0), ("new", None, NOW_MS + 1, 1.0)]);
     // New series would still fit, but a copy would not.
     bench.set_pressure(16 << 20, true);
+    // Only a partition that has grown defers them.
+    bench.append(frame_of(&[("b", None, NOW_MS, 1.0)])).await.unwrap();
     let failure = bench.append(sent.clone()).await.unwrap_err();
     assert_eq!((failure.id, failure.kind), (DEFERRED, FailureKind::Unavailable));
     bench.set_pressure(0, false);
