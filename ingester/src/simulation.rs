@@ -290,8 +290,8 @@ fn clusters_split_at_keys_on_command_and_by_themselves() {
 fn key_splits_find_the_planted_bugs_of_regions() {
     for (bug, split, symptom) in [
         (Bug::PrunesByWriteOwnership, KeySplit::AroundHistogram, "a read: "),
-        // A partition refuses such a series, or stores it where reads do not look.
-        (Bug::KeyFromName, KeySplit::AroundHistogram, ""),
+        // The partition that gets such a series refuses it.
+        (Bug::KeyFromName, KeySplit::AroundHistogram, "did not take writes"),
         (Bug::CoverageBySlots, KeySplit::BeforeShipments, "was acked and is lost"),
     ] {
         plant(Some(bug));

@@ -64,6 +64,8 @@ const LOSS_MEMORY: Duration = Duration::from_secs(10);
 const REQUESTS_DEADLINE: Duration = Duration::from_secs(1);
 /// How long its tasks may take after that.
 const TASKS_DEADLINE: Duration = Duration::from_secs(5);
+/// `--ingester.memory-limit` of a [limited](Site::limited) node.
+const MEMORY_LIMIT: u64 = 17 << 30;
 
 /// What a node is told to do.
 #[derive(Debug, Clone, Copy)]
@@ -90,6 +92,8 @@ pub(super) struct Site {
     has_tenants: bool,
     pub(super) stalls: Stalls,
     is_full: Arc<AtomicBool>,
+    /// The memory that its process uses, if that is known.
+    memory_bytes: Option<u64>,
     /// The runtime of the last process.
     runtime: Mutex<Option<Handle>>,
     running: Mutex<Weak<Ingester>>,
@@ -119,9 +123,9 @@ pub(super) struct SimulatedClock {
     off_by_ms: AtomicI64,
 }
 
-/// A volume that is full, or has room for everything.
+/// A volume that is full or has room for everything, and the memory in use.
 #[derive(Debug)]
-struct Volume(Arc<AtomicBool>);
+struct Volume(Arc<AtomicBool>, Option<u64>);
 
 impl Site {
     /// Node `at` (from 0) of a cluster, with an empty disk.
@@ -175,6 +179,7 @@ impl Site {
             has_tenants: shape.scales(),
             stalls: Stalls::default(),
             is_full: Arc::default(),
+            memory_bytes: None,
             runtime: Mutex::default(),
             running: Mutex::default(),
             starts: AtomicU64::new(0),
@@ -200,6 +205,20 @@ impl Site {
         Arc::new(Self { config, network: Arc::new(meter), checks_health: true, ..site })
     }
 
+    /// As [`Site::new`], with a health check, `--limits.series-max`, and `free_bytes` of memory for series.
+    pub(super) fn limited(
+        at: usize,
+        shape: Shape,
+        seed: u64,
+        series_max: u32,
+        free_bytes: u64,
+    ) -> Arc<Self> {
+        let site = Arc::into_inner(Self::new(at, shape, seed, None)).expect("it is not shared");
+        let config = Config { series_max, memory_limit: MEMORY_LIMIT, ..site.config.clone() };
+        let memory_bytes = Some(chassis::memory::series_limit_bytes(MEMORY_LIMIT) - free_bytes);
+        Arc::new(Self { config, memory_bytes, checks_health: true, ..site })
+    }
+
     /// The process, from its start until it is killed.
     pub(super) async fn run(self: Arc<Self>) -> turmoil::Result {
         let (stop, stopped) = oneshot::channel();
@@ -223,7 +242,7 @@ impl Site {
         let (log, state) = (Arc::new(HastyLog::new(log)), Arc::new(ForgetfulState(state)));
         let (sync_time, stalls) = (Box::new(sync_time), self.stalls.clone());
         let storage = Storage::simulated_with_stalls(log, state, &context.tasks, sync_time, stalls);
-        let measure = Box::new(Volume(Arc::clone(&self.is_full)));
+        let measure = Box::new(Volume(Arc::clone(&self.is_full), self.memory_bytes));
         let readiness = Readiness::new();
         let server = Server::bind(&web(), &context, &readiness).await?;
         let config = self.config.clone();
@@ -455,6 +474,6 @@ impl Measure for Volume {
     }
 
     fn memory_bytes(&self) -> Option<u64> {
-        None
+        self.1
     }
 }

@@ -128,8 +128,13 @@ impl World<'_> {
     /// `meters` are those of the nodes.
     fn count(&mut self, meters: &[Meter], progress: fn(&str)) -> Result<ClusterCounts, String> {
         self.start_nodes();
-        let deadline = self.after(Duration::from_secs(GROWING_S_MAX.into()));
-        self.until_deadline("form", deadline, Self::is_whole)?;
+        // A check copies the table, which is too slow for every step.
+        while !self.is_whole() {
+            if self.sim.elapsed().as_secs() >= u64::from(GROWING_S_MAX) {
+                return Err(format!("the cluster did not form within {GROWING_S_MAX} s"));
+            }
+            self.pass(Duration::from_millis(250))?;
+        }
         let tenants = self.write_small_tenants()?;
         if !self.settle(GROWING_S_MAX, progress)? {
             return Err(format!("the cluster did not settle within {GROWING_S_MAX} s"));

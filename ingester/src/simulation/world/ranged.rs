@@ -137,7 +137,7 @@ impl World<'_> {
     }
 
     /// Returns when the late reader has used each version of the routes.
-    fn split_at(&mut self, key: Key) -> Result<(), String> {
+    pub(super) fn split_at(&mut self, key: Key) -> Result<(), String> {
         let before = self.table().partitions.len();
         self.order_key_split(key);
         self.until("split", |world| world.table().partitions.len() > before && world.is_whole())?;
