@@ -65,7 +65,7 @@ pub struct SalvagedLog {
 
 /// What repairs one damage of a replica.
 #[derive(Debug)]
-pub struct Cut {
+pub struct LogCut {
     ops: Vec<LogOp>,
     /// What is lost by it.
     pub lost: String,
@@ -174,7 +174,7 @@ pub fn last_known_members(log: &dyn LogRead, state: &dyn StateStore, replica: Gr
     Members::of(&membership)
 }
 
-impl Cut {
+impl LogCut {
     /// The cut that repairs `damage`.
     #[must_use]
     pub fn of(health: &ReplicaHealth, damage: &Damage) -> Self {

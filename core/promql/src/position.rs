@@ -7,9 +7,9 @@ use std::fmt;
 
 use crate::ast::Span;
 
-/// `line:column` of a byte in a text; an empty text has only [`Position::UNKNOWN`].
+/// `line:column` of a byte in a text; an empty text has only [`TextPosition::UNKNOWN`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Position {
+pub struct TextPosition {
     /// The line, from 1.
     pub line: u32,
     /// The byte within the line, from 1.
@@ -23,7 +23,7 @@ pub struct ParseError {
     /// The bytes that are to blame.
     pub span: Span,
     /// Where they start.
-    pub position: Position,
+    pub position: TextPosition,
     /// What is wrong, in Prometheus' words where Prometheus has words for it.
     pub message: String,
 }
@@ -46,7 +46,7 @@ pub(crate) struct ErrorLog<'a> {
     errors: Vec<ParseError>,
 }
 
-impl Position {
+impl TextPosition {
     /// Where nothing is; displayed as `unknown position`, as in Prometheus.
     pub const UNKNOWN: Self = Self { line: 0, column: 0 };
 
@@ -66,7 +66,7 @@ impl Position {
     }
 }
 
-impl fmt::Display for Position {
+impl fmt::Display for TextPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::UNKNOWN => f.write_str("unknown position"),
@@ -106,7 +106,7 @@ impl<'a> ErrorLog<'a> {
         if self.errors.len() == ERRORS_MAX {
             return;
         }
-        let position = Position::of(self.text, span.start);
+        let position = TextPosition::of(self.text, span.start);
         self.errors.push(ParseError { span, position, message: message.into() });
     }
 
@@ -145,7 +145,7 @@ mod tests {
             ("a\n\nbc", 4, "3:2"),
             ("é", 2, "1:3"),
         ] {
-            assert_eq!(Position::of(text, offset).to_string(), expected, "{text:?} {offset}");
+            assert_eq!(TextPosition::of(text, offset).to_string(), expected, "{text:?} {offset}");
         }
     }
 

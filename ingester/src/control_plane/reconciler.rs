@@ -229,19 +229,7 @@ impl Reconciler {
             (self.address.is_some() || self.alone.is_some()) && self.host.has_opened_all(&table);
         let mut outcome =
             Outcome::waiting_if(!is_complete || self.meta.group.machine().is_splitting());
-        let (meta, leadership, forwarding) =
-            (&self.meta, &mut self.leadership, &self.host.forwarding);
-        leadership.update(&self.host.partitions);
-        for local in self.host.partitions.all() {
-            local.group.watch_followers(replace_after);
-            if local.group.leads() {
-                let of_members =
-                    partition::lead(&local, &table, meta, replace_after, leadership, forwarding)
-                        .await;
-                let is_splitting = steps::lead(&local, &table, meta, &mut self.waits).await;
-                outcome = outcome.max(of_members).max(Outcome::waiting_if(is_splitting));
-            }
-        }
+        outcome = outcome.max(self.lead_partitions(&table).await);
         if self.alone.is_some() {
             outcome = outcome.max(self.meta_leader.lead_alone(&table, &self.host).await);
         } else if self.meta.group.leads() {
@@ -249,6 +237,26 @@ impl Reconciler {
             outcome = outcome.max(of_cluster);
         } else {
             self.meta_leader.forget_preferences();
+        }
+        outcome
+    }
+
+    /// Takes one step for each partition that this node leads.
+    async fn lead_partitions(&mut self, table: &Table) -> Outcome {
+        let (mut outcome, replace_after) =
+            (Outcome::Settled, self.host.config.cluster.replace_after);
+        let (meta, leadership, forwarding) =
+            (&self.meta, &mut self.leadership, &self.host.forwarding);
+        leadership.update(&self.host.partitions);
+        for local in self.host.partitions.all() {
+            local.group.watch_followers(replace_after);
+            if local.group.leads() {
+                let of_members =
+                    partition::lead(&local, table, meta, replace_after, leadership, forwarding)
+                        .await;
+                let is_splitting = steps::lead(&local, table, meta, &mut self.waits).await;
+                outcome = outcome.max(of_members).max(Outcome::waiting_if(is_splitting));
+            }
         }
         outcome
     }

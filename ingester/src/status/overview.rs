@@ -28,7 +28,7 @@ use reports::ask_all;
 
 pub(crate) use collector::ReportCollector;
 pub(crate) use recent::RecentOverview;
-pub(crate) use reports::{ask, ask_at, ask_briefly, ask_each, digest, report, report_all};
+pub(crate) use reports::{ask, ask_at, ask_briefly, ask_each, digest, report_all};
 pub(crate) use watch::OverviewWatch;
 
 impl NodeStatus {

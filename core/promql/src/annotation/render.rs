@@ -1,7 +1,7 @@
 //! Annotations as the user reads them: with Prometheus' prefix and the place in the query.
 
 use super::{Annotation, Level};
-use crate::position::Position;
+use crate::position::TextPosition;
 
 /// How many warnings, and how many infos, an answer shows at most.
 const SHOWN_MAX: usize = 10;
@@ -21,7 +21,7 @@ pub fn render(text: &str, annotations: &[Annotation]) -> Vec<(Level, String)> {
             Level::Warning => "warning",
             Level::Info => "info",
         };
-        let place = span.map(|span| format!(" ({})", Position::of(text, span.start)));
+        let place = span.map(|span| format!(" ({})", TextPosition::of(text, span.start)));
         rendered.push((*level, format!("PromQL {kind}: {words}{}", place.unwrap_or_default())));
     }
     rendered

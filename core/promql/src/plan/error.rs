@@ -3,7 +3,7 @@
 use model::{Failure, FailureKind};
 
 use crate::ast::Span;
-use crate::position::Position;
+use crate::position::TextPosition;
 
 /// Why an expression cannot be planned.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -48,7 +48,7 @@ impl PlanError {
         };
         match self {
             Self::Unsupported { span, .. } => {
-                let position = Position::of(text, span.start);
+                let position = TextPosition::of(text, span.start);
                 invalid(format!("{position}: parse error: {self}"))
             }
             Self::Duration { .. } => invalid(self.to_string()),

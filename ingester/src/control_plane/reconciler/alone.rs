@@ -34,7 +34,7 @@ impl Alone {
             match self.loopback.serve(&host.opener.raft, &host.context).await {
                 Ok(server) => self.server = Some(server),
                 Err(error) => {
-                    warn!(%error, "failed to connect the replicas of a split; will retry")
+                    warn!(%error, "failed to connect the replicas of a split; will retry");
                 }
             }
         }

@@ -20,7 +20,7 @@ use crate::status::NodeStatus;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What this node says of one of its replicas.
-pub(crate) fn report(local: &LocalPartition) -> ReplicaReport {
+fn report(local: &LocalPartition) -> ReplicaReport {
     let replica = local.group.id().replica;
     let (digest, stats) = (local.group.machine().last_digest(), local.group.machine().stats());
     let ArchiveProgress { closed_before_ms, left_ms } = ArchiveProgress::of(local);
