@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use consensus::repair::{
-    self, Cut, Damage, OfflineLog, OfflineStorage, ReplicaHealth, SalvagedLog,
+    self, Damage, LogCut, OfflineLog, OfflineStorage, ReplicaHealth, SalvagedLog,
 };
 use consensus::storage::log::{LogStore, Mark};
 use consensus::{FIRST_NODE, GroupId, NodeIdentity};
@@ -187,7 +187,7 @@ impl Recovery {
                 }
                 return Ok(());
             };
-            let cut = Cut::of(&health, &damage);
+            let cut = LogCut::of(&health, &damage);
             if cut.is_reset && group.partition == GroupId::META_PARTITION {
                 self.give_up("  the meta group cannot be truncated there");
                 return Ok(());
