@@ -232,7 +232,9 @@ impl Retention {
         let head = local.group.machine();
         let stats = head.stats();
         // After giving away all its series, a partition still has windows, which would look like a gap in the samples.
-        if !local.group.leads() || (stats.samples == 0 && head.window_bytes().is_empty()) {
+        let is_empty = stats.samples == 0 && head.window_bytes().is_empty();
+        // The windows of a copy are not in `Held`, so a gap after them may not show on this node.
+        if !local.group.leads() || is_empty || local.is_copy() {
             self.led.lock().remove(&local.id);
             return false;
         }
