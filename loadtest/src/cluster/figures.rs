@@ -38,13 +38,13 @@ pub(super) struct ClusterFigures {
     pub(super) idle: Option<IdleFigures>,
     /// Of one series, before any load.
     pub(super) query_ms: Option<f64>,
-    /// During that query.
+    /// During that query, and while it is idle afterwards.
     pub(super) query_partitions: Option<usize>,
     /// None for a load that failed.
     pub(super) loads: Vec<(Inflow, Option<LoadFigures>)>,
 }
 
-/// The CPU usage of a cluster before its first write.
+/// The CPU usage of a cluster without requests.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct IdleFigures {
     pub(super) cores: f64,

@@ -3,8 +3,8 @@
 //! One cluster runs at a time. All products take their turn at one size before the next size begins, so that the figures of
 //! a row are measured close together. A failure leaves a gap in the table, and fails the command at the end.
 //!
-//! One machine cannot hold the series at which a cluster splits by default. So the minimum is lowered, and writes and queries are
-//! measured once the cluster has the 1.5 to 3 partitions per node of a loaded one.
+//! One machine cannot hold the series at which a cluster splits by default. So the minimum is lowered, and a cluster is
+//! measured once it has the 1.5 to 3 partitions per node of a loaded one. Most nodes of a large empty cluster have no replica.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -32,6 +32,8 @@ const LOWEST_RATE_NODES_MAX: usize = 24;
 const SPLIT_SERIES_MIN: u64 = 500;
 /// Smaller clusters may have enough partitions from the start.
 const SPLIT_NODES_MIN: usize = 6;
+/// After so long, each partition has had the checkpoint that a write causes.
+const CHECKPOINTED: Duration = Duration::from_secs(65);
 
 /// Which clusters to run, and for how long.
 #[derive(Debug, Args)]
@@ -60,10 +62,10 @@ pub(super) struct ScalingArgs {
     /// Longest wait, in seconds, for splits and moves to stop. After that, the cluster is measured while they continue.
     #[arg(long, default_value_t = 300)]
     balance_s: u64,
-    /// Keep the default minimum and wait of automatic splits. These loads then cause none.
+    /// Keep the default minimum and wait of automatic splits. These loads then cause none, and idle clusters are empty.
     #[arg(long)]
     default_splits: bool,
-    /// Seconds between that and the measurement of its idle CPU.
+    /// Least number of seconds for which a cluster is left alone before its idle CPU is measured.
     #[arg(long, default_value_t = 10)]
     settle_s: u64,
     /// Seconds for which idle CPU is measured. The kernel counts each process' CPU time in steps of 10 ms.
@@ -95,7 +97,7 @@ pub(super) struct ScalingArgs {
 /// A group of rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Rows {
-    /// Default settings, without load.
+    /// Default settings, without load. Includes the query, whose series split the cluster, except with --default-splits.
     Idle,
     /// Default settings, a query of one series after one write request to each node.
     Query,
@@ -122,6 +124,9 @@ struct Scenario {
     inflows: Vec<Inflow>,
 }
 
+/// The latency of a query of one series in milliseconds, and the number of partitions.
+type QueryFigures = (f64, Option<usize>);
+
 /// A run in progress.
 struct Run<'a> {
     args: &'a ScalingArgs,
@@ -142,7 +147,11 @@ impl ScalingArgs {
         ensure!(self.nodes.iter().all(is_valid), "--nodes must be 1, or at least {REPLICAS}");
         // With random gateways, each shard has a connection to each node.
         rlimit::increase_nofile_limit(u64::MAX)?;
-        let scenarios = scenarios(&self.nodes, &self.rows);
+        let mut rows = self.rows.clone();
+        if rows.contains(&Rows::Idle) && !self.default_splits {
+            rows.push(Rows::Query);
+        }
+        let scenarios = scenarios(&self.nodes, &rows);
         let split_series_min = (!self.default_splits).then_some(SPLIT_SERIES_MIN);
         let interconnect = Interconnect { is_tls, has_zones: self.zones, split_series_min };
         let mut run =
@@ -262,12 +271,7 @@ impl Run<'_> {
             self.report.tell(&format!("{name}: {state}"))?;
         }
         let partitions = cluster.partitions()?;
-        let idle = scenario
-            .has_idle_row
-            .then(|| self.idle(&name, &cluster, topology.nodes))
-            .transpose()?;
-        let query = scenario.has_query_row.then(|| self.query(&name, &cluster, topology.nodes));
-        let query = self.record(&format!("{name}, query"), query.transpose())?.flatten();
+        let (idle, query) = self.without_load(&name, &cluster, scenario)?;
         let mut loads = Vec::new();
         for &inflow in &scenario.inflows {
             let name = format!("{product}, {}", load_name((topology, inflow)));
@@ -304,13 +308,33 @@ impl Run<'_> {
         })
     }
 
-    /// The latency of a query of one series, and the number of partitions.
+    /// Idle CPU is measured after the series of the query have split the cluster, if they can.
+    fn without_load(
+        &mut self,
+        name: &str,
+        cluster: &Deployment,
+        scenario: &Scenario,
+    ) -> anyhow::Result<(Option<IdleFigures>, Option<QueryFigures>)> {
+        let (nodes, mut idle) = (scenario.topology.nodes, None);
+        if scenario.has_idle_row && (self.args.default_splits || !scenario.has_query_row) {
+            idle = Some(self.idle(name, cluster, nodes, Duration::ZERO)?);
+        }
+        let written = Stopwatch::start();
+        let query = scenario.has_query_row.then(|| self.query(name, cluster, nodes));
+        let query = self.record(&format!("{name}, query"), query.transpose())?.flatten();
+        if scenario.has_idle_row && idle.is_none() && query.is_some() {
+            let wait = CHECKPOINTED.saturating_sub(written.elapsed());
+            idle = Some(self.idle(name, cluster, nodes, wait)?);
+        }
+        Ok((idle, query))
+    }
+
     fn query(
         &self,
         name: &str,
         cluster: &Deployment,
         nodes: usize,
-    ) -> anyhow::Result<(f64, Option<usize>)> {
+    ) -> anyhow::Result<QueryFigures> {
         let query_ms = quiet_query_ms(cluster, self.args.seed, || {
             let is_settled = cluster.await_settled(Duration::from_secs(self.args.balance_s))?;
             ensure!(
@@ -328,8 +352,14 @@ impl Run<'_> {
         Ok((query_ms, partitions))
     }
 
-    fn idle(&self, name: &str, cluster: &Deployment, nodes: usize) -> anyhow::Result<IdleFigures> {
-        pause(Duration::from_secs(self.args.settle_s));
+    fn idle(
+        &self,
+        name: &str,
+        cluster: &Deployment,
+        nodes: usize,
+        wait: Duration,
+    ) -> anyhow::Result<IdleFigures> {
+        pause(wait.max(Duration::from_secs(self.args.settle_s)));
         self.report.tell(&format!("{name}: measuring idle CPU for {}s", self.args.idle_s))?;
         let (watch, before) = (Stopwatch::start(), cluster.process_cpu_seconds()?);
         pause(Duration::from_secs(self.args.idle_s));
