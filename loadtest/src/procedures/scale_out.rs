@@ -23,9 +23,10 @@ use crate::splits::{self, PlacementWatch};
 
 const FOUNDERS: usize = 3;
 const NODES: usize = 12;
-/// About 70 metrics, and 4,000 samples per second.
-const TARGETS: PagePlan = PagePlan { targets: 12, samples: 1000, is_gzipped: false };
-const INTERVAL_MS: i64 = 3_000;
+/// About 70 metrics, and 6,000 samples per second. With fewer series, the weight that placement gives to an empty partition
+/// would distort the balance.
+const TARGETS: PagePlan = PagePlan { targets: 24, samples: 1000, is_gzipped: false };
+const INTERVAL_MS: i64 = 4_000;
 /// Scrapes end within their interval, so their order differs from that of their timestamps by less than this.
 const DISORDER_MS: i64 = 3 * INTERVAL_MS;
 const SPLIT_SERIES_MIN: u64 = 200;
