@@ -173,6 +173,11 @@ async fn ship_and_copy_during_split(cut: Cut) {
     all_agree_on_five(&cluster.nodes).await;
     let held = content(&cluster.nodes);
     assert_eq!(joined(&cluster.archive.samples, held), cluster.written);
+    check_copies(&mut cluster, cut).await;
+    cluster.stop().await;
+}
+
+async fn check_copies(cluster: &mut Cluster, cut: Cut) {
     let copied = async {
         while cluster.copy().await < 5 {
             tokio::task::yield_now().await;
@@ -183,7 +188,6 @@ async fn ship_and_copy_during_split(cut: Cut) {
     let (objects, path) = (cluster.archive.store.objects(), "varve.json".into());
     let claim = objects.get_opts(&path, <_>::default()).await.unwrap().bytes().await.unwrap();
     assert_eq!(claim.starts_with(br#"{"format":1,"#), cut == Cut::Slots, "older versions read it");
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
