@@ -219,6 +219,7 @@ impl Opener {
         meta: &MetaAccess,
         progress: &Readiness,
     ) -> Result<Vec<(PartitionId, Arc<Group<Head>>)>, Error> {
+        Box::pin(self.call_off_cut_splits(meta)).await?;
         let table = meta.group.machine().table();
         let node = self.raft.id();
         let here = table.partitions.iter().filter(|known| known.replica_on(node).is_some());

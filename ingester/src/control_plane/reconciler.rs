@@ -35,7 +35,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::Tasks;
-use consensus::FIRST_NODE;
+use consensus::{FIRST_NODE, GroupError};
 use model::PartitionId;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -229,7 +229,12 @@ impl Reconciler {
             (self.address.is_some() || self.alone.is_some()) && self.host.has_opened_all(&table);
         let mut outcome =
             Outcome::waiting_if(!is_complete || self.meta.group.machine().is_splitting());
-        outcome = outcome.max(self.lead_partitions(&table).await);
+        if let Err(error) = self.store_splits(&table).await {
+            warn!(%error, "failed to store the progress of a split; will retry");
+            outcome = outcome.max(Outcome::Waiting);
+        } else {
+            outcome = outcome.max(self.lead_partitions(&table).await);
+        }
         if self.alone.is_some() {
             outcome = outcome.max(self.meta_leader.lead_alone(&table, &self.host).await);
         } else if self.meta.group.leads() {
@@ -309,6 +314,17 @@ impl Reconciler {
             Ok(()) => self.stored = current,
             Err(error) => warn!(%error, "failed to store the addresses of the other nodes"),
         }
+    }
+
+    /// `varve recover` may cut the meta log of a single node back to its checkpoint. So that must have a new partition
+    /// before it is filled, and its confirmation before the old one forgets anything.
+    async fn store_splits(&self, table: &Table) -> Result<(), GroupError> {
+        let stored_epoch = self.meta.group.machine().stored_epoch();
+        let is_newer = table.splits.values().any(|split| split.epoch > stored_epoch);
+        if is_newer && table.members().count() <= 1 {
+            self.meta.group.checkpoint().await?;
+        }
+        Ok(())
     }
 
     async fn propose(&self, command: MetaCommand, subject: &str) -> bool {

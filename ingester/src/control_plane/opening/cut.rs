@@ -17,6 +17,33 @@ use crate::meta::MetaCommand;
 use crate::meta::access::MetaAccess;
 
 impl Opener {
+    /// Calls off the unconfirmed splits of a node with a cut log. A copy may have entries that its origin has lost, and would
+    /// miss the writes that take their places. No replica of a partition may run yet.
+    ///
+    /// # Errors
+    /// When a store fails, or the meta group has stopped.
+    pub(super) async fn call_off_cut_splits(&self, meta: &MetaAccess) -> Result<(), Error> {
+        let (table, log) = (meta.group.machine().table(), self.raft.storage().log());
+        let origins: Vec<PartitionId> =
+            table.splits.keys().filter_map(|id| table.copied_by(*id)).collect();
+        if origins.is_empty() || !meta.group.may_read() {
+            return Ok(());
+        }
+        let mut is_cut = false;
+        for group in log.groups()? {
+            is_cut |= log.mark(group, Mark::Cut)?.is_some();
+        }
+        if !is_cut {
+            return Ok(());
+        }
+        for partition in origins {
+            warn!(partition = partition.0, "a log was truncated; canceling a split");
+            let command = MetaCommand::Split { partition, nodes: Vec::new() };
+            meta.group.execute(command.encode()).await?;
+        }
+        Ok(())
+    }
+
     /// Deletes the chunks that the lost entries have sealed. The replica MUST NOT run yet.
     ///
     /// # Errors

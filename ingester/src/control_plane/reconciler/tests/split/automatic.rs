@@ -1,5 +1,7 @@
 //! Splits without a command, and on a node without a cluster address.
 
+use consensus::repair::{OfflineLog, OfflineStorage, mark_all_cut};
+
 use super::*;
 
 /// In two metrics, so that each of four partitions is cut between them, into parts that are too small to be split.
@@ -97,4 +99,25 @@ async fn a_node_without_an_address_completes_a_split_after_a_restart() {
         assert_eq!(content(nodes), acked.into_inner());
         node.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_stores_its_split_and_calls_it_off_after_a_truncation() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start(folder.path(), ClusterConfig::default()).await;
+    // There is no such node, so the copy does not end.
+    let split = MetaCommand::Split { partition: PartitionId(0), nodes: vec![9] };
+    assert_eq!(node.ingester.meta().execute(&split).await.unwrap(), MetaReply::Changed);
+    let epoch = node.ingester.meta().group.machine().table().ownership_epoch(NEW);
+    let is_stored = || node.ingester.meta().group.machine().stored_epoch() >= epoch;
+    until("a checkpoint with the split", is_stored).await;
+    node.stop().await;
+    until("the log is marked", || {
+        let opened = OfflineStorage::find(folder.path()).unwrap().open_log(true);
+        matches!(opened, Ok(OfflineLog::Whole { log, .. }) if mark_all_cut(&*log).is_ok())
+    })
+    .await;
+    let node = Node::start(folder.path(), ClusterConfig::default()).await;
+    assert!(node.ingester.meta().group.machine().table().partition(NEW).is_none());
+    node.stop().await;
 }
