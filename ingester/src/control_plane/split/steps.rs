@@ -91,7 +91,13 @@ pub(crate) async fn lead(
     // Only the sole voter knows that no newer table exists, and `table` is older than `ownership`.
     let lost = |newest: &Table| reclaim(newest, local.id, &ownership);
     let step = match meta.group.may_read().then(|| meta.group.machine().with_table(lost)) {
-        Some(Some(command)) => SplitStep::ChangeTable(command),
+        Some(Some(command)) => {
+            warn!(
+                partition = local.id.0,
+                "a recovery has lost a split; series that had moved to the new partition may lack their earlier samples"
+            );
+            SplitStep::ChangeTable(command)
+        }
         _ => after_misplaced(step, local, &ownership, table).await,
     };
     let step = waits.limit(local.id, step, table);
