@@ -139,6 +139,7 @@ pub(crate) fn plan(table: &Table, presence: &Presence) -> Vec<(PartitionId, Vec<
     let may_balance =
         if copies.is_empty() { !nodes.replace_straggler(&mut wanted) } else { nodes.scales };
     if may_balance && nodes.serving.keys().all(|node| presence.answering.contains(node)) {
+        nodes.spread_isolated(table, &mut wanted, &copies);
         nodes.even_out(&mut wanted, copies);
     }
     nodes.choose_leaders(table, &mut wanted);

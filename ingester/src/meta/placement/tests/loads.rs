@@ -166,6 +166,18 @@ proptest! {
 }
 
 #[test]
+fn the_three_replicas_that_an_isolated_partition_keeps_are_in_three_zones() {
+    let mut table = scaling(8, 5, 3);
+    isolate(&mut table);
+    // Nodes 1 and 4 share a zone, and so do 2 and 5.
+    table.partitions[0].replicas = on(&[1, 2, 3, 4, 5]);
+    table.nodes[1].duty = Duty::Drains;
+    settle(&mut table, &BTreeSet::new());
+    let partition = &table.partitions[0];
+    assert_eq!((partition.replicas.len(), crowd(&table, partition)), (3, 1));
+}
+
+#[test]
 fn five_replicas_need_scaling_and_a_replication_of_three() {
     let mut table = scaling(2, 9, 1);
     assert_eq!(replica_count(&table, PartitionId(0)), 3);
