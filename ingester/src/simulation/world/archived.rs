@@ -10,6 +10,7 @@ use model::{Day, Failure, TenantId, TimeRange, TimestampMs};
 use super::World;
 use crate::level;
 use crate::partitions::pending_windows;
+use crate::simulation::history::Expected;
 use crate::simulation::reader;
 
 impl World<'_> {
@@ -47,6 +48,19 @@ impl World<'_> {
         let inventory = outside(async { RecoveryCopies::new(store).inventory().await });
         let coverage = inventory.map(|inventory| inventory.coverage());
         coverage.is_ok_and(|coverage| coverage.uncovered.is_empty())
+    }
+
+    /// Checks that the archived days have all samples that came in time, whether or not a partition still has them.
+    pub(super) fn audit_archive(&self) -> Result<(), String> {
+        let Some(store) = self.archive.clone() else { return Ok(()) };
+        let day = outside(async { reader::open(store).snapshot().await.map(|it| it.archived()) });
+        let day = day.map_err(|failure| format!("the archive cannot be read: {failure}"))?;
+        let tenants = self.history.borrow().tenants();
+        let found = self.read_archive(&tenants);
+        let range = TimeRange::new(TimestampMs::MIN, day.end_ms());
+        let expected = Expected { range, latecomers: false, ..Expected::ALL };
+        self.history.borrow_mut().compare("the archive", &found, expected, |_| true);
+        Ok(())
     }
 
     /// Everything that the archive has of `tenants`; nothing if there is none.

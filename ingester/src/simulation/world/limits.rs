@@ -118,14 +118,14 @@ fn the_series_limit_of_a_tenant_applies_to_its_total_in_all_key_ranges() {
 
 #[test]
 fn a_growing_partition_defers_new_series_until_its_split_is_complete() {
-    // One node has no replica. Each has memory for a copy of 1,000 series, but not for much more.
-    let shape = Shape { founders: 4, nodes: 4, split_series_min: Some(1_000), ..Shape::SMALLEST };
+    // Each node has memory for a copy of 1,000 series, but not for much more. So only the three without a replica may take one.
+    let shape = Shape { founders: 6, nodes: 6, split_series_min: Some(1_000), ..Shape::SMALLEST };
     let mut world = World::limited(shape, 0, 1_200_000);
     assert_eq!(world.admit(METRICS.map(|metric| series(metric, 0..500)).concat()), ACCEPTED);
     let deadline = world.after(CONVERGENCE_TIMEOUT);
     let is_splitting = |world: &World<'_>| world.table().partitions.len() == 2;
     world.until_deadline("begin a split", deadline, is_splitting).unwrap();
-    // The split waits for the copy on that node.
+    // The split waits for the copy on each of them.
     let table = world.table();
     let is_empty = |at: &usize| table.partitions[0].replica_on(world.id(*at).unwrap()).is_none();
     let target = (0..shape.nodes).find(is_empty).unwrap();

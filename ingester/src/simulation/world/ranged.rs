@@ -3,19 +3,20 @@
 //! | | |
 //! |---|---|
 //! | a histogram gets a partition of its own | its parts are lost if they have different keys |
-//! | one reader follows the routes late | it reads while the new partition has no region |
+//! | the meta group stalls before the last step of a split | a reader asks while the new partition has no region |
 //! | the new partition stalls while days pass | the others have shipped all slots, but not all keys |
 
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use consensus::GroupId;
 use consensus::simulation::Stall;
-use model::{Cut, Key};
+use model::{Cut, Key, PartitionId};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use super::{SplitCounts, World};
+use super::{CONVERGENCE_TIMEOUT, SplitCounts, World};
 use crate::control_plane::admin::AdminCommand;
 use crate::meta::scrapers::ClusterFeature;
 use crate::simulation::clients::{ROUTES_LAG, Traffic};
@@ -29,6 +30,8 @@ const SHAPE: Shape = Shape { split_series_min: Some(0), ..Shape::SMALLEST };
 const WRITTEN: Duration = Duration::from_secs(2);
 /// In the time of samples, a day is closed and archived meanwhile.
 const STALLED: Duration = Duration::from_secs(15);
+/// The late reader gets the newest routes within this time, and reads every metric by them.
+const UNASSIGNED: Duration = ROUTES_LAG.saturating_mul(3);
 /// So many samples of each writer are acknowledged in a row when routes and partitions agree.
 const STEADY_ACKS: u64 = 150;
 
@@ -121,7 +124,7 @@ impl World<'_> {
         let [before, after] = cuts_around((TENANTS[0], HISTOGRAM));
         match how {
             KeySplit::AroundHistogram => {
-                self.split_at(before)?;
+                self.split_slowly_at(before)?;
                 self.split_at(after)?;
             }
             KeySplit::BeforeShipments => {
@@ -144,14 +147,35 @@ impl World<'_> {
         self.pass(ROUTES_LAG * 2)
     }
 
+    /// The first split of the cluster, with a pause while neither partition takes writes for the upper keys. Nodes refuse
+    /// older routes, so a reader can use those of that step only while it lasts.
+    fn split_slowly_at(&mut self, key: Key) -> Result<(), String> {
+        self.order_key_split(key);
+        let has_let_go = |world: &Self| {
+            let replicas = world.replicas(PartitionId(0));
+            replicas.iter().any(|(_, local)| local.group.machine().ownership_epoch() > 0)
+        };
+        self.until_deadline("give up a region", self.after(CONVERGENCE_TIMEOUT), has_let_go)?;
+        self.stall_all(Some(Stall::Entries(GroupId::META_PARTITION)));
+        self.pass(UNASSIGNED)?;
+        self.stall_all(None);
+        self.until("split", Self::is_whole)?;
+        self.pass(ROUTES_LAG * 2)
+    }
+
+    fn stall_all(&self, stall: Option<Stall>) {
+        self.sites.iter().for_each(|site| site.stalls.set(stall));
+    }
+
     /// Only the keys below `key` are written meanwhile, so that no writer waits for the stalled partition.
     fn stall_new_partition(&mut self, key: Key) -> Result<(), String> {
         let new = self.table().partitions.last().ok_or("there is no partition")?.id;
         self.traffic.set(Traffic::Below(key));
         self.pass(Duration::from_secs(1))?;
-        self.sites.iter().for_each(|site| site.stalls.set(Some(Stall::Entries(new.0))));
+        self.stall_all(Some(Stall::Entries(new.0)));
         self.pass(STALLED)?;
-        self.sites.iter().for_each(|site| site.stalls.set(None));
+        self.audit_archive()?;
+        self.stall_all(None);
         self.traffic.set(Traffic::All);
         Ok(())
     }
