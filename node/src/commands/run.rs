@@ -39,7 +39,7 @@ const WORKER_THREADS_MAX: usize = 4_096;
 /// Runs a node until shutdown. `report_variables` logs unknown environment variables, once logging has started.
 pub(crate) fn run(mut config: Config, report_variables: fn()) -> anyhow::Result<()> {
     check_storage_path(&config.storage.storage_path)?;
-    config.ingester.cluster.split_wait = split_wait_of_test();
+    config.cluster.split_wait = split_wait_of_test();
     let (runtime, log_level) = prepare(&config.log, config.querier.concurrency_max)?;
     let memory = ProcessMemory::new(config.ingester.memory_limit_bytes());
     let context = Context { log_level: Some(log_level), memory, ..Context::system() };
