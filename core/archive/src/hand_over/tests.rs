@@ -26,7 +26,7 @@ use world::World;
 
 /// The steps of an order: a week or two.
 const STEPS: usize = 400;
-/// Within so many orders a planted bug has to be found. Most show in one of three, the rarest in one of a hundred.
+/// Within so many orders a planted bug has to be found. Most show in one of ten, the rarest in one of several hundred.
 const ORDERS_MAX: u64 = 1_000;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -202,12 +202,22 @@ fn planted_bugs_are_found() {
         Bug::MidnightLeavesEarly,
         Bug::OldFolder,
         Bug::ArchiveAlone,
-        Bug::ArchiveBeforePartitions,
         Bug::CompleteForADayThatLeft,
     ] {
         let is_found = (0..ORDERS_MAX).any(|seed| run(&order(seed), false, Some(bug)).is_err());
         assert!(is_found, "{bug:?} is not found in {ORDERS_MAX} orders");
     }
+}
+
+/// In other orders a query rarely lasts from before a day's merge until that day leaves.
+#[test]
+fn stalled_queries_miss_nothing_unless_they_read_the_archive_first() {
+    let error = |seed, bug| run_with(&order(seed), false, bug, World::stall_query).err();
+    for seed in 0..20 {
+        assert_eq!(error(seed, None), None, "order {seed}");
+    }
+    let bug = Bug::ArchiveBeforePartitions;
+    assert!((0..20).any(|seed| error(seed, Some(bug)).is_some()), "{bug:?} is not found");
 }
 
 #[test]

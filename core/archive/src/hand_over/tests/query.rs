@@ -77,6 +77,18 @@ impl World {
         self.query = self.go_on(query, steps, dice);
     }
 
+    /// Sometimes partitions answer a long query only after all merges and receipts that are due.
+    pub(super) fn stall_query(&mut self, word: u64) {
+        let dice = &mut Dice(word.rotate_left(32));
+        if dice.below(50) > 0 || self.is_splitting() {
+            return;
+        }
+        let long = TimeRange::new(self.newest_ms - LONG_MS, self.newest_ms);
+        self.query = Some(self.begin_query(long, KeyRange::ALL));
+        self.settle();
+        self.query = self.query.take().and_then(|query| self.go_on(query, usize::MAX, dice));
+    }
+
     fn query(&mut self, range: TimeRange, keys: KeyRange, dice: &mut Dice) {
         let query = self.begin_query(range, keys);
         self.go_on(query, usize::MAX, dice);
