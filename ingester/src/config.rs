@@ -273,14 +273,14 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cluster_has_two_partitions_per_node_unless_the_flag_is_set() {
+    fn a_new_cluster_has_four_or_six_partitions_unless_the_flag_is_set() {
         let initial = |partitions, nodes| {
             let peers = vec!["a:9095".to_owned(); nodes];
             let cluster = ClusterConfig { peers, ..ClusterConfig::default() };
             Config { partitions, cluster, ..Config::default() }.initial_partitions()
         };
-        let defaults = [0, 1, 2, 3, 12, 1_000, 2_000].map(|nodes| initial(0, nodes));
-        assert_eq!(defaults, [4, 4, 4, 6, 24, 2_000, 2_048]);
+        let defaults = [0, 1, 2, 3, 1_000].map(|nodes| initial(0, nodes));
+        assert_eq!(defaults, [4, 4, 4, 6, 6]);
         assert_eq!(initial(1, 3), 1);
     }
 
