@@ -18,7 +18,7 @@ use testkit::wait::eventually;
 
 const HOUR_MS: i64 = 3_600_000;
 /// New metrics, which outnumber the stored series in each partition.
-const ADDED_METRICS: usize = 400;
+const ADDED_METRICS: usize = 2_000;
 /// Parts of the questions about what a backup lacks, or what expires.
 const NOT_RESTORED: [&str; 5] = ["exemplars", "metadata", "routes", "alerts", "silences"];
 
