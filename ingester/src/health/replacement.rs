@@ -2,7 +2,7 @@
 //!
 //! Automation removes the next node as soon as this one is ready, so until then this one must have restored the redundancy.
 //! That follows from the table and from the members of the local replicas, so it holds across a restart without further state.
-//! A partition that is being balanced or split has all its replicas elsewhere, and is not waited for.
+//! A partition that is being balanced or split is not waited for, unless its new part has too few replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,10 +81,11 @@ impl NodeView<'_> {
         let predecessors: BTreeSet<u64> =
             self.table.nodes.iter().filter(|it| self.replaces(it)).map(|it| it.id).collect();
         let is_awaited = |partition: &&Partition| {
-            let is_copy =
-                self.table.splits.get(&partition.id).is_some_and(|it| it.origin.is_some());
+            // A split completes only once all listed replicas vote.
+            let is_own_copy = self.table.copied_by(partition.id).is_some()
+                && partition.replica_on(self.own.id).is_some();
             let is_inherited = partition.all_replicas().any(|it| predecessors.contains(&it.node));
-            !is_copy && (is_inherited || self.is_needed_by(partition))
+            !is_own_copy && (is_inherited || self.is_needed_by(partition))
         };
         let ids: Vec<u32> =
             self.table.partitions.iter().filter(is_awaited).map(|it| it.id.0).collect();
@@ -223,6 +224,23 @@ mod tests {
         assert!(table.partitions.len() == 2 && is_ready(&table));
         place(&mut table, &[1, 2, 4, 3]);
         assert!(table.partitions[0].replica_on(4).is_some() && is_ready(&table));
+    }
+
+    #[test]
+    fn a_replacement_waits_for_a_split_that_has_gone_on_without_it() {
+        let (mut table, new) = (cluster(3), PartitionId(1));
+        change(&mut table, MetaCommand::Split { partition: PARTITION, nodes: vec![1, 2] });
+        join(&mut table, "c");
+        place(&mut table, &[1, 2, 4]);
+        table.partitions[0].leaving.clear();
+        let awaited = |table: &Table| voting(view(table, &[1, 2, 4])).awaited();
+        let expected = Some("the new replicas of partition 1 to vote");
+        assert_eq!(awaited(&table).as_deref(), expected);
+        let mut confirmed = table.clone();
+        confirmed.copied(new);
+        assert_eq!(awaited(&confirmed).as_deref(), expected);
+        change(&mut table, MetaCommand::Place { partition: new, nodes: vec![1, 2, 4] });
+        assert_eq!(awaited(&table), None);
     }
 
     #[test]

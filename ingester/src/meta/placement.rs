@@ -148,8 +148,9 @@ pub(crate) fn plan(table: &Table, presence: &Presence) -> Vec<(PartitionId, Vec<
         nodes.arrange(&mut home);
         let rest: Vec<u64> = current(partition).filter(|node| !home.contains(node)).collect();
         let is_due = if is_copy(partition.id) {
-            // It would begin anew: only for a node that is lost.
+            // The copy restarts, so this is only for a lost node, or for a replica that it lacks.
             rest.iter().any(|node| !nodes.serving.contains_key(node))
+                || home.len() > partition.replicas.len()
         } else {
             home.extend(&rest);
             partition.leaving.is_empty()

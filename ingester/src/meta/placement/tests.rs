@@ -244,3 +244,17 @@ fn without_another_node_an_absent_one_is_waited_for() {
     assert_eq!(settle(&mut table, &BTreeSet::from([2])), 0);
     assert_eq!(counts(&table, |partition| current(partition).collect())[&2], 8);
 }
+
+#[test]
+fn a_split_with_too_few_replicas_restarts_once_another_node_responds() {
+    let mut table = table(1, 3, &["", "", ""]);
+    table.regions = model::RegionMap::even(1, 1).regions().clone();
+    table.partitions[0].replicas = on(&[1, 2, 3]);
+    table.split(PartitionId(0), &[2, 3], model::Cut::Slots);
+    let planned = |answering: &[u64]| {
+        let presence = Presence { answering: set(answering), ..Presence::default() };
+        let mut plan = super::plan(&table, &presence).into_iter();
+        plan.find(|(id, _)| *id == PartitionId(1)).map(|(_, nodes)| set(&nodes))
+    };
+    assert_eq!([planned(&[2, 3]), planned(&[1, 2, 3])], [None, Some(set(&[1, 2, 3]))]);
+}
