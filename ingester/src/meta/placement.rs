@@ -148,8 +148,12 @@ pub(crate) fn plan(table: &Table, presence: &Presence) -> Vec<(PartitionId, Vec<
         nodes.arrange(&mut home);
         let rest: Vec<u64> = current(partition).filter(|node| !home.contains(node)).collect();
         let is_due = if is_copy(partition.id) {
-            // The copy restarts, so this is only for a lost node, or for a replica that it lacks.
-            rest.iter().any(|node| !nodes.serving.contains_key(node))
+            // A draining node stays while no other one can take its place.
+            let drains = |node: &&u64| table.node(**node).is_some_and(|it| it.duty == Duty::Drains);
+            let lacking = replica_count(table, partition.id).saturating_sub(home.len());
+            home.extend(rest.iter().filter(drains).take(lacking));
+            // The copy restarts, so this is only for a node that leaves, or for a replica that it lacks.
+            rest.iter().any(|node| !home.contains(node) && !nodes.serving.contains_key(node))
                 || home.len() > partition.replicas.len()
         } else {
             home.extend(&rest);

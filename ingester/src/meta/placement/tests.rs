@@ -245,16 +245,27 @@ fn without_another_node_an_absent_one_is_waited_for() {
     assert_eq!(counts(&table, |partition| current(partition).collect())[&2], 8);
 }
 
-#[test]
-fn a_split_with_too_few_replicas_restarts_once_another_node_responds() {
-    let mut table = table(1, 3, &["", "", ""]);
+/// Where a split of a partition on nodes 1 to 3 is restarted, if it copies to `targets`.
+fn restarted_split(table: &mut Table, targets: &[u64], answering: &[u64]) -> Option<BTreeSet<u64>> {
     table.regions = model::RegionMap::even(1, 1).regions().clone();
     table.partitions[0].replicas = on(&[1, 2, 3]);
-    table.split(PartitionId(0), &[2, 3], model::Cut::Slots);
-    let planned = |answering: &[u64]| {
-        let presence = Presence { answering: set(answering), ..Presence::default() };
-        let mut plan = super::plan(&table, &presence).into_iter();
-        plan.find(|(id, _)| *id == PartitionId(1)).map(|(_, nodes)| set(&nodes))
-    };
-    assert_eq!([planned(&[2, 3]), planned(&[1, 2, 3])], [None, Some(set(&[1, 2, 3]))]);
+    table.split(PartitionId(0), targets, model::Cut::Slots);
+    let presence = Presence { answering: set(answering), ..Presence::default() };
+    let mut plan = super::plan(table, &presence).into_iter();
+    plan.find(|(id, _)| *id == PartitionId(1)).map(|(_, nodes)| set(&nodes))
+}
+
+#[test]
+fn a_split_with_too_few_replicas_restarts_once_another_node_responds() {
+    let mut table = table(1, 3, &[""; 3]);
+    assert_eq!(restarted_split(&mut table, &[2, 3], &[2, 3]), None);
+    assert_eq!(restarted_split(&mut table, &[2, 3], &[1, 2, 3]), Some(set(&[1, 2, 3])));
+}
+
+#[test]
+fn a_split_stays_on_a_draining_node_until_another_one_responds() {
+    let mut table = table(1, 3, &[""; 4]);
+    table.nodes[2].duty = Duty::Drains;
+    assert_eq!(restarted_split(&mut table, &[1, 2, 3], &[1, 2, 3]), None);
+    assert_eq!(restarted_split(&mut table, &[1, 2, 3], &[1, 2, 3, 4]), Some(set(&[1, 2, 4])));
 }
