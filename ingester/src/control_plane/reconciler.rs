@@ -229,12 +229,7 @@ impl Reconciler {
             (self.address.is_some() || self.alone.is_some()) && self.host.has_opened_all(&table);
         let mut outcome =
             Outcome::waiting_if(!is_complete || self.meta.group.machine().is_splitting());
-        if let Err(error) = self.store_splits(&table).await {
-            warn!(%error, "failed to store the progress of a split; will retry");
-            outcome = outcome.max(Outcome::Waiting);
-        } else {
-            outcome = outcome.max(self.lead_partitions(&table).await);
-        }
+        outcome = outcome.max(self.lead_partitions(&table).await);
         if self.alone.is_some() {
             outcome = outcome.max(self.meta_leader.lead_alone(&table, &self.host).await);
         } else if self.meta.group.leads() {
@@ -248,6 +243,10 @@ impl Reconciler {
 
     /// Takes one step for each partition that this node leads.
     async fn lead_partitions(&mut self, table: &Table) -> Outcome {
+        if let Err(error) = self.store_splits(table).await {
+            warn!(%error, "failed to store the progress of a split; will retry");
+            return Outcome::Waiting;
+        }
         let (mut outcome, replace_after) =
             (Outcome::Settled, self.host.config.cluster.replace_after);
         let (meta, leadership, forwarding) =

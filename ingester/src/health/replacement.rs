@@ -229,8 +229,8 @@ mod tests {
     #[test]
     fn a_replacement_waits_for_a_split_that_has_gone_on_without_it() {
         let (mut table, new) = (cluster(3), PartitionId(1));
-        change(&mut table, MetaCommand::Split { partition: PARTITION, nodes: vec![1, 2] });
         join(&mut table, "c");
+        change(&mut table, MetaCommand::Split { partition: PARTITION, nodes: vec![1, 2] });
         place(&mut table, &[1, 2, 4]);
         table.partitions[0].leaving.clear();
         let awaited = |table: &Table| voting(view(table, &[1, 2, 4])).awaited();
