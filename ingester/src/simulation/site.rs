@@ -67,7 +67,7 @@ const TASKS_DEADLINE: Duration = Duration::from_secs(5);
 /// `--ingester.memory-limit` of a [limited](Site::limited) node.
 const MEMORY_LIMIT: u64 = 17 << 30;
 
-/// What a node is told to do.
+/// A command for a simulated node.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Order {
     Admin(AdminCommand),

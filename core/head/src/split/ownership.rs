@@ -1,7 +1,7 @@
 //! Which series belong to the partition: all that it is sent, until it is split.
 //!
 //! Where the log has a [`Split`], the region that leaves stays readable, and no frame with anything for it is applied. A
-//! [`SplitEnd`] ends that: only the series of the partition's region are seen then, and others are refused for good.
+//! [`SplitEnd`] ends that: from then on, only series of the partition's region are visible, and others are rejected.
 //! Whoever sends them has old routes.
 
 use model::codec::FieldReader;
@@ -20,7 +20,7 @@ use crate::state::{State, StoreView};
 pub struct Ownership {
     /// Since which routes it answers only for its region; 0 for a partition that was never split.
     pub epoch: u64,
-    /// Its region; `None` until it is told.
+    /// Its region; `None` before the first [`SplitEnd`].
     pub region: Option<Region>,
     /// The split that is under way.
     pub split: Option<CurrentSplit>,

@@ -1,6 +1,6 @@
 //! Which nodes are forgotten without a command: those that have been silent and without replicas for a day.
 //!
-//! One leader of the meta group must have seen both for all that time. The next one begins anew.
+//! One leader of the meta group must have seen both for all that time. A new leader restarts the count.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -47,7 +47,7 @@ pub(crate) async fn start(
     Ok(reply)
 }
 
-/// A cut by slots makes queries ask one more partition for good, so it is not a substitute for a missing response.
+/// A cut by slots permanently adds a partition to queries, so it is not a substitute for a missing response.
 async fn cut(
     status: &NodeStatus,
     table: &Table,

@@ -23,7 +23,7 @@ use crate::planted::{self, Bug};
 
 /// How long the region that leaves may be without anybody who takes writes for it. It mostly takes a second, and
 /// some more when millions of series have to be stored first. When a node is lost in that very moment, the
-/// partition takes it back and the split begins anew.
+/// partition takes it back and the split restarts.
 const SPLIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Series that a partition looks at in one command to forget what has left. Readers and writers wait for some
