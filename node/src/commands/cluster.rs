@@ -70,7 +70,7 @@ pub(crate) enum Cluster {
     },
     /// Drain several nodes, and then forget them. Waits for completion. Run it again to resume after an interruption.
     Remove {
-        /// Node IDs, or cluster addresses with or without the port. Unknown nodes are skipped.
+        /// Node IDs, or cluster addresses with or without the port. An unknown node is an error, unless it is given as `HOST:*`.
         #[arg(required = true)]
         nodes: Vec<String>,
         #[command(flatten)]

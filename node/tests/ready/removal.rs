@@ -36,8 +36,11 @@ fn five_nodes_shrink_to_three_without_their_founder() {
         nodes.into_iter().partition(|node| [1, 5].contains(&overview(node).node));
     let node = &staying[0];
     let address = overview(node).nodes.pop().expect("there are five").address;
-    // A request can time out on a busy machine, and the command resumes.
-    node.await_text("Ok(", || format!("{:?}", node.command(&["cluster", "remove", "1", &address])));
+    // A request can time out on a busy machine, and the command resumes. It may then end with a node that it no longer knows.
+    node.await_that("the removal", || {
+        let result = format!("{:?}", node.command(&["cluster", "remove", "1", &address]));
+        result.starts_with("Ok(") || result.contains("no node matches")
+    });
     leaving.iter_mut().for_each(Varve::kill);
 
     let now = overview(node);

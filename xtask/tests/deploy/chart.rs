@@ -118,8 +118,8 @@ fn only_an_upgrade_to_fewer_ingesters_removes_any() {
         "remove",
         "--url=https://varve-ingester-0.varve-ingester:9009/x",
         "--http.config.file=/etc/varve/client/client.yml",
-        "varve-ingester-3.varve-ingester",
-        "varve-ingester-4.varve-ingester",
+        "varve-ingester-3.varve-ingester:*",
+        "varve-ingester-4.varve-ingester:*",
     ]);
     assert_eq!(container["args"], arguments);
     for volumes in [&container["volumeMounts"], &pod["spec"]["volumes"]] {

@@ -48,7 +48,7 @@ spec:
             - --http.config.file=/etc/varve/client/client.yml
             {{- end }}
             {{- range untilStep $wanted $current 1 }}
-            - {{ $set }}-{{ . }}.{{ $set }}
+            - "{{ $set }}-{{ . }}.{{ $set }}:*"
             {{- end }}
           resources:
             requests: {cpu: 10m, memory: 128Mi}

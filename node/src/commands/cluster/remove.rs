@@ -17,6 +17,8 @@ use crate::commands::server::Server;
 const NODES_MIN: usize = 3;
 /// Nodes of older levels do not report forgotten voters.
 const LEVEL_MIN: u32 = 16;
+/// Follows a host that need not be in the cluster, so that the Helm hook can be repeated.
+const ANY_PORT: &str = ":*";
 
 #[derive(Debug, PartialEq, Eq)]
 enum RemovalStep {
@@ -48,18 +50,31 @@ pub(super) fn run(server: &Server, names: &[String]) -> anyhow::Result<()> {
                 told = text;
             }
             RemovalStep::Done => {
-                return names.iter().filter(is_known).try_for_each(|name| {
-                    print(&format!("node {name} was removed; stop it, and delete its data"))
-                });
+                for name in names.iter().filter(is_known) {
+                    print(&format!("node {name} was removed; stop it, and delete its data"))?;
+                }
+                return check_names(&before, names);
             }
         }
         pause();
     }
 }
 
+/// Called last, so that a repeated command still removes the remaining nodes.
+fn check_names(before: &Overview, names: &[String]) -> anyhow::Result<()> {
+    for name in names.iter().filter(|name| !name.ends_with(ANY_PORT)) {
+        ensure!(
+            before.nodes.iter().any(|node| has_name(node, name)),
+            "no node matches {name}; it is mistyped, or was removed earlier"
+        );
+    }
+    Ok(())
+}
+
 fn has_name(node: &NodeOverview, name: &str) -> bool {
     let host = node.address.rsplit_once(':').map(|(host, _)| host);
-    name == node.address || Some(name) == host || name.parse::<u64>() == Ok(node.node)
+    let named_host = name.strip_suffix(ANY_PORT).unwrap_or(name);
+    name == node.address || Some(named_host) == host || name.parse::<u64>() == Ok(node.node)
 }
 
 fn next(now: &Overview, names: &[String]) -> anyhow::Result<RemovalStep> {
@@ -161,6 +176,15 @@ mod tests {
             now.forgotten_voters.clear();
         }
         assert_eq!(step(&now), RemovalStep::Done);
+    }
+
+    #[test]
+    fn an_unknown_node_is_an_error_unless_it_is_named_with_any_port() {
+        let now = five_nodes();
+        let is_ok = |name: &str| check_names(&now, &["4".to_owned(), name.to_owned()]).is_ok();
+        assert_eq!(["n5", "n5:9095", "n5:*", "n6:*"].map(is_ok), [true; 4]);
+        assert_eq!(["6", "n6", "n5:9096"].map(is_ok), [false; 3]);
+        assert!(has_name(&now.nodes[4], "n5:*") && !has_name(&now.nodes[4], "5:*"));
     }
 
     #[test]
