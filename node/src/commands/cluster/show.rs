@@ -85,7 +85,10 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
     for partition in &overview.partitions {
         let id = partition.partition;
         if let Some(origin) = partition.made_from {
-            lines.push(format!("half of partition {origin} is moving to partition {id}"));
+            let last = partition.replicas.iter().min_by_key(|it| (it.applied, it.copied_percent));
+            let last = last.map(|it| format!("; the copy on node {} is furthest behind", it.node));
+            let last = last.unwrap_or_default();
+            lines.push(format!("half of partition {origin} is moving to partition {id}{last}"));
             continue;
         }
         if partition.replicas.iter().all(|replica| replica.state != ReplicaState::Leads) {

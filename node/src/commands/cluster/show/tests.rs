@@ -130,6 +130,16 @@ fn the_status_has_the_load_of_each_partition_that_reports_one() {
 }
 
 #[test]
+fn a_split_names_the_node_that_it_waits_for() {
+    let mut new = partition(1, &[(1, ReplicaState::Joins), (2, ReplicaState::Joins)]);
+    new.made_from = Some(0);
+    new.replicas[0].applied = Some(7);
+    let line =
+        "half of partition 0 is moving to partition 1; the copy on node 2 is furthest behind";
+    assert_eq!(amiss(&cluster(vec![new])), [line]);
+}
+
+#[test]
 fn regions_are_listed_once_a_partition_has_a_key_range() {
     let whole = PartitionOverview { slots: 8, ..partition(0, &[(1, ReplicaState::Leads)]) };
     let part = PartitionOverview { partition: 1, keys: Some("00-7f".to_owned()), ..whole.clone() };
