@@ -5,6 +5,7 @@ mod tasks;
 use model::PartitionId;
 
 use super::*;
+use crate::meta::splits::{SplitOrigin, SplitState};
 use crate::meta::table::Node;
 
 fn node(id: u64) -> Node {
@@ -77,6 +78,21 @@ fn any_number_of_partitions_share_the_slots_evenly() {
     let slots: Vec<usize> = partitions.iter().map(|partition| partition.slots).collect();
     assert_eq!(slots, [10_923, 10_923, 10_922, 10_923, 10_923, 10_922]);
     assert!(partitions.iter().all(|partition| partition.keys.is_none()));
+}
+
+#[test]
+fn a_split_does_not_hide_that_its_confirmed_partition_has_no_quorum() {
+    let replicas = vec![ReplicaLocation { id: 1, node: 1 }];
+    let new = Partition { id: PartitionId(1), generation: 1, replicas, leaving: vec![] };
+    let made_from = |(is_copied, leads)| {
+        let origin = SplitOrigin { partition: PartitionId(0), cut: model::Cut::Slots, is_copied };
+        let splits = [(new.id, SplitState { epoch: 1, origin: Some(origin) })].into();
+        let replicas = vec![ReplicaReport { replica: 1, leads, ..ReplicaReport::default() }];
+        let reports = [(1, ReportAnswer { replicas, ..ReportAnswer::default() })].into();
+        assemble_partition(&new, &Table { splits, ..Table::default() }, &reports).made_from
+    };
+    let states = [(false, false), (true, true), (true, false)];
+    assert_eq!(states.map(made_from), [Some(0), Some(0), None]);
 }
 
 #[test]
