@@ -18,6 +18,7 @@ use super::gone::stored_table;
 use crate::control_plane::succession::successor_id;
 use crate::level;
 use crate::meta::MetaCommand;
+use crate::meta::table::Table;
 
 /// Makes every replica of the folder its group's only one, if `apply`. Tells what each of them has.
 pub(super) fn go_on(
@@ -47,11 +48,29 @@ pub(super) fn go_on(
         let news = news.iter().filter(|_| is_meta).map(MetaCommand::encode);
         survivor.take_over(&health, news);
     }
+    if let Some(table) = stored_table(log, state)? {
+        lines.extend(losses(&table, &log.groups()?));
+    }
     if apply {
         survivor.write(log)?;
         lines.push(format!("the cluster ID is now {}; it was {}", now.cluster, before.cluster));
     }
     Ok(lines)
+}
+
+/// A line for each partition of `table` that none of the node's `groups` belongs to.
+fn losses(table: &Table, groups: &[GroupId]) -> Vec<String> {
+    let ids = table.partitions.iter().map(|partition| partition.id);
+    let absent = ids.filter(|id| groups.iter().all(|group| group.partition != id.0));
+    let line = |id: PartitionId| match table.copied_by(id) {
+        Some(PartitionId(origin)) => format!(
+            "partition {} was being split from partition {origin}, and has no replica here; series that had moved to \
+             it may lose their earlier samples",
+            id.0
+        ),
+        None => format!("partition {} has no replica here, and starts empty", id.0),
+    };
+    absent.map(line).collect()
 }
 
 /// What the meta group may not have heard here when the others were lost: that a partition which was being made from
@@ -128,6 +147,22 @@ mod tests {
             MetaCommand::SplitAtKey { partition: PartitionId(0), nodes: vec![1], key: Key(9) },
         ];
         assert_split_is_completed(commands, Cut::Key(Key(9)));
+    }
+
+    #[test]
+    fn partitions_on_other_nodes_are_reported_also_during_their_split() {
+        let meta = meta(&Arc::default());
+        let (cluster, placement) = ([7; 16], vec![vec![1], vec![2]]);
+        for command in [
+            MetaCommand::Bootstrap { cluster, placement, level: level::SPLITS },
+            MetaCommand::Split { partition: PartitionId(0), nodes: vec![2] },
+        ] {
+            meta.apply(0, &command.encode());
+        }
+        let lines = losses(&meta.table(), &[META, GroupId { partition: 0, replica: 2 }]);
+        assert_eq!(lines.len(), 2, "{lines:?}");
+        assert_eq!(lines[0], "partition 1 has no replica here, and starts empty");
+        assert!(lines[1].starts_with("partition 2 was being split from partition 0"));
     }
 
     /// Recovers a new cluster whose log has `commands`, of which only the first is in its checkpoint.
