@@ -45,6 +45,8 @@ use crate::partitions::LocalPartition;
 
 /// Between two checks whether a copy is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the copies for a backup wait for a split, or are repeated after one. A stuck split is restarted after 30 seconds.
+const SPLIT_CHECKS_MAX: usize = 45;
 /// The pauses after failures.
 const BACKOFF: Backoff = Backoff::new(CHECK_INTERVAL, Duration::from_secs(30));
 
@@ -179,9 +181,23 @@ impl Archiver {
             }
             None => self.copies.running.lock().clone().ok_or_else(not_running)?,
         };
-        let copying = copier.stopped.run_until_cancelled(copier.copy_all(self).boxed());
+        let copying = copier.stopped.run_until_cancelled(copier.copy_between_splits(self).boxed());
         copying.await.ok_or_else(not_running)?
     }
+}
+
+/// The epoch of the routes, unless this node sees that a region is between two partitions.
+fn settled_route_epoch(archiver: &Archiver) -> Option<u64> {
+    let is_giving = |local: &LocalPartition| {
+        local.group.leads() && local.group.machine().ownership().split.is_some()
+    };
+    if archiver.node.partitions.all().iter().any(is_giving) {
+        return None;
+    }
+    archiver.node.meta.group.machine().with_table(|table| {
+        let mut origins = table.splits.values().filter_map(|split| split.origin);
+        origins.all(|origin| !origin.is_copied).then_some(table.route_epoch)
+    })
 }
 
 impl Copier {
@@ -198,6 +214,21 @@ impl Copier {
             started: Instant::now(),
             stopped: CancellationToken::new(),
         }
+    }
+
+    /// No copy has the region that a split is moving, so this waits for its end. Copies that a split has overlapped are
+    /// repeated, which only adds what is new.
+    async fn copy_between_splits(&self, archiver: &Archiver) -> Result<Vec<PartitionId>, Failure> {
+        for _ in 0..SPLIT_CHECKS_MAX {
+            if let Some(epoch) = settled_route_epoch(archiver) {
+                let copied = Box::pin(self.copy_all(archiver)).await?;
+                if settled_route_epoch(archiver) == Some(epoch) {
+                    return Ok(copied);
+                }
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+        Box::pin(self.copy_all(archiver)).await
     }
 
     /// See [`Archiver::copy_now`].

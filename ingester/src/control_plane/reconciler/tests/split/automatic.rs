@@ -1,5 +1,7 @@
 //! Splits without a command, and on a node without a cluster address.
 
+use archive::copies::RecoveryCopies;
+use archive::store::ArchiveStore;
 use consensus::repair::{OfflineLog, OfflineStorage, mark_all_cut};
 
 use super::*;
@@ -119,5 +121,20 @@ async fn a_single_node_stores_its_split_and_calls_it_off_after_a_truncation() {
     .await;
     let node = Node::start(folder.path(), ClusterConfig::default()).await;
     assert!(node.ingester.meta().group.machine().table().partition(NEW).is_none());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_copies_for_a_backup_wait_for_the_end_of_a_split() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start(folder.path(), ClusterConfig::default()).await;
+    load_on(&node).write_round((0..200).map(|i| series("old", i)).collect(), 1).await;
+    order_split(&node).await;
+    until("the region moves", || node.is_at_split() || node.has_split()).await;
+    let store = ArchiveStore::in_memory();
+    let copied = node.ingester.archiver().copy_now(Some(&store)).await.unwrap();
+    assert_eq!(copied.len(), 5);
+    let inventory = RecoveryCopies::new(store).inventory().await.unwrap();
+    assert!(inventory.coverage().uncovered.is_empty());
     node.stop().await;
 }
