@@ -156,8 +156,12 @@ impl World<'_> {
             replicas.iter().any(|(_, local)| local.group.machine().ownership_epoch() > 0)
         };
         self.until_deadline("give up a region", self.after(CONVERGENCE_TIMEOUT), has_let_go)?;
+        // The last step needs messages between nodes, and none arrives within the simulation step in which it was sent.
         self.stall_all(Some(Stall::Entries(GroupId::META_PARTITION)));
         self.pass(UNASSIGNED)?;
+        if self.table().successor(PartitionId(0)).is_none() {
+            return Err("the split ended although the meta group was stalled".to_owned());
+        }
         self.stall_all(None);
         self.until("split", Self::is_whole)?;
         self.pass(ROUTES_LAG * 2)
