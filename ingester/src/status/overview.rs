@@ -160,8 +160,7 @@ fn assemble_partition(
     let series = leaders.iter().map(|leader| leader.series).max();
     let origin = table.splits.get(&partition.id).and_then(|split| split.origin);
     // Queries need a partition from its confirmation on, so a split must not hide that it has no quorum.
-    let has_quorum = leaders.iter().any(|leader| !leader.lacks_quorum);
-    let origin = origin.filter(|origin| has_quorum || !origin.is_copied);
+    let origin = origin.filter(|it| !it.is_copied || leaders.iter().any(|it| !it.lacks_quorum));
     let region = table.regions.get(&partition.id);
     PartitionOverview {
         partition: partition.id.0,
