@@ -6,8 +6,8 @@
 //! Nodes lead about as much each. When one leads too much, those partitions change their leader last for
 //! which a person has chosen it.
 //!
-//! A leader sends one message to each node that follows it, for all partitions together. So a new cluster is laid out
-//! with the same followers for all partitions of one leader, and later choices prefer them. No replica moves for that alone.
+//! A leader sends one message to each node that follows it, for all partitions together. So the first layout, splits and
+//! moves prefer nodes that already share partitions. No replica moves for that alone.
 //!
 //! Whoever is to leave is listed last, behind as many as there should be, and stays until those have everything
 //! ([`lasting`]). So no copy is given up before others can do without it, and a move can be changed while it lasts:
@@ -63,8 +63,8 @@ pub(crate) struct Presence {
     pub(crate) small: BTreeSet<PartitionId>,
     /// Each partition's share of the cluster's load. Without any, all weigh the same.
     pub(crate) loads: Loads,
-    /// Whether the load of a partition is unknown. Then nothing is balanced, since the next report would undo it.
-    pub(crate) lacks_reports: bool,
+    /// Whether a load is unknown, or about to be split. Then nothing is balanced, since the next report or split would undo it.
+    pub(crate) defers_balancing: bool,
 }
 
 /// Nodes that can take replicas, and how many each has.

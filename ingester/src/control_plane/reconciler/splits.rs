@@ -58,7 +58,7 @@ impl Splitter {
             self.loads.clear();
         }
         presence.loads.clone_from(&self.loads);
-        presence.lacks_reports = survey.loads.is_empty();
+        presence.defers_balancing = policy.defers_balancing(&survey);
         status.set_making_room(policy.making_room(&survey));
         match policy.next(&survey, now) {
             None => return false,

@@ -4,13 +4,16 @@
 //! partition below a quarter of a node's mean load.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::PartitionId;
 
 use super::tally::{Measure, Tally};
 use super::{Nodes, current, set};
 use crate::meta::table::{Partition, Table};
+
+/// The moves by load of so many nodes with the most are compared. It bounds the time that a plan takes.
+const GIVERS_COMPARED: usize = 8;
 
 /// One replica that changes its node.
 #[derive(Debug, Clone, Copy)]
@@ -20,6 +23,22 @@ struct Move {
     from: u64,
     to: u64,
 }
+
+/// The order of moves that help, the best first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct MoveRank {
+    /// Whether the partition has the newest replica: a person may just have moved it.
+    is_newest: bool,
+    /// See [`SharedPartitions::scatter`].
+    scatter: i64,
+    taker_total: u64,
+    moves_leader: bool,
+    is_new_pair: bool,
+    gain: Reverse<u64>,
+}
+
+/// How many partitions each pair of nodes has in common.
+struct SharedPartitions(BTreeMap<(u64, u64), i64>);
 
 /// What is being copied, for a move, a repair or a split.
 #[derive(Debug, Default)]
@@ -127,8 +146,8 @@ impl Nodes<'_> {
         }
     }
 
-    /// A move between the two nodes that differ most. Partitions whose leader already sends to the new node come
-    /// first, then those that even out most. The one with the newest replica comes last: a person may just have moved it.
+    /// The best of the moves that help. By count, only those between the two nodes that differ most are compared, which
+    /// needs the fewest moves.
     fn next_move(
         &self,
         wanted: &[(&Partition, Vec<u64>)],
@@ -148,7 +167,10 @@ impl Nodes<'_> {
         let newest = |partition: &Partition| partition.replicas.iter().map(|it| it.id).max();
         let newest_of_all = wanted.iter().filter_map(|(partition, _)| newest(partition)).max();
         let givers = ranking.into_iter().rev().take(choice.candidates);
-        for (high, from) in givers.take_while(|(high, _)| tally.helps(*high, lowest, 1)) {
+        let givers = givers.take_while(|(high, _)| tally.helps(*high, lowest, 1));
+        let shared = tally.is_by_load().then(|| SharedPartitions::new(wanted));
+        let mut best: Option<(MoveRank, Move)> = None;
+        for (place, (high, from)) in givers.enumerate() {
             let own = wanted.iter().enumerate().filter(|(_, (partition, home))| {
                 home.contains(&from) && (choice.may_move)(partition, home)
             });
@@ -158,21 +180,28 @@ impl Nodes<'_> {
                 let moves = own.iter().copied().filter(|&(at, weight)| {
                     tally.helps(high, low, weight) && self.is_allowed(Move { at, from, to }, wanted)
                 });
-                let best = moves.min_by_key(|&(at, weight)| {
+                let ranked = moves.map(|(at, weight)| {
                     let (partition, home) = &wanted[at];
-                    (
-                        newest(partition) == newest_of_all,
-                        home[0] == from,
-                        self.is_new_pair(to, home),
-                        Reverse(weight.min(high - low - weight)),
-                    )
+                    let rank = MoveRank {
+                        is_newest: newest(partition) == newest_of_all,
+                        scatter: shared.as_ref().map_or(0, |it| it.scatter(home, from, to)),
+                        taker_total: low,
+                        moves_leader: home[0] == from,
+                        is_new_pair: self.is_new_pair(to, home),
+                        gain: Reverse(weight.min(high - low - weight)),
+                    };
+                    (rank, Move { at, from, to })
                 });
-                if let Some((at, _)) = best {
-                    return Some(Move { at, from, to });
+                best = best.into_iter().chain(ranked).min_by_key(|(rank, _)| *rank);
+                if best.is_some() && shared.is_none() {
+                    return best.map(|(_, next)| next);
                 }
             }
+            if best.is_some() && place + 1 >= GIVERS_COMPARED {
+                break;
+            }
         }
-        None
+        best.map(|(_, next)| next)
     }
 
     /// Whether the move can end, and leaves the partition spread over zones as well as it is.
@@ -182,6 +211,28 @@ impl Nodes<'_> {
         !home.contains(&to)
             && self.crowding(to, &others) <= self.crowding(from, &others)
             && self.are_well(partition, &others)
+    }
+}
+
+impl SharedPartitions {
+    fn new(wanted: &[(&Partition, Vec<u64>)]) -> Self {
+        let mut counts = BTreeMap::<(u64, u64), i64>::new();
+        for (_, home) in wanted {
+            for one in home {
+                for other in home.iter().filter(|other| *other != one) {
+                    *counts.entry((*one, *other)).or_default() += 1;
+                }
+            }
+        }
+        Self(counts)
+    }
+
+    /// How many more partitions the rest of `home` shares with `from` than with `to`. Unlike the number of pairs, it also
+    /// favors a move after which only a later one removes a pair.
+    fn scatter(&self, home: &[u64], from: u64, to: u64) -> i64 {
+        let count = |one: u64, other: u64| self.0.get(&(one, other)).copied().unwrap_or_default();
+        let rest = home.iter().filter(|node| **node != from);
+        rest.map(|node| count(from, *node) - count(to, *node)).sum()
     }
 }
 

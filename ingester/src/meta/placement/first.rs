@@ -2,6 +2,7 @@
 //!
 //! The nodes form a circle in which zones alternate. They lead in turn, and each is followed by the next ones in the
 //! circle, so a leader has the same followers in all its partitions, and every node has as many replicas.
+//! With scaling, a circle that divides into disjoint copysets keeps to those.
 
 use std::collections::BTreeMap;
 
@@ -62,8 +63,11 @@ impl Nodes<'_> {
     /// The node at this place in the circle, and those that follow it: in other zones, as long as there are any.
     fn copyset(&self, circle: &[u64], at: usize, count: usize) -> Vec<u64> {
         let mut home = vec![circle[at]];
+        let is_divided = self.scales && circle.len().is_multiple_of(count);
+        let part = if is_divided { &circle[at - at % count..][..count] } else { circle };
+        let (before, after) = part.split_at(at % part.len());
         while home.len() < count {
-            let next = circle[at..].iter().chain(&circle[..at]).copied();
+            let next = after.iter().chain(before).chain(circle).copied();
             let free = next.filter(|node| !home.contains(node));
             let Some(node) = free.min_by_key(|node| self.crowding(*node, &home)) else { break };
             home.push(node);

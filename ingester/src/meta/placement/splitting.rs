@@ -242,16 +242,30 @@ impl SplitPolicy {
             if let Some((new, _)) = table.successor(partition.id) {
                 return Some(current(new).collect());
             }
-            let may_start = self.is_large(survey, partition.id)
-                && !self.pauses.contains_key(&partition.id)
-                && can_start(&idle, partition);
-            may_start.then(|| idle.nodes_for(partition))?
+            self.awaits_split(&idle, partition).then(|| idle.nodes_for(partition))?
         };
         let moves_series = |partition: &&Partition| {
             let is_other = |node: &u64| partition.replica_on(*node).is_none();
             targets(partition).is_some_and(|nodes| nodes.iter().any(is_other))
         };
         table.partitions.iter().filter(moves_series).map(|it| it.id).collect()
+    }
+
+    /// Whether a load is unknown, or a split for load is to come. That fills the light nodes, and a burst may end before it.
+    /// A split that is stopped, paused or impossible defers nothing.
+    pub(crate) fn defers_balancing(&self, survey: &Survey<'_>) -> bool {
+        let table = survey.table;
+        let idle = Survey { copying: BTreeSet::new(), ..survey.clone() };
+        let is_awaited = |partition: &Partition| self.awaits_split(&idle, partition);
+        survey.loads.is_empty()
+            || (!self.is_stopped(table) && table.partitions.iter().any(is_awaited))
+    }
+
+    /// Whether a partition is large, and only its wait or other copies delay its split. No node is copying in `idle`.
+    fn awaits_split(&self, idle: &Survey<'_>, partition: &Partition) -> bool {
+        self.is_large(idle, partition.id)
+            && !self.pauses.contains_key(&partition.id)
+            && can_start(idle, partition)
     }
 
     fn is_stopped(&self, table: &Table) -> bool {

@@ -22,6 +22,8 @@ pub(crate) struct NodeRoom {
     pub(crate) free_disk_bytes: u64,
     /// By the table.
     pub(crate) replicas: usize,
+    /// How many of them lead.
+    leaders: usize,
     /// The sum of their loads.
     load: f64,
 }
@@ -96,9 +98,10 @@ impl<'a> Survey<'a> {
         let loads = if is_complete { load::shares(&usage, rooms.len()) } else { Loads::new() };
         let mut copying = BTreeSet::new();
         for partition in &table.partitions {
-            for node in current(partition) {
+            for (at, node) in current(partition).enumerate() {
                 rooms.entry(node).and_modify(|room| {
                     room.replicas += 1;
+                    room.leaders += usize::from(at == 0);
                     room.load += loads.get(&partition.id).copied().unwrap_or(1.0);
                 });
             }
@@ -111,16 +114,18 @@ impl<'a> Survey<'a> {
         Self { table, rooms, usage, loads, copying, slow: BTreeSet::new() }
     }
 
-    /// The nodes for the part that is split off `partition`, its leader first: the least loaded ones that have room and are
-    /// not copying. `None` if these are too few, or in fewer zones than the partition's own.
+    /// The nodes for the part that is split off `partition`, its leader first. They have room and are not copying.
+    /// An existing copyset adds no messages, so the least loaded nodes form a new one only if one of them is in none, or if
+    /// none has room. `None` if the nodes are too few or in fewer zones than the partition's own, or all copysets are copying.
     pub(crate) fn nodes_for(&self, partition: &Partition) -> Option<Vec<u64>> {
         let usage = self.usage.get(&partition.id)?;
         let own: Vec<u64> = current(partition).collect();
         let zone = |node: &u64| self.table.node(*node).map_or("", |it| it.zone.as_str());
+        let fits = |node: &u64| {
+            self.rooms.get(node).is_some_and(|room| room.fits(usage, own.contains(node)))
+        };
         let mut free: Vec<(&u64, &NodeRoom)> = self.rooms.iter().collect();
-        free.retain(|(node, room)| {
-            !self.copying.contains(*node) && room.fits(usage, own.contains(*node))
-        });
+        free.retain(|(node, _)| !self.copying.contains(*node) && fits(node));
         free.sort_by(|(left, one), (right, other)| {
             let by_speed = self.slow.contains(*left).cmp(&self.slow.contains(*right));
             by_speed.then(one.load.total_cmp(&other.load))
@@ -133,10 +138,45 @@ impl<'a> Survey<'a> {
         if nodes.len() < own.len() || zones.len() < own_zones.len() {
             return None;
         }
+        let copysets = self.copysets();
+        if nodes.iter().all(|node| copysets.iter().any(|copyset| copyset.contains(node))) {
+            let zone_count = |nodes: &[u64]| nodes.iter().map(zone).collect::<BTreeSet<_>>().len();
+            let is_suitable = |copyset: &Vec<u64>| {
+                copyset.len() == nodes.len()
+                    && copyset.iter().all(|node| fits(node) && !self.slow.contains(node))
+                    && zone_count(copyset) >= zone_count(&nodes)
+            };
+            let found = copysets.into_iter().find(is_suitable);
+            if let Some(copyset) = found {
+                if self.is_copying(&copyset) {
+                    return None;
+                }
+                nodes = copyset;
+                nodes.sort_by_key(|node| (self.rooms.get(node).map(|room| room.leaders), *node));
+            }
+        }
         if nodes.first() == own.first() {
             nodes.rotate_left(1);
         }
         Some(nodes)
+    }
+
+    /// The nodes of each partition that has series: the least loaded first, and those that are copying last.
+    fn copysets(&self) -> Vec<Vec<u64>> {
+        let partitions = self.table.partitions.iter().filter(|it| !self.table.is_isolated(it.id));
+        let ranked = partitions.map(|partition| {
+            let nodes: Vec<u64> = current(partition).collect();
+            let rooms = nodes.iter().filter_map(|node| self.rooms.get(node));
+            let load: f64 = rooms.map(|room| room.load).sum();
+            (self.is_copying(&nodes), load, nodes)
+        });
+        let mut ranked: Vec<(bool, f64, Vec<u64>)> = ranked.collect();
+        ranked.sort_by(|one, other| one.0.cmp(&other.0).then(one.1.total_cmp(&other.1)));
+        ranked.into_iter().map(|(_, _, nodes)| nodes).collect()
+    }
+
+    fn is_copying(&self, nodes: &[u64]) -> bool {
+        nodes.iter().any(|node| self.copying.contains(node))
     }
 }
 

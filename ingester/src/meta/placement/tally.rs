@@ -53,6 +53,10 @@ impl Tally {
         self.weights[at]
     }
 
+    pub(super) const fn is_by_load(&self) -> bool {
+        self.mean > 0
+    }
+
     pub(super) fn total(&self, node: u64) -> u64 {
         self.totals.get(&node).copied().unwrap_or_default()
     }
@@ -103,7 +107,7 @@ impl Nodes<'_> {
                 Measure::Load => (load, load > 0),
                 Measure::Count => (1, is_idle),
             };
-            weights.push((may_move && !self.presence.lacks_reports).then_some(weight));
+            weights.push((may_move && !self.presence.defers_balancing).then_some(weight));
             for node in home.iter().take(holders) {
                 *totals.entry(*node).or_default() += weight;
             }

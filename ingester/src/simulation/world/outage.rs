@@ -7,6 +7,7 @@ use std::time::Duration;
 use model::{KeyRange, TenantId};
 
 use super::World;
+use crate::control_plane::admin::AdminCommand;
 use crate::meta::table::{Partition, Table};
 use crate::simulation::site::peers;
 use crate::simulation::small_tenants::SmallTenants;
@@ -15,6 +16,9 @@ use crate::simulation::small_tenants::SmallTenants;
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
 /// Tenants that write and read during an outage.
 const TRIED_MAX: usize = 8;
+
+/// The tenants that an outage affects, and the others.
+type Division = (Vec<TenantId>, Vec<TenantId>);
 
 /// The largest share of `tenants` that have keys in one partition.
 pub(super) fn affected_share(table: &Table, tenants: &[TenantId]) -> f64 {
@@ -30,7 +34,7 @@ fn has_keys_of(table: &Table, partition: &Partition, tenant: &TenantId) -> bool 
 }
 
 /// The tenants that have keys in a partition which has no quorum without `nodes`, and the others.
-fn divide(table: &Table, nodes: [u64; 2], tenants: &[TenantId]) -> (Vec<TenantId>, Vec<TenantId>) {
+fn divide(table: &Table, nodes: [u64; 2], tenants: &[TenantId]) -> Division {
     let is_lost = |partition: &&Partition| {
         let lost = partition.replicas.iter().filter(|replica| nodes.contains(&replica.node));
         2 * lost.count() >= partition.replicas.len()
@@ -40,16 +44,40 @@ fn divide(table: &Table, nodes: [u64; 2], tenants: &[TenantId]) -> (Vec<TenantId
     tenants.iter().cloned().partition(is_affected)
 }
 
+/// The two nodes of a partition whose loss affects the fewest `tenants`.
+fn smallest_outage(table: &Table, tenants: &[TenantId]) -> Option<([u64; 2], Division)> {
+    let pairs = table.partitions.iter().flat_map(|partition| partition.replicas.windows(2));
+    let pairs: BTreeSet<[u64; 2]> = pairs.map(|pair| [pair[0].node, pair[1].node]).collect();
+    let outages = pairs.into_iter().map(|nodes| (nodes, divide(table, nodes, tenants)));
+    let outages = outages.filter(|(_, (affected, _))| !affected.is_empty());
+    outages.min_by_key(|(_, (affected, _))| affected.len())
+}
+
 impl World<'_> {
+    /// Moves a replica out of its copyset, whose partitions can otherwise only be lost together.
+    fn separate_a_partition(&mut self) -> Result<(), String> {
+        let table = self.table();
+        let partition = table.partitions.last().ok_or("there is no partition")?;
+        let (id, from) = (partition.id, partition.replicas[1].node);
+        let zone = &table.node(from).ok_or("a replica has no node")?.zone;
+        let mut others = table.nodes.iter().filter(|it| partition.replica_on(it.id).is_none());
+        let to = others.find(|it| it.zone == *zone).ok_or("a zone has only one node")?.id;
+        self.tell(Some(AdminCommand::Move { partition: id.0, from, to }));
+        self.until("move a replica", |world| {
+            let has_moved =
+                world.table().partition(id).is_some_and(|it| it.replica_on(to).is_some());
+            has_moved && world.is_whole()
+        })
+    }
+
     /// Kills the two nodes of a partition that share the fewest others. Reads of its tenants must fail, while the other
     /// `tenants` write and read. The nodes stay down.
     pub(super) fn lose_a_partition(&mut self, tenants: &[TenantId]) -> Result<(), String> {
-        let table = self.table();
-        let pairs = table.partitions.iter().flat_map(|partition| partition.replicas.windows(2));
-        let pairs: BTreeSet<[u64; 2]> = pairs.map(|pair| [pair[0].node, pair[1].node]).collect();
-        let outages = pairs.into_iter().map(|nodes| (nodes, divide(&table, nodes, tenants)));
-        let outages = outages.filter(|(_, (affected, _))| !affected.is_empty());
-        let smallest = outages.min_by_key(|(_, (affected, _))| affected.len());
+        if smallest_outage(&self.table(), tenants).is_some_and(|(_, (_, others))| others.is_empty())
+        {
+            self.separate_a_partition()?;
+        }
+        let smallest = smallest_outage(&self.table(), tenants);
         let (nodes, (affected, mut others)) = smallest.ok_or("no partition has a tenant")?;
         if others.is_empty() {
             return Err("a lost partition affects all tenants".to_owned());

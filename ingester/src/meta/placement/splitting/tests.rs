@@ -1,5 +1,7 @@
 //! The policy against a model of a cluster, in which splits take one step and divide a partition evenly.
 
+mod placed;
+
 use std::collections::BTreeSet;
 
 use model::{Cut, Key};

@@ -178,6 +178,16 @@ fn the_three_replicas_that_an_isolated_partition_keeps_are_in_three_zones() {
 }
 
 #[test]
+fn a_new_cluster_has_disjoint_copysets() {
+    for zones in [1, 3] {
+        let table = scaling(6, 12, zones);
+        let copysets: BTreeSet<BTreeSet<u64>> =
+            table.partitions.iter().map(|it| current(it).collect()).collect();
+        assert_eq!(copysets.len(), 4, "{copysets:?}");
+    }
+}
+
+#[test]
 fn five_replicas_need_scaling_and_a_replication_of_three() {
     let mut table = scaling(2, 9, 1);
     assert_eq!(replica_count(&table, PartitionId(0)), 3);
@@ -230,7 +240,7 @@ fn nothing_is_balanced_while_reports_are_missing() {
     grow(&mut table, 6, 1);
     let mut presence = presence(&table, &BTreeSet::new());
     assert!(!placement::plan(&table, &presence).is_empty());
-    presence.lacks_reports = true;
+    presence.defers_balancing = true;
     assert_eq!(placement::plan(&table, &presence), []);
 }
 
