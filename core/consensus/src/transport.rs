@@ -180,14 +180,21 @@ impl Transport {
         Ok(link)
     }
 
-    /// Drops the links that have no stream and were not used since the last call, because the other node pings every
-    /// connection. A call that is under way keeps its connection until it ends.
+    /// Drops the links that were not used since the last call, because every connection is pinged. Each round of heartbeats
+    /// uses those of the nodes that share a group with this one. A call that is under way keeps its connection until it ends.
     pub(crate) fn close_idle(&self) {
         self.shared.links.lock().retain(|_, link| {
-            link.was_used.swap(false, Ordering::Relaxed)
-                || Arc::strong_count(link) > 1
-                || link.has_stream()
+            link.was_used.swap(false, Ordering::Relaxed) || Arc::strong_count(link) > 1
         });
+    }
+}
+
+impl Drop for PeerLink {
+    fn drop(&mut self) {
+        // The stream's task shares it, so it would not end by itself.
+        if let Some(stream) = self.shared_stream.get_mut() {
+            stream.close();
+        }
     }
 }
 
@@ -207,11 +214,6 @@ impl PeerLink {
             installs: Semaphore::new(INSTALLS_MAX),
             address,
         })
-    }
-
-    fn has_stream(&self) -> bool {
-        let has_control = self.control.lock().as_ref().is_some_and(|it| !it.is_closed());
-        has_control || self.shared_stream.lock().as_ref().is_some_and(|it| !it.is_closed())
     }
 
     /// The stream of log entries; a new one when the last has broken.

@@ -1,7 +1,9 @@
-//! The nodes of a cluster as one of them knows them: each with a connection that is kept.
+//! The nodes of a cluster as one of them knows them: each with a connection that is kept while it is used.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use chassis::grpc::Dialer;
 use parking_lot::Mutex;
@@ -11,12 +13,17 @@ use super::remote::RemoteNode;
 use super::retry::CircuitBreaker;
 use crate::topology::Topology;
 
-/// All nodes that were called so far.
+/// A connection is closed after one to two such intervals without a call. Its pings cost more than a new connection.
+const IDLE_INTERVAL: Duration = Duration::from_secs(20);
+
+type Remotes = Mutex<BTreeMap<u64, Arc<Peer>>>;
+
+/// The nodes that were called recently.
 #[derive(Debug)]
 pub(super) struct Nodes {
     local: Option<(u64, Arc<Peer>)>,
     dialer: Dialer,
-    remotes: Mutex<BTreeMap<u64, Arc<Peer>>>,
+    remotes: Arc<Remotes>,
 }
 
 /// One node.
@@ -30,15 +37,17 @@ pub(super) struct Peer {
     pub(super) breaker: CircuitBreaker,
     /// Where it is; empty for this node.
     address: String,
+    /// Whether it was asked for in the current [`IDLE_INTERVAL`].
+    was_used: AtomicBool,
 }
 
 impl Nodes {
     pub(super) fn new(local: Option<(u64, Arc<dyn IngesterNode>)>, dialer: Dialer) -> Self {
         let local = local.map(|(id, node)| {
             let (breaker, address) = (CircuitBreaker::default(), String::new());
-            (id, Arc::new(Peer { node, remote: None, breaker, address }))
+            (id, Arc::new(Peer { node, remote: None, breaker, address, was_used: true.into() }))
         });
-        Self { local, dialer, remotes: Mutex::default() }
+        Self { local, dialer, remotes: Arc::default() }
     }
 
     /// Whether `id` is this node.
@@ -61,6 +70,7 @@ impl Nodes {
         let address = &topology.nodes.get(&id)?.address;
         let mut remotes = self.remotes.lock();
         if let Some(known) = remotes.get(&id).filter(|known| known.address == *address) {
+            known.was_used.store(true, Ordering::Relaxed);
             return Some(Arc::clone(known));
         }
         remotes.retain(|id, _| topology.nodes.contains_key(id));
@@ -76,8 +86,45 @@ impl Nodes {
             remote: Some(remote),
             breaker: CircuitBreaker::default(),
             address: address.clone(),
+            was_used: true.into(),
         });
         remotes.insert(id, Arc::clone(&peer));
+        let closing = close_when_idle(Arc::downgrade(&peer), Arc::downgrade(&self.remotes));
+        self.dialer.tasks().spawn_until_stopping("idle-connection", closing);
         Some(peer)
+    }
+}
+
+/// Removes `peer` from `remotes` once it is idle. A call that is under way keeps its connection until it ends.
+async fn close_when_idle(peer: Weak<Peer>, remotes: Weak<Remotes>) {
+    while peer.upgrade().is_some_and(|peer| peer.was_used.swap(false, Ordering::Relaxed)) {
+        tokio::time::sleep(IDLE_INTERVAL).await;
+    }
+    if let Some(remotes) = remotes.upgrade() {
+        remotes.lock().retain(|_, known| Arc::as_ptr(known) != peer.as_ptr());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chassis::Tasks;
+
+    use super::*;
+    use crate::topology::NodeLocation;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_is_kept_while_it_is_used_and_closed_when_idle() {
+        let nodes = Nodes::new(None, Dialer::new(Tasks::new(), None));
+        let location = NodeLocation { address: "127.0.0.1:1".to_owned(), zone: String::new() };
+        let topology = Topology { nodes: [(2, location)].into(), ..Topology::default() };
+        let peer = || Arc::downgrade(&nodes.get(2, &topology).unwrap());
+        let first = peer();
+        for _ in 0..5 {
+            tokio::time::sleep(IDLE_INTERVAL * 3 / 4).await;
+            assert!(first.ptr_eq(&peer()));
+        }
+        tokio::time::sleep(IDLE_INTERVAL * 2).await;
+        assert_eq!(first.strong_count(), 0);
+        assert_eq!(peer().strong_count(), 1);
     }
 }

@@ -84,6 +84,11 @@ impl SharedStream {
         stream
     }
 
+    /// Ends the stream and its sessions.
+    pub(crate) fn close(&self) {
+        self.outbox.close();
+    }
+
     /// Whether nothing can be sent any more.
     pub(crate) fn is_closed(&self) -> bool {
         self.outbox.is_closed()

@@ -154,7 +154,7 @@ async fn heartbeats_of_many_groups_go_out_in_one_message() {
 }
 
 #[tokio::test]
-async fn a_link_is_closed_unless_it_was_used_is_held_or_has_a_stream() {
+async fn a_link_and_its_streams_are_closed_unless_it_was_used_or_is_held() {
     hear(async |transport| {
         let link = || Arc::downgrade(&transport.to(NODE).unwrap());
         let idle = link();
@@ -171,9 +171,10 @@ async fn a_link_is_closed_unless_it_was_used_is_held_or_has_a_stream() {
         let streaming = link();
         let control = transport.to(NODE).unwrap().control();
         control.ask(Way::default(), Question::Heartbeat(AppendRequest::default())).await.unwrap();
+        let entries = transport.to(NODE).unwrap().shared_stream();
         transport.close_idle();
         transport.close_idle();
-        assert_eq!(streaming.strong_count(), 1);
+        assert_eq!((streaming.strong_count(), entries.is_closed()), (0, true));
     })
     .await;
 }
