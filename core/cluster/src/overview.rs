@@ -121,7 +121,7 @@ pub struct PartitionOverview {
     /// The end of the newest day that has left for the archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_ms: Option<TimestampMs>,
-    /// Whether it has a leader that no quorum answers.
+    /// Whether it has a leader that no quorum answers. Also set if a split has confirmed it, and it has no leader.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_leader_isolated: bool,
     /// The node whose shortage of disk space or memory keeps it from accepting writes.

@@ -164,7 +164,7 @@ impl Archiver {
     /// Returns the partitions that it has copied. `target` gets nothing that the archive's tables already have.
     ///
     /// # Errors
-    /// When the store fails, samples cannot be read, or this node does not copy to the archive.
+    /// When the store fails, samples cannot be read, a split is stuck, or this node does not copy to the archive.
     pub(crate) async fn copy_now(
         &self,
         target: Option<&ArchiveStore>,
@@ -228,10 +228,11 @@ impl Copier {
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
-        Box::pin(self.copy_all(archiver)).await
+        // Older copies of the moving region would make the backup look complete.
+        Err(copy_failure("a split of a partition has not ended"))
     }
 
-    /// See [`Archiver::copy_now`].
+    /// Like [`Archiver::copy_now`], but does not wait for a split.
     pub(crate) async fn copy_all(&self, archiver: &Archiver) -> Result<Vec<PartitionId>, Failure> {
         let (inbox, mut copied) = (self.shipments().await?, Vec::new());
         for local in archiver.node.partitions.led() {

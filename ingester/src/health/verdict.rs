@@ -217,7 +217,8 @@ impl Condition {
 
 /// The partitions that should serve, and have no quorum.
 pub(super) fn without_quorum(overview: &Overview) -> Vec<u32> {
-    let serving = overview.partitions.iter().filter(|partition| partition.made_from.is_none());
+    let serving =
+        overview.partitions.iter().filter(|it| it.made_from.is_none() || it.is_leader_isolated);
     serving.filter(|partition| !partition.has_quorum()).map(|it| it.partition).collect()
 }
 
@@ -275,7 +276,7 @@ fn has_lost_quorum_permanently(partition: &PartitionOverview, overview: &Overvie
     let voters = || partition.replicas.iter().filter(|it| it.state != ReplicaState::Joins);
     let silent = || voters().filter(|it| it.state == ReplicaState::Silent);
     let is_member = |node: u64| overview.nodes.iter().any(|it| it.node == node);
-    partition.made_from.is_none()
+    (partition.made_from.is_none() || partition.is_leader_isolated)
         && !partition.has_quorum()
         && !silent().any(|it| is_member(it.node))
         && 2 * silent().count() >= voters().count().max(1)

@@ -160,7 +160,7 @@ fn assemble_partition(
     let series = leaders.iter().map(|leader| leader.series).max();
     let origin = table.splits.get(&partition.id).and_then(|split| split.origin);
     // Queries need a partition from its confirmation on, so a split must not hide that it has no quorum.
-    let origin = origin.filter(|it| !it.is_copied || leaders.iter().any(|it| !it.lacks_quorum));
+    let needs_quorum = !leaders.is_empty() || origin.is_some_and(|origin| origin.is_copied);
     let region = table.regions.get(&partition.id);
     PartitionOverview {
         partition: partition.id.0,
@@ -172,7 +172,7 @@ fn assemble_partition(
         // Nodes that are older than the archive tell nothing.
         closed_before_ms: leaders.iter().filter_map(|leader| leader.closed_before_ms).max(),
         left_ms: leaders.iter().filter_map(|leader| leader.left_ms).max(),
-        is_leader_isolated: !leaders.is_empty() && leaders.iter().all(|it| it.lacks_quorum),
+        is_leader_isolated: needs_quorum && leaders.iter().all(|it| it.lacks_quorum),
         writes_refused_by: health::refusing_node(&replicas, reports),
         replicas,
     }

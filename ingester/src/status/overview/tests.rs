@@ -84,15 +84,17 @@ fn any_number_of_partitions_share_the_slots_evenly() {
 fn a_split_does_not_hide_that_its_confirmed_partition_has_no_quorum() {
     let replicas = vec![ReplicaLocation { id: 1, node: 1 }];
     let new = Partition { id: PartitionId(1), generation: 1, replicas, leaving: vec![] };
-    let made_from = |(is_copied, leads)| {
+    let lacks_quorum = |(is_copied, leads)| {
         let origin = SplitOrigin { partition: PartitionId(0), cut: model::Cut::Slots, is_copied };
         let splits = [(new.id, SplitState { epoch: 1, origin: Some(origin) })].into();
         let replicas = vec![ReplicaReport { replica: 1, leads, ..ReplicaReport::default() }];
         let reports = [(1, ReportAnswer { replicas, ..ReportAnswer::default() })].into();
-        assemble_partition(&new, &Table { splits, ..Table::default() }, &reports).made_from
+        let shown = assemble_partition(&new, &Table { splits, ..Table::default() }, &reports);
+        assert_eq!(shown.made_from, Some(0), "commands wait until this is gone");
+        shown.is_leader_isolated
     };
     let states = [(false, false), (true, true), (true, false)];
-    assert_eq!(states.map(made_from), [Some(0), Some(0), None]);
+    assert_eq!(states.map(lacks_quorum), [false, false, true]);
 }
 
 #[test]

@@ -132,6 +132,10 @@ async fn the_copies_for_a_backup_wait_for_the_end_of_a_split() {
     order_split(&node).await;
     until("the region moves", || node.is_at_split() || node.has_split()).await;
     let store = ArchiveStore::in_memory();
+    node.ingester.archiver().copy_now(Some(&store)).await.unwrap();
+    assert!(node.has_split());
+    // The new partition may have had no leader yet, in which case the command retries.
+    until("five leaders", || node.ingester.partitions().iter().all(|it| it.group.leads())).await;
     let copied = node.ingester.archiver().copy_now(Some(&store)).await.unwrap();
     assert_eq!(copied.len(), 5);
     let inventory = RecoveryCopies::new(store).inventory().await.unwrap();
