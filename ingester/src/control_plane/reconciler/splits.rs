@@ -58,7 +58,7 @@ impl Splitter {
             self.loads.clear();
         }
         presence.loads.clone_from(&self.loads);
-        presence.defers_balancing = policy.defers_balancing(&survey);
+        presence.defers_balancing = policy.defers_balancing(&survey, now);
         status.set_making_room(policy.making_room(&survey));
         match policy.next(&survey, now) {
             None => return false,

@@ -32,6 +32,9 @@ const COPY_TIME_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 const COPY_BYTES_PER_SECOND_MIN: u64 = 4 << 20;
 /// How long a partition is left whole after its split was called off, unless a node joins.
 const CALLED_OFF_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
+/// Balancing is deferred for at most so many waits in which no automatic split runs. Bursts that alternate between
+/// partitions would otherwise defer it forever.
+const DEFERRED_WAITS_MAX: u32 = 2;
 
 /// Why a partition is split.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,6 +75,8 @@ pub(crate) struct SplitPolicy {
     running: BTreeMap<PartitionId, RunningSplit>,
     /// The partition of the last decision to start, until the next table is seen.
     started: Option<PartitionId>,
+    /// Since when a split has been awaited, while no automatic one has run.
+    awaited_since: Option<Instant>,
     /// How many nodes the last table had; `None` before the first.
     nodes: Option<usize>,
 }
@@ -135,6 +140,7 @@ impl SplitPolicy {
             pauses: BTreeMap::new(),
             running: BTreeMap::new(),
             started: None,
+            awaited_since: None,
             nodes: None,
         }
     }
@@ -165,6 +171,9 @@ impl SplitPolicy {
             if let Some((new, _)) = successor {
                 self.follow_split(id, new, started == Some(id) || nodes_before.is_none(), now);
             }
+        }
+        if self.running.values().any(|split| split.is_automatic) {
+            self.awaited_since = None;
         }
         self.usage.clone()
     }
@@ -253,17 +262,20 @@ impl SplitPolicy {
 
     /// Whether a load is unknown, or a split for load is to come. That fills the light nodes, and a burst may end before it.
     /// A split that is stopped, paused or impossible defers nothing.
-    pub(crate) fn defers_balancing(&self, survey: &Survey<'_>) -> bool {
+    pub(crate) fn defers_balancing(&mut self, survey: &Survey<'_>, now: Instant) -> bool {
         let table = survey.table;
         let idle = Survey { copying: BTreeSet::new(), ..survey.clone() };
-        let is_awaited = |partition: &Partition| self.awaits_split(&idle, partition);
+        let is_awaited = !self.is_stopped(table)
+            && table.partitions.iter().any(|partition| self.awaits_split(&idle, partition));
+        self.awaited_since = is_awaited.then_some(self.awaited_since.unwrap_or(now));
         survey.loads.is_empty()
-            || (!self.is_stopped(table) && table.partitions.iter().any(is_awaited))
+            || self.awaited_since.is_some_and(|since| now < since + self.wait * DEFERRED_WAITS_MAX)
     }
 
     /// Whether a partition is large, and only its wait or other copies delay its split. No node is copying in `idle`.
     fn awaits_split(&self, idle: &Survey<'_>, partition: &Partition) -> bool {
         self.is_large(idle, partition.id)
+            && !idle.table.is_isolated(partition.id)
             && !self.pauses.contains_key(&partition.id)
             && can_start(idle, partition)
     }

@@ -19,7 +19,7 @@ impl Model {
             answering: reports.keys().copied().collect(),
             small: self.partitions.keys().copied().collect(),
             loads: survey.loads.clone(),
-            defers_balancing: self.policy.defers_balancing(&survey),
+            defers_balancing: self.policy.defers_balancing(&survey, self.now),
             ..Presence::default()
         };
         let mut created = 0;
@@ -101,6 +101,19 @@ fn nothing_moves_for_a_large_tenant_until_its_partitions_are_split() {
     assert_eq!(model.place(), 0, "they have begun");
     model.settle();
     assert!(model.peak() <= 1.25, "{}", model.peak());
+}
+
+#[test]
+fn bursts_that_alternate_between_partitions_do_not_defer_balancing_forever() {
+    let mut model = grown(48);
+    let calm = model.partitions.clone();
+    let last = 2 * DEFERRED_WAITS_MAX;
+    for burst in 0..=last {
+        model.partitions.clone_from(&calm);
+        model.partitions.get_mut(&PartitionId(1 + burst % 2)).unwrap().0 += 30_000_000;
+        assert_eq!((model.decide(), model.place() > 0), (None, burst == last), "burst {burst}");
+        model.now += WAIT / 2;
+    }
 }
 
 #[test]
