@@ -65,19 +65,25 @@ impl Backups {
     async fn prepare(&self, id: Uuid) -> Result<BackupPreparation, Failure> {
         let replies = self.stage(id, false).await;
         let routes = self.ingester.routes.current();
-        let mut missing: BTreeSet<u32> = routes.partitions.iter().map(|it| it.id.0).collect();
+        let mut copied = BTreeSet::<u32>::new();
         let (mut staged, mut reasons, mut is_running) = (Vec::new(), String::new(), false);
         for (node, reply) in replies {
             match reply {
                 Ok(reply) => {
                     is_running |= !reply.is_done;
-                    missing.retain(|partition| !reply.partitions.contains(partition));
+                    copied.extend(&reply.partitions);
                     staged
                         .extend((reply.is_staged && !reply.partitions.is_empty()).then_some(node));
                 }
                 Err(failure) => reasons = format!("{reasons}; node {node}: {failure}"),
             }
         }
+        let mut missing: BTreeSet<u32> = routes.partitions.iter().map(|it| it.id.0).collect();
+        if missing.is_subset(&copied) {
+            // This node may have missed a split, and older copies of that region would make the backup look complete.
+            missing.extend(self.ingester.meta.confirmed_partitions().await?);
+        }
+        missing.retain(|partition| !copied.contains(partition));
         if missing.is_empty() && !routes.partitions.is_empty() {
             let archive = self.archive()?.map(|store| store.to_string());
             let cluster = self.ingester.meta.cluster_id().to_string();

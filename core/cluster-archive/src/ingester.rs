@@ -73,6 +73,9 @@ pub trait MetaGroup: Debug + Send + Sync {
     /// The same, confirmed by a quorum. Fails if none responds, since another node may lead by now.
     async fn ensure_leads(&self) -> Result<bool, Failure>;
 
+    /// The partitions in the leader's routes, as of this call or later. Fails without a quorum.
+    async fn confirmed_partitions(&self) -> Result<Vec<u32>, Failure>;
+
     /// Returns whether `command` has changed the table. Fails if a node is too old for it, or there is no leader.
     async fn propose(&self, command: ArchiveCommand) -> Result<bool, Failure>;
 

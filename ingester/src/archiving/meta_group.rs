@@ -43,6 +43,13 @@ impl MetaGroup for LocalMetaGroup {
         self.status.meta.group.ensure_linearizable().await.map(|()| true).map_err(no_leader)
     }
 
+    async fn confirmed_partitions(&self) -> Result<Vec<u32>, Failure> {
+        self.status.meta.confirmed_partitions().await.map_err(|error| {
+            let text = format!("cannot confirm the list of partitions: {error}; please retry");
+            Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text)
+        })
+    }
+
     async fn propose(&self, command: ArchiveCommand) -> Result<bool, Failure> {
         let command = match command {
             ArchiveCommand::Found(location) => {

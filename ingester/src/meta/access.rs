@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use consensus::{Group, GroupError, Transport, TransportError};
 use model::{Failure, FailureKind};
+use proto::ingester::LocateRequest;
+use proto::ingester::ingester_client::IngesterClient;
 use proto::meta::execute_answer::Outcome;
 use proto::meta::meta_client::MetaClient;
 use proto::meta::{Enrolled, ExecuteAnswer, ExecuteRequest};
 
 use super::{Meta, MetaCommand, MetaReply};
 use crate::meta::clock::OwnClock;
+use crate::meta::table::Duty;
 
 /// How long the leader may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,6 +64,33 @@ impl MetaAccess {
             return Ok(self.group.execute(command.encode()).await?);
         }
         let node = self.group.leader_node().ok_or(AccessError::NoLeader)?;
+        self.execute_on(node, command).await
+    }
+
+    /// The partitions in the routes, as of this call or later, however far this node's table lags.
+    ///
+    /// # Errors
+    /// When no leader with a quorum responds.
+    pub(crate) async fn confirmed_partitions(&self) -> Result<Vec<u32>, AccessError> {
+        if self.group.leads() {
+            self.group.ensure_linearizable().await?;
+            let routes = self.group.machine().routes().current();
+            return Ok(routes.partitions.iter().map(|it| it.id.0).collect());
+        }
+        let node = self.group.leader_node().ok_or(AccessError::NoLeader)?;
+        // No node has this id, so nothing changes. A leader that has applied it has applied all earlier commands.
+        self.execute_on(node, &MetaCommand::Assign { node: u64::MAX, duty: Duty::Serves }).await?;
+        let request =
+            LocateRequest { cluster: self.transport.cluster().clone(), partitions: Vec::new() };
+        let mut client = IngesterClient::new(self.transport.channel(node)?);
+        let view = tokio::time::timeout(ANSWER_TIMEOUT, client.locate(request)).await;
+        let failed = |reason: String| AccessError::Leader { node, reason };
+        let view = view.map_err(|_| failed("timed out".to_owned()))?;
+        let view = view.map_err(|status| failed(status.message().to_owned()))?;
+        Ok(view.into_inner().partitions.iter().map(|it| it.id).collect())
+    }
+
+    async fn execute_on(&self, node: u64, command: &MetaCommand) -> Result<MetaReply, AccessError> {
         let channel = self.transport.channel(node)?;
         let request =
             ExecuteRequest { cluster: self.transport.cluster().clone(), command: command.encode() };

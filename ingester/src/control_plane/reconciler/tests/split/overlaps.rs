@@ -83,3 +83,28 @@ async fn a_node_that_is_recovered_during_a_split_at_a_key_has_and_accepts_all_se
     until("each series in one partition", || has(&survivor, &written)).await;
     survivor.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_quorum_confirms_the_partitions_for_a_backup() {
+    let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let (mut nodes, _) = at_split(&folders).await;
+    all_agree_on_five(&nodes).await;
+    let confirmed = async |node: &Node, is_expected: bool| loop {
+        let partitions = node.ingester.archive().meta.confirmed_partitions().await.ok();
+        if partitions.is_some() == is_expected {
+            break partitions;
+        }
+        tokio::time::sleep(PAUSE).await;
+    };
+    for node in &nodes {
+        let partitions = tokio::time::timeout(SOON, confirmed(node, true)).await.unwrap();
+        assert_eq!(partitions, Some(vec![0, 1, 2, 3, 4]));
+    }
+    // The last node cannot know whether the others have split another partition.
+    let last = nodes.pop().unwrap();
+    for node in nodes {
+        node.stop().await;
+    }
+    assert_eq!(tokio::time::timeout(SOON, confirmed(&last, false)).await, Ok(None));
+    last.stop().await;
+}
