@@ -26,6 +26,7 @@ struct Move {
 
 /// The order of moves that help, the best first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a criterion of the order")]
 struct MoveRank {
     /// Whether the partition has the newest replica: a person may just have moved it.
     is_newest: bool,
