@@ -77,3 +77,4 @@ pub use data_path::retention_agreement::{ClusterRetention, PendingLimits, had_re
 pub use error::Error;
 
 pub use role::Ingester;
+pub use status::overview::VERSION_TOO_OLD;

@@ -10,7 +10,7 @@ use model::{Failure, FailureKind};
 use tracing::warn;
 
 use super::NodeStatus;
-use crate::level::{BLOCKS, NotRaised};
+use crate::level::{BLOCKS, KEY_RANGES, NotRaised};
 use crate::meta::access::AccessError;
 use crate::meta::scrapers::ClusterFeature;
 use crate::meta::{Meta, MetaCommand, MetaReply};
@@ -120,21 +120,25 @@ pub(crate) fn demand(now: &Overview, level: u32) -> Result<(), Failure> {
 }
 
 /// Stores [`BLOCKS`] on this node's disk as soon as any node has raised it. Until then, this node gets no snapshot that may
-/// contain blocks ([`consensus::Environment::snapshot_level`]).
+/// contain blocks ([`consensus::Environment::snapshot_level`]). Then does the same for [`KEY_RANGES`], so that an older
+/// version refuses to start once scaling is enabled.
 pub(crate) fn store_when_raised(meta: &Arc<Group<Meta>>, tasks: &Tasks) {
     let (mut epoch, meta) = (meta.machine().epoch(), Arc::downgrade(meta));
     let storing = async move {
-        while let Some(group) = meta.upgrade().filter(|it| it.machine().stored_level() < BLOCKS) {
-            if group.machine().with_table(|table| table.level) < BLOCKS {
+        for level in [BLOCKS, KEY_RANGES] {
+            while let Some(group) = meta.upgrade().filter(|it| it.machine().stored_level() < level)
+            {
+                if group.machine().with_table(|table| table.level) < level {
+                    drop(group);
+                    epoch.changed().await.ok();
+                    continue;
+                }
+                if let Err(error) = group.checkpoint().await {
+                    warn!(%error, "failed to store the feature level; will retry");
+                }
                 drop(group);
-                epoch.changed().await.ok();
-                continue;
+                tokio::time::sleep(STORE_RETRY_INTERVAL).await;
             }
-            if let Err(error) = group.checkpoint().await {
-                warn!(%error, "failed to store the feature level; will retry");
-            }
-            drop(group);
-            tokio::time::sleep(STORE_RETRY_INTERVAL).await;
         }
     };
     tasks.spawn_until_stopping("feature level", storing);

@@ -31,6 +31,9 @@ pub(crate) use recent::RecentOverview;
 pub(crate) use reports::{ask, ask_at, ask_briefly, ask_each, digest, report_all};
 pub(crate) use watch::OverviewWatch;
 
+/// The kind of problem of a node that runs below the cluster's feature level. Other nodes report it, because that one cannot.
+pub const VERSION_TOO_OLD: &str = "version_too_old";
+
 impl NodeStatus {
     /// The cluster, as far as its nodes answer within a moment.
     pub(crate) async fn overview(&self) -> Overview {
@@ -87,6 +90,8 @@ fn assemble(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> 
     let cluster = uuid::Uuid::from_bytes(table.cluster).to_string();
     let level = nodes.iter().map(|node| node.level).min().unwrap_or(table.level);
     let archive = ArchiveOverview::new(&table.archive, reports, level::NOTICES);
+    let mut problems = ProblemOverview::all(reports);
+    problems.extend(nodes.iter().filter_map(|node| too_old(node, table.level)));
     Overview {
         cluster,
         node,
@@ -103,8 +108,21 @@ fn assemble(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> 
         lacks_meta_quorum: health::lacks_meta_quorum(reports),
         forgotten_voters: Vec::new(),
         refused_tenants: health::refused_tenants(reports),
-        problems: ProblemOverview::all(reports),
+        problems,
     }
+}
+
+/// An older version starts on a node that has not stored the cluster's `level` yet.
+fn too_old(node: &NodeOverview, level: u32) -> Option<ProblemOverview> {
+    (node.level < level).then(|| ProblemOverview {
+        process: ProblemOverview::node_name(node.node),
+        kind: VERSION_TOO_OLD.to_owned(),
+        message: format!(
+            "its version has feature level {}, but the cluster uses level {level}, so it receives no cluster \
+             updates; restart it with the same version as the other nodes",
+            node.level
+        ),
+    })
 }
 
 fn assemble_partition(

@@ -68,9 +68,11 @@ pub(crate) enum Cluster {
         #[command(flatten)]
         args: CommandArgs,
     },
-    /// Drain several nodes, and then forget them. Waits for completion. Run it again to resume after an interruption.
+    /// Drain several nodes, and then forget them. Waits for completion. After an interruption, run it again for the
+    /// remaining nodes.
     Remove {
-        /// Node IDs, or cluster addresses with or without the port. An unknown node is an error, unless it is given as `HOST:*`.
+        /// Node IDs, or cluster addresses with or without the port. If a node is unknown, nothing is changed, unless it is
+        /// given as `HOST:*`.
         #[arg(required = true)]
         nodes: Vec<String>,
         #[command(flatten)]
@@ -126,8 +128,8 @@ pub(crate) enum Cluster {
     /// servers that scrape the same targets, or samples are stored twice. `rules`: rulers evaluate `rule_files` and
     /// send alert notifications. Stop other servers that do so, or notifications are duplicated. `forwarding`: new
     /// samples are forwarded as configured in `remote_write`. `scaling`: partitions are split by tenant and metric,
-    /// and balanced, automatically. Upgrade standalone gateways, queriers, rulers and compactors first; a downgrade is
-    /// impossible afterwards.
+    /// and balanced, automatically. Upgrade standalone gateways, queriers, rulers and compactors first: older ones are
+    /// not detected, and stay ready but fail requests. A downgrade is impossible afterwards.
     Enable {
         /// Feature to enable.
         #[arg(value_parser = ["scraping", "rules", "forwarding", "scaling"])]

@@ -36,10 +36,21 @@ fn five_nodes_shrink_to_three_without_their_founder() {
         nodes.into_iter().partition(|node| [1, 5].contains(&overview(node).node));
     let node = &staying[0];
     let address = overview(node).nodes.pop().expect("there are five").address;
-    // A request can time out on a busy machine, and the command resumes. It may then end with a node that it no longer knows.
+    node.await_that("the refusal of an unknown node", || {
+        format!("{:?}", node.command(&["cluster", "remove", "1", "99"])).contains("no node matches")
+    });
+    assert_eq!(overview(node).nodes.iter().filter(|node| !node.drains).count(), 5);
+    // A request can time out on a busy machine, and the command resumes. An unknown `HOST:*` lets it wait for the last voter.
     node.await_that("the removal", || {
-        let result = format!("{:?}", node.command(&["cluster", "remove", "1", &address]));
-        result.starts_with("Ok(") || result.contains("no node matches")
+        let mut arguments = vec!["cluster", "remove", "gone.invalid:*"];
+        for left in overview(node).nodes {
+            match left.node {
+                1 => arguments.push("1"),
+                5 => arguments.push(&address),
+                _ => {}
+            }
+        }
+        node.command(&arguments).is_ok()
     });
     leaving.iter_mut().for_each(Varve::kill);
 

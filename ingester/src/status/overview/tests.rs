@@ -212,3 +212,17 @@ fn a_node_without_others_is_a_cluster_of_one() {
     let nodes: Vec<_> = overview.nodes.iter().map(|node| (node.node, node.answers)).collect();
     assert_eq!(nodes, [(1, true)]);
 }
+
+#[test]
+fn a_node_that_answers_below_the_level_of_the_cluster_is_a_problem() {
+    let answer = |level| ReportAnswer { level, ..ReportAnswer::default() };
+    let reports = [(1, answer(16)), (2, answer(15))].into();
+    let problems = |level| {
+        let table = Table { level, nodes: (1..=3).map(node).collect(), ..Table::default() };
+        assemble(1, &table, &reports).problems
+    };
+    assert!(problems(15).is_empty(), "a rolling upgrade is no problem");
+    let found = problems(16);
+    assert_eq!(found.len(), 1, "the version of the silent node is unknown");
+    assert!(found[0].is_of_node(2) && found[0].message.contains("restart it with the same"));
+}

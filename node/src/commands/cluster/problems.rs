@@ -74,6 +74,7 @@ pub(super) fn others(overview: &Overview) -> Vec<String> {
 
 fn is_of_availability(problem: &ProblemOverview, overview: &Overview) -> bool {
     is_cluster_wide(problem)
+        || problem.kind == ingester::VERSION_TOO_OLD
         || problem.is(ProblemKind::RestoreInProgress)
         || problem.is(ProblemKind::RecoveryInProgress)
         || problem.is(ProblemKind::NodeForgotten) && problem.is_of_node(overview.node)
@@ -128,6 +129,13 @@ mod tests {
             let text = show::status(&with(&[(2, *kind, "the cause")]));
             assert!(text.contains("see below") && text.ends_with("\nnode 2: the cause"), "{text}");
         }
+    }
+
+    #[test]
+    fn a_restart_waits_for_a_node_that_is_too_old() {
+        let mut overview = with(&[(2, ProblemKind::Drill, "too old")]);
+        ingester::VERSION_TOO_OLD.clone_into(&mut overview.problems[0].kind);
+        assert_eq!(show::amiss(&overview), ["node 2: too old"]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! A forgotten node cannot be reached, even while it votes in the meta group. To keep the quorum, nodes are forgotten one at
 //! a time, those that are down first, and only while all that stay respond.
 //!
-//! Each step follows from the cluster's state, so an interrupted command can be run again.
+//! Each step follows from the cluster's state, so an interrupted command can be run again for the remaining nodes.
 
 use anyhow::ensure;
 use cluster::overview::{NodeOverview, Overview, PartitionOverview};
@@ -32,6 +32,7 @@ enum RemovalStep {
 /// Removes the nodes with these `names`.
 pub(super) fn run(server: &Server, names: &[String]) -> anyhow::Result<()> {
     let before = overview(server)?;
+    check_names(&before, names)?;
     let is_known = |name: &&String| before.nodes.iter().any(|node| has_name(node, name));
     for name in names.iter().filter(|name| !is_known(name)) {
         print(&format!("{name} is not a node of the cluster; varve cluster nodes lists them"))?;
@@ -53,19 +54,20 @@ pub(super) fn run(server: &Server, names: &[String]) -> anyhow::Result<()> {
                 for name in names.iter().filter(is_known) {
                     print(&format!("node {name} was removed; stop it, and delete its data"))?;
                 }
-                return check_names(&before, names);
+                return Ok(());
             }
         }
         pause();
     }
 }
 
-/// Called last, so that a repeated command still removes the remaining nodes.
+/// Called before any change, because a removal cannot be undone.
 fn check_names(before: &Overview, names: &[String]) -> anyhow::Result<()> {
     for name in names.iter().filter(|name| !name.ends_with(ANY_PORT)) {
         ensure!(
             before.nodes.iter().any(|node| has_name(node, name)),
-            "no node matches {name}; it is mistyped, or was removed earlier"
+            "no node matches {name}, so nothing was changed; check it with varve cluster nodes, or leave it out if \
+             it was removed earlier"
         );
     }
     Ok(())
