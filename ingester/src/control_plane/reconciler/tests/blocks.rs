@@ -33,7 +33,7 @@ async fn no_node_stores_blocks_until_all_have_the_level() {
     }
     nodes.iter().for_each(|node| node.ingester.set_level(level::NEWEST));
     until("blocks on all nodes", || nodes.iter().all(|node| state(node) == (true, 0))).await;
-    let raise = crate::meta::MetaCommand::Raise { level: level::KEY_RANGES, nodes: vec![1, 2, 3] };
+    let raise = MetaCommand::Raise { level: level::KEY_RANGES, nodes: vec![1, 2, 3] };
     nodes[0].ingester.node().status.meta.propose(&raise).await.unwrap();
     let stored = |node: &Node| node.ingester.meta().group.machine().stored_level();
     let is_stored = || nodes.iter().all(|node| stored(node) == level::KEY_RANGES);
