@@ -61,7 +61,9 @@ async fn a_node_that_stops_looks_after_nothing_any_more() {
     let (folder, peers) = (tempfile::tempdir().unwrap(), free_addresses(1));
     let node = Node::start(folder.path(), Node::settings(&peers, &peers[0])).await;
     let running = || {
-        let tasks = format!("{:?}", node.context.tasks);
+        // `Debug` omits the names while another task starts or ends.
+        let texts = std::iter::repeat_with(|| format!("{:?}", node.context.tasks));
+        let tasks = texts.take(1_000_000).find(|text| !text.contains("<locked>")).unwrap();
         ["reconciler", "audit", "disk", "clock"].map(|name| tasks.contains(&format!("{name:?}")))
     };
     assert_eq!(running(), [true; 4]);
