@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use alerting::kubernetes::KubernetesRules;
 use alerting::record_key::key;
 use alerting::rule_file::RuleFileOptions;
 use alerting::zone::TimeZone;
@@ -30,6 +31,8 @@ pub struct RulerSettings {
     pub(crate) rule_files: Vec<ProposedFile>,
     /// The paths of the empty ones. They may have been truncated, so they count as removed from this node only.
     pub(crate) empty_rule_files: BTreeSet<String>,
+    /// The PrometheusRule objects. [`Self::read`] leaves them disabled: the node sets them before a ruler gets the settings.
+    pub kubernetes_rules: Arc<KubernetesRules>,
     /// What the configuration says of scraping.
     pub(crate) scrape_jobs: ConfiguredJobs,
     /// That of `--alertmanager.config-file`, unless it has a mistake.
@@ -169,6 +172,7 @@ impl RulerSettings {
             rule_patterns: file.sections().rule_files.as_ref().map(Vec::len),
             rule_files,
             empty_rule_files,
+            kubernetes_rules: Arc::default(),
             scrape_jobs: ConfiguredJobs::new(file),
             alertmanager_file,
             alertmanager_errors,

@@ -19,6 +19,7 @@ pub mod evaluation;
 pub mod group;
 pub mod inhibition;
 pub mod interval;
+pub mod kubernetes;
 pub mod lint;
 pub mod notice;
 pub mod notification;

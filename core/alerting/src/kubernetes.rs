@@ -1,0 +1,49 @@
+//! The rule groups of PrometheusRule objects, as the `kubernetes` crate hands them to the ruler.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::TenantId;
+use serde::{Deserialize, Serialize};
+
+/// What this process knows of the PrometheusRule objects that its configuration selects.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum KubernetesRules {
+    /// `prometheus.yml` has no `kubernetes_resources`.
+    #[default]
+    Disabled,
+    /// There is no complete and current list, so the stored groups must not change.
+    Pending,
+    /// Every selected object, by namespace and name. `None` is an invalid one, which keeps its stored groups.
+    Listed(BTreeMap<(String, String), Option<Arc<RuleObject>>>),
+}
+
+/// A valid PrometheusRule.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RuleObject {
+    /// `None` is the tenant of rule files.
+    pub tenant: Option<TenantId>,
+    /// Whether its namespace is trusted. The limits of the rule API apply to the others.
+    pub is_trusted: bool,
+    /// The rules already have it. Queries in templates are computed, so the ruler adds it when it evaluates them.
+    pub enforced_label: Option<EnforcedLabel>,
+    /// Each as [`RuleGroup::to_yaml`](crate::group::RuleGroup::to_yaml) writes it.
+    pub groups: Vec<String>,
+}
+
+/// A label that all series must have which the rules of a group read or write.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EnforcedLabel {
+    /// `enforced_namespace_label`.
+    pub name: String,
+    /// The object's namespace.
+    pub value: String,
+}
+
+impl RuleObject {
+    /// The number of its rule groups.
+    #[must_use]
+    pub const fn group_count(&self) -> usize {
+        self.groups.len()
+    }
+}
