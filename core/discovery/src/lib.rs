@@ -33,6 +33,7 @@ use provider::{Environment, Found, GroupSender};
 use section::Section;
 
 pub use group::{TargetGroup, TargetGroups};
+pub use provider::kubernetes::{KubernetesApi, KubernetesError, KubernetesObject, ObjectWatch};
 
 /// How long a provider goes on without a job that wants it: a reload ends all watches before it begins new ones, or the
 /// other way around.
@@ -143,6 +144,13 @@ impl Discovery {
     pub fn failure(&self, targets: &Targets) -> Option<String> {
         let failure = self.first_failure(targets, Found::failure);
         failure.or_else(|| targets.discovery.unsupported_errors().pop())
+    }
+
+    /// Whether a job is not watched yet, or one of its sections has neither succeeded nor failed.
+    #[must_use]
+    pub fn is_pending(&self, targets: &Targets) -> bool {
+        let (sections, providers) = (Section::all(&targets.discovery), self.providers.lock());
+        sections.iter().any(|it| providers.get(it).is_none_or(|it| !it.found.borrow().is_known()))
     }
 
     fn first_failure(&self, targets: &Targets, of: fn(&Found) -> Option<&str>) -> Option<String> {

@@ -32,19 +32,20 @@ mod login;
 mod node;
 mod object;
 mod pod;
+mod raw;
 mod related;
 mod server;
 mod service;
 mod store;
 mod watch;
 
-use login::Login;
 use object::{EndpointSlice, Endpoints, Ingress, Node, Object, Pod, Service};
 use related::{Lookup, Related};
-use server::ApiServer;
 use store::{Changes, ObjectId};
 use watch::Watched;
 
+pub use raw::{KubernetesObject, ObjectWatch};
+pub use server::{KubernetesApi, KubernetesError};
 pub(crate) use watch::Watches;
 
 /// The least time between two looks at what has changed: a rollout changes the same endpoints many times a second.
@@ -57,7 +58,7 @@ const GROUPS_AT_ONCE: usize = 100;
 #[derive(Debug)]
 pub(crate) struct KubernetesTargets {
     settings: Kubernetes,
-    server: ApiServer,
+    server: KubernetesApi,
     /// One empty name stands for all.
     namespaces: Vec<String>,
     context: Context,
@@ -97,8 +98,7 @@ impl KubernetesTargets {
         settings: &Http<Kubernetes>,
         environment: &Environment,
     ) -> Result<Self, String> {
-        let login = Login::new(settings, &environment.variables)?;
-        let server = ApiServer { client: environment.client(&login.client)?, login };
+        let server = KubernetesApi::new(settings, environment)?;
         let settings = settings.own.clone();
         let namespaces = settings.namespaces.as_ref();
         let mut names: BTreeSet<String> = namespaces

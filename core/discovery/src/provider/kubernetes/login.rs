@@ -109,7 +109,7 @@ impl Login {
         }
     }
 
-    fn of_pod(variables: &HashMap<String, String>) -> Result<Self, String> {
+    pub(super) fn of_pod(variables: &HashMap<String, String>) -> Result<Self, String> {
         let [host, port] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"]
             .map(|name| variables.get(name).filter(|value| !value.is_empty()));
         let (Some(host), Some(port)) = (host, port) else {
@@ -125,7 +125,7 @@ impl Login {
         }))
     }
 
-    fn of_file(file: &Path) -> Result<Self, String> {
+    pub(super) fn of_file(file: &Path) -> Result<Self, String> {
         let text = std::fs::read(file).and_then(|bytes| config::decode_text(&bytes));
         let text = text.map_err(|error| error.to_string())?;
         let config: KubeConfig = YamlDocument::parse(&text, Dialect::Lenient)

@@ -7,6 +7,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::object::Object;
+use super::server::KubernetesError;
 
 /// How many objects of one kind are kept. A Kubernetes is made for 150,000 pods.
 const OBJECTS_MAX: usize = 500_000;
@@ -29,6 +30,8 @@ struct State<T> {
     objects: HashMap<Arc<str>, Arc<T>>,
     /// Whether they have been listed once.
     is_listed: bool,
+    /// Why the last request has failed.
+    failure: Option<KubernetesError>,
     listeners: Vec<Weak<Changes>>,
 }
 
@@ -56,6 +59,16 @@ impl<T: Object> Store<T> {
 
     pub(super) fn is_listed(&self) -> bool {
         self.state.read().is_listed
+    }
+
+    /// All objects, once they have been listed.
+    pub(super) fn all(&self) -> Option<Vec<Arc<T>>> {
+        let state = self.state.read();
+        state.is_listed.then(|| state.objects.values().cloned().collect())
+    }
+
+    pub(super) fn failure(&self) -> Option<KubernetesError> {
+        self.state.read().failure.clone()
     }
 
     /// Tells `listener` of changes from now on, and of all objects that are there.
@@ -103,23 +116,34 @@ impl<T: Object> Store<T> {
         changed.extend(objects.keys().filter(|key| !state.objects.contains_key(*key)).cloned());
         state.objects = objects;
         state.is_listed = true;
+        state.failure = None;
         state.tell(|listener| listener.add(changed.iter().map(id::<T>)));
     }
 
     /// Says that the server answers.
     pub(super) fn confirm(&self) {
-        self.state.write().tell(|listener| listener.add([]));
+        let mut state = self.state.write();
+        state.failure = None;
+        state.tell(|listener| listener.add([]));
     }
 
     /// Says that the server does not answer, or not as it should.
-    pub(super) fn fail(&self, reason: &str) {
-        self.state.write().tell(|listener| listener.fail(reason));
+    pub(super) fn fail(&self, error: KubernetesError) {
+        let reason = format!("cannot watch {}: {error}", T::PLURAL);
+        let mut state = self.state.write();
+        state.failure = Some(error);
+        state.tell(|listener| listener.fail(&reason));
     }
 }
 
 impl<T> Default for Store<T> {
     fn default() -> Self {
-        let state = State { objects: HashMap::new(), is_listed: false, listeners: Vec::new() };
+        let state = State {
+            objects: HashMap::new(),
+            is_listed: false,
+            failure: None,
+            listeners: Vec::new(),
+        };
         Self { state: RwLock::new(state) }
     }
 }

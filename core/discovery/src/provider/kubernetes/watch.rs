@@ -11,6 +11,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chassis::{Backoff, Tasks, jitter};
+use http::StatusCode;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::oneshot;
@@ -18,7 +19,7 @@ use url::form_urlencoded::byte_serialize;
 
 use super::login::Login;
 use super::object::{Object, or_default};
-use super::server::{ApiError, ApiServer};
+use super::server::{KubernetesApi, KubernetesError, unreadable};
 use super::store::{Store, check_count};
 
 /// How many objects are asked for at once.
@@ -41,6 +42,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// The longest pause after a failure.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The longest pause while a resource is not defined, so that its objects take effect soon after it is installed.
+const UNDEFINED_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The watches of a process. Sections that need the same objects of a server share one.
 #[derive(Debug, Clone)]
@@ -65,7 +69,7 @@ pub(super) struct WatchedObjects<T> {
 pub(super) type Watched<T> = Arc<WatchedObjects<T>>;
 
 struct Watcher<T> {
-    server: ApiServer,
+    server: KubernetesApi,
     /// With its selectors, so that more parameters can follow.
     path: String,
     store: Arc<Store<T>>,
@@ -129,7 +133,7 @@ impl Watches {
     /// Joins a watch, or begins it. `path` names the objects.
     pub(super) fn join<T: Object>(
         &self,
-        server: &ApiServer,
+        server: &KubernetesApi,
         path: String,
         tasks: &Tasks,
     ) -> Watched<T> {
@@ -172,17 +176,21 @@ impl<T: Object> Watcher<T> {
                     backoff.reset();
                     pause = backoff.next_delay();
                 }
-                Err(ApiError::Expired) => self.version = None,
-                Err(ApiError::Other(reason)) => {
-                    self.store.fail(&format!("cannot watch {}: {reason}", T::PLURAL));
+                // The server no longer has the changes since that version.
+                Err(error) if error.is(StatusCode::GONE) => self.version = None,
+                Err(error) => {
                     pause = backoff.next_delay();
+                    if error.is(StatusCode::NOT_FOUND) {
+                        pause = pause.min(UNDEFINED_PAUSE_MAX);
+                    }
+                    self.store.fail(error);
                 }
             }
             jitter::sleep(pause).await;
         }
     }
 
-    async fn list(&mut self) -> Result<(), ApiError> {
+    async fn list(&mut self) -> Result<(), KubernetesError> {
         let (mut objects, mut next) = (HashMap::new(), String::new());
         loop {
             let path = format!("{}&limit={PAGE_OBJECTS}&continue={next}", self.path);
@@ -191,7 +199,7 @@ impl<T: Object> Watcher<T> {
             for object in page.items.into_iter().flatten() {
                 objects.insert(object.metadata().key().into(), Arc::new(object));
             }
-            check_count::<T>(objects.len()).map_err(ApiError::Other)?;
+            check_count::<T>(objects.len()).map_err(KubernetesError::other)?;
             if page.metadata.r#continue.is_empty() {
                 self.store.replace_all(objects);
                 self.version = Some(page.metadata.resource_version);
@@ -202,7 +210,7 @@ impl<T: Object> Watcher<T> {
     }
 
     /// Takes changes until the watch ends.
-    async fn watch(&mut self, version: &str) -> Result<(), ApiError> {
+    async fn watch(&mut self, version: &str) -> Result<(), KubernetesError> {
         let watch = jitter::spread(WATCH);
         let path = format!(
             "{}&watch=true&allowWatchBookmarks=true&timeoutSeconds={}&resourceVersion={version}",
@@ -221,38 +229,35 @@ impl<T: Object> Watcher<T> {
                     event.clear();
                 } else if event.len() > EVENT_BYTES_MAX {
                     let reason = format!("an event is longer than {} MiB", EVENT_BYTES_MAX >> 20);
-                    return Err(ApiError::Other(reason));
+                    return Err(KubernetesError::other(reason));
                 }
             }
         }
         Ok(())
     }
 
-    fn take(&mut self, event: &[u8]) -> Result<(), ApiError> {
+    fn take(&mut self, event: &[u8]) -> Result<(), KubernetesError> {
         // After an event that cannot be taken, only a new list tells how things are.
         self.version = None;
         let head: EventHead = serde_json::from_slice(event).map_err(unreadable)?;
         match head.r#type.as_str() {
-            "ERROR" if head.object.code == 410 => return Err(ApiError::Expired),
-            "ERROR" => return Err(ApiError::Other(head.object.message)),
+            "ERROR" => {
+                let ObjectHead { code, message, .. } = head.object;
+                return Err(KubernetesError { status: Some(code), message });
+            }
             // Only says how far all changes have been sent.
             "BOOKMARK" => {}
             kind => {
                 let Event::<T> { object } = serde_json::from_slice(event).map_err(unreadable)?;
                 match kind {
                     "DELETED" => self.store.remove(&object.metadata().key()),
-                    _ => self.store.put(object).map_err(ApiError::Other)?,
+                    _ => self.store.put(object).map_err(KubernetesError::other)?,
                 }
             }
         }
         self.version = Some(head.object.metadata.resource_version);
         Ok(())
     }
-}
-
-#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-fn unreadable(error: serde_json::Error) -> ApiError {
-    ApiError::Other(format!("cannot parse the server's response: {error}"))
 }
 
 #[cfg(test)]
