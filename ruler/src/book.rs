@@ -17,7 +17,7 @@ use promql::parse::ParseOptions;
 use tokio::sync::watch;
 use tracing::error;
 
-use crate::node_files::rule_files::{GroupRecord, RULES};
+use crate::node_files::rule_files::{GroupRecord, ObjectPolicy, RULES};
 use crate::records::packed::unpack;
 
 /// Groups that are read before others get a turn.
@@ -48,6 +48,8 @@ pub(crate) struct HeldGroup {
     /// How far before its instants it reads and writes.
     pub(crate) query_offset_ms: i64,
     pub(crate) is_from_file: bool,
+    /// Set if it is from a PrometheusRule.
+    pub(crate) kubernetes: Option<ObjectPolicy>,
 }
 
 impl RuleBook {
@@ -151,6 +153,7 @@ impl HeldGroup {
             interval: record.defaults.interval(&rules),
             query_offset_ms: millis(query_offset),
             is_from_file: record.is_from_file,
+            kubernetes: record.kubernetes.clone(),
             rules,
         }
     }

@@ -56,7 +56,7 @@ struct Definition {
 }
 
 /// Problems that stop notifications have none: it would not be delivered either.
-const DEFINITIONS: [Definition; 15] = [
+const DEFINITIONS: [Definition; 16] = [
     Definition {
         kind: ProblemKind::WritesRefused,
         name: "VarveWritesRefused",
@@ -140,6 +140,12 @@ const DEFINITIONS: [Definition; 15] = [
         name: "VarveDeleteHeld",
         severity: "warning",
         summary: "A delete may hide samples that were written after it.",
+    },
+    Definition {
+        kind: ProblemKind::KubernetesRulesOutdated,
+        name: "VarveKubernetesRulesOutdated",
+        severity: "warning",
+        summary: "The evaluated rules differ from their PrometheusRule objects.",
     },
     Definition {
         kind: ProblemKind::RulesWithoutFile,

@@ -85,7 +85,7 @@ impl LoadedFiles {
 }
 
 /// Sets a problem with a message that lists the first few `names`, or clears it if there are none.
-fn report_missing(
+pub(crate) fn report_missing(
     problems: &Problems,
     kind: ProblemKind,
     names: &[&str],

@@ -36,6 +36,7 @@ use crate::book::{HeldGroup, RuleBook};
 use crate::config::Config;
 use crate::dispatch::Dispatcher;
 use crate::file_sync::FileInventory;
+use crate::kubernetes::ObjectInventory;
 use crate::rules::schedule::Schedule;
 use crate::rules::status::{GroupStatus, TenantStatus};
 
@@ -50,6 +51,7 @@ pub(crate) struct RulesApi {
     pub(crate) records: Arc<dyn Records>,
     pub(crate) lease: Arc<dyn RulerLease>,
     pub(crate) files: FileInventory,
+    pub(crate) objects: ObjectInventory,
     pub(crate) rule_options: RuleFileOptions,
     pub(crate) book: RuleBook,
     pub(crate) schedule: Arc<Schedule>,
@@ -113,6 +115,7 @@ impl RulesApi {
         if *tenant == self.config.tenant_of_files() {
             let mut problems = self.problems.current();
             status.warnings.extend(problems.remove(&ProblemKind::RulesWithoutFile));
+            status.warnings.extend(problems.remove(&ProblemKind::KubernetesRulesOutdated));
         }
         let groups = held.into_iter().map(|held| {
             let status = status.groups.remove(&*held.unit).unwrap_or_default();

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  node_files ─► file_sync ─► records: groups ─► book ─► rules ─► samples
-//!  /config/v1/rules ───────────────┘                       │
+//!  /config/v1/rules, kubernetes ───┘                       │
 //!                              records: alerts ◄───────────┤
 //!                                     │                    ▼
 //!                   receivers ◄── dispatch       alertmanagers: those that `alerting` names
@@ -18,7 +18,7 @@
 //!   worked for one lookback delta, and for at most an hour without a result ([`outages`]).
 //! - Scrape jobs that a restart has lost are reported ([`file_sync::lost_jobs`]). A copy of a cluster notifies nobody of its rules.
 //! - Varve's own failures are reported by alerts that need neither samples nor records ([`builtin`]).
-//! - A missing file removes no rules ([`file_sync::removal`]).
+//! - A missing file removes no rules ([`file_sync::removal`]). Neither does an incomplete list of PrometheusRules ([`kubernetes`]).
 //! - Rules whose alerts do not change write no records.
 //! - A group is evaluated at fixed instants. One that is missed is counted, and never made up.
 //!
@@ -35,6 +35,7 @@ mod copies;
 mod dispatch;
 mod file_sync;
 mod http;
+mod kubernetes;
 mod metrics;
 mod node_files;
 mod outages;

@@ -18,6 +18,8 @@ pub(crate) enum RulerQuestion {
     Name,
     /// What a user of another process wants to do with silences. Only the ruler that it names answers.
     Forward(ForwardedRequest),
+    /// Which PrometheusRule objects it has listed. Rulers before 0.4.0 answer with an error.
+    Kubernetes,
 }
 
 /// A request to Alertmanager's API, whose caller has the permission for it and for the tenant.

@@ -25,6 +25,7 @@ use crate::file_sync::lost_jobs::LostJobs;
 use crate::file_sync::proposal::Proposer;
 use crate::file_sync::removal::{FileRemoval, Holder};
 use crate::http::RulesApi;
+use crate::kubernetes::{ObjectInventory, ObjectSync};
 use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
 use crate::outages::Outages;
@@ -130,6 +131,7 @@ impl Ruler {
         let groups = Box::new(GroupCollector(Arc::downgrade(&schedule)));
         parts.context.metrics.lock().register_collector(groups);
         let files = parts.start_file_sync(&book, &metrics);
+        let objects = parts.start_object_sync(&book, rule_options);
         tasks.spawn_until_stopping("rules-gone", end_orphans(runner, book.clone()));
         let (stopping, mut is_stopping) = watch::channel(false);
         let is_stopping = async move { drop(is_stopping.wait_for(|it| *it).await) };
@@ -142,6 +144,7 @@ impl Ruler {
             records,
             lease,
             files,
+            objects,
             rule_options,
             book,
             schedule,
@@ -283,6 +286,15 @@ impl RulerParts {
         let lost_jobs = LostJobs::new(files.clone(), records, problems, book);
         tasks.spawn_until_stopping("scrape-jobs-lost", lost_jobs.run());
         files
+    }
+
+    /// Starts the task that stores the groups of PrometheusRule objects.
+    fn start_object_sync(&self, book: &RuleBook, options: RuleFileOptions) -> ObjectInventory {
+        let Self { config, context, name, records, lease, settings, .. } = self.clone();
+        let objects = ObjectInventory { name, config, lease, settings };
+        let sync = ObjectSync::new(objects.clone(), records, context.problems, book, options);
+        self.context.tasks.spawn_until_stopping("kubernetes-rules", sync.run());
+        objects
     }
 }
 

@@ -46,6 +46,9 @@ pub(crate) const START_MS: TimestampMs = 1_767_225_600_000;
 /// The file that the rules of tests are from.
 pub(crate) const FILE: &str = "/etc/rules.yml";
 
+/// The name of the first ruler.
+const NAME: &str = "ruler:9009";
+
 /// Queries with this range read an archive that hangs.
 const HANGING_RANGE: &str = "[30d]";
 
@@ -82,6 +85,7 @@ pub(crate) struct RulerSite {
     pub(crate) parts: RulerParts,
     settings: watch::Sender<Arc<RulerSettings>>,
     flaws: Vec<Flaw>,
+    flawed: Arc<FlawedRecords>,
 }
 
 /// Queries of tests may use whatever they want.
@@ -267,7 +271,7 @@ impl RulerSite {
             MemoryRecords::default(),
             Arc::default(),
             clock,
-            None,
+            (NAME, None),
             settings_of(rules, 0),
             flaws,
         )
@@ -287,14 +291,24 @@ impl RulerSite {
     pub(crate) fn replace_with(&self, node: Option<u64>, settings: RulerSettings) -> Self {
         self.parts.context.tasks.stop();
         let samples = Arc::clone(&self.samples);
-        Self::join(self.records.clone(), samples, self.clock, node, settings, &self.flaws)
+        Self::join(self.records.clone(), samples, self.clock, (NAME, node), settings, &self.flaws)
+    }
+
+    /// A second ruler of the same cluster, which owns nothing. Each answers the questions of the other.
+    pub(crate) fn add_ruler(&self, name: &str, settings: RulerSettings) -> Self {
+        let (records, samples) = (self.records.clone(), Arc::clone(&self.samples));
+        let flaws = [Flaw::OwnsNothing];
+        let other = Self::join(records, samples, self.clock, (name, None), settings, &flaws);
+        self.flawed.others.lock().insert(name.to_owned(), other.ruler.clone());
+        other.flawed.others.lock().insert(self.parts.name.to_string(), self.ruler.clone());
+        other
     }
 
     fn join(
         records: MemoryRecords,
         samples: Arc<MemorySamples>,
         clock: TestClock,
-        node: Option<u64>,
+        (name, node): (&str, Option<u64>),
         settings: RulerSettings,
         flaws: &[Flaw],
     ) -> Self {
@@ -304,10 +318,10 @@ impl RulerSite {
         let parts = RulerParts {
             config: Arc::new(Config { limits: Some(LimitsWatch::default()), ..Config::default() }),
             context: Context::new(Arc::new(clock)),
-            name: "ruler:9009".into(),
+            name: name.into(),
             node,
             records: Arc::<FlawedRecords>::clone(&flawed),
-            lease: flawed,
+            lease: Arc::<FlawedRecords>::clone(&flawed),
             routes: RoutingTableWatch::new(routes),
             settings: settings.subscribe(),
         };
@@ -315,13 +329,18 @@ impl RulerSite {
         let shared = || Arc::<MemorySamples>::clone(&samples);
         let ruler = Ruler::start(&parts, shared(), shared(), found)
             .expect("the settings are the usual ones");
-        Self { ruler, samples, records, clock, parts, settings, flaws: flaws.to_vec() }
+        Self { ruler, samples, records, clock, parts, settings, flaws: flaws.to_vec(), flawed }
     }
 
     /// Has the node read other rules.
     pub(crate) fn reload(&self, rules: &str) {
         let requests = self.settings.borrow().requests + 1;
         self.settings.send_replace(Arc::new(settings_of(rules, requests)));
+    }
+
+    /// Replaces the settings, as the node does when a watch reports a change.
+    pub(crate) fn update(&self, settings: RulerSettings) {
+        self.settings.send_replace(Arc::new(settings));
     }
 
     /// Sets or clears a problem of the process.

@@ -1,10 +1,13 @@
 //! The rule groups of PrometheusRule objects, as the `kubernetes` crate hands them to the ruler.
 
+mod enforced_label;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::TenantId;
-use serde::{Deserialize, Serialize};
+
+pub use self::enforced_label::{EnforcedLabel, EnforcementError};
 
 /// What this process knows of the PrometheusRule objects that its configuration selects.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -27,23 +30,14 @@ pub struct RuleObject {
     pub is_trusted: bool,
     /// The rules already have it. Queries in templates are computed, so the ruler adds it when it evaluates them.
     pub enforced_label: Option<EnforcedLabel>,
-    /// Each as [`RuleGroup::to_yaml`](crate::group::RuleGroup::to_yaml) writes it.
-    pub groups: Vec<String>,
-}
-
-/// A label that all series must have which the rules of a group read or write.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EnforcedLabel {
-    /// `enforced_namespace_label`.
-    pub name: String,
-    /// The object's namespace.
-    pub value: String,
+    /// By name, each as [`RuleGroup::to_yaml`](crate::group::RuleGroup::to_yaml) writes it.
+    pub groups: BTreeMap<String, String>,
 }
 
 impl RuleObject {
     /// The number of its rule groups.
     #[must_use]
-    pub const fn group_count(&self) -> usize {
+    pub fn group_count(&self) -> usize {
         self.groups.len()
     }
 }

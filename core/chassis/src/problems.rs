@@ -71,6 +71,8 @@ pub enum ProblemKind {
     DeleteHeld,
     /// Rules are still evaluated, although no running ruler has their file.
     RulesWithoutFile,
+    /// The stored groups of a PrometheusRule differ from the object, and no ruler can update them.
+    KubernetesRulesOutdated,
     /// Different OTLP resources write to the same series.
     OtlpResourcesMerged,
     /// Several points of one series have the same millisecond.
@@ -122,6 +124,7 @@ impl ProblemKind {
         Self::Drill,
         Self::DeleteHeld,
         Self::RulesWithoutFile,
+        Self::KubernetesRulesOutdated,
         Self::OtlpResourcesMerged,
         Self::PointsMerged,
         Self::TenantHeaderIgnored,
@@ -157,6 +160,7 @@ impl ProblemKind {
             Self::Drill => "drill",
             Self::DeleteHeld => "delete_held",
             Self::RulesWithoutFile => "rules_without_file",
+            Self::KubernetesRulesOutdated => "kubernetes_rules_outdated",
             Self::OtlpResourcesMerged => "otlp_resources_merged",
             Self::PointsMerged => "points_merged",
             Self::TenantHeaderIgnored => "tenant_header_ignored",

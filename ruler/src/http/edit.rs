@@ -1,7 +1,7 @@
 //! `/config/v1/rules`: reads and changes groups of rules as Mimir's API does, which `mimirtool`, Terraform and Grafana's editor
 //! speak. A change holds everywhere once it is answered.
 //!
-//! Groups from files can only be read: whoever changes them here would lose that with the next reload.
+//! Groups from files and from PrometheusRule objects are read-only, because their source would undo a change.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -26,6 +26,7 @@ use serde_json::{Value, json};
 
 use super::RulesApi;
 use super::alertmanager::writer_of;
+use crate::kubernetes::NAMESPACE_PREFIX;
 use crate::node_files::rule_files::{GroupRecord, RULES};
 use crate::records::packed::unpack;
 use crate::records::{contended, read_record};
@@ -103,7 +104,11 @@ async fn set(
     if known.iter().any(|(_, record)| record.is_from_file) {
         return Err(of_file(&id.namespace));
     }
+    let has_object = known.iter().any(|(_, group)| group.kubernetes.is_some());
     let known = known.iter().find(|(record, _)| *record.key == *id.unit());
+    if known.map_or(has_object, |(_, group)| group.kubernetes.is_some()) {
+        return Err(of_object(&id.namespace));
+    }
     let revision = known.map_or(0, |(record, _)| record.revision);
     api.put("the group", id.unit(), value, revision).await?;
     Ok(accepted(format!("group {} of tenant {}", id.name, id.tenant)))
@@ -115,8 +120,12 @@ async fn delete_group(
     request: Request,
 ) -> Edited {
     let id = RuleGroupId { tenant: writer_of(&api.dispatcher, &request)?, namespace, name };
-    if api.record(&id).await?.is_from_file {
+    let record = api.record(&id).await?;
+    if record.is_from_file {
         api.check_file_is_gone(&id.tenant, &id.namespace).await?;
+    }
+    if record.kubernetes.is_some() && !api.objects.is_disabled_everywhere().await {
+        return Err(of_object(&id.namespace));
     }
     api.delete(&id.tenant, vec![id.unit()]).await
 }
@@ -133,6 +142,10 @@ async fn delete_namespace(
     }
     if records.iter().any(|(_, record)| record.is_from_file) {
         api.check_file_is_gone(&tenant, &namespace).await?;
+    }
+    let has_object = records.iter().any(|(_, record)| record.kubernetes.is_some());
+    if has_object && !api.objects.is_disabled_everywhere().await {
+        return Err(of_object(&namespace));
     }
     let keys = records.into_iter().map(|(record, _)| record.key.to_string()).collect();
     api.delete(&tenant, keys).await
@@ -165,7 +178,7 @@ impl RulesApi {
         }
         let (known, unit) = (self.records_of(&id.tenant, None).await?, id.unit());
         let others =
-            known.iter().filter(|(record, group)| !group.is_from_file && *record.key != *unit);
+            known.iter().filter(|(record, group)| group.is_limited() && *record.key != *unit);
         let groups = others.count();
         if groups >= groups_max {
             let text = format!(
@@ -252,6 +265,15 @@ fn of_file(file: &str) -> EditError {
          running node has the file"
     );
     EditError::Refused(StatusCode::CONFLICT, "err-varve-rules-from-file", text)
+}
+
+fn of_object(namespace: &str) -> EditError {
+    let object = namespace.strip_prefix(NAMESPACE_PREFIX).unwrap_or(namespace);
+    let text = format!(
+        "the groups of {namespace} are from the PrometheusRule {object}: change or delete it in Kubernetes; they can be \
+         deleted here once no running ruler has kubernetes_resources"
+    );
+    EditError::Refused(StatusCode::CONFLICT, "err-varve-rules-from-kubernetes", text)
 }
 
 /// A refusal by the limit `name`.

@@ -134,6 +134,7 @@ impl RulesApi {
             }
             RulerQuestion::Show(request) => Ok(pack(&self.show(request).await)),
             RulerQuestion::Files => Ok(pack(&self.files.of_process())),
+            RulerQuestion::Kubernetes => Ok(pack(&self.objects.of_process())),
             RulerQuestion::Alerts => Ok(pack(&self.alertmanagers.take_outbox())),
             RulerQuestion::Name => Ok(pack(&self.dispatcher.name.to_string())),
             RulerQuestion::Forward(request) => Ok(pack(&self.handle(request).await)),

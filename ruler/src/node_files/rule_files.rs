@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use alerting::group::{RuleGroup, RuleGroupId};
+use alerting::kubernetes::EnforcedLabel;
 use alerting::record_key::key;
 use alerting::rule_file::{RuleFile, RuleFileOptions};
 use bytes::Bytes;
@@ -32,12 +33,27 @@ pub(crate) struct GroupRecord {
     /// A group with `sources: all`. Only earlier versions use `yaml` then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     global_yaml: Option<String>,
+    /// A group whose templates need an enforced label. Only earlier versions use `yaml` then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    enforced_yaml: Option<String>,
     /// What it does not say itself.
     #[serde(flatten)]
     pub(crate) defaults: GroupDefaults,
-    /// Whether it is from a file. Others can be edited over HTTP.
+    /// Whether it is from a file. Earlier versions would report or remove the group of a PrometheusRule if this were set.
     #[serde(default)]
     pub(crate) is_from_file: bool,
+    /// Set if it is from a PrometheusRule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) kubernetes: Option<ObjectPolicy>,
+}
+
+/// What applies to the groups of a PrometheusRule.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ObjectPolicy {
+    pub(crate) is_trusted: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) enforced_label: Option<EnforcedLabel>,
 }
 
 /// What holds for groups that do not say it themselves. It is in their records, so that they do not change with their owner.
@@ -77,12 +93,37 @@ impl GroupRecord {
             true => (group.to_failing_yaml(), Some(group.to_yaml())),
             false => (group.to_yaml(), None),
         };
-        Self { yaml, global_yaml, defaults, is_from_file }
+        Self { yaml, global_yaml, enforced_yaml: None, defaults, is_from_file, kubernetes: None }
+    }
+
+    /// The record of a PrometheusRule's group. It keeps the `text` that `group` was read from, by which changes are detected.
+    pub(crate) fn of_object(
+        group: &RuleGroup,
+        text: &str,
+        defaults: GroupDefaults,
+        policy: ObjectPolicy,
+    ) -> Self {
+        let text = text.to_owned();
+        let (yaml, global_yaml, enforced_yaml) =
+            if policy.enforced_label.is_some() && group.has_template_queries() {
+                (group.to_unenforceable_yaml(), None, Some(text))
+            } else if group.reads_sources {
+                (group.to_failing_yaml(), Some(text), None)
+            } else {
+                (text, None, None)
+            };
+        let kubernetes = Some(policy);
+        Self { yaml, global_yaml, enforced_yaml, defaults, is_from_file: false, kubernetes }
+    }
+
+    /// Whether the tenant's limits of rules and groups apply. Files and trusted namespaces are the operator's.
+    pub(crate) fn is_limited(&self) -> bool {
+        !self.is_from_file && self.kubernetes.as_ref().is_none_or(|policy| !policy.is_trusted)
     }
 
     /// The group in the form of rule files.
     pub(crate) fn yaml(&self) -> &str {
-        self.global_yaml.as_ref().unwrap_or(&self.yaml)
+        self.enforced_yaml.as_ref().or(self.global_yaml.as_ref()).unwrap_or(&self.yaml)
     }
 
     /// The record's value.

@@ -14,10 +14,12 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use model::Failure;
 use model::records::limits::RecordLimit;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::watch;
 
 use crate::records::contended;
+use crate::role::Ruler;
 
 /// How late late news are.
 const LATE_BY: Duration = Duration::from_millis(500);
@@ -59,12 +61,14 @@ pub(crate) struct FlawedRecords {
     flaws: Vec<Flaw>,
     /// All that this ruler has ever owned.
     units: watch::Sender<Arc<Units>>,
+    /// The other running rulers, by name.
+    pub(crate) others: Mutex<BTreeMap<String, Ruler>>,
 }
 
 impl FlawedRecords {
     pub(crate) fn new(records: &MemoryRecords, flaws: &[Flaw]) -> Arc<Self> {
         let (records, flaws) = (records.clone(), flaws.to_vec());
-        Arc::new(Self { records, flaws, units: watch::Sender::default() })
+        Arc::new(Self { records, flaws, units: watch::Sender::default(), others: Mutex::default() })
     }
 
     fn has(&self, flaw: Flaw) -> bool {
@@ -166,7 +170,12 @@ impl RulerLease for FlawedRecords {
     }
 
     async fn ask(&self, question: Bytes) -> Vec<(String, Result<Bytes, Failure>)> {
-        self.records.ask(question).await
+        let others = self.others.lock().clone();
+        let mut answers = Vec::new();
+        for (name, ruler) in others {
+            answers.push((name, ruler.answer(question.clone()).await));
+        }
+        answers
     }
 }
 

@@ -36,6 +36,12 @@ impl RuleGroup {
         }
         batches
     }
+
+    /// Whether a template of one of its rules may evaluate an expression.
+    #[must_use]
+    pub fn has_template_queries(&self) -> bool {
+        self.rules.iter().any(has_query)
+    }
 }
 
 fn depend(one: &Rule, other: &Rule) -> bool {

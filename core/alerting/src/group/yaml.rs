@@ -11,6 +11,9 @@ use super::{Rule, RuleGroup};
 /// A PromQL string. Every version parses it, and fails a rule that has it as its expression.
 const UNSUPPORTED: &str = r#""this node does not support sources: all; upgrade it""#;
 
+/// The same for a group with an enforced label.
+const UNENFORCED: &str = r#""this node does not support enforced_namespace_label; upgrade it""#;
+
 /// A group with the keys of a file.
 #[derive(Serialize)]
 struct GroupKeys<'a> {
@@ -57,9 +60,19 @@ impl RuleGroup {
     /// These versions would resolve the alerts of a group that they cannot parse, or that they evaluate without its sources.
     #[must_use]
     pub fn to_failing_yaml(&self) -> String {
+        self.with_expression(UNSUPPORTED)
+    }
+
+    /// The same for versions that would not add an enforced label to the queries of templates.
+    #[must_use]
+    pub fn to_unenforceable_yaml(&self) -> String {
+        self.with_expression(UNENFORCED)
+    }
+
+    fn with_expression(&self, expression: &'static str) -> String {
         let mut group = GroupKeys { sources: None, partial_response_strategy: None, ..self.keys() };
         for rule in &mut group.rules {
-            rule.expr = UNSUPPORTED;
+            rule.expr = expression;
             rule.annotations.clear();
         }
         group.to_yaml()

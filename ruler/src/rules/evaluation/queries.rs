@@ -78,8 +78,7 @@ impl RuleEvaluation<'_> {
                 "the rule has more than {TEMPLATE_QUERIES_MAX} queries in templates"
             ));
         }
-        let expression =
-            self.runner.parse(query.to_owned()).map_err(|it| it.message.into_owned())?;
+        let expression = self.template_expression(query)?;
         let series = self.query(&expression, self.at_ms).await.map_err(|it| it.to_string())?;
         Ok(series.into_iter().filter_map(query_sample).collect())
     }
@@ -91,14 +90,22 @@ impl RuleEvaluation<'_> {
         query: &str,
         number: usize,
     ) -> Result<Result<Vec<QuerySample>, String>, EvaluationFailure> {
-        let was_run =
-            || number <= TEMPLATE_QUERIES_MAX && self.runner.parse(query.to_owned()).is_ok();
+        let was_run = || number <= TEMPLATE_QUERIES_MAX && self.template_expression(query).is_ok();
         match self.answer(query, number).await {
             Err(error) if was_run() => {
                 let text = format!("query {query:?} in a label template failed: {error}");
                 Err(EvaluationFailure::Failed(text))
             }
             answer => Ok(answer),
+        }
+    }
+
+    /// Parses the query of a template, and adds the group's enforced label.
+    fn template_expression(&self, query: &str) -> Result<Arc<Expression>, String> {
+        let parsed = self.runner.parse(query.to_owned()).map_err(|it| it.message.into_owned())?;
+        match self.group.kubernetes.as_ref().and_then(|policy| policy.enforced_label.as_ref()) {
+            Some(label) => label.restrict(&parsed).map(Arc::new).map_err(|it| it.to_string()),
+            None => Ok(parsed),
         }
     }
 }
