@@ -24,7 +24,7 @@ use alerting::rule_file::RuleFileOptions;
 use chassis::Backoff;
 use chassis::problems::{ProblemKind, Problems};
 use cluster::records::{RecordWriteError, Records};
-use model::FailureCause;
+use model::failure::FailureCause;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 
