@@ -8,5 +8,7 @@ mod certificates;
 mod clients;
 #[path = "access/connections.rs"]
 mod connections;
+#[path = "access/matchers.rs"]
+mod matchers;
 #[path = "access/requests.rs"]
 mod requests;

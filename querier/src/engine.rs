@@ -9,6 +9,7 @@ pub(crate) mod delete_preview;
 mod evaluate;
 mod execution;
 mod explain;
+mod login_matchers;
 mod offload;
 mod parallel_start;
 pub(crate) mod read;

@@ -45,6 +45,8 @@ use model::{Clock, Failure, Tenants};
 use crate::activity::QueryActivity;
 use crate::config::Config;
 use crate::engine::QueryEngine;
+use crate::federation::global::SourceScope;
+use crate::series_filter::SeriesFilter;
 
 /// What the handlers of all routes share.
 #[derive(Debug)]
@@ -63,11 +65,23 @@ impl QueryApi {
         pushdown::reject_loop(self, request.headers())?;
         tenant::all_of(request, self.config.tenancy_enabled)
     }
+
+    /// The series that the parameters and the login allow a request to read from the stores of `scope`.
+    fn filter(&self, form: &form::Form, scope: SourceScope) -> Result<SeriesFilter, Failure> {
+        let login = form.login_matchers();
+        match scope {
+            SourceScope::All | SourceScope::Rules => SeriesFilter::read(form, login),
+            SourceScope::Cluster => {
+                SeriesFilter::read(form, &self.engine.stored_login_matchers(login))
+            }
+        }
+    }
 }
 
 /// The routes of the query API.
 pub(crate) fn router(api: Arc<QueryApi>) -> Routes {
     let filtered = RouteAccess::from(Right::Read).with_series_filters();
+    let for_login = RouteAccess::from(Right::Read).with_login_matchers();
     Routes::new()
         .route("/api/v1/query", filtered, get(query::instant).post(query::instant))
         .route("/api/v1/query_range", filtered, get(query::range).post(query::range))
@@ -79,7 +93,7 @@ pub(crate) fn router(api: Arc<QueryApi>) -> Routes {
             get(expression::describe_tree).post(expression::describe_tree),
         )
         .route("/api/v1/query_exemplars", filtered, get(exemplars::query).post(exemplars::query))
-        .route("/api/v1/sql", Right::Read, get(sql::query).post(sql::query))
+        .route("/api/v1/sql", for_login, get(sql::query).post(sql::query))
         .route("/api/v1/read", filtered, post(read::read))
         .route("/api/v1/fragment", Right::Read, post(pushdown::fragment))
         .route("/api/v1/index", Right::Read, post(pushdown::index))

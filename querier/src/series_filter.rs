@@ -1,5 +1,5 @@
 //! The series to which `extra_label` and `extra_filters[]` restrict a request, as in VictoriaMetrics: those that have all
-//! the labels, and match any of the filters.
+//! the labels, and match any of the filters. The matchers of a login apply in addition, so no parameter can widen them.
 //!
 //! A selector cannot express alternatives, so they are divided into *parts* that share no series:
 //!
@@ -44,14 +44,20 @@ impl SeriesFilter {
     /// No restriction.
     pub(crate) const NONE: Self = Self { parts: Vec::new() };
 
-    /// Reads the parameters. An empty value is an error, since it may be a proxy's unset variable.
+    /// Allows the series that satisfy all `matchers`.
+    pub(crate) fn of(matchers: &[Matcher]) -> Self {
+        if matchers.is_empty() { Self::NONE } else { Self { parts: vec![matchers.to_vec()] } }
+    }
+
+    /// Reads the parameters, and adds the matchers of the `login`. An empty value is an error, since it may be a proxy's unset
+    /// variable.
     ///
     /// # Errors
     /// When a parameter is invalid, or they exceed a limit.
-    pub(crate) fn read(form: &Form) -> Result<Self, Failure> {
+    pub(crate) fn read(form: &Form, login: &[Matcher]) -> Result<Self, Failure> {
         let (labels, filters) = (form.extra_labels()?, form.extra_filters()?);
         if labels.is_empty() && filters.is_empty() {
-            return Ok(Self::NONE);
+            return Ok(Self::of(login));
         }
         let bytes: usize = labels.iter().chain(&filters).map(|text| text.len()).sum();
         if bytes > TEXT_BYTES_MAX || filters.len() > PARTS_MAX {
@@ -64,10 +70,11 @@ impl SeriesFilter {
             return Err(too_complex());
         }
         let parts = if filters.is_empty() { vec![vec![]] } else { disjoint(&filters)? };
-        Ok(Self { parts: parts.iter().map(|part| both(part, &labels)).collect() })
+        let required = both(&labels, login);
+        Ok(Self { parts: parts.iter().map(|part| both(part, &required)).collect() })
     }
 
-    /// Whether the request has such parameters.
+    /// Whether there is any restriction.
     pub(crate) const fn restricts(&self) -> bool {
         !self.parts.is_empty()
     }
@@ -122,8 +129,9 @@ impl SeriesFilter {
         let bytes = |it: &Matcher| size_of::<Matcher>() + it.name().len() + it.value().len();
         let bytes: usize = self.parts.iter().flatten().map(bytes).sum();
         if bytes.saturating_mul(count) > COPIES_BYTES_MAX {
-            let text =
-                format!("extra_label and extra_filters[] are too large for {count} selectors");
+            let text = format!(
+                "extra_label, extra_filters[] and the login's matchers are too large for {count} selectors"
+            );
             return Err(bad_data(text));
         }
         Ok(())
@@ -145,7 +153,8 @@ fn label(text: &str) -> Result<Matcher, Failure> {
     }
 }
 
-fn both(first: &[Matcher], second: &[Matcher]) -> Vec<Matcher> {
+/// The matchers of both, without repeating those of `first`.
+pub(crate) fn both(first: &[Matcher], second: &[Matcher]) -> Vec<Matcher> {
     first.iter().chain(second.iter().filter(|it| !first.contains(it))).cloned().collect()
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Reads run on the main runtime. On the query's low-priority thread, they could be preempted while they hold a lock that
 //! writes are waiting for.
+//!
+//! Every read adds the login's matchers itself, because a condition in the plan would not restrict columns and table names.
 
 mod in_memory;
 mod raw_days;
@@ -29,7 +31,7 @@ use crate::federation::global::lists::{GlobalIndex, text_bytes};
 use crate::federation::global::{SourceOptions, SourceScope};
 use crate::federation::tenants::{FederatedIndex, SeriesQuery};
 use crate::query::limiter::{QueryLimiter, canceled};
-use crate::series_filter::SeriesFilter;
+use crate::series_filter::{SeriesFilter, both};
 use crate::usage::ReaderKind;
 use in_memory::{PromqlResult, SeriesList};
 use stored::StoredRead;
@@ -43,6 +45,10 @@ pub(crate) struct QuerierSource(Arc<Reads>);
 struct Reads {
     engine: QueryEngine,
     tenants: Tenants,
+    /// The login's matchers, for `promql()`.
+    filter: SeriesFilter,
+    /// The same for the other tables, which have the stored labels.
+    stored_matchers: Vec<Matcher>,
     limiter: Arc<QueryLimiter>,
     account: Account,
     runtime: Handle,
@@ -56,12 +62,20 @@ impl QuerierSource {
     pub(crate) fn open(
         engine: QueryEngine,
         tenants: Tenants,
+        login_matchers: &[Matcher],
         limiter: Arc<QueryLimiter>,
     ) -> Arc<dyn SqlSource> {
-        let (account, runtime) = (limiter.account(), Handle::current());
-        let (notes, evaluation) = (SqlNotes::default(), Mutex::default());
-        let reads = Reads { engine, tenants, limiter, account, runtime, notes, evaluation };
-        Arc::new(Self(Arc::new(reads)))
+        Arc::new(Self(Arc::new(Reads {
+            filter: SeriesFilter::of(login_matchers),
+            stored_matchers: engine.stored_login_matchers(login_matchers),
+            account: limiter.account(),
+            runtime: Handle::current(),
+            notes: SqlNotes::default(),
+            evaluation: Mutex::default(),
+            engine,
+            tenants,
+            limiter,
+        })))
     }
 
     /// Runs `work` on the main runtime.
@@ -76,6 +90,11 @@ impl QuerierSource {
 }
 
 impl Reads {
+    /// Selects the series of `matchers` that the login may read.
+    fn allowed(&self, matchers: &[Matcher]) -> Vec<Matcher> {
+        both(matchers, &self.stored_matchers)
+    }
+
     fn index(&self) -> FederatedIndex<'_> {
         let stores = GlobalIndex {
             client: self.engine.archive_client(),
@@ -114,7 +133,7 @@ impl Reads {
         matchers: &[Matcher],
         range: TimeRange,
     ) -> Result<Vec<String>, Failure> {
-        let query = SeriesQuery { matcher_sets: vec![matchers.to_vec()], range, limit: 0 };
+        let query = SeriesQuery { matcher_sets: vec![self.allowed(matchers)], range, limit: 0 };
         self.list(range.start_ms, self.index().label_names(&query)).await
     }
 
@@ -161,7 +180,7 @@ impl Reads {
         let TimeRange { start_ms, end_ms } = range;
         QueryRequest {
             tenants: self.tenants.clone(),
-            filter: SeriesFilter::NONE,
+            filter: self.filter.clone(),
             text,
             grid: step_ms.map_or(Grid::instant(start_ms), |ms| Grid::range(start_ms, end_ms, ms)),
             range_end_ms: step_ms.map(|_| end_ms),
@@ -181,7 +200,8 @@ impl Reads {
 impl SqlSource for QuerierSource {
     async fn metric_names(&self) -> Result<Vec<String>, Failure> {
         let names = self.run(|reads| async move {
-            let query = SeriesQuery { matcher_sets: vec![], range: ALL_TIME, limit: 0 };
+            let matcher_sets = SeriesFilter::of(&reads.stored_matchers).narrow_all(vec![])?;
+            let query = SeriesQuery { matcher_sets, range: ALL_TIME, limit: 0 };
             reads.list(ALL_TIME.start_ms, reads.index().label_values(METRIC_NAME, &query)).await
         });
         let names = names.await?;
@@ -194,7 +214,7 @@ impl SqlSource for QuerierSource {
         matchers: Vec<Matcher>,
     ) -> Result<Option<TimestampMs>, Failure> {
         self.run(|reads| async move {
-            let client = reads.engine.archive_client();
+            let (client, matchers) = (reads.engine.archive_client(), reads.allowed(&matchers));
             let is_complete =
                 client.is_complete(reads.tenants.first(), &[matchers], ALL_TIME.start_ms).await?;
             Ok((!is_complete).then(|| client.complete().start_ms))
@@ -209,6 +229,11 @@ impl SqlSource for QuerierSource {
     }
 
     async fn usage(&self, now_ms: TimestampMs) -> Result<Vec<UsageRow>, Failure> {
+        if self.0.filter.restricts() {
+            let text = "this login is restricted to some series, and the table usage cannot apply that restriction; \
+                use a login without matchers";
+            return Err(Failure::new(FailureKind::Forbidden, "err-varve-restricted-login", text));
+        }
         let rows = self.run(move |reads| async move {
             let (request, mut rows) = (UsageRequest::default(), vec![]);
             for tenant in reads.tenants.ids() {
@@ -256,7 +281,8 @@ impl SqlSource for QuerierSource {
         let series = self.run(move |reads| async move {
             reads.select(&matchers, 0)?;
             reads.note_archive_end(range).await?;
-            let query = SeriesQuery { matcher_sets: vec![matchers], range, limit: 0 };
+            let query =
+                SeriesQuery { matcher_sets: vec![reads.allowed(&matchers)], range, limit: 0 };
             reads.list(range.start_ms, reads.index().series(&query)).await
         });
         let series = series.await?;

@@ -3,10 +3,14 @@
 //! The server finds out who calls, and puts a [`Login`] into each request's extensions. Each route says which [`Right`]
 //! it needs, and each handler asks [`crate::tenant`] whose data the request is about.
 
+mod matchers;
+
 use std::sync::Arc;
 
 use model::TenantId;
 use serde::Deserialize;
+
+pub use matchers::{LoginMatchers, SelectorError};
 
 /// What a login may be allowed to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Deserialize)]
@@ -42,6 +46,8 @@ pub struct Login {
     pub rights: Vec<Right>,
     /// For whom.
     pub scope: Scope,
+    /// Restricts it to some series, and so to the routes that apply this or show no data.
+    pub matchers: Option<LoginMatchers>,
 }
 
 impl Right {
@@ -76,7 +82,7 @@ impl Login {
     /// Who calls where nobody has to log in: they may do everything.
     #[must_use]
     pub fn anybody() -> Self {
-        Self { name: Arc::from(""), rights: Right::ALL.to_vec(), scope: Scope::All }
+        Self { name: Arc::from(""), rights: Right::ALL.to_vec(), scope: Scope::All, matchers: None }
     }
 
     /// Whether it may do what needs `right`.

@@ -7,6 +7,7 @@ mod series_filters;
 use std::fmt::Display;
 use std::num::{IntErrorKind, ParseIntError};
 use std::ops::Range;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -15,6 +16,7 @@ use bytes::Bytes;
 use http_body_util::LengthLimitError;
 use model::{Failure, FailureKind};
 
+use crate::access::{Login, LoginMatchers};
 pub(crate) use series_filters::RejectsSeriesFilters;
 
 /// The largest form. A query may have 1 MiB, and each of its bytes may be escaped.
@@ -34,6 +36,8 @@ pub struct Form {
     has_lost_filter: bool,
     /// The pairs that come from the query string.
     of_url: Range<usize>,
+    /// Kept here, so that they are at hand wherever the series filters are read.
+    login_matchers: Option<LoginMatchers>,
 }
 
 /// A query that is too long to be a part of its request's `Uri`. The server leaves it in the extensions.
@@ -47,7 +51,7 @@ impl Form {
     /// When the form is too large or cut off, or has series filters that its route does not apply.
     pub async fn read(request: Request) -> Result<Self, Failure> {
         let (parts, body) = request.into_parts();
-        let mut form = Self::default();
+        let mut form = Self::of_caller(&parts.extensions);
         let query = query_string(&parts.uri, &parts.extensions).unwrap_or_default();
         let content_type = parts.headers.get(header::CONTENT_TYPE);
         let content_type = content_type.and_then(|value| value.to_str().ok()).unwrap_or_default();
@@ -74,7 +78,7 @@ impl Form {
     /// The parameters in the URL of `request`, for a route whose body is no form.
     #[must_use]
     pub fn of_url(request: &Request) -> Self {
-        let mut form = Self::default();
+        let mut form = Self::of_caller(request.extensions());
         form.extend_from_url(query_string(request.uri(), request.extensions()).unwrap_or_default());
         form
     }
@@ -111,6 +115,11 @@ impl Form {
     pub fn take(self, name: &str) -> String {
         let mut pairs = self.pairs.into_iter();
         pairs.find(|(n, _)| n == name).map(|(_, value)| value).unwrap_or_default()
+    }
+
+    fn of_caller(extensions: &Extensions) -> Self {
+        let login = extensions.get::<Arc<Login>>();
+        Self { login_matchers: login.and_then(|login| login.matchers.clone()), ..Self::default() }
     }
 
     fn extend_from_url(&mut self, query: &[u8]) {

@@ -8,6 +8,8 @@
 //! A route with [`Right::Admin`] is cluster-wide unless it states another [`AdminScope`]. `docs/reference/ports.md` has a
 //! table of what each route can do, which a test compares with the router.
 //!
+//! A login with matchers is refused on every route that needs a right, unless the route declares that it applies them.
+//!
 //! The server asks for rights. Whoever calls [`Routes`] as a service, such as a test, may do everything.
 
 use std::collections::BTreeMap;
@@ -47,8 +49,16 @@ pub struct RouteAccess {
     is_audited: bool,
     /// Applies to the methods that need `admin`.
     admin_scope: AdminScope,
-    /// Whether the handlers apply `extra_label` and `extra_filters[]`.
-    applies_series_filters: bool,
+    filtering: Filtering,
+}
+
+/// Which restrictions to some series the handlers of a route apply.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Filtering {
+    Nothing,
+    LoginMatchers,
+    /// Also `extra_label` and `extra_filters[]`.
+    All,
 }
 
 /// What a request that needs [`Right::Admin`] can affect.
@@ -78,7 +88,7 @@ impl RouteAccess {
     /// Everybody, also where others have to log in. For the two probes: `/-/healthy` and `/-/ready`.
     pub(crate) const EVERYBODY: Self = Self::of(Requirement::Nothing, Requirement::Nothing);
 
-    /// Whoever has logged in, with whatever right. For what says nothing of anybody's data.
+    /// Whoever has logged in, with whatever right. Only for routes that show no data: logins with matchers get them, too.
     pub const ANY_LOGIN: Self = Self::of(Requirement::Login, Requirement::Login);
 
     /// One right to look, and another one to change something.
@@ -93,7 +103,7 @@ impl RouteAccess {
             changing,
             is_audited: true,
             admin_scope: AdminScope::Cluster,
-            applies_series_filters: false,
+            filtering: Filtering::Nothing,
         }
     }
 
@@ -103,16 +113,32 @@ impl RouteAccess {
         Self { is_audited: false, ..self }
     }
 
-    /// Declares that the response has only what `extra_label` and `extra_filters[]` allow.
+    /// Declares that the response has only what the login's matchers, `extra_label` and `extra_filters[]` allow.
     #[must_use]
     pub const fn with_series_filters(self) -> Self {
-        Self { applies_series_filters: true, ..self }
+        Self { filtering: Filtering::All, ..self }
+    }
+
+    /// Declares that the response has only what the login's matchers allow. Those parameters are rejected.
+    #[must_use]
+    pub const fn with_login_matchers(self) -> Self {
+        Self { filtering: Filtering::LoginMatchers, ..self }
+    }
+
+    /// Whether a login with matchers may send a request with `method`. A route without a right shows nobody's data.
+    pub(crate) fn admits_login_matchers(&self, method: &Method) -> bool {
+        match self.needed(method) {
+            Requirement::Nothing | Requirement::Login => true,
+            Requirement::Right(right) => {
+                right == Right::Read && self.filtering != Filtering::Nothing
+            }
+        }
     }
 
     /// Whether a request with `method` must not have those parameters. A route without a right shows nobody's data, and
     /// for a write they are no restriction.
     pub(crate) fn rejects_series_filters(&self, method: &Method) -> bool {
-        !self.applies_series_filters
+        self.filtering != Filtering::All
             && matches!(self.needed(method), Requirement::Right(right) if right != Right::Write)
     }
 

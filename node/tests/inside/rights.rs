@@ -12,6 +12,7 @@ use chassis::status::ERROR_ID;
 use client::{ClientRequest, HttpClient};
 use config::sections::client::HttpClient as ClientSettings;
 use node::{Config, Node};
+use tempfile::TempDir;
 
 /// A login for each right. Its token is the right's name; here is what the file has of that, its SHA-256.
 const LOGINS: [(Right, &str); 5] = [
@@ -23,6 +24,26 @@ const LOGINS: [(Right, &str); 5] = [
 ];
 
 const NOT_ALLOWED: &str = "err-varve-not-allowed";
+
+/// The routes that need a right and admit a login with matchers. `access/matchers.rs` checks that they apply them.
+const APPLYING_MATCHERS: [&str; 16] = [
+    "/api/v1/cardinality/active_series",
+    "/api/v1/cardinality/label_names",
+    "/api/v1/cardinality/label_values",
+    "/api/v1/format_query",
+    "/api/v1/label/{name}/values",
+    "/api/v1/labels",
+    "/api/v1/metadata",
+    "/api/v1/parse_query",
+    "/api/v1/query",
+    "/api/v1/query_exemplars",
+    "/api/v1/query_explain",
+    "/api/v1/query_range",
+    "/api/v1/read",
+    "/api/v1/series",
+    "/api/v1/sql",
+    "/federate",
+];
 
 /// Calls a node's routes with one login or another.
 struct Caller {
@@ -77,13 +98,13 @@ fn example(pattern: &str) -> String {
     segments.collect::<Vec<_>>().join("/")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn every_route_asks_for_a_login_and_for_its_right() {
-    let folder = tempfile::tempdir().expect("there is room");
+/// A node with [`LOGINS`]. The one with the right `read` also has the keys in `of_reader`.
+async fn start(folder: &TempDir, of_reader: &str) -> (Node, Caller) {
     let path = folder.path().join("logins.yml");
     let login = |(right, hash): (Right, &str)| {
+        let rest = if right == Right::Read { of_reader } else { "" };
         let right = right.name();
-        format!("- {{name: {right}, token_sha256: {hash}, rights: [{right}]}}\n")
+        format!("- {{name: {right}, token_sha256: {hash}, rights: [{right}]{rest}}}\n")
     };
     let text = format!("logins:\n{}", LOGINS.map(login).concat());
     std::fs::write(&path, text).expect("there is room");
@@ -98,6 +119,39 @@ async fn every_route_asks_for_a_login_and_for_its_right() {
     let client = HttpClient::new(&ClientSettings::default(), &Context::system());
     let caller =
         Caller { client: client.expect("the defaults are valid"), address: node.address() };
+    (node, caller)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_login_with_matchers_is_refused_wherever_they_are_not_applied() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let (node, caller) = start(&folder, r#", matchers: '{team="a"}'"#).await;
+    for (pattern, access) in node.routes() {
+        let applies = APPLYING_MATCHERS.contains(&pattern.as_str());
+        for method in [Method::GET, Method::POST, Method::PUT, Method::DELETE] {
+            let expected = match access.needed(&method) {
+                Requirement::Nothing | Requirement::Login => None,
+                Requirement::Right(Right::Read) if applies => None,
+                Requirement::Right(Right::Read) => Some("err-varve-restricted-login"),
+                Requirement::Right(_) => Some(NOT_ALLOWED),
+            };
+            for prefix in ["", "/prometheus"] {
+                let path = format!("{prefix}{}", example(&pattern));
+                let (status, error_id) = caller.call(&method, &path, Some(Right::Read)).await;
+                let refusal = (status == 403).then_some(error_id.as_str());
+                assert_eq!(refusal, expected, "{method} {path}");
+            }
+        }
+    }
+    let build = caller.call(&Method::GET, "/api/v1/status/buildinfo", Some(Right::Read)).await;
+    assert_eq!(build.0, 200, "Grafana asks for it");
+    node.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_route_asks_for_a_login_and_for_its_right() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let (node, caller) = start(&folder, "").await;
     let routes = node.routes();
     let mut open = BTreeSet::new();
     for (pattern, access) in &routes {

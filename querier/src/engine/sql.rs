@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ::sql::source::SqlSource;
 use ::sql::{SqlQuery, SqlRows};
-use model::{Failure, FailureKind, Tenants};
+use model::{Failure, FailureKind, Matcher, Tenants};
 use tokio::time::Instant;
 
 use super::{QueryEngine, finish_by};
@@ -22,6 +22,8 @@ use crate::query::limiter::QueryLimiter;
 pub(crate) struct SqlRequest {
     pub(crate) text: String,
     pub(crate) tenants: Tenants,
+    /// They restrict all tables. Empty if the login has none.
+    pub(crate) login_matchers: Vec<Matcher>,
     pub(crate) origin: Origin,
     /// It can only shorten `--query.timeout`.
     pub(crate) timeout: Option<Duration>,
@@ -29,7 +31,7 @@ pub(crate) struct SqlRequest {
 }
 
 /// Creates the source of the tables for a query that was admitted.
-type OpenTables = fn(QueryEngine, Tenants, Arc<QueryLimiter>) -> Arc<dyn SqlSource>;
+type OpenTables = fn(QueryEngine, Tenants, &[Matcher], Arc<QueryLimiter>) -> Arc<dyn SqlSource>;
 
 impl QueryEngine {
     pub(crate) fn metrics(&self) -> &QuerierMetrics {
@@ -47,7 +49,7 @@ impl QueryEngine {
     where
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        let SqlRequest { text, tenants, timeout, pushdown, .. } = request;
+        let SqlRequest { text, tenants, login_matchers, timeout, pushdown, .. } = request;
         let sql_admission = self.sql_admission.as_ref().ok_or_else(disabled)?;
         ::sql::check_length(&text)?;
         let timeout = timeout.map_or(self.timeout, |own| own.min(self.timeout));
@@ -59,7 +61,7 @@ impl QueryEngine {
         let limiter = QueryLimiter::new(&self.pool, tenants.ids(), limits, deadline, permit);
         let limiter = Arc::new(limiter.with(None, Some(CacheUse::default())));
         let _stop = limiter.stop().clone().drop_guard();
-        let source = open_tables(self.clone(), tenants, Arc::clone(&limiter));
+        let source = open_tables(self.clone(), tenants, &login_matchers, Arc::clone(&limiter));
         let limits = Arc::clone(&limiter);
         let query = SqlQuery { text, source, limits, now_ms, pushdown };
         let charged = Arc::clone(&limiter);

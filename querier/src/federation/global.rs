@@ -54,6 +54,9 @@ pub(crate) struct SourceOptions {
     pub(crate) replica_labels: Option<Vec<String>>,
     /// Whether a source may be missing; by default, only an optional one.
     pub(crate) partial_response: Option<bool>,
+    /// Whether label names and values of other systems are taken from their series, which are checked against the
+    /// matchers. A plain list cannot be checked, and some servers ignore its matchers.
+    pub(crate) verifies_labels: bool,
 }
 
 /// The sources as one request sees them: a reload changes nothing, and a source that has failed is not called again.
@@ -71,7 +74,13 @@ pub(crate) struct SourceView {
 impl SourceOptions {
     /// Those of a request without parameters.
     pub(crate) const fn new(scope: SourceScope) -> Self {
-        Self { scope, dedup: true, replica_labels: None, partial_response: None }
+        Self {
+            scope,
+            dedup: true,
+            replica_labels: None,
+            partial_response: None,
+            verifies_labels: false,
+        }
     }
 
     /// The labels to remove from a store whose replica labels are `configured`.

@@ -29,7 +29,7 @@ use super::limit::read_integer;
 use super::list_memory::series_json_bytes;
 use super::{QueryApi, bad_data, typed};
 use crate::encode::put_series;
-use crate::series_filter::SeriesFilter;
+use crate::federation::global::SourceScope;
 
 /// Entries of a list unless told otherwise.
 const LIMIT: usize = 20;
@@ -110,7 +110,7 @@ async fn count_values(api: &QueryApi, request: Request) -> Result<Response, Fail
     let names = request.label_names()?;
     let (series, limit) = (request.series(api, request.method()?)?, request.limit()?);
     let mut found = request.count(api, series.clone(), names, limit).await?;
-    let filter = SeriesFilter::read(&request.form)?;
+    let filter = api.filter(&request.form, SourceScope::Cluster)?;
     if filter.restricts() {
         // The total is that of the whole tenant otherwise.
         let allowed = SeriesRequest { matcher_sets: filter.narrow(&[]), ..series };
@@ -230,8 +230,8 @@ impl CardinalityRequest {
                 TimeRange::new(api.clock.now_ms() - ACTIVE_MS, TimeRange::ALL.end_ms)
             }
         };
-        let matcher_sets =
-            SeriesFilter::read(&self.form)?.narrow_all(selector.into_iter().collect())?;
+        let filter = api.filter(&self.form, SourceScope::Cluster)?;
+        let matcher_sets = filter.narrow_all(selector.into_iter().collect())?;
         Ok(SeriesRequest { tenant: self.tenant.clone(), matcher_sets, range, limit: 0 })
     }
 

@@ -107,6 +107,7 @@ impl ReadSettings {
             dedup: flag(form, "dedup")?.unwrap_or(true),
             replica_labels: replica_labels(form)?,
             partial_response: flag(form, "partial_response")?.or(denies_partial.then_some(false)),
+            verifies_labels: !form.login_matchers().is_empty(),
         };
         let omissions = (sources.partial_response == Some(true)).then(Arc::<Omissions>::default);
         let resolution = resolution::of(form)?;
@@ -117,7 +118,7 @@ impl ReadSettings {
         let client = is_special.then(|| api.client.reading(options)).flatten();
         let stale = ReadOptions { consistency, ..ReadOptions::default() };
         let is_stale = consistency == Consistency::Stale && api.client.reading(stale).is_some();
-        let filter = SeriesFilter::read(form)?;
+        let filter = api.filter(form, sources.scope)?;
         let ignored = UNSUPPORTED.into_iter().filter(|name| !form.first(name).is_empty()).collect();
         Ok(Self { client, is_stale, uses_cache, sources, omissions, filter, ignored })
     }

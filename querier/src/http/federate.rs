@@ -17,9 +17,9 @@ use super::labels::selectors;
 use super::query::lookback;
 use super::{QueryApi, bad_data, typed};
 use crate::encode::exposition::{ExposedSeries, ExposedValue, Syntax};
+use crate::federation::global::SourceScope;
 use crate::names::Escaping;
 use crate::query::value::{ResultRow, ResultRows};
-use crate::series_filter::SeriesFilter;
 use crate::storage::selection::StoredSelection;
 use crate::usage::ReaderKind;
 
@@ -42,7 +42,7 @@ async fn answer(api: &QueryApi, request: Request) -> Result<Response, Failure> {
     api.engine.allowance().check_length(tenants.ids(), asked_ms.unwrap_or(0))?;
     let lookback_ms = asked_ms.unwrap_or(api.config.lookback_ms);
     let range = TimeRange::new(now_ms.saturating_sub(lookback_ms), now_ms);
-    let filter = SeriesFilter::read(&form)?;
+    let filter = api.filter(&form, SourceScope::Cluster)?;
     filter.check_selectors(matcher_sets.len())?;
     let select = |matchers| StoredSelection { tenants: tenants.clone(), matchers, range };
     let selections: Vec<StoredSelection> =

@@ -32,8 +32,8 @@ use super::time::clamp_time;
 use super::{QueryApi, typed};
 use crate::encode::samples::{put_element, put_frames, put_series};
 use crate::engine::read::Pages;
+use crate::federation::global::SourceScope;
 use crate::query::value::{ResultRow, ResultRows};
-use crate::series_filter::SeriesFilter;
 use crate::storage::selection::StoredSelection;
 use crate::usage::ReaderKind;
 use external::ExternalLabels;
@@ -77,7 +77,7 @@ async fn answer(api: Arc<QueryApi>, request: Request) -> Result<Response, Failur
         true => Labels::empty(),
         false => api.config.external_labels.clone(),
     };
-    let filter = Arc::new(SeriesFilter::read(&Form::of_url(&request))?);
+    let filter = Arc::new(api.filter(&Form::of_url(&request), SourceScope::Cluster)?);
     let request = read_request(request.into_body()).await?;
     let form = negotiate(&request.accepted_response_types)?;
     let selections = request.queries.into_iter().map(|query| select(&tenants, query, &external));

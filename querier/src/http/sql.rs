@@ -50,7 +50,9 @@ async fn answer(api: &Arc<QueryApi>, request: Request) -> Result<Response, Failu
     }
     let format = format_of(&form, accepted)?;
     let (timeout, pushdown) = (timeout(&form)?, flag(&form, "pushdown")?.unwrap_or(true));
-    let request = SqlRequest { text: form.take("query"), tenants, origin, timeout, pushdown };
+    let login_matchers = form.login_matchers().to_vec();
+    let text = form.take("query");
+    let request = SqlRequest { text, tenants, login_matchers, origin, timeout, pushdown };
 
     let (headers_sender, headers) = oneshot::channel();
     let (sender, receiver) = mpsc::channel(1);

@@ -31,8 +31,9 @@ impl Reads {
     ) -> Result<Vec<RawDays>, Failure> {
         let (client, mut all) = (self.engine.archive_client(), vec![]);
         let tenants: Vec<FederatedTenant> = FederatedTenant::all(&self.tenants).collect();
+        let allowed = self.allowed(matchers);
         for tenant in tenants {
-            let Some(matchers) = tenant.matchers(matchers) else { continue };
+            let Some(matchers) = tenant.matchers(&allowed) else { continue };
             let mut days = vec![];
             let sets = std::slice::from_ref(&matchers);
             if !range.is_empty() && !client.is_complete(tenant.id(), sets, range.start_ms).await? {

@@ -3,9 +3,10 @@
 //! Ignoring one would grant access. So the server rejects them unless the route declares that it applies them, and one that
 //! cannot be decoded fails the request.
 
-use model::Failure;
+use model::{Failure, Matcher};
 
 use super::{Form, bad_data, bad_parameter};
+use crate::access::LoginMatchers;
 
 const EXTRA_LABEL: &str = "extra_label";
 const EXTRA_FILTERS: &str = "extra_filters";
@@ -15,6 +16,12 @@ const EXTRA_FILTERS: &str = "extra_filters";
 pub(crate) struct RejectsSeriesFilters;
 
 impl Form {
+    /// The matchers of the caller's login, which apply in addition to all parameters; empty if it has none.
+    #[must_use]
+    pub fn login_matchers(&self) -> &[Matcher] {
+        self.login_matchers.as_ref().map(LoginMatchers::as_slice).unwrap_or_default()
+    }
+
     /// The values of `extra_label`.
     ///
     /// # Errors

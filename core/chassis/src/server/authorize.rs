@@ -111,6 +111,9 @@ impl ServedRoutes {
         {
             return Err(lacks(login, right));
         }
+        if login.matchers.is_some() && !access.admits_login_matchers(request.method()) {
+            return Err(unfiltered(login));
+        }
         match admin_scope {
             Some(AdminScope::Cluster | AdminScope::AllData) if login.scope != Scope::All => {
                 Err(restricted(login))
@@ -169,6 +172,15 @@ fn restricted(login: &Login) -> Failure {
         login.name
     );
     Failure::new(FailureKind::Forbidden, "err-varve-not-allowed", text)
+}
+
+fn unfiltered(login: &Login) -> Failure {
+    let text = format!(
+        "login {:?} is restricted to some series, and this endpoint cannot apply that restriction; use a login without \
+         matchers",
+        login.name
+    );
+    Failure::new(FailureKind::Forbidden, "err-varve-restricted-login", text)
 }
 
 fn not_local() -> Failure {

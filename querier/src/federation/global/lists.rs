@@ -138,6 +138,7 @@ impl GlobalIndex<'_> {
             store,
             labels: member.labels.clone(),
             replica_labels: &member.replica_labels,
+            verifies_labels: self.view.is_some_and(|view| view.options.verifies_labels),
             account: self.account.clone(),
         }
     }

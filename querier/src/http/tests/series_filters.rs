@@ -1,5 +1,6 @@
 //! With `extra_label` and `extra_filters[]`, a request gets what it would get if no other series existed.
 
+use chassis::access::Login;
 use model::Labels;
 
 use super::*;
@@ -72,6 +73,27 @@ async fn every_route_shows_only_the_allowed_series() {
             let expected = allowed.get(path, &parameters).await;
             assert_eq!(all.get(path, &restricted).await, expected, "{path} {restricted:?}");
         }
+    }
+}
+
+#[tokio::test]
+async fn concurrent_logins_share_no_run_and_no_parameter_widens_their_matchers() {
+    let (start, end) = (T0.to_string(), (T0 + 60).to_string());
+    let query = [("query", "sum(http_total)"), ("start", &*start), ("end", &*end), ("step", "20")];
+    let filters = [("extra_filters[]", r#"{instance="a"}"#), ("extra_filters[]", "http_total")];
+    let all = fixture(|_| true);
+    let expected = [
+        fixture(|it| is(it, "instance", "b")).get("/api/v1/query_range", &query).await,
+        fixture(|it| is(it, "instance", "c")).get("/api/v1/query_range", &query).await,
+    ];
+    for parameters in [query.to_vec(), [&query[..], &filters[..]].concat()] {
+        let send = |matchers: &str| {
+            let login = Login { matchers: Some(matchers.parse().unwrap()), ..Login::anybody() };
+            let request = Request::get(format!("/api/v1/query_range?{}", encode(&parameters)));
+            all.send(request.extension(Arc::new(login)).body(Body::empty()).unwrap())
+        };
+        let (first, second) = tokio::join!(send(r#"{instance="b"}"#), send(r#"{instance="c"}"#));
+        assert_eq!([first, second], expected);
     }
 }
 

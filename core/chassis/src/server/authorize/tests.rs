@@ -11,7 +11,7 @@ use crate::form::bad_data;
 use crate::routes::Routes;
 
 fn login(rights: &[Right]) -> Arc<Login> {
-    Arc::new(Login { name: Arc::from("alice"), rights: rights.to_vec(), scope: Scope::All })
+    Arc::new(Login { name: Arc::from("alice"), rights: rights.to_vec(), ..Login::anybody() })
 }
 
 /// One route of each kind, at the root and behind prefixes, as a server has them.
@@ -24,6 +24,12 @@ fn router(prefix: &str) -> Router {
         .route("/delete", AdminScope::Tenant, post(ok))
         .route("/move", AdminScope::AllData, post(ok))
         .route("/api/v1/query", Right::Read, get(ok))
+        .route("/filtered", RouteAccess::from(Right::Read).with_series_filters(), get(ok))
+        .route(
+            "/restricted",
+            RouteAccess::by_method(Right::Read, Right::Rules).with_login_matchers(),
+            get(ok).post(ok),
+        )
         .route("/api/v1/write", Right::Write, post(ok))
         .route(
             "/api/v2/silences",
@@ -88,6 +94,26 @@ async fn the_administrator_of_a_tenant_changes_only_that_tenant() {
             let response = router("").oneshot(request).await.unwrap();
             assert_eq!(response.status(), expected, "{path} with {scope:?}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_login_with_matchers_only_reads_and_only_where_they_apply() {
+    let matchers = Some(r#"{team="a"}"#.parse().unwrap());
+    let login = Arc::new(Login { matchers, ..Login::anybody() });
+    for (method, path, expected) in [
+        ("GET", "/", 200),
+        ("GET", "/filtered?extra_label=a=b", 200),
+        ("GET", "/restricted", 200),
+        ("GET", "/restricted?extra_label=a=b", 400),
+        ("POST", "/restricted", 403),
+        ("GET", "/api/v1/query", 403),
+        ("POST", "/api/v1/write", 403),
+        ("POST", "/delete", 403),
+    ] {
+        let request = Request::builder().method(method).uri(path).extension(Arc::clone(&login));
+        let response = router("").oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
+        assert_eq!(response.status(), expected, "{method} {path}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! The list of one store, with external labels added and replica labels removed.
 
+use std::collections::BTreeSet;
+
 use cluster::client::IngesterReader;
 use cluster::client::SeriesRequest;
 use cluster::client::node::{IndexAnswer, IndexQuery, IndexQueryKind};
@@ -27,6 +29,8 @@ pub(super) struct LabeledStore<'a> {
     pub(super) store: Store<'a>,
     pub(super) labels: ExternalLabels,
     pub(super) replica_labels: &'a [String],
+    /// See [`crate::federation::global::SourceOptions::verifies_labels`].
+    pub(super) verifies_labels: bool,
     pub(super) account: Account,
 }
 
@@ -140,9 +144,36 @@ impl LabeledStore<'_> {
                 let served = Box::pin(client.list(&query, options, &self.account)).await?;
                 Ok(FetchedList { answer: served.value, warnings: served.warnings })
             }
+            Store::Endpoint(endpoint) if self.verifies_labels && is_unverifiable(&query) => {
+                let request = SeriesRequest { limit: 0, ..query.request };
+                let all = IndexQuery { subject: IndexQueryKind::Series, request };
+                let FetchedList { answer, warnings } =
+                    endpoint.fetch_list(&all, &self.account).await?;
+                let texts = texts_of(&answer.series, &query.subject, limit);
+                let answer = IndexAnswer { texts, ..IndexAnswer::default() };
+                Ok(FetchedList { answer, warnings })
+            }
             Store::Endpoint(endpoint) => endpoint.fetch_list(&query, &self.account).await,
         }
     }
+}
+
+/// Whether `query` has matchers, and its response has no series to check them against.
+fn is_unverifiable(query: &IndexQuery) -> bool {
+    let sets = &query.request.matcher_sets;
+    let selects_all = sets.is_empty() || sets.iter().any(Vec::is_empty);
+    matches!(query.subject, IndexQueryKind::LabelNames | IndexQueryKind::LabelValues(_))
+        && !selects_all
+}
+
+/// The first `limit` label values or names of `series`, sorted; all with 0.
+fn texts_of(series: &[Labels], subject: &IndexQueryKind, limit: usize) -> Vec<String> {
+    let texts: BTreeSet<&str> = match subject {
+        IndexQueryKind::LabelValues(name) => series.iter().filter_map(|it| it.get(name)).collect(),
+        _ => series.iter().flatten().map(|(name, _)| name).collect(),
+    };
+    let limit = if limit == 0 { usize::MAX } else { limit };
+    texts.into_iter().take(limit).map(str::to_owned).collect()
 }
 
 impl Drop for ChargedList {
