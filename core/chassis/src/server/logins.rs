@@ -18,7 +18,7 @@ use model::TenantId;
 use serde::{Deserialize, Deserializer};
 
 use super::web_config::{WebFileError, read_file};
-use crate::access::Right;
+use crate::access::{LoginMatchers, Right};
 use crate::hashed::{PasswordHash, TokenHash};
 
 /// The most characters of a name, which stands in the log.
@@ -44,6 +44,8 @@ pub struct LoginSettings {
     pub rights: Vec<Right>,
     /// For whom; `None` for everybody.
     pub tenants: Option<Vec<TenantId>>,
+    /// The series that they may read; `None` for all.
+    pub matchers: Option<LoginMatchers>,
 }
 
 /// What somebody proves who they are with.
@@ -75,6 +77,8 @@ struct WrittenLogin {
     #[serde(default, deserialize_with = "null_as_empty")]
     tenants: Option<Vec<TenantId>>,
     all_tenants: Option<bool>,
+    #[serde(default, deserialize_with = "LoginMatchers::present")]
+    matchers: Option<LoginMatchers>,
 }
 
 impl LoginFile {
@@ -153,6 +157,7 @@ impl WrittenLogin {
             proof: proof.expect("a login is checked for one as it is read"),
             rights: self.rights,
             tenants: self.tenants,
+            matchers: self.matchers,
         }
     }
 }
@@ -173,6 +178,10 @@ impl Check for WrittenLogin {
         } else if self.rights.is_empty() {
             let all = Right::ALL.map(Right::name).join(", ");
             format!("login {name:?} has no permissions; set rights to one or more of {all}")
+        } else if self.matchers.is_some() && self.rights.iter().any(|right| *right != Right::Read) {
+            format!(
+                "login {name:?} has matchers, which restrict only reads; set rights to [read], or use a second login"
+            )
         } else if self.tenants.as_ref().is_some_and(Vec::is_empty) {
             format!(
                 "login {name:?} has no tenant; list some, remove the login, or write `all_tenants: true` instead"
@@ -225,6 +234,18 @@ mod tests {
         assert_eq!(bob.rights, [Right::Read, Right::Rules]);
         assert!(bob.tenants.is_none() && matches!(bob.proof, Proof::Password(_)));
         assert!(matches!(&agent.proof, Proof::Certificate(name) if name == "agent.example"));
+    }
+
+    #[test]
+    fn matchers_are_only_for_readers_and_never_empty() {
+        let login = |rest: &str| read(&format!("logins:\n- name: a\n  certificate: a\n  {rest}\n"));
+        let file = login("rights: [read]\n  matchers: '{team=\"a\"}'").unwrap();
+        assert_eq!(file.logins[0].matchers.as_ref().unwrap().to_string(), r#"{team="a"}"#);
+        let error = login("rights: [read, write]\n  matchers: '{team=\"a\"}'").unwrap_err();
+        assert!(error.contains("restrict only reads"), "{error}");
+        for empty in ["", "''", "'{}'"] {
+            assert!(login(&format!("rights: [read]\n  matchers: {empty}")).is_err(), "{empty}");
+        }
     }
 
     #[test]

@@ -55,9 +55,10 @@ fn shown(logins: &[LoginSettings]) -> String {
             || "all".to_owned(),
             |tenants| tenants.iter().map(TenantId::as_str).collect::<Vec<_>>().join(", "),
         );
-        vec![login.name.clone(), proof, rights, tenants]
+        let series = login.matchers.as_ref().map_or_else(|| "all".to_owned(), ToString::to_string);
+        vec![login.name.clone(), proof, rights, tenants, series]
     });
-    table(&["LOGIN", "PROOF", "RIGHTS", "TENANTS"], rows)
+    table(&["LOGIN", "PROOF", "RIGHTS", "TENANTS", "SERIES"], rows)
 }
 
 #[cfg(test)]
@@ -71,6 +72,7 @@ mod tests {
             proof,
             rights: rights.to_vec(),
             tenants,
+            matchers: None,
         };
         let agent = Proof::Certificate("agent.example".to_owned());
         let token = Proof::Token(
@@ -80,12 +82,17 @@ mod tests {
         let shown = shown(&[
             login("agent", agent, &[Right::Write], None),
             login("grafana", token, &[Right::Read, Right::Rules], Some(tenants)),
+            LoginSettings {
+                matchers: Some(r#"{team="a"}"#.parse().unwrap()),
+                ..login("team", Proof::Certificate("a".to_owned()), &[Right::Read], None)
+            },
         ]);
         let lines: Vec<Vec<&str>> = shown
             .lines()
             .map(|line| line.split("  ").filter(|cell| !cell.is_empty()).map(str::trim).collect())
             .collect();
-        assert_eq!(lines[1], ["agent", "certificate of agent.example", "write", "all"]);
-        assert_eq!(lines[2], ["grafana", "token", "read, rules", "a, b"]);
+        assert_eq!(lines[1], ["agent", "certificate of agent.example", "write", "all", "all"]);
+        assert_eq!(lines[2], ["grafana", "token", "read, rules", "a, b", "all"]);
+        assert_eq!(lines[3][4], r#"{team="a"}"#);
     }
 }

@@ -48,7 +48,8 @@ impl Accounts {
     fn add(&mut self, settings: &LoginSettings) {
         let scope = settings.tenants.clone().map_or(Scope::All, Scope::Listed);
         let name = Arc::from(settings.name.as_str());
-        let login = Arc::new(Login { name, rights: settings.rights.clone(), scope });
+        let (rights, matchers) = (settings.rights.clone(), settings.matchers.clone());
+        let login = Arc::new(Login { name, rights, scope, matchers });
         if let Some((_, user)) = self.users.get_mut(&settings.name) {
             *user = Arc::clone(&login);
         }

@@ -1,7 +1,7 @@
 //! The restrictions of `--web.logins.file`, none of which ends because a part of the file is gone.
 //!
-//! A file that was cut off while it was written is often valid. A login in it may lack its tenants, and so reach all. Or it
-//! lacks a login whose name is also in `basic_auth_users`, and that user may do everything.
+//! A file that was cut off while it was written is often valid. A login in it may lack its tenants or matchers, and so
+//! reach all data. Or it lacks a login whose name is also in `basic_auth_users`, and that user may do everything.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,6 +18,8 @@ pub(super) struct GuardedLogins {
     pub(super) file: LoginFile,
     /// As [`LoginHistory::with_tenants`].
     with_tenants: BTreeSet<String>,
+    /// As [`LoginHistory::with_matchers`].
+    with_matchers: BTreeSet<String>,
 }
 
 impl GuardedLogins {
@@ -36,6 +38,19 @@ impl GuardedLogins {
             );
             return Err(WebFileError::new(path, reason));
         }
+        let mut with_matchers = history.with_matchers.clone();
+        for login in &file.logins {
+            if login.matchers.is_some() {
+                with_matchers.insert(login.name.clone());
+            } else if with_matchers.contains(&login.name) {
+                let reason = format!(
+                    "login {:?} no longer has matchers, so the file may be truncated; to allow all series, rename \
+                     the login",
+                    login.name
+                );
+                return Err(WebFileError::new(path, reason));
+            }
+        }
         let is_gone = |name: &&String| file.logins.iter().all(|login| login.name != **name);
         let of_users = history.of_users.iter();
         if let Some(name) = of_users.filter(|name| users.contains_key(*name)).find(is_gone) {
@@ -48,14 +63,15 @@ impl GuardedLogins {
         with_tenants.retain(|name| !file.unrestricted.contains(name));
         let restricted = file.logins.iter().filter(|login| login.tenants.is_some());
         with_tenants.extend(restricted.map(|login| login.name.clone()));
-        Ok(Reading { value: Self { file, with_tenants }, named: Vec::new() })
+        Ok(Reading { value: Self { file, with_tenants, with_matchers }, named: Vec::new() })
     }
 
     /// What the next version of the file is compared with.
     pub(super) fn history(&self, users: &BTreeMap<String, PasswordHash>) -> LoginHistory {
         let names = self.file.logins.iter().map(|login| &login.name);
         let of_users = names.filter(|name| users.contains_key(*name)).cloned().collect();
-        LoginHistory { with_tenants: self.with_tenants.clone(), of_users }
+        let (with_tenants, with_matchers) = (self.with_tenants.clone(), self.with_matchers.clone());
+        LoginHistory { with_tenants, with_matchers, of_users }
     }
 }
 
@@ -90,6 +106,15 @@ mod tests {
         assert_eq!(applied(&["", SECOND], &[]), [true, false], "written line by line");
         let explicit = format!("{SECOND}  all_tenants: true\n");
         assert_eq!(applied(&[&explicit, SECOND], &[]), [true, true]);
+    }
+
+    #[test]
+    fn a_login_loses_its_matchers_only_under_another_name() {
+        let open = format!("{SECOND}  tenants: [t]\n");
+        let restricted = format!("{open}  matchers: '{{team=\"a\"}}'\n");
+        let renamed = open.replace("name: b", "name: c");
+        let versions = [restricted.as_str(), &open, "", &open, &renamed];
+        assert_eq!(applied(&versions, &[]), [true, false, true, false, true]);
     }
 
     #[test]

@@ -23,6 +23,9 @@ pub(super) struct LoginHistory {
     /// Those that have had tenants. Also those that are gone: a file that is written slowly lacks a login first, and then
     /// its tenants.
     pub(super) with_tenants: BTreeSet<String>,
+    /// Those that have had matchers, also if they are gone.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) with_matchers: BTreeSet<String>,
     /// Those that restrict a user of `basic_auth_users`.
     pub(super) of_users: BTreeSet<String>,
 }
@@ -107,7 +110,7 @@ mod tests {
         file.save(LoginHistory::default());
         assert!(!folder.exists());
         let [with_tenants, of_users] = ["grafana", "anna"].map(|name| [name.to_owned()].into());
-        let history = LoginHistory { with_tenants, of_users };
+        let history = LoginHistory { with_tenants, of_users, ..LoginHistory::default() };
         file.save(history.clone());
         assert_eq!(fs::read_to_string(folder.join(FILE)).unwrap(), GOLDEN);
         assert_eq!(HistoryFile::open(&folder).unwrap().saved, history);
