@@ -8,6 +8,8 @@ mod certificates;
 mod clients;
 #[path = "access/connections.rs"]
 mod connections;
+#[path = "access/jwt.rs"]
+mod jwt;
 #[path = "access/matchers.rs"]
 mod matchers;
 #[path = "access/requests.rs"]

@@ -53,10 +53,14 @@ pub enum ProblemKind {
     ConfigInvalid,
     /// The service discovery of a scrape job has failed since it started.
     DiscoveryFailing,
+    /// Objects of the Prometheus Operator are invalid, not supported, or cannot be listed.
+    KubernetesResourcesFailing,
     /// A certificate of the API port or the cluster port has expired.
     CertificateExpired,
     /// Changed certificates, web settings or logins were rejected.
     AccessFilesInvalid,
+    /// The keys of a JWT issuer cannot be downloaded.
+    IssuerFailing,
     /// The cluster has rule groups, and no ruler runs.
     RulesUnevaluated,
     /// The cluster is a copy of another one, and sends no notifications.
@@ -115,8 +119,10 @@ impl ProblemKind {
         Self::ScrapeJobsLost,
         Self::ConfigInvalid,
         Self::DiscoveryFailing,
+        Self::KubernetesResourcesFailing,
         Self::CertificateExpired,
         Self::AccessFilesInvalid,
+        Self::IssuerFailing,
         Self::RulesUnevaluated,
         Self::ClusterCopied,
         Self::RestoreInProgress,
@@ -151,8 +157,10 @@ impl ProblemKind {
             Self::ScrapeJobsLost => "scrape_jobs_lost",
             Self::ConfigInvalid => "config_invalid",
             Self::DiscoveryFailing => "discovery_failing",
+            Self::KubernetesResourcesFailing => "kubernetes_resources_failing",
             Self::CertificateExpired => "certificate_expired",
             Self::AccessFilesInvalid => "access_files_invalid",
+            Self::IssuerFailing => "issuer_failing",
             Self::RulesUnevaluated => "rules_unevaluated",
             Self::ClusterCopied => "cluster_copied",
             Self::RestoreInProgress => "restore_in_progress",

@@ -44,9 +44,11 @@ use crate::readiness::Readiness;
 use crate::routes::{RouteAccess, RouteTable, Routes};
 use authentication::Authenticator;
 use authentication::files::AccessFiles;
+use authentication::issuers::Issuers;
 use connection::OpenConnection;
 use grpc_port::GrpcPort;
 use head::HEADERS_BYTES_MAX;
+use logins::NewKeySource;
 use requests::{IdleLimits, Requests};
 use web_config::{WebConfig, WebFileError};
 
@@ -111,8 +113,8 @@ pub struct Config {
     #[arg(long = "web.config.file", value_name = "FILE", value_parser = parse_path)]
     pub web_config_file: Option<PathBuf>,
 
-    /// File that defines logins: their token, password or certificate, their permissions, and their tenants. Reloaded
-    /// when it changes.
+    /// File that defines logins: their token, password, certificate or JWT claims, their permissions, and their
+    /// tenants. Reloaded when it changes.
     #[arg(long = "web.logins.file", value_name = "FILE", value_parser = parse_path)]
     pub web_logins_file: Option<PathBuf>,
 
@@ -252,10 +254,11 @@ impl Server {
         context: &Context,
         readiness: &Readiness,
     ) -> Result<Self, Error> {
-        Self::bind_with_ui(config, context, readiness, None, None).await
+        Self::bind_with_ui(config, context, readiness, None, None, None).await
     }
 
     /// As [`Server::bind`], with pages that are served at once, too. The data `folder` keeps which logins are restricted.
+    /// JWT logins need `key_source`.
     ///
     /// # Errors
     /// As [`Server::bind`].
@@ -265,6 +268,7 @@ impl Server {
         readiness: &Readiness,
         ui: Option<WebUi>,
         folder: Option<&Path>,
+        key_source: Option<NewKeySource>,
     ) -> Result<Self, Error> {
         let (route_prefix, url) = (&config.web_route_prefix, &config.web_external_url);
         let prefix = prefix::route_prefix(route_prefix.as_deref(), url.as_deref());
@@ -279,14 +283,15 @@ impl Server {
             profiles: config.web_enable_pprof.then(|| Arc::new(Semaphore::new(1))),
             ui,
         };
-        let files = AccessFiles::open(
+        let mut files = AccessFiles::open(
             config.web_config_file.as_deref(),
             config.web_logins_file.as_deref(),
             folder,
+            Issuers::new(key_source, context),
         )?;
         let restricts_tenants = files.as_ref().is_some_and(AccessFiles::restricts_tenants);
         let authenticator =
-            files.as_ref().map(|files| Arc::new(Authenticator::new(files.rules(), &reach.prefix)));
+            files.as_mut().map(|files| Arc::new(Authenticator::new(files.rules(), &reach.prefix)));
         let starting = routes::starting(context, readiness, &permissions, &reach);
         let shared = Arc::new(Shared {
             routes: ArcSwap::from_pointee(starting),

@@ -5,6 +5,7 @@ mod deletes;
 mod error;
 mod imports;
 mod ingesters;
+mod issuer_keys;
 mod node_archive;
 mod query_sources;
 mod read_only;
@@ -280,7 +281,9 @@ async fn bind_server(
     readiness: &Readiness,
 ) -> Result<Server, StartError> {
     let (ui, folder) = (Some(web_ui()), Some(config.storage.storage_path.as_path()));
-    let mut server = Server::bind_with_ui(&config.web, context, readiness, ui, folder).await?;
+    let keys = issuer_keys::key_source;
+    let mut server =
+        Server::bind_with_ui(&config.web, context, readiness, ui, folder, Some(keys)).await?;
     if let Some(address) = config.otlp_grpc_listen_address
         && config.target.has(Role::Gateway)
     {

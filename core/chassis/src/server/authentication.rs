@@ -5,6 +5,8 @@
 //!             open      429           └────────── nobody's: 401 ──┘
 //! ```
 //!
+//! A bearer token is a static one or a JWT ([`jwt`]).
+//!
 //! What is asked stands in the files of `--web.config.file` and `--web.logins.file` ([`files`]). A node without them
 //! has no [`Authenticator`], and its requests pay nothing. Probes are open, and not counted: one that is refused has
 //! the node killed.
@@ -25,6 +27,7 @@ use self::accounts::Accounts;
 use self::failures::FailedCalls;
 use self::passwords::{PasswordChecks, QueueFull};
 use self::rules::AccessRules;
+use self::token_error::TokenError;
 use super::prefix::COMPATIBLE;
 use super::tls::ClientCertificate;
 use crate::access::Login;
@@ -36,11 +39,15 @@ mod accounts;
 mod failures;
 pub(super) mod files;
 mod guards;
+pub(super) mod issuers;
+mod jwt;
+mod key_set;
 mod login_guards;
 mod login_history;
 mod passwords;
 mod rate_limit;
 mod rules;
+mod token_error;
 mod watched_file;
 
 /// Paths that everybody may ask for.
@@ -57,7 +64,7 @@ pub(crate) struct Authenticator {
 }
 
 /// Why a request is refused before it reaches a route.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Refusal {
     /// Nobody has proved who they are.
     Unauthorized,
@@ -65,6 +72,8 @@ enum Refusal {
     TooManyRequests,
     /// There are more passwords to be checked than can wait.
     TooManyPasswords,
+    /// A JWT is invalid, or cannot be verified now.
+    Token(TokenError),
 }
 
 /// What a request says in its header `Authorization`.
@@ -129,7 +138,17 @@ impl Authenticator {
         };
         let caller = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|caller| caller.0);
         let (user, login) = match &credentials {
-            Credentials::Token(token) => (None, accounts.of_token(&TokenHash::of(token)).cloned()),
+            Credentials::Token(token) => {
+                let known = accounts.jwt.cached(token);
+                let known = known.or_else(|| accounts.of_token(&TokenHash::of(token)).cloned());
+                if known.is_none() && accounts.jwt.applies_to(token) {
+                    // Boxed, so that the future of every other request stays small.
+                    let verified = Box::pin(accounts.jwt.verify(token)).await;
+                    return verified
+                        .map_err(|error| self.record(Refusal::Token(error), None, caller));
+                }
+                (None, known)
+            }
             Credentials::Password { user, password } => {
                 let (hash, login) = accounts.of_user(user);
                 let is_right = self.passwords.check(user, hash, password).await;
@@ -139,23 +158,24 @@ impl Authenticator {
                 (known, login.filter(|_| is_right && !password.is_empty()).cloned())
             }
         };
-        login.ok_or_else(|| {
-            self.record(user, caller);
-            Refusal::Unauthorized
-        })
+        login.ok_or_else(|| self.record(Refusal::Unauthorized, user, caller))
     }
 
-    /// Notes a failed login in the audit log. What is no user's name may be a password.
-    fn record(&self, user: Option<&str>, caller: Option<SocketAddr>) {
+    /// Notes a failed login in the audit log, and returns it. An unknown user name is left out: it may be a password.
+    fn record(&self, refusal: Refusal, user: Option<&str>, caller: Option<SocketAddr>) -> Refusal {
         if self.failures.is_noted(caller) {
             let address = || caller.map(|caller| caller.ip().to_string()).unwrap_or_default();
             audit::record(&AuditRecord {
                 who: user.map_or_else(address, str::to_owned),
                 from: caller,
-                action: "log in".to_owned(),
-                result: Refusal::Unauthorized.id().to_owned(),
+                action: match &refusal {
+                    Refusal::Token(error) => format!("log in: {error}"),
+                    _ => "log in".to_owned(),
+                },
+                result: refusal.id().to_owned(),
             });
         }
+        refusal
     }
 }
 
@@ -188,29 +208,41 @@ impl Credentials {
 }
 
 impl Refusal {
-    const fn id(self) -> &'static str {
+    const fn id(&self) -> &'static str {
         match self {
             Self::Unauthorized => "err-varve-unauthorized",
             Self::TooManyRequests => "err-varve-request-rate",
             Self::TooManyPasswords => "err-varve-too-many-logins",
+            Self::Token(TokenError::KeysUnavailable) => "err-varve-issuer-unavailable",
+            Self::Token(_) => "err-varve-invalid-token",
         }
     }
 
     /// In the words of Prometheus' servers, where they have some.
     fn answer(self) -> Response {
-        let (kind, text) = match self {
-            // There is no kind for it: only here somebody has to prove who they are.
-            Self::Unauthorized => (FailureKind::Forbidden, "Unauthorized"),
-            Self::TooManyRequests => (FailureKind::TooMany, "Too Many Requests"),
-            Self::TooManyPasswords => {
-                // Not 429: a Prometheus drops the samples that get it.
-                (FailureKind::Unavailable, "too many pending password checks; please retry")
+        let (kind, text) = match &self {
+            // No kind stands for 401, which only this module needs.
+            Self::Unauthorized => (FailureKind::Forbidden, "Unauthorized".to_owned()),
+            Self::TooManyRequests => (FailureKind::TooMany, "Too Many Requests".to_owned()),
+            // Not 429 or 401: Prometheus drops the samples that get these.
+            Self::TooManyPasswords => (
+                FailureKind::Unavailable,
+                "too many pending password checks; please retry".to_owned(),
+            ),
+            Self::Token(error @ TokenError::KeysUnavailable) => {
+                (FailureKind::Unavailable, error.to_string())
             }
+            Self::Token(error) => (FailureKind::Forbidden, format!("Unauthorized: {error}")),
         };
         let mut response = status::text(&Failure::new(kind, self.id(), text));
-        if self == Self::Unauthorized {
+        if kind == FailureKind::Forbidden {
+            let challenge = if self == Self::Unauthorized {
+                "Basic"
+            } else {
+                r#"Bearer error="invalid_token""#
+            };
             *response.status_mut() = StatusCode::UNAUTHORIZED;
-            response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic"));
+            response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
         }
         response
     }

@@ -12,6 +12,7 @@ use std::borrow::Cow;
 
 use axum::http::{StatusCode, Uri};
 use bytes::Bytes;
+use memchr::memchr_iter;
 use model::{Failure, FailureKind};
 
 use super::chunked::ChunkedBody;
@@ -96,7 +97,7 @@ impl Head {
         if head.len() > HEAD_BYTES_MAX {
             return Err(HeadError::TooLong);
         }
-        let mut lines = head.split(|byte| *byte == b'\n');
+        let mut lines = split_lines(head);
         let line = lines.next().unwrap_or_default();
         let headers = &head[(line.len() + 1).min(head.len())..];
         let line = RequestLine::read(without_cr(line))?;
@@ -115,11 +116,21 @@ impl Head {
 /// Where the head at the beginning of `received` ends. The first `searched` bytes are known to hold no end.
 pub(super) fn head_end(received: &[u8], searched: usize) -> Option<usize> {
     let begin = searched.saturating_sub(b"\n\r\n".len());
-    let newlines = received.iter().enumerate().skip(begin).filter(|(_, byte)| **byte == b'\n');
-    newlines.map(|(at, _)| at + 1).find_map(|next| match &received[next..] {
+    let newlines = memchr_iter(b'\n', received.get(begin..)?);
+    newlines.map(|at| begin + at + 1).find_map(|next| match &received[next..] {
         [b'\n', ..] => Some(next + 1),
         [b'\r', b'\n', ..] => Some(next + 2),
         _ => None,
+    })
+}
+
+/// Splits at line feeds, with vector instructions: a JWT adds a kilobyte to each request.
+fn split_lines(head: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut start = 0;
+    memchr_iter(b'\n', head).chain([head.len()]).map(move |end| {
+        let line = &head[start..end];
+        start = end + 1;
+        line
     })
 }
 
@@ -236,8 +247,9 @@ fn read_header(line: &[u8]) -> Option<(&[u8], &[u8])> {
     let colon = line.iter().position(|byte| *byte == b':')?;
     let (name, value) = (&line[..colon], &line[colon + 1..]);
     let is_text = |byte: &u8| *byte == b'\t' || !byte.is_ascii_control();
-    let is_header =
-        !name.is_empty() && name.iter().copied().all(is_token) && value.iter().all(is_text);
+    // Without an early exit, so that the compiler can vectorize it.
+    let is_valid = value.iter().fold(true, |is_valid, byte| is_valid & is_text(byte));
+    let is_header = !name.is_empty() && name.iter().copied().all(is_token) && is_valid;
     is_header.then(|| (name, value.trim_ascii()))
 }
 

@@ -8,6 +8,8 @@
 //!     tenants: [team-a, team-b]
 //! ```
 
+mod jwt;
+
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
@@ -17,6 +19,8 @@ use config::values::NonEmpty;
 use model::TenantId;
 use serde::{Deserialize, Deserializer};
 
+pub use self::jwt::{IssuerSettings, JwtSettings, KeySource, NewKeySource};
+use self::jwt::{WrittenIssuer, WrittenJwt};
 use super::web_config::{WebFileError, read_file};
 use crate::access::{LoginMatchers, Right};
 use crate::hashed::{PasswordHash, TokenHash};
@@ -29,6 +33,8 @@ const NAME_CHARS_MAX: usize = 128;
 pub struct LoginFile {
     /// All have different names, tokens and certificates.
     pub logins: Vec<LoginSettings>,
+    /// The issuers of the JWT logins.
+    pub(super) issuers: Vec<IssuerSettings>,
     /// The names of the logins with `all_tenants: true`.
     pub(super) unrestricted: BTreeSet<String>,
 }
@@ -57,6 +63,8 @@ pub enum Proof {
     Password(PasswordHash),
     /// The name in a certificate: a subject alternative name, or the common name.
     Certificate(String),
+    /// A JSON Web Token, sent like a static token.
+    Jwt(JwtSettings),
 }
 
 /// The file as it is written.
@@ -64,6 +72,7 @@ pub enum Proof {
 #[serde(deny_unknown_fields)]
 struct Written {
     logins: Option<Distinct<Checked<WrittenLogin>>>,
+    issuers: Option<Vec<WrittenIssuer>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -73,6 +82,7 @@ struct WrittenLogin {
     token_sha256: Option<TokenHash>,
     password: Option<PasswordHash>,
     certificate: Option<NonEmpty>,
+    jwt: Option<WrittenJwt>,
     rights: Vec<Right>,
     #[serde(default, deserialize_with = "null_as_empty")]
     tenants: Option<Vec<TenantId>>,
@@ -98,8 +108,15 @@ impl LoginFile {
         let unrestricted = logins.iter().filter(|Checked(login)| login.all_tenants == Some(true));
         let unrestricted = unrestricted.map(|Checked(login)| login.name.0.clone()).collect();
         let logins: Vec<_> = logins.into_iter().map(|Checked(login)| login.settings()).collect();
+        let used = logins.iter().filter_map(|login| match &login.proof {
+            Proof::Jwt(jwt) => Some(jwt.issuer.as_str()),
+            _ => None,
+        });
+        let folder = path.parent().unwrap_or(path);
+        let issuers = jwt::issuers(written.issuers.unwrap_or_default(), used, folder);
+        let issuers = issuers.map_err(|reason| WebFileError::new(path, reason))?;
         match twice(&logins) {
-            None => Ok(Self { logins, unrestricted }),
+            None => Ok(Self { logins, issuers, unrestricted }),
             Some(reason) => Err(WebFileError::new(path, reason)),
         }
     }
@@ -135,10 +152,12 @@ fn null_as_empty<'de, D: Deserializer<'de>>(
 /// What is wrong if two logins prove who they are with the same.
 fn twice(logins: &[LoginSettings]) -> Option<String> {
     let (mut tokens, mut certificates) = (HashMap::new(), HashMap::new());
+    let mut jwts = HashMap::new();
     logins.iter().find_map(|login| {
         let (other, what) = match &login.proof {
             Proof::Token(hash) => (tokens.insert(hash.to_string(), &login.name), "token"),
             Proof::Certificate(name) => (certificates.insert(name, &login.name), "certificate"),
+            Proof::Jwt(jwt) => (jwts.insert(jwt, &login.name), "issuer, audience and claims"),
             Proof::Password(_) => return None,
         };
         other.map(|other| format!("{other:?} and {:?} have the same {what}", login.name))
@@ -151,6 +170,7 @@ impl WrittenLogin {
         let proof = token.or_else(|| self.password.map(Proof::Password));
         let proof =
             proof.or_else(|| self.certificate.map(|NonEmpty(name)| Proof::Certificate(name)));
+        let proof = proof.or_else(|| self.jwt?.settings().ok().map(Proof::Jwt));
 
         LoginSettings {
             name: self.name.0,
@@ -165,14 +185,20 @@ impl WrittenLogin {
 impl Check for WrittenLogin {
     fn check(&self, (): &()) -> Result<(), String> {
         let NonEmpty(name) = &self.name;
-        let proofs =
-            [self.token_sha256.is_some(), self.password.is_some(), self.certificate.is_some()];
+        let proofs = [
+            self.token_sha256.is_some(),
+            self.password.is_some(),
+            self.certificate.is_some(),
+            self.jwt.is_some(),
+        ];
         let wrong = if name.chars().count() > NAME_CHARS_MAX || name.contains(char::is_control) {
             format!(
                 "a name must have at most {NAME_CHARS_MAX} characters and no control characters"
             )
         } else if proofs.into_iter().filter(|is_given| *is_given).count() != 1 {
-            format!("login {name:?} needs one of token_sha256, password and certificate")
+            format!("login {name:?} needs one of token_sha256, password, certificate and jwt")
+        } else if let Some(Err(reason)) = self.jwt.as_ref().map(WrittenJwt::settings) {
+            format!("login {name:?}: {reason}")
         } else if self.password.is_some() && name.contains(':') {
             format!("login {name:?} has a colon, which basic authentication does not allow")
         } else if self.rights.is_empty() {
@@ -209,7 +235,7 @@ mod tests {
 
     const ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
 
-    fn read(text: &str) -> Result<LoginFile, String> {
+    pub(super) fn read(text: &str) -> Result<LoginFile, String> {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("logins.yml");
         std::fs::write(&path, text).unwrap();
@@ -272,7 +298,7 @@ mod tests {
             (format!("logins: [{{name: a, {rest}}}]"), r#"login "a" needs one of token_sha256, "#),
             (
                 format!("logins: [{{name: a, token_sha256: {ABC}, certificate: b, {rest}}}]"),
-                r#"login "a" needs one of token_sha256, password and certificate"#,
+                r#"login "a" needs one of token_sha256, password, certificate and jwt"#,
             ),
             (format!("logins: [{{name: a, certificate: '', {rest}}}]"), "must not be empty"),
             (format!("logins: [{{name: '', certificate: b, {rest}}}]"), "must not be empty"),

@@ -49,6 +49,10 @@ fn shown(logins: &[LoginSettings]) -> String {
             Proof::Token(_) => "token".to_owned(),
             Proof::Password(_) => "password".to_owned(),
             Proof::Certificate(name) => format!("certificate of {name}"),
+            Proof::Jwt(jwt) if jwt.claims.is_empty() => {
+                format!("JWT of any account of {}", jwt.issuer)
+            }
+            Proof::Jwt(jwt) => format!("JWT of {}", jwt.issuer),
         };
         let rights = login.rights.iter().copied().map(Right::name).collect::<Vec<_>>().join(", ");
         let tenants = login.tenants.as_ref().map_or_else(

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use x509::CertificateNames;
 
+use super::issuers::Issuers;
+use super::jwt::JwtLogins;
 use crate::access::{Login, Scope};
 use crate::hashed::{PasswordHash, TokenHash};
 use crate::server::logins::{LoginFile, LoginSettings, Proof};
@@ -19,6 +21,7 @@ pub(super) struct Accounts {
     tokens: HashMap<u64, Vec<(TokenHash, Arc<Login>)>>,
     users: HashMap<String, (PasswordHash, Arc<Login>)>,
     certificates: HashMap<String, Arc<Login>>,
+    pub(super) jwt: JwtLogins,
     /// What the passwords of unknown users are compared with, so that nobody learns from the time who is known.
     nobody: PasswordHash,
 }
@@ -26,11 +29,16 @@ pub(super) struct Accounts {
 impl Accounts {
     /// `users` are those of `basic_auth_users`. They may do everything, as in Prometheus, unless a login has the same
     /// name: then what that one says holds for both.
-    pub(super) fn new(users: &BTreeMap<String, PasswordHash>, file: Option<&LoginFile>) -> Self {
+    pub(super) fn new(
+        users: &BTreeMap<String, PasswordHash>,
+        file: Option<&LoginFile>,
+        issuers: &Issuers,
+    ) -> Self {
         let mut accounts = Self {
             tokens: HashMap::new(),
             users: HashMap::new(),
             certificates: HashMap::new(),
+            jwt: JwtLogins::new(issuers.clock()),
             nobody: PasswordHash::nobodys(USUAL_COST),
         };
         for (name, hash) in users {
@@ -38,14 +46,14 @@ impl Accounts {
             accounts.users.insert(name.clone(), (hash.clone(), Arc::new(login)));
         }
         for settings in file.iter().flat_map(|file| &file.logins) {
-            accounts.add(settings);
+            accounts.add(settings, issuers);
         }
         let costs = accounts.users.values().map(|(hash, _)| hash.cost());
         accounts.nobody = PasswordHash::nobodys(costs.max().unwrap_or(USUAL_COST));
         accounts
     }
 
-    fn add(&mut self, settings: &LoginSettings) {
+    fn add(&mut self, settings: &LoginSettings, issuers: &Issuers) {
         let scope = settings.tenants.clone().map_or(Scope::All, Scope::Listed);
         let name = Arc::from(settings.name.as_str());
         let (rights, matchers) = (settings.rights.clone(), settings.matchers.clone());
@@ -63,6 +71,7 @@ impl Accounts {
             Proof::Certificate(name) => {
                 self.certificates.insert(name.clone(), login);
             }
+            Proof::Jwt(jwt) => self.jwt.add(jwt, login, issuers),
         }
     }
 

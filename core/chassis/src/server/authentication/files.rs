@@ -9,6 +9,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use tracing::{error, info, warn};
 
 use super::Authenticator;
+use super::issuers::Issuers;
 use super::login_guards::GuardedLogins;
 use super::login_history::HistoryFile;
 use super::rules::{AccessRules, WebFile};
@@ -17,6 +18,7 @@ use crate::blocking;
 use crate::certificates::CertificateSource;
 use crate::context::Context;
 use crate::hashed::PasswordHash;
+use crate::problems::ProblemKind;
 use crate::server::logins::LoginFile;
 use crate::server::web_config::WebFileError;
 
@@ -29,6 +31,7 @@ pub(crate) struct AccessFiles {
     web: Option<WatchedFile<WebFile>>,
     logins: Option<WatchedFile<GuardedLogins>>,
     history: Option<HistoryFile>,
+    issuers: Issuers,
 }
 
 impl AccessFiles {
@@ -40,6 +43,7 @@ impl AccessFiles {
         web: Option<&Path>,
         logins: Option<&Path>,
         folder: Option<&Path>,
+        issuers: Issuers,
     ) -> Result<Option<Self>, WebFileError> {
         let is_given = |path: &&Path| !path.as_os_str().is_empty();
         let (web, logins) = (web.filter(is_given), logins.filter(is_given));
@@ -54,7 +58,7 @@ impl AccessFiles {
         let before = history.as_ref().map(|file| file.saved.clone()).unwrap_or_default();
         let read = |path: &Path| GuardedLogins::read(path, &before, users(web.as_ref()));
         let logins = logins.map(|path| WatchedFile::open(path, read)).transpose()?;
-        let mut files = Self { web, logins, history };
+        let mut files = Self { web, logins, history, issuers };
         files.save_history();
         Ok(Some(files))
     }
@@ -71,11 +75,12 @@ impl AccessFiles {
         logins.any(|login| login.tenants.is_some())
     }
 
-    /// What the files ask for. Logs what is of no use in them.
-    pub(crate) fn rules(&self) -> AccessRules {
+    /// What the files ask for. Logs what is of no use in them, and starts to download the keys of new issuers.
+    pub(crate) fn rules(&mut self) -> AccessRules {
         let web = self.web.as_ref().map(WatchedFile::value);
         let logins = self.logins.as_ref().map(|logins| &logins.value().file);
-        let rules = AccessRules::new(web, logins);
+        self.issuers.update(logins.map(|file| file.issuers.as_slice()).unwrap_or_default());
+        let rules = AccessRules::new(web, logins, &self.issuers);
         let of_logins = logins.and_then(LoginFile::warning);
         let of_web = web.and_then(|web| web.warning);
         for warning in [rules.warning(), of_web, of_logins.as_deref()].into_iter().flatten() {
@@ -100,14 +105,14 @@ impl AccessFiles {
             self.report_status(&context);
             tokio::time::sleep(LOOK_INTERVAL).await;
             let look = move || {
-                let rules = self.look().then(|| self.rules());
-                (self, rules)
+                let has_changed = self.look();
+                (self, has_changed)
             };
-            let Ok((files, rules)) = blocking::run(look).await else { return };
+            let Ok((files, has_changed)) = blocking::run(look).await else { return };
             self = files;
             is_successful.set(i64::from(self.is_right()));
-            if let Some(rules) = rules {
-                authenticator.change(rules);
+            if has_changed {
+                authenticator.change(self.rules());
             }
         }
     }
@@ -122,6 +127,7 @@ impl AccessFiles {
         let tls = self.web.as_ref().and_then(|file| file.value().tls.as_deref());
         let in_use = tls.map_or(&[][..], |tls| &tls.certificates);
         CertificateSource::Web.report(in_use, rejected, context);
+        context.problems.set(ProblemKind::IssuerFailing, self.issuers.problem());
     }
 
     /// Whether the newest version of each file can be read.

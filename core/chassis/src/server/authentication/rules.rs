@@ -8,6 +8,7 @@ use axum::http::HeaderMap;
 
 use super::accounts::Accounts;
 use super::guards::Guards;
+use super::issuers::Issuers;
 use super::rate_limit::RateLimiter;
 use super::watched_file::Reading;
 use crate::hashed::PasswordHash;
@@ -39,7 +40,11 @@ pub(super) struct WebFile {
 }
 
 impl AccessRules {
-    pub(super) fn new(web: Option<&WebFile>, logins: Option<&LoginFile>) -> Self {
+    pub(super) fn new(
+        web: Option<&WebFile>,
+        logins: Option<&LoginFile>,
+        issuers: &Issuers,
+    ) -> Self {
         let nothing = WebFile::default();
         let WebFile { tls, headers, rate_limit, users, .. } = web.unwrap_or(&nothing);
         let has_to_log_in = logins.is_some() || !users.is_empty();
@@ -47,7 +52,7 @@ impl AccessRules {
             tls: tls.clone(),
             headers: Arc::clone(headers),
             rate_limit: rate_limit.clone(),
-            accounts: has_to_log_in.then(|| Accounts::new(users, logins)),
+            accounts: has_to_log_in.then(|| Accounts::new(users, logins, issuers)),
         }
     }
 
