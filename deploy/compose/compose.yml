@@ -27,6 +27,7 @@ services:
       VARVE_CONFIG_FILE: /etc/varve/prometheus.yml
       VARVE_ALERTMANAGER_CONFIG_FILE: /etc/varve/alertmanager.yml
       VARVE_CONFIG_AUTO_RELOAD: "true"
+      VARVE_WEB_ENABLE_ADMIN_API: ${ADMIN_API:-false}
       VARVE_WEB_EXTERNAL_URL: ${VARVE_URL:-http://localhost:9090}
       VARVE_STORAGE_RETENTION_TIME: ${RETENTION:-15d}
       VARVE_ARCHIVE_URL: s3://varve?endpoint=http://s3:8333
@@ -38,6 +39,18 @@ services:
       - ../rules:/usr/share/varve/rules:ro
     # Allows time for the final checkpoint. Without it, the next start takes longer.
     stop_grace_period: 5m
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+
+  # Runs only on request: docker compose run --rm backup. Needs ADMIN_API=true in .env.
+  backup:
+    image: varve
+    profiles: [backup]
+    command: [backup, /data, --url=http://varve:9009/prometheus]
+    volumes:
+      # A new volume gets the owner of the image's /data, so Varve can write to it.
+      - ${BACKUP_DIRECTORY:-backups}:/data
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
@@ -104,4 +117,5 @@ services:
 volumes:
   varve:
   s3:
+  backups:
   grafana:

@@ -18,7 +18,7 @@ spec:
       app.kubernetes.io/component: ingester
   policyTypes: [Ingress]
   ingress:
-    # Gateways scrape all pods of the cluster, and all of them talk to ingesters.
+    # Gateways scrape all pods of the release, and all pods and jobs call ingesters.
     - from:
         - podSelector:
             matchLabels:
@@ -47,7 +47,7 @@ spec:
       app.kubernetes.io/component: gateway
   policyTypes: [Ingress]
   ingress:
-    # Gateways scrape all pods of the cluster.
+    # Gateways scrape all pods of the release.
     - from:
         - podSelector:
             matchLabels:
@@ -79,7 +79,7 @@ spec:
       app.kubernetes.io/component: querier
   policyTypes: [Ingress]
   ingress:
-    # Gateways scrape all pods of the cluster.
+    # Gateways scrape all pods of the release.
     - from:
         - podSelector:
             matchLabels:
@@ -112,7 +112,7 @@ spec:
       app.kubernetes.io/component: ruler
   policyTypes: [Ingress]
   ingress:
-    # Gateways scrape all pods of the cluster.
+    # Gateways scrape all pods of the release.
     - from:
         - podSelector:
             matchLabels:
@@ -144,7 +144,7 @@ spec:
       app.kubernetes.io/component: compactor
   policyTypes: [Ingress]
   ingress:
-    # Gateways scrape all pods of the cluster.
+    # Gateways scrape all pods of the release.
     - from:
         - podSelector:
             matchLabels:
@@ -237,6 +237,17 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: varve
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+---
+# Source: varve/templates/roll.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: varve-roll
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
@@ -832,7 +843,6 @@ data:
 
 ---
 # Source: varve/templates/access.yaml
-# Read-only access for kubernetes_sd_configs, without Secrets.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -843,6 +853,7 @@ metadata:
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 rules:
+  # Read-only access for kubernetes_sd_configs, without Secrets.
   - apiGroups: [""]
     resources: [pods, services, endpoints, nodes, nodes/metrics, namespaces]
     verbs: [get, list, watch]
@@ -864,6 +875,19 @@ rules:
 ---
 # Source: varve/templates/access.yaml
 apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: varve-monitoring-zone
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+rules:
+  - {apiGroups: [""], resources: [nodes], verbs: [get]}
+---
+# Source: varve/templates/access.yaml
+apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: varve-monitoring
@@ -872,13 +896,54 @@ metadata:
     app.kubernetes.io/instance: varve
     app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: ClusterRole
-  name: varve-monitoring
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: varve-monitoring}
+subjects:
+  - {kind: ServiceAccount, name: varve, namespace: monitoring}
+---
+# Source: varve/templates/access.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: varve-monitoring-zone
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: varve-monitoring-zone}
 subjects:
   - {kind: ServiceAccount, name: varve, namespace: monitoring}
 
+---
+# Source: varve/templates/roll.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: varve-roll
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], verbs: [get], resourceNames: [varve-ingester]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [pods], verbs: [delete], resourceNames: ["varve-ingester-0","varve-ingester-1","varve-ingester-2"]}
+  - {apiGroups: [""], resources: [pods/eviction], verbs: [create], resourceNames: ["varve-ingester-0","varve-ingester-1","varve-ingester-2"]}
+---
+# Source: varve/templates/roll.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: varve-roll
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: varve-roll}
+subjects:
+  - {kind: ServiceAccount, name: varve-roll, namespace: monitoring}
 ---
 # Source: varve/templates/ingester.yaml
 # Gives each ingester a stable DNS name.
@@ -996,18 +1061,12 @@ spec:
         app.kubernetes.io/version: 0.3.0
     spec:
       serviceAccountName: varve
-      # For the discovery of targets by gateways, and of Alertmanagers by rulers.
+      # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules.
       automountServiceAccountToken: true
+      terminationGracePeriodSeconds: 60
       # Service link variables would collide with the VARVE_ settings.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      securityContext: {"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -1029,9 +1088,23 @@ spec:
         - name: varve
           image: "varve:0.3.0"
           imagePullPolicy: IfNotPresent
+          securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [run]
           ports:
             - {name: api, containerPort: 9009}
+          # A node that waits for its peers is alive, and must not be restarted.
+          livenessProbe:
+            httpGet: {path: /-/healthy, port: api, scheme: HTTP}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /-/ready, port: api, scheme: HTTP}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          lifecycle:
+            # Until then, services may still send requests here.
+            preStop:
+              sleep: {seconds: 5}
           env:
             - {name: POD, valueFrom: {"fieldRef":{"fieldPath":"metadata.name"}}}
             - {name: POD_IP, valueFrom: {"fieldRef":{"fieldPath":"status.podIP"}}}
@@ -1051,23 +1124,6 @@ spec:
             requests:
               cpu: 500m
               memory: 1Gi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          # A node that waits for its peers is alive, and must not be restarted.
-          livenessProbe:
-            httpGet: {path: /-/healthy, port: api, scheme: HTTP}
-            timeoutSeconds: 5
-            failureThreshold: 6
-          readinessProbe:
-            httpGet: {path: /-/ready, port: api, scheme: HTTP}
-            periodSeconds: 5
-            timeoutSeconds: 5
-          lifecycle:
-            # Until then, services may still send requests here.
-            preStop:
-              sleep: {seconds: 5}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /etc/varve/config, readOnly: true}
@@ -1119,18 +1175,12 @@ spec:
         app.kubernetes.io/version: 0.3.0
     spec:
       serviceAccountName: varve
-      # For the discovery of targets by gateways, and of Alertmanagers by rulers.
-      automountServiceAccountToken: false
+      # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules.
+      automountServiceAccountToken: true
+      terminationGracePeriodSeconds: 60
       # Service link variables would collide with the VARVE_ settings.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      securityContext: {"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -1152,10 +1202,24 @@ spec:
         - name: varve
           image: "varve:0.3.0"
           imagePullPolicy: IfNotPresent
+          securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [run]
           ports:
             - {name: api, containerPort: 9009}
             - {name: nodes, containerPort: 9095}
+          # A node that waits for its peers is alive, and must not be restarted.
+          livenessProbe:
+            httpGet: {path: /-/healthy, port: api, scheme: HTTP}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /-/ready, port: api, scheme: HTTP}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          lifecycle:
+            # Until then, services may still send requests here.
+            preStop:
+              sleep: {seconds: 5}
           env:
             - {name: POD, valueFrom: {"fieldRef":{"fieldPath":"metadata.name"}}}
             - {name: POD_IP, valueFrom: {"fieldRef":{"fieldPath":"status.podIP"}}}
@@ -1177,23 +1241,6 @@ spec:
             requests:
               cpu: "1"
               memory: 2Gi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          # A node that waits for its peers is alive, and must not be restarted.
-          livenessProbe:
-            httpGet: {path: /-/healthy, port: api, scheme: HTTP}
-            timeoutSeconds: 5
-            failureThreshold: 6
-          readinessProbe:
-            httpGet: {path: /-/ready, port: api, scheme: HTTP}
-            periodSeconds: 5
-            timeoutSeconds: 5
-          lifecycle:
-            # Until then, services may still send requests here.
-            preStop:
-              sleep: {seconds: 5}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /etc/varve/config, readOnly: true}
@@ -1245,18 +1292,12 @@ spec:
         app.kubernetes.io/version: 0.3.0
     spec:
       serviceAccountName: varve
-      # For the discovery of targets by gateways, and of Alertmanagers by rulers.
+      # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules.
       automountServiceAccountToken: true
+      terminationGracePeriodSeconds: 60
       # Service link variables would collide with the VARVE_ settings.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      securityContext: {"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -1278,9 +1319,23 @@ spec:
         - name: varve
           image: "varve:0.3.0"
           imagePullPolicy: IfNotPresent
+          securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [run]
           ports:
             - {name: api, containerPort: 9009}
+          # A node that waits for its peers is alive, and must not be restarted.
+          livenessProbe:
+            httpGet: {path: /-/healthy, port: api, scheme: HTTP}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /-/ready, port: api, scheme: HTTP}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          lifecycle:
+            # Until then, services may still send requests here.
+            preStop:
+              sleep: {seconds: 5}
           env:
             - {name: POD, valueFrom: {"fieldRef":{"fieldPath":"metadata.name"}}}
             - {name: POD_IP, valueFrom: {"fieldRef":{"fieldPath":"status.podIP"}}}
@@ -1300,23 +1355,6 @@ spec:
             requests:
               cpu: 250m
               memory: 1Gi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          # A node that waits for its peers is alive, and must not be restarted.
-          livenessProbe:
-            httpGet: {path: /-/healthy, port: api, scheme: HTTP}
-            timeoutSeconds: 5
-            failureThreshold: 6
-          readinessProbe:
-            httpGet: {path: /-/ready, port: api, scheme: HTTP}
-            periodSeconds: 5
-            timeoutSeconds: 5
-          lifecycle:
-            # Until then, services may still send requests here.
-            preStop:
-              sleep: {seconds: 5}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /etc/varve/config, readOnly: true}
@@ -1349,8 +1387,10 @@ metadata:
 spec:
   serviceName: varve-ingester
   replicas: 3
-  # Readiness requires a quorum, so the pods must start together. Updates still proceed one pod at a time.
+  # Readiness requires a quorum, so the pods must start together.
   podManagementPolicy: Parallel
+  # The job `roll` replaces the pods. The null removes the field from an existing StatefulSet, where it would be invalid.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   # Time to catch up before the next one is updated.
   minReadySeconds: 30
   selector:
@@ -1374,28 +1414,21 @@ spec:
         app.kubernetes.io/version: 0.3.0
     spec:
       serviceAccountName: varve
-      # For the discovery of targets by gateways, and of Alertmanagers by rulers.
+      # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules.
       automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 300
       # Service link variables would collide with the VARVE_ settings.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 300
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-      # The loss of a machine with two ingesters would cost partitions their quorum.
+      securityContext: {"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  app.kubernetes.io/name: varve
-                  app.kubernetes.io/instance: varve
-                  app.kubernetes.io/component: ingester
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/component: ingester
+                app.kubernetes.io/instance: varve
+                app.kubernetes.io/name: varve
+            topologyKey: kubernetes.io/hostname
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -1413,39 +1446,28 @@ spec:
               app.kubernetes.io/name: varve
               app.kubernetes.io/instance: varve
               app.kubernetes.io/component: ingester
+      initContainers:
+        # Kubernetes copies the zone to a label of the pod only since 1.35.
+        - name: zone
+          image: "varve:0.3.0"
+          imagePullPolicy: IfNotPresent
+          securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
+          args: [kubernetes, zone, --node=$(NODE), --output=/run/varve/zone]
+          env:
+            - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+          resources: {requests: {cpu: 10m, memory: 128Mi}, limits: {memory: 128Mi}}
+          volumeMounts:
+            - {name: varve-zone, mountPath: /run/varve}
+            - {name: varve-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       containers:
         - name: varve
           image: "varve:0.3.0"
           imagePullPolicy: IfNotPresent
+          securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           args: [run]
           ports:
             - {name: api, containerPort: 9009}
             - {name: nodes, containerPort: 9095}
-          env:
-            - {name: POD, valueFrom: {"fieldRef":{"fieldPath":"metadata.name"}}}
-            - {name: POD_IP, valueFrom: {"fieldRef":{"fieldPath":"status.podIP"}}}
-            - {name: VARVE_ALERTMANAGER_CONFIG_FILE, value: "/etc/varve/config/alertmanager.yml"}
-            - {name: VARVE_CLUSTER_ADVERTISE_ADDRESS, value: "$(POD).varve-ingester:9095"}
-            - {name: VARVE_CLUSTER_CERTIFICATES, value: "/etc/varve/certificates"}
-            - {name: VARVE_CLUSTER_LISTEN_ADDRESS, value: ":9095"}
-            - {name: VARVE_CLUSTER_PEERS, value: "varve-ingester-0.varve-ingester:9095,varve-ingester-1.varve-ingester:9095,varve-ingester-2.varve-ingester:9095"}
-            - {name: VARVE_CLUSTER_ZONE, valueFrom: {"fieldRef":{"fieldPath":"metadata.labels['topology.kubernetes.io/zone']"}}}
-            - {name: VARVE_CONFIG_AUTO_RELOAD, value: "true"}
-            - {name: VARVE_CONFIG_FILE, value: "/etc/varve/config/prometheus.yml"}
-            - {name: VARVE_STORAGE_PATH, value: "/data"}
-            - {name: VARVE_TARGET, value: "ingester"}
-            - {name: VARVE_URL, value: "http://127.0.0.1:9009"}
-            - {name: VARVE_WEB_LISTEN_ADDRESS, value: ":9009"}
-          resources:
-            limits:
-              memory: 4Gi
-            requests:
-              cpu: "1"
-              memory: 4Gi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           # A node that waits for its peers is alive, and must not be restarted.
           livenessProbe:
             httpGet: {path: /-/healthy, port: api, scheme: HTTP}
@@ -1459,11 +1481,34 @@ spec:
             # Until then, services may still send requests here.
             preStop:
               sleep: {seconds: 5}
+          env:
+            - {name: POD, valueFrom: {"fieldRef":{"fieldPath":"metadata.name"}}}
+            - {name: POD_IP, valueFrom: {"fieldRef":{"fieldPath":"status.podIP"}}}
+            - {name: VARVE_ALERTMANAGER_CONFIG_FILE, value: "/etc/varve/config/alertmanager.yml"}
+            - {name: VARVE_CLUSTER_ADVERTISE_ADDRESS, value: "$(POD).varve-ingester:9095"}
+            - {name: VARVE_CLUSTER_CERTIFICATES, value: "/etc/varve/certificates"}
+            - {name: VARVE_CLUSTER_LISTEN_ADDRESS, value: ":9095"}
+            - {name: VARVE_CLUSTER_PEERS, value: "varve-ingester-0.varve-ingester:9095,varve-ingester-1.varve-ingester:9095,varve-ingester-2.varve-ingester:9095"}
+            - {name: VARVE_CLUSTER_ZONE, valueFrom: {"fieldRef":{"fieldPath":"metadata.labels['topology.kubernetes.io/zone']"}}}
+            - {name: VARVE_CLUSTER_ZONE_FILE, value: "/run/varve/zone"}
+            - {name: VARVE_CONFIG_AUTO_RELOAD, value: "true"}
+            - {name: VARVE_CONFIG_FILE, value: "/etc/varve/config/prometheus.yml"}
+            - {name: VARVE_STORAGE_PATH, value: "/data"}
+            - {name: VARVE_TARGET, value: "ingester"}
+            - {name: VARVE_URL, value: "http://127.0.0.1:9009"}
+            - {name: VARVE_WEB_LISTEN_ADDRESS, value: ":9009"}
+          resources:
+            limits:
+              memory: 4Gi
+            requests:
+              cpu: "1"
+              memory: 4Gi
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /etc/varve/config, readOnly: true}
             - {name: rules, mountPath: /usr/share/varve/rules, readOnly: true}
             - {name: certificates, mountPath: /etc/varve/certificates, readOnly: true}
+            - {name: varve-zone, mountPath: /run/varve, readOnly: true}
       volumes:
         - name: config
           configMap: {name: varve}
@@ -1473,3 +1518,266 @@ spec:
           secret:
             secretName: varve-ingester
             defaultMode: 0440
+        - name: varve-zone
+          emptyDir: {}
+        # A token for the init container alone.
+        - name: varve-token
+          projected:
+            sources:
+              - serviceAccountToken: {path: token}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+              - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
+---
+# Source: varve/templates/roll.yaml
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: varve-roll-7ac65d7d
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/component: roll
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+spec:
+  activeDeadlineSeconds: 3660
+  # Each command resumes where it was interrupted.
+  backoffLimit: 3
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: roll
+        app.kubernetes.io/instance: varve
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: varve
+        app.kubernetes.io/version: 0.3.0
+    spec:
+      restartPolicy: Never
+      serviceAccountName: varve-roll
+      automountServiceAccountToken: true
+      # Service link variables would collide with the VARVE_ settings.
+      enableServiceLinks: false
+      securityContext: {"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}}
+      containers:
+        - name: varve
+          image: "varve:0.3.0"
+          imagePullPolicy: IfNotPresent
+          securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
+          args:
+            - kubernetes
+            - roll
+            - --statefulset=varve-ingester
+            - --timeout=3600s
+          resources:
+            limits:
+              memory: 128Mi
+            requests:
+              cpu: 10m
+              memory: 128Mi
+---
+# Source: varve/templates/certificates.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: varve-certificates
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-weight: "-1"
+---
+# Source: varve/templates/prepare.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: varve-prepare
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+  annotations:
+    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-weight: "-1"
+---
+# Source: varve/templates/certificates.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: varve-certificates
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-weight: "-1"
+rules:
+  - {apiGroups: [""], resources: [secrets], verbs: [get], resourceNames: ["varve-authority","varve-ingester","varve-gateway","varve-querier","varve-ruler"]}
+  - {apiGroups: [""], resources: [secrets], verbs: [create]}
+---
+# Source: varve/templates/prepare.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: varve-prepare
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+  annotations:
+    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-weight: "-1"
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], verbs: [get, patch], resourceNames: [varve-ingester]}
+---
+# Source: varve/templates/certificates.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: varve-certificates
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-weight: "-1"
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: varve-certificates}
+subjects:
+  - {kind: ServiceAccount, name: varve-certificates, namespace: monitoring}
+---
+# Source: varve/templates/prepare.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: varve-prepare
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+  annotations:
+    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-weight: "-1"
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: varve-prepare}
+subjects:
+  - {kind: ServiceAccount, name: varve-prepare, namespace: monitoring}
+---
+# Source: varve/templates/certificates.yaml
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: varve-certificates
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/component: certificates
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  activeDeadlineSeconds: 600
+  # Each command resumes where it was interrupted.
+  backoffLimit: 3
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: certificates
+        app.kubernetes.io/instance: varve
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: varve
+        app.kubernetes.io/version: 0.3.0
+    spec:
+      restartPolicy: Never
+      serviceAccountName: varve-certificates
+      automountServiceAccountToken: true
+      # Service link variables would collide with the VARVE_ settings.
+      enableServiceLinks: false
+      securityContext: {"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}}
+      containers:
+        - name: varve
+          image: "varve:0.3.0"
+          imagePullPolicy: IfNotPresent
+          securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
+          args:
+            - kubernetes
+            - certificates
+            - --authority-secret=varve-authority
+            - --secret=varve-ingester=all
+            - --secret=varve-gateway=gateway
+            - --secret=varve-querier=querier
+            - --secret=varve-ruler=ruler
+          resources:
+            limits:
+              memory: 128Mi
+            requests:
+              cpu: 10m
+              memory: 128Mi
+
+---
+# Source: varve/templates/prepare.yaml
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: varve-prepare
+  labels:
+    app.kubernetes.io/name: varve
+    app.kubernetes.io/instance: varve
+    app.kubernetes.io/component: prepare
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: Helm
+  annotations:
+    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  activeDeadlineSeconds: 3600
+  # Each command resumes where it was interrupted.
+  backoffLimit: 3
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: prepare
+        app.kubernetes.io/instance: varve
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: varve
+        app.kubernetes.io/version: 0.3.0
+    spec:
+      restartPolicy: Never
+      serviceAccountName: varve-prepare
+      automountServiceAccountToken: true
+      # Service link variables would collide with the VARVE_ settings.
+      enableServiceLinks: false
+      securityContext: {"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}}
+      containers:
+        - name: varve
+          image: "varve:0.3.0"
+          imagePullPolicy: IfNotPresent
+          securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
+          args:
+            - kubernetes
+            - prepare
+            - --statefulset=varve-ingester
+            - --replicas=3
+            - --url=http://varve-ingester-0.varve-ingester:9009
+          resources:
+            limits:
+              memory: 128Mi
+            requests:
+              cpu: 10m
+              memory: 128Mi
+

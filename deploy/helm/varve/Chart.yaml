@@ -4,5 +4,4 @@ description: A Prometheus-compatible metrics cluster
 type: application
 version: 0.3.0
 appVersion: 0.3.0
-# Varve reads its zone from a pod label, which Kubernetes sets since 1.35.
 kubeVersion: ">=1.30.0-0"

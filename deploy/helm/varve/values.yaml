@@ -6,10 +6,16 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
+# Runs all roles in the ingester pods, which may share a node, and scrapes the kubelets. Unless you change their defaults, each pod
+# gets 512Mi to 2Gi of memory and a volume of 10Gi. Set ingester.replicas=1 for a single pod.
+trial: false
+
 # Ingesters store samples. Three are required to survive the loss of one.
 ingester:
   replicas: 3
-  drainTimeoutSeconds: 3600 # for the hook that drains ingesters before `replicas` is lowered; 0 disables the hook
+  quorumGuard: true         # false: upgrades stop ingesters while others are unavailable, and scale in without draining
+  drainTimeoutSeconds: 3600 # for the hook that drains ingesters before `replicas` is lowered
+  zoneFromNode: null        # read the zone from the Node, which needs a ClusterRole; by default as discovery.clusterWide
   allowSharedNodes: false   # true: several may run on one Kubernetes node, whose loss can then stop the cluster or lose samples
   imageTag: ""        # overrides image.tag, to upgrade only the ingesters
   storage: 100Gi
@@ -20,7 +26,8 @@ ingester:
 
 # Gateways accept writes and scrape targets.
 gateway:
-  replicas: 2
+  replicas: 2         # null leaves the number to an autoscaler of your own
+  autoscaling: {enabled: false, minReplicas: 2, maxReplicas: 10, targetCPUUtilizationPercentage: 70}
   # ClientIP keeps each sender on one gateway, whose cache then has its series. It helps with more than about 8 replicas, unless
   # senders share an address or one is too much for a gateway.
   sessionAffinity: None
@@ -31,6 +38,7 @@ gateway:
 # Queriers execute queries.
 querier:
   replicas: 2
+  autoscaling: {enabled: false, minReplicas: 2, maxReplicas: 10, targetCPUUtilizationPercentage: 70}
   resources:
     requests: {cpu: "1", memory: 2Gi}
     limits: {memory: 2Gi}
@@ -56,9 +64,24 @@ archive:
   copyInterval: 5m    # between recovery copies of recent samples; 0s disables them
   secretsKeySecret: "" # a Secret whose secrets.key encrypts Alertmanager configurations in them; otherwise they are left out
 
+# Scheduled backups. They enable the admin API of the ingesters.
+backup:
+  url: ""             # a bucket, as in archive.url, or a directory in extraVolumeMounts; empty disables backups
+  schedule: "0 2 * * *"
+  secret: ""          # with the bucket's credentials; by default archive.secret
+  keep: null          # the number of generations; by default 7, or 2 without an archive
+  resources: {}       # by default 1Gi of memory
+
+# Creates the cluster from archive.url, or from a backup that is copied there. Has no effect on a volume with data.
+restore:
+  enabled: false
+  from: ""            # the URL of a backup, which is read with the archive's credentials
+  extraArgs: []       # for `varve archive restore`: [--generation=11, --drill]
+
 # Mutual TLS between processes: a Secret for each component, such as varve-ingester, with ca.pem, node.pem and node.key.
 certificates:
   enabled: true       # false: any client that reaches port 9095 is trusted
+  generate: true      # a job creates the Secrets that do not exist; false: the pods wait for yours
   issuer: {}          # {kind: ClusterIssuer, name: …}: cert-manager issues the certificates
 
 # TLS and logins of the API: a Secret with web.yml (--web.config.file) and logins.yml (--web.logins.file).
@@ -90,6 +113,9 @@ alertmanagerYml: |
 # GKE Workload Identity also needs VARVE_ARCHIVE_INSTANCE_CREDENTIALS: "true" in env.
 serviceAccount:
   annotations: {}
+  # An account for each component, such as varve-gateway, with only its permissions. All but the gateway's get the annotations
+  # above, and each gets those in its component's serviceAccountAnnotations.
+  perRole: false
 
 # Also accept OTLP over gRPC, on port 4317 of the gateway Service. OTLP over HTTP is always enabled.
 otlpGrpc: false
@@ -98,11 +124,37 @@ otlpGrpc: false
 discovery:
   clusterWide: true
 
+# Reads the Prometheus Operator's ServiceMonitor, PodMonitor, Probe and PrometheusRule objects. Adds `kubernetes_resources` to
+# prometheus.yml, unless it has that section.
+kubernetesResources:
+  enabled: false
+  selector: ""                # labels of the objects, such as release=monitoring; by default all
+  namespaces: []              # by default all that discovery.clusterWide allows
+  namespaceSelector: ""
+  trustedNamespaces: null     # whose objects may read files and select other namespaces; by default the release's
+  enforcedNamespaceLabel: ""
+  tenantLabel: ""
+  # The Secrets and ConfigMaps that gateways may read for monitors, by namespace. "*" stands for all names or all namespaces.
+  # The release's namespace has the cluster's certificates, so it needs names.
+  secrets: {}                 # {team-a: ["*"], monitoring: [grafana-login]}
+
+# Scrapes each node's kubelet, cAdvisor and probes with the labels of kube-prometheus.
+kubelet:
+  enabled: null               # by default as `trial`
+  insecureSkipVerify: true    # false, if the cluster's CA signs the kubelets' certificates
+
+# A ServiceMonitor with which another Prometheus scrapes Varve.
+serviceMonitor:
+  enabled: false
+  labels: {}                  # {release: monitoring}
+  endpoint: {}                # overrides fields of the endpoint: {interval: 30s}
+
 # Allowed API clients of gateways, queriers and rulers: by default pods of the same namespace, because authentication is off
 # unless web.secret enables it. An empty list admits only the pods of this release.
 networkPolicy:
   enabled: true
   clients: [{podSelector: {}}]
+  scrapers: []        # with serviceMonitor, who may reach the API of all components; by default the namespace's Prometheus pods
 
 # One host for all: writes go to the gateways, silences and changes of rules to the rulers, everything else to the queriers.
 ingress:
@@ -125,5 +177,13 @@ podLabels: {}         # {azure.workload.identity/use: "true"}
 podAnnotations: {}
 extraVolumes: []      # [{name: limits, configMap: {name: varve-limits}}]
 extraVolumeMounts: [] # [{name: limits, mountPath: /etc/varve/limits, readOnly: true}]
+
+# For all pods, including those of jobs. Each component accepts these keys too, as in ingester.nodeSelector. Its lists are appended,
+# and the keys of its maps replace those given here.
 nodeSelector: {}
 tolerations: []
+affinity: {}          # in addition to the ingesters' anti-affinity
+priorityClassName: ""
+podSecurityContext: {} # overrides the chart's keys, and null removes one; on OpenShift: {runAsUser: null, runAsGroup: null, fsGroup: null}
+securityContext: {}   # the same for Varve's containers
+extraContainers: []   # not added to jobs

@@ -12,7 +12,7 @@ use testkit::wait::await_for;
 use crate::{AGENT_HASH, SECRET, TIMEOUT};
 
 const VALUES: &str = "
-ingester: {replicas: 1}
+ingester: {replicas: 1, zoneFromNode: false}
 web: {secret: web, scheme: HTTPS}
 externalUrl: https://metrics.example/varve
 env: {VARVE_LIMITS_SERIES_MAX: 5000000, VARVE_CLUSTER_REPLICATION_FACTOR: 1}

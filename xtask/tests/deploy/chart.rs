@@ -1,5 +1,12 @@
 //! What `helm template` renders from a values file.
 
+#[path = "chart/access.rs"]
+mod access;
+#[path = "chart/jobs.rs"]
+mod jobs;
+#[path = "chart/workloads.rs"]
+mod workloads;
+
 use std::fs;
 use std::process::Command;
 
@@ -15,7 +22,43 @@ struct Release(Vec<Value>);
 
 impl Release {
     fn render(values: &str) -> Self {
-        Self(helm(&["template"], values).split("\n---\n").map(yaml).collect())
+        Self::parse(&helm(&["template"], values))
+    }
+
+    fn parse(manifests: &str) -> Self {
+        Self(manifests.split("\n---\n").map(yaml).collect())
+    }
+
+    /// Renders a copy of the chart in which `lookup` finds the objects in `cluster`, by kind and name.
+    fn render_in(cluster: &str, values: &str) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let (chart, file) = (directory.path().join("chart"), directory.path().join("values.yaml"));
+        succeed(Command::new("cp").args(["-RL", CHART]).arg(&chart));
+        fs::write(chart.join("cluster.yaml"), cluster).unwrap();
+        let replace = r#"s/lookup "[^"]*" ("[^"]*") [^ ]* (\$[a-z]*)/dig \1 \2 dict (fromYaml ($.Files.Get "cluster.yaml"))/"#;
+        for entry in fs::read_dir(chart.join("templates")).unwrap() {
+            succeed(Command::new("sed").args(["-Ei", replace]).arg(entry.unwrap().path()));
+        }
+        fs::write(&file, values).unwrap();
+        let mut helm = Command::new(installed("VARVE_HELM"));
+        Self::parse(&succeed(helm.args(["template", "varve"]).arg(&chart).arg("-f").arg(&file)))
+    }
+
+    fn all(&self, kind: &str) -> Vec<&Value> {
+        self.0.iter().filter(|it| it["kind"] == kind).collect()
+    }
+
+    /// The sorted names of the objects of a kind.
+    fn names(&self, kind: &str) -> Vec<&str> {
+        let mut names: Vec<_> =
+            self.all(kind).into_iter().map(|it| text(&it["metadata"]["name"])).collect();
+        names.sort_unstable();
+        names
+    }
+
+    fn batch_job(&self, component: &str) -> Option<&Value> {
+        let mut jobs = self.all("Job").into_iter();
+        jobs.find(|it| it["metadata"]["labels"]["app.kubernetes.io/component"] == component)
     }
 
     fn object(&self, kind: &str, name: &str) -> &Value {
@@ -81,53 +124,6 @@ fn ingesters_share_a_node_only_if_that_is_allowed() {
     assert_eq!(shared.pod("ingester")["spec"]["affinity"], Value::Null);
 }
 
-/// The jobs of an upgrade from five ingesters. `helm template` has no cluster to ask, so a copy of the chart has the answer.
-fn jobs_with_five_ingesters(values: &str) -> Vec<Value> {
-    let directory = tempfile::tempdir().unwrap();
-    let (chart, file) = (directory.path().join("chart"), directory.path().join("values.yaml"));
-    succeed(Command::new("cp").args(["-RL", CHART]).arg(&chart));
-    let template = chart.join("templates/remove.yaml");
-    let lookup = r#"lookup "apps/v1" "StatefulSet" .Release.Namespace $set"#;
-    let answered = fs::read_to_string(&template)
-        .unwrap()
-        .replace(lookup, r#"dict "spec" (dict "replicas" 5)"#);
-    fs::write(&template, answered).unwrap();
-    fs::write(&file, values).unwrap();
-    let mut helm = Command::new(installed("VARVE_HELM"));
-    let rendered = succeed(helm.args(["template", "varve"]).arg(&chart).arg("--values").arg(&file));
-    rendered.split("\n---\n").map(yaml).filter(|it| it["kind"] == "Job").collect()
-}
-
-#[test]
-fn only_an_upgrade_to_fewer_ingesters_removes_any() {
-    for values in ["{replicas: 5}", "{replicas: 6}", "{replicas: 3, drainTimeoutSeconds: 0}"] {
-        assert!(jobs_with_five_ingesters(&format!("ingester: {values}")).is_empty(), "{values}");
-    }
-    let job = jobs_with_five_ingesters(
-        "{ingester: {drainTimeoutSeconds: null}, web: {secret: web, scheme: HTTPS}, externalUrl: 'https://a/x'}",
-    )
-    .remove(0);
-    assert_eq!(job["metadata"]["annotations"]["helm.sh/hook"], "pre-upgrade");
-    assert_eq!(job["spec"]["activeDeadlineSeconds"], 3600);
-    let pod = &job["spec"]["template"];
-    assert_eq!(pod["metadata"]["labels"]["app.kubernetes.io/component"], "remove");
-    assert_eq!(pod["spec"]["automountServiceAccountToken"], false);
-    let container = &pod["spec"]["containers"][0];
-    let arguments = json!([
-        "cluster",
-        "remove",
-        "--url=https://varve-ingester-0.varve-ingester:9009/x",
-        "--http.config.file=/etc/varve/client/client.yml",
-        "varve-ingester-3.varve-ingester:*",
-        "varve-ingester-4.varve-ingester:*",
-    ]);
-    assert_eq!(container["args"], arguments);
-    for volumes in [&container["volumeMounts"], &pod["spec"]["volumes"]] {
-        let names: Vec<_> = list(volumes).iter().map(|it| text(&it["name"])).collect();
-        assert_eq!(names, ["web", "client"]);
-    }
-}
-
 #[test]
 fn senders_are_pinned_to_gateways_only_on_request() {
     for (values, expected) in [
@@ -145,7 +141,11 @@ fn senders_are_pinned_to_gateways_only_on_request() {
 /// `helm upgrade --reuse-values` does not add the defaults of newer values. A null removes a default, too.
 #[test]
 fn values_that_an_earlier_release_lacks_have_their_defaults() {
-    let absent = "{ingester: {allowSharedNodes: null, imageTag: null}, web: {client: null}, env: null, \
+    let absent = "{ingester: {allowSharedNodes: null, imageTag: null, quorumGuard: null, drainTimeoutSeconds: null}, \
+        web: {client: null}, env: null, trial: null, backup: null, restore: null, kubernetesResources: null, kubelet: null, \
+        serviceMonitor: null, certificates: {generate: null}, serviceAccount: {perRole: null}, networkPolicy: {scrapers: null}, \
+        gateway: {autoscaling: null}, querier: {autoscaling: null}, affinity: null, priorityClassName: null, \
+        podSecurityContext: null, securityContext: null, extraContainers: null, \
         podLabels: null, podAnnotations: null, extraVolumes: null, extraVolumeMounts: null}";
     assert_eq!(Release::render(absent).0, Release::render("").0);
 }
@@ -160,9 +160,22 @@ fn values_that_cannot_work_are_rejected_with_a_remedy() {
         ("varve", r#"externalUrl="varve.example""#, "must start with http"),
         ("varve", r#"extraVolumes=[{"name":"rules"}]"#, "the chart uses the name rules"),
         ("varve", r#"ingress={"enabled":true,"tls":[{"secretName":"a"}]}"#, "ingress.tlsSecret"),
+        ("varve", r#"kubernetesResources.secrets.monitoring=["*"]"#, "list the names"),
+        ("varve", "restore.enabled=true", "restore needs archive.url"),
+        ("varve", r#"restore.from="s3://a""#, "needs restore.enabled"),
+        (
+            "varve",
+            "kubelet.enabled=true,discovery.clusterWide=false",
+            "needs discovery.clusterWide",
+        ),
+        ("varve", r#"trial=true,prometheusYml="{global: {}}""#, "in block style"),
+        ("varve", r#"trial=true,prometheusYml="scrape_config_files: [a]""#, "add kubelet.yml"),
+        ("varve", r#"ruler.serviceAccountAnnotations.a="b""#, "needs serviceAccount.perRole"),
+        ("varve", "ingester.autoscaling.enabled=true", "autoscaling"),
     ] {
         let mut helm = Command::new(installed("VARVE_HELM"));
-        let output = helm.args(["template", release, CHART, "--set-json", value]).output().unwrap();
+        helm.args(["template", release, CHART, "--namespace=monitoring", "--set-json", value]);
+        let output = helm.output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && error.contains(expected), "{value}: {error}");
     }

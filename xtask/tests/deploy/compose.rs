@@ -1,4 +1,4 @@
-//! The commands of the Compose file, with a real SeaweedFS on free ports of loopback.
+//! The Compose file. Its commands for the bucket run against a real SeaweedFS on free ports of loopback.
 
 use std::fs;
 use std::process::Command;
@@ -43,4 +43,19 @@ fn the_bucket_is_created_while_the_server_starts_and_only_once() {
     assert!(buckets.contains("varve\tsize:"), "{buckets}");
     let repeated = shell(create);
     assert!(!repeated.contains("create"), "{repeated}");
+}
+
+#[test]
+fn backups_run_on_request_and_their_variables_are_in_the_example() {
+    let file = yaml(&fs::read_to_string("../deploy/compose/compose.yml").unwrap());
+    let (backup, varve) = (&file["services"]["backup"], &file["services"]["varve"]);
+    assert_eq!(backup["profiles"], yaml("[backup]"));
+    let (source, target) = text(&backup["volumes"][0]).rsplit_once(':').unwrap();
+    assert_eq!(backup["command"][1], target);
+    assert!(file["volumes"].get("backups").is_some());
+    let example = fs::read_to_string("../deploy/compose/example.env").unwrap();
+    for setting in [source, text(&varve["environment"]["VARVE_WEB_ENABLE_ADMIN_API"])] {
+        let (variable, _) = setting.strip_prefix("${").unwrap().split_once(":-").unwrap();
+        assert!(example.contains(&format!("\n{variable}=")), "{variable}");
+    }
 }

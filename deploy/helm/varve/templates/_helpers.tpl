@@ -1,4 +1,9 @@
-{{/* The name that all objects begin with: the release's. */}}
+{{/*
+`helm upgrade --reuse-values` does not add the defaults of newer values, so the templates repeat them with `dig` or `default`.
+A template that answers a question renders "true" or nothing.
+*/}}
+
+{{/* The prefix of all object names. */}}
 {{- define "varve.name" -}}
 {{- if contains "varve" .Release.Name }}{{ .Release.Name }}{{ else }}{{ .Release.Name }}-varve{{ end }}
 {{- end }}
@@ -25,13 +30,67 @@ another list, Kubernetes would restart all pods whenever one is added.
 {{- define "varve.peers" -}}
 {{- $name := printf "%s-ingester" (include "varve.name" .) }}
 {{- $peers := list }}
-{{- range $at := until (min 3 (int .Values.ingester.replicas) | int) }}
+{{- range $at := until (min 3 (.Values.ingester.replicas | default 3) | int) }}
 {{- $peers = append $peers (printf "%s-%d.%s:%s" $name $at $name (include "varve.clusterPort" $)) }}
 {{- end }}
 {{- join "," $peers }}
 {{- end }}
 
-{{/* The cluster as its certificates call it. */}}
+{{/* The components that have pods, separated by spaces. */}}
+{{- define "varve.components" -}}
+ingester{{ if not .Values.trial }} gateway querier ruler{{ if .Values.archive.url }} compactor{{ end }}{{ end }}
+{{- end }}
+
+{{/* The component whose pods have a role. Takes (dict "root" $ "component" "gateway"). */}}
+{{- define "varve.host" -}}
+{{ .root.Values.trial | default false | ternary "ingester" .component }}
+{{- end }}
+
+{{/* The service account of a role. Takes (dict "root" $ "component" "gateway"). */}}
+{{- define "varve.account" -}}
+{{ include "varve.name" .root }}{{ if .root.Values.serviceAccount.perRole }}-{{ include "varve.host" . }}{{ end }}
+{{- end }}
+
+{{/* Whether the job `roll` replaces the ingesters. Fewer than three have no quorum without one of them. */}}
+{{- define "varve.rolls" -}}
+{{ if and (dig "quorumGuard" true .Values.ingester) (ge (int .Values.ingester.replicas) 3) }}true{{ end }}
+{{- end }}
+
+{{/* Whether ingesters read their Node. That needs a ClusterRole, which an installer of one namespace cannot create. */}}
+{{- define "varve.readsZone" -}}
+{{- $wanted := .Values.ingester.zoneFromNode }}
+{{- $isGiven := hasKey (include "varve.ownEnv" . | fromJson) "VARVE_CLUSTER_ZONE" }}
+{{- if and (kindIs "bool" $wanted | ternary $wanted .Values.discovery.clusterWide) (not $isGiven) }}true{{ end }}
+{{- end }}
+
+{{- define "varve.scrapesKubelet" -}}
+{{- $wanted := (.Values.kubelet).enabled }}
+{{- if kindIs "bool" $wanted | ternary $wanted (and .Values.trial .Values.discovery.clusterWide) }}true{{ end }}
+{{- end }}
+
+{{/* An ingester's `resources` and `storage`, as JSON. A trial replaces those that still have the defaults of values.yaml. */}}
+{{- define "varve.ingesterSize" -}}
+{{- $size := pick .Values.ingester "resources" "storage" }}
+{{- $default := fromYaml "{storage: 100Gi, resources: {requests: {cpu: '1', memory: 4Gi}, limits: {memory: 4Gi}}}" }}
+{{- range $key, $small := fromYaml "{storage: 10Gi, resources: {requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 2Gi}}}" }}
+{{- if and $.Values.trial (deepEqual (get $size $key) (get $default $key)) }}{{ $_ := set $size $key $small }}{{ end }}
+{{- end }}
+{{- toJson $size }}
+{{- end }}
+
+{{/* Combines a list of maps, as JSON. A later key replaces an earlier one, and a null removes it. */}}
+{{- define "varve.overlay" -}}
+{{- $result := dict }}
+{{- range . }}
+{{- range $key, $value := . }}
+{{- $_ := set $result $key $value }}
+{{- if kindIs "invalid" $value }}{{ $_ := unset $result $key }}{{ end }}
+{{- end }}
+{{- end }}
+{{- toJson $result }}
+{{- end }}
+
+{{/* The cluster's name in its certificates. */}}
 {{- define "varve.cluster" -}}
 {{ include "varve.name" . }}.{{ .Release.Namespace }}
 {{- end }}
@@ -98,4 +157,39 @@ another list, Kubernetes would restart all pods whenever one is added.
 {{- end }}
 {{- end }}
 {{- with $client }}{{ toYaml . }}{{ end }}
+{{- end }}
+
+{{/* Takes "root" and "name"; optionally "component", "namespace" and "annotations". */}}
+{{- define "varve.metadata" -}}
+name: {{ .name }}
+{{- with .namespace }}
+namespace: {{ quote . }}
+{{- end }}
+labels: {{- include "varve.labels" . | nindent 2 }}
+{{- with .annotations }}
+annotations: {{- include "varve.strings" . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* A role and its binding. Takes the metadata, "rules" as YAML, the "accounts" or the "roles" that get them, and "clusterWide". */}}
+{{- define "varve.grant" -}}
+{{- $kind := .clusterWide | empty | ternary "Role" "ClusterRole" }}
+{{- $accounts := .accounts | default list }}
+{{- range .roles }}
+{{- $accounts = append $accounts (include "varve.account" (dict "root" $.root "component" .)) }}
+{{- end -}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $kind }}
+metadata: {{- include "varve.metadata" . | nindent 2 }}
+rules: {{- trim .rules | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $kind }}Binding
+metadata: {{- include "varve.metadata" . | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: {{ .name }}}
+subjects:
+  {{- range uniq $accounts }}
+  - {kind: ServiceAccount, name: {{ . }}, namespace: {{ toYaml $.root.Release.Namespace }}}
+  {{- end }}
 {{- end }}

@@ -1,55 +1,20 @@
-{{/*
-What the pods of all components have in common. Takes (dict "root" $ "component" "gateway"). Whoever includes it gives the pod a
-volume `data`.
-*/}}
+{{/* The pod of a component. Takes (dict "root" $ "component" "gateway"). The StatefulSet adds the ingester's volume `data`. */}}
 {{- define "varve.pod" -}}
 {{- $root := .root }}
 {{- $component := .component }}
 {{- $values := $root.Values }}
 {{- $own := index $values $component }}
 {{- $name := include "varve.name" $root }}
-{{- $client := include "varve.client" $root }}
-{{- $tag := $own.imageTag | default $values.image.tag | default $root.Chart.AppVersion | include "varve.text" }}
-{{- $isIngester := eq $component "ingester" -}}
-metadata:
-  {{- /* The chart's labels win, because selectors depend on them. */}}
-  {{- $labels := merge (include "varve.labels" . | fromYaml) ($values.podLabels | default dict) }}
-  labels: {{- include "varve.strings" $labels | nindent 4 }}
-  {{- with $values.podAnnotations }}
-  annotations: {{- include "varve.strings" . | nindent 4 }}
-  {{- end }}
+{{- $isIngester := eq $component "ingester" }}
+{{- $readsZone := and $isIngester (include "varve.readsZone" $root) }}
+{{- $restores := and $isIngester ($values.restore).enabled -}}
+metadata: {{- include "varve.podMetadata" . | nindent 2 }}
 spec:
-  serviceAccountName: {{ $name }}
-  # For the discovery of targets by gateways, and of Alertmanagers by rulers.
-  automountServiceAccountToken: {{ has $component (list "gateway" "ruler") }}
-  # Service link variables would collide with the VARVE_ settings.
-  enableServiceLinks: false
+  serviceAccountName: {{ include "varve.account" . }}
+  # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules.
+  automountServiceAccountToken: {{ or $values.trial (has $component (list "gateway" "querier" "ruler")) }}
   terminationGracePeriodSeconds: {{ ternary 300 60 $isIngester }}
-  securityContext:
-    runAsNonRoot: true
-    runAsUser: 65532
-    runAsGroup: 65532
-    fsGroup: 65532
-    fsGroupChangePolicy: OnRootMismatch
-    seccompProfile: {type: RuntimeDefault}
-  {{- with $values.imagePullSecrets }}
-  imagePullSecrets: {{- toYaml . | nindent 4 }}
-  {{- end }}
-  {{- with $values.nodeSelector }}
-  nodeSelector: {{- include "varve.strings" . | nindent 4 }}
-  {{- end }}
-  {{- with $values.tolerations }}
-  tolerations: {{- toYaml . | nindent 4 }}
-  {{- end }}
-  {{- if and $isIngester (not $own.allowSharedNodes) }}
-  # The loss of a machine with two ingesters would cost partitions their quorum.
-  affinity:
-    podAntiAffinity:
-      requiredDuringSchedulingIgnoredDuringExecution:
-        - topologyKey: kubernetes.io/hostname
-          labelSelector:
-            matchLabels: {{- include "varve.selector" . | nindent 14 }}
-  {{- end }}
+  {{- include "varve.podSettings" . | nindent 2 }}
   topologySpreadConstraints:
     - maxSkew: 1
       topologyKey: topology.kubernetes.io/zone
@@ -61,29 +26,48 @@ spec:
       whenUnsatisfiable: ScheduleAnyway
       labelSelector:
         matchLabels: {{- include "varve.selector" . | nindent 10 }}
+  {{- if or $readsZone $restores }}
+  initContainers:
+    {{- if $readsZone }}
+    # Kubernetes copies the zone to a label of the pod only since 1.35.
+    - name: zone
+      {{- include "varve.container" . | nindent 6 }}
+      args: [kubernetes, zone, --node=$(NODE), --output=/run/varve/zone]
+      env:
+        - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+      resources: {{ include "varve.commandResources" . }}
+      volumeMounts:
+        - {name: varve-zone, mountPath: /run/varve}
+        - {name: varve-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+    {{- end }}
+    {{- if $restores }}
+    # The other ingesters wait for the first one, which creates the cluster.
+    - name: restore
+      {{- include "varve.container" . | nindent 6 }}
+      args:
+        - kubernetes
+        - restore
+        - --pod=$(POD)
+        - --apply
+        {{- with $values.restore.from }}
+        - {{ printf "--from=%s" . | quote }}
+        {{- end }}
+        {{- with $values.restore.extraArgs }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- include "varve.nodeSettings" . | nindent 6 }}
+    {{- end }}
+  {{- end }}
   containers:
     - name: varve
-      image: {{ printf "%s:%s" $values.image.repository $tag | quote }}
-      imagePullPolicy: {{ $values.image.pullPolicy }}
+      {{- include "varve.container" . | nindent 6 }}
       args: [run]
       ports:
         - {name: api, containerPort: {{ include "varve.apiPort" $root }}}
         {{- if has $component (list "ingester" "querier") }}
         - {name: nodes, containerPort: {{ include "varve.clusterPort" $root }}}
         {{- end }}
-        {{- if and (eq $component "gateway") $values.otlpGrpc }}
+        {{- if and (or $values.trial (eq $component "gateway")) $values.otlpGrpc }}
         - {name: otlp-grpc, containerPort: 4317}
         {{- end }}
-      env: {{- include "varve.env" . | trim | nindent 8 }}
-      {{- if and $values.archive.secret (ne $component "gateway") }}
-      envFrom:
-        - secretRef: {name: {{ quote $values.archive.secret }}}
-      {{- end }}
-      resources: {{- toYaml $own.resources | nindent 8 }}
-      securityContext:
-        allowPrivilegeEscalation: false
-        readOnlyRootFilesystem: true
-        capabilities: {drop: [ALL]}
       # A node that waits for its peers is alive, and must not be restarted.
       livenessProbe:
         {{- include "varve.probe" (dict "web" $values.web "check" "healthy") | nindent 8 }}
@@ -97,23 +81,8 @@ spec:
         # Until then, services may still send requests here.
         preStop:
           sleep: {seconds: 5}
-      volumeMounts:
-        - {name: data, mountPath: /data}
-        - {name: config, mountPath: /etc/varve/config, readOnly: true}
-        - {name: rules, mountPath: /usr/share/varve/rules, readOnly: true}
-        {{- if $values.certificates.enabled }}
-        - {name: certificates, mountPath: /etc/varve/certificates, readOnly: true}
-        {{- end }}
-        {{- if $values.web.secret }}
-        - {name: web, mountPath: /etc/varve/web, readOnly: true}
-        {{- end }}
-        {{- if $client }}
-        - {name: client, mountPath: /etc/varve/client, readOnly: true}
-        {{- end }}
-        {{- if and $isIngester $values.archive.secretsKeySecret }}
-        - {name: secrets-key, mountPath: /etc/varve/secrets-key, readOnly: true}
-        {{- end }}
-        {{- with $values.extraVolumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- include "varve.nodeSettings" . | nindent 6 }}
+    {{- with concat ($values.extraContainers | default list) ($own.extraContainers | default list) }}{{ toYaml . | nindent 4 }}{{ end }}
   volumes:
     - name: config
       {{- if $values.configSecret }}
@@ -135,17 +104,21 @@ spec:
           - {key: tls.key, path: node.key}
         {{- end }}
     {{- end }}
-    {{- if $values.web.secret }}
-    - name: web
-      secret: {secretName: {{ quote $values.web.secret }}, defaultMode: 0440}
-    {{- end }}
-    {{- if $client }}
-    - name: client
-      configMap: {name: {{ $name }}-client}
-    {{- end }}
+    {{- with include "varve.clientVolumes" $root }}{{ trim . | nindent 4 }}{{ end }}
     {{- if and $isIngester $values.archive.secretsKeySecret }}
     - name: secrets-key
       secret: {secretName: {{ quote $values.archive.secretsKeySecret }}, defaultMode: 0440}
+    {{- end }}
+    {{- if $readsZone }}
+    - name: varve-zone
+      emptyDir: {}
+    # A token for the init container alone.
+    - name: varve-token
+      projected:
+        sources:
+          - serviceAccountToken: {path: token}
+          - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+          - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
     {{- end }}
     {{- with $values.extraVolumes }}{{ toYaml . | nindent 4 }}{{ end }}
     {{- if not $isIngester }}
@@ -153,6 +126,34 @@ spec:
     - name: data
       emptyDir: {sizeLimit: 12Gi}
     {{- end }}
+{{- end }}
+
+{{/* The environment, resources and mounts of a component's container. */}}
+{{- define "varve.nodeSettings" -}}
+{{- $values := .root.Values }}
+{{- $isIngester := eq .component "ingester" -}}
+env: {{- include "varve.env" (dict "root" .root "defaults" (include "varve.defaultEnv" . | fromYaml)) | trim | nindent 2 }}
+{{- if and $values.archive.secret (ne .component "gateway") }}
+envFrom:
+  - secretRef: {name: {{ quote $values.archive.secret }}}
+{{- end }}
+{{- $size := $isIngester | ternary (include "varve.ingesterSize" .root | fromJson) (index $values .component) }}
+resources: {{- toYaml $size.resources | nindent 2 }}
+volumeMounts:
+  - {name: data, mountPath: /data}
+  - {name: config, mountPath: /etc/varve/config, readOnly: true}
+  - {name: rules, mountPath: /usr/share/varve/rules, readOnly: true}
+  {{- if $values.certificates.enabled }}
+  - {name: certificates, mountPath: /etc/varve/certificates, readOnly: true}
+  {{- end }}
+  {{- with include "varve.clientMounts" .root }}{{ trim . | nindent 2 }}{{ end }}
+  {{- if and $isIngester $values.archive.secretsKeySecret }}
+  - {name: secrets-key, mountPath: /etc/varve/secrets-key, readOnly: true}
+  {{- end }}
+  {{- if and $isIngester (include "varve.readsZone" .root) }}
+  - {name: varve-zone, mountPath: /run/varve, readOnly: true}
+  {{- end }}
+  {{- with $values.extraVolumeMounts }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}
 
 {{/* The kubelet cannot present a client certificate. */}}
@@ -164,10 +165,12 @@ httpGet: {path: /-/{{ .check }}, port: api, scheme: {{ .web.scheme }}}
 {{- end }}
 {{- end }}
 
-{{/* Each variable once, with those of `env` last: $(NAME) refers only to earlier variables. */}}
+{{/* Each variable once, with those of `env` last: $(NAME) refers only to earlier variables. Takes "root" and "defaults". */}}
 {{- define "varve.env" -}}
 {{- $own := include "varve.ownEnv" .root | fromJson }}
-{{- $all := include "varve.defaultEnv" . | fromYaml }}
+{{- $all := deepCopy .defaults }}
+{{- $_ := set $all "POD" (fromYaml "valueFrom: {fieldRef: {fieldPath: metadata.name}}") }}
+{{- $_ := set $all "POD_IP" (fromYaml "valueFrom: {fieldRef: {fieldPath: status.podIP}}") }}
 {{- $names := keys $all | sortAlpha }}
 {{- range $name, $value := $own }}
 {{- $_ := set $all $name $value }}
@@ -186,12 +189,10 @@ httpGet: {path: /-/{{ .check }}, port: api, scheme: {{ .web.scheme }}}
 {{- define "varve.defaultEnv" -}}
 {{- $values := .root.Values }}
 {{- $clusterPort := include "varve.clusterPort" .root -}}
-POD: {valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-POD_IP: {valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-VARVE_TARGET: {{ .component }}
+VARVE_TARGET: {{ $values.trial | default false | ternary "all" .component }}
 VARVE_STORAGE_PATH: /data
 VARVE_WEB_LISTEN_ADDRESS: ":9009"
-{{- if and (eq .component "gateway") $values.otlpGrpc }}
+{{- if and (or $values.trial (eq .component "gateway")) $values.otlpGrpc }}
 VARVE_OTLP_GRPC_LISTEN_ADDRESS: ":4317"
 {{- end }}
 VARVE_CLUSTER_PEERS: {{ include "varve.peers" .root | quote }}
@@ -208,8 +209,17 @@ VARVE_CLUSTER_ADVERTISE_ADDRESS: "$(POD_IP):{{ $clusterPort }}"
 {{- if eq .component "ingester" }}
 VARVE_CLUSTER_LISTEN_ADDRESS: ":9095"
 VARVE_CLUSTER_ADVERTISE_ADDRESS: "$(POD).{{ include "varve.name" .root }}-ingester:{{ $clusterPort }}"
-# Empty before Kubernetes 1.35. Then replicas go to any ingesters, whatever their zones.
+# Empty before Kubernetes 1.35. The file applies then.
 VARVE_CLUSTER_ZONE: {valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
+{{- if include "varve.readsZone" .root }}
+VARVE_CLUSTER_ZONE_FILE: /run/varve/zone
+{{- end }}
+{{- if and $values.trial (eq (int $values.ingester.replicas) 1) }}
+VARVE_CLUSTER_REPLICATION_FACTOR: 1
+{{- end }}
+{{- if ($values.backup).url }}
+VARVE_WEB_ENABLE_ADMIN_API: true
+{{- end }}
 {{- else }}
 VARVE_CLUSTER_WAIT_FOR_UPGRADE: true
 {{- end }}

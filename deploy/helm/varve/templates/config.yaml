@@ -7,8 +7,10 @@ metadata:
   name: {{ $name }}
   labels: {{- include "varve.labels" $part | nindent 4 }}
 data:
-  {{- $own := .Values.prometheusYml }}
-  prometheus.yml: {{- kindIs "string" $own | ternary $own (include "varve.prometheusYml" .) | toYaml | nindent 4 }}
+  prometheus.yml: {{- include "varve.prometheusYml" . | toYaml | nindent 4 }}
+  {{- if include "varve.scrapesKubelet" . }}
+  kubelet.yml: {{- include "varve.kubeletYml" . | toYaml | nindent 4 }}
+  {{- end }}
   alertmanager.yml: {{- .Values.alertmanagerYml | toYaml | nindent 4 }}
 ---
 {{- end }}

@@ -8,8 +8,14 @@ metadata:
 spec:
   serviceName: {{ $name }}
   replicas: {{ .Values.ingester.replicas }}
-  # Readiness requires a quorum, so the pods must start together. Updates still proceed one pod at a time.
+  # Readiness requires a quorum, so the pods must start together.
   podManagementPolicy: Parallel
+  {{- if include "varve.rolls" . }}
+  # The job `roll` replaces the pods. The null removes the field from an existing StatefulSet, where it would be invalid.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  {{- else }}
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
+  {{- end }}
   # Time to catch up before the next one is updated.
   minReadySeconds: 30
   selector:
@@ -22,7 +28,7 @@ spec:
         {{- with .Values.ingester.storageClass }}
         storageClassName: {{ . }}
         {{- end }}
-        resources: {requests: {storage: {{ .Values.ingester.storage }}}}
+        resources: {requests: {storage: {{ (include "varve.ingesterSize" . | fromJson).storage }}}}
   template: {{- include "varve.pod" $part | nindent 4 }}
 ---
 # Gives each ingester a stable DNS name.

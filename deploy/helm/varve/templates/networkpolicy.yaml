@@ -1,6 +1,6 @@
 {{- /*
-Who may reach which port, as docs/reference/ports.md says. Nothing is said about whom the pods may reach: that follows from
-targets, receivers and storages in their configuration.
+Incoming connections, as in docs/reference/ports.md. Outgoing ones are not restricted, because they depend on the configured
+targets, receivers and buckets.
 */}}
 {{- if .Values.networkPolicy.enabled }}
 {{- $name := include "varve.name" . }}
@@ -18,7 +18,7 @@ spec:
     matchLabels: {{- include "varve.selector" $part | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    # Gateways scrape all pods of the cluster{{ if eq $component "ingester" }}, and all of them talk to ingesters{{ end }}.
+    # Gateways scrape all pods of the release{{ if eq $component "ingester" }}, and all pods and jobs call ingesters{{ end }}.
     - from:
         - podSelector:
             matchLabels: {{- include "varve.selector" $all | nindent 14 }}
@@ -28,13 +28,19 @@ spec:
         - {port: nodes}
         {{- end }}
     {{- /* A rule with an empty `from` would admit all sources. */}}
-    {{- if and $.Values.networkPolicy.clients (has $component (list "gateway" "querier" "ruler")) }}
+    {{- if and $.Values.networkPolicy.clients (or $.Values.trial (has $component (list "gateway" "querier" "ruler"))) }}
     - from: {{- toYaml $.Values.networkPolicy.clients | nindent 8 }}
       ports:
         - {port: api}
-        {{- if and (eq $component "gateway") $.Values.otlpGrpc }}
+        {{- if and (or $.Values.trial (eq $component "gateway")) $.Values.otlpGrpc }}
         - {port: otlp-grpc}
         {{- end }}
+    {{- end }}
+    {{- if ($.Values.serviceMonitor).enabled }}
+    {{- $prometheus := fromYamlArray "[{podSelector: {matchLabels: {app.kubernetes.io/name: prometheus}}}]" }}
+    - from: {{- $.Values.networkPolicy.scrapers | default $prometheus | toYaml | nindent 8 }}
+      ports:
+        - {port: api}
     {{- end }}
 {{- end }}
 {{- end }}

@@ -1,8 +1,23 @@
-{{- /* Components that keep nothing. They find the ingesters, and queriers find each other through these. */}}
+{{- /* The components without persistent data. In a trial, they have only Services, which select the ingesters. */}}
 {{- range $component := list "gateway" "querier" "ruler" "compactor" }}
-{{- if or (ne $component "compactor") $.Values.archive.url }}
 {{- $part := dict "root" $ "component" $component }}
 {{- $name := printf "%s-%s" (include "varve.name" $) $component }}
+{{- $own := index $.Values $component }}
+{{- if include "varve.components" $ | splitList " " | has $component }}
+{{- $autoscaling := $own.autoscaling | default dict }}
+{{- $replicas := $own.replicas }}
+{{- if or $autoscaling.enabled (not $replicas) }}
+{{- /*
+The autoscaler sets the number. But removing the field resets it to 1, unless it is applied on the server and has another manager.
+So it is repeated from the cluster until then.
+*/}}
+{{- $live := lookup "apps/v1" "Deployment" $.Release.Namespace $name }}
+{{- $replicas = ($live.spec).replicas }}
+{{- range ($live.metadata).managedFields }}
+{{- $fields := dig "fieldsV1" "f:spec" dict . }}
+{{- if and (eq .operation "Apply") (hasKey $fields "f:selector") (not (hasKey $fields "f:replicas")) }}{{ $replicas = 0 }}{{ end }}
+{{- end }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -10,7 +25,9 @@ metadata:
   name: {{ $name }}
   labels: {{- include "varve.labels" $part | nindent 4 }}
 spec:
-  replicas: {{ (index $.Values $component).replicas }}
+  {{- with $replicas }}
+  replicas: {{ . }}
+  {{- end }}
   # New pods wait for the upgrade of the ingesters. All old pods serve until then.
   strategy:
     type: RollingUpdate
@@ -29,7 +46,27 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {{- include "varve.selector" $part | nindent 6 }}
-{{- if has $component (list "gateway" "querier" "ruler") }}
+{{- if $autoscaling.enabled }}
+---
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata:
+  name: {{ $name }}
+  labels: {{- include "varve.labels" $part | nindent 4 }}
+spec:
+  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: {{ $name }}}
+  minReplicas: {{ $autoscaling.minReplicas | default 2 }}
+  maxReplicas: {{ $autoscaling.maxReplicas | default 10 }}
+  metrics:
+    # Unlike the pod's usage, this does not need requests for extra containers.
+    - type: ContainerResource
+      containerResource:
+        name: cpu
+        container: varve
+        target: {type: Utilization, averageUtilization: {{ $autoscaling.targetCPUUtilizationPercentage | default 70 }}}
+{{- end }}
+{{- end }}
+{{- if ne $component "compactor" }}
 ---
 apiVersion: v1
 kind: Service
@@ -37,7 +74,7 @@ metadata:
   name: {{ $name }}
   labels: {{- include "varve.labels" $part | nindent 4 }}
 spec:
-  selector: {{- include "varve.selector" $part | nindent 4 }}
+  selector: {{- include "varve.selector" (dict "root" $ "component" (include "varve.host" $part)) | nindent 4 }}
   {{- if eq $component "gateway" }}
   sessionAffinity: {{ $.Values.gateway.sessionAffinity | default "None" }}
   {{- end }}
@@ -46,6 +83,5 @@ spec:
     {{- if and (eq $component "gateway") $.Values.otlpGrpc }}
     - {name: otlp-grpc, port: 4317, targetPort: otlp-grpc}
     {{- end }}
-{{- end }}
 {{- end }}
 {{- end }}

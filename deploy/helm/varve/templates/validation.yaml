@@ -17,8 +17,29 @@
 {{- fail "externalUrl must start with http:// or https://" }}
 {{- end }}
 {{- range .Values.extraVolumes }}
-{{- if has .name (list "data" "config" "rules" "certificates" "web" "client") }}
+{{- if has .name (list "data" "config" "rules" "certificates" "web" "client" "varve-zone" "varve-token") }}
 {{- fail (printf "extraVolumes: the chart uses the name %s; choose another" .name) }}
+{{- end }}
+{{- end }}
+{{- if and (include "varve.scrapesKubelet" .) (not .Values.discovery.clusterWide) }}
+{{- fail "kubelet.enabled needs discovery.clusterWide, to list the nodes" }}
+{{- end }}
+{{- $resources := .Values.kubernetesResources | default dict }}
+{{- if has "*" (dig "secrets" .Release.Namespace list $resources | default list) }}
+{{- fail (printf "kubernetesResources.secrets.%s would expose the cluster's certificates; list the names instead of *" .Release.Namespace) }}
+{{- end }}
+{{- if and (or $resources.namespaceSelector $resources.tenantLabel) (not .Values.discovery.clusterWide) }}
+{{- fail "kubernetesResources.namespaceSelector and tenantLabel need discovery.clusterWide, to list the namespaces" }}
+{{- end }}
+{{- if and (.Values.restore).enabled (not .Values.archive.url) }}
+{{- fail "restore needs archive.url: the archive of the lost cluster, or with restore.from an empty location" }}
+{{- end }}
+{{- if and (.Values.restore).from (not .Values.restore.enabled) (not .Release.IsUpgrade) }}
+{{- fail "restore.from needs restore.enabled; without it, the ingesters would create an empty cluster" }}
+{{- end }}
+{{- range include "varve.components" . | splitList " " }}
+{{- if and (index $.Values .).serviceAccountAnnotations (not $.Values.serviceAccount.perRole) }}
+{{- fail (printf "%s.serviceAccountAnnotations needs serviceAccount.perRole" .) }}
 {{- end }}
 {{- end }}
 {{- if and .Values.ingress.enabled .Values.ingress.tls (not .Values.ingress.tlsSecret) }}

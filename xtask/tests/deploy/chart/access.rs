@@ -1,0 +1,117 @@
+//! Service accounts, their permissions, and the operator's resources.
+
+use serde_json::{Value, json};
+
+use super::{COMPONENTS, Release};
+use crate::{list, text, yaml};
+
+/// The accounts of a ClusterRoleBinding.
+fn subjects<'a>(release: &'a Release, binding: &str) -> Vec<&'a str> {
+    let all = list(&release.object("ClusterRoleBinding", binding)["subjects"]);
+    all.iter().map(|it| text(&it["name"])).collect()
+}
+
+#[test]
+fn the_roles_that_use_discovery_have_a_token() {
+    let release = Release::render("");
+    for component in ["gateway", "querier", "ruler"] {
+        assert_eq!(release.pod(component)["spec"]["automountServiceAccountToken"], true);
+    }
+}
+
+#[test]
+fn the_section_is_appended_to_a_file_that_lacks_it() {
+    for (values, expected) in [
+        ("", "null"),
+        ("kubernetesResources: {enabled: true}", "{trusted_namespaces: [monitoring]}"),
+        (
+            "{kubernetesResources: {enabled: true, trustedNamespaces: [], tenantLabel: t}, prometheusYml: 'global: {}'}",
+            "{trusted_namespaces: [], tenant_label: t}",
+        ),
+        (
+            "{kubernetesResources: {enabled: true}, discovery: {clusterWide: false}}",
+            "{trusted_namespaces: [monitoring], namespaces: [monitoring]}",
+        ),
+        (
+            "{kubernetesResources: {enabled: true, selector: a=b}, serviceMonitor: {enabled: true}}",
+            "{trusted_namespaces: [monitoring], selector: 'a=b,app.kubernetes.io/component!=varve-metrics'}",
+        ),
+        (
+            "{kubernetesResources: {enabled: true}, prometheusYml: 'kubernetes_resources: {selector: own}'}",
+            "{selector: own}",
+        ),
+    ] {
+        let config = yaml(Release::render(values).prometheus_yml());
+        assert_eq!(config["kubernetes_resources"], yaml(expected), "{values}");
+    }
+}
+
+#[test]
+fn the_resources_are_readable_only_when_enabled_and_secrets_not_even_then() {
+    for is_enabled in [false, true] {
+        let release = Release::render(&format!("kubernetesResources: {{enabled: {is_enabled}}}"));
+        let rules = release.object("ClusterRole", "varve-monitoring")["rules"].to_string();
+        for name in ["servicemonitors", "prometheusrules", "scrapeconfigs", "/metrics/slis"] {
+            assert_eq!(rules.contains(name), is_enabled, "{name}");
+        }
+        assert!(!rules.contains("secrets"));
+        assert_eq!(release.names("Role"), ["varve-certificates", "varve-prepare", "varve-roll"]);
+    }
+}
+
+#[test]
+fn secrets_are_granted_by_namespace_and_name() {
+    let release = Release::render(
+        "kubernetesResources: {enabled: true, secrets: {team: ['*'], monitoring: [login]}}",
+    );
+    let rules = |namespace: &str| {
+        let mut roles = release.all("Role").into_iter();
+        roles.find(|it| it["metadata"]["namespace"] == namespace).unwrap()["rules"].clone()
+    };
+    let mut rule = yaml("{apiGroups: [''], resources: [secrets, configmaps], verbs: [get]}");
+    assert_eq!(rules("team"), json!([rule]));
+    rule["resourceNames"] = json!(["login"]);
+    assert_eq!(rules("monitoring"), json!([rule]));
+    assert_eq!(release.names("ClusterRole"), ["varve-monitoring", "varve-monitoring-zone"]);
+}
+
+#[test]
+fn each_role_can_have_an_account_with_only_its_permissions() {
+    let release = Release::render(
+        "{serviceAccount: {perRole: true, annotations: {role: archive}}, ruler: {serviceAccountAnnotations: {role: sns}}, \
+         kubernetesResources: {enabled: true, secrets: {'*': ['*']}}}",
+    );
+    for (component, role) in COMPONENTS.into_iter().zip(["archive", "", "archive", "sns"]) {
+        let name = format!("varve-{component}");
+        assert_eq!(release.pod(component)["spec"]["serviceAccountName"], name);
+        let annotations = &release.object("ServiceAccount", &name)["metadata"]["annotations"];
+        assert_eq!(text(&annotations["role"]), role);
+    }
+    let readers = ["varve-gateway", "varve-querier", "varve-ruler"];
+    assert_eq!(subjects(&release, "varve-monitoring"), readers);
+    assert_eq!(subjects(&release, "varve-monitoring-secrets"), ["varve-gateway"]);
+    assert_eq!(subjects(&release, "varve-monitoring-zone"), ["varve-ingester"]);
+}
+
+#[test]
+fn another_prometheus_can_scrape_all_components_with_the_login() {
+    let release = Release::render(
+        "{serviceMonitor: {enabled: true, labels: {release: a}, endpoint: {interval: 1m}}, web: {secret: web}}",
+    );
+    let monitor = release.object("ServiceMonitor", "varve");
+    assert_eq!(monitor["metadata"]["labels"]["release"], "a");
+    let service = release.object("Service", "varve-metrics");
+    assert_eq!(service["spec"]["selector"]["app.kubernetes.io/component"], Value::Null);
+    for (key, value) in monitor["spec"]["selector"]["matchLabels"].as_object().unwrap() {
+        assert_eq!(&service["metadata"]["labels"][key], value);
+    }
+    let endpoint = &monitor["spec"]["endpoints"][0];
+    assert_eq!(endpoint["interval"], "1m");
+    assert_eq!(endpoint["authorization"], yaml("credentials: {name: web, key: token}"));
+    let rule = yaml(
+        "{from: [{podSelector: {matchLabels: {app.kubernetes.io/name: prometheus}}}], ports: [{port: api}]}",
+    );
+    for policy in release.all("NetworkPolicy") {
+        assert!(list(&policy["spec"]["ingress"]).contains(&rule), "{policy}");
+    }
+}
