@@ -9,7 +9,6 @@ pub(crate) mod delete_preview;
 mod evaluate;
 mod execution;
 mod explain;
-mod login_matchers;
 mod offload;
 mod parallel_start;
 pub(crate) mod read;
@@ -19,6 +18,7 @@ mod served_shards;
 mod shared_runs;
 pub(crate) mod sql;
 mod sql_reads;
+mod stored_filter;
 pub(crate) mod tenant_limits;
 pub(crate) mod usage_report;
 

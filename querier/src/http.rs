@@ -68,13 +68,8 @@ impl QueryApi {
 
     /// The series that the parameters and the login allow a request to read from the stores of `scope`.
     fn filter(&self, form: &form::Form, scope: SourceScope) -> Result<SeriesFilter, Failure> {
-        let login = form.login_matchers();
-        match scope {
-            SourceScope::All | SourceScope::Rules => SeriesFilter::read(form, login),
-            SourceScope::Cluster => {
-                SeriesFilter::read(form, &self.engine.stored_login_matchers(login))
-            }
-        }
+        let filter = SeriesFilter::read(form)?;
+        Ok(if scope == SourceScope::Cluster { self.engine.stored_filter(filter) } else { filter })
     }
 }
 

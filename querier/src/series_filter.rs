@@ -49,12 +49,12 @@ impl SeriesFilter {
         if matchers.is_empty() { Self::NONE } else { Self { parts: vec![matchers.to_vec()] } }
     }
 
-    /// Reads the parameters, and adds the matchers of the `login`. An empty value is an error, since it may be a proxy's unset
-    /// variable.
+    /// Reads the parameters and the login's matchers. An empty value is an error, since it may be a proxy's unset variable.
     ///
     /// # Errors
     /// When a parameter is invalid, or they exceed a limit.
-    pub(crate) fn read(form: &Form, login: &[Matcher]) -> Result<Self, Failure> {
+    pub(crate) fn read(form: &Form) -> Result<Self, Failure> {
+        let login = form.login_matchers();
         let (labels, filters) = (form.extra_labels()?, form.extra_filters()?);
         if labels.is_empty() && filters.is_empty() {
             return Ok(Self::of(login));
@@ -72,6 +72,17 @@ impl SeriesFilter {
         let parts = if filters.is_empty() { vec![vec![]] } else { disjoint(&filters)? };
         let required = both(&labels, login);
         Ok(Self { parts: parts.iter().map(|part| both(part, &required)).collect() })
+    }
+
+    /// Replaces the matchers of each part. `rewrite` returns `None` for a part that allows no series.
+    pub(crate) fn rewritten(self, rewrite: impl Fn(&[Matcher]) -> Option<Vec<Matcher>>) -> Self {
+        let parts: Vec<_> = self.parts.iter().filter_map(|part| rewrite(part)).collect();
+        if self.restricts() && parts.is_empty() {
+            // No parts would allow everything, so this is a contradiction.
+            let unnamed = Matcher::equal(METRIC_NAME, "");
+            return Self::of(&[unnamed.negated(), unnamed]);
+        }
+        Self { parts }
     }
 
     /// Whether there is any restriction.
@@ -205,6 +216,7 @@ mod tests {
     use proptest::prelude::{Strategy, prop, prop_assert_eq, proptest};
 
     use super::*;
+    use crate::federation::external_labels::ExternalLabels;
 
     const NAMES: [&str; 3] = ["a", "b", "c"];
     const VALUES: [&str; 3] = ["", "1", "2"];
@@ -228,6 +240,25 @@ mod tests {
             };
             let parts = disjoint(&alternatives).unwrap();
             prop_assert_eq!(matching(&parts), matching(&alternatives).min(1));
+        }
+    }
+
+    #[test]
+    fn a_matcher_on_an_added_label_sees_its_configured_value() {
+        let series = Labels::from_pairs([("__name__", "up"), ("team", "a")]);
+        let added = ExternalLabels::new(Labels::from_pairs([("region", "eu")]));
+        for (alternatives, is_allowed) in [
+            (vec![], true),
+            (vec![r#"{region="eu"}"#], true),
+            (vec![r#"{region="eu", team="b"}"#], false),
+            (vec![r#"{region!="eu", team="a"}"#], false),
+            (vec![r#"{region="us"}"#, r#"{team="a"}"#], true),
+            (vec![r#"{region!="eu", team="a"}"#, r#"{team="b"}"#], false),
+        ] {
+            let sets: Vec<_> = alternatives.iter().map(|it| parse_selector(it).unwrap()).collect();
+            let filter = SeriesFilter { parts: disjoint(&sets).unwrap() };
+            let stored = filter.rewritten(|part| added.matchers(part));
+            assert_eq!(stored.allows(&series), is_allowed, "{alternatives:?}");
         }
     }
 

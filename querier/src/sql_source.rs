@@ -67,7 +67,7 @@ impl QuerierSource {
     ) -> Arc<dyn SqlSource> {
         Arc::new(Self(Arc::new(Reads {
             filter: SeriesFilter::of(login_matchers),
-            stored_matchers: engine.stored_login_matchers(login_matchers),
+            stored_matchers: engine.stored_filter(SeriesFilter::of(login_matchers)).required(),
             account: limiter.account(),
             runtime: Handle::current(),
             notes: SqlNotes::default(),

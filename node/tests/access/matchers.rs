@@ -184,6 +184,13 @@ fn logins_that_send_the_same_requests_see_only_their_own_series() {
             assert_eq!(teams_in(&remote_read(&node, login, end_ms)), expected, "{login}");
         }
     }
+    for (filter, expected) in
+        [("%7Bregion!=%22eu%22,job=%22j%22%7D", 0), ("%7Bregion=%22eu%22%7D", 2)]
+    {
+        let url = format!("/federate?match=shared&extra_filters={filter}");
+        let response = get(&node, "all", &url);
+        assert_eq!((response.status, teams_in(&response.text()).len()), (200, expected), "{url}");
+    }
     let range = url(("/api/v1/query_range?query", "sum(shared)"), archived_ms);
     let responses = ["all", "alpha", "alpha"].map(|login| get(&node, login, &range));
     assert_eq!(responses.each_ref().map(|it| it.text().contains(r#","2"]"#)), [true, false, false]);
@@ -236,5 +243,7 @@ fn a_source_that_ignores_matchers_shows_nothing_more() {
             assert_eq!(response.status, 200, "{login} {read:?}: {}", response.text());
             assert_eq!(teams_in(&response.text()), expected, "{login} {read:?}");
         }
+        let proxied = url(read, 1_000_000) + "&extra_label=team=alpha";
+        assert_eq!(teams_in(&get(&node, "all", &proxied).text()), ["alpha"], "{proxied}");
     }
 }

@@ -102,12 +102,13 @@ impl ReadSettings {
             text => text.parse().map_err(|error| bad_parameter("read_consistency", error))?,
         };
         let denies_partial = matches!(form.first("deny_partial_response"), "1" | "true");
+        let filter = api.filter(form, header.scope)?;
         let sources = SourceOptions {
             scope: header.scope,
             dedup: flag(form, "dedup")?.unwrap_or(true),
             replica_labels: replica_labels(form)?,
             partial_response: flag(form, "partial_response")?.or(denies_partial.then_some(false)),
-            verifies_labels: !form.login_matchers().is_empty(),
+            verifies_labels: filter.restricts(),
         };
         let omissions = (sources.partial_response == Some(true)).then(Arc::<Omissions>::default);
         let resolution = resolution::of(form)?;
@@ -118,7 +119,6 @@ impl ReadSettings {
         let client = is_special.then(|| api.client.reading(options)).flatten();
         let stale = ReadOptions { consistency, ..ReadOptions::default() };
         let is_stale = consistency == Consistency::Stale && api.client.reading(stale).is_some();
-        let filter = api.filter(form, sources.scope)?;
         let ignored = UNSUPPORTED.into_iter().filter(|name| !form.first(name).is_empty()).collect();
         Ok(Self { client, is_stale, uses_cache, sources, omissions, filter, ignored })
     }
