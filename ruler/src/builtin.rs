@@ -56,7 +56,7 @@ struct Definition {
 }
 
 /// Problems that stop notifications have none: it would not be delivered either.
-const DEFINITIONS: [Definition; 16] = [
+const DEFINITIONS: [Definition; 18] = [
     Definition {
         kind: ProblemKind::WritesRefused,
         name: "VarveWritesRefused",
@@ -130,10 +130,22 @@ const DEFINITIONS: [Definition; 16] = [
         summary: "Targets are not scraped because service discovery fails.",
     },
     Definition {
+        kind: ProblemKind::KubernetesResourcesFailing,
+        name: "VarveKubernetesResourcesFailing",
+        severity: "warning",
+        summary: "Monitors or rules in Kubernetes are not in effect.",
+    },
+    Definition {
         kind: ProblemKind::CertificateExpired,
         name: "VarveCertificateExpired",
         severity: "critical",
         summary: "A certificate of Varve has expired.",
+    },
+    Definition {
+        kind: ProblemKind::IssuerFailing,
+        name: "VarveIssuerFailing",
+        severity: "warning",
+        summary: "The keys of a JWT issuer cannot be downloaded.",
     },
     Definition {
         kind: ProblemKind::DeleteHeld,
