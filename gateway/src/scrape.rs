@@ -28,6 +28,7 @@ mod preview;
 pub(crate) mod question;
 pub(crate) mod report;
 mod run;
+mod selection;
 mod target;
 mod target_labels;
 #[cfg(test)]
@@ -178,9 +179,16 @@ impl Shared {
         self.failures.reopen();
         let now_ms = self.context.clock.now_ms();
         let mut pools = self.pools.lock();
-        pools.retain(|_, pool| !pool.is_over(now_ms));
+        pools.retain(|name, pool| {
+            let is_over = pool.is_over(now_ms);
+            if is_over {
+                self.metrics.forget(name);
+            }
+            !is_over
+        });
+        let jobs: BTreeMap<_, _> = settings.jobs.iter().map(|job| (&job.name, job)).collect();
         for (name, pool) in &*pools {
-            pool.set(settings.jobs.iter().find(|job| job.name == *name));
+            pool.set(jobs.get(name).copied());
         }
         for job in &settings.jobs {
             pools.entry(job.name.clone()).or_insert_with(|| Arc::new(Pool::start(job, self)));

@@ -200,6 +200,13 @@ impl LabelRule {
         &self.settings
     }
 
+    /// Whether this is a `keep` or `drop` rule that drops what has these label values.
+    #[must_use]
+    pub fn drops<'a>(&self, value: impl Fn(&str) -> &'a str) -> bool {
+        let Step::Keep(matcher) = &self.step else { return false };
+        !matcher.matches(&self.join(value))
+    }
+
     /// Changes `labels`. `false` if the rule drops what has them.
     fn apply(&self, labels: &mut LabelMap) -> bool {
         match &self.step {
@@ -243,10 +250,14 @@ impl LabelRule {
 
     /// The values of the source labels with the separator between them.
     fn joined<'a>(&self, labels: &'a LabelMap) -> Cow<'a, str> {
+        self.join(|name| value(labels, name))
+    }
+
+    fn join<'a>(&self, value: impl Fn(&str) -> &'a str) -> Cow<'a, str> {
         match self.settings.source_labels.as_slice() {
-            [name] => Cow::Borrowed(value(labels, name)),
+            [name] => Cow::Borrowed(value(name)),
             names => {
-                let values: Vec<&str> = names.iter().map(|name| value(labels, name)).collect();
+                let values: Vec<&str> = names.iter().map(|name| value(name)).collect();
                 Cow::Owned(values.join(&self.settings.separator))
             }
         }

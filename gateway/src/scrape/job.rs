@@ -10,6 +10,7 @@ use config::scrape_job::ScrapeJob;
 use config::sections::global::ScrapeProtocol;
 use parking_lot::Mutex;
 
+use super::selection::Selection;
 use crate::exposition::accept_header;
 
 const SCRAPE_TIMEOUT: HeaderName = HeaderName::from_static("x-prometheus-scrape-timeout-seconds");
@@ -18,6 +19,7 @@ const SCRAPE_TIMEOUT: HeaderName = HeaderName::from_static("x-prometheus-scrape-
 #[derive(Debug)]
 pub(super) struct ActiveJob {
     pub(super) settings: Arc<ScrapeJob>,
+    pub(super) selection: Selection,
     context: Context,
     /// Made when it is needed first, and until that succeeds: a certificate may come later.
     client: Mutex<Option<HttpClient>>,
@@ -28,7 +30,8 @@ pub(super) struct ActiveJob {
 impl ActiveJob {
     pub(super) fn new(settings: Arc<ScrapeJob>, context: &Context) -> Self {
         let (client, over_limit) = (Mutex::default(), Mutex::default());
-        Self { settings, context: context.clone(), client, over_limit }
+        let selection = Selection::new(&settings.relabel);
+        Self { settings, selection, context: context.clone(), client, over_limit }
     }
 
     /// The client that reaches the job's targets.

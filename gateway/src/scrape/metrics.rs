@@ -108,6 +108,12 @@ impl ScrapeMetrics {
         self.invalid.get_or_create(&JobLabel::new(job)).inc();
     }
 
+    /// Removes the series of a job that is gone. Jobs come and go with Kubernetes objects.
+    pub(super) fn forget(&self, job: &str) {
+        self.syncs.remove(&JobLabel::new(job));
+        self.invalid.remove(&JobLabel::new(job));
+    }
+
     pub(super) fn count_over_limit(&self) {
         self.over_limit.inc();
     }

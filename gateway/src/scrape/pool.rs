@@ -1,7 +1,10 @@
 //! The targets of one job. Each change of the job or of what discovery finds makes a new list; whoever is on both lists
 //! notices nothing.
+//!
+//! Hundreds of jobs may discover the same thousands of pods, and each keeps a few. So a group whose targets are all dropped
+//! costs a job only its pointer in the list of discovered groups.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,7 +45,10 @@ struct TargetList(Mutex<Arc<PoolTargets>>);
 pub(super) struct PoolTargets {
     pub(super) job: Option<Arc<ActiveJob>>,
     pub(super) active: HashMap<TargetId, ActiveTarget>,
-    pub(super) groups: Vec<Arc<RelabeledGroup>>,
+    /// All groups, as discovery has them.
+    found: Arc<TargetGroups>,
+    /// Those of them with a target that is not dropped, in the same order.
+    groups: Vec<Arc<RelabeledGroup>>,
     /// Targets that are gone. One that comes back soon goes on as if it had been there.
     gone: Vec<Gone>,
 }
@@ -58,10 +64,11 @@ pub(super) struct ActiveTarget {
 
 /// What relabeling has made of a group.
 #[derive(Debug)]
-pub(super) struct RelabeledGroup {
-    pub(super) group: Arc<TargetGroup>,
+struct RelabeledGroup {
+    group: Arc<TargetGroup>,
     outcomes: Vec<Outcome>,
-    dropped_count: usize,
+    /// How many targets are not dropped.
+    kept_count: usize,
     /// Why the first invalid target is not scraped.
     error: Option<String>,
 }
@@ -130,7 +137,7 @@ impl TargetList {
             let settings = jobs.borrow_and_update().clone();
             let Some(settings) = settings else {
                 drop(last.take());
-                self.update(shared, None, &Vec::new()).await;
+                self.update(shared, None, &Arc::default()).await;
                 if jobs.changed().await.is_err() {
                     return;
                 }
@@ -155,7 +162,7 @@ impl TargetList {
         let first = Arc::clone(&groups.borrow_and_update());
         if first.is_empty() && !self.current().active.is_empty() {
             // A provider that has just begun says nothing about the targets that are there.
-            let known = self.current().groups.iter().map(|it| Arc::clone(&it.group)).collect();
+            let known = Arc::clone(&self.current().found);
             self.update(shared, Some(job), &known).await;
             _ = tokio::time::timeout(FIRST_ANSWER, groups.changed()).await;
         }
@@ -170,11 +177,17 @@ impl TargetList {
     }
 
     /// Makes the list of targets anew. What is in neither list is gone; a job without a value has none.
-    async fn update(&self, shared: &Shared, job: Option<&Arc<ActiveJob>>, groups: &TargetGroups) {
+    async fn update(
+        &self,
+        shared: &Shared,
+        job: Option<&Arc<ActiveJob>>,
+        groups: &Arc<TargetGroups>,
+    ) {
         let (begun, before) = (Instant::now(), self.current());
         let mut next = PoolTargets { job: job.cloned(), ..PoolTargets::default() };
         if let Some(job) = job {
             next.groups = relabel_groups(shared, job, &before, groups).await;
+            next.found = Arc::clone(groups);
             next.collect();
             if job.check_limit(next.active.len()) {
                 shared.metrics.count_over_limit();
@@ -239,7 +252,8 @@ impl PoolTargets {
 
     /// How many targets rules have dropped.
     pub(super) fn dropped_count(&self) -> usize {
-        self.groups.iter().map(|group| group.dropped_count).sum()
+        let found: usize = self.found.iter().map(|group| group.targets.len()).sum();
+        found - self.groups.iter().map(|group| group.kept_count).sum::<usize>()
     }
 
     /// Why a target that relabeling has kept is not scraped, if there is one.
@@ -253,19 +267,25 @@ impl PoolTargets {
     pub(super) fn dropped_from(&self, source: &str) -> impl Iterator<Item = (&TargetGroup, usize)> {
         let limit = self.job.as_ref().map_or(0, |job| job.settings.dropped_targets_max);
         let mut room = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-        let mut groups: Vec<(&RelabeledGroup, usize)> = Vec::new();
-        for group in &self.groups {
-            let kept = group.dropped_count.min(room);
-            room -= kept;
-            if kept > 0 && group.group.source.as_str() >= source {
-                groups.push((&**group, kept));
+        let mut relabeled = self.groups.iter().peekable();
+        let mut groups: Vec<(&TargetGroup, &[Outcome], usize)> = Vec::new();
+        for group in self.found.iter() {
+            let known = relabeled.next_if(|it| Arc::ptr_eq(&it.group, group));
+            let listed = (group.targets.len() - known.map_or(0, |it| it.kept_count)).min(room);
+            room -= listed;
+            if listed > 0 && group.source.as_str() >= source {
+                let outcomes = known.map(|it| it.outcomes.as_slice()).unwrap_or_default();
+                groups.push((&**group, outcomes, listed));
             }
         }
-        groups.sort_by(|(a, _), (b, _)| a.group.source.cmp(&b.group.source));
-        groups.into_iter().flat_map(|(group, kept)| {
-            let dropped =
-                group.outcomes.iter().enumerate().filter(|(_, it)| matches!(it, Outcome::Dropped));
-            dropped.take(kept).map(move |(index, _)| (&*group.group, index))
+        groups.sort_by(|(a, ..), (b, ..)| a.source.cmp(&b.source));
+        groups.into_iter().flat_map(|(group, outcomes, listed)| {
+            let is_dropped =
+                move |index: &usize| outcomes.get(*index).is_none_or(Outcome::is_dropped);
+            (0..group.targets.len())
+                .filter(is_dropped)
+                .take(listed)
+                .map(move |index| (group, index))
         })
     }
 
@@ -285,6 +305,12 @@ impl ActiveTarget {
     }
 }
 
+impl Outcome {
+    const fn is_dropped(&self) -> bool {
+        matches!(self, Self::Dropped)
+    }
+}
+
 impl Gone {
     /// Prometheus waits for the next two instants and a tenth of the interval: by then a target that has come back was
     /// scraped.
@@ -295,7 +321,7 @@ impl Gone {
     }
 }
 
-/// Relabels all groups but those that are as they were.
+/// Relabels the groups that have changed. Returns those with a target that is not dropped.
 async fn relabel_groups(
     shared: &Shared,
     job: &Arc<ActiveJob>,
@@ -304,16 +330,17 @@ async fn relabel_groups(
 ) -> Vec<Arc<RelabeledGroup>> {
     let is_same_job = before.job.as_ref().is_some_and(|it| Arc::ptr_eq(it, job));
     let known = before.groups.iter().filter(|_| is_same_job);
-    let known: HashMap<usize, _> =
-        known.map(|it| (Arc::as_ptr(&it.group).addr(), Arc::clone(it))).collect();
+    let known: BTreeMap<usize, _> = known.map(|it| (address(&it.group), Arc::clone(it))).collect();
+    let mut seen: Vec<usize> = before.found.iter().filter(|_| is_same_job).map(address).collect();
+    seen.sort_unstable();
     // Equal targets are one, in whichever groups they are.
     let targets = before.active.iter().filter(|_| is_same_job);
     let mut targets: HashMap<TargetId, Arc<Target>> =
         targets.map(|(id, it)| (*id, Arc::clone(&it.target))).collect();
-    let (mut relabeled, mut since_turn) = (Vec::with_capacity(groups.len()), 0);
+    let (mut relabeled, mut since_turn) = (Vec::new(), 0);
     for group in groups {
-        if let Some(known) = known.get(&Arc::as_ptr(group).addr()) {
-            relabeled.push(Arc::clone(known));
+        if seen.binary_search(&address(group)).is_ok() {
+            relabeled.extend(known.get(&address(group)).cloned());
             continue;
         }
         let (mut outcomes, mut error) = (Vec::with_capacity(group.targets.len()), None);
@@ -326,11 +353,18 @@ async fn relabel_groups(
                 tokio::task::yield_now().await;
             }
         }
-        let dropped_count = outcomes.iter().filter(|it| matches!(it, Outcome::Dropped)).count();
-        let group = Arc::clone(group);
-        relabeled.push(Arc::new(RelabeledGroup { group, outcomes, dropped_count, error }));
+        let kept_count = outcomes.iter().filter(|it| !it.is_dropped()).count();
+        if kept_count > 0 {
+            let group = Arc::clone(group);
+            relabeled.push(Arc::new(RelabeledGroup { group, outcomes, kept_count, error }));
+        }
     }
     relabeled
+}
+
+/// Identifies a group while it is referenced. Discovery replaces a group when it changes.
+fn address(group: &Arc<TargetGroup>) -> usize {
+    Arc::as_ptr(group).addr()
 }
 
 fn outcome(
@@ -340,6 +374,9 @@ fn outcome(
     group: &TargetGroup,
     target: &LabelMap,
 ) -> Result<Outcome, String> {
+    if job.selection.drops(group, target) {
+        return Ok(Outcome::Dropped);
+    }
     let labels = discovered_labels(&job.settings, group, target);
     let made = target_labels(&job.settings, labels).and_then(|found| {
         let Some(found) = found else { return Ok(Outcome::Dropped) };

@@ -28,7 +28,7 @@ const NATIVE: &str = "__scrape_native_histograms__";
 const INSTANCE: &str = "instance";
 const JOB: &str = "job";
 /// Labels that only relabeling sees.
-const META: &str = "__meta_";
+pub(super) const META: &str = "__meta_";
 /// Labels that series do not get.
 const HIDDEN: &str = "__";
 /// Chooses the tenant, where there are several.
