@@ -15,6 +15,7 @@ pub mod earlier;
 pub mod gcs;
 pub mod http;
 pub mod installed;
+pub mod kubernetes;
 pub mod listener;
 pub mod mail;
 pub mod mix;

@@ -6,16 +6,14 @@ use std::time::Duration;
 use config::sections::client::Http;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
+use testkit::kubernetes::KubernetesServer;
 use tokio::sync::watch::Receiver;
 
+use super::login::Login;
 use super::*;
 use crate::provider::Found;
 
-mod api_server;
-
 mod roles;
-
-use api_server::TestServer;
 
 /// How long a test waits for what has to come.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -27,7 +25,11 @@ fn environment() -> Environment {
 }
 
 /// Begins to look for the targets of a section.
-fn follow(environment: &Environment, server: &TestServer, mut section: Value) -> Receiver<Found> {
+fn follow(
+    environment: &Environment,
+    server: &KubernetesServer,
+    mut section: Value,
+) -> Receiver<Found> {
     section["api_server"] = json!(server.url());
     let section = Http::<Kubernetes>::deserialize(section).unwrap();
     let provider = KubernetesTargets::new(&section, environment).unwrap();
@@ -78,7 +80,7 @@ fn pod(name: &str, ip: &str) -> Value {
 
 #[tokio::test]
 async fn targets_follow_their_objects() {
-    let (environment, server) = (environment(), TestServer::start().await);
+    let (environment, server) = (environment(), KubernetesServer::start());
     let mut found = follow(&environment, &server, json!({ "role": "pod" }));
     expect(&mut found, &[]).await;
     server.put("pods", pod("a", "10.0.0.1"));
@@ -93,7 +95,7 @@ async fn targets_follow_their_objects() {
 
 #[tokio::test]
 async fn a_long_list_comes_in_pages() {
-    let (environment, server) = (environment(), TestServer::start().await);
+    let (environment, server) = (environment(), KubernetesServer::start());
     let ips: Vec<String> = (0..1_100).map(|i| format!("10.0.{}.{}", i / 250, i % 250)).collect();
     for (i, ip) in ips.iter().enumerate() {
         server.put("pods", pod(&format!("p{i}"), ip));
@@ -108,7 +110,7 @@ async fn a_long_list_comes_in_pages() {
 
 #[tokio::test]
 async fn a_watch_that_is_cut_goes_on_from_the_last_whole_event() {
-    let (environment, server) = (environment(), TestServer::start().await);
+    let (environment, server) = (environment(), KubernetesServer::start());
     let mut found = follow(&environment, &server, json!({ "role": "pod" }));
     expect(&mut found, &[]).await;
     server.put("pods", pod("a", "10.0.0.1"));
@@ -122,7 +124,7 @@ async fn a_watch_that_is_cut_goes_on_from_the_last_whole_event() {
 
 #[tokio::test]
 async fn objects_are_listed_again_when_the_server_has_forgotten_the_changes() {
-    let (environment, server) = (environment(), TestServer::start().await);
+    let (environment, server) = (environment(), KubernetesServer::start());
     server.put("pods", pod("a", "10.0.0.1"));
     let mut found = follow(&environment, &server, json!({ "role": "pod" }));
     expect(&mut found, &["10.0.0.1:80"]).await;
@@ -142,7 +144,7 @@ async fn objects_are_listed_again_when_the_server_has_forgotten_the_changes() {
 
 #[tokio::test]
 async fn bookmarks_keep_the_version_of_a_quiet_watch_fresh() {
-    let (environment, server) = (environment(), TestServer::start().await);
+    let (environment, server) = (environment(), KubernetesServer::start());
     server.put("pods", pod("a", "10.0.0.1"));
     let mut found = follow(&environment, &server, json!({ "role": "pod" }));
     expect(&mut found, &["10.0.0.1:80"]).await;
@@ -158,7 +160,7 @@ async fn bookmarks_keep_the_version_of_a_quiet_watch_fresh() {
 
 #[tokio::test]
 async fn targets_stay_while_the_server_is_away() {
-    let (environment, server) = (environment(), TestServer::start().await);
+    let (environment, server) = (environment(), KubernetesServer::start());
     server.put("pods", pod("a", "10.0.0.1"));
     let mut found = follow(&environment, &server, json!({ "role": "pod" }));
     expect(&mut found, &["10.0.0.1:80"]).await;
@@ -174,7 +176,7 @@ async fn targets_stay_while_the_server_is_away() {
 
 #[tokio::test]
 async fn a_group_changes_with_all_that_its_labels_come_from() {
-    let (environment, server) = (environment(), TestServer::start().await);
+    let (environment, server) = (environment(), KubernetesServer::start());
     let section =
         json!({ "role": "endpointslice", "attach_metadata": { "node": true, "namespace": true } });
     let mut found = follow(&environment, &server, section);
@@ -218,7 +220,7 @@ async fn a_group_changes_with_all_that_its_labels_come_from() {
 
 #[tokio::test]
 async fn a_target_keeps_the_labels_of_its_pod_until_its_endpoints_end() {
-    let (environment, server) = (environment(), TestServer::start().await);
+    let (environment, server) = (environment(), KubernetesServer::start());
     for (name, ip) in [("a", "10.0.0.1"), ("b", "10.0.0.2")] {
         let reference = json!({ "kind": "Pod", "namespace": "shop", "name": name });
         server.put("pods", pod(name, ip));
@@ -249,7 +251,7 @@ async fn a_target_keeps_the_labels_of_its_pod_until_its_endpoints_end() {
 
 #[tokio::test]
 async fn sections_share_the_watches_that_they_have_in_common() {
-    let (environment, server) = (environment(), TestServer::start().await);
+    let (environment, server) = (environment(), KubernetesServer::start());
     server.put("pods", pod("a", "10.0.0.1"));
     let mut found = follow(&environment, &server, json!({ "role": "pod" }));
     expect(&mut found, &["10.0.0.1:80"]).await;
@@ -280,7 +282,7 @@ async fn sections_share_the_watches_that_they_have_in_common() {
 
 #[tokio::test]
 async fn nothing_is_found_without_the_permission_for_all_of_it() {
-    let (environment, server) = (environment(), TestServer::start().await);
+    let (environment, server) = (environment(), KubernetesServer::start());
     server.put("pods", pod("a", "10.0.0.1"));
     server.forbid("nodes");
     let found = follow(

@@ -1,4 +1,6 @@
-//! An API server on loopback. It lists and watches as a real one does, and breaks off when it is told to.
+//! A Kubernetes API server on loopback. It gets, lists and watches as a real one does, and fails when it is told to.
+//!
+//! A kind is named as in the API's paths, such as `pods`. Selectors are not applied.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,19 +17,20 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 /// An API server that does what the test says.
-pub(super) struct TestServer {
+#[derive(Debug)]
+pub struct KubernetesServer {
     url: String,
     shared: Shared,
 }
 
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 struct Shared {
     state: Arc<Mutex<ServerState>>,
     /// Wakes the watches.
     bell: watch::Sender<()>,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct ServerState {
     version: u64,
     /// By kind and key.
@@ -52,6 +55,8 @@ struct ServerState {
 struct Watch {
     shared: Shared,
     kind: String,
+    /// What the keys of its objects begin with.
+    prefix: String,
     version: u64,
     ended: u64,
     bookmarks: usize,
@@ -59,18 +64,37 @@ struct Watch {
     bell: watch::Receiver<()>,
 }
 
-impl TestServer {
-    pub(super) async fn start() -> Self {
-        let shared = Shared { state: Arc::default(), bell: watch::Sender::new(()) };
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let app = Router::new().fallback(answer).with_state(shared.clone());
-        let tasks = chassis::Tasks::new();
-        tasks.spawn("api-server", async move { axum::serve(listener, app).await.unwrap() });
-        Self { url, shared }
+impl KubernetesServer {
+    /// Starts it on the current runtime. If that has one thread, calls without an await between them take effect together.
+    pub fn start() -> Self {
+        let (server, serving) = Self::bind();
+        tokio::runtime::Handle::current().spawn(serving);
+        server
     }
 
-    pub(super) fn url(&self) -> &str {
+    /// Starts it on a thread of its own, which runs until the test ends.
+    pub fn start_in_thread() -> Self {
+        let (server, serving) = Self::bind();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        std::thread::spawn(move || runtime.expect("a runtime starts").block_on(serving));
+        server
+    }
+
+    fn bind() -> (Self, impl Future<Output = ()> + Send) {
+        let shared = Shared { state: Arc::default(), bell: watch::Sender::new(()) };
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
+        listener.set_nonblocking(true).expect("the socket is open");
+        let url = format!("http://{}", listener.local_addr().expect("the socket is bound"));
+        let app = Router::new().fallback(answer).with_state(shared.clone());
+        let serving = async move {
+            let listener = tokio::net::TcpListener::from_std(listener).expect("the socket is open");
+            axum::serve(listener, app).await.expect("it serves until the test ends");
+        };
+        (Self { url, shared }, serving)
+    }
+
+    /// Its base URL.
+    pub fn url(&self) -> &str {
         &self.url
     }
 
@@ -80,7 +104,8 @@ impl TestServer {
         result
     }
 
-    pub(super) fn put(&self, kind: &str, mut object: Value) {
+    /// Creates or replaces an object.
+    pub fn put(&self, kind: &str, mut object: Value) {
         self.change(|state| {
             state.version += 1;
             object["metadata"]["resourceVersion"] = json!(state.version.to_string());
@@ -95,10 +120,12 @@ impl TestServer {
         });
     }
 
-    pub(super) fn delete(&self, kind: &str, key: &str) {
+    /// Deletes the object with a key such as `NAMESPACE/NAME`.
+    pub fn delete(&self, kind: &str, key: &str) {
         self.change(|state| {
             state.version += 1;
-            let mut object = state.objects.remove(&(kind.to_owned(), key.to_owned())).unwrap();
+            let mut object =
+                state.objects.remove(&(kind.to_owned(), key.to_owned())).expect("it exists");
             object["metadata"]["resourceVersion"] = json!(state.version.to_string());
             state.events.push((
                 state.version,
@@ -108,7 +135,8 @@ impl TestServer {
         });
     }
 
-    pub(super) fn set_away(&self, is_away: bool) {
+    /// Ends all watches. While it is away, every request gets 503.
+    pub fn set_away(&self, is_away: bool) {
         self.change(|state| {
             state.ended += 1;
             state.refusals.remove("");
@@ -120,15 +148,18 @@ impl TestServer {
         });
     }
 
-    pub(super) fn cut_next_event(&self) {
+    /// Cuts the connection in the middle of the next event.
+    pub fn cut_next_event(&self) {
         self.change(|state| state.cuts_next_event = true);
     }
 
-    pub(super) fn end_watches(&self) {
+    /// Ends all watches, as their timeout would.
+    pub fn end_watches(&self) {
         self.change(|state| state.ended += 1);
     }
 
-    pub(super) fn forget_changes(&self, is_told_by_event: bool) {
+    /// Rejects watches from earlier versions, by an event or by the status.
+    pub fn forget_changes(&self, is_told_by_event: bool) {
         self.change(|state| {
             state.forgotten = state.version;
             state.is_told_by_event = is_told_by_event;
@@ -136,7 +167,7 @@ impl TestServer {
     }
 
     /// Sends the version of now to the watch that there is, and waits until it has gone out.
-    pub(super) async fn bookmark(&self) {
+    pub async fn bookmark(&self) {
         self.wait(|state| state.watches == 1).await;
         let before = self.change(|state| {
             state.bookmarks += 1;
@@ -145,37 +176,50 @@ impl TestServer {
         self.wait(|state| state.bookmarks > before).await;
     }
 
-    pub(super) fn forbid(&self, kind: &str) {
+    /// Rejects new requests for a kind with 403.
+    pub fn forbid(&self, kind: &str) {
         let refusal =
             (StatusCode::FORBIDDEN, format!("{kind} is forbidden: this account cannot list it"));
         self.change(|state| state.refusals.insert(kind.to_owned(), refusal));
     }
 
+    /// Answers as if the definition of a kind were not installed.
+    pub fn uninstall(&self, kind: &str) {
+        let refusal = (StatusCode::NOT_FOUND, "the server could not find the requested resource");
+        self.change(|state| state.refusals.insert(kind.to_owned(), (refusal.0, refusal.1.into())));
+    }
+
+    /// Undoes [`Self::forbid`] and [`Self::uninstall`].
+    pub fn serve(&self, kind: &str) {
+        self.change(|state| state.refusals.remove(kind));
+    }
+
     /// How often something was listed, by pages.
-    pub(super) fn lists(&self) -> usize {
+    pub fn lists(&self) -> usize {
         self.shared.state.lock().lists.len()
     }
 
-    pub(super) fn last_list(&self) -> String {
-        self.shared.state.lock().lists.last().unwrap().clone()
+    /// The path and query of the last list.
+    pub fn last_list(&self) -> String {
+        self.shared.state.lock().lists.last().cloned().unwrap_or_default()
     }
 
     /// Waits until all watches have ended.
-    pub(super) async fn no_watches(&self) {
+    pub async fn no_watches(&self) {
         self.wait(|state| state.watches == 0).await;
     }
 
     async fn wait(&self, is_so: impl Fn(&ServerState) -> bool) {
         let mut bell = self.shared.bell.subscribe();
         while !is_so(&self.shared.state.lock()) {
-            bell.changed().await.unwrap();
+            bell.changed().await.expect("this has the sender");
         }
     }
 }
 
 fn key(object: &Value) -> String {
     let metadata = &object["metadata"];
-    let name = metadata["name"].as_str().unwrap();
+    let name = metadata["name"].as_str().expect("an object has a name");
     metadata["namespace"]
         .as_str()
         .map_or(name.to_owned(), |namespace| format!("{namespace}/{name}"))
@@ -186,17 +230,30 @@ async fn answer(
     OriginalUri(uri): OriginalUri,
     Query(query): Query<BTreeMap<String, String>>,
 ) -> Response {
-    let kind = uri.path().rsplit('/').next().unwrap().to_owned();
+    let path: Vec<&str> = uri.path().split('/').collect();
+    let (prefix, kind, name) = match path.as_slice() {
+        [.., "namespaces", namespace, kind, name] => (format!("{namespace}/"), *kind, Some(*name)),
+        [.., "namespaces", namespace, kind] => (format!("{namespace}/"), *kind, None),
+        _ => (String::new(), path.last().copied().unwrap_or_default(), None),
+    };
+    let kind = kind.to_owned();
     let mut state = shared.state.lock();
     if let Some((status, message)) = state.refusals.get("").or(state.refusals.get(&kind)) {
         let body = json!({ "kind": "Status", "code": status.as_u16(), "message": message });
         return (*status, Json(body)).into_response();
     }
+    if let Some(name) = name {
+        let missing = json!({ "kind": "Status", "message": format!("{kind} {name:?} not found") });
+        return match state.objects.get(&(kind, format!("{prefix}{name}"))) {
+            Some(object) => Json(object).into_response(),
+            None => (StatusCode::NOT_FOUND, Json(missing)).into_response(),
+        };
+    }
     if !query.contains_key("watch") {
         state.lists.push(uri.to_string());
-        return Json(page(&state, &kind, &query)).into_response();
+        return Json(page(&state, &kind, &prefix, &query)).into_response();
     }
-    let version = query["resourceVersion"].parse().unwrap();
+    let version = query["resourceVersion"].parse().expect("it is one of this server");
     if version < state.forgotten {
         let status =
             json!({ "kind": "Status", "code": 410, "message": "too old resource version" });
@@ -210,15 +267,16 @@ async fn answer(
     drop(state);
     shared.bell.send_replace(());
     let bell = shared.bell.subscribe();
-    let watch = Watch { shared, kind, version, ended, bookmarks, is_cut: false, bell };
+    let watch = Watch { shared, kind, prefix, version, ended, bookmarks, is_cut: false, bell };
     Body::from_stream(stream::unfold(watch, Watch::next)).into_response()
 }
 
-fn page(state: &ServerState, kind: &str, query: &BTreeMap<String, String>) -> Value {
-    let limit: usize = query["limit"].parse().unwrap();
+fn page(state: &ServerState, kind: &str, prefix: &str, query: &BTreeMap<String, String>) -> Value {
+    let limit: usize = query["limit"].parse().expect("it is a number");
     let start: usize = query["continue"].parse().unwrap_or(0);
-    let objects: Vec<&Value> =
-        state.objects.iter().filter(|((of, _), _)| of == kind).map(|(_, object)| object).collect();
+    let objects =
+        state.objects.iter().filter(|((of, key), _)| of == kind && key.starts_with(prefix));
+    let objects: Vec<&Value> = objects.map(|(_, object)| object).collect();
     let end = objects.len().min(start + limit);
     let next = if end < objects.len() { end.to_string() } else { String::new() };
     // As Go does it, an empty list is null.
@@ -248,7 +306,11 @@ impl Watch {
         }
         let mut events = state.events.iter();
         let next = events
-            .find(|(version, kind, _)| *version > self.version && *kind == self.kind)
+            .find(|(version, kind, event)| {
+                *version > self.version
+                    && *kind == self.kind
+                    && key(&event["object"]).starts_with(&self.prefix)
+            })
             .cloned();
         if let Some((version, _, event)) = next {
             let event = format!("{event}\n");
