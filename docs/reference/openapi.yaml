@@ -1868,6 +1868,14 @@ paths:
       responses:
         "200": { $ref: "#/components/responses/Success" }
         default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/kubernetes:
+    get:
+      tags: [Node]
+      summary: Show the state of the Prometheus Operator's objects
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
   /api/v1/status/walreplay:
     get:
       tags: [Node]

@@ -2,6 +2,8 @@
 
 #[path = "scraping/discovery.rs"]
 mod discovery;
+#[path = "scraping/kubernetes.rs"]
+mod kubernetes;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -31,6 +31,7 @@ pub mod distinct;
 mod encoding;
 mod excerpt;
 mod flag;
+mod generated;
 mod glob;
 pub mod inline;
 mod jobs;
@@ -54,7 +55,7 @@ use jobs::JobReader;
 use mistake::Mistake;
 use named::NamedFiles;
 use outline::Outline;
-use scrape_job::{ScrapeJob, ScrapeSettings};
+use scrape_job::{KubernetesJobs, ScrapeJob, ScrapeSettings};
 use sections::global::Global;
 use sections::{Archive, Sections};
 use yaml::{Dialect, YamlDocument};
@@ -229,6 +230,7 @@ impl ConfigFile {
         if present.contains(&"query") {
             sections.query = sections::read_query(name, &document)?;
         }
+        sections.kubernetes_resources = sections::kubernetes::read(name, &document)?;
         let mut file = Self {
             has_wrong_global: sections.global.is_none() && present.contains(&"global"),
             external_labels,
@@ -253,6 +255,7 @@ impl ConfigFile {
                 _ => file.mistakes.push(mistake),
             }
         }
+        file.unused.extend(unused::empty_section(&document));
         file.unused.extend(document.check_end().err().map(|error| in_error(error).line));
         if present.contains(&"scrape_configs") {
             sections.scrape_configs =
@@ -293,7 +296,8 @@ impl ConfigFile {
     #[must_use]
     pub fn scrape_settings(&self, external_url: Option<String>) -> ScrapeSettings {
         let jobs = if self.has_wrong_global { vec![] } else { self.jobs.clone() };
-        ScrapeSettings { jobs, external_labels: self.external_labels.clone(), external_url }
+        let (external_labels, kubernetes) = (self.external_labels(), KubernetesJobs::Disabled);
+        ScrapeSettings { jobs, external_labels, external_url, kubernetes }
     }
 
     /// The labels that tell this node's series from those of others, with environment variables expanded.

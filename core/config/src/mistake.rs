@@ -62,7 +62,7 @@ pub fn unknown_key<E: de::Error>(key: &str, lists: &[&'static [&'static str]]) -
 }
 
 /// The most words that a message lists when none is similar.
-const LISTED_MAX: usize = 12;
+const LISTED_MAX: usize = 13;
 
 /// The message for a key or value that is not among the `known` ones.
 pub(crate) fn unknown(what: &str, word: &str, known: &[&str]) -> String {

@@ -11,7 +11,7 @@ use serde::de::IgnoredAny;
 
 use super::values::Text;
 
-/// Prometheus' sections, and `query`.
+/// Prometheus' sections, `query` and `kubernetes_resources`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Outline {
@@ -24,6 +24,7 @@ pub(super) struct Outline {
     remote_write: Option<IgnoredAny>,
     remote_read: Option<IgnoredAny>,
     query: Option<IgnoredAny>,
+    kubernetes_resources: Option<IgnoredAny>,
     storage: Option<IgnoredAny>,
     tracing: Option<IgnoredAny>,
     otlp: Option<IgnoredAny>,
@@ -77,6 +78,7 @@ impl Outline {
             ("remote_write", self.remote_write.is_some()),
             ("remote_read", self.remote_read.is_some()),
             ("query", self.query.is_some()),
+            ("kubernetes_resources", self.kubernetes_resources.is_some()),
             ("storage", self.storage.is_some()),
             ("tracing", self.tracing.is_some()),
             ("otlp", self.otlp.is_some()),

@@ -26,6 +26,23 @@ pub struct ScrapeSettings {
     pub external_labels: Labels,
     /// `--web.external-url`, if it was given.
     pub external_url: Option<String>,
+    /// How far `jobs` include those of `kubernetes_resources`.
+    pub kubernetes: KubernetesJobs,
+}
+
+/// How much a gateway knows of the jobs that Kubernetes objects define.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum KubernetesJobs {
+    /// It reads no objects.
+    #[default]
+    Disabled,
+    /// It has just started, and takes no share of the targets yet.
+    Awaited,
+    /// It no longer waits.
+    Known {
+        /// Zero if it knows all jobs and their targets, and higher the more it lacks.
+        missing: u32,
+    },
 }
 
 /// One of `scrape_configs`.
@@ -136,11 +153,20 @@ pub struct HistogramSettings {
 
 impl ScrapeJob {
     /// The job that a section describes, which inherits from `global`.
-    pub(super) fn new(mut job: Job, global: &Global) -> Result<Self, String> {
+    pub(super) fn new(job: Job, global: &Global) -> Result<Self, String> {
+        Self::with_shown(job, global, shown::section)
+    }
+
+    /// The same, with its own way to show the job.
+    pub(super) fn with_shown(
+        mut job: Job,
+        global: &Global,
+        show: impl FnOnce(&Job) -> Result<String, String>,
+    ) -> Result<Self, String> {
         let has_default_protocols =
             job.own.scrape_protocols.is_none() && global.scrape_protocols.is_none();
         job.own.inherit(global)?;
-        let shown = shown::section(&job)?;
+        let shown = show(&job)?;
         let With { own, inline: targets } = job;
         // Other nodes compare it, whatever they were compiled with.
         let mut hasher = Xxh3Default::new();

@@ -12,6 +12,7 @@ pub mod alerting;
 pub mod client;
 pub mod discovery;
 pub mod global;
+pub mod kubernetes;
 pub mod otlp;
 pub mod query;
 pub mod relabel;
@@ -46,6 +47,7 @@ pub struct Sections {
     pub scrape_config_files: Option<Vec<PathPattern>>,
     /// To be shown; [`ScrapeJob`](super::scrape_job::ScrapeJob) is what acts.
     pub scrape_configs: Option<ShownJobs>,
+    pub kubernetes_resources: Option<Http<kubernetes::KubernetesResources>>,
     pub alerting: Option<alerting::Alerting>,
     pub remote_write: Option<Distinct<Http<remote::RemoteWrite>>>,
     pub remote_read: Option<Distinct<Http<remote::RemoteRead>>>,
@@ -81,6 +83,7 @@ impl Sections {
             rule_files: reader.section("rule_files"),
             scrape_config_files: reader.section("scrape_config_files"),
             scrape_configs: None,
+            kubernetes_resources: None,
             alerting: reader.section("alerting"),
             remote_write: reader.section("remote_write"),
             remote_read: reader.section("remote_read"),

@@ -2,8 +2,9 @@
 
 use super::inline::Checked;
 use super::scrape_job::ScrapeJob;
-use super::sections::Sections;
 use super::sections::discovery::{Discovery, UNSUPPORTED};
+use super::sections::{Sections, kubernetes};
+use super::yaml::YamlDocument;
 
 /// Sections that have none at all.
 const SECTIONS: [(&str, &str); 2] =
@@ -29,6 +30,14 @@ pub(super) fn sections(present: &[&str], sections: &Sections) -> Vec<String> {
         lines.extend(unsupported(&entry.inline.discovery, &owner));
     }
     lines
+}
+
+/// A line if `kubernetes_resources` has no value. It needs no key, so that looks as if it were enabled.
+pub(super) fn empty_section(document: &YamlDocument<'_>) -> Option<String> {
+    let key = kubernetes::KEY;
+    let is_empty = document.root().entry(key).is_some_and(|entry| entry.node.is_null());
+    is_empty
+        .then(|| format!("{key} has no effect without a value: to enable it, write {key}: {{}}"))
 }
 
 /// One line for each unsupported discovery mechanism of a job.

@@ -70,7 +70,7 @@ pub struct HttpUrl(Url);
 pub struct Secret(String);
 
 /// What stands for a secret, in Prometheus' word.
-const COVER: &str = "<secret>";
+pub(crate) const COVER: &str = "<secret>";
 
 /// What stands for the password in a URL, as Go writes it.
 const URL_COVER: &str = "xxxxx";

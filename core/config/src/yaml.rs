@@ -63,6 +63,21 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
     YamlDocument::parse(text, Dialect::V2)?.read()
 }
 
+/// `value` as YAML. JSON is YAML, except that YAML rejects some characters in strings, and treats others as line breaks.
+#[must_use]
+pub fn from_json(value: &serde_json::Value) -> String {
+    let mut yaml = String::new();
+    for character in format!("{value:#}").chars() {
+        match u32::from(character) {
+            code @ (0x7f..=0x9f | 0x2028 | 0x2029 | 0xfeff | 0xfffe | 0xffff) => {
+                yaml.push_str(&format!("\\u{code:04x}"));
+            }
+            _ => yaml.push(character),
+        }
+    }
+    yaml
+}
+
 /// The value of a template's output, if all of it is one document in Go's syntax.
 #[must_use]
 pub fn output_value(text: &str) -> Option<serde_json::Value> {

@@ -16,6 +16,7 @@ mod findings;
 mod limits;
 mod listed_targets;
 mod logins;
+mod manifests;
 mod metrics;
 mod prometheus_config;
 pub(crate) mod rules;
@@ -31,6 +32,8 @@ pub(crate) enum Check {
     Config(prometheus_config::ConfigCheck),
     /// Check rule files, as `promtool check rules` does.
     Rules(rules::Rules),
+    /// Check ServiceMonitor, PodMonitor, Probe and PrometheusRule manifests. No API server is contacted.
+    Manifests(manifests::ManifestCheck),
     /// Show the targets that a configuration file discovers, their labels, and which ones relabeling drops. No target
     /// is scraped.
     Targets {
@@ -82,6 +85,7 @@ impl Check {
         match self {
             Self::Config(config) => config.run(),
             Self::Rules(rules) => rules.run(),
+            Self::Manifests(manifests) => manifests.run(),
             Self::Targets { file, job, timeout } => targets::check(&file, job.as_deref(), timeout),
             Self::AlertmanagerConfig { files } => alertmanager_config::check(&files),
             Self::WebConfig { files } => logins::check_web_config(&files),

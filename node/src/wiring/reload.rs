@@ -38,6 +38,7 @@ use tracing::{error, info, warn};
 use crate::config::Config;
 use crate::config::retention::RetentionFlags;
 
+mod combined;
 mod http;
 mod limits;
 mod problem;
@@ -46,6 +47,7 @@ mod rules;
 use self::limits::LOOK_INTERVAL;
 use self::rules::{RuleSource, check_templates};
 
+pub(crate) use self::combined::CombinedSettings;
 pub(crate) use self::http::LifecycleApi;
 pub(crate) use self::limits::LimitsSource;
 
@@ -70,6 +72,8 @@ pub(crate) struct LoadedConfig {
 pub(crate) struct Reloader {
     requests: mpsc::Sender<oneshot::Sender<Result<(), String>>>,
     pub(crate) loaded: watch::Receiver<LoadedConfig>,
+    /// Adds the jobs and rules of Kubernetes objects to those of the files.
+    pub(crate) combined: CombinedSettings,
     pub(crate) scraping: watch::Receiver<Arc<ScrapeSettings>>,
     /// The rules, and who is notified.
     pub(crate) rules: watch::Receiver<Arc<RulerSettings>>,
@@ -84,14 +88,12 @@ pub(crate) struct Reloader {
 #[derive(Debug)]
 struct ReloadTask {
     path: Option<PathBuf>,
-    external_url: Option<String>,
     has_tenants: bool,
     retention: RetentionFlags,
     context: Context,
     sources: Sources,
     loaded: watch::Sender<LoadedConfig>,
-    scraping: watch::Sender<Arc<ScrapeSettings>>,
-    rules: watch::Sender<Arc<RulerSettings>>,
+    combined: CombinedSettings,
     rule_source: RuleSource,
     /// How often somebody has asked for a reload.
     requests: u64,
@@ -138,7 +140,6 @@ impl Reloader {
         // Gateways know their own URL as long as it begins with http.
         let encrypted_url = || (config.web.scheme() == "https").then(|| config.own_url());
         let external_url = config.web.web_external_url.clone().or_else(encrypted_url);
-        let settings = Arc::new(file.scrape_settings(external_url.clone()));
         let rule_source = RuleSource::new(config);
         let (rules, mistakes) = rule_source.read(&file, 0);
         mistakes.iter().for_each(|line| error!("{line}; the affected settings are unchanged"));
@@ -158,16 +159,15 @@ impl Reloader {
         limits.register(context);
         let current_limits = limits.limits().clone();
         current_limits.set_default_out_of_order_window(loaded.file.out_of_order_window_ms());
+        let combined = CombinedSettings::new(&loaded.file, rules, external_url);
         let task = ReloadTask {
             path: config.config_file.clone(),
-            external_url,
             has_tenants: config.tenancy_enabled,
             retention: RetentionFlags::of(config),
             context: context.clone(),
             sources: sources.clone(),
             loaded: watch::Sender::new(loaded),
-            scraping: watch::Sender::new(settings),
-            rules: watch::Sender::new(Arc::new(rules)),
+            combined: combined.clone(),
             rule_source,
             requests: 0,
             forwarding: watch::Sender::new(Arc::new(forwarding)),
@@ -177,12 +177,21 @@ impl Reloader {
             error,
         };
         task.report();
-        let (loaded, scraping) = (task.loaded.subscribe(), task.scraping.subscribe());
-        let (rules, forwarding) = (task.rules.subscribe(), task.forwarding.subscribe());
+        let (loaded, scraping) = (task.loaded.subscribe(), combined.scraping.subscribe());
+        let (rules, forwarding) = (combined.rules.subscribe(), task.forwarding.subscribe());
         let auto = config.auto_reload().filter(|_| task.has_files());
         context.tasks.spawn_until_stopping("reload-config", task.run(requests, auto));
         let limits = current_limits;
-        Ok(Self { requests: sender, loaded, scraping, rules, forwarding, limits, sources })
+        Ok(Self {
+            requests: sender,
+            loaded,
+            combined,
+            scraping,
+            rules,
+            forwarding,
+            limits,
+            sources,
+        })
     }
 
     /// Reads the file again, and returns once everybody can see what it says.
@@ -297,8 +306,7 @@ impl ReloadTask {
                 self.path.iter().for_each(|path| log_warnings(path, &file, &forwarding));
                 let templates = check_templates(&rules);
                 self.error = problem::mistakes(&file, rules.template_errors());
-                self.replace(file, now_ms, templates.is_err().then_some(now_ms));
-                self.rules.send_replace(Arc::new(rules));
+                self.replace(file, rules, now_ms, templates.is_err().then_some(now_ms));
                 self.forwarding.send_replace(Arc::new(forwarding));
                 templates
             }
@@ -334,7 +342,13 @@ impl ReloadTask {
             .map_or(Ok(()), |it| Err(it.to_string()))
     }
 
-    fn replace(&self, file: ConfigFile, now_ms: TimestampMs, failed_ms: Option<TimestampMs>) {
+    fn replace(
+        &self,
+        file: ConfigFile,
+        rules: RulerSettings,
+        now_ms: TimestampMs,
+        failed_ms: Option<TimestampMs>,
+    ) {
         let earlier = Arc::clone(&self.loaded.borrow().file);
         if earlier.archive_retention().distributions != file.archive_retention().distributions {
             warn!("storage.archive.distributions has changed; restart the node to apply it");
@@ -348,11 +362,10 @@ impl ReloadTask {
             );
         }
         self.limits.limits().set_default_out_of_order_window(file.out_of_order_window_ms());
-        let settings = file.scrape_settings(self.external_url.clone());
-        info!(jobs = settings.jobs.len(), "configuration reloaded");
-        self.scraping.send_replace(Arc::new(settings));
-        let loaded = LoadedConfig { file: Arc::new(file), loaded_ms: now_ms, failed_ms };
-        self.loaded.send_replace(loaded);
+        info!(jobs = file.scrape_settings(None).jobs.len(), "configuration reloaded");
+        let file = Arc::new(file);
+        self.combined.set_file(&file, rules);
+        self.loaded.send_replace(LoadedConfig { file, loaded_ms: now_ms, failed_ms });
     }
 }
 

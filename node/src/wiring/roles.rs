@@ -6,6 +6,7 @@ mod error;
 mod imports;
 mod ingesters;
 mod issuer_keys;
+mod kubernetes_status;
 mod node_archive;
 mod query_sources;
 mod read_only;
@@ -37,6 +38,7 @@ use tokio::sync::Notify;
 
 pub use self::error::{StartError, StopError};
 use self::ingesters::Ingesters;
+use self::kubernetes_status::KubernetesPlan;
 use self::node_archive::NodeArchive;
 use self::rules::{RulerPlan, RunningRuler};
 use self::scraping::EnlistedGateway;
@@ -145,6 +147,7 @@ impl Node {
         register_metrics(&context);
         let server = bind_server(&config, &context, &readiness).await?;
         let Config { target, storage, tenancy_enabled, .. } = config;
+        let objects = KubernetesPlan::new(&target, &settings);
         let ingesters = if target.has(Role::Ingester) {
             let (folder, progress) = (&storage.storage_path, readiness.clone());
             let started = Ingester::start(settings.ingester, &context, folder, progress);
@@ -160,6 +163,7 @@ impl Node {
             ingester.forward(reloader.forwarding.clone());
         }
         let (port, discovery) = (server.local_address().port(), Discovery::new(&context));
+        let objects = objects.start(&ingesters, &reloader, &discovery, &context);
         let enlisted = || EnlistedGateway::new(&ingesters, &reloader, port, &discovery, &context);
         let scraping = target.has(Role::Gateway).then(enlisted);
         let registration = scraping.as_ref().map(EnlistedGateway::registration);
@@ -188,7 +192,7 @@ impl Node {
         let compactor = target.has(Role::Compactor).then_some(settings.compactor);
         let compactor = compactor.map(|config| archive.compactor(config, &context));
         let own = tasks::router(ingesters.clone(), compactor.clone(), tenancy_enabled);
-        let own = own.merge(status.router()).merge(lifecycle.router());
+        let own = own.merge(status.router()).merge(lifecycle.router()).merge(objects);
         let routes = ingesters.router().merge(others).merge(own);
         let own = ingester.as_ref().map(|ingester| Arc::clone(ingester.archive()));
         let routes = routes.merge(archive.process.router(own, config.web.web_enable_admin_api));

@@ -39,6 +39,7 @@ const ARROWS: &[Row] = &[
     ("discovery", &["chassis", "client", "config", "model"], &["hickory-proto", "notify"]),
     ("forward", &["chassis", "client", "config", "model"], &[]),
     ("alerting", &["config", "model", "promql"], &[]),
+    ("kubernetes", &["alerting", "chassis", "config", "discovery", "model", "promql"], &[]),
     (
         "sources",
         &[
@@ -126,6 +127,7 @@ const ARROWS: &[Row] = &[
             "forward",
             "gateway",
             "ingester",
+            "kubernetes",
             "model",
             "promql",
             "querier",

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chassis::grpc::describe;
 use chassis::{Context, jitter};
-use config::scrape_job::ScrapeSettings;
+use config::scrape_job::{KubernetesJobs, ScrapeSettings};
 use futures::future::BoxFuture;
 use model::{Clock, Failure, TimestampMs};
 use proto::questions::Answer;
@@ -179,15 +179,27 @@ impl Member {
         }
     }
 
+    /// One that reads Kubernetes objects registers even without a job, so that others can ask why it has none.
     fn has_jobs(&self) -> bool {
-        !self.settings.borrow().jobs.is_empty()
+        let settings = self.settings.borrow();
+        match settings.kubernetes {
+            KubernetesJobs::Disabled => !settings.jobs.is_empty(),
+            KubernetesJobs::Awaited => false,
+            KubernetesJobs::Known { .. } => true,
+        }
     }
 
     fn request(&self, answer: Option<Answer>) -> pb::EnlistRequest {
+        let settings = Arc::clone(&self.settings.borrow());
+        let missing = match settings.kubernetes {
+            KubernetesJobs::Known { missing } => missing,
+            KubernetesJobs::Disabled | KubernetesJobs::Awaited => 0,
+        };
         pb::EnlistRequest {
+            missing,
             cluster: Bytes::copy_from_slice(&self.client.topology().current().cluster),
             name: self.name.to_string(),
-            jobs: digest(&self.settings.borrow()),
+            jobs: digest(&settings),
             clock_ms: self.clock.now_ms(),
             version: self.schedule.borrow().version(),
             leaves: !self.has_jobs() || self.end.is_leaving(),

@@ -5,6 +5,9 @@
 //! | a gateway comes, or leaves in order | in two seconds by the clock that is most ahead | nobody: all know the list by then |
 //! | one is silent for four seconds | at once | its own targets, until now |
 //!
+//! A gateway that knows fewer Kubernetes objects than another stands by, because its share of their targets would not be
+//! scraped. It leaves the lists in order, and returns when it has caught up or the other is gone.
+//!
 //! A list that holds at once takes nothing from a gateway that is there. So the two are never one list.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,6 +48,8 @@ pub(crate) struct SignOfLife {
     pub(crate) version: u64,
     /// Others should take its targets.
     pub(crate) leaves: bool,
+    /// How much it lacks of the jobs that Kubernetes objects define.
+    pub(crate) missing: u32,
 }
 
 /// The gateways that have enlisted since this node came to lead.
@@ -101,7 +106,9 @@ impl LiveGateways {
         schedule: &ScraperSchedule,
         now: ClockReading,
     ) -> Vec<ScraperList> {
-        let staying = self.gateways.values().filter(|heard| heard.stays(now.instant));
+        let missing_min = self.missing_min(schedule, now.instant);
+        let stands_by = |heard: &Heard| heard.sign.missing > missing_min;
+        let staying = self.gateways.values().filter(|it| it.stays(now.instant) && !stands_by(it));
         let staying: BTreeSet<&Arc<str>> = staying.map(|heard| &heard.sign.name).collect();
         // Nobody could take anything over.
         if staying.is_empty() {
@@ -118,7 +125,9 @@ impl LiveGateways {
             return lists.iter().map(without).collect();
         }
         let listed: BTreeSet<&Arc<str>> = last.names().collect();
-        let leaves = |name: &Arc<str>| self.gateways.get(name).is_some_and(|it| it.sign.leaves);
+        let leaves = |name: &Arc<str>| {
+            self.gateways.get(name).is_some_and(|it| it.sign.leaves || stands_by(it))
+        };
         let mut wanted: BTreeSet<_> = listed.iter().copied().filter(|name| !leaves(name)).collect();
         wanted.extend(staying);
         if wanted == listed {
@@ -148,6 +157,16 @@ impl LiveGateways {
     /// The gateways that have jobs.
     pub(crate) fn all(&self) -> impl Iterator<Item = &SignOfLife> {
         self.gateways.values().map(|heard| &heard.sign).filter(|sign| !sign.leaves)
+    }
+
+    /// The least that a gateway lacks. A listed one that a new leader has not heard yet may lack nothing.
+    fn missing_min(&self, schedule: &ScraperSchedule, now: Instant) -> u32 {
+        let mut listed = schedule.lists.last().into_iter().flat_map(|list| list.names());
+        if listed.any(|name| !self.gateways.contains_key(name) && !self.is_lost(name, now)) {
+            return 0;
+        }
+        let staying = self.gateways.values().filter(|heard| heard.stays(now));
+        staying.map(|heard| heard.sign.missing).min().unwrap_or(0)
     }
 
     fn is_lost(&self, name: &str, now: Instant) -> bool {

@@ -82,6 +82,7 @@ impl MetaScrapers {
             clock_ms: request.clock_ms,
             version: request.version,
             leaves: request.leaves,
+            missing: request.missing,
         };
         if let Some(answer) = request.answer {
             self.gateways.questions.answer(&sign.name, answer);

@@ -11,8 +11,8 @@ use discovery::Discovery;
 use futures::FutureExt;
 use ruler::{Ruler, RulerParts};
 
-use super::alertmanagers;
 use super::ingesters::Ingesters;
+use super::{alertmanagers, kubernetes_status};
 use crate::wiring::reload::Reloader;
 
 /// Between two checks whether the cluster has forgotten this node.
@@ -73,8 +73,11 @@ impl RulerPlan {
         };
         let found = alertmanagers::find(loaded, self.discovery, context);
         let ruler = Ruler::start(&parts, evaluator, appender, found)?;
-        let answering = ruler.clone();
+        let (answering, combined) = (ruler.clone(), self.reloader.combined);
         membership.answer_with(move |question| {
+            if let Some(status) = kubernetes_status::answer(&question, &combined) {
+                return std::future::ready(Ok(status)).boxed();
+            }
             let ruler = answering.clone();
             async move { ruler.answer(question).await }.boxed()
         });

@@ -9,12 +9,14 @@ use futures::FutureExt;
 use gateway::{Gateway, Scraper, Scraping};
 
 use super::ingesters::Ingesters;
-use crate::wiring::reload::Reloader;
+use super::kubernetes_status;
+use crate::wiring::reload::{CombinedSettings, Reloader};
 
 /// A gateway that has enlisted, and does not scrape yet.
 pub(super) struct EnlistedGateway {
     registration: Arc<Registration>,
     scraping: Scraping,
+    combined: CombinedSettings,
 }
 
 impl EnlistedGateway {
@@ -38,7 +40,7 @@ impl EnlistedGateway {
             settings,
             schedule: registration.schedule(),
         };
-        Self { registration: Arc::new(registration), scraping }
+        Self { registration: Arc::new(registration), scraping, combined: reloader.combined.clone() }
     }
 
     /// What gives its targets to others when the process stops.
@@ -54,8 +56,11 @@ impl EnlistedGateway {
     /// Begins to scrape.
     pub(super) fn start(self, gateway: &Gateway) -> Scraper {
         let scraper = gateway.scrape(self.scraping);
-        let answering = scraper.clone();
+        let (answering, combined) = (scraper.clone(), self.combined);
         self.registration.answer_with(move |question| {
+            if let Some(status) = kubernetes_status::answer(&question, &combined) {
+                return std::future::ready(Ok(status)).boxed();
+            }
             let scraper = answering.clone();
             async move { scraper.answer(question).await }.boxed()
         });

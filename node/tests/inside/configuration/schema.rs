@@ -57,6 +57,9 @@ pub(super) fn keys(section: &str) -> Vec<&'static str> {
         "slack" => fields::<slack::Slack>(),
         "server-tls" => fields::<TlsServerConfig>(),
         "blocked-query" => fields::<BlockedQuery>(),
+        "kubernetes-resources" => {
+            with::<HttpClient, config::sections::kubernetes::KubernetesResources>()
+        }
         "limits-file" => {
             [vec!["overrides"], strings_after(UNUSED_LIMITS, "SECTIONS: &[&str]")].concat()
         }

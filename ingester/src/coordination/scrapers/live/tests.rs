@@ -85,6 +85,7 @@ impl Gateway {
             return;
         }
         let sign = SignOfLife {
+            missing: 0,
             name: Arc::clone(&self.name),
             jobs: 1,
             clock_ms: START_MS + at_ms + self.ahead_ms,
@@ -193,7 +194,7 @@ proptest! {
 }
 
 fn sign(name: &str, leaves: bool) -> SignOfLife {
-    SignOfLife { name: name.into(), jobs: 1, clock_ms: START_MS, version: 9, leaves }
+    SignOfLife { name: name.into(), jobs: 1, clock_ms: START_MS, version: 9, leaves, missing: 0 }
 }
 
 fn names(lists: &[ScraperList]) -> Vec<String> {
@@ -235,4 +236,25 @@ fn the_last_one_leaves_its_list_behind() {
     assert!(live.hear(sign("a", true), now));
     assert!(live.next_lists(&schedule, now).is_empty(), "it gets its targets back at once");
     assert!(live.is_released("a", &schedule, now));
+}
+
+#[test]
+fn only_the_gateways_that_lack_the_least_get_targets() {
+    let began = Instant::now();
+    let now = ClockReading { instant: began, ms: START_MS };
+    let listed = ScraperList::new(0, vec!["a".into(), "b".into()]);
+    let schedule = ScraperSchedule { lists: vec![Arc::new(listed)] };
+    let next = |gateways: &[(&str, u32)]| {
+        let mut live = LiveGateways::new(began, RETURN_TIME);
+        for (name, missing) in gateways {
+            live.hear(SignOfLife { missing: *missing, ..sign(name, false) }, now);
+        }
+        let lists = live.next_lists(&schedule, now);
+        let names = lists.last().map(|list| list.names().map(ToString::to_string));
+        names.map(|names| names.collect::<BTreeSet<_>>().into_iter().collect::<String>())
+    };
+    assert_eq!(next(&[("a", 0), ("b", 6)]).as_deref(), Some("a"));
+    assert_eq!(next(&[("a", 0), ("b", 0), ("c", 1)]), None);
+    assert_eq!(next(&[("a", 6), ("b", 6), ("c", 6)]).as_deref(), Some("abc"));
+    assert_eq!(next(&[("c", 6)]), None, "the listed gateways may still return");
 }

@@ -1,0 +1,56 @@
+//! Scrape jobs that were generated from Kubernetes objects. They are read and checked as those of the file are.
+
+use serde_json::Value;
+
+use super::ConfigFile;
+use super::inline::{Checked, With};
+use super::scrape_job::ScrapeJob;
+use super::sections::global::Global;
+use super::sections::scrape::Job;
+use super::{shown, yaml};
+
+/// Keys that a file shows, but whose values an object may take from a Secret.
+const REFERENCED_KEYS: [&str; 4] = ["username", "client_id", "ca", "cert"];
+
+impl ConfigFile {
+    /// Whether the file, or one that it names, has a job with this name.
+    #[must_use]
+    pub fn has_job(&self, name: &str) -> bool {
+        self.jobs.iter().any(|job| job.name == name)
+    }
+
+    /// Reads one job in the format of `scrape_configs`. It inherits from `global`, and its `kubernetes_sd_configs` use the
+    /// connection of `kubernetes_resources`.
+    ///
+    /// # Errors
+    /// When the job is invalid. The text quotes no secret.
+    pub fn generated_job(&self, job: &Value) -> Result<ScrapeJob, String> {
+        if self.has_wrong_global {
+            return Err("the global section of the configuration is invalid".to_owned());
+        }
+        let mut job: Job = yaml::read(&yaml::from_json(job)).map_err(|error| error.reason)?;
+        if let Some(With { own, inline }) = &self.sections.kubernetes_resources {
+            for entry in job.inline.discovery.kubernetes_sd_configs.iter_mut().flatten() {
+                entry.own.api_server.clone_from(&own.api_server);
+                entry.own.kubeconfig_file.clone_from(&own.kubeconfig_file);
+                entry.inline.clone_from(inline);
+            }
+        }
+        let usual = Global::default();
+        let global = self.sections.global.as_ref().map_or(&usual, |Checked(global)| global);
+        ScrapeJob::with_shown(job, global, |job| {
+            let mut value = shown::value(job)?;
+            cover(&mut value);
+            shown::section(&value)
+        })
+    }
+}
+
+fn cover(value: &mut Value) {
+    for (key, value) in value.as_object_mut().into_iter().flatten() {
+        match REFERENCED_KEYS.contains(&key.as_str()) && value.is_string() {
+            true => *value = crate::values::COVER.into(),
+            false => cover(value),
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Checks manifests without an API server. Secrets are assumed to exist, and selectors are not applied.
+
+use config::ConfigFile;
+use config::yaml::{Dialect, YamlDocument};
+use serde_json::Value;
+
+use crate::object::{Kind, ObjectId, Reference, Resource};
+use crate::output::{Output, Rejection};
+use crate::policy::{Policies, Policy};
+
+/// Within `{{`, these occur in Helm's templates, and not in those of alerts.
+const HELM_WORDS: [&str; 6] =
+    [".Values", ".Release", ".Chart", ".Capabilities", "include \"", "toYaml"];
+
+/// The result for one object, or for a document that has none.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ManifestFinding {
+    /// An object that can be used.
+    Valid {
+        /// Which one.
+        id: ObjectId,
+        /// The number of its scrape jobs, or of its rule groups.
+        count: usize,
+        /// What is ignored or restricted.
+        warnings: Vec<String>,
+    },
+    /// An object of another kind, with that kind.
+    Skipped(String),
+    /// What cannot be used, and why.
+    Invalid(String),
+}
+
+struct Checker<'a> {
+    file: &'a ConfigFile,
+    policies: Policies,
+    namespace: &'a str,
+    findings: Vec<ManifestFinding>,
+}
+
+/// Checks YAML documents or JSON by the policy of `file`. `namespace` is that of objects which name none.
+#[must_use]
+pub fn check_manifests(text: &str, file: &ConfigFile, namespace: &str) -> Vec<ManifestFinding> {
+    let policies = Policies::new(file, None);
+    let mut checker = Checker { file, policies, namespace, findings: Vec::new() };
+    for (lines_before, document) in documents(text) {
+        let read = YamlDocument::parse(document, Dialect::Lenient)
+            .and_then(|parsed| parsed.check_end().and_then(|()| parsed.read::<Value>()));
+        match read {
+            Ok(Value::Null) => {}
+            Ok(object) => checker.check(&object, None),
+            Err(error) => {
+                let line = lines_before.saturating_add(error.place.map_or(1, |place| place.line));
+                checker.reject(format!("line {line}: {}", error.reason));
+            }
+        }
+    }
+    let is_invalid = |finding: &ManifestFinding| matches!(finding, ManifestFinding::Invalid(_));
+    let is_helm = |line: &str| {
+        line.split_once("{{").is_some_and(|(_, rest)| HELM_WORDS.iter().any(|it| rest.contains(it)))
+    };
+    if checker.findings.iter().any(is_invalid) && text.lines().any(is_helm) {
+        let hint =
+            "this is a Helm template; render it: helm template CHART | varve check manifests -";
+        return vec![ManifestFinding::Invalid(hint.to_owned())];
+    }
+    checker.findings
+}
+
+/// Splits before each `---`, as kubectl does. Each document comes with the number of lines before it.
+fn documents(text: &str) -> Vec<(u32, &str)> {
+    let text = text.trim_start_matches('\u{feff}');
+    let (mut documents, mut start, mut end, mut lines_before) = (Vec::new(), 0, 0, 0);
+    for (number, line) in (0..).zip(text.split_inclusive('\n')) {
+        let rest = line.strip_prefix("---");
+        if rest.is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace)) {
+            documents.push((lines_before, &text[start..end]));
+            (start, lines_before) = (end, number);
+        }
+        end += line.len();
+    }
+    documents.push((lines_before, &text[start..]));
+    documents
+}
+
+impl Checker<'_> {
+    fn reject(&mut self, reason: String) {
+        self.findings.push(ManifestFinding::Invalid(reason));
+    }
+
+    /// The items of a list such as `ProbeList` may omit their kind, which is then `item_kind`.
+    fn check(&mut self, object: &Value, item_kind: Option<&str>) {
+        let Some(name) = object["kind"].as_str().or(item_kind).filter(|it| !it.is_empty()) else {
+            let reason = "not a Kubernetes manifest, because it has no kind; for other files, use varve check \
+                rules or varve check config";
+            return self.reject(reason.to_owned());
+        };
+        if let (Some(kind), Some(items)) = (name.strip_suffix("List"), object["items"].as_array()) {
+            return items.iter().for_each(|item| self.check(item, Some(kind)));
+        }
+        let version = object["apiVersion"].as_str();
+        let is_operator = version.is_none_or(|it| it.starts_with("monitoring.coreos.com/"));
+        let kind = Kind::ALL.into_iter().find(|kind| kind.to_string() == name);
+        let kind = match (kind, version) {
+            (Some(kind), _) if is_operator => kind,
+            (Some(_), Some(version)) => {
+                return self
+                    .findings
+                    .push(ManifestFinding::Skipped(format!("{name} of {version}")));
+            }
+            _ => return self.findings.push(ManifestFinding::Skipped(name.to_owned())),
+        };
+        let field = |key: &str| object["metadata"][key].as_str().filter(|it| !it.is_empty());
+        let Some(name) = field("name").filter(|name| !name.contains("{{")) else {
+            return self.reject(format!("{kind}: metadata.name is missing or invalid"));
+        };
+        let namespace = field("namespace").unwrap_or(self.namespace).to_owned();
+        let id = ObjectId { kind, namespace, name: name.to_owned() };
+        let resource = Resource { id, spec: object["spec"].clone() };
+        match self.translate(&resource) {
+            Ok(output) => {
+                let count = output.jobs.len() + output.group_count();
+                let (id, warnings) = (resource.id, output.warnings);
+                self.findings.push(ManifestFinding::Valid { id, count, warnings });
+            }
+            Err(rejection) => self.reject(format!("{}: {rejection}", resource.id)),
+        }
+    }
+
+    /// Without `trusted_namespaces`, the object may be in the namespace of the pods, which is not known here.
+    fn translate(&self, resource: &Resource) -> Result<Output, Rejection> {
+        let resolve = |_: &Reference| Ok::<_, String>("placeholder".to_owned());
+        let policy = self.policies.of(&resource.id.namespace, None);
+        let section = self.file.sections().kubernetes_resources.as_ref();
+        let may_be_trusted =
+            section.is_none_or(|it| it.own.trusted_namespaces.is_none() && it.own.is_in_pod());
+        match Output::new(resource, &policy, self.file, &resolve) {
+            Err(Rejection::Untrusted(reason)) if may_be_trusted => {
+                let policy = Policy { is_trusted: true, ..policy };
+                let mut output = Output::new(resource, &policy, self.file, &resolve)?;
+                output.warnings.push(format!("invalid outside Varve's own namespace: {reason}"));
+                Ok(output)
+            }
+            result => result,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MONITOR: &str = "apiVersion: monitoring.coreos.com/v1\nkind: ServiceMonitor\nmetadata: {name: a}\n\
+        spec: {selector: {}, endpoints: [{port: web}]}\n";
+
+    fn check(text: &str, configuration: &str) -> Vec<String> {
+        let file = ConfigFile::from_text("prometheus.yml", configuration).unwrap();
+        let shown = |finding| match finding {
+            ManifestFinding::Valid { id, count, warnings } => {
+                format!("{id} {count} {}", warnings.len())
+            }
+            ManifestFinding::Skipped(kind) => format!("skipped {kind}"),
+            ManifestFinding::Invalid(reason) => format!("invalid {reason}"),
+        };
+        check_manifests(text, &file, "shop").into_iter().map(shown).collect()
+    }
+
+    #[test]
+    fn documents_lists_and_json_are_read() {
+        let text = format!("\u{feff}# a\n---\n{MONITOR}--- # b\n---\nkind: Service\n")
+            .replace('\n', "\r\n");
+        assert_eq!(check(&text, ""), ["ServiceMonitor shop/a 1 0", "skipped Service"]);
+        let list = r#"{"kind": "PrometheusRuleList", "items": [{"metadata": {"name": "b", "namespace": "c"},
+            "spec": {"groups": [{"name": "g", "rules": [{"record": "one", "expr": 1}]}]}}]}"#;
+        assert_eq!(check(list, ""), ["PrometheusRule c/b 1 0"]);
+    }
+
+    #[test]
+    fn each_mistake_is_named_and_hides_no_other_document() {
+        for (text, expected) in [
+            ("a: b: c\n", "invalid line 6: "),
+            ("groups: []\n", "invalid not a Kubernetes manifest"),
+            ("kind: Probe\n", "invalid Probe: metadata.name"),
+            (
+                "kind: ScrapeConfig\nmetadata: {name: b}\n",
+                "invalid ScrapeConfig shop/b: this kind is not",
+            ),
+            (
+                MONITOR.replace("port: web", "interval: soon").as_str(),
+                "invalid ServiceMonitor shop/a: ",
+            ),
+        ] {
+            let found = check(&format!("{MONITOR}---\n{text}---\n{MONITOR}"), "");
+            assert!(found.len() == 3 && found[1].starts_with(expected), "{found:?}");
+        }
+        let template = format!("{{{{- if .Values.enabled }}}}\n{MONITOR}{{{{- end }}}}\n");
+        assert!(check(&template, "")[0].starts_with("invalid this is a Helm template"));
+    }
+
+    #[test]
+    fn a_file_reference_fails_only_if_the_namespace_is_known_to_be_untrusted() {
+        let text = MONITOR.replace("port: web", "bearerTokenFile: /token");
+        let trusting = |name| format!("kubernetes_resources: {{trusted_namespaces: [{name}]}}");
+        assert!(check(&text, "")[0].starts_with("ServiceMonitor shop/a 1 "));
+        assert!(check(&text, &trusting("shop"))[0].starts_with("ServiceMonitor shop/a 1 "));
+        assert!(check(&text, &trusting("other"))[0].ends_with("trusted_namespaces"));
+    }
+}

@@ -1,0 +1,157 @@
+//! The watches of one `kubernetes_resources` section, and what they currently show.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use config::sections::kubernetes::KubernetesResources;
+use discovery::{Discovery, KubernetesApi, KubernetesObject, ObjectWatch};
+use model::TenantId;
+
+use crate::object::{Kind, ObjectId};
+use crate::output::Rejection;
+use crate::status::{KindState, KindStatus};
+
+/// The tenant of a namespace's objects; `None` is the default one.
+pub(crate) type Tenant = Result<Option<TenantId>, Rejection>;
+
+/// One watch for each kind, in each listed namespace or in all.
+pub(crate) struct Watches {
+    objects: Vec<(Kind, String, ObjectWatch)>,
+    /// Only if a setting needs their labels.
+    namespaces: Option<ObjectWatch>,
+    selects_namespaces: bool,
+    tenant_label: Option<String>,
+}
+
+/// The selected objects at one moment.
+#[derive(Debug, Default)]
+pub(crate) struct View {
+    pub(crate) lists: Vec<List>,
+    pub(crate) objects: BTreeMap<ObjectId, Arc<KubernetesObject>>,
+    /// By known namespace; `None` without `tenant_label`.
+    pub(crate) tenants: Option<BTreeMap<String, Tenant>>,
+}
+
+/// The state of one watch.
+#[derive(Debug)]
+pub(crate) struct List {
+    pub(crate) status: KindStatus,
+    /// Empty for all.
+    pub(crate) namespace: String,
+    /// Whether it has been complete, so that an object which it lacks does not exist.
+    pub(crate) is_known: bool,
+}
+
+impl Watches {
+    /// `tenant_label` replaces that of the section, which has no effect without tenancy.
+    pub(crate) fn new(
+        section: &KubernetesResources,
+        kinds: &[Kind],
+        tenant_label: Option<String>,
+        api: &KubernetesApi,
+        discovery: &Discovery,
+    ) -> Self {
+        let names = section.namespaces.clone().filter(|names| !names.is_empty());
+        let names = names.unwrap_or_else(|| vec![String::new()]);
+        let selector = section.selector.as_deref().unwrap_or_default();
+        let mut objects = Vec::new();
+        for kind in kinds {
+            let (version, resource) = kind.resource();
+            for name in &names {
+                let scope =
+                    if name.is_empty() { String::new() } else { format!("namespaces/{name}/") };
+                let path = format!("apis/monitoring.coreos.com/{version}/{scope}{resource}");
+                objects.push((*kind, name.clone(), discovery.watch_objects(api, &path, selector)));
+            }
+        }
+        let selector = section.namespace_selector.as_deref().unwrap_or_default();
+        let selects_namespaces = !selector.is_empty();
+        let namespaces = (selects_namespaces || tenant_label.is_some())
+            .then(|| discovery.watch_objects(api, "api/v1/namespaces", selector));
+        Self { objects, namespaces, selects_namespaces, tenant_label }
+    }
+
+    pub(crate) fn view(&self) -> View {
+        let (listed, (namespaces_state, namespaces_error)) = match &self.namespaces {
+            Some(watch) => read(watch, "namespaces"),
+            None => (Some(Vec::new()), (KindState::Listed, String::new())),
+        };
+        let namespaces: BTreeMap<&str, &KubernetesObject> =
+            listed.iter().flatten().map(|it| (it.name(), &**it)).collect();
+        let tenants = self.tenant_label.as_ref().map(|label| {
+            namespaces.iter().map(|(name, it)| ((*name).to_owned(), tenant(it, label))).collect()
+        });
+        let mut view = View { tenants, ..View::default() };
+        for (kind, namespace, watch) in &self.objects {
+            let (objects, (mut state, mut error)) = read(watch, kind.resource().1);
+            if state == KindState::Listed && namespaces_state != KindState::Listed {
+                (state, error) = (namespaces_state, namespaces_error.clone());
+            }
+            let objects = objects.filter(|_| listed.is_some());
+            let (status, namespace) = (KindStatus { kind: *kind, state, error }, namespace.clone());
+            view.lists.push(List { status, namespace, is_known: objects.is_some() });
+            let selected = objects.into_iter().flatten().filter(|object| {
+                !self.selects_namespaces || namespaces.contains_key(object.namespace())
+            });
+            view.objects.extend(selected.map(|object| {
+                let (namespace, name) = (object.namespace().to_owned(), object.name().to_owned());
+                (ObjectId { kind: *kind, namespace, name }, object)
+            }));
+        }
+        view
+    }
+}
+
+impl View {
+    /// The view of a process that cannot log in to the API server.
+    pub(crate) fn failing(kinds: &[Kind], error: &str, has_tenant_label: bool) -> Self {
+        let lists = kinds.iter().map(|kind| List {
+            status: KindStatus { kind: *kind, state: KindState::Failing, error: error.to_owned() },
+            namespace: String::new(),
+            is_known: false,
+        });
+        let tenants = has_tenant_label.then(BTreeMap::new);
+        Self { lists: lists.collect(), objects: BTreeMap::new(), tenants }
+    }
+
+    /// Whether an object that is not in the view may still exist and be selected.
+    pub(crate) fn may_lack(&self, id: &ObjectId) -> bool {
+        let mut unknown = self.lists.iter().filter(|it| !it.is_known && it.status.kind == id.kind);
+        unknown.any(|list| list.namespace.is_empty() || list.namespace == id.namespace)
+    }
+
+    pub(crate) fn tenant(&self, namespace: &str) -> Tenant {
+        let Some(tenants) = &self.tenants else { return Ok(None) };
+        tenants.get(namespace).cloned().unwrap_or(Err(Rejection::Waiting))
+    }
+}
+
+/// The objects of a watch, and its state with the reason.
+fn read(
+    watch: &ObjectWatch,
+    resource: &str,
+) -> (Option<Vec<Arc<KubernetesObject>>>, (KindState, String)) {
+    // In this order, a watch that recovers in between does not count as current with its old objects.
+    let (failure, objects) = (watch.failure(), watch.objects());
+    let Some(error) = failure else {
+        let state = if objects.is_some() { KindState::Listed } else { KindState::Pending };
+        return (objects, (state, String::new()));
+    };
+    let state = match error.status {
+        Some(404) if resource != "namespaces" => KindState::NotInstalled,
+        Some(403) => KindState::Forbidden,
+        _ => KindState::Failing,
+    };
+    let reason = match state {
+        KindState::NotInstalled => "its CustomResourceDefinition is not installed".to_owned(),
+        _ => format!("cannot watch {resource}: {error}"),
+    };
+    (objects, (state, reason))
+}
+
+fn tenant(namespace: &KubernetesObject, label: &str) -> Tenant {
+    let value = namespace.label(label).filter(|value| !value.is_empty());
+    value.map(TenantId::new).transpose().map_err(|error| {
+        Rejection::Invalid(format!("the label {label} of its Namespace is not a tenant: {error}"))
+    })
+}
