@@ -137,7 +137,8 @@ impl ObjectSync {
             if !own.may_change(&self.objects.name, &others, &namespace, version) {
                 continue;
             }
-            let object = wanted.get(&namespace).and_then(Option::as_ref);
+            let listed = wanted.get(&namespace).and_then(Option::as_ref);
+            let object = listed.filter(|object| object.is_valid());
             let change = (namespace.clone(), object.is_none());
             let since = before.get(&change).copied().unwrap_or(now);
             self.unopposed.insert(change, since);
@@ -147,6 +148,7 @@ impl ObjectSync {
             } else if own == Listing::Disabled && !self.had_section {
                 outdated.extend((now - since >= REPORTED_AFTER).then(|| name.to_owned()));
             } else if let Err(rejection) = self.store(&namespace, object, &mut stored).await? {
+                self.remove_if_revoked(&namespace, object, &stored).await?;
                 outdated.push(format!("{name} ({rejection})"));
             }
         }
@@ -194,6 +196,23 @@ impl ObjectSync {
         Ok(Ok(()))
     }
 
+    /// A rejected object must not keep groups that have more access than it has now.
+    async fn remove_if_revoked(
+        &self,
+        namespace: &str,
+        object: Option<&WantedObject>,
+        stored: &StoredGroups,
+    ) -> Result<(), RecordWriteError> {
+        if object.is_some_and(|object| stored.is_revoked(object)) {
+            let changes = stored.changes(namespace, None, &self.objects.config, &self.options);
+            for write in split_writes(changes.unwrap_or_default()) {
+                self.records.write(write).await?;
+            }
+            info!(namespace, "removed the groups of a PrometheusRule that has lost their access");
+        }
+        Ok(())
+    }
+
     fn report(&self, outdated: &[String]) {
         let objects: Vec<&str> = outdated.iter().map(String::as_str).collect();
         let is_disabled =
@@ -205,7 +224,7 @@ impl ObjectSync {
                      {objects}; restore the section, or delete them with DELETE /config/v1/rules/kubernetes%2FNAMESPACE%2FNAME"
                 ),
                 false => format!(
-                    "PrometheusRule objects cannot be stored, and keep their previous rules: {objects}"
+                    "PrometheusRule objects cannot be stored, so their current rules are not evaluated: {objects}"
                 ),
             }
         });

@@ -17,11 +17,11 @@ pub enum KubernetesRules {
     Disabled,
     /// There is no complete and current list, so the stored groups must not change.
     Pending,
-    /// Every selected object, by namespace and name. `None` is an invalid one, which keeps its stored groups.
+    /// Every selected object, by namespace and name. `None` is one whose tenant is not known, which keeps its stored groups.
     Listed(BTreeMap<(String, String), Option<Arc<RuleObject>>>),
 }
 
-/// A valid PrometheusRule.
+/// A PrometheusRule, with the policy of its namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RuleObject {
     /// `None` is the tenant of rule files.
@@ -30,6 +30,8 @@ pub struct RuleObject {
     pub is_trusted: bool,
     /// The rules already have it. Queries in templates are computed, so the ruler adds it when it evaluates them.
     pub enforced_label: Option<EnforcedLabel>,
+    /// An invalid object has no `groups`. It keeps its stored ones, unless they have more access than the policy allows.
+    pub is_invalid: bool,
     /// By name, each as [`RuleGroup::to_yaml`](crate::group::RuleGroup::to_yaml) writes it.
     pub groups: BTreeMap<String, String>,
 }

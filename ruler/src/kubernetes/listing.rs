@@ -68,7 +68,8 @@ impl Listing {
             KubernetesRules::Pending => Self::Pending,
             KubernetesRules::Listed(_) => {
                 let versions = wanted.iter().map(|(namespace, object)| {
-                    (namespace.clone(), object.as_ref().map(WantedObject::version))
+                    let valid = object.as_ref().filter(|object| object.is_valid());
+                    (namespace.clone(), valid.map(WantedObject::version))
                 });
                 Self::Listed(versions.collect())
             }
@@ -95,7 +96,8 @@ impl Listing {
         });
         match own {
             None => listed.all(|(other, object)| object.is_none() && name <= other),
-            Some(None) => false,
+            // Its groups are revoked. A ruler with a valid version replaces them instead.
+            Some(None) => listed.all(|(_, object)| object.is_none_or(Option::is_none)),
             Some(Some(_)) => listed.all(|(other, object)| {
                 object.copied().flatten().is_none_or(|version| version != stored && name <= other)
             }),
@@ -122,7 +124,8 @@ mod tests {
             (&invalid, &new, (false, true)),
             (&absent, &new, (false, true)),
             (&absent, &absent, (true, false)),
-            (&absent, &invalid, (false, false)),
+            (&absent, &invalid, (false, true)),
+            (&invalid, &stored, (false, false)),
             (&absent, &stored, (false, false)),
             (&Listing::Pending, &new, (false, true)),
             (&Listing::Disabled, &absent, (false, true)),

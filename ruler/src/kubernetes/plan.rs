@@ -22,10 +22,17 @@ use crate::node_files::rule_files::{GroupDefaults, GroupRecord, ObjectPolicy};
 use crate::records::RecordChange;
 use crate::records::packed::unpack;
 
-/// The listed objects by the namespace of their groups. `None` is an invalid one.
+/// The most groups of an untrusted Kubernetes namespace: 2% of the cluster's records. The limits of tenants are off by
+/// default, and namespaces may share a tenant.
+const NAMESPACE_GROUPS_MAX: usize = 5_000;
+
+/// The most YAML in these groups: 3% of the cluster's record space, before compression.
+const NAMESPACE_BYTES_MAX: usize = 16 << 20;
+
+/// The listed objects by the namespace of their groups. `None` is one whose tenant is not known.
 pub(super) type WantedObjects = BTreeMap<String, Option<WantedObject>>;
 
-/// A valid object, with everything that its records depend on.
+/// An object, with everything that its records depend on.
 #[derive(Debug)]
 pub(super) struct WantedObject {
     tenant: TenantId,
@@ -46,12 +53,16 @@ pub(super) struct StoredGroups {
     foreign: BTreeSet<(TenantId, String)>,
     /// How many groups count towards the limit of each tenant, by namespace.
     limited: BTreeMap<TenantId, BTreeMap<String, usize>>,
+    /// The number of groups of each object and the bytes of their YAML, by namespace.
+    sizes: BTreeMap<String, (usize, usize)>,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 struct StoredGroup {
     revision: u64,
     hash: u64,
+    tenant: TenantId,
+    policy: ObjectPolicy,
 }
 
 /// Why an object is not stored.
@@ -67,6 +78,11 @@ pub(super) enum Rejection {
         "the tenant would have {groups} groups, but ruler_max_rule_groups_per_tenant in --limits.file is {groups_max}"
     )]
     TooManyGroups { groups: usize, groups_max: usize },
+    #[error(
+        "its namespace would have {groups} groups of {bytes} bytes, but the limit is {NAMESPACE_GROUPS_MAX} groups and \
+         {NAMESPACE_BYTES_MAX} bytes; remove rules, or add the namespace to trusted_namespaces"
+    )]
+    NamespaceFull { groups: usize, bytes: usize },
     #[error("the name of a group is too long for a key of {KEY_BYTES_MAX} bytes; shorten it")]
     NameTooLong,
     /// A PromQL feature is not enabled, or the records exceed a limit.
@@ -118,6 +134,15 @@ impl WantedObject {
         version(self.hashes.iter().map(|(key, hash)| (key, *hash)))
     }
 
+    pub(super) fn is_valid(&self) -> bool {
+        !self.rules.is_invalid
+    }
+
+    /// The number of its groups, and the bytes of their YAML.
+    fn size(&self) -> (usize, usize) {
+        (self.rules.groups.len(), self.rules.groups.values().map(String::len).sum())
+    }
+
     fn key(&self, group: &str) -> String {
         let (tenant, namespace) = (self.tenant.clone(), self.namespace.clone());
         RuleGroupId { tenant, namespace, name: group.to_owned() }.unit()
@@ -157,16 +182,16 @@ impl StoredGroups {
                 let counts = stored.limited.entry(id.tenant.clone()).or_default();
                 *counts.entry(id.namespace.clone()).or_default() += 1;
             }
-            let hash = group.and_then(|group| {
-                Some(group_hash(group.yaml(), group.defaults, group.kubernetes.as_ref()?))
-            });
-            if let Some(hash) = hash {
-                let groups = stored.objects.entry(id.namespace).or_default();
-                let group = StoredGroup { revision: record.revision, hash };
-                groups.insert(record.key.to_string(), group);
-            } else {
+            let Some((policy, group)) = group.and_then(|it| Some((it.kubernetes.clone()?, it)))
+            else {
                 stored.foreign.insert((id.tenant, id.namespace));
-            }
+                continue;
+            };
+            let size = stored.sizes.entry(id.namespace.clone()).or_default();
+            *size = (size.0 + 1, size.1 + group.yaml().len());
+            let hash = group_hash(group.yaml(), group.defaults, &policy);
+            let group = StoredGroup { revision: record.revision, hash, tenant: id.tenant, policy };
+            stored.objects.entry(id.namespace).or_default().insert(record.key.to_string(), group);
         }
         stored
     }
@@ -182,11 +207,23 @@ impl StoredGroups {
         version(groups.map(|(key, group)| (key, group.hash)))
     }
 
-    /// The namespaces whose object is gone, and then those whose object is valid and differs.
+    /// Whether a stored group of `object` is in another tenant, or is less restricted than the object is now.
+    pub(super) fn is_revoked(&self, object: &WantedObject) -> bool {
+        let ObjectPolicy { is_trusted, enforced_label } = &object.policy;
+        self.objects.get(&object.namespace).into_iter().flatten().any(|(_, group)| {
+            group.tenant != object.tenant
+                || (group.policy.is_trusted && !is_trusted)
+                || (enforced_label.is_some() && group.policy.enforced_label != *enforced_label)
+        })
+    }
+
+    /// The namespaces whose object is gone, and then those whose object is valid and differs, or is invalid and revoked.
     pub(super) fn differences(&self, wanted: &WantedObjects) -> Vec<String> {
         let gone = self.objects.keys().filter(|namespace| !wanted.contains_key(*namespace));
-        let changed =
-            wanted.values().flatten().filter(|it| it.version() != self.version(&it.namespace));
+        let changed = wanted.values().flatten().filter(|it| match it.is_valid() {
+            true => it.version() != self.version(&it.namespace),
+            false => self.is_revoked(it),
+        });
         gone.chain(changed.map(|object| &object.namespace)).cloned().collect()
     }
 
@@ -206,7 +243,7 @@ impl StoredGroups {
             for (name, text) in &object.rules.groups {
                 let key = object.key(name);
                 let old = rest.remove(&key);
-                if old.map(|old| old.hash) != object.hashes.get(&key).copied() {
+                if old.as_ref().map(|old| old.hash) != object.hashes.get(&key).copied() {
                     let value = object.record(name, text, config, options)?;
                     changes.push((key, Some(value), Some(old.map_or(0, |old| old.revision))));
                 }
@@ -216,8 +253,9 @@ impl StoredGroups {
         Ok(changes)
     }
 
-    /// Counts the groups of an object that has just been stored towards the limit of its tenant.
+    /// Counts the groups of an object that has just been stored towards the limits of its namespace and tenant.
     pub(super) fn count(&mut self, object: &WantedObject) {
+        self.sizes.insert(object.namespace.clone(), object.size());
         let groups = if object.policy.is_trusted { 0 } else { object.hashes.len() };
         let counts = self.limited.entry(object.tenant.clone()).or_default();
         counts.insert(object.namespace.clone(), groups);
@@ -235,6 +273,24 @@ impl StoredGroups {
         let groups_max = config.limits_of(&object.tenant).ruler_max_rule_groups_per_tenant;
         if !object.policy.is_trusted && added > 0 && groups_max > 0 && groups > groups_max {
             return Err(Rejection::TooManyGroups { groups, groups_max });
+        }
+        self.check_namespace_room(object)
+    }
+
+    /// An object that does not grow passes the limit.
+    fn check_namespace_room(&self, object: &WantedObject) -> Result<(), Rejection> {
+        let prefix = object.namespace.trim_end_matches(|character: char| character != '/');
+        let before = self.sizes.get(&object.namespace).copied().unwrap_or_default();
+        let after = object.size();
+        let (groups, bytes) = self
+            .sizes
+            .iter()
+            .filter(|(name, _)| name.starts_with(prefix) && **name != object.namespace)
+            .fold(after, |sum, (_, size)| (sum.0 + size.0, sum.1 + size.1));
+        let is_too_much = (after.0 > before.0 && groups > NAMESPACE_GROUPS_MAX)
+            || (after.1 > before.1 && bytes > NAMESPACE_BYTES_MAX);
+        if is_too_much && !object.policy.is_trusted {
+            return Err(Rejection::NamespaceFull { groups, bytes });
         }
         Ok(())
     }

@@ -72,6 +72,24 @@ async fn only_a_complete_list_without_the_object_removes_its_groups() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_object_that_cannot_be_stored_loses_its_groups_with_its_trust() {
+    let trusted = |object: RuleObject| Some(RuleObject { is_trusted: true, ..object });
+    let invalid = RuleObject { is_invalid: true, ..RuleObject::default() };
+    let rejected = object("{name: g, rules: [{record: one, expr: 'up +'}]}");
+    for unusable in [invalid, rejected] {
+        let site = RulerSite::start(NO_RULES);
+        site.update(listed(&[("a", trusted(object(ONE)))]));
+        site.at(10).await;
+        let site = site.restart_with(listed(&[("a", trusted(unusable.clone()))]));
+        site.at(60).await;
+        assert_eq!(groups(&site).await.len(), 1);
+        let site = site.restart_with(listed(&[("a", Some(unusable))]));
+        site.at(120).await;
+        assert!(groups(&site).await.is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn groups_change_once_during_a_rollout() {
     let old = firing().await;
     let stored = groups(&old).await;

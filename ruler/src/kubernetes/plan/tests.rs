@@ -1,5 +1,6 @@
 //! The changes that objects cause in given records.
 
+use alerting::kubernetes::EnforcedLabel;
 use chassis::limits::LimitsWatch;
 
 use super::*;
@@ -100,6 +101,42 @@ fn the_limits_of_a_tenant_apply_to_untrusted_objects() {
     full.count(&WantedObject::new("kubernetes/shop/other", &other, DEFAULTS, &config()));
     assert_eq!(changes(&full, &wanted(rules("a", &[("g", &["1"])]))), Err(too_many()));
     assert!(changes(&full, &wanted(rules("b", &[("g", &["1"])]))).is_ok());
+}
+
+#[test]
+fn an_untrusted_namespace_cannot_fill_the_records() {
+    let object = || rules("a", &[("g", &["1"])]);
+    let beside = |namespace: &str, size: (usize, usize), object: RuleObject| {
+        let mut stored = StoredGroups::default();
+        stored.sizes.insert(namespace.to_owned(), size);
+        changes(&stored, &wanted(object))
+    };
+    assert_eq!(stored(&wanted(object())).sizes[NAMESPACE], wanted(object()).size());
+    assert!(beside("kubernetes/shop/b", (NAMESPACE_GROUPS_MAX - 1, 0), object()).is_ok());
+    for size in [(NAMESPACE_GROUPS_MAX, 0), (1, NAMESPACE_BYTES_MAX)] {
+        let found = beside("kubernetes/shop/b", size, object());
+        assert!(matches!(found, Err(Rejection::NamespaceFull { .. })), "{found:?}");
+        assert!(beside("kubernetes/shop2/b", size, object()).is_ok());
+        let trusted = RuleObject { is_trusted: true, ..object() };
+        assert!(beside("kubernetes/shop/b", size, trusted).is_ok());
+    }
+}
+
+#[test]
+fn only_less_access_revokes_stored_groups() {
+    let plain = || rules("a", &[("g", &["1"])]);
+    let trusted = || RuleObject { is_trusted: true, ..plain() };
+    let label = EnforcedLabel { name: "ns".to_owned(), value: "shop".to_owned() };
+    let enforced = || RuleObject { enforced_label: Some(label.clone()), ..plain() };
+    for (before, now, expected) in [
+        (trusted(), plain(), true),
+        (plain(), enforced(), true),
+        (plain(), rules("b", &[]), true),
+        (enforced(), enforced(), false),
+        (enforced(), trusted(), false),
+    ] {
+        assert_eq!(stored(&wanted(before)).is_revoked(&wanted(now.clone())), expected, "{now:?}");
+    }
 }
 
 #[test]
