@@ -59,6 +59,13 @@ pub(crate) const TESTS: &[Need] = &[
     need("zstd", "unpacks what earlier versions have stored", Sign::Program("zstd")),
 ];
 
+/// What the tests with a Kubernetes control plane need besides what a build needs.
+pub(crate) const KUBERNETES: &[Need] = &[
+    need("curl", "calls the Kubernetes API server in tests", Sign::Program("curl")),
+    need("openssl", "makes the API server's certificates", Sign::Program("openssl")),
+    need("iproute2", "connects the network namespaces of pods", Sign::Program("ip")),
+];
+
 /// What installs the object stores that tests talk to.
 pub(crate) const SERVERS: &[Need] = &[
     need("virtualenv", "installs moto, which emulates S3 in tests", Sign::Program("virtualenv")),

@@ -132,11 +132,12 @@ pub(crate) fn helm() -> Result<PathBuf> {
     from_conda_forge("kubernetes-helm", HELM, "helm")
 }
 
-/// Installs a Kubernetes control plane, and returns the variables by which its test finds the programs.
+/// Installs a Kubernetes control plane, and returns the variables by which its tests find the programs.
 ///
 /// # Errors
 /// When it cannot be installed.
 pub(crate) fn kubernetes() -> Result<[(&'static str, PathBuf); 2]> {
+    machine::provide(&[machine::KUBERNETES])?;
     Ok([
         ("VARVE_ETCD", from_conda_forge("etcd", ETCD, "etcd")?),
         ("VARVE_KUBERNETES", cache::conda_forge("kubernetes-server", KUBERNETES)?.join("bin")),

@@ -1,8 +1,9 @@
 //! Runs the tests with nextest, so that those that mostly wait overlap. `.cargo/nextest.toml` says how many at a time.
 //!
 //! Every test belongs to one of three commands: `conformance` has those that need Prometheus' scripts, `test --long`
-//! those that need the shipped build or Kubernetes, and `test` all others.
+//! those that need the shipped build or Kubernetes, and `test` all others. Only `measure` runs the measurements.
 
+pub(crate) mod measurements;
 mod report;
 mod selection;
 
@@ -26,6 +27,7 @@ const NEXTEST: [u32; 3] = [0, 9, 132];
 const CONFORMANCE: &str = "test(conformance::)";
 const UP: &str = "binary_id(xtask::up)";
 const KUBERNETES: &str = "(package(xtask) & test(/^kubernetes::/))";
+const MEASUREMENTS: &str = "(package(xtask) & test(/^measurements::/))";
 const PROCESSES: &str = "(package(varve) & kind(test) & !binary(inside))";
 
 /// What proptest draws its random cases from. It is fixed, so that whether a change passes never depends on luck. To look
@@ -51,7 +53,7 @@ pub(crate) struct Test {
     /// Test the shipped build: with real processes, through `up`, in the browser, and with all k6 scenarios. Takes no crate.
     #[arg(long, conflicts_with = "package")]
     long: bool,
-    /// Only the part of `--long` that installs the Helm chart in a Kubernetes control plane. Does not build Varve.
+    /// Only the part of `--long` that runs the Helm chart in a Kubernetes control plane, but with the quick build.
     #[arg(long, conflicts_with_all = ["package", "long"])]
     kubernetes: bool,
     /// Also run the tests of `conformance`, with the scripts in this directory. Faster than both commands in sequence.
@@ -65,7 +67,7 @@ impl Test {
     pub(crate) fn run(&self, cargo: &Cargo) -> Result<()> {
         match self.package.as_deref() {
             None if self.long => long(cargo),
-            None if self.kubernetes => kubernetes(cargo),
+            None if self.kubernetes => kubernetes(cargo, &cargo.quick()?.program("varve")?),
             None => all(cargo, self.conformance.as_deref()),
             Some("ui") => pages::test(&cargo.quick()?.program("varve")?),
             Some(name) => {
@@ -79,7 +81,7 @@ impl Test {
 }
 
 fn ordinary() -> String {
-    format!("!{CONFORMANCE} & !{UP} & !{KUBERNETES}")
+    format!("!{CONFORMANCE} & !{UP} & !{KUBERNETES} & !{MEASUREMENTS}")
 }
 
 fn all(cargo: &Cargo, conformance: Option<&Path>) -> Result<()> {
@@ -106,17 +108,18 @@ fn long(cargo: &Cargo) -> Result<()> {
     with_servers(command.args(["--workspace", "--tests"]).env("VARVE_UNDER_TEST", &varve))?;
     let mut checks = Checks::default();
     checks.record("web pages", pages::test(&varve));
-    checks.record("Kubernetes", kubernetes(cargo));
+    checks.record("Kubernetes", kubernetes(cargo, &varve));
     checks.record("k6", up::k6(&varve, &[]));
     checks.record("tests", run(&build, &mut command));
     checks.finish()
 }
 
-fn kubernetes(cargo: &Cargo) -> Result<()> {
+/// The pods run the program `varve`.
+fn kubernetes(cargo: &Cargo, varve: &Path) -> Result<()> {
     let build = cargo.quick()?;
     let mut command = nextest(cargo, &build, KUBERNETES)?;
     command.args(build::only("xtask")).arg("--test=deploy").envs(servers::kubernetes()?);
-    run(&build, with_servers(&mut command)?)
+    run(&build, command.env("VARVE_HELM", servers::helm()?).env("VARVE_UNDER_TEST", varve))
 }
 
 /// Runs the tests that need Prometheus' scripts, which are in `folder`.

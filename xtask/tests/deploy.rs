@@ -10,8 +10,14 @@ mod compose;
 mod control_plane;
 #[path = "deploy/debian.rs"]
 mod debian;
+#[path = "deploy/kubelet.rs"]
+mod kubelet;
 #[path = "deploy/kubernetes.rs"]
 mod kubernetes;
+#[path = "deploy/measurements.rs"]
+mod measurements;
+#[path = "deploy/network.rs"]
+mod network;
 
 use std::fs;
 use std::process::Command;

@@ -1,117 +1,207 @@
-//! A real Kubernetes control plane on loopback: etcd, API server, scheduler and controller manager.
+//! A real Kubernetes control plane: etcd, API server, scheduler and controller manager. It runs in the isolated network.
 //!
-//! There is no kubelet, so pods are created, admitted and scheduled, but never run.
+//! Pods are created, admitted and scheduled, but run only with the stand-in kubelet.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
-use testkit::command::succeed;
+use testkit::command::{outcome, succeed};
 use testkit::installed::installed;
 use testkit::process::Process;
-use testkit::wait::await_eq;
+use testkit::wait::eventually;
 
-use crate::{free_port, helm};
+use crate::network::HOST;
+use crate::{list, yaml};
 
-/// The node lifecycle controller is left out, because it would taint nodes without a kubelet.
-const CONTROLLERS: &str = "deployment,replicaset,statefulset,persistentvolume-binder";
+/// The issuer of service account tokens, as kubeadm names it.
+pub(crate) const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
+
+/// The node lifecycle controller is left out, because it would taint nodes that send no heartbeats.
+const CONTROLLERS: &str = "deployment,replicaset,statefulset,job,disruption,endpoint,endpointslice,garbagecollector,\
+    serviceaccount,root-ca-cert-publisher,persistentvolume-binder,pvc-protection";
 
 pub(crate) struct ControlPlane {
+    pub(crate) api: Api,
+    api_server: Option<Process>,
     servers: Vec<Process>,
-    url: String,
-    token: String,
-    directory: TempDir,
 }
 
 impl ControlPlane {
-    pub(crate) fn start() -> Self {
-        let [etcd, peer, api] = [(); 3].map(|()| SocketAddr::from(([127, 0, 0, 1], free_port())));
+    /// Starts it with the namespace `monitoring`, which admits only restricted pods.
+    pub(crate) fn start(directory: &Path) -> Self {
         let token = succeed(Command::new("openssl").args(["rand", "-hex", "16"])).trim().to_owned();
-        let directory = tempfile::tempdir().unwrap();
-        let mut plane =
-            Self { servers: Vec::new(), url: format!("https://{api}"), token, directory };
+        let api = Api { directory: directory.to_owned(), token };
+        let mut plane = Self { api, api_server: None, servers: Vec::new() };
         plane.write_credentials();
-        plane.run(
-            "etcd",
-            &format!("--listen-client-urls=http://{etcd} --advertise-client-urls=http://{etcd} --listen-peer-urls=http://{peer}"),
-        );
-        plane.run(
-            "kube-apiserver",
-            &format!(
-                "--etcd-servers=http://{etcd} --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --secure-port={} \
-                 --endpoint-reconciler-type=none --cert-dir=. --token-auth-file=tokens --authorization-mode=RBAC \
-                 --service-account-issuer=test --service-account-key-file=key --service-account-signing-key-file=key \
-                 --service-cluster-ip-range=10.0.0.0/24 --disable-admission-plugins=TaintNodesByCondition",
-                api.port()
-            ),
-        );
-        await_eq("the control plane", &true, || {
-            plane.curl("/readyz").output().unwrap().status.success()
-        });
+        plane.servers.push(plane.run("etcd", "--data-dir=etcd"));
+        plane.start_api_server();
         let flags = "--kubeconfig=kubeconfig --leader-elect=false --secure-port=0";
         // Unless an event requeues a pending pod, the scheduler would retry it only after five minutes.
-        plane
-            .run("kube-scheduler", &format!("{flags} --pod-max-in-unschedulable-pods-duration=1s"));
-        plane.run("kube-controller-manager", &format!("{flags} --controllers={CONTROLLERS}"));
+        let scheduler = format!("{flags} --pod-max-in-unschedulable-pods-duration=1s");
+        let controllers = format!(
+            "{flags} --controllers={CONTROLLERS} --root-ca-file=ca.crt --pvclaimbinder-sync-period=1s"
+        );
+        plane.servers.push(plane.run("kube-scheduler", &scheduler));
+        plane.servers.push(plane.run("kube-controller-manager", &controllers));
+        plane.api.create(
+            "/api/v1/namespaces",
+            "metadata: {name: monitoring, labels: {pod-security.kubernetes.io/enforce: restricted}}",
+        );
         plane
     }
 
+    pub(crate) fn start_api_server(&mut self) {
+        let flags = format!(
+            "--etcd-servers=http://127.0.0.1:2379 --bind-address={HOST} --advertise-address={HOST} --secure-port=443 \
+             --tls-cert-file=server.crt --tls-private-key-file=server.key --token-auth-file=tokens \
+             --authorization-mode=RBAC --service-account-issuer={ISSUER} --service-account-key-file=accounts.key \
+             --service-account-signing-key-file=accounts.key --service-cluster-ip-range=10.0.0.0/24 \
+             --disable-admission-plugins=TaintNodesByCondition"
+        );
+        self.api_server = Some(self.run("kube-apiserver", &flags));
+        eventually("the API server", || self.api.curl(&[], &["/readyz"]));
+    }
+
+    pub(crate) fn kill_api_server(&mut self) {
+        self.api_server = None;
+    }
+
+    /// The API server and the kubelets share `server.crt`.
     fn write_credentials(&self) {
-        let path = self.directory.path();
-        succeed(Command::new("openssl").args(["genrsa", "-out", "key"]).current_dir(path));
-        fs::write(path.join("tokens"), format!("{},admin,admin,system:masters\n", self.token))
+        let directory = &self.api.directory;
+        let certificate = "req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256";
+        for arguments in [
+            "genrsa -out accounts.key".to_owned(),
+            format!("{certificate} -subj /CN=ca -keyout ca.key -out ca.crt"),
+            format!(
+                "{certificate} -subj /CN=server -keyout server.key -out server.crt -CA ca.crt -CAkey ca.key \
+                 -addext basicConstraints=CA:FALSE \
+                 -addext subjectAltName=IP:{HOST},DNS:kubernetes.default.svc,DNS:kubernetes.default.svc.cluster.local"
+            ),
+        ] {
+            succeed(Command::new("openssl").args(arguments.split(' ')).current_dir(directory));
+        }
+        let token = &self.api.token;
+        fs::write(directory.join("tokens"), format!("{token},admin,admin,system:masters\n"))
             .unwrap();
         let config = json!({
             "apiVersion": "v1", "kind": "Config", "current-context": "test",
-            "clusters": [{"name": "test", "cluster": {"server": self.url, "certificate-authority": "apiserver.crt"}}],
-            "users": [{"name": "test", "user": {"token": self.token}}],
+            "clusters": [{"name": "test", "cluster": {"server": format!("https://{HOST}"), "certificate-authority": "ca.crt"}}],
+            "users": [{"name": "test", "user": {"token": token}}],
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
         });
-        fs::write(path.join("kubeconfig"), config.to_string()).unwrap();
+        fs::write(directory.join("kubeconfig"), config.to_string()).unwrap();
     }
 
-    fn run(&mut self, name: &str, flags: &str) {
+    fn run(&self, name: &str, flags: &str) -> Process {
         let mut command = Command::new(match name {
             "etcd" => installed("VARVE_ETCD"),
             _ => installed("VARVE_KUBERNETES").join(name),
         });
-        command.args(flags.split(' ')).current_dir(&self.directory);
-        self.servers.push(Process::start(&mut command, &self.directory.path().join(name)).unwrap());
+        command.args(flags.split(' ')).current_dir(&self.api.directory);
+        Process::start(&mut command, &self.api.directory.join(format!("{name}.log"))).unwrap()
+    }
+}
+
+/// An administrator's client of the API server.
+#[derive(Clone)]
+pub(crate) struct Api {
+    /// Has the credentials and the logs.
+    pub(crate) directory: PathBuf,
+    token: String,
+}
+
+impl Api {
+    /// Runs Helm in the namespace `monitoring`, with one values file for each text. Returns its output.
+    pub(crate) fn helm(&self, arguments: &[&str], values: &[&str]) -> Result<String, String> {
+        let files = tempfile::tempdir().unwrap();
+        let mut helm = Command::new(installed("VARVE_HELM"));
+        helm.args(arguments).arg("--namespace=monitoring");
+        helm.env("KUBECONFIG", self.directory.join("kubeconfig"));
+        helm.env("KUBECACHEDIR", files.path());
+        for (number, text) in values.iter().enumerate() {
+            let file = files.path().join(number.to_string());
+            fs::write(&file, text).unwrap();
+            helm.arg("--values").arg(file);
+        }
+        match outcome(&mut helm) {
+            (Some(0), output) => Ok(output),
+            (_, output) => Err(output),
+        }
     }
 
-    /// Installs or upgrades the chart.
-    pub(crate) fn deploy(&self, values: &str) {
-        let config = format!("--kubeconfig={}/kubeconfig", self.directory.path().display());
-        helm(&["upgrade", "--install", "--reset-values", &config], values);
-    }
-
+    #[track_caller]
     pub(crate) fn get(&self, path: &str) -> Value {
-        serde_json::from_str(&succeed(&mut self.curl(path))).unwrap()
+        self.send("GET", path, &Value::Null)
     }
 
+    #[track_caller]
+    pub(crate) fn items(&self, path: &str) -> Vec<Value> {
+        list(&self.get(path)["items"]).to_vec()
+    }
+
+    /// Creates an object that is given as YAML.
+    #[track_caller]
+    pub(crate) fn create(&self, path: &str, object: &str) -> Value {
+        self.send("POST", path, &yaml(object))
+    }
+
+    #[track_caller]
+    pub(crate) fn delete(&self, path: &str) {
+        self.send("DELETE", path, &Value::Null);
+    }
+
+    #[track_caller]
     pub(crate) fn send(&self, method: &str, path: &str, body: &Value) -> Value {
-        let response =
-            succeed(self.curl(path).args(["--request", method, "--json", &body.to_string()]));
-        serde_json::from_str(&response).unwrap()
+        self.request(method, path, body).unwrap()
     }
 
-    fn curl(&self, path: &str) -> Command {
+    /// A `PATCH` is a JSON merge patch, except that of a status, which also merges the conditions.
+    pub(crate) fn request(&self, method: &str, path: &str, body: &Value) -> Result<Value, String> {
+        let header = match method {
+            "PATCH" if path.ends_with("/status") => "strategic-merge-patch+json",
+            "PATCH" => "merge-patch+json",
+            _ => "json",
+        };
+        let (header, text) = (format!("Content-Type: application/{header}"), body.to_string());
+        let mut arguments = vec!["--request", method];
+        if !body.is_null() {
+            arguments.extend(["--header", &header, "--data-binary", &text]);
+        }
+        self.curl(&arguments, &[path]).map(|it| serde_json::from_str(&it).unwrap())
+    }
+
+    /// The responses to requests for all paths, which share a connection.
+    pub(crate) fn curl(&self, arguments: &[&str], paths: &[&str]) -> Result<String, String> {
         let mut curl = Command::new("curl");
-        curl.args([
-            "-sS",
-            "--fail-with-body",
-            "--max-time",
-            "60",
-            "--noproxy",
-            "*",
-            "--cacert",
-            "apiserver.crt",
-        ]);
-        curl.args(["--oauth2-bearer", &self.token])
-            .arg(format!("{}{path}", self.url))
-            .current_dir(&self.directory);
-        curl
+        curl.args(["-sS", "--fail-with-body", "--fail-early", "--max-time", "60"]);
+        // The API server would indent its responses for curl.
+        curl.args(["--user-agent", "test", "--cacert", "ca.crt", "--oauth2-bearer", &self.token]);
+        curl.args(arguments).args(paths.iter().map(|path| format!("https://{HOST}{path}")));
+        match outcome(curl.current_dir(&self.directory)) {
+            (Some(0), output) => Ok(output),
+            (_, output) => Err(format!("{paths:?}: {output}")),
+        }
+    }
+
+    /// Adds a node whose kubelet listens on the port 10250.
+    pub(crate) fn add_node(&self, name: &str, zone: &str) {
+        let labels = json!({"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone});
+        let status = json!({
+            "capacity": {"cpu": "64", "memory": "256Gi", "pods": "110"},
+            "addresses": [{"type": "InternalIP", "address": HOST}],
+            "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
+        });
+        let node = json!({"metadata": {"name": name, "labels": labels}, "status": status});
+        self.send("POST", "/api/v1/nodes", &node);
+    }
+
+    /// Whether RBAC allows a request with these resource attributes.
+    pub(crate) fn allows(&self, user: &str, attributes: &Value) -> bool {
+        let review = json!({"spec": {"user": user, "resourceAttributes": attributes}});
+        let path = "/apis/authorization.k8s.io/v1/subjectaccessreviews";
+        self.request("POST", path, &review).is_ok_and(|it| it["status"]["allowed"] == true)
     }
 }
