@@ -26,15 +26,13 @@ pub(crate) fn translate(
     resource: &Resource,
     policy: &Policy,
 ) -> Result<Translation<RuleObject>, Invalid> {
-    let name = policy.enforced_namespace_label.clone().filter(|_| !policy.is_trusted);
-    let enforced_label =
-        name.map(|name| EnforcedLabel { name, value: resource.id.namespace.clone() });
+    let object = invalid(&resource.id.namespace, policy);
     let (mut groups, mut warnings) = (BTreeMap::new(), Vec::new());
     for (index, spec) in groups_of(&resource.spec)?.iter().enumerate() {
         let path = format!("spec.groups[{index}]");
         let Some(mut group) = read_group(spec, &path, &mut warnings)? else { continue };
         if !policy.is_trusted {
-            confine(&mut group, enforced_label.as_ref(), &path, &mut warnings)?;
+            confine(&mut group, object.enforced_label.as_ref(), &path, &mut warnings)?;
         }
         if groups.insert(group.name.clone(), group.to_yaml()).is_some() {
             let reason = format!("another group is also named {:?}; rename one", group.name);
@@ -42,8 +40,19 @@ pub(crate) fn translate(
         }
     }
     warnings.truncate(WARNINGS_MAX);
-    let (tenant, is_trusted) = (policy.tenant.clone(), policy.is_trusted);
-    Ok(Translation { value: RuleObject { tenant, is_trusted, enforced_label, groups }, warnings })
+    Ok(Translation { value: RuleObject { is_invalid: false, groups, ..object }, warnings })
+}
+
+/// What the ruler gets for an object without a valid version: only the policy of its namespace.
+pub(crate) fn invalid(namespace: &str, policy: &Policy) -> RuleObject {
+    let name = policy.enforced_namespace_label.clone().filter(|_| !policy.is_trusted);
+    RuleObject {
+        tenant: policy.tenant.clone(),
+        is_trusted: policy.is_trusted,
+        enforced_label: name.map(|name| EnforcedLabel { name, value: namespace.to_owned() }),
+        is_invalid: true,
+        groups: BTreeMap::new(),
+    }
 }
 
 fn groups_of(spec: &Value) -> Result<&[Value], Invalid> {
@@ -78,7 +87,7 @@ fn read_group(
         rules.iter_mut().for_each(remove_empty_durations);
     }
     let options = RuleFileOptions { promql: ParseOptions::all(), ignores_unknown_keys: false };
-    let text = to_yaml(&json!({ "groups": [spec] }));
+    let text = config::yaml::from_json(&json!({ "groups": [spec] }));
     let mut file = RuleFile::read("", &text, &options).map_err(|errors| {
         let first = errors.first().map_or("", |error| error.text.as_str());
         let reason = match first.starts_with(&subject) {
@@ -99,25 +108,6 @@ fn remove_empty_durations(mapping: &mut Value) {
     if let Value::Object(fields) = mapping {
         fields.retain(|key, value| !DURATIONS.contains(&key.as_str()) || *value != "");
     }
-}
-
-/// JSON is YAML, except that YAML rejects some characters in strings, and treats others as line breaks.
-fn to_yaml(value: &Value) -> String {
-    let mut yaml = String::new();
-    for character in format!("{value:#}").chars() {
-        match character {
-            '\u{7f}'..='\u{9f}'
-            | '\u{2028}'
-            | '\u{2029}'
-            | '\u{feff}'
-            | '\u{fffe}'
-            | '\u{ffff}' => {
-                yaml.push_str(&format!("\\u{:04x}", u32::from(character)));
-            }
-            _ => yaml.push(character),
-        }
-    }
-    yaml
 }
 
 /// Keeps a group of an untrusted namespace within its tenant and, with an enforced label, within its namespace.

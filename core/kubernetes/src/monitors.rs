@@ -1,0 +1,59 @@
+//! Translates a ServiceMonitor, PodMonitor or Probe into entries of `scrape_configs`.
+//!
+//! Job names, target labels and the order of relabeling rules equal the Prometheus Operator's, so that dashboards and
+//! users' rules keep working. Its sharding rules are omitted, because gateways share targets by themselves.
+//!
+//! A field that is not translated makes the object invalid. Combinations of settings, such as two kinds of credentials,
+//! are left to the parser of `scrape_configs`. No error or warning contains the value of a Secret.
+
+mod endpoints;
+mod fields;
+mod http_client;
+mod probe;
+mod relabeling;
+mod selector;
+mod settings;
+mod translator;
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use self::fields::Fields;
+use self::translator::Translator;
+use crate::object::{Invalid, Kind, Reference, Resource, Translation};
+use crate::policy::Policy;
+
+/// The keys of Secrets and ConfigMaps that [`translate`] resolves, under any policy.
+pub(crate) fn references(resource: &Resource) -> Vec<Reference> {
+    let found = RefCell::new(BTreeSet::new());
+    let record = |reference: &Reference| -> Result<String, String> {
+        found.borrow_mut().insert(reference.clone());
+        Ok("placeholder".to_owned())
+    };
+    // An invalid object needs the keys that precede its mistake, or their absence would hide it.
+    _ = translate(resource, &Policy { is_trusted: true, ..Policy::default() }, &record);
+    found.into_inner().into_iter().collect()
+}
+
+/// The jobs of an object, with secrets inline. `resolve` returns the value of a key, or why there is none.
+pub(crate) fn translate(
+    resource: &Resource,
+    policy: &Policy,
+    resolve: &dyn Fn(&Reference) -> Result<String, String>,
+) -> Result<Translation<Vec<Value>>, Invalid> {
+    let mut translator = Translator::new(&resource.id, policy, resolve);
+    Fields::read("spec".to_owned(), resource.spec.clone(), |spec| match resource.id.kind {
+        Kind::ServiceMonitor | Kind::PodMonitor => endpoints::add_jobs(spec, &mut translator),
+        Kind::Probe => probe::add_job(spec, &mut translator),
+        kind => Err(Invalid::Field {
+            path: "kind".to_owned(),
+            reason: format!("{kind} is not a ServiceMonitor, PodMonitor or Probe"),
+        }),
+    })?;
+    Ok(translator.finish())
+}
+
+#[cfg(test)]
+mod tests;

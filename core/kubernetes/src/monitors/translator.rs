@@ -1,0 +1,174 @@
+//! Collects the jobs of one object, and makes every decision that depends on whether its namespace is trusted.
+//!
+//! Users' rules can compute label names, so they cannot be checked by reading them. Instead, the policy's rules run last.
+
+use model::GoRegex;
+use model::tenant::TENANT_LABEL;
+use serde_json::{Value, json};
+
+use super::fields::{Fields, Section, is_object_name, set};
+use crate::object::{Invalid, ObjectId, Reference, Translation};
+use crate::policy::Policy;
+
+/// The most relabeling rules in all jobs of an untrusted object. Each job has some, so this also limits the jobs.
+pub(super) const UNTRUSTED_RULES_MAX: usize = 2_000;
+
+/// The target labels that select a tenant and a local socket. The gateway reads neither from samples.
+const RESERVED_LABELS: [&str; 2] = [TENANT_LABEL, "__unix_socket__"];
+
+/// The translation of one object, while it is in progress.
+pub(super) struct Translator<'a> {
+    pub(super) id: &'a ObjectId,
+    pub(super) policy: &'a Policy,
+    resolve: &'a dyn Fn(&Reference) -> Result<String, String>,
+    jobs: Vec<Value>,
+    rule_count: usize,
+    warnings: Vec<String>,
+}
+
+impl<'a> Translator<'a> {
+    pub(super) fn new(
+        id: &'a ObjectId,
+        policy: &'a Policy,
+        resolve: &'a dyn Fn(&Reference) -> Result<String, String>,
+    ) -> Self {
+        Self { id, policy, resolve, jobs: Vec::new(), rule_count: 0, warnings: Vec::new() }
+    }
+
+    pub(super) fn finish(self) -> Translation<Vec<Value>> {
+        Translation { value: self.jobs, warnings: self.warnings }
+    }
+
+    pub(super) fn job_count(&self) -> usize {
+        self.jobs.len()
+    }
+
+    pub(super) fn warn(&mut self, path: &str, text: &str) {
+        self.warnings.push(format!("{path}: {text}"));
+    }
+
+    pub(super) fn resolve(&self, reference: &Reference) -> Result<String, Invalid> {
+        (self.resolve)(reference)
+            .map_err(|reason| Invalid::Reference { reference: reference.clone(), reason })
+    }
+
+    /// Fails unless the object is trusted. `action` completes "only a trusted namespace may".
+    pub(super) fn require_trust(&self, path: String, action: &str) -> Result<(), Invalid> {
+        if self.policy.is_trusted {
+            return Ok(());
+        }
+        Err(Invalid::Untrusted { path, reason: format!("only a trusted namespace may {action}") })
+    }
+
+    /// Rejects an invalid regular expression. That of an untrusted object has the size limit of queries.
+    pub(super) fn check_regex(&self, path: String, regex: &str) -> Result<(), Invalid> {
+        match GoRegex::new(regex) {
+            Ok(_) => Ok(()),
+            Err(error) if error.is_too_large => {
+                self.require_trust(path, "use a regular expression of this size")
+            }
+            Err(error) => Err(Invalid::Field { path, reason: error.to_string() }),
+        }
+    }
+
+    /// Warns if the object names a label that [`Self::add_job`] removes.
+    pub(super) fn check_label(&mut self, path: &str, name: &str) {
+        if !self.policy.is_trusted && RESERVED_LABELS.contains(&name) {
+            self.warn(path, &format!("{name} has no effect outside trusted_namespaces"));
+        }
+    }
+
+    /// Whether the object may set the limit `key` to `value`. Otherwise the job inherits the global one, as it does for 0.
+    pub(super) fn allows_limit(&mut self, path: &str, key: &str, value: u64) -> bool {
+        let global = self.policy.limits.get(key).copied().unwrap_or(0);
+        let is_allowed = self.policy.is_trusted || global == 0 || value <= global;
+        if !is_allowed {
+            let text = format!("only trusted_namespaces may exceed the global {key}");
+            self.warn(path, &format!("lowered to {global}, because {text}"));
+        }
+        is_allowed
+    }
+
+    /// The `kubernetes_sd_configs` entry for a role and the `namespaceSelector` in `parent`. It has nothing else from the
+    /// object, so that jobs share their watches.
+    pub(super) fn discovery(
+        &mut self,
+        parent: &mut Fields,
+        role: &str,
+    ) -> Result<Section, Invalid> {
+        let mut entry = Section::new();
+        set(&mut entry, "role", Some(role));
+        let names = self.namespaces(parent)?;
+        set(&mut entry, "namespaces", names.map(|names| json!({"names": names})));
+        Ok(entry)
+    }
+
+    /// The selected namespaces; `None` for all.
+    fn namespaces(&mut self, parent: &mut Fields) -> Result<Option<Vec<String>>, Invalid> {
+        let key = "namespaceSelector";
+        let selector =
+            parent.mapping(key, |it| Ok((it.get::<bool>("any")?, it.texts("matchNames")?)))?;
+        let (any, mut names) = selector.unwrap_or_default();
+        let (mut is_any, own) = (any == Some(true), self.id.namespace.clone());
+        if is_any || names.is_empty() {
+            names = vec![own.clone()];
+        }
+        if !names.contains(&own) {
+            self.require_trust(parent.path(key), "select other namespaces")?;
+        }
+        if !self.policy.is_trusted && (is_any || names.iter().any(|name| *name != own)) {
+            let text = "only trusted_namespaces may select other namespaces";
+            self.warn(&parent.path(key), &format!("restricted to {own}, because {text}"));
+            (is_any, names) = (false, vec![own]);
+        }
+        if let Some(name) = names.iter().find(|name| !is_object_name(name)) {
+            return Err(parent.invalid(key, format!("{name:?} is not a valid namespace name")));
+        }
+        names.sort();
+        names.dedup();
+        Ok((!is_any).then_some(names))
+    }
+
+    /// Adds a job, with the policy's rules after its own.
+    pub(super) fn add_job(
+        &mut self,
+        name: &str,
+        mut job: Section,
+        mut target_rules: Vec<Value>,
+        mut sample_rules: Vec<Value>,
+    ) -> Result<(), Invalid> {
+        self.rule_count += target_rules.len() + sample_rules.len();
+        if self.rule_count > UNTRUSTED_RULES_MAX {
+            let action = format!("have over {UNTRUSTED_RULES_MAX} relabeling rules in one object");
+            self.require_trust("spec".to_owned(), &action)?;
+        }
+        if !self.policy.is_trusted {
+            target_rules.push(json!({"action": "labeldrop", "regex": RESERVED_LABELS.join("|")}));
+            if let Some(label) = &self.policy.enforced_namespace_label {
+                let rule = set_label(label, &self.id.namespace);
+                target_rules.push(rule.clone());
+                // Exposed labels and metric relabelings can replace a target's label.
+                sample_rules.push(rule);
+            }
+        }
+        if let Some(tenant) = &self.policy.tenant {
+            // A tenant that a trusted object has chosen remains.
+            target_rules.push(json!({
+                "source_labels": [TENANT_LABEL],
+                "regex": "^$",
+                "target_label": TENANT_LABEL,
+                "replacement": tenant.as_str(),
+            }));
+        }
+        set(&mut job, "job_name", Some(name));
+        set(&mut job, "relabel_configs", Some(target_rules));
+        set(&mut job, "metric_relabel_configs", (!sample_rules.is_empty()).then_some(sample_rules));
+        self.jobs.push(Value::Object(job));
+        Ok(())
+    }
+}
+
+/// A rule that sets a label to a literal value.
+pub(super) fn set_label(name: &str, value: &str) -> Value {
+    json!({"target_label": name.replace('$', "$$"), "replacement": value.replace('$', "$$")})
+}
