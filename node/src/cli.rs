@@ -1,19 +1,18 @@
 //! The command line. Each command lives in a file of its own; here is only who is called.
 
 use std::collections::BTreeMap;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
 use crate::commands::output::{ExitWith, print};
 use crate::commands::{
-    archive, backup, check, cluster, delete, demo, dev, export, hash_password, import, promql,
-    query, recover, routes, rules, run, test, usage,
+    archive, backup, check, cluster, delete, demo, dev, export, hash_password, import, kubernetes,
+    promql, query, recover, routes, rules, run, test, usage,
 };
 use crate::config::Config;
 use crate::config::prometheus::without_negations;
@@ -116,6 +115,10 @@ enum Command {
     /// Show the damage in the data directory of a node that fails to start, and repair it by truncating the log.
     Recover(recover::Recover),
 
+    /// Commands that the Helm chart runs.
+    #[command(subcommand, hide = true)]
+    Kubernetes(kubernetes::Kubernetes),
+
     /// Print a shell completion script.
     Completions {
         /// Shell to generate the script for.
@@ -143,21 +146,8 @@ impl Cli {
     #[must_use]
     pub fn from_process() -> Self {
         let mut command = Self::command_with_variables();
-        let mut args: Vec<_> = std::env::args_os().collect();
-        if let (Some(run), Some("run")) =
-            (command.find_subcommand("run"), args.get(1).and_then(|arg| arg.to_str()))
-        {
-            args = without_negations(run, args);
-        }
-        let lacks_run = args.get(1).is_some_and(|first| is_flag_of_run(&command, first));
-        let matches = command.try_get_matches_from_mut(args).unwrap_or_else(|mut error| {
-            if lacks_run {
-                let tip = "to start a node, put its flags after `varve run`";
-                error.remove(ContextKind::SuggestedArg);
-                error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
-            }
-            error.exit()
-        });
+        let args = normalized(&command, std::env::args_os().collect());
+        let matches = command.try_get_matches_from_mut(args).unwrap_or_else(|error| error.exit());
         Self::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
     }
 
@@ -198,6 +188,7 @@ impl Cli {
             Command::Routes(routes) => routes.run(),
             Command::HashPassword(hash_password) => hash_password.run(),
             Command::Recover(recover) => recover.run(),
+            Command::Kubernetes(kubernetes) => kubernetes.run(),
             Command::Completions { shell } => {
                 print(&completions::script(shell, Self::command_with_variables()))
             }
@@ -221,7 +212,20 @@ impl Cli {
     }
 }
 
-/// Whether `argument` is a flag of `varve run`, as on the command line of a Prometheus, which has no subcommands.
+/// Rewrites the command line of a Prometheus, which has no subcommands and negates switches with `--no-`.
+fn normalized(command: &clap::Command, mut args: Vec<OsString>) -> Vec<OsString> {
+    if args.get(1).is_some_and(|first| is_flag_of_run(command, first)) {
+        args.insert(1, "run".into());
+    }
+    match command.find_subcommand("run") {
+        Some(run) if args.get(1).is_some_and(|first| first == "run") => {
+            without_negations(run, args)
+        }
+        _ => args,
+    }
+}
+
+/// Whether `argument` is a flag of `varve run`.
 fn is_flag_of_run(command: &clap::Command, argument: &OsStr) -> bool {
     let flag = argument.to_str().and_then(|it| it.strip_prefix("--")?.split('=').next());
     let Some(name) = flag.map(|it| it.strip_prefix("no-").unwrap_or(it)) else { return false };

@@ -14,6 +14,7 @@ pub(crate) mod dev;
 pub(crate) mod export;
 pub(crate) mod hash_password;
 pub(crate) mod import;
+pub(crate) mod kubernetes;
 pub(crate) mod output;
 pub(crate) mod promql;
 pub(crate) mod query;

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::Context;
 use chassis::address::parse_listen_address;
 use chassis::process;
 use config::parse_duration;
@@ -85,6 +86,10 @@ pub struct Config {
     #[command(flatten)]
     pub cluster: ingester::ClusterConfig,
 
+    /// File that contains the zone, for when `--cluster.zone` is empty. Read once at startup.
+    #[arg(long = "cluster.zone-file", value_name = "FILE", help_heading = "Cluster")]
+    pub cluster_zone_file: Option<PathBuf>,
+
     /// Where samples are archived.
     #[command(flatten)]
     pub archive: archive::store::Config,
@@ -140,6 +145,17 @@ impl Config {
         self
     }
 
+    /// Takes the zone from `--cluster.zone-file`, unless `--cluster.zone` names one. An empty file names none.
+    pub(crate) fn read_zone_file(&mut self) -> anyhow::Result<()> {
+        let lacks_zone = self.cluster.zone.as_deref().is_none_or(str::is_empty);
+        if let Some(path) = self.cluster_zone_file.as_ref().filter(|_| lacks_zone) {
+            let text = std::fs::read_to_string(path)
+                .with_context(|| format!("cannot read --cluster.zone-file={}", path.display()))?;
+            self.cluster.zone = Some(text.trim().to_owned()).filter(|zone| !zone.is_empty());
+        }
+        Ok(())
+    }
+
     /// The URL by which other machines reach the node, unless `--web.external-url` names another one.
     pub(crate) fn own_url(&self) -> String {
         let port = self.web.web_listen_address.port();
@@ -156,5 +172,29 @@ impl Config {
         let args = prometheus::without_negations(&command, args);
         let matches = command.try_get_matches_from(args)?;
         <Self as clap::FromArgMatches>::from_arg_matches(&matches)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_zone_comes_from_its_file_unless_the_flag_names_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("zone");
+        let file = format!("--cluster.zone-file={}", path.display());
+        let zone = |flag: &str| {
+            let mut config = Config::from_args([file.as_str(), flag]).unwrap();
+            config.read_zone_file().map(|()| config.cluster.zone).map_err(|it| it.to_string())
+        };
+        assert_eq!(zone("--cluster.zone="), Err(format!("cannot read {file}")));
+        assert_eq!(zone("--cluster.zone=a"), Ok(Some("a".to_owned())));
+        for (text, expected) in [("b\n", Some("b")), ("", None)] {
+            std::fs::write(&path, text).unwrap();
+            for flag in ["--cluster.zone=", "--target=all"] {
+                assert_eq!(zone(flag).unwrap().as_deref(), expected);
+            }
+        }
     }
 }

@@ -92,7 +92,8 @@ fn run(terminal: &Terminal, command: &str, status: i32, answer: &str) {
 
 /// Whether the command goes on until it is told to stop.
 fn is_start(command: &str) -> bool {
-    let starts = command.starts_with("varve run") || command.starts_with("varve dev");
+    let starts = ["varve run", "varve dev", "varve --config.file"];
+    let starts = starts.iter().any(|start| command.starts_with(start));
     starts && !command.ends_with("--help")
 }
 

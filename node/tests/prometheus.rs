@@ -23,6 +23,8 @@ mod history;
 mod import_faults;
 #[path = "prometheus/import_routes.rs"]
 mod import_routes;
+#[path = "prometheus/in_place.rs"]
+mod in_place;
 #[path = "prometheus/migration.rs"]
 mod migration;
 #[path = "prometheus/scraper.rs"]

@@ -55,6 +55,38 @@ fn a_node_needs_no_configuration() {
 }
 
 #[test]
+fn only_a_flag_of_a_node_implies_run() {
+    let command = Cli::command_with_variables();
+    for (given, expected) in [
+        ("varve --config.file=a", "varve run --config.file=a"),
+        ("varve --storage.tsdb.path a", "varve run --storage.tsdb.path a"),
+        ("varve --web.console.libraries=a", "varve run --web.console.libraries=a"),
+        ("varve --no-tenancy.enabled", "varve run --tenancy.enabled=false"),
+        ("varve run --no-tenancy.enabled", "varve run --tenancy.enabled=false"),
+        ("varve", "varve"),
+        ("varve --help", "varve --help"),
+        ("varve --version", "varve --version"),
+        ("varve --config.fil=a", "varve --config.fil=a"),
+        ("varve rnu --config.file=a", "varve rnu --config.file=a"),
+    ] {
+        let args = normalized(&command, given.split(' ').map(OsString::from).collect());
+        assert_eq!(args, expected.split(' ').map(OsString::from).collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn the_commands_of_the_chart_are_accepted_but_not_listed() {
+    for args in [
+        "kubernetes roll --statefulset=a --timeout=30m",
+        "kubernetes zone --node=a --output=zone",
+        "kubernetes certificates --authority-secret=a --secret=b=all --secret=c=ruler --label=d=e",
+    ] {
+        parsed(&args.split(' ').collect::<Vec<_>>()).unwrap();
+    }
+    assert!(!parsed(&["-h"]).unwrap_err().contains("kubernetes"));
+}
+
+#[test]
 fn a_check_without_a_file_is_about_the_one_that_a_node_reads() {
     let mut command = Cli::command_with_variables();
     command.build();

@@ -21,6 +21,7 @@ use tokio::runtime::Runtime;
 use url::form_urlencoded::byte_serialize;
 
 use self::contents::{ArchivedFile, Contents};
+pub(crate) use self::restore::RestoreArgs;
 use crate::commands::arguments::absolute_url;
 use crate::commands::cluster::command::{CommandArgs, WaitArgs};
 use crate::commands::cluster::{overview, progress};
@@ -85,7 +86,7 @@ pub(crate) enum Archive {
     TakeOver(ArchiveArgs),
     /// Create a new cluster from the archive of a lost one, or from a backup. Shows what would be restored, unless --apply
     /// is given.
-    Restore(restore::RestoreArgs),
+    Restore(RestoreArgs),
     /// Copy the archive to another store and switch to it, without downtime. Waits for completion; if interrupted, the
     /// move continues in the background.
     Move(MoveArgs),

@@ -1,7 +1,7 @@
 //! `varve cluster …`: shows a cluster, and has it do what a person wants. Any of its nodes can be asked. Only
 //! certificates, and what is left when most nodes are lost, are a matter of files.
 
-mod certificates;
+pub(super) mod certificates;
 pub(crate) mod command;
 mod problems;
 pub(crate) mod progress;

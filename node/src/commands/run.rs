@@ -1,5 +1,7 @@
 //! `varve run`: a node from its first log line to its exit code.
 
+mod prometheus_data;
+
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -39,6 +41,7 @@ const WORKER_THREADS_MAX: usize = 4_096;
 /// Runs a node until shutdown. `report_variables` logs unknown environment variables, once logging has started.
 pub(crate) fn run(mut config: Config, report_variables: fn()) -> anyhow::Result<()> {
     check_storage_path(&config.storage.storage_path)?;
+    config.read_zone_file()?;
     config.cluster.split_wait = split_wait_of_test();
     let (runtime, log_level) = prepare(&config.log, config.querier.concurrency_max)?;
     let memory = ProcessMemory::new(config.ingester.memory_limit_bytes());
@@ -126,24 +129,11 @@ fn report_slow_build() {
     }
 }
 
-/// `--storage.tsdb.path` may still name the directory of a Prometheus, whose history would seem to be lost.
-fn report_prometheus_blocks(storage_path: &Path) {
-    let is_block = |path: PathBuf| path.join("meta.json").is_file() && path.join("index").is_file();
-    let mut entries = std::fs::read_dir(storage_path).into_iter().flatten().flatten();
-    if entries.any(|entry| is_block(entry.path())) {
-        let path = storage_path.display();
-        warn!(
-            "the data directory contains Prometheus blocks, which Varve neither reads nor deletes; to load them, run \
-             `varve import blocks {path}`, then move them away"
-        );
-    }
-}
-
 async fn live(config: Config, context: Context, report_variables: fn()) -> anyhow::Result<()> {
     let storage_path = absolute(&config.storage.storage_path);
     info!(version = VERSION, storage = %storage_path.display(), "starting");
     report_variables();
-    report_prometheus_blocks(&storage_path);
+    let has_tenants = config.tenancy_enabled;
     let readiness = Readiness::new();
     context.tasks.spawn_until_stopping("trim", chassis::allocator::trim(context.memory.clone()));
     context.tasks.spawn("report-phase", report_phase(readiness.clone(), context.tasks.stopping()));
@@ -170,6 +160,9 @@ async fn live(config: Config, context: Context, report_variables: fn()) -> anyho
         }
     };
     let url = node.url();
+    if let Some(hint) = prometheus_data::import_hint(&storage_path, &url, has_tenants) {
+        warn!("{hint}");
+    }
     info!(url, write = format!("{url}/api/v1/write"), "ready");
     tasks.spawn("hear-hangup", hear_hangup(hangup, node.reloader().clone(), tasks.stopping()));
     let name = tokio::select! {

@@ -84,11 +84,6 @@ fn assert_wrong_locations_are_explained(node: &Varve) {
 
 #[test]
 fn habits_from_prometheus_get_a_hint() {
-    for flag in ["--config.file=prometheus.yml", "--storage.tsdb.path", "--web.console.libraries=a"]
-    {
-        let error = ask(&[flag]).expect_err("it is no command");
-        assert!(error.contains("`varve run`"), "{error}");
-    }
     let flags = |help: &str| ask(&["run", help]).expect("it prints help").matches("[env:").count();
     assert!(flags("-h") == 15 && flags("--help") > 50, "{}", flags("-h"));
     let folder = tempfile::tempdir().expect("there is room");

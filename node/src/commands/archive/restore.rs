@@ -83,6 +83,10 @@ struct StateArgs {
 }
 
 impl RestoreArgs {
+    pub(crate) fn directory(&self) -> &Path {
+        &self.storage.storage_path
+    }
+
     pub(super) async fn run(&self) -> anyhow::Result<()> {
         let directory = std::path::absolute(&self.storage.storage_path)?;
         let own = directory.join(OWN_ARCHIVE).display().to_string();

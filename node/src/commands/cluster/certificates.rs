@@ -13,8 +13,8 @@ use clap::Args;
 use crate::commands::output::print;
 use crate::config::target::Target;
 
-/// The authority's private key: who has it can make nodes.
-const AUTHORITY_KEY_FILE: &str = "ca.key";
+/// The authority's private key, which can sign certificates for new nodes.
+pub(crate) const AUTHORITY_KEY_FILE: &str = "ca.key";
 
 /// What to make.
 #[derive(Debug, Args)]
