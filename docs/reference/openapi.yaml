@@ -2058,6 +2058,7 @@ paths:
   /silences: { $ref: "#/components/pathItems/Page" }
   /rules: { $ref: "#/components/pathItems/Page" }
   /targets: { $ref: "#/components/pathItems/Page" }
+  /kubernetes: { $ref: "#/components/pathItems/Page" }
   /cluster: { $ref: "#/components/pathItems/Page" }
   /sources: { $ref: "#/components/pathItems/Page" }
   /archive: { $ref: "#/components/pathItems/Page" }

@@ -35,6 +35,7 @@ const PAGES: &[&str] = &[
     "/silences",
     "/rules",
     "/targets",
+    "/kubernetes",
     "/cluster",
     "/sources",
     "/archive",

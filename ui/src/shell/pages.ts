@@ -8,6 +8,7 @@ import { ArchivePage } from "../pages/archive";
 import { CardinalityPage } from "../pages/cardinality";
 import { ClusterPage } from "../pages/cluster/cluster";
 import { ExplorePage } from "../pages/explore";
+import { KubernetesPage } from "../pages/kubernetes";
 import { QueriesPage } from "../pages/queries";
 import { QueryPage } from "../pages/query/query";
 import { SourcesPage } from "../pages/sources";
@@ -51,3 +52,8 @@ const SECTIONS: Record<string, Entry[]> = {
 export const PAGES: Page[] = Object.entries(SECTIONS).flatMap(([section, entries]) =>
   entries.map(([title, key, View, icon]) => ({ path: title.toLowerCase(), title, section, key, icon, View })),
 );
+
+export type Destination = Pick<Page, "path" | "title" | "View">;
+
+/** Most clusters have no use for these, so other pages link to them instead of the navigation. */
+export const LINKED_PAGES: Destination[] = [{ path: "kubernetes", title: "Kubernetes", View: KubernetesPage }];

@@ -11,12 +11,12 @@ import { useStore } from "../store";
 import { address } from "./address";
 import { areKeysShown, KeysDialog } from "./keys";
 import { NodeNotices, Starting } from "./node_state";
-import { type Page, PAGES } from "./pages";
+import { type Destination, LINKED_PAGES, PAGES } from "./pages";
 import { theme, zone } from "./preferences";
 
 export function Shell() {
   const path = useStore(address).page;
-  const page = PAGES.find((known) => known.path === path) ?? PAGES[0]!;
+  const page = [...PAGES, ...LINKED_PAGES].find((known) => known.path === path) ?? PAGES[0]!;
   const isStarting = useStore(readiness).phase === "starting";
   const heading = useRef<HTMLHeadingElement>(null);
   const shown = useRef(page);
@@ -47,7 +47,7 @@ export function Shell() {
 }
 
 /** An answer that a page does not understand must not take the navigation with it. */
-function Guarded({ page }: { page: Page }) {
+function Guarded({ page }: { page: Destination }) {
   const [error, reset] = useErrorBoundary((cause) => console.error(cause));
   if (!error) return <page.View />;
   return (
@@ -58,7 +58,7 @@ function Guarded({ page }: { page: Page }) {
   );
 }
 
-function Navigation({ current, skip }: { current: Page; skip: () => void }) {
+function Navigation({ current, skip }: { current: Destination; skip: () => void }) {
   const [isOpen, setOpen] = useState(false);
   const sections = [...new Set(PAGES.map((page) => page.section))];
   return (

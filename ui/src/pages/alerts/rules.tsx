@@ -10,6 +10,7 @@ import { Expression, LabelChips, Time } from "../../parts/values";
 import { useParameter } from "../../shell/address";
 import { formatDuration, formatElapsed } from "../../text/duration";
 import { isFound } from "../../text/search";
+import { KubernetesLink } from "../kubernetes";
 import { stateTone } from "./alerts";
 import type { Rule, RuleGroup } from "./answers";
 
@@ -78,6 +79,7 @@ export function RulesPage() {
           ]}
         />
       </div>
+      <KubernetesLink />
       <Loaded asked={asked}>{list}</Loaded>
     </>
   );

@@ -15,6 +15,7 @@ import { formatElapsed } from "../../text/duration";
 import { formatSeries, type Labels } from "../../text/labels";
 import { counted, formatCount } from "../../text/number";
 import { isFound } from "../../text/search";
+import { KubernetesLink } from "../kubernetes";
 import { Dropped } from "./dropped";
 import { type DiscoveredTarget, RelabelDialog } from "./relabel";
 
@@ -127,6 +128,7 @@ export function TargetsPage() {
         />
         {!isDropped && <button onClick={() => setOpen(!areOpen)}>{areOpen ? "Collapse all" : "Expand all"}</button>}
       </div>
+      <KubernetesLink />
       {isDropped ? (
         <Loaded asked={dropped}>{() => <Dropped counts={counts} steps={steps} />}</Loaded>
       ) : (
