@@ -63,7 +63,10 @@ fn add_files(
 ) -> Result<(), Invalid> {
     for (field, key) in names {
         if let Some(file) = fields.text(field)? {
-            translator.require_trust(fields.path(field), "refer to files instead of Secrets")?;
+            translator.require_trust(
+                fields.path(field),
+                "refer to files, only to Secrets and ConfigMaps",
+            )?;
             set(section, key, Some(file));
         }
     }

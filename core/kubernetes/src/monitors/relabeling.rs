@@ -16,7 +16,7 @@ pub(super) fn user_rules(
 ) -> Result<Vec<Value>, Invalid> {
     let rules = parent.list(key, |fields| user_rule(fields, translator))?;
     for (index, rule) in rules.iter().enumerate() {
-        config::yaml::read::<Checked<RelabelRule>>(&rule.to_string())
+        config::yaml::read::<Checked<RelabelRule>>(&config::yaml::from_json(rule))
             .map_err(|error| parent.invalid(&format!("{key}[{index}]"), error.reason))?;
     }
     Ok(rules)

@@ -54,7 +54,9 @@ impl Requirement {
             "Exists" => (false, false),
             "DoesNotExist" => (false, true),
             _ => {
-                return Err(fields.invalid("operator", "expected In, NotIn, Exists or DoesNotExist"));
+                return Err(
+                    fields.invalid("operator", "expected In, NotIn, Exists or DoesNotExist")
+                );
             }
         };
         if needs_values == values.is_empty() {

@@ -2,6 +2,8 @@
 //!
 //! Users' rules can compute label names, so they cannot be checked by reading them. Instead, the policy's rules run last.
 
+use std::cell::Cell;
+
 use model::GoRegex;
 use model::tenant::TENANT_LABEL;
 use serde_json::{Value, json};
@@ -13,6 +15,9 @@ use crate::policy::Policy;
 /// The most relabeling rules in all jobs of an untrusted object. Each job has some, so this also limits the jobs.
 pub(super) const UNTRUSTED_RULES_MAX: usize = 2_000;
 
+/// The most bytes in the jobs of one object and the values that it refers to. Jobs repeat both settings and secrets.
+const OBJECT_BYTES_MAX: usize = 8 << 20;
+
 /// The target labels that select a tenant and a local socket. The gateway reads neither from samples.
 const RESERVED_LABELS: [&str; 2] = [TENANT_LABEL, "__unix_socket__"];
 
@@ -23,6 +28,7 @@ pub(super) struct Translator<'a> {
     resolve: &'a dyn Fn(&Reference) -> Result<String, String>,
     jobs: Vec<Value>,
     rule_count: usize,
+    bytes: Cell<usize>,
     warnings: Vec<String>,
 }
 
@@ -32,7 +38,8 @@ impl<'a> Translator<'a> {
         policy: &'a Policy,
         resolve: &'a dyn Fn(&Reference) -> Result<String, String>,
     ) -> Self {
-        Self { id, policy, resolve, jobs: Vec::new(), rule_count: 0, warnings: Vec::new() }
+        let (jobs, warnings) = (Vec::new(), Vec::new());
+        Self { id, policy, resolve, jobs, rule_count: 0, bytes: Cell::new(0), warnings }
     }
 
     pub(super) fn finish(self) -> Translation<Vec<Value>> {
@@ -48,16 +55,28 @@ impl<'a> Translator<'a> {
     }
 
     pub(super) fn resolve(&self, reference: &Reference) -> Result<String, Invalid> {
-        (self.resolve)(reference)
-            .map_err(|reason| Invalid::Reference { reference: reference.clone(), reason })
+        let value = (self.resolve)(reference)
+            .map_err(|reason| Invalid::Reference { reference: reference.clone(), reason })?;
+        self.count_bytes(value.len())?;
+        Ok(value)
     }
 
-    /// Fails unless the object is trusted. `action` completes "only a trusted namespace may".
+    fn count_bytes(&self, bytes: usize) -> Result<(), Invalid> {
+        self.bytes.set(self.bytes.get() + bytes);
+        if self.bytes.get() <= OBJECT_BYTES_MAX {
+            return Ok(());
+        }
+        let mib = OBJECT_BYTES_MAX >> 20;
+        let reason = format!("its jobs and secrets exceed {mib} MiB; split the object");
+        Err(Invalid::Field { path: "spec".to_owned(), reason })
+    }
+
+    /// Fails unless the object is trusted. `action` completes "this namespace may not".
     pub(super) fn require_trust(&self, path: String, action: &str) -> Result<(), Invalid> {
         if self.policy.is_trusted {
             return Ok(());
         }
-        Err(Invalid::Untrusted { path, reason: format!("only a trusted namespace may {action}") })
+        Err(Invalid::Untrusted { path, reason: format!("this namespace may not {action}") })
     }
 
     /// Rejects an invalid regular expression. That of an untrusted object has the size limit of queries.
@@ -163,7 +182,9 @@ impl<'a> Translator<'a> {
         set(&mut job, "job_name", Some(name));
         set(&mut job, "relabel_configs", Some(target_rules));
         set(&mut job, "metric_relabel_configs", (!sample_rules.is_empty()).then_some(sample_rules));
-        self.jobs.push(Value::Object(job));
+        let job = Value::Object(job);
+        self.count_bytes(job.to_string().len())?;
+        self.jobs.push(job);
         Ok(())
     }
 }
