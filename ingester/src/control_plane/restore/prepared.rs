@@ -8,7 +8,7 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use chassis::atomic_file;
-use consensus::storage::{seal, unseal_version};
+use consensus::storage::{LOG_FOLDER, seal, unseal_version};
 use model::codec::CodecError;
 use model::deletes::DeleteList;
 use model::records::RecordWrite;
@@ -64,6 +64,12 @@ impl PreparedRestore {
     /// The replication factor of the old cluster, if it is recorded.
     pub(super) fn replication(&self) -> Option<u16> {
         self.features.iter().find_map(|name| name.strip_prefix(Self::REPLICATION)?.parse().ok())
+    }
+
+    /// Whether a data directory has a prepared restore, or a node has run on it.
+    #[must_use]
+    pub fn is_prepared_or_used(directory: &Path) -> bool {
+        [FILE, LOG_FOLDER].iter().any(|name| directory.join(name).exists())
     }
 
     /// Writes the file, which only its owner can read.

@@ -118,6 +118,21 @@ impl KubernetesApi {
         self.call(self.with_body(Method::POST, path, body)?).await
     }
 
+    /// Changes an object by a JSON merge patch.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    pub async fn patch<T: DeserializeOwned>(
+        &self,
+        path: &[&str],
+        body: &Value,
+    ) -> Result<T, KubernetesError> {
+        let mut request = self.with_body(Method::PATCH, path, body)?;
+        let kind = HeaderValue::from_static("application/merge-patch+json");
+        request.headers.insert(header::CONTENT_TYPE, kind);
+        self.call(request).await
+    }
+
     /// Deletes an object. `body` has the `DeleteOptions`.
     ///
     /// # Errors
