@@ -1061,7 +1061,7 @@ spec:
         app.kubernetes.io/version: 0.3.0
     spec:
       serviceAccountName: varve
-      # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules.
+      # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules. Logins may need the API server's keys.
       automountServiceAccountToken: true
       terminationGracePeriodSeconds: 60
       # Service link variables would collide with the VARVE_ settings.
@@ -1175,7 +1175,7 @@ spec:
         app.kubernetes.io/version: 0.3.0
     spec:
       serviceAccountName: varve
-      # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules.
+      # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules. Logins may need the API server's keys.
       automountServiceAccountToken: true
       terminationGracePeriodSeconds: 60
       # Service link variables would collide with the VARVE_ settings.
@@ -1292,7 +1292,7 @@ spec:
         app.kubernetes.io/version: 0.3.0
     spec:
       serviceAccountName: varve
-      # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules.
+      # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules. Logins may need the API server's keys.
       automountServiceAccountToken: true
       terminationGracePeriodSeconds: 60
       # Service link variables would collide with the VARVE_ settings.
@@ -1414,7 +1414,7 @@ spec:
         app.kubernetes.io/version: 0.3.0
     spec:
       serviceAccountName: varve
-      # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules.
+      # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules. Logins may need the API server's keys.
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 300
       # Service link variables would collide with the VARVE_ settings.
@@ -1520,7 +1520,7 @@ spec:
             defaultMode: 0440
         - name: varve-zone
           emptyDir: {}
-        # A token for the init container alone.
+        # For the init container, because the pod may have no token.
         - name: varve-token
           projected:
             sources:
@@ -1532,7 +1532,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: varve-roll-7ac65d7d
+  name: varve-roll-024f209d
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve

@@ -65,7 +65,7 @@ mod status;
 pub use self::config::{ClusterConfig, Config};
 pub use archiving::hand_over::ShipmentProgress;
 pub use control_plane::recover::{Recovery, recover, survive};
-pub use control_plane::restore::PreparedRestore;
+pub use control_plane::restore::{OtherPeers, PreparedRestore};
 pub use control_plane::succession::successor_id;
 pub use gate::volume_bytes;
 pub use health::HealthMonitor;

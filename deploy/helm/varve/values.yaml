@@ -72,7 +72,7 @@ backup:
   keep: null          # the number of generations; by default 7, or 2 without an archive
   resources: {}       # by default 1Gi of memory
 
-# Creates the cluster from archive.url, or from a backup that is copied there. Has no effect on a volume with data.
+# Creates the cluster from archive.url, or from a backup that is copied there. Has no effect while one of the first three ingesters has data.
 restore:
   enabled: false
   from: ""            # the URL of a backup, which is read with the archive's credentials

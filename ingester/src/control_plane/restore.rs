@@ -7,6 +7,7 @@
 //! The meta group's table says that the restore is in progress, so rulers know it without access to the store. It also says
 //! whether the cluster is a drill, so every process knows that before it can evaluate a rule.
 
+mod other_peers;
 mod prepared;
 
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use crate::level;
 use crate::meta::MetaCommand;
 use crate::meta::scrapers::ClusterFeature;
 
+pub use self::other_peers::OtherPeers;
 pub use self::prepared::PreparedRestore;
 
 impl PreparedRestore {

@@ -32,7 +32,7 @@ pub(crate) enum Kubernetes {
     Certificates(certificates::CertificateSecrets),
     /// Drain the ingesters that a StatefulSet is about to lose, and let it change to the `OnDelete` strategy.
     Prepare(Box<prepare::PendingChange>),
-    /// Run `varve archive restore` in the first pod of a StatefulSet, unless its volume has data.
+    /// Run `varve archive restore` in the first pod of a StatefulSet, unless its volume or a peer has data.
     Restore(Box<restore::PodRestore>),
     /// Replace the outdated pods of a StatefulSet with the `OnDelete` strategy, without losing the quorum.
     Roll(roll::Roll),
@@ -99,31 +99,39 @@ enum Progress {
 }
 
 impl Connection {
-    /// Runs `step` until it is done. Retries a [`KubernetesError`] until the timeout, and returns any other error at once.
     fn repeat(
         &self,
         timeout: Duration,
-        mut step: impl FnMut() -> anyhow::Result<Progress>,
+        step: impl FnMut() -> anyhow::Result<Progress>,
     ) -> anyhow::Result<()> {
-        let (started, mut reported) = (Instant::now(), String::new());
-        loop {
-            let (reason, remedy) = match step() {
-                Ok(Progress::Done) => return Ok(()),
-                Ok(Progress::Waiting { reason, remedy }) => (reason, remedy),
-                Err(error) => match error.downcast_ref().and_then(remedy_if_transient) {
-                    Some(remedy) => (printable(&format!("{error:#}")), remedy.to_owned()),
-                    None => return Err(error),
-                },
-            };
-            if started.elapsed() >= timeout {
-                bail!("timed out after {}: {reason}; {remedy}", format_duration(millis(timeout)));
-            }
-            if reason != reported {
-                report(&reason);
-                reported = reason;
-            }
-            self.runtime.block_on(async { tokio::time::sleep(STEP_INTERVAL).await });
+        repeat(&self.runtime, timeout, step)
+    }
+}
+
+/// Runs `step` until it is done. Retries a [`KubernetesError`] until the timeout, and returns any other error at once.
+fn repeat(
+    runtime: &Runtime,
+    timeout: Duration,
+    mut step: impl FnMut() -> anyhow::Result<Progress>,
+) -> anyhow::Result<()> {
+    let (started, mut reported) = (Instant::now(), String::new());
+    loop {
+        let (reason, remedy) = match step() {
+            Ok(Progress::Done) => return Ok(()),
+            Ok(Progress::Waiting { reason, remedy }) => (reason, remedy),
+            Err(error) => match error.downcast_ref().and_then(remedy_if_transient) {
+                Some(remedy) => (printable(&format!("{error:#}")), remedy.to_owned()),
+                None => return Err(error),
+            },
+        };
+        if started.elapsed() >= timeout {
+            bail!("timed out after {}: {reason}; {remedy}", format_duration(millis(timeout)));
         }
+        if reason != reported {
+            report(&reason);
+            reported = reason;
+        }
+        runtime.block_on(async { tokio::time::sleep(STEP_INTERVAL).await });
     }
 }
 

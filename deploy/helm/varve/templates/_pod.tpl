@@ -7,12 +7,13 @@
 {{- $name := include "varve.name" $root }}
 {{- $isIngester := eq $component "ingester" }}
 {{- $readsZone := and $isIngester (include "varve.readsZone" $root) }}
+{{- $hasLogins := or $values.web.secret ($values.env).VARVE_WEB_LOGINS_FILE | empty | not }}
 {{- $restores := and $isIngester ($values.restore).enabled -}}
 metadata: {{- include "varve.podMetadata" . | nindent 2 }}
 spec:
   serviceAccountName: {{ include "varve.account" . }}
-  # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules.
-  automountServiceAccountToken: {{ or $values.trial (has $component (list "gateway" "querier" "ruler")) }}
+  # Gateways discover targets, queriers sources, and rulers Alertmanagers and rules. Logins may need the API server's keys.
+  automountServiceAccountToken: {{ or $values.trial $hasLogins (has $component (list "gateway" "querier" "ruler")) }}
   terminationGracePeriodSeconds: {{ ternary 300 60 $isIngester }}
   {{- include "varve.podSettings" . | nindent 2 }}
   topologySpreadConstraints:
@@ -49,6 +50,9 @@ spec:
         - restore
         - --pod=$(POD)
         - --apply
+        {{- if not $values.certificates.enabled }}
+        - --insecure-internal
+        {{- end }}
         {{- with $values.restore.from }}
         - {{ printf "--from=%s" . | quote }}
         {{- end }}
@@ -112,7 +116,7 @@ spec:
     {{- if $readsZone }}
     - name: varve-zone
       emptyDir: {}
-    # A token for the init container alone.
+    # For the init container, because the pod may have no token.
     - name: varve-token
       projected:
         sources:

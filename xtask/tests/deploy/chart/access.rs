@@ -20,6 +20,21 @@ fn the_roles_that_use_discovery_have_a_token() {
 }
 
 #[test]
+fn the_other_roles_have_a_token_only_with_logins() {
+    for (values, expected) in [
+        ("env: null", false),
+        ("web: {secret: web}", true),
+        ("env: {VARVE_WEB_LOGINS_FILE: /logins.yml}", true),
+    ] {
+        let release = Release::render(&format!("{{archive: {{url: 's3://a'}}, {values}}}"));
+        for component in ["ingester", "compactor"] {
+            let pod = &release.pod(component)["spec"];
+            assert_eq!(pod["automountServiceAccountToken"], expected, "{values}");
+        }
+    }
+}
+
+#[test]
 fn the_section_is_appended_to_a_file_that_lacks_it() {
     for (values, expected) in [
         ("", "null"),

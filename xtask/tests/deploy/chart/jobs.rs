@@ -166,6 +166,15 @@ fn a_restore_has_the_volume_and_the_archive_of_its_ingester() {
 }
 
 #[test]
+fn a_restore_can_ask_its_peers_without_certificates() {
+    let release = Release::render(
+        "{archive: {url: 's3://a'}, restore: {enabled: true}, certificates: {enabled: false}}",
+    );
+    let restore = &release.pod("ingester")["spec"]["initContainers"][1];
+    assert!(list(&restore["args"]).contains(&json!("--insecure-internal")));
+}
+
+#[test]
 fn the_zone_is_read_from_the_node_only_with_access_to_the_whole_cluster() {
     for (values, count) in [
         ("", 1),

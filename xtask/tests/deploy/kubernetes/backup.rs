@@ -46,6 +46,15 @@ fn volumes_grow_and_a_scheduled_backup_is_restored_into_a_new_release() {
         cluster.api.delete("/api/v1/namespaces/monitoring/pods/varve-new-ingester-0");
         assert_ne!(cluster.await_ingesters(3)[0], restored[0]);
         cluster.await_samples();
+
+        // With a replaced volume, the pod joins the others, which have samples that the backup lacks.
+        let claim = format!("{CLAIMS}/data-varve-new-ingester-0");
+        let replaced = cluster.api.get(&claim)["metadata"]["uid"].clone();
+        cluster.api.delete(&claim);
+        cluster.api.delete("/api/v1/namespaces/monitoring/pods/varve-new-ingester-0");
+        cluster.await_ingesters(3);
+        assert_ne!(cluster.api.get(&claim)["metadata"]["uid"], replaced);
+        cluster.await_samples();
     });
 }
 

@@ -32,6 +32,10 @@ fn only_a_token_for_the_audience_and_the_account_is_accepted() {
         });
         assert_eq!(status("querier", QUERY, "grafana", ISSUER), 401);
         assert_eq!(status("querier", QUERY, "other", "varve"), 401);
+        // Without the issuer's keys, this would be 503.
+        cluster.await_eq("an ingester's answer without the permission", 403, || {
+            status("ingester", "GET /api/v1/status/cluster", "grafana", "varve")
+        });
         cluster.await_eq("a write without the permission", 403, || {
             status("gateway", "POST /api/v1/write", "grafana", "varve")
         });
