@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alerting::kubernetes::KubernetesRules;
+use alerting::kubernetes::{KubernetesRules, RejectedObject, RejectedObjects};
 use alerting::record_key::prefix;
 use alerting::rule_file::RuleFileOptions;
 use chassis::Backoff;
@@ -30,6 +30,7 @@ use tracing::{debug, info};
 
 use self::listing::Listing;
 pub(crate) use self::listing::ObjectInventory;
+pub use self::plan::check_rule_object;
 use self::plan::{Rejection, StoredGroups, WantedObject, wanted_objects};
 use crate::book::RuleBook;
 use crate::file_sync::report_missing;
@@ -118,7 +119,7 @@ impl ObjectSync {
         let settings = Arc::clone(&self.objects.settings.borrow());
         let before = std::mem::take(&mut self.unopposed);
         if !self.has_work(&settings.kubernetes_rules) {
-            self.report(&[]);
+            self.report(&[], RejectedObjects::new());
             return Ok(NextPass::OnChange);
         }
         let wanted = wanted_objects(&settings, &self.objects.config);
@@ -126,12 +127,13 @@ impl ObjectSync {
         let mut stored = StoredGroups::new(&self.records.read(&prefix(RULES, &[])).await?.records);
         let differing = stored.differences(&wanted);
         if differing.is_empty() {
-            self.report(&[]);
+            self.report(&[], RejectedObjects::new());
             return Ok(NextPass::OnChange);
         }
         let own = Listing::new(&settings.kubernetes_rules, &wanted);
         let others = self.objects.of_others().await;
         let (now, mut next, mut outdated) = (Instant::now(), NextPass::Later, Vec::new());
+        let mut rejected = RejectedObjects::new();
         for namespace in differing {
             let version = stored.version(&namespace);
             if !own.may_change(&self.objects.name, &others, &namespace, version) {
@@ -148,11 +150,17 @@ impl ObjectSync {
             } else if own == Listing::Disabled && !self.had_section {
                 outdated.extend((now - since >= REPORTED_AFTER).then(|| name.to_owned()));
             } else if let Err(rejection) = self.store(&namespace, object, &mut stored).await? {
-                self.remove_if_revoked(&namespace, object, &stored).await?;
+                let is_revoked = object.is_some_and(|object| stored.is_revoked(object));
+                if is_revoked {
+                    self.revoke(&namespace, &stored).await?;
+                }
                 outdated.push(format!("{name} ({rejection})"));
+                let has_groups = stored.has(&namespace) && !is_revoked;
+                let reason = rejection.to_string();
+                rejected.insert(name.to_owned(), RejectedObject { reason, has_groups });
             }
         }
-        self.report(&outdated);
+        self.report(&outdated, rejected);
         Ok(next)
     }
 
@@ -197,23 +205,17 @@ impl ObjectSync {
     }
 
     /// A rejected object must not keep groups that have more access than it has now.
-    async fn remove_if_revoked(
-        &self,
-        namespace: &str,
-        object: Option<&WantedObject>,
-        stored: &StoredGroups,
-    ) -> Result<(), RecordWriteError> {
-        if object.is_some_and(|object| stored.is_revoked(object)) {
-            let changes = stored.changes(namespace, None, &self.objects.config, &self.options);
-            for write in split_writes(changes.unwrap_or_default()) {
-                self.records.write(write).await?;
-            }
-            info!(namespace, "removed the groups of a PrometheusRule that has lost their access");
+    async fn revoke(&self, namespace: &str, stored: &StoredGroups) -> Result<(), RecordWriteError> {
+        let changes = stored.changes(namespace, None, &self.objects.config, &self.options);
+        for write in split_writes(changes.unwrap_or_default()) {
+            self.records.write(write).await?;
         }
+        info!(namespace, "removed the groups of a PrometheusRule that has lost their access");
         Ok(())
     }
 
-    fn report(&self, outdated: &[String]) {
+    fn report(&self, outdated: &[String], rejected: RejectedObjects) {
+        self.objects.rejected.send_replace(rejected);
         let objects: Vec<&str> = outdated.iter().map(String::as_str).collect();
         let is_disabled =
             *self.objects.settings.borrow().kubernetes_rules == KubernetesRules::Disabled;

@@ -50,6 +50,7 @@ mod testing;
 
 pub use self::config::{Config, NotificationConfig, QueueConfig};
 pub use alertmanagers::{AlertmanagerClient, AlertmanagerEntry, Alertmanagers};
+pub use kubernetes::check_rule_object;
 pub use node_files::{RulerSettings, SettingsSource};
 pub use role::{Error, Ruler, RulerParts};
 pub use routing::AlertmanagerFile;

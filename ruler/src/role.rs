@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::group::RuleGroup;
+use alerting::kubernetes::RejectedObjects;
 use alerting::rule_file::RuleFileOptions;
 use bytes::Bytes;
 use chassis::{Context, Routes};
@@ -58,6 +59,8 @@ pub struct RulerParts {
     pub routes: RoutingTableWatch,
     /// What the node's configuration says, always current.
     pub settings: watch::Receiver<Arc<RulerSettings>>,
+    /// Receives the PrometheusRule objects that this ruler cannot store.
+    pub rejected_objects: watch::Sender<RejectedObjects>,
 }
 
 /// The ruler of one node. Clones are the same.
@@ -291,7 +294,8 @@ impl RulerParts {
     /// Starts the task that stores the groups of PrometheusRule objects.
     fn start_object_sync(&self, book: &RuleBook, options: RuleFileOptions) -> ObjectInventory {
         let Self { config, context, name, records, lease, settings, .. } = self.clone();
-        let objects = ObjectInventory { name, config, lease, settings };
+        let rejected = self.rejected_objects.clone();
+        let objects = ObjectInventory { name, config, lease, settings, rejected };
         let sync = ObjectSync::new(objects.clone(), records, context.problems, book, options);
         self.context.tasks.spawn_until_stopping("kubernetes-rules", sync.run());
         objects

@@ -324,6 +324,7 @@ impl RulerSite {
             lease: Arc::<FlawedRecords>::clone(&flawed),
             routes: RoutingTableWatch::new(routes),
             settings: settings.subscribe(),
+            rejected_objects: watch::Sender::default(),
         };
         let found = watch::Sender::new(Arc::new(Alertmanagers::default())).subscribe();
         let shared = || Arc::<MemorySamples>::clone(&samples);

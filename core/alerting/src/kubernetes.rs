@@ -36,6 +36,18 @@ pub struct RuleObject {
     pub groups: BTreeMap<String, String>,
 }
 
+/// The valid objects that a ruler cannot store, by `NAMESPACE/NAME`.
+pub type RejectedObjects = BTreeMap<String, RejectedObject>;
+
+/// A PrometheusRule that exceeds a limit, needs a disabled PromQL feature, or whose rule namespace is taken.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RejectedObject {
+    /// The cause and the remedy.
+    pub reason: String,
+    /// Whether the groups of an earlier version are still evaluated.
+    pub has_groups: bool,
+}
+
 impl RuleObject {
     /// The number of its rule groups.
     #[must_use]

@@ -238,7 +238,7 @@ fn jobs_of(valid: Option<&ValidVersion>) -> &[Arc<ScrapeJob>] {
     valid.map(|valid| valid.output.jobs.as_slice()).unwrap_or_default()
 }
 
-fn shortened(text: &str) -> String {
+pub(crate) fn shortened(text: &str) -> String {
     match text.char_indices().nth(MESSAGE_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),

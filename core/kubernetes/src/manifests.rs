@@ -1,5 +1,8 @@
 //! Checks manifests without an API server. Secrets are assumed to exist, and selectors are not applied.
 
+use std::sync::Arc;
+
+use alerting::kubernetes::RuleObject;
 use config::ConfigFile;
 use config::yaml::{Dialect, YamlDocument};
 use serde_json::Value;
@@ -23,6 +26,8 @@ pub enum ManifestFinding {
         count: usize,
         /// What is ignored or restricted.
         warnings: Vec<String>,
+        /// The groups of a PrometheusRule, which the ruler may still reject.
+        rules: Option<Arc<RuleObject>>,
     },
     /// An object of another kind, with that kind.
     Skipped(String),
@@ -119,8 +124,8 @@ impl Checker<'_> {
         match self.translate(&resource) {
             Ok(output) => {
                 let count = output.jobs.len() + output.group_count();
-                let (id, warnings) = (resource.id, output.warnings);
-                self.findings.push(ManifestFinding::Valid { id, count, warnings });
+                let (id, warnings, rules) = (resource.id, output.warnings, output.rules);
+                self.findings.push(ManifestFinding::Valid { id, count, warnings, rules });
             }
             Err(rejection) => self.reject(format!("{}: {rejection}", resource.id)),
         }
@@ -155,7 +160,7 @@ mod tests {
     fn check(text: &str, configuration: &str) -> Vec<String> {
         let file = ConfigFile::from_text("prometheus.yml", configuration).unwrap();
         let shown = |finding| match finding {
-            ManifestFinding::Valid { id, count, warnings } => {
+            ManifestFinding::Valid { id, count, warnings, .. } => {
                 format!("{id} {count} {}", warnings.len())
             }
             ManifestFinding::Skipped(kind) => format!("skipped {kind}"),

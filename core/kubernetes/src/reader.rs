@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alerting::kubernetes::KubernetesRules;
+use alerting::kubernetes::{KubernetesRules, RejectedObjects};
 use chassis::problems::ProblemKind;
 use chassis::{Context, blocking};
 use config::ConfigFile;
@@ -45,6 +45,9 @@ const OBJECT_GRACE: Duration = Duration::from_secs(3);
 /// The most Secrets and ConfigMaps that are read at a time.
 const READS_MAX: usize = 8;
 
+/// A missing list weighs more than the missing Secrets and targets of all objects, since it hides how many those are.
+const LIST_WEIGHT: u32 = 1 << 16;
+
 /// The roles of a process, which decide what it reads.
 #[derive(Debug, Clone)]
 pub struct ReaderRoles {
@@ -73,6 +76,7 @@ pub struct KubernetesSnapshot {
 #[derive(Debug)]
 pub struct KubernetesReader {
     roles: ReaderRoles,
+    rejected_rules: watch::Receiver<RejectedObjects>,
     discovery: Discovery,
     context: Context,
     metrics: StatusMetrics,
@@ -125,13 +129,18 @@ impl KubernetesSnapshot {
 }
 
 impl KubernetesReader {
-    /// Registers metrics, so there is one in a process.
+    /// Registers metrics, so there is one in a process. `rejected_rules` follows the ruler of this process.
     #[must_use]
-    pub fn new(roles: ReaderRoles, discovery: &Discovery, context: &Context) -> Self {
+    pub fn new(
+        roles: ReaderRoles,
+        rejected_rules: watch::Receiver<RejectedObjects>,
+        discovery: &Discovery,
+        context: &Context,
+    ) -> Self {
         let metrics = StatusMetrics::default();
         context.metrics.lock().register_collector(Box::new(metrics.clone()));
         let (discovery, context) = (discovery.clone(), context.clone());
-        Self { roles, discovery, context, metrics, started: Instant::now() }
+        Self { roles, rejected_rules, discovery, context, metrics, started: Instant::now() }
     }
 
     /// Follows `files` until their sender is dropped. `publish` is also called when nothing has changed.
@@ -192,7 +201,7 @@ impl KubernetesReader {
                         (state.watches, api) = (Some(watches), Some(new));
                     }
                     Err(error) => {
-                        failure = Some(View::failing(&kinds, &error, tenant_label.is_some()))
+                        failure = Some(View::failing(&kinds, &error, tenant_label.is_some()));
                     }
                 }
             }
@@ -219,12 +228,16 @@ impl KubernetesReader {
     }
 
     fn snapshot(&self, state: &mut State, view: &View) -> KubernetesSnapshot {
-        let status = Arc::new(KubernetesStatus::merged([KubernetesStatus {
+        let mut status = KubernetesStatus::merged([KubernetesStatus {
             enabled: true,
             kinds: view.lists.iter().map(|list| list.status.clone()).collect(),
             objects: state.catalog.statuses(|kind| self.roles.default_tenant(kind)),
-        }]));
+        }]);
         self.report(state, &status);
+        // The ruler reports these as a problem of its own.
+        status.reject_rules(&self.rejected_rules.borrow());
+        let status = Arc::new(status);
+        self.metrics.set(&status);
         let is_current =
             |it: &KindStatus| it.kind == Kind::PrometheusRule && it.state == KindState::Listed;
         let rules = match status.kinds.iter().any(is_current) {
@@ -236,7 +249,7 @@ impl KubernetesReader {
         KubernetesSnapshot { jobs, progress, rules: Arc::new(rules), status }
     }
 
-    /// A list that is missing weighs more than all missing Secrets and targets, since it hides how many those are.
+    /// Counts what is missing, so that a job which fails on every gateway does not hide what only this one lacks.
     fn progress(&self, state: &mut State, view: &View, jobs: &[Arc<ScrapeJob>]) -> KubernetesJobs {
         let mut missing = 0_u32;
         for list in &view.lists {
@@ -245,24 +258,27 @@ impl KubernetesReader {
             if list.is_known {
                 state.listed.insert(key);
             } else if is_failing && !kind.is_for_ruler() && !state.listed.contains(&key) {
-                missing = missing.saturating_add(2);
+                missing = missing.saturating_add(LIST_WEIGHT);
             }
         }
-        let is_starting = !state.was_complete
-            && (state.catalog.rejections().any(|it| *it == Rejection::Waiting)
-                || jobs.iter().any(|job| self.discovery.is_pending(&job.targets)));
-        state.was_complete |= missing == 0 && !is_starting;
+        let mut awaited = 0;
+        if !state.was_complete {
+            awaited = state.catalog.rejections().filter(|it| **it == Rejection::Waiting).count()
+                + jobs.iter().filter(|job| self.discovery.is_pending(&job.targets)).count();
+        }
+        state.was_complete |= missing == 0 && awaited == 0;
         if !state.was_complete && self.started.elapsed() < FIRST_LIST_TIMEOUT {
             return KubernetesJobs::Awaited;
         }
-        let lacks_targets = is_starting
-            || state.catalog.rejections().any(|it| matches!(it, Rejection::Unreachable(_)))
-            || jobs.iter().any(|job| self.discovery.initial_failure(&job.targets).is_some());
-        KubernetesJobs::Known { missing: missing.saturating_add(u32::from(lacks_targets)) }
+        let unread =
+            state.catalog.rejections().filter(|it| matches!(it, Rejection::Unreachable(_)));
+        let failed = jobs.iter().filter_map(|job| self.discovery.initial_failure(&job.targets));
+        let lacking = u16::try_from(awaited + unread.count() + failed.count()).unwrap_or(u16::MAX);
+        KubernetesJobs::Known { missing: missing.saturating_add(u32::from(lacking)) }
     }
 
-    /// Updates the log, the metrics and the problem.
-    fn report(&self, state: &mut State, status: &Arc<KubernetesStatus>) {
+    /// Updates the log and the problem.
+    fn report(&self, state: &mut State, status: &KubernetesStatus) {
         for new in &status.kinds {
             if state.kinds.iter().any(|it| it.kind == new.kind && it.state == new.state) {
                 continue;
@@ -278,7 +294,6 @@ impl KubernetesReader {
             }
         }
         state.kinds.clone_from(&status.kinds);
-        self.metrics.set(status);
         let of_kind = lasting(status.kind_problem(), &mut state.kind_failing_since, KIND_GRACE);
         let of_object =
             lasting(status.object_problem(), &mut state.object_failing_since, OBJECT_GRACE);
@@ -312,15 +327,44 @@ fn lasting(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::object::ObjectId;
+
+    fn reader(context: &Context) -> KubernetesReader {
+        let roles = ReaderRoles { is_gateway: true, is_ruler: true, tenants: None };
+        let rejected = watch::Sender::default().subscribe();
+        KubernetesReader::new(roles, rejected, &Discovery::new(context), context)
+    }
+
+    #[tokio::test]
+    async fn each_monitor_whose_secret_is_unreachable_counts_as_missing() {
+        let file = Arc::new(ConfigFile::default());
+        let configuration = Arc::new(Configuration { policies: Policies::new(&file, None), file });
+        let endpoint = json!({ "authorization": { "credentials": { "name": "a", "key": "b" } } });
+        let object = json!({ "spec": { "selector": {}, "podMetricsEndpoints": [endpoint] } });
+        let (mut view, now) = (View::default(), Instant::now());
+        for name in ["a", "b"].map(str::to_owned) {
+            let id = ObjectId { kind: Kind::PodMonitor, namespace: "shop".to_owned(), name };
+            view.objects.insert(id, Arc::new(serde_json::from_value(object.clone()).unwrap()));
+        }
+        let mut state = State::default();
+        state.catalog.update(&view, &configuration, now);
+        let source = state.catalog.secrets.take_due(now, 1).remove(0);
+        let error = discovery::KubernetesError { status: Some(503), message: String::new() };
+        state.catalog.secrets.store(&source, Err(error), now);
+        state.catalog.update(&view, &configuration, now);
+        let progress = reader(&Context::system()).progress(&mut state, &view, &[]);
+        assert_eq!(progress, KubernetesJobs::Known { missing: 2 });
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_gateway_without_a_list_waits_30_seconds_and_then_reports_it() {
         let text = "kubernetes_resources: {kubeconfig_file: /nonexistent/kubeconfig}";
         let file = Arc::new(ConfigFile::from_text("prometheus.yml", text).unwrap());
         let context = Context::system();
-        let roles = ReaderRoles { is_gateway: true, is_ruler: true, tenants: None };
-        let reader = KubernetesReader::new(roles, &Discovery::new(&context), &context);
+        let reader = reader(&context);
         let (sender, mut snapshots) = watch::channel(KubernetesSnapshot::starting(&file));
         let (files, started) = (watch::Sender::new(file), Instant::now());
         let publish = |snapshot| drop(sender.send_replace(snapshot));
@@ -331,7 +375,7 @@ mod tests {
             }
         };
         assert_eq!(started.elapsed().as_secs(), FIRST_LIST_TIMEOUT.as_secs());
-        assert_eq!(snapshot.progress, KubernetesJobs::Known { missing: 6 });
+        assert_eq!(snapshot.progress, KubernetesJobs::Known { missing: 3 * LIST_WEIGHT });
         assert_eq!(*snapshot.rules, KubernetesRules::Pending);
         let problem = &context.problems.current()[&ProblemKind::KubernetesResourcesFailing];
         assert!(problem.contains("/nonexistent/kubeconfig"), "{problem}");

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use alerting::kubernetes::RejectedObjects;
 use chassis::access::Scope;
 use serde::{Deserialize, Serialize};
 
+use crate::catalog::shortened;
 use crate::object::{Kind, ObjectId};
 
 /// The kinds and objects that one process reads, or several together.
@@ -101,6 +103,20 @@ impl KubernetesStatus {
             enabled,
             kinds: kinds.into_values().collect(),
             objects: objects.into_values().collect(),
+        }
+    }
+
+    /// Marks the PrometheusRule objects that the ruler cannot store. An object's own error comes first.
+    pub(crate) fn reject_rules(&mut self, rejected: &RejectedObjects) {
+        for object in self.objects.iter_mut().filter(|it| it.id.kind == Kind::PrometheusRule) {
+            let key = format!("{}/{}", object.id.namespace, object.id.name);
+            let Some(rejected) = rejected.get(&key) else { continue };
+            if object.state == ObjectState::Active {
+                (object.state, object.error) = (ObjectState::Outdated, shortened(&rejected.reason));
+            }
+            if !rejected.has_groups {
+                (object.state, object.groups) = (ObjectState::Invalid, 0);
+            }
         }
     }
 

@@ -14,6 +14,7 @@ use testkit::varve::Varve;
 use testkit::wait::await_eq;
 
 const PROBLEM: &str = r#"varve_problem{kind="kubernetes_resources_failing"}"#;
+const EXPERIMENTAL: &str = r#"sort_by_label(orders, "pod")"#;
 const STATUS: &str = "/api/v1/status/kubernetes";
 
 /// An API server with pods in the namespace `shop`, which are servers on loopback.
@@ -131,9 +132,11 @@ fn monitors_outlast_a_late_definition_an_invalid_edit_and_a_revoked_permission()
     site.put_monitor("web", &json!({ "relabelings": [{ "action": "drop", "regex": "(" }] }));
     site.put_monitor("slow", &json!({ "port": "web", "interval": "soon" }));
     site.api.put("scrapeconfigs", object("static", &json!({})));
+    site.put_rule(EXPERIMENTAL);
     for (name, state) in [("web", "outdated"), ("slow", "invalid"), ("static", "unsupported")] {
         await_object(&node, name, state);
     }
+    await_object(&node, "orders", "invalid");
     node.await_status("PodMonitor shop/slow");
     let rejected =
         r#"varve_kubernetes_object_rejected{kind="PodMonitor",object_namespace="shop",name="web"}"#;
@@ -229,4 +232,6 @@ fn the_check_of_a_directory_names_the_invalid_object() {
         "{output}"
     );
     assert!(output.contains("PrometheusRule default/good is valid"), "{output}");
+    let (_, output) = rule("new", EXPERIMENTAL);
+    assert!(output.contains("new.yaml: PrometheusRule default/new: "), "{output}");
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use alerting::kubernetes::KubernetesRules;
+use alerting::kubernetes::{KubernetesRules, RejectedObjects};
 use cluster::records::RulerLease;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -37,6 +37,8 @@ pub(crate) struct ObjectInventory {
     pub(crate) config: Arc<Config>,
     pub(crate) lease: Arc<dyn RulerLease>,
     pub(crate) settings: watch::Receiver<Arc<RulerSettings>>,
+    /// Those that this ruler has failed to store.
+    pub(crate) rejected: watch::Sender<RejectedObjects>,
 }
 
 impl ObjectInventory {

@@ -10,6 +10,7 @@ use alerting::kubernetes::{KubernetesRules, RuleObject};
 use alerting::rule_file::RuleFileOptions;
 use bytes::Bytes;
 use cluster::records::Record;
+use config::ConfigFile;
 use model::TenantId;
 use model::records::limits::KEY_BYTES_MAX;
 use model::records::owner_key;
@@ -103,6 +104,22 @@ pub(super) fn wanted_objects(settings: &RulerSettings, config: &Config) -> Wante
         (namespace.clone(), rules.as_ref().map(new))
     });
     wanted.collect()
+}
+
+/// Checks a PrometheusRule as the ruler of an empty cluster without `--limits.file` would.
+///
+/// # Errors
+/// With the reason why it would not be stored.
+pub fn check_rule_object(
+    (namespace, name): (&str, &str),
+    rules: &Arc<RuleObject>,
+    file: &ConfigFile,
+    options: &RuleFileOptions,
+) -> Result<(), String> {
+    let (namespace, config) = (format!("{NAMESPACE_PREFIX}{namespace}/{name}"), Config::default());
+    let object = WantedObject::new(&namespace, rules, GroupDefaults::new(file), &config);
+    let changes = StoredGroups::default().changes(&namespace, Some(&object), &config, options);
+    changes.map(drop).map_err(|rejection| rejection.to_string())
 }
 
 impl WantedObject {

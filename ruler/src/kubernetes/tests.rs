@@ -83,6 +83,8 @@ async fn an_object_that_cannot_be_stored_loses_its_groups_with_its_trust() {
         let site = site.restart_with(listed(&[("a", trusted(unusable.clone()))]));
         site.at(60).await;
         assert_eq!(groups(&site).await.len(), 1);
+        let has_groups = site.parts.rejected_objects.borrow().get("shop/a").map(|it| it.has_groups);
+        assert_eq!(has_groups, (!unusable.is_invalid).then_some(true));
         let site = site.restart_with(listed(&[("a", Some(unusable))]));
         site.at(120).await;
         assert!(groups(&site).await.is_empty());
@@ -203,6 +205,11 @@ async fn an_object_beyond_a_limit_costs_only_itself() {
     assert_eq!(site.keys("unit/rules/").await, ["unit/rules/anonymous/kubernetes%2Fshop%2Fb/g"]);
     let text = problem(&site).unwrap();
     assert!(text.contains("shop/a (") && text.contains("too many rules"), "{text}");
+    let rejected = site.parts.rejected_objects.borrow()["shop/a"].clone();
+    assert!(!rejected.has_groups && text.contains(&rejected.reason), "{rejected:?}");
+    site.update(listed(&[("b", Some(object(ONE)))]));
+    site.at(20).await;
+    assert!(site.parts.rejected_objects.borrow().is_empty());
 }
 
 #[tokio::test(start_paused = true)]

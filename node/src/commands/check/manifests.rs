@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use alerting::rule_file::RuleFileOptions;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use config::ConfigFile;
-use kubernetes::{Kind, ManifestFinding, check_manifests};
+use kubernetes::{Kind, ManifestFinding, ObjectId, check_manifests};
 
 use crate::commands::output::{print, printable};
 
@@ -29,6 +30,9 @@ pub(crate) struct ManifestCheck {
     /// Namespace of the objects that name none.
     #[arg(long, default_value = "default", value_name = "NAME")]
     namespace: String,
+    /// Experimental PromQL features that are enabled on the nodes, separated by commas.
+    #[arg(long = "enable-feature", value_name = "NAMES")]
+    features: Vec<String>,
 }
 
 impl ManifestCheck {
@@ -48,19 +52,14 @@ impl ManifestCheck {
                 Err(error) => vec![ManifestFinding::Invalid(format!("cannot be read: {error}"))],
             };
             for finding in findings {
-                match finding {
-                    ManifestFinding::Valid { id, count, warnings } => {
-                        let unit =
-                            if id.kind == Kind::PrometheusRule { "rule groups" } else { "jobs" };
-                        print(&printable(&format!("{name}: {id} is valid; {unit}: {count}")))?;
-                        warnings
-                            .iter()
-                            .try_for_each(|it| print(&format!("  warning: {}", printable(it))))?;
+                match self.check_rules(finding, &file) {
+                    ManifestFinding::Valid { id, count, warnings, .. } => {
+                        print_valid(&name, &id, count, &warnings)?;
                         valid += 1;
                     }
                     ManifestFinding::Skipped(kind) => _ = skipped.insert(printable(&kind)),
                     ManifestFinding::Invalid(reason) => {
-                        errors.push(printable(&format!("{name}: {reason}")))
+                        errors.push(printable(&format!("{name}: {reason}")));
                     }
                 }
             }
@@ -75,6 +74,20 @@ impl ManifestCheck {
             print("found no ServiceMonitor, PodMonitor, Probe or PrometheusRule")?;
         }
         Ok(())
+    }
+
+    /// Makes a PrometheusRule invalid if a ruler would not store it.
+    fn check_rules(&self, finding: ManifestFinding, file: &ConfigFile) -> ManifestFinding {
+        let ManifestFinding::Valid { id, rules: Some(rules), .. } = &finding else {
+            return finding;
+        };
+        let querier = querier::Config { features: self.features.clone(), ..Default::default() };
+        let options = RuleFileOptions { promql: querier.parse_options(), ..Default::default() };
+        let name = (id.namespace.as_str(), id.name.as_str());
+        match ruler::check_rule_object(name, rules, file, &options) {
+            Ok(()) => finding,
+            Err(reason) => ManifestFinding::Invalid(format!("{id}: {reason}")),
+        }
     }
 
     fn paths(&self) -> anyhow::Result<Vec<PathBuf>> {
@@ -94,6 +107,12 @@ impl ManifestCheck {
         }
         Ok(paths)
     }
+}
+
+fn print_valid(file: &str, id: &ObjectId, count: usize, warnings: &[String]) -> anyhow::Result<()> {
+    let unit = if id.kind == Kind::PrometheusRule { "rule groups" } else { "jobs" };
+    print(&printable(&format!("{file}: {id} is valid; {unit}: {count}")))?;
+    warnings.iter().try_for_each(|it| print(&format!("  warning: {}", printable(it))))
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {

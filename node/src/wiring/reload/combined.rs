@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use alerting::kubernetes::RejectedObjects;
 use chassis::Context;
 use config::ConfigFile;
 use config::scrape_job::ScrapeSettings;
@@ -18,6 +19,8 @@ pub(crate) struct CombinedSettings {
     file: watch::Sender<Arc<ConfigFile>>,
     pub(super) scraping: watch::Sender<Arc<ScrapeSettings>>,
     pub(super) rules: watch::Sender<Arc<RulerSettings>>,
+    /// Set by the ruler, and shown in the status of the objects.
+    pub(crate) rejected_rules: watch::Sender<RejectedObjects>,
     external_url: Option<String>,
 }
 
@@ -34,6 +37,7 @@ impl CombinedSettings {
             rules: watch::Sender::new(Arc::new(rules)),
             objects: watch::Sender::new(objects),
             file: watch::Sender::new(Arc::clone(file)),
+            rejected_rules: watch::Sender::default(),
             external_url,
         }
     }
@@ -45,7 +49,8 @@ impl CombinedSettings {
         discovery: &Discovery,
         context: &Context,
     ) {
-        let (reader, combined) = (KubernetesReader::new(roles, discovery, context), self.clone());
+        let (rejected, combined) = (self.rejected_rules.subscribe(), self.clone());
+        let reader = KubernetesReader::new(roles, rejected, discovery, context);
         context.tasks.spawn_until_stopping("kubernetes-resources", async move {
             let publish = |objects| combined.set_objects(objects);
             reader.run(combined.file.subscribe(), &publish).await;

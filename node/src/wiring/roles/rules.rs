@@ -70,6 +70,7 @@ impl RulerPlan {
             lease: Arc::<RulerMembership>::clone(&membership),
             routes: self.ingesters.client().routes(),
             settings: self.reloader.rules.clone(),
+            rejected_objects: self.reloader.combined.rejected_rules.clone(),
         };
         let found = alertmanagers::find(loaded, self.discovery, context);
         let ruler = Ruler::start(&parts, evaluator, appender, found)?;
