@@ -32,9 +32,12 @@ pub(crate) fn references(resource: &Resource) -> Vec<Reference> {
         found.borrow_mut().insert(reference.clone());
         Ok("placeholder".to_owned())
     };
+    let policy = Policy { is_trusted: true, ..Policy::default() };
+    let mut translator = Translator::new(&resource.id, &policy, &record);
+    translator.only_lists_references = true;
     // An invalid object needs the keys that precede its mistake, or their absence would hide it.
-    _ = translate(resource, &Policy { is_trusted: true, ..Policy::default() }, &record);
-    found.into_inner().into_iter().collect()
+    _ = add_jobs(resource, &mut translator);
+    found.take().into_iter().collect()
 }
 
 /// The jobs of an object, with secrets inline. `resolve` returns the value of a key, or why there is none.
@@ -44,15 +47,19 @@ pub(crate) fn translate(
     resolve: &dyn Fn(&Reference) -> Result<String, String>,
 ) -> Result<Translation<Vec<Value>>, Invalid> {
     let mut translator = Translator::new(&resource.id, policy, resolve);
+    add_jobs(resource, &mut translator)?;
+    Ok(translator.finish())
+}
+
+fn add_jobs(resource: &Resource, translator: &mut Translator<'_>) -> Result<(), Invalid> {
     Fields::read("spec".to_owned(), resource.spec.clone(), |spec| match resource.id.kind {
-        Kind::ServiceMonitor | Kind::PodMonitor => endpoints::add_jobs(spec, &mut translator),
-        Kind::Probe => probe::add_job(spec, &mut translator),
+        Kind::ServiceMonitor | Kind::PodMonitor => endpoints::add_jobs(spec, translator),
+        Kind::Probe => probe::add_job(spec, translator),
         kind => Err(Invalid::Field {
             path: "kind".to_owned(),
             reason: format!("{kind} is not a ServiceMonitor, PodMonitor or Probe"),
         }),
-    })?;
-    Ok(translator.finish())
+    })
 }
 
 #[cfg(test)]

@@ -21,6 +21,10 @@ const SWITCHES: [(&str, &str); 3] = [
 const CONTAINER_PORT_NAME: &str = "__meta_kubernetes_pod_container_port_name";
 const CONTAINER_PORT_NUMBER: &str = "__meta_kubernetes_pod_container_port_number";
 
+/// The prefixes of the meta labels that the role `endpointslice` lacks.
+const ENDPOINTS_PREFIXES: [&str; 2] =
+    ["__meta_kubernetes_endpoint_", "__meta_kubernetes_endpoints_"];
+
 /// A role of `kubernetes_sd_configs`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
@@ -43,8 +47,13 @@ impl Role {
         if translator.id.kind == Kind::PodMonitor {
             return Ok(Self::Pod);
         }
+        // Endpoints is the operator's default role, and many charts' rules read meta labels that only it has.
+        let text = spec.peek("endpoints").to_string();
+        let needs_endpoints = ENDPOINTS_PREFIXES.iter().any(|prefix| text.contains(*prefix));
         match spec.text("serviceDiscoveryRole")?.as_deref() {
-            None if translator.policy.uses_endpoint_slices => Ok(Self::EndpointSlice),
+            None if translator.policy.uses_endpoint_slices && !needs_endpoints => {
+                Ok(Self::EndpointSlice)
+            }
             Some("EndpointSlice") => Ok(Self::EndpointSlice),
             None | Some("Endpoints") => Ok(Self::Endpoints),
             Some(_) => {
@@ -156,26 +165,12 @@ fn add_job(
     add_proxy(endpoint, translator, &mut job)?;
 
     let mut rules = generated_rules(endpoint, monitor, translator)?;
-    let own_rules = user_rules(endpoint, "relabelings", translator)?;
-    if monitor.role == Role::EndpointSlice && own_rules.iter().any(reads_endpoints_label) {
-        let text = "EndpointSlices have no __meta_kubernetes_endpoint_* or \
-                    __meta_kubernetes_endpoints_* labels; use __meta_kubernetes_endpointslice_*, \
-                    or set serviceDiscoveryRole: Endpoints";
-        translator.warn(&endpoint.path("relabelings"), text);
-    }
-    rules.extend(own_rules);
+    rules.extend(user_rules(endpoint, "relabelings", translator)?);
     let sample_rules = user_rules(endpoint, "metricRelabelings", translator)?;
     let (id, index) = (translator.id, translator.job_count());
     let kind = if monitor.role == Role::Pod { "podMonitor" } else { "serviceMonitor" };
     let name = format!("{kind}/{}/{}/{index}", id.namespace, id.name);
     translator.add_job(&name, job, rules, sample_rules)
-}
-
-fn reads_endpoints_label(rule: &Value) -> bool {
-    let sources = rule["source_labels"].as_array().into_iter().flatten();
-    let mut suffixes =
-        sources.filter_map(|name| name.as_str()?.strip_prefix("__meta_kubernetes_endpoint"));
-    suffixes.any(|suffix| !suffix.starts_with("slice"))
 }
 
 /// The rules that precede the endpoint's own.

@@ -48,6 +48,11 @@ impl Fields {
         self.invalid(key, "this field is required")
     }
 
+    /// A field that has not been read yet, or `null`.
+    pub(super) fn peek(&self, key: &str) -> &Value {
+        self.unread.get(key).unwrap_or(&Value::Null)
+    }
+
     pub(super) fn get<T: DeserializeOwned>(&mut self, key: &str) -> Result<Option<T>, Invalid> {
         let value = self.unread.remove(key).map(serde_json::from_value::<T>).transpose();
         value.map_err(|error| {

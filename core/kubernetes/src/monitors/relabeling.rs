@@ -14,6 +14,11 @@ pub(super) fn user_rules(
     key: &str,
     translator: &mut Translator<'_>,
 ) -> Result<Vec<Value>, Invalid> {
+    if translator.only_lists_references {
+        return parent.get::<Value>(key).map(|_| Vec::new());
+    }
+    // Before any is compiled, because all other objects wait meanwhile.
+    translator.check_room(parent.peek(key).as_array().map_or(0, Vec::len))?;
     let rules = parent.list(key, |fields| user_rule(fields, translator))?;
     for (index, rule) in rules.iter().enumerate() {
         config::yaml::read::<Checked<RelabelRule>>(&config::yaml::from_json(rule))

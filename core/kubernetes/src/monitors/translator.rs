@@ -21,10 +21,16 @@ const OBJECT_BYTES_MAX: usize = 8 << 20;
 /// The target labels that select a tenant and a local socket. The gateway reads neither from samples.
 const RESERVED_LABELS: [&str; 2] = [TENANT_LABEL, "__unix_socket__"];
 
+/// A token request is a POST to any URL. A node without logins accepts commands that delete data from its own machine,
+/// unless a header with `forwarded` in its name shows that they are sent for someone else.
+const FORWARDED_HEADER: &str = "X-Varve-Forwarded";
+
 /// The translation of one object, while it is in progress.
 pub(super) struct Translator<'a> {
     pub(super) id: &'a ObjectId,
     pub(super) policy: &'a Policy,
+    /// Whether only the references are wanted. Nothing is compiled then, because no limit on rules applies.
+    pub(super) only_lists_references: bool,
     resolve: &'a dyn Fn(&Reference) -> Result<String, String>,
     jobs: Vec<Value>,
     rule_count: usize,
@@ -39,7 +45,16 @@ impl<'a> Translator<'a> {
         resolve: &'a dyn Fn(&Reference) -> Result<String, String>,
     ) -> Self {
         let (jobs, warnings) = (Vec::new(), Vec::new());
-        Self { id, policy, resolve, jobs, rule_count: 0, bytes: Cell::new(0), warnings }
+        Self {
+            id,
+            policy,
+            only_lists_references: false,
+            resolve,
+            jobs,
+            rule_count: 0,
+            bytes: Cell::new(0),
+            warnings,
+        }
     }
 
     pub(super) fn finish(self) -> Translation<Vec<Value>> {
@@ -81,6 +96,9 @@ impl<'a> Translator<'a> {
 
     /// Rejects an invalid regular expression. That of an untrusted object has the size limit of queries.
     pub(super) fn check_regex(&self, path: String, regex: &str) -> Result<(), Invalid> {
+        if self.only_lists_references {
+            return Ok(());
+        }
         match GoRegex::new(regex) {
             Ok(_) => Ok(()),
             Err(error) if error.is_too_large => {
@@ -88,6 +106,15 @@ impl<'a> Translator<'a> {
             }
             Err(error) => Err(Invalid::Field { path, reason: error.to_string() }),
         }
+    }
+
+    /// Fails unless the object may have `count` more relabeling rules.
+    pub(super) fn check_room(&self, count: usize) -> Result<(), Invalid> {
+        if self.rule_count + count <= UNTRUSTED_RULES_MAX {
+            return Ok(());
+        }
+        let action = format!("have over {UNTRUSTED_RULES_MAX} relabeling rules in one object");
+        self.require_trust("spec".to_owned(), &action)
     }
 
     /// Warns if the object names a label that [`Self::add_job`] removes.
@@ -156,13 +183,14 @@ impl<'a> Translator<'a> {
         mut target_rules: Vec<Value>,
         mut sample_rules: Vec<Value>,
     ) -> Result<(), Invalid> {
-        self.rule_count += target_rules.len() + sample_rules.len();
-        if self.rule_count > UNTRUSTED_RULES_MAX {
-            let action = format!("have over {UNTRUSTED_RULES_MAX} relabeling rules in one object");
-            self.require_trust("spec".to_owned(), &action)?;
-        }
+        let count = target_rules.len() + sample_rules.len();
+        self.check_room(count)?;
+        self.rule_count += count;
         if !self.policy.is_trusted {
             target_rules.push(json!({"action": "labeldrop", "regex": RESERVED_LABELS.join("|")}));
+            if let Some(oauth2) = job.get_mut("oauth2") {
+                oauth2["http_headers"] = json!({FORWARDED_HEADER: {"values": ["true"]}});
+            }
             if let Some(label) = &self.policy.enforced_namespace_label {
                 let rule = set_label(label, &self.id.namespace);
                 target_rules.push(rule.clone());

@@ -137,15 +137,20 @@ fn a_probe_sends_its_targets_to_the_prober() {
 }
 
 #[test]
-fn a_rule_that_needs_the_endpoints_role_gets_a_warning() {
-    let rule =
-        json!({"sourceLabels": ["__meta_kubernetes_endpoint_node_name"], "targetLabel": "node"});
-    let mut monitor = with_endpoint(json!({"relabelings": [rule]}));
+fn a_rule_that_reads_labels_of_endpoints_gets_that_role_by_default() {
     let policy = Policy { uses_endpoint_slices: true, ..Policy::default() };
-    let warnings = translated(&monitor, &policy).unwrap().warnings;
-    assert!(warnings[0].starts_with("spec.endpoints[0].relabelings: "), "{warnings:?}");
-    monitor.spec["serviceDiscoveryRole"] = json!("Endpoints");
-    let translation = translated(&monitor, &policy).unwrap();
-    assert!(translation.warnings.is_empty());
-    assert_eq!(translation.value[0]["kubernetes_sd_configs"][0]["role"], "endpoints");
+    let keep = |label: &str| json!({"action": "keep", "sourceLabels": [label]});
+    let map = json!({"action": "labelmap", "regex": "__meta_kubernetes_endpoints_label_(.+)"});
+    for (rule, chosen, expected) in [
+        (keep("__meta_kubernetes_endpoint_node_name"), None, "endpoints"),
+        (map.clone(), None, "endpoints"),
+        (map, Some("EndpointSlice"), "endpointslice"),
+        (keep("__meta_kubernetes_endpointslice_name"), None, "endpointslice"),
+        (keep("job"), Some("Endpoints"), "endpoints"),
+    ] {
+        let mut monitor = with_endpoint(json!({"relabelings": [rule]}));
+        monitor.spec["serviceDiscoveryRole"] = json!(chosen);
+        let job = translated(&monitor, &policy).unwrap().value.remove(0);
+        assert_eq!(job["kubernetes_sd_configs"][0]["role"], expected, "{rule}");
+    }
 }

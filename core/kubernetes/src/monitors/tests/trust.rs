@@ -7,6 +7,7 @@ use proptest::sample::{select, subsequence};
 use serde_json::{Value, json};
 
 use super::{jobs, label_map, resource, target, translated, trusted, with_endpoint, with_field};
+use crate::monitors::references;
 use crate::monitors::translator::UNTRUSTED_RULES_MAX;
 use crate::object::{Invalid, Kind, Resource};
 use crate::policy::Policy;
@@ -30,11 +31,32 @@ fn only_a_trusted_object_uses_files_the_environment_and_other_namespaces() {
 }
 
 #[test]
+fn too_many_rules_are_rejected_before_any_is_compiled() {
+    let rules = vec![json!({"regex": "("}); UNTRUSTED_RULES_MAX + 1];
+    let later = json!({"port": "(", "bearerTokenSecret": {"name": "a", "key": "k"}});
+    let monitor = with_field("endpoints", json!([{"relabelings": rules}, {"port": "("}, later]));
+    let result = translated(&monitor, &Policy::default());
+    assert!(matches!(result, Err(Invalid::Untrusted { .. })), "{result:?}");
+    assert_eq!(references(&monitor).len(), 1);
+}
+
+#[test]
+fn the_token_request_of_an_untrusted_object_is_marked_as_forwarded() {
+    let monitor = with_endpoint(clients().remove(0));
+    for (policy, expected) in [(Policy::default(), vec!["X-Varve-Forwarded"]), (trusted(), vec![])]
+    {
+        let job = jobs(&monitor, &policy).remove(0);
+        let headers = &job.targets.client.oauth2.as_ref().unwrap().0.http_headers;
+        let names: Vec<&str> = headers.iter().flatten().map(|(name, _)| name.as_str()).collect();
+        assert_eq!(names, expected);
+    }
+}
+
+#[test]
 fn the_jobs_of_an_untrusted_namespace_have_equal_discovery_settings() {
-    let mut policy = Policy::default();
-    policy.connection.insert("api_server".to_owned(), json!("http://127.0.0.1:1"));
+    let policy = Policy::default();
     let expected = json!([
-        {"api_server": "http://127.0.0.1:1", "role": "endpoints", "namespaces": {"names": ["shop"]}},
+        {"role": "endpoints", "namespaces": {"names": ["shop"]}},
     ]);
     for (selector, warning_count) in [
         (json!({}), 0),
