@@ -1,7 +1,8 @@
 //! Relabeling: rules that change labels, or drop whatever has them.
 //!
 //! They do what Prometheus' rules do (`model/relabel/relabel.go`). Rules run in their order, and a drop ends them. An
-//! absent label has the empty value; one that becomes empty is removed.
+//! absent label has the empty value; one that becomes empty is removed. Unlike in Prometheus, a rule drops labels that it
+//! could grow beyond [`GROWN_BYTES_MAX`]: any team can write a monitor's rules, and a few dozen could exhaust the memory.
 
 mod letter_case;
 
@@ -21,6 +22,12 @@ pub type LabelMap = BTreeMap<String, String>;
 /// The largest compiled expression of a rule, in bytes. Rules are the operator's, so they may take more than those of
 /// queries.
 const REGEX_BYTES_MAX: usize = 64 << 20;
+
+/// How large rules may make the names and values of one label set. Kubernetes limits annotations to 256 KiB.
+const GROWN_BYTES_MAX: usize = 4 << 20;
+
+/// Up to this size of a rule's output, the other labels are not measured.
+const SMALL_OUTPUT_BYTES: usize = 1 << 10;
 
 /// A rule as it is configured. The fields have Prometheus' names, and its defaults.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -75,6 +82,8 @@ pub enum RelabelAction {
 pub struct LabelRule {
     settings: RuleSettings,
     step: Step,
+    /// How often the rule can copy its input.
+    copies: usize,
 }
 
 /// A rule's action with what that needs.
@@ -191,7 +200,9 @@ impl LabelRule {
             RelabelAction::Lowercase => Step::ChangeCase(letter_case::lower),
             RelabelAction::Uppercase => Step::ChangeCase(letter_case::upper),
         };
-        Ok(Self { settings, step })
+        let templates = [&settings.replacement, &settings.target_label];
+        let copies = templates.iter().map(|text| text.matches('$').count()).sum::<usize>().max(1);
+        Ok(Self { settings, step, copies })
     }
 
     /// What the rule was made of.
@@ -204,26 +215,16 @@ impl LabelRule {
     #[must_use]
     pub fn drops<'a>(&self, value: impl Fn(&str) -> &'a str) -> bool {
         let Step::Keep(matcher) = &self.step else { return false };
-        !matcher.matches(&self.join(value))
+        self.join(value).is_none_or(|joined| !matcher.matches(&joined))
     }
 
     /// Changes `labels`. `false` if the rule drops what has them.
     fn apply(&self, labels: &mut LabelMap) -> bool {
         match &self.step {
-            Step::Keep(matcher) => return matcher.matches(&self.joined(labels)),
-            Step::KeepEqual(is_kept) => {
-                let is_equal = value(labels, &self.settings.target_label) == self.joined(labels);
-                return is_equal == *is_kept;
-            }
-            Step::Replace { regex, target, value } => {
-                let joined = self.joined(labels);
-                let Some(captures) = regex.captures(&joined) else { return true };
-                let (target, value) = (captures.expand(target), captures.expand(value));
-                if self.is_name(&target) {
-                    set(labels, &target, value);
-                }
-            }
             Step::MapLabels { regex, name } => {
+                if !self.has_room(bytes(labels), labels.len(), labels) {
+                    return false;
+                }
                 let copied = |(label, value): (&String, &String)| {
                     Some((regex.expand(label, name)?, value.clone()))
                 };
@@ -231,34 +232,68 @@ impl LabelRule {
                 for (name, value) in copies.into_iter().filter(|(name, _)| !name.is_empty()) {
                     set(labels, &name, value);
                 }
+                true
             }
-            Step::KeepLabels(matcher) => labels.retain(|name, _| matcher.matches(name)),
+            Step::KeepLabels(matcher) => {
+                labels.retain(|name, _| matcher.matches(name));
+                true
+            }
+            _ => self.apply_to_values(labels),
+        }
+    }
+
+    /// [`Self::apply`] for the rules that read their source labels.
+    fn apply_to_values(&self, labels: &mut LabelMap) -> bool {
+        let Some(joined) = self.join(|name| value(labels, name)) else { return false };
+        let target = &self.settings.target_label;
+        match &self.step {
+            Step::Keep(matcher) => return matcher.matches(&joined),
+            Step::KeepEqual(is_kept) => return (value(labels, target) == joined) == *is_kept,
+            Step::Replace { regex, target, value } => {
+                let Some(captures) = regex.captures(&joined) else { return true };
+                if !self.has_room(joined.len(), 1, labels) {
+                    return false;
+                }
+                let (target, value) = (captures.expand(target), captures.expand(value));
+                if self.is_name(&target) {
+                    set(labels, &target, value);
+                }
+            }
             Step::HashMod => {
-                let hash = u128::from_be_bytes(Md5::digest(self.joined(labels).as_bytes()).into());
+                let hash = u128::from_be_bytes(Md5::digest(joined.as_bytes()).into());
                 // Prometheus takes the last eight bytes only.
                 let last = hash & u128::from(u64::MAX);
                 let rest = last % u128::from(self.settings.modulus.max(1));
-                set(labels, &self.settings.target_label, rest.to_string());
+                set(labels, target, rest.to_string());
             }
             Step::ChangeCase(change) => {
-                let value = change(&self.joined(labels));
-                set(labels, &self.settings.target_label, value);
+                if !self.has_room(joined.len(), 1, labels) {
+                    return false;
+                }
+                let value = change(&joined);
+                set(labels, target, value);
             }
+            Step::MapLabels { .. } | Step::KeepLabels(_) => {}
         }
         true
     }
 
-    /// The values of the source labels with the separator between them.
-    fn joined<'a>(&self, labels: &'a LabelMap) -> Cow<'a, str> {
-        self.join(|name| value(labels, name))
+    /// Whether `labels` stay within the limit if the rule makes `count` labels from `input_bytes`.
+    fn has_room(&self, input_bytes: usize, count: usize, labels: &LabelMap) -> bool {
+        let literal = count.saturating_mul(self.settings.replacement.len());
+        let output = input_bytes.saturating_mul(self.copies).saturating_add(literal);
+        output <= SMALL_OUTPUT_BYTES || output.saturating_add(bytes(labels)) <= GROWN_BYTES_MAX
     }
 
-    fn join<'a>(&self, value: impl Fn(&str) -> &'a str) -> Cow<'a, str> {
+    /// The values of the source labels with the separator between them; `None` if that exceeds the limit.
+    fn join<'a>(&self, value: impl Fn(&str) -> &'a str) -> Option<Cow<'a, str>> {
+        let separator = &self.settings.separator;
         match self.settings.source_labels.as_slice() {
-            [name] => Cow::Borrowed(value(name)),
+            [name] => Some(Cow::Borrowed(value(name))),
             names => {
                 let values: Vec<&str> = names.iter().map(|name| value(name)).collect();
-                Cow::Owned(values.join(&self.settings.separator))
+                let length: usize = values.iter().map(|value| value.len() + separator.len()).sum();
+                (length <= GROWN_BYTES_MAX).then(|| Cow::Owned(values.join(separator)))
             }
         }
     }
@@ -280,6 +315,10 @@ impl Hash for LabelRule {
 
 fn value<'a>(labels: &'a LabelMap, name: &str) -> &'a str {
     labels.get(name).map_or("", String::as_str)
+}
+
+fn bytes(labels: &LabelMap) -> usize {
+    labels.iter().map(|(name, value)| name.len() + value.len()).sum()
 }
 
 fn set(labels: &mut LabelMap, name: &str, value: String) {

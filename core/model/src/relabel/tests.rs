@@ -307,3 +307,29 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn rules_that_multiply_their_input_drop_the_labels_at_the_limit() {
+    let own = |names: usize, replacement: &str| RuleSettings {
+        source_labels: vec!["a".to_owned(); names],
+        target_label: "a".to_owned(),
+        replacement: replacement.to_owned(),
+        ..RuleSettings::default()
+    };
+    let copy = |at| RuleSettings {
+        action: RelabelAction::LabelMap,
+        replacement: format!("${{1}}_{at}"),
+        ..RuleSettings::default()
+    };
+    let is_kept = |rules: Vec<RuleSettings>, value_bytes: usize| {
+        let rules: Vec<_> = rules.into_iter().map(|it| LabelRule::new(it).unwrap()).collect();
+        let mut labels = LabelMap::from([("a".to_owned(), "x".repeat(value_bytes))]);
+        let is_kept = relabel(&rules, &mut labels);
+        assert!(bytes(&labels) <= GROWN_BYTES_MAX);
+        is_kept
+    };
+    assert!(!is_kept(vec![own(1, &"$1".repeat(100)); 64], 1));
+    assert!(!is_kept(vec![own(100, "$1"); 64], 1));
+    assert!(!is_kept((0..64).map(copy).collect(), 10_000));
+    assert!(is_kept(vec![own(1, "$1"), copy(0), own(2, "$1:$2")], 256 << 10));
+}
