@@ -20,9 +20,8 @@ impl Selection {
             let target = &settings.target_label;
             match settings.action {
                 RelabelAction::Keep | RelabelAction::Drop => {
-                    if settings.source_labels.iter().all(|name| name.starts_with(META)) {
-                        selecting.push(rule.clone());
-                    }
+                    let is_meta = settings.source_labels.iter().all(|name| name.starts_with(META));
+                    selecting.extend(is_meta.then(|| rule.clone()));
                 }
                 RelabelAction::LabelMap | RelabelAction::LabelDrop | RelabelAction::LabelKeep => {
                     break;

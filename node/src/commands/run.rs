@@ -159,11 +159,7 @@ async fn live(config: Config, context: Context, report_variables: fn()) -> anyho
             return ended.map_or(Ok(()), |started| started.map(drop).map_err(Into::into));
         }
     };
-    let url = node.url();
-    if let Some(hint) = prometheus_data::import_hint(&storage_path, &url, has_tenants) {
-        warn!("{hint}");
-    }
-    info!(url, write = format!("{url}/api/v1/write"), "ready");
+    announce(&node.url(), &storage_path, has_tenants);
     tasks.spawn("hear-hangup", hear_hangup(hangup, node.reloader().clone(), tasks.stopping()));
     let name = tokio::select! {
         name = stop.asked() => name,
@@ -179,6 +175,13 @@ async fn live(config: Config, context: Context, report_variables: fn()) -> anyho
     }
     info!("stopped");
     Ok(())
+}
+
+fn announce(url: &str, storage_path: &Path, has_tenants: bool) {
+    if let Some(hint) = prometheus_data::import_hint(storage_path, url, has_tenants) {
+        warn!("{hint}");
+    }
+    info!(url, write = format!("{url}/api/v1/write"), "ready");
 }
 
 /// Replaces this process with a new instance that has the same ID and arguments. Returns only if that fails.

@@ -159,9 +159,7 @@ impl Node {
         archive.check_store(ingesters.own().map(AsRef::as_ref), &context).await;
         ingesters.health_monitor(&archive.process, &context, &readiness).start().await;
         let ingester = ingesters.own().cloned();
-        if let Some(ingester) = &ingester {
-            ingester.forward(reloader.forwarding.clone());
-        }
+        ingester.iter().for_each(|ingester| ingester.forward(reloader.forwarding.clone()));
         let (port, discovery) = (server.local_address().port(), Discovery::new(&context));
         let objects = objects.start(&ingesters, &reloader, &discovery, &context);
         let enlisted = || EnlistedGateway::new(&ingesters, &reloader, port, &discovery, &context);

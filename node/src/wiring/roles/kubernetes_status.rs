@@ -110,7 +110,7 @@ async fn status(State(api): State<Arc<StatusApi>>, request: Request) -> Response
         match report {
             Ok(report) => reports.push(report),
             Err(reason) => {
-                warnings.push(format!("the list may be incomplete without {name}: {reason}"))
+                warnings.push(format!("the list may be incomplete without {name}: {reason}"));
             }
         }
     }
