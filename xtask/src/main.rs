@@ -65,6 +65,9 @@ enum Command {
         #[arg(value_name = "DIR")]
         folder: Option<PathBuf>,
     },
+    /// Measure or compare the reading of Kubernetes objects, or JWT logins.
+    #[command(subcommand)]
+    Measure(suite::measurements::Measurement),
     /// Check the format and the lints, of tests too.
     Lint,
     /// Check the licenses, sources and duplicate versions of dependencies.
@@ -208,6 +211,7 @@ fn run(Cli { command, cargo }: Cli) -> Result<()> {
         Command::Dist(dist) => dist.run(&cargo),
         Command::Test(test) => test.run(&cargo),
         Command::Conformance { folder } => suite::conformance(&cargo, folder.as_deref()),
+        Command::Measure(measurement) => measurement.run(&cargo),
         Command::Lint => verify::lint(&cargo),
         Command::Deny { advisories } => verify::deny(&cargo, advisories),
         Command::Verify => verify::verify(&cargo),
