@@ -1,10 +1,14 @@
 //! What the configuration allows and enforces for one object.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use config::ConfigFile;
 use config::sections::kubernetes::{KubernetesResources, ServiceRole};
 use model::TenantId;
+
+/// The shortest interval of an untrusted job or rule group, so that it cannot occupy a gateway or a ruler.
+pub(crate) const UNTRUSTED_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// What applies to one object. The default is untrusted, and has no limits.
 #[derive(Debug, Clone, Default, PartialEq)]

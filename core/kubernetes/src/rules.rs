@@ -13,7 +13,7 @@ use promql::parse::ParseOptions;
 use serde_json::{Value, json};
 
 use crate::object::{Invalid, Resource, Translation};
-use crate::policy::Policy;
+use crate::policy::{Policy, UNTRUSTED_INTERVAL_MIN};
 
 /// The most warnings that are kept for an object.
 const WARNINGS_MAX: usize = 20;
@@ -120,6 +120,10 @@ fn confine(
     if group.reads_sources {
         let reason = format!("group {:?} reads other systems", group.name);
         return Err(Invalid::Untrusted { path: format!("{path}.sources"), reason });
+    }
+    if group.interval.is_some_and(|it| !it.is_zero() && it < UNTRUSTED_INTERVAL_MIN) {
+        let reason = format!("group {:?} is evaluated more than once a second", group.name);
+        return Err(Invalid::Untrusted { path: format!("{path}.interval"), reason });
     }
     for (index, rule) in group.rules.iter_mut().enumerate() {
         let path = format!("{path}.rules[{index}]");

@@ -159,7 +159,7 @@ fn add_job(
     endpoint.copy::<bool>(&SWITCHES, &mut job)?;
     endpoint.copy::<String>(&[("path", "metrics_path")], &mut job)?;
     endpoint.copy::<BTreeMap<String, Vec<String>>>(&[("params", "params")], &mut job)?;
-    add_schedule(endpoint, &mut job)?;
+    add_schedule(endpoint, translator, &mut job)?;
     add_scheme(endpoint, &mut job)?;
     add_client(endpoint, translator, &mut job)?;
     add_proxy(endpoint, translator, &mut job)?;

@@ -17,7 +17,7 @@ type TargetRules = (Vec<Value>, Vec<Value>);
 
 pub(super) fn add_job(spec: &mut Fields, translator: &mut Translator<'_>) -> Result<(), Invalid> {
     let mut job = shared(spec, translator)?;
-    add_schedule(spec, &mut job)?;
+    add_schedule(spec, translator, &mut job)?;
     add_client(spec, translator, &mut job)?;
     let mut params: BTreeMap<String, Vec<String>> = BTreeMap::new();
     params.extend(spec.list("params", |it| Ok((it.required_text("name")?, it.texts("values")?)))?);

@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::fields::{Fields, Section, set};
 use super::translator::Translator;
 use crate::object::Invalid;
+use crate::policy::UNTRUSTED_INTERVAL_MIN;
 
 /// The limits that `global` has too.
 const LIMITS: [(&str, &str); 6] = [
@@ -77,7 +78,11 @@ pub(super) fn add_body_size_limit(
 }
 
 /// `interval` and `scrapeTimeout`.
-pub(super) fn add_schedule(fields: &mut Fields, job: &mut Section) -> Result<(), Invalid> {
+pub(super) fn add_schedule(
+    fields: &mut Fields,
+    translator: &Translator<'_>,
+    job: &mut Section,
+) -> Result<(), Invalid> {
     let mut period = |field: &str, key: &str| -> Result<Option<Period>, Invalid> {
         let period = fields.text(field)?.map(|text| text.parse::<Period>()).transpose();
         let period = period.map_err(|reason| fields.invalid(field, reason))?;
@@ -90,6 +95,11 @@ pub(super) fn add_schedule(fields: &mut Fields, job: &mut Section) -> Result<(),
         (Some(interval), Some(timeout)) if timeout > interval => {
             let reason = format!("{timeout} is longer than the interval of {interval}");
             Err(fields.invalid("scrapeTimeout", reason))
+        }
+        (Some(interval), _)
+            if interval.ms.unsigned_abs() < UNTRUSTED_INTERVAL_MIN.as_secs() * 1000 =>
+        {
+            translator.require_trust(fields.path("interval"), "scrape more than once a second")
         }
         _ => Ok(()),
     }

@@ -109,3 +109,12 @@ fn the_namespace_label_is_enforced_unless_the_namespace_is_trusted() {
     assert!(translated(&info, &enforcing(false)).is_err());
     assert!(translated(&info, &Policy::default()).is_ok());
 }
+
+#[test]
+fn only_a_trusted_group_is_evaluated_more_than_once_a_second() {
+    let groups = |interval| json!([{"name": "g", "interval": interval, "rules": []}]);
+    assert!(translated(&groups("1s"), &enforcing(false)).is_ok());
+    assert!(translated(&groups("10ms"), &enforcing(true)).is_ok());
+    let result = translated(&groups("10ms"), &enforcing(false));
+    assert!(matches!(result, Err(Invalid::Untrusted { .. })));
+}

@@ -21,6 +21,7 @@ fn only_a_trusted_object_uses_files_the_environment_and_other_namespaces() {
         with_endpoint(json!({"tlsConfig": {"certFile": "/cert"}})),
         with_endpoint(json!({"tlsConfig": {"keyFile": "/key"}})),
         with_endpoint(json!({"proxyFromEnvironment": true})),
+        with_endpoint(json!({"interval": "10ms"})),
         with_endpoint(json!({"relabelings": rules})),
         with_field("namespaceSelector", json!({"matchNames": ["bank"]})),
     ] {
