@@ -21,6 +21,12 @@ const OBJECT_BYTES_MAX: usize = 8 << 20;
 /// The target labels that select a tenant and a local socket. The gateway reads neither from samples.
 const RESERVED_LABELS: [&str; 2] = [TENANT_LABEL, "__unix_socket__"];
 
+/// The target label that overrides the interval of its job.
+const INTERVAL_LABEL: &str = "__scrape_interval__";
+
+/// Matches every spelling of a duration below one second, such as `0s010ms`.
+const BELOW_ONE_SECOND: &str = "(?:0+[ywdhms])*0*[0-9]{1,3}ms";
+
 /// A token request is a POST to any URL. A node without logins accepts commands that delete data from its own machine,
 /// unless a header with `forwarded` in its name shows that they are sent for someone else.
 const FORWARDED_HEADER: &str = "X-Varve-Forwarded";
@@ -188,6 +194,12 @@ impl<'a> Translator<'a> {
         self.rule_count += count;
         if !self.policy.is_trusted {
             target_rules.push(json!({"action": "labeldrop", "regex": RESERVED_LABELS.join("|")}));
+            target_rules.push(json!({
+                "source_labels": [INTERVAL_LABEL],
+                "regex": BELOW_ONE_SECOND,
+                "target_label": INTERVAL_LABEL,
+                "replacement": "1s",
+            }));
             if let Some(oauth2) = job.get_mut("oauth2") {
                 oauth2["http_headers"] = json!({FORWARDED_HEADER: {"values": ["true"]}});
             }

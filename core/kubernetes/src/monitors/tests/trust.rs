@@ -32,6 +32,24 @@ fn only_a_trusted_object_uses_files_the_environment_and_other_namespaces() {
 }
 
 #[test]
+fn only_a_trusted_object_relabels_the_interval_to_less_than_a_second() {
+    for (own, untrusted) in [
+        ("1ms", "1s"),
+        ("999ms", "1s"),
+        ("0h00s0010ms", "1s"),
+        ("1000ms", "1000ms"),
+        ("10s5ms", "10s5ms"),
+    ] {
+        let rule = json!({"targetLabel": "__scrape_interval__", "replacement": own});
+        let monitor = with_endpoint(json!({"relabelings": [rule]}));
+        for (policy, expected) in [(Policy::default(), untrusted), (trusted(), own)] {
+            let labels = target(&jobs(&monitor, &policy)[0], "").unwrap();
+            assert_eq!(labels["__scrape_interval__"], expected);
+        }
+    }
+}
+
+#[test]
 fn too_many_rules_are_rejected_before_any_is_compiled() {
     let rules = vec![json!({"regex": "("}); UNTRUSTED_RULES_MAX + 1];
     let later = json!({"port": "(", "bearerTokenSecret": {"name": "a", "key": "k"}});
