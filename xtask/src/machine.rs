@@ -57,6 +57,7 @@ pub(crate) const TESTS: &[Need] = &[
     need("openssl", "makes the certificates of a page and of tests", Sign::Program("openssl")),
     need("victoria-metrics", "is the source of an import", Sign::Program("victoria-metrics")),
     need("zstd", "unpacks what earlier versions have stored", Sign::Program("zstd")),
+    need("procps", "sends signals in tests", Sign::Program("kill")),
 ];
 
 /// What the tests with a Kubernetes control plane need besides what a build needs.
@@ -64,7 +65,11 @@ pub(crate) const KUBERNETES: &[Need] = &[
     need("curl", "calls the Kubernetes API server in tests", Sign::Program("curl")),
     need("openssl", "makes the API server's certificates", Sign::Program("openssl")),
     need("iproute2", "connects the network namespaces of pods", Sign::Program("ip")),
+    need("procps", "stops the processes of pods", Sign::Program("kill")),
 ];
+
+/// What the measurement of JWT logins needs besides what a build needs.
+pub(crate) const JWT: &[Need] = &[need("openssl", "signs a token", Sign::Program("openssl"))];
 
 /// What installs the object stores that tests talk to.
 pub(crate) const SERVERS: &[Need] = &[

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use super::nextest;
 use crate::build::{self, Cargo};
-use crate::servers;
+use crate::{machine, servers};
 
 /// What to measure or compare.
 #[derive(Debug, clap::Subcommand)]
@@ -44,11 +44,13 @@ impl Measurement {
         let build = cargo.quick()?;
         let mut command = nextest(cargo, &build, &format!("test(/^measurements::{module}::/)"))?;
         command.args(build::only("xtask")).args(["--test=deploy", "--no-capture"]);
-        if !matches!(self, Self::Jwt) {
+        if matches!(self, Self::Jwt) {
+            machine::provide(&[machine::JWT])?;
+        } else {
             command.envs(servers::kubernetes()?);
         }
         if let Self::Operator { operator, prometheus, prometheus_version, manifests } = self {
-            command.env("VARVE_PROMETHEUS_VERSION", prometheus_version);
+            command.env("VARVE_PROMETHEUS_VERSION", prometheus_version.trim_start_matches('v'));
             for (variable, path) in [
                 ("VARVE_OPERATOR", operator),
                 ("VARVE_PROMETHEUS", prometheus),

@@ -18,6 +18,8 @@ use crate::{list, yaml};
 /// The issuer of service account tokens, as kubeadm names it.
 pub(crate) const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
 
+pub(crate) const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+
 /// The node lifecycle controller is left out, because it would taint nodes that send no heartbeats.
 const CONTROLLERS: &str = "deployment,replicaset,statefulset,job,disruption,endpoint,endpointslice,garbagecollector,\
     serviceaccount,root-ca-cert-publisher,persistentvolume-binder,pvc-protection";
@@ -196,6 +198,17 @@ impl Api {
         });
         let node = json!({"metadata": {"name": name, "labels": labels}, "status": status});
         self.send("POST", "/api/v1/nodes", &node);
+    }
+
+    /// Installs a definition of one of the operator's kinds that accepts any content.
+    pub(crate) fn define(&self, kind: &str) {
+        let plural = format!("{}s", kind.to_lowercase());
+        let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+        let definition = json!({"metadata": {"name": format!("{plural}.monitoring.coreos.com")}, "spec": {
+            "group": "monitoring.coreos.com", "scope": "Namespaced", "names": {"kind": kind, "plural": plural},
+            "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+        }});
+        self.send("POST", DEFINITIONS, &definition);
     }
 
     /// Whether RBAC allows a request with these resource attributes.

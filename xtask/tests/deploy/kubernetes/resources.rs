@@ -60,7 +60,7 @@ fn install_definitions_late(cluster: &Cluster, roles: &Roles) {
     roles.await_kinds(cluster, "not_installed");
     cluster.await_value("up{job='static'}", 1);
     for kind in ["PodMonitor", "PrometheusRule"] {
-        define(&cluster.api, kind);
+        cluster.api.define(kind);
     }
     add_monitor(
         &cluster.api,
@@ -223,17 +223,6 @@ fn add_team(api: &Api, name: &str) {
     });
     let status = json!({"status": {"phase": "Running", "podIP": HOST}});
     api.send("PATCH", &format!("{path}/pods/app/status"), &status);
-}
-
-/// Installs a definition that accepts any content.
-fn define(api: &Api, kind: &str) {
-    let plural = format!("{}s", kind.to_lowercase());
-    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
-    let definition = json!({"metadata": {"name": format!("{plural}.monitoring.coreos.com")}, "spec": {
-        "group": "monitoring.coreos.com", "scope": "Namespaced", "names": {"kind": kind, "plural": plural},
-        "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
-    }});
-    api.send("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &definition);
 }
 
 fn add_monitor(api: &Api, namespace: &str, name: &str, endpoint: &str) {

@@ -15,7 +15,7 @@ use testkit::process::{cpu_seconds, memory_bytes, peak_memory_bytes};
 use testkit::varve::Varve;
 use testkit::wait::{await_eq, eventually};
 
-use super::objects::{self, DEFINITIONS, IN_POD, Workload, add_pods, collection, send_all};
+use super::objects::{self, IN_POD, Workload, add_pods, collection, send_all};
 use crate::control_plane::Api;
 use crate::list;
 use crate::network::isolated;
@@ -112,13 +112,7 @@ fn change(api: &Api, gateway: &Varve, workload: &Workload, (kind, key): (&str, &
 /// Each workload has a Service and a monitor.
 fn populate(api: &Api, namespaces: usize) -> Vec<Workload> {
     for kind in ["ServiceMonitor", "PodMonitor", "Probe", "PrometheusRule"] {
-        let plural = format!("{}s", kind.to_lowercase());
-        let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
-        let definition = json!({"metadata": {"name": format!("{plural}.monitoring.coreos.com")}, "spec": {
-            "group": "monitoring.coreos.com", "scope": "Namespaced", "names": {"kind": kind, "plural": plural},
-            "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
-        }});
-        api.send("POST", DEFINITIONS, &definition);
+        api.define(kind);
         eventually("the definition", || api.curl(&[], &[&collection("default", kind)]));
     }
     for number in 0..namespaces {

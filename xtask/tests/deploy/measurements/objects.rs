@@ -12,8 +12,6 @@ use testkit::wait::eventually;
 use crate::control_plane::{Api, ControlPlane};
 use crate::{text, yaml};
 
-pub(super) const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-
 /// The environment of a pod.
 pub(super) const IN_POD: [(&str, &str); 2] =
     [("KUBERNETES_SERVICE_HOST", "10.1.0.1"), ("KUBERNETES_SERVICE_PORT", "443")];

@@ -22,8 +22,8 @@ use testkit::varve::Varve;
 use testkit::wait::{await_true, eventually};
 
 use self::work::Work;
-use super::objects::{self, DEFINITIONS, IN_POD, Workload, add_pods, collection};
-use crate::control_plane::Api;
+use super::objects::{self, IN_POD, Workload, add_pods, collection};
+use crate::control_plane::{Api, DEFINITIONS};
 use crate::network::isolated;
 use crate::{list, text, yaml};
 
