@@ -46,7 +46,7 @@ fn create_logins(cluster: &Cluster) {
     let own = yaml(&varve(&["hash-password", "--token"]));
     let account = "/var/run/secrets/kubernetes.io/serviceaccount";
     let logins = json!({
-        "issuers": [{"issuer": ISSUER, "http_config": {
+        "issuers": [{"issuer": ISSUER, "jwks_url": format!("{ISSUER}/openid/v1/jwks"), "http_config": {
             "tls_config": {"ca_file": format!("{account}/ca.crt")},
             "authorization": {"credentials_file": format!("{account}/token")},
         }}],
