@@ -96,8 +96,8 @@ fn invalid_tokens_are_told_why(node: &Varve, signer: &Signer) {
     let symmetric = format!("{message}.{}", encode(hmac::sign(&public_key, message.as_bytes())));
     for (token, cause) in [
         (signer.token("exp", json!(now_ms() / 1_000 - 600)), "has expired"),
-        (signer.token("aud", json!("grafana")), "another audience"),
-        (signer.token("iss", json!("unknown")), "issuer (iss)"),
+        (signer.token("aud", json!("grafana")), r#"another audience (aud): "grafana""#),
+        (signer.token("iss", json!("unknown")), r#"any login: "unknown""#),
         (signer.token("kubernetes.io", json!({"namespace": "b"})), "no login accepts"),
         (signer.message("none", "jti", json!("a")) + ".", "not signed"),
         (symmetric, "algorithm"),

@@ -12,6 +12,10 @@ use model::tenant::TENANT_LABEL;
 use model::{MatchOp, Matcher};
 use serde::{Deserialize, Deserializer};
 
+/// The remedy for a value that is not a selector.
+const HINT: &str =
+    r#"write one selector in single quotes, such as '{namespace="a", __name__=~"http_.*"}'"#;
+
 /// Conditions that every series satisfies that a login may read. There is at least one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoginMatchers(Arc<[Matcher]>);
@@ -20,10 +24,7 @@ pub struct LoginMatchers(Arc<[Matcher]>);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SelectorError {
     /// It is not a selector.
-    #[error(
-        "matchers: expected {expected} at {rest:?}; write one selector in single quotes, such as \
-         '{{namespace=\"a\", __name__=~\"http_.*\"}}'"
-    )]
+    #[error("matchers: expected {expected} at {rest:?}; {HINT}")]
     Syntax {
         /// What is missing.
         expected: &'static str,
@@ -88,7 +89,10 @@ impl FromStr for LoginMatchers {
 
 impl<'de> Deserialize<'de> for LoginMatchers {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = Option::<String>::deserialize(deserializer)?.unwrap_or_default();
+        // Without quotes, YAML reads a selector as a mapping. The decoder ignores a visitor's `expecting`.
+        let text = Option::<String>::deserialize(deserializer)
+            .map_err(|_| refused::<D::Error>(&format!("matchers: expected a string; {HINT}")))?
+            .unwrap_or_default();
         text.parse().map_err(|error: SelectorError| refused::<D::Error>(&error.to_string()))
     }
 }

@@ -35,6 +35,8 @@ pub struct LoginFile {
     pub logins: Vec<LoginSettings>,
     /// The issuers of the JWT logins.
     pub(super) issuers: Vec<IssuerSettings>,
+    /// The entries of `issuers` that no login names.
+    unused_issuers: Vec<String>,
     /// The names of the logins with `all_tenants: true`.
     pub(super) unrestricted: BTreeSet<String>,
 }
@@ -113,10 +115,13 @@ impl LoginFile {
             _ => None,
         });
         let folder = path.parent().unwrap_or(path);
-        let issuers = jwt::issuers(written.issuers.unwrap_or_default(), used, folder);
+        let entries = written.issuers.unwrap_or_default();
+        let mut unused_issuers: Vec<_> = entries.iter().map(|it| it.issuer.0.clone()).collect();
+        let issuers = jwt::issuers(entries, used, folder);
         let issuers = issuers.map_err(|reason| WebFileError::new(path, reason))?;
+        unused_issuers.retain(|name| issuers.iter().all(|it| it.issuer != *name));
         match twice(&logins) {
-            None => Ok(Self { logins, issuers, unrestricted }),
+            None => Ok(Self { logins, issuers, unused_issuers, unrestricted }),
             Some(reason) => Err(WebFileError::new(path, reason)),
         }
     }
@@ -127,9 +132,26 @@ impl LoginFile {
         open.map(|login| login.name.as_str()).filter(|name| !self.unrestricted.contains(*name))
     }
 
-    /// A warning if some logins are restricted to tenants, and others may have lost their restriction.
+    /// What is valid in the file, but probably not intended.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
+        let warnings = [self.tenants_warning(), self.issuers_warning()];
+        warnings.into_iter().flatten().reduce(|first, second| format!("{first}. Also, {second}"))
+    }
+
+    fn issuers_warning(&self) -> Option<String> {
+        let names: Vec<_> = self.unused_issuers.iter().map(|name| format!("{name:?}")).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "these entries of issuers match no login and have no effect: {}; write each exactly as in \
+                 jwt.issuer, including any trailing slash, or remove it",
+                names.join(", ")
+            )
+        })
+    }
+
+    /// A warning if some logins are restricted to tenants, and others may have lost their restriction.
+    fn tenants_warning(&self) -> Option<String> {
         let names: Vec<_> = self.open_by_omission().map(|name| format!("{name:?}")).collect();
         let has_restricted = self.logins.iter().any(|login| login.tenants.is_some());
         (has_restricted && !names.is_empty()).then(|| {
@@ -269,6 +291,8 @@ mod tests {
         assert_eq!(file.logins[0].matchers.as_ref().unwrap().to_string(), r#"{team="a"}"#);
         let error = login("rights: [read, write]\n  matchers: '{team=\"a\"}'").unwrap_err();
         assert!(error.contains("restrict only reads"), "{error}");
+        let error = login("rights: [read]\n  matchers: {job=\"demo\"}").unwrap_err();
+        assert!(error.contains("write one selector in single quotes"), "{error}");
         for empty in ["", "''", "'{}'"] {
             assert!(login(&format!("rights: [read]\n  matchers: {empty}")).is_err(), "{empty}");
         }

@@ -33,7 +33,8 @@ pub(super) fn import_hint(directory: &Path, url: &str, has_tenants: bool) -> Opt
     };
     Some(format!(
         "the data directory contains Prometheus data, which Varve neither reads nor deletes; to load it, {steps}. The import \
-         needs --web.enable-admin-api on this node. Afterwards, move the blocks, wal/ and chunks_head/ away"
+         needs --web.enable-admin-api on this node. If the only job scraped Prometheus itself, the old series do not \
+         continue, so the import also needs --yes. Afterwards, move the blocks, wal/ and chunks_head/ away"
     ))
 }
 
@@ -65,5 +66,6 @@ mod tests {
         }
         let expected = "/my data' --url=http://a:1 --tenant=TENANT`; the last hours";
         assert!(hint(true).unwrap().contains(expected), "{:?}", hint(true));
+        assert!(hint(true).unwrap().contains("also needs --yes"));
     }
 }

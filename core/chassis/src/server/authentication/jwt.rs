@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use super::issuers::{Issuer, Issuers};
 use super::key_set::IssuerKey;
-use super::token_error::TokenError;
+use super::token_error::{TokenError, shown};
 use crate::access::Login;
 use crate::server::logins::JwtSettings;
 
@@ -89,7 +89,8 @@ impl JwtLogins {
     pub(super) async fn verify(&self, token: &[u8]) -> Result<Arc<Login>, TokenError> {
         let (header, claims) = parse(token)?;
         let is_of_issuer = |login: &&JwtLogin| claims["iss"] == login.settings.issuer;
-        let first = self.logins.iter().find(is_of_issuer).ok_or(TokenError::Issuer)?;
+        let first = self.logins.iter().find(is_of_issuer);
+        let first = first.ok_or_else(|| TokenError::Issuer(shown(&claims["iss"])))?;
         let valid_s = validity(&claims, self.clock.now_ms())?;
         let key = first.issuer.signer(token, &header).await?;
         let login = Arc::new(self.login(&claims)?);
@@ -105,7 +106,7 @@ impl JwtLogins {
     fn login(&self, claims: &Value) -> Result<Login, TokenError> {
         let of_issuer = self.logins.iter().filter(|it| claims["iss"] == it.settings.issuer);
         let mut of_audience = of_issuer.filter(|it| it.settings.is_audience_of(claims)).peekable();
-        of_audience.peek().ok_or(TokenError::Audience)?;
+        of_audience.peek().ok_or_else(|| TokenError::Audience(shown(&claims["aud"])))?;
         let subject = claims["sub"].as_str().unwrap_or_default().chars();
         let subject: String = subject.filter(|c| !c.is_control()).take(SUBJECT_CHARS_MAX).collect();
         let Some(JwtLogin { login, .. }) = of_audience.find(|it| it.settings.accepts(claims))

@@ -57,7 +57,7 @@ pub(super) struct WrittenJwt {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct WrittenIssuer {
-    issuer: NonEmpty,
+    pub(super) issuer: NonEmpty,
     jwks_url: Option<HttpUrl>,
     http_config: Option<Http<OnlyClient>>,
 }
@@ -224,6 +224,17 @@ mod tests {
             let error = read(&file("https://i.example", claims)).unwrap_err();
             assert!(error.contains(expected), "{claims}: {error}");
         }
+    }
+
+    #[test]
+    fn an_issuer_without_a_login_causes_a_warning() {
+        let warning = |issuer: &str| {
+            let entry = format!("issuers: [{{issuer: '{issuer}'}}]");
+            read(&(file("https://i.example", "claims: {}") + entry.as_str())).unwrap().warning()
+        };
+        assert_eq!(warning("https://i.example"), None);
+        let text = warning("https://i.example/").unwrap();
+        assert!(text.contains(r#"have no effect: "https://i.example/";"#), "{text}");
     }
 
     #[test]

@@ -160,9 +160,9 @@ async fn a_token_gets_the_first_login_that_accepts_its_claims() {
         (json!({"exp": null}), Err(TokenError::NoExpiry)),
         (json!({"nbf": NOW_S + 61}), Err(TokenError::NotYetValid)),
         (json!({"nbf": "soon"}), Err(TokenError::Malformed)),
-        (json!({"aud": "other"}), Err(TokenError::Audience)),
-        (json!({"aud": null}), Err(TokenError::Audience)),
-        (json!({"iss": "https://other.example"}), Err(TokenError::Issuer)),
+        (json!({"aud": "other"}), Err(TokenError::Audience(r#""other""#.to_owned()))),
+        (json!({"aud": null}), Err(TokenError::Audience("the claim is missing".to_owned()))),
+        (json!({"iss": format!("{ISSUER}/")}), Err(TokenError::Issuer(format!("\"{ISSUER}/\"")))),
         (json!({"groups": []}), Err(TokenError::Claims { subject: "anna".to_owned() })),
         (json!({"a": "a".repeat(TOKEN_BYTES_MAX)}), Err(TokenError::Malformed)),
     ] {
