@@ -11,6 +11,9 @@ use crate::object::{Kind, ObjectId, Reference, Resource};
 use crate::output::{Output, Rejection};
 use crate::policy::{Policies, Policy};
 
+/// The API group of the operator.
+const GROUP: &str = "monitoring.coreos.com";
+
 /// Within `{{`, these occur in Helm's templates, and not in those of alerts.
 const HELM_WORDS: [&str; 6] =
     [".Values", ".Release", ".Chart", ".Capabilities", "include \"", "toYaml"];
@@ -87,6 +90,31 @@ fn documents(text: &str) -> Vec<(u32, &str)> {
     documents
 }
 
+/// Whether the texts differ only in case, and in at most two adjacent characters.
+fn is_similar(left: &str, right: &str) -> bool {
+    let is_same = |(a, b): &(u8, u8)| a.eq_ignore_ascii_case(b);
+    let start = left.bytes().zip(right.bytes()).take_while(is_same).count();
+    let end = left.bytes().rev().zip(right.bytes().rev()).take_while(is_same).count();
+    left.len().max(right.len()) <= start + end + 2
+}
+
+/// The correction, if the kind or the group is almost one of the operator's.
+fn misspelling(name: &str, version: &str) -> Option<String> {
+    let kind = Kind::ALL.into_iter().find(|kind| is_similar(&kind.to_string(), name))?;
+    let group = version.split_once('/').map_or(version, |(group, _)| group);
+    // Other products add a prefix, as in azmonitoring.coreos.com.
+    let is_near = group == GROUP
+        || (!group.ends_with(GROUP)
+            && (group.starts_with("monitoring.coreos") || is_similar(group, GROUP)));
+    let is_exact = group == GROUP && version != GROUP && kind.to_string() == name;
+    let expected = kind.resource().0;
+    (is_near && !is_exact).then(|| {
+        format!(
+            "{name} of {version} is unknown; write kind: {kind} and apiVersion: {GROUP}/{expected}"
+        )
+    })
+}
+
 impl Checker<'_> {
     fn reject(&mut self, reason: String) {
         self.findings.push(ManifestFinding::Invalid(reason));
@@ -103,6 +131,9 @@ impl Checker<'_> {
             return items.iter().for_each(|item| self.check(item, Some(kind)));
         }
         let version = object["apiVersion"].as_str();
+        if let Some(reason) = version.and_then(|version| misspelling(name, version)) {
+            return self.reject(reason);
+        }
         let is_operator = version.is_none_or(|it| it.starts_with("monitoring.coreos.com/"));
         let kind = Kind::ALL.into_iter().find(|kind| kind.to_string() == name);
         let kind = match (kind, version) {
@@ -207,6 +238,40 @@ mod tests {
         let trusting = |name| format!("kubernetes_resources: {{trusted_namespaces: [{name}]}}");
         assert!(check(&text, "")[0].starts_with("ServiceMonitor shop/a 1 "));
         assert!(check(&text, &trusting("shop"))[0].starts_with("ServiceMonitor shop/a 1 "));
-        assert!(check(&text, &trusting("other"))[0].ends_with("trusted_namespaces"));
+        assert!(
+            check(&text, &trusting("other"))[0].contains("kubernetesResources.trustedNamespaces")
+        );
+    }
+
+    #[test]
+    fn a_misspelled_kind_or_group_is_an_error_and_other_products_are_skipped() {
+        let correction = "write kind: ServiceMonitor and apiVersion: monitoring.coreos.com/v1";
+        for (from, to, expected) in [
+            ("ServiceMonitor", "Servicemonitor", correction),
+            ("ServiceMonitor", "ServiceMontior", correction),
+            ("coreos.com", "coreos.io", correction),
+            ("monitoring", "monitring", correction),
+            ("ServiceMonitor", "Prometheus", "skipped"),
+            ("monitoring", "azmonitoring", "skipped"),
+            ("coreos", "googleapis", "skipped"),
+        ] {
+            let found = check(&MONITOR.replace(from, to), "");
+            assert!(found[0].contains(expected), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn a_timeout_above_the_global_interval_names_both() {
+        let text = MONITOR.replace("port: web", "scrapeTimeout: 25s");
+        let found = check(&text, "global: {scrape_interval: 15s}");
+        let expected = "scrapeTimeout of 25s is longer than global.scrape_interval of 15s";
+        assert!(found[0].contains(expected), "{found:?}");
+        assert_eq!(check(&text, "global: {scrape_interval: 30s}"), ["ServiceMonitor shop/a 1 0"]);
+    }
+
+    #[test]
+    fn a_number_as_the_name_of_a_port_is_a_warning() {
+        let text = MONITOR.replace("port: web", "port: '8080'");
+        assert_eq!(check(&text, ""), ["ServiceMonitor shop/a 1 1"]);
     }
 }

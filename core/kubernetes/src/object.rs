@@ -68,7 +68,8 @@ pub(crate) enum Invalid {
     #[error("{path}: {reason}")]
     Field { path: String, reason: String },
     #[error(
-        "{path}: {reason}; to allow it, add the namespace to kubernetes_resources.trusted_namespaces"
+        "{path}: {reason}; to allow it, add the namespace to kubernetes_resources.trusted_namespaces \
+         (in the Helm chart, kubernetesResources.trustedNamespaces)"
     )]
     Untrusted { path: String, reason: String },
     /// It cannot be read, or has no such key.

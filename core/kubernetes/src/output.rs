@@ -5,6 +5,9 @@ use std::sync::Arc;
 use alerting::kubernetes::RuleObject;
 use config::ConfigFile;
 use config::scrape_job::ScrapeJob;
+use config::sections::global::Global;
+use config::values::Period;
+use serde_json::Value;
 
 use crate::object::{Invalid, Kind, Reference, Resource, Translation};
 use crate::policy::Policy;
@@ -62,6 +65,7 @@ impl Output {
         let jobs = value.iter().map(|job| {
             file.generated_job(job).map(Arc::new).map_err(|reason| {
                 let name = job["job_name"].as_str().unwrap_or_default();
+                let reason = excessive_timeout(job, file).unwrap_or(reason);
                 Rejection::Invalid(format!("job {name}: {reason}"))
             })
         });
@@ -82,4 +86,14 @@ impl Output {
     pub(crate) fn group_count(&self) -> usize {
         self.rules.as_ref().map_or(0, |rules| rules.group_count())
     }
+}
+
+/// Explains in the object's terms that a job's timeout exceeds the interval which it inherits.
+fn excessive_timeout(job: &Value, file: &ConfigFile) -> Option<String> {
+    let timeout = job["scrape_timeout"].as_str()?.parse::<Period>().ok()?;
+    let global = file.sections().global.as_ref();
+    let interval = global.map_or_else(|| Global::default().interval(), |it| it.0.interval());
+    (job["scrape_interval"].is_null() && timeout > interval).then(|| {
+        format!("scrapeTimeout of {timeout} is longer than global.scrape_interval of {interval}; set interval in the object, or shorten scrapeTimeout")
+    })
 }

@@ -293,6 +293,13 @@ impl KubernetesReader {
                 }
             }
         }
+        let unmatched =
+            status.kinds.iter().find(|it| it.state == KindState::Listed && !it.error.is_empty());
+        if let Some(new) = unmatched
+            && state.kinds.iter().all(|it| it.error != new.error)
+        {
+            warn!(reason = new.error.as_str(), "this process has selected no Kubernetes object");
+        }
         state.kinds.clone_from(&status.kinds);
         let of_kind = lasting(status.kind_problem(), &mut state.kind_failing_since, KIND_GRACE);
         let of_object =

@@ -119,7 +119,10 @@ impl Secrets {
         source.due = Some(now + pause);
         let content = match result {
             Ok(object) => Content::Values(values(id.store, &object)),
-            Err(KubernetesError { status: Some(403 | 404), message }) => Content::Refused(message),
+            Err(KubernetesError { status: Some(403), message }) => Content::Refused(format!(
+                "{message}; with the Helm chart, list it in kubernetesResources.secrets"
+            )),
+            Err(KubernetesError { status: Some(404), message }) => Content::Refused(message),
             Err(_) if source.version != 0 => return,
             Err(error) => Content::Unreachable(error.message),
         };
@@ -200,7 +203,8 @@ mod tests {
         secrets.store(&id, Ok(json!({ "data": { "token": "bmV3" } })), at(70));
         assert_eq!(secrets.value(&id, "token").unwrap(), "new");
         secrets.store(&id, failure(403), at(130));
-        assert_eq!(secrets.value(&id, "token").unwrap_err(), "status 403");
+        let error = secrets.value(&id, "token").unwrap_err();
+        assert!(error.starts_with("status 403") && error.ends_with("kubernetesResources.secrets"));
     }
 
     #[test]

@@ -20,6 +20,8 @@ pub(crate) struct Watches {
     /// Only if a setting needs their labels.
     namespaces: Option<ObjectWatch>,
     selects_namespaces: bool,
+    /// The selectors that are set, for messages.
+    selectors: String,
     tenant_label: Option<String>,
 }
 
@@ -68,7 +70,13 @@ impl Watches {
         let selects_namespaces = !selector.is_empty();
         let namespaces = (selects_namespaces || tenant_label.is_some())
             .then(|| discovery.watch_objects(api, "api/v1/namespaces", selector));
-        Self { objects, namespaces, selects_namespaces, tenant_label }
+        Self {
+            objects,
+            namespaces,
+            selects_namespaces,
+            selectors: selectors(section),
+            tenant_label,
+        }
     }
 
     pub(crate) fn view(&self) -> View {
@@ -98,6 +106,7 @@ impl Watches {
                 (ObjectId { kind: *kind, namespace, name }, object)
             }));
         }
+        view.explain_if_empty(&self.selectors);
         view
     }
 }
@@ -112,6 +121,17 @@ impl View {
         });
         let tenants = has_tenant_label.then(BTreeMap::new);
         Self { lists: lists.collect(), objects: BTreeMap::new(), tenants }
+    }
+
+    /// Gives the listed kinds a reason if the selectors match nothing. Their state stays, because that may be intended.
+    fn explain_if_empty(&mut self, selectors: &str) {
+        let is_complete = !self.lists.iter().any(|list| list.status.is_failing());
+        if selectors.is_empty() || !self.objects.is_empty() || !is_complete {
+            return;
+        }
+        for list in self.lists.iter_mut().filter(|it| it.status.state == KindState::Listed) {
+            list.status.error = format!("no object matches {selectors}");
+        }
     }
 
     /// Whether an object that is not in the view may still exist and be selected.
@@ -144,9 +164,29 @@ fn read(
     };
     let reason = match state {
         KindState::NotInstalled => "its CustomResourceDefinition is not installed".to_owned(),
-        _ => format!("cannot watch {resource}: {error}"),
+        _ => watch_failure(resource, &error.to_string()),
     };
     (objects, (state, reason))
+}
+
+fn watch_failure(resource: &str, error: &str) -> String {
+    if !error.contains("unable to parse requirement") {
+        return format!("cannot watch {resource}: {error}");
+    }
+    let key = if resource == "namespaces" { "namespace_selector" } else { "selector" };
+    format!(
+        "kubernetes_resources.{key} is invalid; write it as key=value, such as release=stack: {error}"
+    )
+}
+
+fn selectors(section: &KubernetesResources) -> String {
+    let all =
+        [("selector", &section.selector), ("namespace_selector", &section.namespace_selector)];
+    let given = all.into_iter().filter_map(|(key, text)| {
+        let text = text.as_deref().filter(|text| !text.is_empty())?;
+        Some(format!("kubernetes_resources.{key} {text:?}"))
+    });
+    given.collect::<Vec<_>>().join(" and ")
 }
 
 fn tenant(namespace: &KubernetesObject, label: &str) -> Tenant {
@@ -154,4 +194,32 @@ fn tenant(namespace: &KubernetesObject, label: &str) -> Tenant {
     value.map(TenantId::new).transpose().map_err(|error| {
         Rejection::Invalid(format!("the label {label} of its Namespace is not a tenant: {error}"))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_selector_that_matches_nothing_is_named_but_is_no_failure() {
+        let selector = Some("a=b".to_owned());
+        let text = selectors(&KubernetesResources { selector, ..KubernetesResources::default() });
+        let mut view = View::failing(&[Kind::Probe], "", false);
+        view.lists[0].status.state = KindState::Listed;
+        view.explain_if_empty("");
+        assert_eq!(view.lists[0].status.error, "");
+        view.explain_if_empty(&text);
+        let status = &view.lists[0].status;
+        assert_eq!(status.error, r#"no object matches kubernetes_resources.selector "a=b""#);
+        assert!(!status.is_failing());
+    }
+
+    #[test]
+    fn an_invalid_selector_is_named() {
+        for (resource, key) in [("probes", ".selector"), ("namespaces", ".namespace_selector")] {
+            let text = watch_failure(resource, "unable to parse requirement: found 'stack'");
+            assert!(text.contains(key) && text.contains("key=value"), "{text}");
+        }
+        assert_eq!(watch_failure("probes", "down"), "cannot watch probes: down");
+    }
 }

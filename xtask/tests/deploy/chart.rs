@@ -161,6 +161,8 @@ fn values_that_cannot_work_are_rejected_with_a_remedy() {
         ("varve", r#"extraVolumes=[{"name":"rules"}]"#, "the chart uses the name rules"),
         ("varve", r#"ingress={"enabled":true,"tls":[{"secretName":"a"}]}"#, "ingress.tlsSecret"),
         ("varve", r#"kubernetesResources.secrets.monitoring=["*"]"#, "list the names"),
+        ("varve", r#"kubernetesResources.selector="a: b""#, "does not match pattern"),
+        ("varve", r#"kubernetesResources.namespaceSelector="a: b""#, "does not match pattern"),
         ("varve", "restore.enabled=true", "restore needs archive.url"),
         ("varve", r#"restore.from="s3://a""#, "needs restore.enabled"),
         (

@@ -177,7 +177,7 @@ fn add_job(
 fn generated_rules(
     endpoint: &mut Fields,
     monitor: &Monitor,
-    translator: &Translator<'_>,
+    translator: &mut Translator<'_>,
 ) -> Result<Vec<Value>, Invalid> {
     let role = monitor.role;
     let (port_filter, port_label) = port_rules(endpoint, role, translator)?;
@@ -221,10 +221,17 @@ fn address_rule(role: Role, kind: &str) -> Value {
 fn port_rules(
     endpoint: &mut Fields,
     role: Role,
-    translator: &Translator<'_>,
+    translator: &mut Translator<'_>,
 ) -> Result<(Option<Value>, Option<Value>), Invalid> {
     let keep = |label: &str, port: &str| filter("keep", &[label], port);
     let name = endpoint.text("port")?;
+    if name.as_ref().is_some_and(|name| name.parse::<u16>().is_ok()) {
+        let field = if role == Role::Pod { "portNumber" } else { "targetPort" };
+        let text = format!(
+            "this matches a port's name, not its number; use the name, or {field} without quotes"
+        );
+        translator.warn(&endpoint.path("port"), &text);
+    }
     let number = if role == Role::Pod { endpoint.get::<u64>("portNumber")? } else { None };
     let (target_label, target) = match endpoint.get::<Value>("targetPort")? {
         None => (CONTAINER_PORT_NAME, None),

@@ -61,11 +61,21 @@ scrape_configs:
 {{ end }}
 
 {{- define "varve.defaultPrometheusYml" -}}
+{{- /* Monitors and rules that were written for the operator assume its intervals. */}}
+{{- $readsResources := (.Values.kubernetesResources).enabled -}}
 global:
+  {{- if $readsResources }}
+  scrape_interval: 30s
+  evaluation_interval: 30s
+  {{- else }}
   scrape_interval: 15s
+  {{- end }}
 rule_files: [/usr/share/varve/rules/*.yml]
 scrape_configs:
   - job_name: varve
+    {{- if $readsResources }}
+    scrape_interval: 15s
+    {{- end }}
     scheme: {{ lower .Values.web.scheme }}
     metrics_path: {{ include "varve.prefix" . }}/metrics
     {{- with include "varve.client" . }}{{ nindent 4 . }}{{ end }}
@@ -78,6 +88,9 @@ scrape_configs:
       - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
   # Pods with the annotation prometheus.io/scrape: "true".
   - job_name: pods
+    {{- if $readsResources }}
+    scrape_interval: 15s
+    {{- end }}
     kubernetes_sd_configs: [{role: pod{{ if not .Values.discovery.clusterWide }}, namespaces: {own_namespace: true}{{ end }}}]
     relabel_configs:
       - {source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_scrape], regex: "true", action: keep}

@@ -130,3 +130,12 @@ fn another_prometheus_can_scrape_all_components_with_the_login() {
         assert!(list(&policy["spec"]["ingress"]).contains(&rule), "{policy}");
     }
 }
+
+#[test]
+fn the_resources_get_the_intervals_of_the_operator_and_the_own_jobs_keep_theirs() {
+    let config = yaml(Release::render("kubernetesResources: {enabled: true}").prometheus_yml());
+    assert_eq!(config["global"], yaml("{scrape_interval: 30s, evaluation_interval: 30s}"));
+    for job in list(&config["scrape_configs"]) {
+        assert_eq!(job["scrape_interval"], "15s");
+    }
+}
