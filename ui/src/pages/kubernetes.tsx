@@ -105,7 +105,7 @@ function Resources({ enabled, kinds, objects }: KubernetesStatus) {
       <Empty>To read the Prometheus Operator's resources, set kubernetes_resources in the configuration file.</Empty>
     );
   }
-  const unlisted = kinds.filter(({ state }) => state !== "listed");
+  const troubled = kinds.filter(({ state, error }) => state !== "listed" || error);
   const found = objects
     .filter(({ state, warnings }) => show !== "problems" || state !== "active" || warnings.length > 0)
     .filter((it) => isFound(search, it.kind, fullName(it), it.error, ...it.warnings))
@@ -124,9 +124,9 @@ function Resources({ enabled, kinds, objects }: KubernetesStatus) {
           ]}
         />
       </div>
-      {unlisted.length > 0 && (
-        <Card title="Kinds that are not listed">
-          <Table noun="kinds" columns={KIND_COLUMNS} rows={unlisted} />
+      {troubled.length > 0 && (
+        <Card title="Kinds with problems">
+          <Table noun="kinds" columns={KIND_COLUMNS} rows={troubled} />
         </Card>
       )}
       <Card title="Objects">

@@ -47,7 +47,7 @@ visit("objects without effect and kinds that cannot be listed come first, with t
 
   await page.goto(`${node.pages}/targets`);
   await link.click();
-  const [kinds, objects] = [card(page, "Kinds that are not listed"), card(page, "Objects")];
+  const [kinds, objects] = [card(page, "Kinds with problems"), card(page, "Objects")];
   await haveTexts(objects.locator("td code"), ["shop/broken", "shop/static", "shop/api"]);
   await haveTexts(objects.locator(".badge"), ["invalid", "unsupported", "active"]);
   await shows(objects, "spec.podMetricsEndpoints[0].interval");
