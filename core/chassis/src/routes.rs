@@ -88,7 +88,7 @@ impl RouteAccess {
     /// Everybody, also where others have to log in. For the two probes: `/-/healthy` and `/-/ready`.
     pub(crate) const EVERYBODY: Self = Self::of(Requirement::Nothing, Requirement::Nothing);
 
-    /// Whoever has logged in, with whatever right. Only for routes that show no data: logins with matchers get them, too.
+    /// Any authenticated caller, with any right. Only for routes that show no data: logins with matchers get them, too.
     pub const ANY_LOGIN: Self = Self::of(Requirement::Login, Requirement::Login);
 
     /// One right to look, and another one to change something.

@@ -1,4 +1,4 @@
-//! A Kubernetes API server on loopback. It gets, lists and watches as a real one does, and fails when it is told to.
+//! A Kubernetes API server on loopback. It gets, lists and watches as a real one does, and fails on request.
 //!
 //! A kind is named as in the API's paths, such as `pods`. Selectors are not applied.
 

@@ -16,7 +16,7 @@ const GUARDED_REPLICAS_MIN: usize = 3;
 pub(super) enum Action<'a> {
     /// All pods are current and ready.
     Done,
-    /// The status describes an earlier template, so outdated pods cannot be told from current ones.
+    /// The status describes an earlier template, so outdated pods cannot be distinguished from current ones.
     AwaitController,
     /// `outdated` names the pods that still have to be replaced.
     AwaitPod { name: String, obstacle: Obstacle, outdated: Vec<&'a str> },
