@@ -21,6 +21,7 @@ mod global_url;
 mod instants;
 mod job;
 mod metrics;
+mod outdated_jobs;
 pub(crate) mod page;
 pub(crate) mod paging;
 mod pool;
@@ -52,6 +53,7 @@ use self::failure_log::FailureLogs;
 use self::fetch::BodyRoom;
 use self::instants::{Action, Due, Instants};
 use self::metrics::ScrapeMetrics;
+use self::outdated_jobs::OutdatedJobs;
 use self::page::PageStore;
 use self::pool::Pool;
 use self::target::Target;
@@ -98,6 +100,7 @@ struct Shared {
     pools: Mutex<BTreeMap<String, Arc<Pool>>>,
     settings: watch::Receiver<Arc<ScrapeSettings>>,
     schedule: watch::Receiver<Arc<ScraperSchedule>>,
+    outdated: OutdatedJobs,
     name: Arc<str>,
     cluster: [u8; 16],
     port: u16,
@@ -127,6 +130,7 @@ impl Scraper {
             pools: Mutex::default(),
             settings: settings.clone(),
             schedule,
+            outdated: OutdatedJobs::default(),
             name,
             cluster: cluster_id,
             port,
@@ -202,12 +206,18 @@ impl Shared {
 
     /// The gateway that scrapes a target at an instant.
     fn owner(&self, target: &Target, at_ms: TimestampMs) -> Option<String> {
-        self.schedule.borrow().owner(target.key(), at_ms).map(str::to_owned)
+        let schedule = self.schedule.borrow();
+        let owner = schedule.owner(target.key(), at_ms)?;
+        Some(self.outdated.substitute(target, owner).unwrap_or_else(|| owner.to_owned()))
     }
 
-    /// Whether this gateway asks the target at an instant.
+    /// Whether this gateway scrapes the target at an instant.
     fn scrapes(&self, target: &Target, at_ms: TimestampMs) -> bool {
-        self.schedule.borrow().scrapes(&self.name, target.key(), at_ms)
+        let schedule = self.schedule.borrow();
+        let owner = || schedule.owner(target.key(), at_ms);
+        schedule.scrapes(&self.name, target.key(), at_ms)
+            || (owner().and_then(|owner| self.outdated.substitute(target, owner)))
+                .is_some_and(|substitute| substitute == *self.name)
     }
 
     /// Has the target asked at its next instant.

@@ -297,7 +297,7 @@ impl ConfigFile {
     pub fn scrape_settings(&self, external_url: Option<String>) -> ScrapeSettings {
         let jobs = if self.has_wrong_global { vec![] } else { self.jobs.clone() };
         let (external_labels, kubernetes) = (self.external_labels(), KubernetesJobs::Disabled);
-        ScrapeSettings { jobs, external_labels, external_url, kubernetes }
+        ScrapeSettings { jobs, external_labels, external_url, kubernetes, outdated_jobs: vec![] }
     }
 
     /// The labels that tell this node's series from those of others, with environment variables expanded.

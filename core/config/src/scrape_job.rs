@@ -28,6 +28,8 @@ pub struct ScrapeSettings {
     pub external_url: Option<String>,
     /// How far `jobs` include those of `kubernetes_resources`.
     pub kubernetes: KubernetesJobs,
+    /// The names of those that are the last valid version of an invalid object. Other gateways may lack them.
+    pub outdated_jobs: Vec<String>,
 }
 
 /// How much a gateway knows of the jobs that Kubernetes objects define.

@@ -141,6 +141,12 @@ impl Catalog {
         self.entries.values().flat_map(|entry| jobs_of(entry.valid.as_ref())).cloned().collect()
     }
 
+    /// The names of the jobs that come from the last valid version of an object.
+    pub(crate) fn outdated_jobs(&self) -> Vec<String> {
+        let rejected = self.entries.values().filter(|entry| entry.rejection.is_some());
+        rejected.flat_map(|it| jobs_of(it.valid.as_ref())).map(|job| job.name.clone()).collect()
+    }
+
     /// The PrometheusRule objects, for a caller that has a complete and current list.
     pub(crate) fn rules(&self) -> KubernetesRules {
         let entries = self.entries.iter().filter(|(id, _)| id.kind == Kind::PrometheusRule);

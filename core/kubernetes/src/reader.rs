@@ -64,7 +64,9 @@ pub struct ReaderRoles {
 pub struct KubernetesSnapshot {
     /// The jobs of monitors and probes.
     pub jobs: Vec<Arc<ScrapeJob>>,
-    /// How complete they are.
+    /// The names of those whose object has become invalid.
+    pub outdated_jobs: Vec<String>,
+    /// How complete the jobs are.
     pub progress: KubernetesJobs,
     /// The groups of PrometheusRule objects.
     pub rules: Arc<KubernetesRules>,
@@ -121,6 +123,7 @@ impl KubernetesSnapshot {
         }
         Self {
             jobs: Vec::new(),
+            outdated_jobs: Vec::new(),
             progress: KubernetesJobs::Awaited,
             rules: Arc::new(KubernetesRules::Pending),
             status: Arc::new(KubernetesStatus { enabled: true, ..KubernetesStatus::default() }),
@@ -244,9 +247,9 @@ impl KubernetesReader {
             true => state.catalog.rules(),
             false => KubernetesRules::Pending,
         };
-        let jobs = state.catalog.jobs();
+        let (jobs, outdated_jobs) = (state.catalog.jobs(), state.catalog.outdated_jobs());
         let progress = self.progress(state, view, &jobs);
-        KubernetesSnapshot { jobs, progress, rules: Arc::new(rules), status }
+        KubernetesSnapshot { jobs, outdated_jobs, progress, rules: Arc::new(rules), status }
     }
 
     /// Counts what is missing, so that a job which fails on every gateway does not hide what only this one lacks.

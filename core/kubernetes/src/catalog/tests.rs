@@ -91,6 +91,7 @@ fn an_invalid_object_keeps_its_last_version_and_costs_only_itself() {
     assert_eq!(site.states(), ["active", "outdated", "invalid", "unsupported"]);
     let after = site.catalog.jobs();
     assert_eq!(after.len(), 2);
+    assert_eq!(site.catalog.outdated_jobs(), [after[1].name.as_str()]);
     assert!(before.iter().zip(&after).all(|(before, after)| Arc::ptr_eq(before, after)));
 }
 

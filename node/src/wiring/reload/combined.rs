@@ -80,7 +80,10 @@ impl CombinedSettings {
             let current = Arc::clone(&self.scraping.borrow());
             let has_same_jobs =
                 next.jobs.iter().map(|it| it.id).eq(current.jobs.iter().map(|it| it.id));
-            if !has_same_jobs || next.kubernetes != current.kubernetes {
+            if !has_same_jobs
+                || next.kubernetes != current.kubernetes
+                || next.outdated_jobs != current.outdated_jobs
+            {
                 self.scraping.send_replace(next);
             }
             if new.rules != objects.rules {
@@ -101,6 +104,7 @@ fn scrape_settings(
     // A reload may have added a job of the same name since the objects were translated.
     settings.jobs.extend(objects.jobs.iter().filter(|job| !file.has_job(&job.name)).cloned());
     settings.kubernetes = objects.progress;
+    settings.outdated_jobs.clone_from(&objects.outdated_jobs);
     Arc::new(settings)
 }
 

@@ -55,7 +55,9 @@ impl EnlistedGateway {
 
     /// Begins to scrape.
     pub(super) fn start(self, gateway: &Gateway) -> Scraper {
+        let others = Arc::new(self.others());
         let scraper = gateway.scrape(self.scraping);
+        scraper.share_outdated_jobs(others);
         let (answering, combined) = (scraper.clone(), self.combined);
         self.registration.answer_with(move |question| {
             if let Some(status) = kubernetes_status::answer(&question, &combined) {
