@@ -356,6 +356,7 @@ paths:
       x-permission: read
       parameters:
         - { name: external_labels, in: query, description: "Whether the node's external labels are added.", schema: { type: boolean, default: true } }
+        - { $ref: "#/components/parameters/mode" }
       requestBody:
         description: "A Snappy-compressed `ReadRequest`."
         required: true
@@ -913,6 +914,9 @@ paths:
   /api/v1/targets:
     parameters:
       - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/sources" }
+      - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
       - name: state
         in: query
         description: Filters by state.
@@ -973,6 +977,9 @@ paths:
   /api/v1/rules:
     parameters:
       - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/sources" }
+      - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
       - { name: type, in: query, description: Filters by rule type., schema: { type: string, enum: [alert, record] } }
       - name: "rule_name[]"
         in: query
@@ -1007,6 +1014,9 @@ paths:
       summary: List pending and firing alerts
       x-permission: read
       parameters:
+        - { $ref: "#/components/parameters/sources" }
+        - { $ref: "#/components/parameters/partial" }
+        - { $ref: "#/components/parameters/dedup" }
         - { name: builtin, in: query, description: "List only the built-in alerts.", schema: { type: boolean } }
       responses:
         "200": { $ref: "#/components/responses/Success" }
@@ -2178,6 +2188,11 @@ components:
       in: query
       description: "Defaults to the `X-Read-Consistency` header, or `strong`."
       schema: { type: string, enum: [strong, lease, stale] }
+    sources:
+      name: sources
+      in: query
+      description: "`all` adds the entries of the query sources. Only then do `partial_response` and `dedup` apply."
+      schema: { type: string, enum: [local, all] }
     partial:
       name: partial_response
       in: query

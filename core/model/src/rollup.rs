@@ -16,6 +16,7 @@
 mod cuts;
 mod detailed;
 mod distribution;
+mod estimated_samples;
 mod histograms;
 mod late_samples;
 mod samples;

@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use model::chunk::prometheus::encode_series;
-use model::{Day, Matcher, Tier, TimeRange, TimestampMs};
+use model::{Day, Matcher, TimeRange, TimestampMs};
 use remote_read::RemoteSeries;
 use serde::Deserialize;
 use tsdb::{TsdbWriter, Ulid};
@@ -17,7 +17,8 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::api::ApiClient;
 use crate::fetch::fetch;
-use crate::remote_read::read_varve;
+use crate::remote_read::thinned::thinned_days;
+use crate::remote_read::{EXPORT_PATH, read_varve_at};
 use crate::source::InputError;
 
 /// What an export reads.
@@ -51,7 +52,6 @@ struct Timeline {
 
 #[derive(Deserialize)]
 struct TierSpans {
-    resolution: String,
     spans: Vec<Span>,
 }
 
@@ -59,7 +59,6 @@ struct TierSpans {
 #[derive(Deserialize)]
 struct Span {
     start: i64,
-    end: i64,
 }
 
 impl ExportPlan {
@@ -80,7 +79,8 @@ impl ExportPlan {
             first_day(&varve, TimeRange::new(range.start_ms, archived_ms.min(range.end_ms)))?;
         range.start_ms = range.start_ms.max(bounds(first).start_ms);
         let mut plan = Self { varve, selectors, range, downsampled_until: None };
-        plan.downsampled_until = plan.days().filter(|day| timeline.is_downsampled(*day)).last();
+        let days: Vec<Day> = plan.days().collect();
+        plan.downsampled_until = thinned_days(&plan.varve, &days, &plan.selectors)?.pop_last();
         Ok(plan)
     }
 
@@ -89,7 +89,7 @@ impl ExportPlan {
         (day_of(self.range.start_ms).0..=day_of(self.range.end_ms).0).map(Day)
     }
 
-    /// The newest day without raw samples. Only the first and last sample of each of its rollups can be exported.
+    /// The newest day on which selected series have only rollups, which are exported as a few samples each.
     #[must_use]
     pub const fn downsampled_until(&self) -> Option<Day> {
         self.downsampled_until
@@ -115,8 +115,9 @@ impl ExportPlan {
             ))
         };
         let mut writer = TsdbWriter::create(directory, ulid).map_err(failed)?;
-        read_varve(
+        read_varve_at(
             &self.varve,
+            EXPORT_PATH,
             &self.selectors,
             range,
             &mut |RemoteSeries { labels, samples, .. }| {
@@ -146,8 +147,9 @@ impl ExportPlan {
         out: &mut dyn Write,
     ) -> Result<ExportCounts, InputError> {
         let mut counts = ExportCounts::default();
-        read_varve(
+        read_varve_at(
             &self.varve,
+            EXPORT_PATH,
             &self.selectors,
             self.range.intersection(bounds(day)),
             &mut |series| {
@@ -173,17 +175,6 @@ impl std::ops::AddAssign for ExportCounts {
         self.existing_blocks += other.existing_blocks;
         self.skipped_histograms += other.skipped_histograms;
         self.skipped_stale_markers += other.skipped_stale_markers;
-    }
-}
-
-impl Timeline {
-    fn is_downsampled(&self, day: Day) -> bool {
-        let start = bounds(day).start_ms / 1000;
-        let has_day = |tier: &&TierSpans| {
-            tier.spans.iter().any(|span| (span.start..span.end).contains(&start))
-        };
-        let mut tiers = self.tiers.iter().filter(has_day).peekable();
-        tiers.peek().is_some() && tiers.all(|tier| tier.resolution != Tier::Raw.name())
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) use self::join::coarsen;
 pub use self::options::ImportOptions;
 pub use self::plan::{DayAction, ImportPlan, PlannedDays};
 use self::plan::{FIRST_DAY, PlannedDay};
-pub use self::report::{ImportProgress, ImportReport, ImportStage, SkippedSamples};
+pub use self::report::{ImportProgress, ImportReport, ImportStage, SkippedSamples, THINNED_LOSS};
 use self::sink::{SpilledUnit, UnitSink};
 use self::spill::SpilledDay;
 use self::work_directory::WorkDirectory;

@@ -1,6 +1,6 @@
 //! Reads from a server by remote read: as the source of an import, and from Varve itself.
 
-mod thinned;
+pub(crate) mod thinned;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,8 +22,11 @@ use crate::source::{
     ImportSource, InputError, SeriesSink, SourceFilter, SourceListing, SourceUnit,
 };
 
-/// Varve's route for series with their stored labels, without the node's external labels.
-pub const VARVE_READ_PATH: &str = "/api/v1/read?external_labels=false";
+/// Varve's route for series as they are stored: without the node's external labels, and without estimated samples.
+pub const VARVE_READ_PATH: &str = "/api/v1/read?external_labels=false&resolution_mode=strict";
+
+/// The same with the estimated samples that keep the extremes and the increase of rollups.
+pub(crate) const EXPORT_PATH: &str = "/api/v1/read?external_labels=false";
 
 const USUAL_PATH: &str = "/api/v1/read";
 
@@ -130,7 +133,13 @@ impl ImportSource for RemoteReadSource {
         days: &[Day],
         selectors: &[Vec<Matcher>],
     ) -> Result<BTreeSet<Day>, InputError> {
-        thinned::thinned_days(&self.server, days, selectors)
+        let url = self.server.url.as_ref().rsplit_once(USUAL_PATH);
+        let Some(url) = url.and_then(|(base, _)| base.parse().ok()) else {
+            return Ok(BTreeSet::new());
+        };
+        let mut varve = self.server.clone();
+        varve.url = url;
+        thinned::thinned_days(&varve, days, selectors)
     }
 }
 
@@ -165,6 +174,17 @@ pub(crate) fn read_varve(
     range: TimeRange,
     each: &mut EachSeries<'_>,
 ) -> Result<(), InputError> {
+    read_varve_at(varve, VARVE_READ_PATH, selectors, range, each)
+}
+
+/// As [`read_varve`], from another route.
+pub(crate) fn read_varve_at(
+    varve: &ApiClient,
+    path: &str,
+    selectors: &[Vec<Matcher>],
+    range: TimeRange,
+    each: &mut EachSeries<'_>,
+) -> Result<(), InputError> {
     let selectors = or_all(selectors);
     for (index, selector) in selectors.iter().enumerate() {
         // Varve sorts series. For the end of each requested range, this has the last series that was passed.
@@ -182,7 +202,7 @@ pub(crate) fn read_varve(
                 passed.push((part.end_ms, series.labels.clone()));
                 each(series)
             };
-            read_part(varve, VARVE_READ_PATH, selector, part, &mut once)
+            read_part(varve, path, selector, part, &mut once)
         })?;
     }
     Ok(())

@@ -65,7 +65,8 @@ impl Export {
         let plan = selection.plan(runtime.handle())?;
         if let Some(day) = plan.downsampled_until() {
             report(&format!(
-                "warning: days up to {day} are downsampled; only the first and last sample of each rollup are exported"
+                "warning: days up to {day} are downsampled. Each rollup is exported as a few samples with its minimum, its \
+                 maximum and a counter's increase; times, counts, sums and averages are approximate"
             ));
         }
         let exported = match &self {

@@ -115,6 +115,9 @@ fn remote_read_from_another_varve_reports_thinned_days_and_does_not_verify_them(
     await_value(&to, "count_over_time(level[1d])", days_ms[1] + DAY_MS, 1_440.0);
     let (code, said) = remote_read(&from, &to, days_ms[0], &[]);
     assert!(code == Some(0) && said.contains("arrived thinned"), "{said}");
+    assert!(said.contains("counts, sums, averages"), "{said}");
+    await_value(&to, "max_over_time(level[1d])", days_ms[0] + DAY_MS, 100.0);
+    await_value(&to, "min_over_time(level[1d])", days_ms[0] + DAY_MS, -7.0);
     let (code, said) = remote_read(&from, &to, days_ms[0], &["--verify"]);
     assert!(code == Some(1) && said.contains("cannot be verified"), "{said}");
     let (code, said) = remote_read(&from, &to, days_ms[0], &["--verify", "--match=absent"]);

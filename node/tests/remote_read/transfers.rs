@@ -151,7 +151,9 @@ fn downsampled_days_are_verified_by_their_totals_and_exported_with_a_warning() {
     assert!(changed.contains("the sum is 61 in Varve and 62 in the source"), "{changed}");
     let exported = shell(&node, 0, "varve export openmetrics --match b");
     assert!(
-        exported.contains("are downsampled") && exported.ends_with("exported 4 samples\n"),
+        exported.contains("are approximate")
+            && exported.contains("\nb +Inf ")
+            && exported.ends_with("exported 5 samples\n"),
         "{exported}"
     );
 }

@@ -8,12 +8,14 @@
 //! series that look the same to them are on one page. Where that order differs from the store's, a page is read in
 //! several runs, of which it has a few at most. A run has series of one tenant.
 
+pub(crate) mod with_rollups;
+
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
 use ::archive::incomplete::IncompleteReason;
-use cluster::client::SeriesRequest;
+use cluster::client::{IngesterReader, SeriesRequest};
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::future::try_join_all;
 use model::{Failure, FailureKind, Labels, Tenants, TimestampMs};
@@ -58,6 +60,8 @@ pub(crate) struct Pages {
     /// Of the list of series, which outlives the queries that read the pages.
     _memory: MemoryReservation,
     page_series: usize,
+    /// Reads the samples, if the request has options.
+    client: Option<Arc<dyn IngesterReader>>,
 }
 
 /// The part of a selection that one tenant has.
@@ -147,7 +151,7 @@ impl QueryEngine {
     ) -> Result<ResultRows, Failure> {
         let fragment = selection.fragment(StoredPart::Newest);
         let incomplete = self.watch_restore(selection.range.start_ms);
-        let rows = self.run_stored(fragment, &selection.tenants, limiter).await?;
+        let rows = self.run_stored(fragment, &selection.tenants, None, limiter).await?;
         check_restored(incomplete())?;
         Ok(rows)
     }
@@ -156,11 +160,16 @@ impl QueryEngine {
         &self,
         fragment: Fragment,
         tenants: &Tenants,
+        client: Option<Arc<dyn IngesterReader>>,
         limiter: Arc<QueryLimiter>,
     ) -> Result<ResultRows, Failure> {
         let (offload, stop) = (Offload::default(), limiter.stop().clone());
+        let mut shared = self.shared.clone();
+        if let Some(client) = client {
+            shared.cache = Arc::new(shared.cache.bypass(client));
+        }
         let mut execution = Execution {
-            shared: self.shared.clone(),
+            shared,
             tenants: tenants.clone(),
             filter: SeriesFilter::NONE,
             view: None,
@@ -217,7 +226,7 @@ impl QueryEngine {
             let left = in_order(&parts, &stored, show, &limiter)?.into_iter();
             let _memory = limiter.split_off(bytes);
             let page_series = FIRST_PAGE_SERIES;
-            Ok::<_, Failure>(Pages { parts, stored, left, _memory, page_series })
+            Ok::<_, Failure>(Pages { parts, stored, left, _memory, page_series, client: None })
         };
         run_offloadable(list, offload, stop).await
     }
@@ -316,6 +325,11 @@ impl TenantPart {
 }
 
 impl Pages {
+    /// Reads the samples through `client`, if there is one.
+    pub(crate) fn with_client(self, client: Option<Arc<dyn IngesterReader>>) -> Self {
+        Self { client, ..self }
+    }
+
     /// Whether all series have been read.
     pub(crate) fn is_done(&self) -> bool {
         self.left.len() == 0
@@ -351,7 +365,8 @@ impl Pages {
     ) -> Result<ResultRows, Failure> {
         let (first, last, part) = (run[0] as usize, run[run.len() - 1] as usize, self.part(run[0]));
         let (fragment, tenants) = (self.fragment(part, first..last + 1), &part.selection.tenants);
-        let mut rows = engine.run_stored(fragment, tenants, Arc::clone(limiter)).await?;
+        let mut rows =
+            engine.run_stored(fragment, tenants, self.client.clone(), Arc::clone(limiter)).await?;
         if last - first >= run.len() {
             rows.retain(|labels| run.binary_search(&self.place(part, labels)).is_ok());
         }

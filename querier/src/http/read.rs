@@ -3,9 +3,10 @@
 //! The reader chooses one of two formats: all samples in one message, or chunks, which are sent while the next ones are
 //! read. Errors are plain text, as Prometheus' (`storage/remote/read_handler.go`).
 //!
-//! Readers see this node's external labels as if series were stored with them ([`external`]).
+//! Readers see this node's external labels as if series were stored with them ([`external`]). Days without raw samples have
+//! [estimated ones](model::Rollup::estimated_samples), which the protocol cannot mark; `resolution_mode=strict` omits them.
 
-mod external;
+pub(super) mod external;
 mod joined;
 
 use std::borrow::Cow;
@@ -17,6 +18,8 @@ use axum::http::{HeaderValue, header};
 use axum::response::Response;
 use bytes::Bytes;
 use chassis::status::text;
+use cluster::client::IngesterReader;
+use cluster::client::reads::{ReadOptions, SourceResolution};
 use futures::stream::{self, BoxStream, StreamExt};
 use model::failure::FailureCause;
 use model::{Failure, FailureKind, Labels, MatchOp, Matcher, Tenants, TimeRange};
@@ -29,7 +32,7 @@ use proto::remote_read::{LabelMatcher, Query, ReadRequest};
 
 use super::form::Form;
 use super::time::clamp_time;
-use super::{QueryApi, typed};
+use super::{QueryApi, resolution, typed};
 use crate::encode::samples::{put_element, put_frames, put_series};
 use crate::engine::read::Pages;
 use crate::federation::global::SourceScope;
@@ -54,6 +57,8 @@ const CHUNKS: HeaderValue = HeaderValue::from_static(
 struct Selection {
     stored: StoredSelection,
     external: ExternalLabels,
+    /// Set if the request chooses a resolution.
+    client: Option<Arc<dyn IngesterReader>>,
 }
 
 /// The chunks of all selections of a request, one page after the other.
@@ -77,7 +82,10 @@ async fn answer(api: Arc<QueryApi>, request: Request) -> Result<Response, Failur
         true => Labels::empty(),
         false => api.config.external_labels.clone(),
     };
-    let filter = Arc::new(api.filter(&Form::of_url(&request), SourceScope::Cluster)?);
+    let (filter, resolution) = {
+        let form = Form::of_url(&request);
+        (Arc::new(api.filter(&form, SourceScope::Cluster)?), resolution::of(&form)?)
+    };
     let request = read_request(request.into_body()).await?;
     let form = negotiate(&request.accepted_response_types)?;
     let selections = request.queries.into_iter().map(|query| select(&tenants, query, &external));
@@ -92,7 +100,10 @@ async fn answer(api: Arc<QueryApi>, request: Request) -> Result<Response, Failur
     }
     filter.check_selectors(selections.len())?;
     let required = filter.required();
-    for Selection { stored, external } in &mut selections {
+    for Selection { stored, external, client } in &mut selections {
+        if resolution != SourceResolution::default() {
+            *client = api.client.reading(ReadOptions { resolution, ..ReadOptions::default() });
+        }
         stored.matchers.extend_from_slice(&required);
         external.restrict(&filter);
     }
@@ -146,7 +157,7 @@ fn select(tenants: &Tenants, query: Query, external: &Labels) -> Result<Selectio
         matchers.extend(stored.map_err(|error| malformed(error.to_string()))?);
     }
     let stored = StoredSelection { tenants: tenants.clone(), matchers, range };
-    Ok(Selection { stored, external })
+    Ok(Selection { stored, external, client: None })
 }
 
 fn matcher(matcher: &LabelMatcher) -> Result<Matcher, Failure> {
@@ -177,11 +188,11 @@ async fn samples(
     let engine = &*api.engine;
     let response = engine.as_query(tenants, |limiter| async move {
         let mut response = vec![];
-        for Selection { stored, external } in selections {
+        for Selection { stored, external, client } in selections {
             let mut result = vec![];
             let shown = external.clone();
             let pages = engine.pages(stored, move |labels| shown.show(labels), &limiter);
-            let mut pages = api.gather_list(pages).await?;
+            let mut pages = api.gather_list(pages).await?.with_client(client);
             while let Some(runs) = pages.next(engine, Arc::clone(&limiter)).await? {
                 let before = result.len();
                 encode(&runs, &external, &mut result, put_series).await?;
@@ -239,13 +250,13 @@ impl ChunkedAnswer {
             let current = self.current.as_mut().filter(|(_, pages, _)| !pages.is_done());
             let Some((query, pages, external)) = current else {
                 let Some((selection, query)) = self.selections.next() else { return Ok(None) };
-                let Selection { stored, external } = selection;
+                let Selection { stored, external, client } = selection;
                 let shown = external.clone();
                 let pages = engine.as_query(&self.tenants, |limiter| async move {
                     let pages = engine.pages(stored, move |labels| shown.show(labels), &limiter);
                     api.gather_list(pages).await
                 });
-                let pages = pages.await?;
+                let pages = pages.await?.with_client(client);
                 self.current = Some((query, pages, external));
                 continue;
             };

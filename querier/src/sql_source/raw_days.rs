@@ -1,5 +1,5 @@
-//! Which archived days of a selection still have raw samples. On other days, a read would return the first and the last sample
-//! of each rollup, so counts and averages would be wrong.
+//! Which archived days of a selection still have raw samples. On other days, a read would return only a few samples
+//! for each rollup, so counts and averages would be wrong.
 
 use cluster::client::IngesterReader;
 use cluster::client::SeriesRequest;

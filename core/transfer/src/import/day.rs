@@ -151,8 +151,8 @@ impl Importer<'_> {
         if planned.is_thinned && verified.series > 0 {
             report.thinned_days.insert(day.to_string());
             report.errors.insert(format!(
-                "{day} cannot be verified: the source has downsampled it, and returned only the first and the last \
-                 sample of each rollup"
+                "{day} cannot be verified: the source has downsampled it, and returned only a few samples for \
+                 each rollup"
             ));
         }
         if let Some(SkippedSamples { count, example }) = join.conflicts.skipped.get(CONFLICTING) {

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::continuity::SeriesContinuity;
 use super::error::ImportFailure;
-use super::{Importer, schedule};
+use super::{Importer, THINNED_LOSS, schedule};
 use crate::source::{SourceListing, SourceUnit};
 
 /// 2000-01-01. Earlier timestamps are almost always in the wrong unit.
@@ -213,9 +213,8 @@ impl Importer<'_> {
         }
         Ok(thinned.first().zip(thinned.last()).map(|(first, last)| {
             format!(
-                "the source has downsampled the days from {first} to {last}, and returns only the first and the last sample \
-                 of each rollup, so their counts, minimums and maximums would be wrong; use varve backup and varve import \
-                 backup instead, or a later --start"
+                "the source has downsampled the days from {first} to {last}, and returns only a few samples for each \
+                 rollup, so {THINNED_LOSS}. To keep everything, use varve backup and varve import backup"
             )
         }))
     }

@@ -4,6 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+/// What an import loses on [`ImportReport::thinned_days`].
+pub const THINNED_LOSS: &str = "their counts, sums, averages, quantiles, changes and the times of extremes are wrong. Minimums, maximums and \
+                                the increase of counters are kept if the source runs Varve 0.4.0 or later";
+
 /// What an import is doing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ImportStage {
@@ -59,7 +63,7 @@ pub struct ImportReport {
     pub verified_samples: Option<u64>,
     /// The most series of a verified day in which Varve's own samples take the place of some of the source's.
     pub overlapping_series: u64,
-    /// Days of which the source has returned only the first and the last sample of each rollup.
+    /// Days of which the source has returned only a few samples for each rollup.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub thinned_days: BTreeSet<String>,
     /// What cannot be imported, by reason.

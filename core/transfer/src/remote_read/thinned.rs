@@ -1,4 +1,4 @@
-//! Finds the days of which another Varve has only rollups. Its remote read returns their first and last samples, and the
+//! Finds the days of which a Varve has only rollups. Its remote read returns a few samples for each, and the
 //! protocol cannot say so; its query API does.
 
 use std::collections::BTreeSet;
@@ -7,25 +7,24 @@ use model::{Day, Matcher};
 use promql::quote;
 use serde_json::Value;
 
-use super::{USUAL_PATH, or_all};
+use super::or_all;
 use crate::api::ApiClient;
-use crate::fetch::fetch;
+use crate::fetch::{fetch, request};
 use crate::source::InputError;
 
 /// Part of the info that all versions of Varve attach to such samples.
 const THINNED: &str = "only the first and the last sample of each";
 
-/// Those of `days` on which `read` thins selected series. Empty if that is not the remote read URL of a Varve.
-pub(super) fn thinned_days(
-    read: &ApiClient,
+/// Restricts a query to the cluster's own series, which are all that remote read returns.
+const WITHOUT_SOURCES: &str = "x-varve-source-of";
+
+/// Those of `days` on which `varve` thins selected series. Empty if it is another kind of server.
+pub(crate) fn thinned_days(
+    varve: &ApiClient,
     days: &[Day],
     selectors: &[Vec<Matcher>],
 ) -> Result<BTreeSet<Day>, InputError> {
-    let base = read.url.as_ref().rsplit_once(USUAL_PATH).and_then(|(base, _)| base.parse().ok());
-    let Some(url) = base else { return Ok(BTreeSet::new()) };
-    let mut varve = read.clone();
-    varve.url = url;
-    let timeline = fetch(&varve, "/api/v1/status/archive/timeline", &[]);
+    let timeline = fetch(varve, "/api/v1/status/archive/timeline", &[]);
     // Other servers do not have this route.
     let Ok(timeline) = timeline.and_then(|it| it.data::<Value>()) else {
         return Ok(BTreeSet::new());
@@ -39,7 +38,7 @@ pub(super) fn thinned_days(
             continue;
         }
         for selector in or_all(selectors) {
-            if is_thinned(&varve, &selector, *day)? {
+            if is_thinned(varve, &selector, *day)? {
                 thinned.insert(*day);
                 break;
             }
@@ -54,8 +53,8 @@ fn is_thinned(varve: &ApiClient, selector: &[Matcher], day: Day) -> Result<bool,
     let matchers: Vec<String> = selector.iter().map(text).collect();
     let query = format!("{{{},__no_series__=\"1\"}}[1ms]", matchers.join(","));
     let time = (day.end_ms() / 1000 - 1).to_string();
-    let response: Value =
-        fetch(varve, "/api/v1/query", &[("query", &*query), ("time", &*time)])?.json()?;
+    let probe = request(varve, "/api/v1/query", &[("query", &*query), ("time", &*time)]);
+    let response: Value = varve.call(&probe.with_header(WITHOUT_SOURCES, "command"))?.json()?;
     let mut infos = response["infos"].as_array().into_iter().flatten();
     Ok(infos.any(|info| info.as_str().is_some_and(|text| text.contains(THINNED))))
 }

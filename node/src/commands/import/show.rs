@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 use transfer::import::{
     DayAction, ImportPlan, ImportProgress, ImportReport, ImportStage, Importer, PlannedDays,
+    THINNED_LOSS,
 };
 use transfer::source::ImportSource;
 
@@ -96,7 +97,7 @@ pub(super) fn report(report: &ImportReport, overlap: Overlap) -> String {
     }
     if let Some((first, last)) = report.thinned_days.first().zip(report.thinned_days.last()) {
         lines.push(format!(
-            "warning: {} from {first} to {last} arrived thinned, with only the first and the last sample of each rollup",
+            "warning: {} from {first} to {last} arrived thinned, with only a few samples for each rollup, so {THINNED_LOSS}",
             days(report.thinned_days.len())
         ));
     }

@@ -1,6 +1,6 @@
 //! Steps that read days of which a cluster has only rollups.
 //!
-//! Its stored samples are then the first and the last one of each rollup: `rate(x[5m])` over these is mostly empty, and
+//! It then returns only a few samples for each rollup: `rate(x[5m])` over these is mostly empty, and
 //! `count_over_time` far too small. So the cluster evaluates the windows of each replica from its rollups, and each step
 //! takes the first replica that has a value. The rest of the fragment runs here, over these values.
 

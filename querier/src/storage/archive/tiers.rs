@@ -193,9 +193,8 @@ impl PreparedRun {
                 gone.retain(|part| part.tier != Tier::Raw);
                 let open = move |meter: &mut Meter<'_>| {
                     let (samples, rolled) = (joined(meter)?, (series, rolled));
-                    let downsampled = widening.ranges();
                     let source =
-                        ExpiredSource::new(rolled, &gone, samples, range, downsampled, meter)?;
+                        ExpiredSource::new(rolled, &gone, samples, range, &widening, meter)?;
                     Ok(Box::new(source) as Box<dyn ArchivedSource>)
                 };
                 (Box::new(open), pages.read().boxed())

@@ -2,6 +2,9 @@
 //! to them. This module tells the kernels which days these are, reads the adjacent rollups, and reports it in the answer.
 //!
 //! With `resolution_mode=strict` nothing is widened, and windows get [`super::shares`] of rollups.
+//!
+//! A request for samples has no window to widen. It gets [estimated samples](model::Rollup::estimated_samples) instead, unless it
+//! is strict.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +13,13 @@ use cluster::client::reads::ResolutionMode;
 use model::time::format_duration;
 use model::{Day, Tier, TimeRange, TimestampMs};
 use promql::annotation::Annotation;
-use promql::fragment::{Fragment, SampleTime, Window};
+use promql::fragment::{Fragment, SampleTime, StoredPart, Window};
 use promql::source::DownsampledRange;
 
 use super::cover::Cover;
+
+/// Is appended to the info about thinned samples, whose beginning is part of the protocol between nodes.
+const ESTIMATES: &str = "; the samples between them are estimates that keep the minimum, the maximum and a counter's increase";
 
 /// The days on which the windows of a fragment are widened.
 #[derive(Debug, Clone)]
@@ -21,15 +27,23 @@ pub(super) struct Widening {
     /// Whole days, ascending, each with the tier that is read.
     days: Vec<Stretch>,
     mode: ResolutionMode,
+    /// Whether samples are estimated between the first and the last one of each rollup.
+    pub(super) estimates_samples: bool,
 }
 
 impl Widening {
     pub(super) fn new(mode: ResolutionMode, fragment: &Fragment, cover: &Cover) -> Self {
-        // Exported samples are never made up, and rollups have no start timestamps.
+        // Rollups have no start timestamps.
         let is_exempt = mode == ResolutionMode::Strict
             || fragment.window.sends_samples()
             || matches!(fragment.window, Window::Time { of: SampleTime::Start, .. });
-        Self { days: if is_exempt { vec![] } else { cover.approximate_days.clone() }, mode }
+        let days = if is_exempt { vec![] } else { cover.approximate_days.clone() };
+        let estimates_samples = mode != ResolutionMode::Strict
+            && matches!(
+                fragment.window,
+                Window::Samples { .. } | Window::Stored { part: StoredPart::Page(_), .. }
+            );
+        Self { days, mode, estimates_samples }
     }
 
     /// The same days for the kernels; empty if nothing is widened.
@@ -77,7 +91,11 @@ impl Widening {
         let others =
             cover.later_annotation(span).into_iter().chain(cover.estimate_annotation(span));
         if self.days.is_empty() {
-            return cover.annotation(span).into_iter().chain(others).collect();
+            let mut info = cover.annotation(span);
+            if let Some(info) = info.as_mut().filter(|_| self.estimates_samples) {
+                info.text.push_str(ESTIMATES);
+            }
+            return info.into_iter().chain(others).collect();
         }
         let newest: BTreeMap<Tier, TimestampMs> =
             self.days.iter().map(|days| (days.tier, days.range.end_ms)).collect();

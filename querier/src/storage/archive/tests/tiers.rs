@@ -2,6 +2,7 @@
 //! answer says so.
 
 mod complete;
+mod estimated_samples;
 mod floats;
 mod imported;
 mod month;

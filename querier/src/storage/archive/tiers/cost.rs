@@ -97,7 +97,15 @@ const fn spacing_ms(CutGrid { step_ms, steps, width_ms, .. }: CutGrid) -> i64 {
 
 /// What a window needs of rollups beside the first and the last sample.
 pub(super) fn numbers_for(window: &Window) -> &'static [RollupNumber] {
-    let Window::Range { function, .. } = window else { return &[] };
+    let function = match window {
+        Window::Range { function, .. } => function,
+        // For estimated samples. The sum shows whether there was a NaN.
+        Window::Samples { .. } | Window::Stored { .. } => {
+            use RollupNumber as N;
+            return &[N::Corrections, N::Resets, N::Sum, N::Min, N::Max];
+        }
+        _ => return &[],
+    };
     match function {
         RangeFunction::Rate | RangeFunction::Increase | RangeFunction::Irate => {
             &[RollupNumber::Corrections]

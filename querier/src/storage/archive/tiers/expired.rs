@@ -1,6 +1,6 @@
 //! Samples as the kernels read them, and what tiers still know of those that have outlived their retention: how their values
 //! are spread if the fragment and the series have that, and else the first and the last one of each rollup.
-//! Where windows are widened, the kernels get the rollups, too.
+//! Where windows are widened, the kernels get the rollups, too. Requests for samples also get estimates between these two.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ use super::super::merge;
 use super::super::read_ahead::PageReader;
 use super::super::scan::JoinedSamples;
 use super::super::series_union::SeriesUnion;
+use super::super::widening::Widening;
 use super::scan::SampleCursor;
 
 /// What both sides have of one selection, to be scanned once.
@@ -39,6 +40,7 @@ pub(super) struct ExpiredSource {
     sampled: Vec<TimeRange>,
     /// Where windows are widened to rollups.
     downsampled: Vec<DownsampledRange>,
+    estimates_samples: bool,
 }
 
 struct ExpiredScan<'a> {
@@ -75,12 +77,14 @@ impl ExpiredSource {
         gone: &[Stretch],
         samples: JoinedSamples,
         range: TimeRange,
-        downsampled: Vec<DownsampledRange>,
+        widening: &Widening,
         meter: &mut Meter<'_>,
     ) -> Result<Self, OpError> {
         let union = SeriesUnion::new(series, [samples.roster()], meter)?;
         let (rolled, sampled) = (RefCell::new(rolled), between(gone));
-        Ok(Self { union, rolled, samples, range, gone: gone.to_vec(), sampled, downsampled })
+        let (gone, downsampled) = (gone.to_vec(), widening.ranges());
+        let estimates_samples = widening.estimates_samples;
+        Ok(Self { union, rolled, samples, range, gone, sampled, downsampled, estimates_samples })
     }
 }
 
@@ -147,6 +151,13 @@ impl ExpiredScan<'_> {
             self.next_rolled += 1;
         }
         let samples = self.samples.of(series)?;
+        self.thinned.clear();
+        if self.source.estimates_samples {
+            // Late samples lie outside their rollups, and are returned as they are.
+            self.thinned.push_estimated(&samples, &numbers, &histograms, *range);
+            merge::append(&[samples, self.thinned.samples()], block);
+            return Ok(0);
+        }
         add_late(&samples, gone, &mut numbers, &mut histograms);
         if !downsampled.is_empty() {
             for (end_ms, of) in numbers.ends_ms.iter().zip(&numbers.rollups) {
@@ -154,7 +165,6 @@ impl ExpiredScan<'_> {
             }
             block.histogram_rollups.extend(&histograms);
         }
-        self.thinned.clear();
         let (before, mut buckets) = (block.detailed_rollups.all.rollups.len(), 0);
         for (end_ms, of) in numbers.ends_ms.into_iter().zip(numbers.rollups) {
             match &of.distribution {
@@ -162,11 +172,11 @@ impl ExpiredScan<'_> {
                     buckets += distribution.buckets.len();
                     block.detailed_rollups.push(end_ms, of);
                 }
-                None => self.thinned.push(end_ms, &of.rollup, *range),
+                None => self.thinned.push(end_ms, &of.rollup, vec![], *range),
             }
         }
         for (end_ms, of) in histograms.ends_ms.iter().zip(&histograms.rollups) {
-            self.thinned.push_histograms(*end_ms, of, *range);
+            self.thinned.push_histograms(*end_ms, of, vec![], *range);
         }
         let thinned = self.thinned.samples();
         if block.detailed_rollups.all.rollups.len() == before {
@@ -206,11 +216,45 @@ impl Thinned {
         self.histograms.clear();
     }
 
-    /// Appends the numbers in `range` that a rollup knows.
-    fn push(&mut self, end_ms: TimestampMs, of: &Rollup, range: TimeRange) {
+    /// Appends the real and the estimated samples of rollups. A rollup gets no estimates if a retention override has kept its
+    /// `raw` samples.
+    fn push_estimated(
+        &mut self,
+        raw: &SeriesSamples<'_>,
+        numbers: &RolledValues<DetailedRollup>,
+        histograms: &RolledValues<HistogramRollup>,
+        range: TimeRange,
+    ) {
+        let is_gone = |times: &[TimestampMs], (first_ms, last_ms): (TimestampMs, TimestampMs)| {
+            merge::positions(times, TimeRange::new(first_ms, last_ms)).is_empty()
+        };
+        for (end_ms, DetailedRollup { rollup, .. }) in numbers.ends_ms.iter().zip(&numbers.rollups)
+        {
+            let has_expired = is_gone(raw.timestamps_ms, rollup.times_ms());
+            let estimates = if has_expired { rollup.estimated_samples() } else { vec![] };
+            self.push(*end_ms, rollup, estimates, range);
+        }
+        for (end_ms, rollup) in histograms.ends_ms.iter().zip(&histograms.rollups) {
+            let has_expired = is_gone(raw.histograms.timestamps_ms, rollup.times_ms());
+            let estimates = if has_expired { rollup.estimated_samples() } else { vec![] };
+            self.push_histograms(*end_ms, rollup, estimates, range);
+        }
+    }
+
+    /// Appends the first and the last number of a rollup, and the `estimates` between them, as far as they are in `range`.
+    fn push(
+        &mut self,
+        end_ms: TimestampMs,
+        of: &Rollup,
+        estimates: Vec<(TimestampMs, f64)>,
+        range: TimeRange,
+    ) {
         let Self { numbers, .. } = self;
         if of.count > 0 {
             numbers.push(of.first_ms, of.first, range);
+        }
+        for (t, value) in estimates {
+            numbers.push(t, value, range);
         }
         if of.last_ms > of.first_ms {
             numbers.push(of.last_ms, of.last, range);
@@ -221,10 +265,19 @@ impl Thinned {
     }
 
     /// The same of native histograms.
-    fn push_histograms(&mut self, end_ms: TimestampMs, of: &HistogramRollup, range: TimeRange) {
+    fn push_histograms(
+        &mut self,
+        end_ms: TimestampMs,
+        of: &HistogramRollup,
+        estimates: Vec<(TimestampMs, Arc<Histogram>)>,
+        range: TimeRange,
+    ) {
         let Self { histograms, .. } = self;
         if of.count > 0 {
             histograms.push(of.first_ms, Arc::clone(&of.first), range);
+        }
+        for (t, value) in estimates {
+            histograms.push(t, value, range);
         }
         if of.last_ms > of.first_ms {
             histograms.push(of.last_ms, without_neighbour(&of.last), range);
