@@ -719,7 +719,7 @@ data:
           - alert: VarveSourceFailing
             expr: |
               varve_source_up == 0
-                and (rate(varve_source_request_failures_total[10m]) > 0 or varve_source_endpoints == 0)
+                and (rate(varve_source_request_failures_total[10m]) > 0 or rate(varve_source_probe_failures_total[10m]) > 0 or varve_source_endpoints == 0)
             for: 15m
             labels:
               severity: warning

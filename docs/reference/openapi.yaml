@@ -41,6 +41,7 @@ paths:
       - { $ref: "#/components/parameters/partial" }
       - { $ref: "#/components/parameters/dedup" }
       - { $ref: "#/components/parameters/replicaLabels" }
+      - { $ref: "#/components/parameters/storeMatch" }
       - { $ref: "#/components/parameters/resolution" }
       - { $ref: "#/components/parameters/mode" }
       - { $ref: "#/components/parameters/required_label" }
@@ -89,6 +90,7 @@ paths:
       - { $ref: "#/components/parameters/partial" }
       - { $ref: "#/components/parameters/dedup" }
       - { $ref: "#/components/parameters/replicaLabels" }
+      - { $ref: "#/components/parameters/storeMatch" }
       - { $ref: "#/components/parameters/resolution" }
       - { $ref: "#/components/parameters/mode" }
       - { $ref: "#/components/parameters/required_label" }
@@ -121,6 +123,7 @@ paths:
       - { $ref: "#/components/parameters/partial" }
       - { $ref: "#/components/parameters/dedup" }
       - { $ref: "#/components/parameters/replicaLabels" }
+      - { $ref: "#/components/parameters/storeMatch" }
       - { $ref: "#/components/parameters/resolution" }
       - { $ref: "#/components/parameters/mode" }
       - { $ref: "#/components/parameters/required_label" }
@@ -261,6 +264,7 @@ paths:
       - { $ref: "#/components/parameters/partial" }
       - { $ref: "#/components/parameters/dedup" }
       - { $ref: "#/components/parameters/replicaLabels" }
+      - { $ref: "#/components/parameters/storeMatch" }
       - { $ref: "#/components/parameters/required_label" }
       - { $ref: "#/components/parameters/extra_filters" }
     get:
@@ -289,6 +293,7 @@ paths:
       - { $ref: "#/components/parameters/partial" }
       - { $ref: "#/components/parameters/dedup" }
       - { $ref: "#/components/parameters/replicaLabels" }
+      - { $ref: "#/components/parameters/storeMatch" }
       - { $ref: "#/components/parameters/required_label" }
       - { $ref: "#/components/parameters/extra_filters" }
     get:
@@ -318,6 +323,7 @@ paths:
       - { $ref: "#/components/parameters/partial" }
       - { $ref: "#/components/parameters/dedup" }
       - { $ref: "#/components/parameters/replicaLabels" }
+      - { $ref: "#/components/parameters/storeMatch" }
       - { $ref: "#/components/parameters/required_label" }
       - { $ref: "#/components/parameters/extra_filters" }
     get:
@@ -2208,6 +2214,11 @@ components:
       in: query
       description: "Replaces the configured replica labels."
       schema: { type: array, maxItems: 16, items: { type: string } }
+    storeMatch:
+      name: "storeMatch[]"
+      in: query
+      description: "Reads only the endpoints of sources whose `__address__` matches one of these selectors."
+      schema: { type: array, maxItems: 100, items: { type: string } }
     resolution:
       name: max_source_resolution
       in: query

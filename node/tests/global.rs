@@ -1,9 +1,13 @@
 //! The global query endpoint, with real clusters, Prometheus servers and VictoriaMetrics as its sources.
 
+#[path = "global/cached.rs"]
+mod cached;
 #[path = "global/campaigns.rs"]
 mod campaigns;
 #[path = "global/fixtures.rs"]
 mod fixtures;
+#[path = "global/inventory.rs"]
+mod inventory;
 #[path = "global/lists.rs"]
 mod lists;
 #[path = "global/rules.rs"]
@@ -12,6 +16,8 @@ mod rules;
 mod sample_protocols;
 #[path = "global/source_config.rs"]
 mod source_config;
+#[path = "global/store_failures.rs"]
+mod store_failures;
 #[path = "global/terminal.rs"]
 mod terminal;
 #[path = "global/thanos.rs"]

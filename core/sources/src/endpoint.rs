@@ -19,7 +19,7 @@ use crate::remote_read_client::RemoteReadClient;
 use crate::settings::Definition;
 use crate::thanos_store::ThanosStoreClient;
 use crate::varve::CALLER_HEADER;
-use crate::{SampleProtocol, SourceError, SourceType};
+use crate::{Advertised, SampleProtocol, SourceError, SourceType};
 
 /// Concurrent requests to one endpoint, and therefore its connections.
 pub(crate) const ENDPOINT_REQUESTS_MAX: usize = 16;
@@ -66,9 +66,12 @@ struct History {
     retry_at: Option<Instant>,
     logged_at: Option<Instant>,
     is_logged_as_failing: bool,
+    probed_at: Option<Instant>,
+    /// Of the last probe, unless something has succeeded since.
+    probe_error: Option<SourceError>,
 }
 
-/// The request that ended last.
+/// The request or probe that ended last.
 #[derive(Debug, Clone)]
 pub(crate) struct LastRequest {
     pub(crate) ended_ms: TimestampMs,
@@ -178,6 +181,64 @@ impl Endpoint {
         self.protocol.as_deref()
     }
 
+    /// What it last said about its series; `None` if it never has.
+    #[must_use]
+    pub fn advertised(&self) -> Option<Arc<Advertised>> {
+        self.samples()?.advertised()
+    }
+
+    pub(crate) async fn refresh_advertised(&self) -> Result<(), SourceError> {
+        let Some(protocol) = self.samples() else { return Ok(()) };
+        protocol.refresh_advertised(self).await
+    }
+
+    /// The host and port of its URL.
+    pub(crate) fn address(&self) -> &str {
+        UrlParts::of(&self.url).host
+    }
+
+    pub(crate) fn now_ms(&self) -> TimestampMs {
+        self.caller.clock.now_ms()
+    }
+
+    /// Whether its last probe has timed out, and nothing has succeeded since.
+    pub(crate) fn is_hanging(&self) -> bool {
+        matches!(self.history.lock().probe_error, Some(SourceError::Timeout(_)))
+    }
+
+    /// Returns `true` at most once in each `pause`.
+    pub(crate) fn claim_probe(&self, pause: Duration) -> bool {
+        let probed_at = &mut self.history.lock().probed_at;
+        let is_due = probed_at.is_none_or(|at| at.elapsed() >= pause);
+        if is_due {
+            *probed_at = Some(Instant::now());
+        }
+        is_due
+    }
+
+    /// A server can pass probes and still fail queries, so such a failure counts until [`RETRY_INTERVAL`] has passed.
+    pub(crate) fn record_probe(&self, took: Duration, result: Result<(), SourceError>) {
+        let error = result.err().map(|error| self.locate(Self::redact(error)));
+        self.counters.probe_failures.inc_by(u64::from(error.is_some()));
+        let mut history = self.history.lock();
+        let had_failed = std::mem::replace(&mut history.probe_error, error.clone()).is_some();
+        let last_error = history.last.as_ref().and_then(|last| last.error.as_ref());
+        let fails_queries = last_error.is_some_and(|it| !matches!(it, SourceError::Unavailable(_)))
+            && history.retry_at.is_some_and(|at| at > Instant::now());
+        drop(history);
+        if error.is_some() || had_failed || !fails_queries {
+            self.set_health(took, error.as_ref());
+        }
+    }
+
+    /// `error` with the URL in its text.
+    pub(crate) fn name_in(&self, error: SourceError) -> SourceError {
+        match error.to_string().contains(&self.to_string()) {
+            true => error,
+            false => SourceError::Unavailable(format!("{error} (from {self})")),
+        }
+    }
+
     pub(crate) fn last_request(&self) -> Option<LastRequest> {
         self.history.lock().last.clone()
     }
@@ -270,10 +331,17 @@ impl Endpoint {
 
     fn record(&self, took: Duration, error: Option<&SourceError>) {
         self.count(took, error.is_some());
+        self.set_health(took, error);
+    }
+
+    fn set_health(&self, took: Duration, error: Option<&SourceError>) {
         let (source, mut history) = (self.counters.source.as_str(), self.history.lock());
         history.last =
             Some(LastRequest { ended_ms: self.caller.clock.now_ms(), took, error: error.cloned() });
         history.retry_at = error.map(|_| Instant::now() + RETRY_INTERVAL);
+        if error.is_none() {
+            history.probe_error = None;
+        }
         let may_log = history.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
         match (error, history.is_logged_as_failing) {
             (Some(error), false) if may_log => {

@@ -10,16 +10,21 @@
 //! - A source whose endpoints are unknown is unavailable, never empty.
 //! - A tenant gets only the sources that list it. Requests carry the source's credentials, never the caller's, and follow
 //!   no redirects.
-//! - Concurrent requests are limited for each endpoint and for the process. Health comes from these requests; there are
-//!   no probes.
+//! - Concurrent requests are limited for each endpoint and for the process. Health comes from these requests, and
+//!   from probes.
+//! - The unit of failure is one store. It matters only to requests that its last labels and times match.
 
+mod advertised;
 mod charge;
 mod endpoint;
 mod error;
 mod fetched;
+mod inventory;
 mod metrics;
+mod probe;
 mod protocol;
 mod query_api;
+mod redundancy;
 mod registry;
 mod remote_read_client;
 mod response;
@@ -35,12 +40,16 @@ pub mod varve;
 
 pub use config::sections::query::SourceType;
 
+pub use self::advertised::{Advertised, SourceApi, SourceSelection};
 pub use self::endpoint::Endpoint;
 pub use self::error::SourceError;
 pub use self::fetched::{FetchedSeries, FetchedSeriesBuilder};
-pub use self::protocol::{Advertised, FetchedList, SampleProtocol, SampleRequest};
+pub use self::inventory::{
+    Inventory, InventoryOrigin, InventoryQuery, InventoryReader, InventoryRequest, MergedInventory,
+};
+pub use self::protocol::{FetchedList, SampleProtocol, SampleRequest};
 pub use self::registry::{SourceSet, Sources};
 pub use self::scope::SeriesScope;
 pub use self::settings::{SourceSettings, StockRemoteRead};
-pub use self::source::{Responses, Source};
+pub use self::source::{Responses, Source, SourceCall};
 pub use self::status::SourcesStatus;

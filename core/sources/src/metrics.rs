@@ -10,6 +10,7 @@ use prometheus_client::metrics::TypedMetric;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
+use crate::Endpoint;
 use crate::registry::{Entry, Shared};
 use crate::status::Health;
 
@@ -19,6 +20,7 @@ pub(crate) struct SourceCounters {
     pub(crate) source: String,
     pub(crate) requests: Counter,
     pub(crate) failures: Counter,
+    pub(crate) probe_failures: Counter,
     pub(crate) received_bytes: Counter,
     pub(crate) seconds: Counter<f64, AtomicU64>,
 }
@@ -52,22 +54,28 @@ impl Collector for SourceMetrics {
         let help = "Bytes received from a query source.";
         families
             .add("varve_source_received_bytes", help, |it| it.counters.received_bytes.clone())?;
-        let help = "0 if a query source has no endpoints or its last response was incomplete, otherwise 1.";
+        let help = "Failed background probes of the endpoints of a query source.";
+        families
+            .add("varve_source_probe_failures", help, |it| it.counters.probe_failures.clone())?;
+        let help = "0 if a query source has no endpoints, or one is down that no other replaces, otherwise 1.";
         families.add("varve_source_up", help, |it| {
             ConstGauge::new(i64::from(
                 it.sources.iter().all(|source| Health::of(source) != Health::Down),
             ))
         })?;
-        families.add(
-            "varve_source_endpoints",
-            "Listed or discovered endpoints of a query source.",
-            |it| {
-                let endpoints =
-                    it.sources.iter().flat_map(|source| source.endpoints().unwrap_or_default());
-                ConstGauge::new(i64::try_from(endpoints.count()).unwrap_or(i64::MAX))
-            },
-        )
+        let help = "Listed or discovered endpoints of a query source.";
+        families.add("varve_source_endpoints", help, |it| count_endpoints(it, |_| true))?;
+        let help = "Endpoints of a query source whose last request or probe failed.";
+        families.add("varve_source_endpoints_down", help, |it| {
+            count_endpoints(it, Endpoint::has_failed)
+        })
     }
+}
+
+fn count_endpoints(entry: &Entry, is_counted: impl Fn(&Endpoint) -> bool) -> ConstGauge {
+    let endpoints = entry.sources.iter().flat_map(|source| source.endpoints().unwrap_or_default());
+    let count = endpoints.filter(|endpoint| is_counted(endpoint)).count();
+    ConstGauge::new(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
 impl Families<'_, '_> {

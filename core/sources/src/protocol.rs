@@ -3,6 +3,7 @@
 //! A call returns only after the whole response has been received and validated.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster::client::node::{IndexAnswer, IndexQuery};
@@ -12,7 +13,9 @@ use model::{Labels, MatchOp, Matcher, TimeRange};
 use promql::account::Account;
 
 use crate::error::excerpt;
-use crate::{Endpoint, FetchedSeries, SourceError};
+use crate::inventory::{Inventory, InventoryRequest};
+use crate::query_api::Api;
+use crate::{Advertised, Endpoint, FetchedSeries, SourceError};
 
 /// The warnings that are kept of one response.
 const WARNINGS_MAX: usize = 10;
@@ -35,9 +38,23 @@ pub trait SampleProtocol: Debug + Send + Sync {
         account: &Account,
     ) -> Result<FetchedList, SourceError>;
 
+    /// Fetches rules, alerts or targets; by default, from Prometheus' API at the endpoint's URL.
+    async fn inventory(
+        &self,
+        endpoint: &Endpoint,
+        request: InventoryRequest<'_>,
+    ) -> Result<Inventory, SourceError> {
+        Api { endpoint, account: request.account, base_url: None }.inventory(request).await
+    }
+
     /// What the endpoint last advertised, if the protocol supports that.
-    fn advertised(&self) -> Option<Advertised> {
+    fn advertised(&self) -> Option<Arc<Advertised>> {
         None
+    }
+
+    /// Asks the endpoint for what [`Self::advertised`] returns.
+    async fn refresh_advertised(&self, _endpoint: &Endpoint) -> Result<(), SourceError> {
+        Ok(())
     }
 }
 
@@ -61,15 +78,6 @@ pub struct FetchedList {
     pub answer: IndexAnswer,
     /// The endpoint's own warnings.
     pub warnings: Vec<String>,
-}
-
-/// The series that an endpoint says it has.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Advertised {
-    /// Each series has the labels of one of these sets.
-    pub label_sets: Vec<Labels>,
-    /// From the oldest sample to the newest.
-    pub range: TimeRange,
 }
 
 impl FetchedList {

@@ -39,6 +39,7 @@ pub(crate) struct Shared {
     started: std::sync::OnceLock<(Discovery, Arc<Caller>)>,
     pub(crate) state: Mutex<State>,
     reconfigured: Notify,
+    published: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -96,6 +97,11 @@ impl Sources {
         self.0.current.read().clone()
     }
 
+    /// Completes once there is a newer set. Only one task may wait for this.
+    pub(crate) async fn published(&self) {
+        self.0.published.notified().await;
+    }
+
     /// The id that requests to sources carry; empty before the start.
     #[must_use]
     pub fn cluster_id(&self) -> String {
@@ -133,6 +139,7 @@ impl Shared {
             sources: state.entries.iter().flat_map(|entry| entry.sources.clone()).collect(),
         });
         *self.current.write() = set.map(Arc::new);
+        self.published.notify_one();
     }
 
     async fn follow_discovery(&self) {

@@ -15,14 +15,16 @@ use remote_read::{
     REQUEST_HEADERS, ReadResponseDecoder, RemoteSamples, RemoteSeriesPart, request_body,
 };
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use self::server_labels::ServerLabelsCache;
 use crate::charge::Charge;
+use crate::inventory::{Inventory, InventoryRequest};
 use crate::protocol::{checked_labels, non_empty_matchers};
 use crate::response::{Response, YIELD_BYTES};
 use crate::{
-    Endpoint, FetchedList, FetchedSeries, FetchedSeriesBuilder, SampleProtocol, SampleRequest,
-    SourceError, StockRemoteRead,
+    Advertised, Endpoint, FetchedList, FetchedSeries, FetchedSeriesBuilder, SampleProtocol,
+    SampleRequest, SourceError, StockRemoteRead,
 };
 
 /// Prometheus' default `chunked_read_limit`.
@@ -183,6 +185,22 @@ impl SampleProtocol for RemoteReadClient {
             _ => return Ok(FetchedList::default()),
         }
         self.list_by_reading(endpoint, query, account).await
+    }
+
+    async fn inventory(
+        &self,
+        endpoint: &Endpoint,
+        request: InventoryRequest<'_>,
+    ) -> Result<Inventory, SourceError> {
+        self.server_labels.inventory(endpoint, request).await
+    }
+
+    fn advertised(&self) -> Option<Arc<Advertised>> {
+        self.server_labels.advertised()
+    }
+
+    async fn refresh_advertised(&self, endpoint: &Endpoint) -> Result<(), SourceError> {
+        self.server_labels.get(endpoint, &Account::nobody()).await.map(drop)
     }
 }
 

@@ -14,6 +14,9 @@ use crate::{Endpoint, SourceError};
 /// How much of an error's body is read.
 const ERROR_BYTES_MAX: usize = 16 << 10;
 
+/// The largest body that is buffered. A probe has no query whose memory limit would bound it.
+const BODY_BYTES_MAX: usize = 64 << 20;
+
 /// After so many bytes the task yields, so that timeouts and other connections are served.
 pub(crate) const YIELD_BYTES: usize = 128 << 10;
 
@@ -101,6 +104,9 @@ impl<'a> Response<'a> {
     pub(crate) async fn body(&mut self, charge: &mut Charge) -> Result<Vec<u8>, SourceError> {
         let mut body = vec![];
         while let Some(piece) = self.chunk().await? {
+            if body.len() > BODY_BYTES_MAX {
+                return Err(SourceError::invalid(format!("it exceeds {BODY_BYTES_MAX} bytes")));
+            }
             charge.grow(piece.len())?;
             body.extend_from_slice(&piece);
         }

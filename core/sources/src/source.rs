@@ -1,23 +1,23 @@
 //! A source, and what its several endpoints mean.
 //!
-//! For `varve` and `query_api` they lead to the same data: one response is enough. For the other types all are called, and
-//! a failure is tolerated only if a replica of the failed endpoint has responded.
+//! For `varve` and `query_api` they lead to the same data: one response is enough. For the other types each is a store of its
+//! own ([`fan_out`]).
 
-use std::collections::{BTreeMap, BTreeSet};
+mod fan_out;
+
 use std::ptr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::{join, ready};
 use futures::stream::FuturesUnordered;
 use model::{Labels, Matcher, TimestampMs};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
+pub use self::fan_out::{Responses, SourceCall};
 use crate::settings::Definition;
-use crate::{
-    Advertised, Endpoint, SampleProtocol, SeriesScope, SourceError, SourceType, StockRemoteRead,
-};
+use crate::targets::ADDRESS;
+use crate::{Endpoint, SeriesScope, SourceError, SourceType, StockRemoteRead};
 
 /// A call is slow after this fraction of its time. Failover then also calls the next endpoint.
 const SLOW_DIVISOR: u32 = 4;
@@ -25,12 +25,8 @@ const SLOW_DIVISOR: u32 = 4;
 /// A query that ends sooner is no evidence that an endpoint hangs.
 const HANGING_MIN: Duration = Duration::from_secs(1);
 
-/// Further replicas only fill gaps, so they may take only this many times as long as the first complete result.
-const REPLICA_WAIT_FACTOR: u32 = 3;
-const REPLICA_WAIT_MIN: Duration = Duration::from_secs(2);
-
 /// Another system that queries read. A discovered entry of the file is one source for each set of target labels.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Source {
     /// Unique. It ends with the discovered labels, if there are any.
     pub name: String,
@@ -54,15 +50,6 @@ pub struct Source {
     pub stock: Option<StockRemoteRead>,
     pub(crate) definition: Arc<Definition>,
     endpoints: Result<Vec<Arc<Endpoint>>, String>,
-}
-
-/// The complete result of a source.
-#[derive(Debug)]
-pub struct Responses<'a, T> {
-    /// In the order of the endpoints.
-    pub answered: Vec<(&'a Endpoint, T)>,
-    /// Each of these has a replica in `answered`.
-    pub failed: Vec<(&'a Endpoint, SourceError)>,
 }
 
 impl Source {
@@ -98,72 +85,20 @@ impl Source {
         self.endpoints.as_deref().map_err(|reason| SourceError::Unavailable(reason.clone()))
     }
 
-    /// Calls as many endpoints as the source's type needs. `request` must read the whole response.
-    ///
-    /// The caller drops the call after `time_left`, so a hanging endpoint is replaced before that. Replicas replace each other
-    /// only with `merges_replicas`.
-    ///
-    /// # Errors
-    /// When data may be missing.
-    pub async fn call<'a, T, F: Future<Output = Result<T, SourceError>>>(
-        &'a self,
-        time_left: Duration,
-        merges_replicas: bool,
-        request: impl Fn(&'a Endpoint) -> F,
-    ) -> Result<Responses<'a, T>, SourceError> {
-        let mut responses = Responses { answered: Vec::new(), failed: Vec::new() };
-        if self.kind.fails_over() {
-            responses.answered.push(self.fail_over(time_left, request).await?);
-            return Ok(responses);
-        }
-        let (started, endpoints) = (Instant::now(), self.endpoints()?);
-        let (mut attempts, mut results) = (FuturesUnordered::new(), BTreeMap::new());
-        for (index, endpoint) in endpoints.iter().enumerate() {
-            attempts.push(join(
-                ready(index),
-                self.attempt(endpoint, started, time_left, request(endpoint)),
-            ));
-        }
-        // Those for which neither they nor a replica have responded.
-        let mut missing: BTreeSet<usize> = (0..endpoints.len()).collect();
-        while !missing.is_empty() {
-            let Some((index, ended)) = attempts.next().await else { break };
-            let (endpoint, result) = ended?;
-            if result.is_ok() {
-                missing.retain(|other| {
-                    let is_replaced =
-                        merges_replicas && self.can_replace(endpoint, &endpoints[*other]);
-                    *other != index && !is_replaced
-                });
-            }
-            results.insert(index, result);
-        }
-        // A healthy replica may be slower because it has more samples.
-        let awaits_healthy = (endpoints.iter().enumerate())
-            .any(|(index, it)| !results.contains_key(&index) && !it.has_failed());
-        let patience = if awaits_healthy { self.timeout / SLOW_DIVISOR } else { Duration::ZERO };
-        let patience = patience.max(REPLICA_WAIT_MIN).min(time_left / SLOW_DIVISOR);
-        let took = started.elapsed();
-        let halfway = took + time_left.saturating_sub(took) / 2;
-        let limit = (took * REPLICA_WAIT_FACTOR).max(patience).min(halfway);
-        while let Ok(Some((index, ended))) = timeout_at(started + limit, attempts.next()).await {
-            results.insert(index, ended?.1);
-        }
-        drop(attempts);
-        for (index, endpoint) in endpoints.iter().map(Arc::as_ref).enumerate() {
-            match results
-                .remove(&index)
-                .unwrap_or_else(|| Err(endpoint.abandon(limit, self.hanging_after(time_left))))
-            {
-                Ok(value) => responses.answered.push((endpoint, value)),
-                Err(error) if missing.contains(&index) => return Err(error),
-                Err(error) => responses.failed.push((endpoint, error)),
-            }
-        }
-        Ok(responses)
+    /// The source with only the endpoints that one of `selectors` chooses; `None` if there is none. As in Thanos'
+    /// `storeMatch[]`, only matchers on `__address__` count.
+    #[must_use]
+    pub fn with_matching_stores(&self, selectors: &[Vec<Matcher>]) -> Option<Self> {
+        let mut source = self.clone();
+        let Ok(endpoints) = &mut source.endpoints else { return Some(source) };
+        endpoints.retain(|endpoint| {
+            let allows = |it: &Matcher| it.name() != ADDRESS || it.matches(endpoint.address());
+            selectors.iter().any(|selector| selector.iter().all(allows))
+        });
+        if endpoints.is_empty() { None } else { Some(source) }
     }
 
-    /// Calls endpoints until one succeeds, healthy ones first. `time_left` is as in [`Self::call`].
+    /// Calls endpoints until one succeeds, healthy ones first. The caller drops the call after `time_left`.
     ///
     /// # Errors
     /// When all have failed, or the timeout has passed.
@@ -235,32 +170,4 @@ impl Source {
             result => Ok((endpoint, result)),
         }
     }
-
-    /// Whether `other` has the series of `failed`.
-    pub(crate) fn can_replace(&self, other: &Endpoint, failed: &Endpoint) -> bool {
-        let advertised =
-            |endpoint: &Endpoint| endpoint.samples().and_then(SampleProtocol::advertised);
-        match self.kind {
-            SourceType::Varve | SourceType::QueryApi => true,
-            SourceType::RemoteRead => {
-                !self.replica_labels.is_empty()
-                    && (failed.labels.is_empty() || other.labels != failed.labels)
-            }
-            SourceType::ThanosStore => (advertised(other).zip(advertised(failed)))
-                .is_some_and(|(other, failed)| is_replica(&other, &failed, &self.replica_labels)),
-        }
-    }
-}
-
-/// Stores with identical labels may be shards. A store gateway and a sidecar differ in the end of their range.
-pub(crate) fn is_replica(a: &Advertised, b: &Advertised, replica_labels: &[String]) -> bool {
-    let is_kept = |name: &str| !replica_labels.iter().any(|label| label == name);
-    let kept = |it: &Advertised| {
-        it.label_sets.iter().map(|set| set.retain(is_kept)).collect::<BTreeSet<_>>()
-    };
-    let shares_labels = a.label_sets.iter().any(|set| b.label_sets.contains(set));
-    !a.label_sets.is_empty()
-        && !shares_labels
-        && kept(a) == kept(b)
-        && a.range.end_ms == b.range.end_ms
 }

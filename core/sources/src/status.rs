@@ -3,11 +3,15 @@
 use std::collections::BTreeMap;
 
 use model::calendar::rfc3339;
-use model::{Labels, Tenants};
+use model::{Labels, Matcher, Tenants, TimestampMs};
 use serde::Serialize;
 
+use crate::redundancy::{Presence, Redundancy};
 use crate::settings::Audience;
 use crate::{Endpoint, Source, SourceError, SourceType, Sources};
+
+/// The end of the year 9999. A store advertises a time outside 1970 to then for an open end.
+const TIME_MS_MAX: TimestampMs = 253_402_300_799_999;
 
 /// The labels of this cluster, and its sources.
 #[derive(Debug, Default, Serialize)]
@@ -26,6 +30,7 @@ struct SourceStatus {
     labels: BTreeMap<String, String>,
     r#match: String,
     replica_labels: Vec<String>,
+    replication_factor: usize,
     until: Option<String>,
     optional: bool,
     health: Health,
@@ -42,9 +47,13 @@ struct EndpointStatus {
     last_error: String,
     last_request: Option<String>,
     last_duration_seconds: f64,
+    component: String,
+    label_sets: Vec<BTreeMap<String, String>>,
+    min_time: Option<String>,
+    max_time: Option<String>,
 }
 
-/// What the last requests have shown.
+/// What the last requests and probes have shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Health {
@@ -77,8 +86,9 @@ impl SourceStatus {
         let is_shared =
             !matches!(&source.definition.audience, Audience::Listed(tenants) if tenants.len() == 1);
         let endpoints = source.endpoints().unwrap_or_default().iter();
-        let endpoints: Vec<_> =
-            endpoints.map(|endpoint| EndpointStatus::new(endpoint, is_shared)).collect();
+        let endpoints: Vec<_> = endpoints
+            .map(|endpoint| EndpointStatus::new(endpoint, &source.matchers, is_shared))
+            .collect();
         let of_endpoint =
             || endpoints.iter().map(|it| &it.last_error).find(|it| !it.is_empty()).cloned();
         let error = source.endpoints().err().map(|error| error.to_string()).or_else(of_endpoint);
@@ -93,6 +103,7 @@ impl SourceStatus {
                 format!("{{{}}}", matchers.join(", "))
             },
             replica_labels: source.replica_labels.clone(),
+            replication_factor: source.definition.replication_factor,
             until: source.until_ms.filter(|_| source.stock.is_none()).map(rfc3339),
             optional: source.is_optional,
             health: Health::of(source),
@@ -103,7 +114,14 @@ impl SourceStatus {
 }
 
 impl EndpointStatus {
-    fn new(endpoint: &Endpoint, is_shared: bool) -> Self {
+    /// Label sets that the source's `matchers` exclude are hidden, because they may be those of other tenants.
+    fn new(endpoint: &Endpoint, matchers: &[Matcher], is_shared: bool) -> Self {
+        let advertised = endpoint.advertised();
+        let is_visible = |set: &&Labels| {
+            matchers.iter().all(|it| set.get(it.name()).is_none_or(|value| it.matches(value)))
+        };
+        let label_sets = advertised.iter().flat_map(|it| &it.label_sets).filter(is_visible);
+        let time = |ms: TimestampMs| (0..=TIME_MS_MAX).contains(&ms).then(|| rfc3339(ms));
         let last = endpoint.last_request();
         let last_error = match last.as_ref().and_then(|last| last.error.as_ref()) {
             // A server's message may quote the query of another tenant.
@@ -120,6 +138,10 @@ impl EndpointStatus {
             last_error,
             last_request: last.as_ref().map(|last| rfc3339(last.ended_ms)),
             last_duration_seconds: last.map_or(0.0, |last| last.took.as_secs_f64()),
+            component: advertised.as_ref().map(|it| it.component.clone()).unwrap_or_default(),
+            label_sets: label_sets.map(label_map).collect(),
+            min_time: advertised.as_ref().and_then(|it| time(it.range.start_ms)),
+            max_time: advertised.as_ref().and_then(|it| time(it.range.end_ms)),
         }
     }
 }
@@ -127,18 +149,18 @@ impl EndpointStatus {
 impl Health {
     pub(crate) fn of(source: &Source) -> Self {
         let Ok(endpoints) = source.endpoints() else { return Self::Down };
-        let with = |health| {
-            endpoints.iter().filter(|it| Self::of_endpoint(it) == health).collect::<Vec<_>>()
-        };
-        let (up, down) = (with(Self::Up), with(Self::Down));
-        let is_complete =
-            down.iter().all(|failed| up.iter().any(|other| source.can_replace(other, failed)));
-        match (up.is_empty(), down.is_empty()) {
-            (true, true) => Self::Unknown,
-            (false, true) => Self::Up,
-            _ if is_complete => Self::Degraded,
-            _ => Self::Down,
+        let healths: Vec<Self> = endpoints.iter().map(|it| Self::of_endpoint(it)).collect();
+        if !healths.contains(&Self::Down) {
+            return if healths.contains(&Self::Up) { Self::Up } else { Self::Unknown };
         }
+        let redundancy = Redundancy::new(source, true, |index, _| match healths[index] {
+            Self::Up => Presence::Answered,
+            Self::Down => Presence::Unavailable,
+            Self::Unknown | Self::Degraded => Presence::Idle,
+        });
+        let is_missing =
+            |index: usize| healths[index] == Self::Down && !redundancy.is_replaced(index);
+        if (0..healths.len()).any(is_missing) { Self::Down } else { Self::Degraded }
     }
 
     fn of_endpoint(endpoint: &Endpoint) -> Self {

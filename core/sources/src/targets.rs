@@ -18,7 +18,7 @@ use crate::endpoint::UrlParts;
 /// The most endpoints of one entry of the file.
 const ENDPOINTS_MAX: usize = 1_000;
 
-const ADDRESS: &str = "__address__";
+pub(crate) const ADDRESS: &str = "__address__";
 const SCHEME: &str = "__scheme__";
 const PATH: &str = "__path__";
 
@@ -44,6 +44,12 @@ impl Locations {
             check_count(urls.len())?;
         }
         if !urls.is_empty() {
+            if let Some(factor) = section.replication_factor.filter(|it| *it > urls.len()) {
+                return Err(format!(
+                    "replication_factor is {factor}, but the source has only {} different urls; list all its stores",
+                    urls.len()
+                ));
+            }
             return Ok(Self::Listed(urls));
         }
         let scheme = if section.scheme == Some(Scheme::Https) { "https" } else { "http" };
@@ -54,6 +60,14 @@ impl Locations {
             defaults: defaults.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             rules: compile(section.relabel_configs.as_ref(), ValidationScheme::Unset)?,
         })
+    }
+
+    /// How many URLs are listed; 0 with discovery.
+    pub(crate) fn count(&self) -> usize {
+        match self {
+            Self::Listed(urls) => urls.len(),
+            Self::Discovered { .. } => 0,
+        }
     }
 
     /// The settings of service discovery, if it is used.

@@ -8,6 +8,7 @@
 mod call;
 mod downsampled;
 mod info;
+mod inventory;
 mod layout;
 mod lists;
 
@@ -23,6 +24,7 @@ use proto::thanos::series_response::Result as SeriesPart;
 use self::call::Call;
 use self::downsampled::RawCoverage;
 use self::info::InfoCache;
+use crate::inventory::{Inventory, InventoryRequest};
 use crate::protocol::checked_labels;
 use crate::{
     Advertised, Endpoint, FetchedList, FetchedSeries, FetchedSeriesBuilder, SampleProtocol,
@@ -56,7 +58,7 @@ impl ThanosStoreClient {
         limit: usize,
     ) -> Result<FetchedSeries, SourceError> {
         let SampleRequest { matchers, range, reads_samples, account } = request;
-        let store = self.info.get(endpoint, &[matchers], account).await?;
+        let store = self.info.get(endpoint, account).await?;
         if !store.may_have(matchers, range) {
             return Ok(FetchedSeries::default());
         }
@@ -127,8 +129,20 @@ impl SampleProtocol for ThanosStoreClient {
         lists::list(self, endpoint, query, account).await
     }
 
-    fn advertised(&self) -> Option<Advertised> {
-        self.info.last().map(|store| store.advertised.clone())
+    async fn inventory(
+        &self,
+        endpoint: &Endpoint,
+        request: InventoryRequest<'_>,
+    ) -> Result<Inventory, SourceError> {
+        inventory::fetch(self, endpoint, request).await
+    }
+
+    fn advertised(&self) -> Option<Arc<Advertised>> {
+        self.info.last().map(|store| Arc::clone(&store.advertised))
+    }
+
+    async fn refresh_advertised(&self, endpoint: &Endpoint) -> Result<(), SourceError> {
+        self.info.refresh(endpoint, &Account::nobody()).await.map(drop)
     }
 }
 

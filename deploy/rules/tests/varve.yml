@@ -114,6 +114,8 @@ tests:
       - { series: 'varve_source_request_failures_total{source="failing"}', values: 0+1x120 }
       - { series: 'varve_source_up{source="undiscovered"}', values: 0x120 }
       - { series: 'varve_source_endpoints{source="undiscovered"}', values: 0x120 }
+      - { series: 'varve_source_up{source="probed"}', values: 0x120 }
+      - { series: 'varve_source_probe_failures_total{source="probed"}', values: 0+1x120 }
       - { series: 'varve_source_up{source="idle"}', values: 0x120 }
       - { series: 'varve_source_request_failures_total{source="idle"}', values: 1x120 }
       - { series: 'varve_notifications_failed_total{integration="webhook", reason="serverError"}', values: 0+1x120 }
@@ -143,7 +145,7 @@ tests:
           - { labels: '{alertname="VarveRetentionShortened", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveRuleFileDiffers", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveRulesFail", severity="warning"}', value: 1 }
-          - { labels: '{alertname="VarveSourceFailing", severity="warning"}', value: 2 }
+          - { labels: '{alertname="VarveSourceFailing", severity="warning"}', value: 3 }
           - { labels: '{alertname="VarveRulesSkipped", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveSamplesDiscarded", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveScrapeJobsDiffer", severity="warning"}', value: 1 }

@@ -50,14 +50,16 @@ fn a_reload_applies_at_once_and_an_invalid_file_keeps_the_sources() {
         remote.url()
     ));
     assert_eq!(global.reload(&valid).status, 200);
-    assert_eq!(first_source(&global)["health"], "unknown");
+    wait_until("both probes", || first_source(&global)["health"] == "degraded");
     for invalid in [valid.replace("urls", "ulrs"), valid.replace("region: us", "region: here")] {
         let response = global.reload(&invalid);
         assert!(response.text().contains("prometheus.yml:4:"), "{}", response.text());
         assert_eq!(global.query(QUERY, T0_MS).rows(), ["region=us 7"]);
     }
     assert_eq!(first_source(&global)["health"], "degraded");
-    assert_eq!(global.metric("varve_source_request_failures_total{source=\"s\"}"), Some(1.0));
+    assert_eq!(global.metric("varve_source_request_failures_total{source=\"s\"}"), Some(0.0));
+    assert!(global.metric("varve_source_probe_failures_total{source=\"s\"}") >= Some(1.0));
+    assert_eq!(global.metric("varve_source_endpoints_down{source=\"s\"}"), Some(1.0));
     assert_eq!(global.metric("varve_source_up{source=\"s\"}"), Some(1.0));
 
     let stock = format!("remote_read: [{{url: '{}/api/v1/read'}}]", remote.url());
@@ -134,9 +136,12 @@ fn a_source_gets_only_its_own_credentials_for_its_own_tenants_and_cannot_redirec
             source.addresses[0]
         ));
         assert_eq!(global.reload(&config).status, 200);
+        wait_until("the probe", || get("a", STATUS).json["data"]["sources"][0]["health"] == "down");
+        let sent = || global.metric("varve_source_requests_total{source=\"s\"}").unwrap();
+        let before = sent();
         assert!(get("b", "/api/v1/query").rows().is_empty());
         assert_eq!(get("b", STATUS).json["data"]["sources"], json!([]));
-        assert_eq!(requests.try_iter().count(), 0);
+        assert_eq!(sent(), before);
 
         let response = get("a", "/api/v1/query");
         assert!(response.error().contains("307"), "{}", response.text);
@@ -193,10 +198,10 @@ fn standalone_queriers_and_rulers_read_sources() {
 #[test]
 fn a_request_is_repeated_if_the_source_closes_a_reused_connection() {
     let requests = AtomicUsize::new(0);
-    let source = mock(move |_| {
+    let source = mock(move |request| {
         let body = r#"{"status": "success", "data": {"resultType": "matrix", "result": []}}"#;
-        match requests.fetch_add(1, Ordering::Relaxed) {
-            1 => ServedPage { bytes: Arc::default(), is_last: true },
+        match request.starts_with("POST").then(|| requests.fetch_add(1, Ordering::Relaxed)) {
+            Some(1) => ServedPage { bytes: Arc::default(), is_last: true },
             _ => ServedPage::new("200 OK", "application/json", body),
         }
     });
@@ -224,11 +229,11 @@ fn two_hundred_sources_reuse_their_connections() {
         writeln!(config, "  - {{name: s{i}, type: query_api, urls: ['http://{address}/{i}'], labels: {{region: r{i}}}}}").unwrap();
     }
     let global = Server::varve(&config);
-    assert_eq!(threads.try_iter().count(), 0);
     for _ in 0..3 {
         assert_eq!(global.query("sum(x)", T0_MS).rows(), ["200"]);
         assert_eq!(global.reload(&config).status, 200);
     }
     let connections: std::collections::HashSet<_> = threads.try_iter().collect();
-    assert!(connections.len() <= 200, "{} connections", connections.len());
+    // Up to 32 probes run beside the queries.
+    assert!(connections.len() <= 232, "{} connections", connections.len());
 }

@@ -10,19 +10,24 @@
 //! ```
 //!
 //! Origins have disjoint series, and are partitions of the fragment's plan node. The result is that of one cluster with all
-//! these series. A source is complete in it, or named in a warning ([`failures`]). Nothing from a source is cached.
+//! these series. A store is complete in it, or named in a warning ([`failures`], [`stores`]).
+//! Old steps of merged origins are [`cached`].
 
 mod advertised;
+mod cached;
 mod failures;
+pub(crate) mod inventory;
 pub(crate) mod lists;
 mod member;
 pub(crate) mod origins;
 mod readers;
+mod stores;
 
 use std::sync::Arc;
 
 use model::{Matcher, TenantId, Tenants, TimeRange};
 use parking_lot::Mutex;
+use promql::parse::parse_selector;
 use sources::varve::ServeOptions;
 use sources::{Source, SourceSet};
 use tokio::time::Instant;
@@ -54,6 +59,8 @@ pub(crate) struct SourceOptions {
     pub(crate) replica_labels: Option<Vec<String>>,
     /// Whether a source may be missing; by default, only an optional one.
     pub(crate) partial_response: Option<bool>,
+    /// The valid selectors of `storeMatch[]`. If there are any, only the endpoints whose address one of them matches are read.
+    pub(crate) store_matchers: Vec<String>,
     /// Whether label names and values of other systems are taken from their series, which are checked against the
     /// matchers. A plain list cannot be checked, and some servers ignore its matchers.
     pub(crate) verifies_labels: bool,
@@ -79,6 +86,7 @@ impl SourceOptions {
             dedup: true,
             replica_labels: None,
             partial_response: None,
+            store_matchers: Vec::new(),
             verifies_labels: false,
         }
     }
@@ -100,7 +108,9 @@ impl SourceView {
     ) -> Option<Arc<Self>> {
         let configured = set.as_ref().map_or(&[][..], |set| &set.replica_labels);
         let is_global = set.is_some() && options.scope != SourceScope::Cluster;
-        if !is_global && options.replica_labels(configured).is_empty() {
+        let has_parameters =
+            !(options.replica_labels(configured).is_empty() && options.store_matchers.is_empty());
+        if !is_global && !has_parameters {
             return None;
         }
         let (options, cache, merger) = (options.clone(), Arc::clone(cache), merger.clone());
@@ -117,8 +127,13 @@ impl SourceView {
         let labels = self.global_set().map(|set| set.labels.clone()).unwrap_or_default();
         let configured = self.set.as_ref().map_or(&[][..], |set| &set.replica_labels);
         let local = Member::local(labels, self.options.replica_labels(configured));
-        let mut members = vec![];
+        let (mut members, selectors) = (vec![], self.store_selectors(tenant));
         for source in self.sources(tenant) {
+            let chosen = match selectors.is_empty() {
+                true => Some(Arc::clone(source)),
+                false => source.with_matching_stores(&selectors).map(Arc::new),
+            };
+            let Some(source) = &chosen else { continue };
             let replica_labels = self.options.replica_labels(&source.replica_labels);
             let mut member = Member::of(source, replica_labels, &local);
             if member.matcher_sets(matcher_sets).is_none() {
@@ -131,7 +146,8 @@ impl SourceView {
                 members.push(member);
             }
         }
-        if local.matcher_sets(matcher_sets).is_some() {
+        // As in Thanos, a store without an address matches no `storeMatch[]`.
+        if selectors.is_empty() && local.matcher_sets(matcher_sets).is_some() {
             members.insert(0, local);
         }
         members
@@ -169,6 +185,20 @@ impl SourceView {
     /// Whether `tenant` sees any source.
     pub(crate) fn has_sources(&self, tenant: &TenantId) -> bool {
         !self.sources(tenant).is_empty()
+    }
+
+    /// The selectors of `storeMatch[]`, if `tenant` has sources to choose from.
+    fn store_selectors(&self, tenant: &TenantId) -> Vec<Vec<Matcher>> {
+        let texts = self.options.store_matchers.iter();
+        let selectors: Vec<_> = texts.filter_map(|text| parse_selector(text).ok()).collect();
+        if !selectors.is_empty() && !self.has_sources(tenant) {
+            self.warn_of_parameter("\"storeMatch[]\" was ignored, because there are no sources");
+            return vec![];
+        }
+        if selectors.iter().flatten().any(|matcher| matcher.name() != "__address__") {
+            self.warn_of_parameter("\"storeMatch[]\" ignores all labels except __address__");
+        }
+        selectors
     }
 
     fn global_set(&self) -> Option<&SourceSet> {

@@ -1,5 +1,6 @@
 //! How fresh and how complete an answer has to be: `read_consistency` and `partial_response`. Beside them,
-//! [`super::resolution`], Thanos' `dedup` and `replicaLabels[]`, and the [series filter](crate::series_filter).
+//! [`super::resolution`], Thanos' `dedup`, `replicaLabels[]` and `storeMatch[]`, and the
+//! [series filter](crate::series_filter).
 //!
 //! By default it is both, or the request fails. A client that settles for less is told so in the answer's warnings. On
 //! a single node without sources the first two change nothing: it always gives the whole and newest answer.
@@ -14,6 +15,7 @@ use cluster::client::reads::{
 };
 use model::Failure;
 use model::labels::METRIC_NAME;
+use promql::parse::parse_selector;
 use sources::varve::CALLER_HEADER;
 
 use super::form::Form;
@@ -31,8 +33,11 @@ const STALE: &str = "stale read: the newest samples may be missing";
 /// The most values of `replicaLabels[]`.
 const REPLICA_LABELS_MAX: usize = 16;
 
+/// The most values of `storeMatch[]`.
+const STORE_MATCHERS_MAX: usize = 100;
+
 /// Parameters that change a result in VictoriaMetrics or Thanos. Here they cause a warning.
-const UNSUPPORTED: [&str; 4] = ["round_digits", "latency_offset", "storeMatch[]", "shard_info"];
+const UNSUPPORTED: [&str; 3] = ["round_digits", "latency_offset", "shard_info"];
 
 /// The headers of a request that decide what is read.
 #[derive(Debug)]
@@ -108,6 +113,7 @@ impl ReadSettings {
             dedup: flag(form, "dedup")?.unwrap_or(true),
             replica_labels: replica_labels(form)?,
             partial_response: flag(form, "partial_response")?.or(denies_partial.then_some(false)),
+            store_matchers: store_matchers(form)?,
             verifies_labels: filter.restricts(),
         };
         let omissions = (sources.partial_response == Some(true)).then(Arc::<Omissions>::default);
@@ -159,6 +165,21 @@ pub(super) fn flag(form: &Form, name: &str) -> Result<Option<bool>, Failure> {
         "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(Some(true)),
         other => Err(bad_parameter(name, format!("{other:?} is neither true nor false"))),
     }
+}
+
+fn store_matchers(form: &Form) -> Result<Vec<String>, Failure> {
+    let (parameter, mut selectors) = ("storeMatch[]", Vec::new());
+    for text in form.all(parameter).filter(|text| !text.is_empty()) {
+        if selectors.len() == STORE_MATCHERS_MAX {
+            return Err(bad_parameter(
+                parameter,
+                format!("more than {STORE_MATCHERS_MAX} selectors"),
+            ));
+        }
+        parse_selector(text).map_err(|error| bad_parameter(parameter, error))?;
+        selectors.push(text.to_owned());
+    }
+    Ok(selectors)
 }
 
 fn replica_labels(form: &Form) -> Result<Option<Vec<String>>, Failure> {

@@ -1,10 +1,10 @@
 // The sources page of a node that reads two others, one of which is then killed.
 
 import assert from "node:assert/strict";
-import { assertAccessible, card, haveTexts, queryPath, shows, visit } from "../rig/browser";
-import { Varve } from "../rig/varve";
+import { assertAccessible, button, card, haveTexts, queryPath, shows, visit } from "../rig/browser";
+import { freeAddress, Varve } from "../rig/varve";
 
-visit("a source is unknown, then up, then down with its error", {}, async (page) => {
+visit("a source is up, then down with its error", {}, async (page) => {
   const [us, old] = await Promise.all([Varve.run([]), Varve.run([])]);
   const urls = (varve: Varve) => [`http://${varve.address}`];
   const sources = [
@@ -20,7 +20,6 @@ visit("a source is unknown, then up, then down with its error", {}, async (page)
   await shows(page, "Queries read only this cluster.");
 
   await page.goto(`${eu.pages}/sources`);
-  await haveTexts(badges, ["varve", "optional", "unknown"]);
   await shows(card(page, "This cluster"), 'region="eu"');
   await shows(card(page, "us-east"), 'region="<b>us</b>"');
   await shows(card(page, "history"), '{job="api"}');
@@ -44,5 +43,31 @@ visit("a source is unknown, then up, then down with its error", {}, async (page)
   await assertAccessible(page);
   await page.emulateMedia({ colorScheme: "dark" });
   await page.setViewportSize({ width: 360, height: 800 });
+  await assertAccessible(page);
+});
+
+visit("alerts, rules and targets of a source appear on request, as text", {}, async (page) => {
+  const annotations = { runbook: "<b>see</b> http://127.0.0.1:1/runbook" };
+  const us = await Varve.run(["--config.file=varve.yml"], {
+    "varve.yml": {
+      rule_files: ["rules.yml"],
+      scrape_configs: [{ job_name: "remote", static_configs: [{ targets: [await freeAddress()] }] }],
+    },
+    "rules.yml": { groups: [{ name: "g", interval: "1s", rules: [{ alert: "Remote", expr: "vector(1)", annotations }] }] },
+  });
+  const sources = [{ name: "us", type: "varve", urls: [`http://${us.address}`], labels: { region: "us" } }];
+  const eu = await Varve.run(["--config.file=varve.yml"], { "varve.yml": { query: { labels: { region: "eu" }, sources } } });
+
+  for (const [path, empty, text] of [
+    ["rules", "There are no rules.", "Remote"],
+    ["targets", "No scrape job is loaded.", 'job="remote"'],
+    ["alerts", "There are no alerting rules.", "<b>see</b>"],
+  ] as const) {
+    await page.goto(`${eu.pages}/${path}`);
+    await shows(page, empty);
+    await button(page, "All sources").click();
+    for (const shown of [text, 'region="us"', "source us"]) await shows(page, shown);
+    await haveTexts(page.locator("main a[target=_blank], main a.button"), []);
+  }
   await assertAccessible(page);
 });

@@ -40,6 +40,8 @@ pub struct SourceSection {
     pub labels: Option<Spanned<LabelSet>>,
     pub r#match: Option<Spanned<String>>,
     pub replica_labels: Option<Vec<Spanned<String>>>,
+    /// How many of its Thanos stores have each series; one unless given.
+    pub replication_factor: Option<usize>,
     pub until: Option<Spanned<String>>,
     pub optional: Option<bool>,
     /// Thirty seconds unless given.
@@ -116,6 +118,11 @@ impl Check<Targets> for SourceSection {
                 needs_scheme && urls.iter().any(|url| url.lacks_scheme),
                 "urls must start with http:// or https://",
             ),
+            (
+                self.replication_factor.is_some() && self.r#type != SourceType::ThanosStore,
+                "replication_factor applies only to type: thanos_store; other replicas need replica_labels",
+            ),
+            (self.replication_factor == Some(0), "replication_factor must be at least 1"),
             (self.timeout.is_some_and(|it| it.ms <= 0), "timeout must be greater than zero"),
             (
                 self.tenants.as_ref().is_some_and(Vec::is_empty),

@@ -6,15 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use http::Method;
-use model::{Tenants, TimeRange};
+use model::Tenants;
 use serde_json::Value;
 use tokio::time::{Instant, advance, timeout};
 
 use super::*;
 use crate::endpoint::{ENDPOINT_REQUESTS_MAX, RETRY_INTERVAL};
-use crate::source::is_replica;
 use crate::status::Health;
-use crate::{Advertised, SourceError, SourcesStatus};
+use crate::{SourceApi, SourceCall, SourceError, SourceSelection, SourcesStatus};
 
 /// A file whose first source is in line 4.
 fn file(sources: &[&str]) -> String {
@@ -47,14 +46,19 @@ enum Reply {
     Hang,
 }
 
-/// The hosts that were called, and whether the call succeeded.
+fn everything(time_left: Duration) -> SourceCall<'static> {
+    SourceCall::new(SourceSelection::all(SourceApi::Series), time_left)
+}
+
+/// The hosts that were called, and whether the result is complete.
 async fn call(source: &Source, a: Reply, b: Reply) -> (String, bool) {
     call_within(Duration::from_secs(90), source, a, b).await
 }
 
 async fn call_within(time_left: Duration, source: &Source, a: Reply, b: Reply) -> (String, bool) {
     let called = &Mutex::new(String::new());
-    let result = source.call(time_left, true, |endpoint| async move {
+    let call = everything(time_left);
+    let result = source.call(&call, |endpoint| async move {
         let is_a = endpoint.request(Method::GET, "", Bytes::new()).url.starts_with("http://a");
         called.lock().push(if is_a { 'a' } else { 'b' });
         match if is_a { a } else { b } {
@@ -65,7 +69,7 @@ async fn call_within(time_left: Duration, source: &Source, a: Reply, b: Reply) -
             Reply::Hang => std::future::pending().await,
         }
     });
-    let is_ok = matches!(timeout(time_left, result).await, Ok(Ok(_)));
+    let is_ok = matches!(timeout(time_left, result).await, Ok(Ok(it)) if it.missing.is_empty());
     (called.lock().clone(), is_ok)
 }
 
@@ -100,6 +104,9 @@ async fn mistakes_are_reported_with_their_line() {
         ("name: b, type: varve", "needs urls"),
         ("name: b, type: varve, nomad_sd_configs: [{server: 'http://a'}]", "not supported"),
         ("name: b, type: thanos_store, urls: ['b:1'], tls_config: {}", "must start with http"),
+        ("@, replication_factor: 1", "applies only to type: thanos_store"),
+        ("name: b, type: thanos_store, urls: ['b:1'], replication_factor: 0", "at least 1"),
+        ("name: b, type: thanos_store, urls: ['b:1', 'b:1'], replication_factor: 2", "only 1"),
         (first, "multiple sources"),
     ] {
         let second = second.replace('@', "name: b, type: varve, urls: ['http://b']");
@@ -232,13 +239,42 @@ async fn only_a_replica_replaces_a_failed_server() {
             ("ab".to_owned(), is_complete)
         );
     }
-    let store = |r, n, end_ms| Advertised {
-        label_sets: vec![Labels::from_pairs([("r", r), ("n", n)])],
-        range: TimeRange::new(0, end_ms),
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hanging_store_leaves_time_for_the_others_and_is_hardly_awaited_after_its_probe() {
+    let source = pair("type: remote_read");
+    let call = SourceCall { may_omit: true, ..everything(Duration::from_secs(20)) };
+    for expected_s in [18, 2] {
+        let started = Instant::now();
+        let responses = source.call(&call, |endpoint| async move {
+            if endpoint.address() == "a" {
+                std::future::pending::<()>().await;
+            }
+            Ok(())
+        });
+        let responses = responses.await.unwrap();
+        assert_eq!((responses.answered.len(), started.elapsed().as_secs()), (1, expected_s));
+        let (hanging, error) = &responses.missing[0];
+        assert!(error.to_string().contains("http://a/"), "{error}");
+        hanging.record_probe(Duration::ZERO, Err(SourceError::Timeout(Duration::ZERO)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_probe_ends_an_outage_but_does_not_hide_failing_queries() {
+    let source = pair("type: remote_read");
+    let probe = |result| {
+        source.endpoints().unwrap()[0].record_probe(Duration::ZERO, result);
+        Health::of(&source)
     };
-    let others = [store("a", "2", 9), store("b", "2", 9), store("a", "1", 9), store("a", "2", 5)];
-    let replicas = others.map(|other| is_replica(&store("a", "1", 9), &other, &["n".to_owned()]));
-    assert_eq!(replicas, [true, false, false, false]);
+    assert_eq!(probe(Err(SourceError::Timeout(Duration::ZERO))), Health::Down);
+    call(&source, Reply::Status(500), Reply::Success).await;
+    assert_eq!(probe(Ok(())), Health::Up);
+    call(&source, Reply::Status(500), Reply::Success).await;
+    assert_eq!(probe(Ok(())), Health::Down);
+    advance(RETRY_INTERVAL).await;
+    assert_eq!(probe(Ok(())), Health::Up);
 }
 
 #[tokio::test(start_paused = true)]
@@ -253,7 +289,7 @@ async fn a_hanging_replica_delays_a_query_only_briefly() {
 #[tokio::test]
 async fn a_call_without_a_request_says_nothing_about_health() {
     let source = pair("type: remote_read");
-    source.call(Duration::MAX, true, |_| async { Ok(()) }).await.unwrap();
+    source.call(&everything(Duration::MAX), |_| async { Ok(()) }).await.unwrap();
     assert_eq!(Health::of(&source), Health::Unknown);
 }
 
@@ -301,15 +337,13 @@ async fn a_missed_deadline_changes_health_unless_it_is_very_short() {
 async fn a_slow_replica_is_awaited_if_replicas_are_not_merged() {
     for (merges_replicas, answered) in [(true, 1), (false, 2)] {
         let source = pair("type: remote_read, replica_labels: [n]");
-        let responses =
-            source.call(Duration::from_secs(6), merges_replicas, |endpoint| async move {
-                if endpoint.url.starts_with("http://a") {
-                    timeout(Duration::from_secs(5), std::future::pending::<()>())
-                        .await
-                        .unwrap_err();
-                }
-                Ok(())
-            });
+        let call = SourceCall { merges_replicas, ..everything(Duration::from_secs(6)) };
+        let responses = source.call(&call, |endpoint| async move {
+            if endpoint.url.starts_with("http://a") {
+                timeout(Duration::from_secs(5), std::future::pending::<()>()).await.unwrap_err();
+            }
+            Ok(())
+        });
         assert_eq!(responses.await.unwrap().answered.len(), answered);
     }
 }

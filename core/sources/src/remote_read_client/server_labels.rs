@@ -3,11 +3,12 @@
 //! With them, any matcher works on an external label, and lists can come from the query API, which reads no samples.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::client::node::{IndexQuery, IndexQueryKind};
 use http::Method;
-use model::{Labels, MatchOp, Matcher};
+use model::{Labels, MatchOp, Matcher, TimeRange};
 use promql::account::Account;
 use serde::Deserialize;
 use tokio::sync::Mutex;
@@ -15,14 +16,19 @@ use tokio::time::Instant;
 
 use crate::charge::Charge;
 use crate::endpoint::UrlParts;
+use crate::inventory::{Inventory, InventoryRequest};
 use crate::protocol::{checked_labels, satisfies_any};
 use crate::query_api::Api;
-use crate::{Endpoint, FetchedList, SourceError};
+use crate::{Advertised, Endpoint, FetchedList, SourceApi, SourceError};
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(super) struct ServerLabelsCache(Mutex<Option<(Instant, Option<ServerLabels>)>>);
+pub(super) struct ServerLabelsCache {
+    fetched: Mutex<Option<(Instant, Option<ServerLabels>)>>,
+    /// The same labels, for those who cannot wait for a request.
+    advertised: parking_lot::Mutex<Option<Arc<Advertised>>>,
+}
 
 #[derive(Debug, Clone)]
 pub(super) struct ServerLabels {
@@ -59,7 +65,7 @@ impl ServerLabelsCache {
         endpoint: &Endpoint,
         account: &Account,
     ) -> Result<Option<ServerLabels>, SourceError> {
-        let mut cached = self.0.lock().await;
+        let mut cached = self.fetched.lock().await;
         if let Some((at, labels)) = &*cached
             && at.elapsed() < REFRESH_INTERVAL
         {
@@ -67,16 +73,33 @@ impl ServerLabelsCache {
         }
         let labels = ServerLabels::fetch(endpoint, account).await?;
         *cached = Some((Instant::now(), labels.clone()));
+        *self.advertised.lock() = labels.as_ref().map(|it| it.advertised(endpoint));
         Ok(labels)
+    }
+
+    /// Rules, alerts or targets from the server's API, with its external labels.
+    pub(super) async fn inventory(
+        &self,
+        endpoint: &Endpoint,
+        request: InventoryRequest<'_>,
+    ) -> Result<Inventory, SourceError> {
+        let account = request.account;
+        let Some(base_url) = base_url(endpoint) else { return Ok(Inventory::new(account)) };
+        let server = self.get(endpoint, account).await?;
+        let api = Api { endpoint, account, base_url: Some(&base_url) };
+        let mut inventory = api.inventory(request).await?;
+        inventory.labels = server.map(|it| it.labels).unwrap_or_default();
+        Ok(inventory)
+    }
+
+    pub(super) fn advertised(&self) -> Option<Arc<Advertised>> {
+        self.advertised.lock().clone()
     }
 }
 
 impl ServerLabels {
     async fn fetch(endpoint: &Endpoint, account: &Account) -> Result<Option<Self>, SourceError> {
-        let mut url = UrlParts::of(&endpoint.url);
-        let Some(prefix) = url.path.strip_suffix("/api/v1/read") else { return Ok(None) };
-        url.path = prefix;
-        let base_url = url.join("");
+        let Some(base_url) = base_url(endpoint) else { return Ok(None) };
         let api = Api { endpoint, account, base_url: Some(&base_url) };
         let mut response = match api.send(Method::GET, "status/config", &[]).await {
             Err(SourceError::Status { status: 300..=407 | 501, .. }) => return Ok(None),
@@ -85,6 +108,16 @@ impl ServerLabels {
         let mut charge = Charge::new(account);
         let labels = external_labels(&response.body(&mut charge).await?);
         Ok(labels.map(|labels| Self { base_url: base_url.clone(), labels }))
+    }
+
+    fn advertised(&self, endpoint: &Endpoint) -> Arc<Advertised> {
+        Arc::new(Advertised {
+            label_sets: vec![self.labels.clone()],
+            range: TimeRange::ALL,
+            component: String::new(),
+            apis: SourceApi::ALL.to_vec(),
+            received_ms: endpoint.now_ms(),
+        })
     }
 
     /// Matchers on stored labels that select at least the series that satisfy `asked`.
@@ -144,6 +177,13 @@ impl ServerLabels {
         answer.exemplars.retain_mut(|series| show(&mut series.labels));
         Ok(FetchedList::new(answer, warnings, asked.request.limit))
     }
+}
+
+/// The URL that `/api/v1` is below; `None` for a server that has only remote read.
+fn base_url(endpoint: &Endpoint) -> Option<String> {
+    let mut url = UrlParts::of(&endpoint.url);
+    url.path = url.path.strip_suffix("/api/v1/read")?;
+    Some(url.join(""))
 }
 
 fn external_labels(response: &[u8]) -> Option<Labels> {

@@ -1,9 +1,11 @@
-//! What a store advertises: external labels, times and services. Queries refresh it; an idle node sends nothing.
+//! What a store advertises: external labels, times and services. Probes refresh it, and so do queries that find it outdated.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{Labels, Matcher, TimeRange};
+use bytes::Bytes;
+use http::Method;
+use model::{Labels, Matcher, TimeRange, TimestampMs};
 use parking_lot::Mutex;
 use promql::account::Account;
 use proto::thanos as pb;
@@ -12,43 +14,37 @@ use tokio::time::{Instant, timeout};
 
 use super::call::Call;
 use super::{label_matcher, label_set};
-use crate::endpoint::RETRY_INTERVAL;
+use crate::error::excerpt;
 use crate::protocol::non_empty_matchers;
-use crate::{Advertised, Endpoint, SourceError};
+use crate::response::Response;
+use crate::{Advertised, Endpoint, SourceApi, SourceError};
 
 /// How long a description is used.
 pub(super) const AGE_MAX: Duration = Duration::from_secs(10);
 
-/// How long a query waits for a store whose last labels exclude it.
-const EXCLUDED_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a server that has failed a gRPC call may take to show that it speaks HTTP instead.
+const HTTP_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A store that advertises more is treated like one without labels, and gets all requests.
 const LABELS_BYTES_MAX: usize = 1 << 20;
+
+/// A store gateway advertises a set with this label for old versions of Thanos Query. No series has it.
+const COMPATIBILITY_LABEL: &str = "@thanos_compatibility_store_type";
 
 /// The last description of one store.
 #[derive(Debug, Default)]
 pub(super) struct InfoCache {
     last: Mutex<Option<Arc<StoreDescription>>>,
-    /// After a failure: when a query that the labels exclude next tries to refresh them.
-    retry_at: Mutex<Option<Instant>>,
     /// Concurrent queries share one request.
     refreshing: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug)]
 pub(super) struct StoreDescription {
-    pub(super) advertised: Advertised,
+    pub(super) advertised: Arc<Advertised>,
     /// Whether it may serve blocks from object storage.
     pub(super) may_downsample: bool,
-    pub(super) services: Services,
     received: Instant,
-}
-
-/// The optional services.
-#[derive(Debug)]
-pub(super) struct Services {
-    pub(super) has_metadata: bool,
-    pub(super) has_exemplars: bool,
 }
 
 impl InfoCache {
@@ -56,53 +52,31 @@ impl InfoCache {
         self.last.lock().clone()
     }
 
-    /// A current description. If the store is down, the last one suffices for selectors that its labels exclude.
+    /// A current description.
     pub(super) async fn get(
-        &self,
-        endpoint: &Endpoint,
-        selectors: &[&[Matcher]],
-        account: &Account,
-    ) -> Result<Arc<StoreDescription>, SourceError> {
-        let current = self.current(endpoint, account);
-        let excluding = self.last().filter(|last| !selectors.iter().any(|it| last.may_match(it)));
-        let Some(last) = excluding else { return current.await };
-        if !self.claim_refresh() {
-            return Ok(last);
-        }
-        let pause = match timeout(EXCLUDED_TIMEOUT, current).await {
-            Ok(Ok(store)) => return Ok(store),
-            Ok(Err(_)) => AGE_MAX,
-            // Each attempt delays a query that does not need the store.
-            Err(_) => RETRY_INTERVAL,
-        };
-        *self.retry_at.lock() = Some(Instant::now() + pause);
-        Ok(last)
-    }
-
-    /// After a failure, only one caller in each interval gets `true`.
-    fn claim_refresh(&self) -> bool {
-        match &mut *self.retry_at.lock() {
-            None => true,
-            Some(at) if *at > Instant::now() => false,
-            Some(at) => {
-                *at = Instant::now() + AGE_MAX;
-                true
-            }
-        }
-    }
-
-    async fn current(
         &self,
         endpoint: &Endpoint,
         account: &Account,
     ) -> Result<Arc<StoreDescription>, SourceError> {
         let _refreshing = self.refreshing.lock().await;
-        if let Some(last) = self.last().filter(|last| last.received.elapsed() < AGE_MAX) {
-            return Ok(last);
+        match self.last().filter(|last| last.received.elapsed() < AGE_MAX) {
+            Some(last) => Ok(last),
+            None => self.refresh(endpoint, account).await,
         }
-        let store = Arc::new(StoreDescription::new(Box::pin(request(endpoint, account)).await?)?);
+    }
+
+    /// Asks the store. If that fails, the last description is kept.
+    pub(super) async fn refresh(
+        &self,
+        endpoint: &Endpoint,
+        account: &Account,
+    ) -> Result<Arc<StoreDescription>, SourceError> {
+        let info = match Box::pin(request(endpoint, account)).await {
+            Ok(info) => info,
+            Err(error) => return Err(Box::pin(explain(endpoint, error)).await),
+        };
+        let store = Arc::new(StoreDescription::new(info, endpoint.now_ms())?);
         *self.last.lock() = Some(Arc::clone(&store));
-        *self.retry_at.lock() = None;
         Ok(store)
     }
 }
@@ -114,34 +88,68 @@ async fn request(endpoint: &Endpoint, account: &Account) -> Result<ComponentInfo
         return call.single().await;
     }
     let mut call = Call::start(endpoint, "/thanos.Store/Info", &sent, account).await?;
-    let pb::InfoResponse { labels, min_time, max_time, mut label_sets } = call.single().await?;
+    let pb::InfoResponse { labels, min_time, max_time, store_type, mut label_sets } =
+        call.single().await?;
     if label_sets.is_empty() && !labels.is_empty() {
         label_sets.push(pb::LabelSet { labels });
     }
+    let component = match store_type {
+        2 => "rule",
+        3 => "sidecar",
+        4 => "store",
+        5 => "receive",
+        _ => "",
+    };
     let store = Some(StoreInfo { min_time, max_time });
-    Ok(ComponentInfo { label_sets, store, ..ComponentInfo::default() })
+    let component_type = component.to_owned();
+    Ok(ComponentInfo { label_sets, component_type, store, ..ComponentInfo::default() })
+}
+
+/// An HTTP/1 server ends a gRPC connection without a reason, so its health route shows whether the port is the wrong one.
+async fn explain(endpoint: &Endpoint, error: SourceError) -> SourceError {
+    if endpoint.advertised().is_some() || !matches!(error, SourceError::Unavailable(_)) {
+        return error;
+    }
+    let request = endpoint.preliminary_request(Method::GET, "/-/healthy", Bytes::new());
+    match timeout(HTTP_CHECK_TIMEOUT, Response::send(endpoint, request)).await {
+        Ok(Ok(_)) => SourceError::Unavailable(format!(
+            "{endpoint} is an HTTP port, but thanos_store needs the gRPC port, which is set by \
+             --grpc-address and usually 10901: {error}"
+        )),
+        _ => error,
+    }
 }
 
 impl StoreDescription {
-    fn new(info: ComponentInfo) -> Result<Self, SourceError> {
-        let Some(StoreInfo { min_time, max_time }) = info.store else {
+    fn new(info: ComponentInfo, received_ms: TimestampMs) -> Result<Self, SourceError> {
+        let Some(StoreInfo { min_time, max_time, .. }) = info.store else {
             let text = "the Thanos component is not ready, or does not serve the StoreAPI";
             return Err(SourceError::Unavailable(text.to_owned()));
         };
         let mut label_sets =
             info.label_sets.into_iter().map(label_set).collect::<Result<Vec<_>, _>>()?;
+        label_sets.retain(|set| set.get(COMPATIBILITY_LABEL).is_none());
         let bytes = label_sets.iter().map(|set| size_of::<Labels>() + set.encoded().len());
         if bytes.sum::<usize>() > LABELS_BYTES_MAX {
             label_sets = vec![];
         }
         label_sets.sort();
+        let apis = [
+            Some(SourceApi::Series),
+            info.metadata.and(Some(SourceApi::Metadata)),
+            info.exemplars.and(Some(SourceApi::Exemplars)),
+            info.rules.and(Some(SourceApi::Rules)),
+            info.targets.and(Some(SourceApi::Targets)),
+        ];
         Ok(Self {
-            advertised: Advertised { label_sets, range: TimeRange::new(min_time, max_time) },
+            advertised: Arc::new(Advertised {
+                label_sets,
+                range: TimeRange::new(min_time, max_time),
+                component: excerpt(&info.component_type),
+                apis: apis.into_iter().flatten().collect(),
+                received_ms,
+            }),
             may_downsample: !matches!(&*info.component_type, "sidecar" | "receive" | "rule"),
-            services: Services {
-                has_metadata: info.metadata.is_some(),
-                has_exemplars: info.exemplars.is_some(),
-            },
             received: Instant::now(),
         })
     }

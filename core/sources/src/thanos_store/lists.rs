@@ -17,7 +17,7 @@ use super::info::StoreDescription;
 use super::{ABORT, ThanosStoreClient, clamp, label_set, unknown_message};
 use crate::charge::Charge;
 use crate::query_api::selector::NameSyntax;
-use crate::{Endpoint, FetchedList, SampleRequest, SourceError};
+use crate::{Endpoint, FetchedList, SampleRequest, SourceApi, SourceError};
 
 /// Collects the responses to one query.
 struct Listing<'a> {
@@ -41,7 +41,7 @@ pub(super) async fn list(
     if selectors.is_empty() || matches!(query.subject, IndexQueryKind::Metadata(_)) {
         selectors = vec![&[]];
     }
-    let store = &*client.info.get(endpoint, &selectors, account).await?;
+    let store = &*client.info.get(endpoint, account).await?;
     let (range, charge) = (clamp(query.request.range), Charge::new(account));
     let (found, limit) = (FetchedList::default(), query.request.limit);
     let mut listing = Listing { endpoint, account, store, range, limit, found, charge };
@@ -51,10 +51,10 @@ pub(super) async fn list(
             IndexQueryKind::Series => listing.series(client, matchers).await?,
             IndexQueryKind::LabelNames => listing.labels(None, matchers).await?,
             IndexQueryKind::LabelValues(name) => listing.labels(Some(name), matchers).await?,
-            IndexQueryKind::Metadata(family) if store.services.has_metadata => {
+            IndexQueryKind::Metadata(family) if store.advertised.serves(SourceApi::Metadata) => {
                 listing.metadata(family.as_deref()).await?;
             }
-            IndexQueryKind::Exemplars if store.services.has_exemplars => {
+            IndexQueryKind::Exemplars if store.advertised.serves(SourceApi::Exemplars) => {
                 listing.exemplars(matchers, &selectors[..i]).await?;
             }
             _ => {}

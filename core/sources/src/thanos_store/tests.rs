@@ -6,7 +6,6 @@ use axum::Router;
 use chassis::Context;
 use cluster::client::SeriesRequest;
 use cluster::client::node::IndexQueryKind;
-use futures::FutureExt;
 use model::{Histogram, TenantId};
 use promql::source::SampleBlock;
 use testkit::thanos::{ThanosTestStore, series, serve};
@@ -133,44 +132,10 @@ async fn advertised_labels_and_times_prune_requests() {
     assert!(reader.fetch("eu", -9, -1).await.unwrap().is_empty());
     assert_eq!(store.0.lock().requests, []);
 
-    // A store that is down fails only the queries that may need it.
     store.0.lock().info = None;
     expire_info().await;
-    let (now, timeout) = (tokio::time::Instant::now(), info::AGE_MAX);
-    assert!(
-        reader
-            .endpoint
-            .call(now, timeout, timeout, reader.fetch("us", 0, 9))
-            .await
-            .unwrap()
-            .is_empty()
-    );
-    assert!(reader.endpoint.last_request().is_none(), "it does not count as healthy");
     assert!(reader.error().await.contains("not ready"));
 
-    store.0.lock().info = ThanosTestStore::new("sidecar", "region=us", vec![]).0.lock().info.take();
-    expire_info().await;
-    assert_eq!(reader.fetch("us", 0, 9).await.unwrap().len(), 1);
-}
-
-#[tokio::test]
-async fn pruned_selectors_do_not_wait_for_a_store_that_is_known_to_hang() {
-    let store =
-        ThanosTestStore::new("sidecar", "region=eu", vec![floats("__name__=up,region=us", [5])]);
-    let reader = Reader::of(store.router()).await;
-    assert!(reader.fetch("us", 0, 9).await.unwrap().is_empty());
-    store.0.lock().is_hanging = true;
-    expire_info().await;
-    assert!(reader.fetch("us", 0, 9).await.unwrap().is_empty());
-    expire_info().await;
-    assert!(reader.fetch("us", 0, 9).now_or_never().unwrap().unwrap().is_empty());
-
-    // One selector retries, and the others do not wait for it.
-    advance(crate::endpoint::RETRY_INTERVAL).await;
-    assert!(reader.fetch("us", 0, 9).now_or_never().is_none());
-    assert!(reader.fetch("us", 0, 9).now_or_never().is_some());
-
-    store.0.lock().is_hanging = false;
     store.0.lock().info = ThanosTestStore::new("sidecar", "region=us", vec![]).0.lock().info.take();
     expire_info().await;
     assert_eq!(reader.fetch("us", 0, 9).await.unwrap().len(), 1);

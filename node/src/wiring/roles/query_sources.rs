@@ -21,6 +21,7 @@ pub(super) fn connect(
 ) -> Routes {
     let sources = reloader.sources.clone();
     sources.start(cluster_id, discovery, context);
+    sources.start_probes(context);
     querier.read_from(sources.clone());
     let list = move |request: Request| {
         let tenants = tenant::all_of(&request, tenancy_enabled);

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use model::{Labels, Matcher};
-use sources::{SampleProtocol, SeriesScope, Source, SourceType};
+use sources::{SeriesScope, Source, SourceType};
 
 /// A label with more values is not used, which bounds the comparisons for each selector.
 const VALUES_MAX: usize = 1_000;
@@ -26,10 +26,12 @@ impl AdvertisedLabel {
         }
         let mut sets: Vec<Labels> = vec![];
         for endpoint in source.endpoints().unwrap_or_default() {
-            match endpoint.samples().and_then(SampleProtocol::advertised) {
+            match endpoint.advertised() {
                 Some(advertised) if !advertised.label_sets.is_empty() => {
-                    sets.extend(advertised.label_sets);
+                    sets.extend_from_slice(&advertised.label_sets);
                 }
+                // The gateway of an empty bucket.
+                Some(advertised) if advertised.range.is_empty() => {}
                 _ => return vec![],
             }
         }

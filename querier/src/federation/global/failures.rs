@@ -11,6 +11,7 @@ use model::Failure;
 use sources::{Source, SourceError};
 use tokio::time::{Instant, timeout};
 
+use super::stores::StoreOutcomes;
 use super::{Member, SourceScope, SourceView};
 use crate::query::failure::is_out_of_memory;
 
@@ -24,6 +25,11 @@ pub(super) struct Outcomes {
     failed: BTreeMap<String, SourceError>,
     /// Those that have failed, and that no replica has replaced.
     missing: BTreeSet<String>,
+    pub(super) stores: BTreeMap<String, StoreOutcomes>,
+    /// Those that have sent a warning, or in which a replica has replaced a store.
+    pub(super) degraded: BTreeSet<String>,
+    /// Those of which the current run has used cached steps.
+    cached: BTreeSet<String>,
     warnings: BTreeSet<String>,
     infos: BTreeSet<String>,
     plan_warnings: BTreeSet<String>,
@@ -31,6 +37,20 @@ pub(super) struct Outcomes {
     distrusts_advertised: bool,
     /// Whether that happened in the current run.
     is_run_invalid: bool,
+}
+
+impl Outcomes {
+    /// Whether the request continues without the source `name`, or without one of its stores.
+    fn omits(&self, name: &str) -> bool {
+        self.missing.contains(name)
+            || self.stores.get(name).is_some_and(|it| !it.missing.is_empty())
+    }
+
+    /// Whether one of `members` is a replica of `member`, and has not failed.
+    pub(super) fn has_replica(&self, member: &Member, members: &[Member]) -> bool {
+        let mut replicas = members.iter().filter(|other| other.is_replica_of(member));
+        replicas.any(|it| it.source.as_ref().is_none_or(|it| !self.failed.contains_key(&it.name)))
+    }
 }
 
 impl SourceView {
@@ -88,12 +108,18 @@ impl SourceView {
                 let text = format!("its response may be incomplete: {warning}");
                 return Err(SourceError::Unavailable(text).into_failure(name));
             }
+            outcomes.degraded.insert(name.to_owned());
             // The first one may be all that says that the source is incomplete.
             if i == 0 || outcomes.warnings.len() < NOTES_MAX {
                 outcomes.warnings.insert(format!("source {name:?}: {warning}"));
             }
         }
         Ok(())
+    }
+
+    /// Adds a warning that continues the words "the parameter".
+    pub(super) fn warn_of_parameter(&self, text: &str) {
+        self.outcomes.lock().warnings.insert(format!("the parameter {text}"));
     }
 
     /// Adds an info to the response.
@@ -135,7 +161,9 @@ impl SourceView {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let outcomes = self.outcomes.lock();
         let missing = outcomes.failed.iter().filter(|(name, _)| outcomes.missing.contains(*name));
-        let missing = missing.map(|(name, error)| {
+        let stores = outcomes.stores.iter().filter(|(name, _)| !outcomes.missing.contains(*name));
+        let stores = stores.flat_map(|(name, it)| it.missing.values().map(move |it| (name, it)));
+        let missing = missing.chain(stores).map(|(name, error)| {
             format!("partial response: series of source {name:?} are missing: {error}")
         });
         missing.chain(outcomes.warnings.iter().cloned()).collect()
@@ -151,11 +179,39 @@ impl SourceView {
         replaced.chain(outcomes.infos.iter().cloned()).collect()
     }
 
-    /// Ends a run of the query. Returns whether it has used a source only in part, and has to be repeated.
+    /// Ends a run of the query. Returns whether it has used a source or a store only in part, and has to be repeated.
     pub(crate) fn discard_incomplete(&self) -> bool {
         let mut outcomes = self.outcomes.lock();
         let answered = std::mem::take(&mut outcomes.answered);
-        std::mem::take(&mut outcomes.is_run_invalid) || !answered.is_disjoint(&outcomes.missing)
+        let mut is_invalid = std::mem::take(&mut outcomes.is_run_invalid);
+        let cached = std::mem::take(&mut outcomes.cached);
+        is_invalid |= cached.iter().any(|name| outcomes.omits(name));
+        for stores in outcomes.stores.values_mut() {
+            is_invalid |= stores.end_run();
+        }
+        is_invalid || !answered.is_disjoint(&outcomes.missing)
+    }
+
+    /// Records that cached steps of `members` are used. The query runs again if it omits one of their stores.
+    pub(super) fn note_cached(&self, members: &[Member]) {
+        self.outcomes.lock().cached.extend(source_names(members).cloned());
+    }
+
+    /// Whether the request continues without a store of `members`.
+    pub(super) fn omits_any(&self, members: &[Member]) -> bool {
+        let outcomes = self.outcomes.lock();
+        source_names(members).any(|name| outcomes.omits(name))
+    }
+
+    /// Whether all calls to `members` so far have returned all replicas, without a warning.
+    pub(super) fn is_complete(&self, members: &[Member]) -> bool {
+        let outcomes = self.outcomes.lock();
+        let is_affected = |name: &String| {
+            outcomes.omits(name)
+                || outcomes.failed.contains_key(name)
+                || outcomes.degraded.contains(name)
+        };
+        !outcomes.is_run_invalid && !source_names(members).any(is_affected)
     }
 
     /// Leaves a quarter of the remaining time for a response without the source.
@@ -172,15 +228,14 @@ impl SourceView {
         members: &[Member],
         error: &SourceError,
     ) -> bool {
-        let replicas = members.iter().filter(|other| other.is_replica_of(member));
-        let replicas: Vec<Option<&Source>> =
-            replicas.map(|other| other.source.as_deref()).collect();
         let mut outcomes = self.outcomes.lock();
         outcomes.failed.entry(source.name.clone()).or_insert_with(|| error.clone());
-        if replicas.iter().any(|it| it.is_none_or(|it| !outcomes.failed.contains_key(&it.name))) {
+        if outcomes.has_replica(member, members) {
             return true;
         }
-        let missing: Vec<&Source> = replicas.into_iter().flatten().chain(once(source)).collect();
+        let replicas = members.iter().filter(|other| other.is_replica_of(member));
+        let missing: Vec<&Source> =
+            replicas.filter_map(|other| other.source.as_deref()).chain(once(source)).collect();
         outcomes.missing.extend(missing.iter().map(|source| source.name.clone()));
         missing.into_iter().all(|source| self.may_be_missing(source))
     }
@@ -198,11 +253,15 @@ impl SourceView {
         SourceError::Unavailable(text).into_failure(&source.name)
     }
 
-    fn may_be_missing(&self, source: &Source) -> bool {
+    pub(super) fn may_be_missing(&self, source: &Source) -> bool {
         let by_default = source.is_optional && self.options.scope != SourceScope::Rules;
         // As in Prometheus, `remote_read` never fails a query.
         self.options.partial_response.unwrap_or(by_default) || source.stock.is_some()
     }
+}
+
+fn source_names(members: &[Member]) -> impl Iterator<Item = &String> {
+    members.iter().filter_map(|member| member.source.as_ref()).map(|source| &source.name)
 }
 
 /// Whether the response did not fit into the memory that the query had left.

@@ -13,7 +13,7 @@ use model::{Failure, LabelsBuilder, TimestampMs};
 use promql::account::Account;
 use promql::roster::labels_bytes;
 use sources::varve::VarveClient;
-use sources::{Endpoint, Source, SourceError, SourceType};
+use sources::{Endpoint, Source, SourceApi, SourceError, SourceSelection, SourceType};
 
 use super::{Member, SourceView};
 use crate::federation::external_labels::{ExternalLabels, rewrite_sets};
@@ -76,7 +76,7 @@ impl GlobalIndex<'_> {
             let list = self.labeled(Store::Local(self.client), member).list(&query).await;
             return Ok(vec![list.map_err(|error| error.into_failure("local"))?]);
         };
-        let call = Box::pin(self.list_source(view, member, source, &query));
+        let call = Box::pin(self.list_source(view, member, members, source, &query));
         let mut lists = view.read(member, members, call).await?.unwrap_or_default();
         for list in &mut lists {
             view.warn(member, std::mem::take(&mut list.warnings))?;
@@ -88,6 +88,7 @@ impl GlobalIndex<'_> {
         self,
         view: &SourceView,
         member: &Member,
+        members: &[Member],
         source: &Source,
         query: &IndexQuery,
     ) -> Result<Vec<ChargedList>, SourceError> {
@@ -96,19 +97,20 @@ impl GlobalIndex<'_> {
             let store = Store::Varve(client, view.serve_options(member));
             return Ok(vec![self.labeled(store, member).list(query).await?]);
         }
-        let merges = member.has_equivalent_endpoints(&query.request.matcher_sets.concat());
-        let responses = source
-            .call(view.time_for_call(), merges, |endpoint| {
+        let (selectors, range) = (&query.request.matcher_sets[..], query.request.range);
+        let selection = match query.subject {
+            IndexQueryKind::Metadata(_) => SourceSelection::all(SourceApi::Metadata),
+            IndexQueryKind::Exemplars => {
+                SourceSelection { api: SourceApi::Exemplars, selectors, range }
+            }
+            _ => SourceSelection { api: SourceApi::Series, selectors, range },
+        };
+        let answered = view
+            .call(member, members, selection, |endpoint| {
                 self.list_endpoint(member, endpoint, query)
             })
             .await?;
-        for (endpoint, error) in responses.failed {
-            let name = &source.name;
-            view.inform(format!(
-                "source {name:?}: {endpoint} failed, and its replica was used: {error}"
-            ));
-        }
-        Ok(responses.answered.into_iter().filter_map(|(_, list)| list).collect())
+        Ok(answered.into_iter().filter_map(|(_, list)| list).collect())
     }
 
     /// `None` if the endpoint's own labels, which discovery sets, exclude it.

@@ -11,7 +11,10 @@ use model::{Failure, Labels, Matcher, TimeRange};
 use promql::fragment::Fragment;
 use promql::roster::Roster;
 use sources::varve::VarveClient;
-use sources::{Endpoint, FetchedSeries, Responses, SampleRequest, Source, SourceError, SourceType};
+use sources::{
+    Endpoint, FetchedSeries, SampleRequest, Source, SourceApi, SourceError, SourceSelection,
+    SourceType,
+};
 
 use super::Member;
 use super::origins::{GlobalFragment, SeriesOrigin, spawn};
@@ -68,17 +71,14 @@ impl<'a> MemberReader<'a> {
         source: &Source,
         request: SampleRequest<'_>,
     ) -> Result<Vec<EndpointSamples>, SourceError> {
-        let time_left = self.origin.global.view.time_for_call();
-        let merges = self.member.has_equivalent_endpoints(request.matchers);
-        let Responses { answered, failed } = source
-            .call(time_left, merges, |endpoint| fetch_endpoint(source, endpoint, request))
+        let (view, selectors) = (&self.origin.global.view, [request.matchers.to_vec()]);
+        let selection =
+            SourceSelection { api: SourceApi::Series, selectors: &selectors, range: request.range };
+        let answered = view
+            .call(self.member, &self.origin.members, selection, |endpoint| {
+                fetch_endpoint(source, endpoint, request)
+            })
             .await?;
-        for (endpoint, error) in failed {
-            let name = &source.name;
-            let text =
-                format!("source {name:?}: {endpoint} failed, and its replica was used: {error}");
-            self.origin.global.view.inform(text);
-        }
         let labeled = answered.into_iter().map(|(endpoint, samples)| {
             let labels = apply(&ExternalLabels::new(endpoint.labels.clone()), samples.labels());
             EndpointSamples { labels: apply(&self.member.labels, &labels), samples }

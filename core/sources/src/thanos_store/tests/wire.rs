@@ -99,7 +99,9 @@ async fn an_old_store_gateway_has_the_field_numbers_of_thanos() {
         .route(SERIES, post(series));
     let reader = Reader::of(router).await;
     assert!(reader.error().await.contains("only downsampled data"));
-    let Advertised { label_sets, range } = reader.endpoint.samples().unwrap().advertised().unwrap();
+    let Advertised { label_sets, range, component, .. } =
+        Arc::unwrap_or_clone(reader.endpoint.advertised().unwrap());
+    assert_eq!(component, "store");
     assert_eq!(
         (label_sets, range),
         (vec![Labels::from_pairs([("region", "eu")])], TimeRange::new(1, 100))

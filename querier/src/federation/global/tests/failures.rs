@@ -70,6 +70,42 @@ async fn a_source_that_fails_for_one_selector_is_in_none() {
     }
 }
 
+#[tokio::test]
+async fn a_store_that_fails_for_one_selector_is_in_none_and_the_others_are_in_all() {
+    let failing = Remote::failing_after(1, x(&[("server", "1")], 10.0)).await;
+    let working = Remote::start(x(&[("server", "2")], 100.0)).await;
+    let urls = [&failing.url, &working.url];
+    let source = format!("{{name: b, type: remote_read, urls: {urls:?}, labels: {{region: b}}}}");
+    let querier = global(x(&[], 1.0), &[source]);
+    let response = instant(&querier, "sum(x) + scalar(max(x))", &[PARTIAL]).await;
+    assert_eq!(
+        (vector(&response), named(&response["warnings"])),
+        (vec!["201".to_owned()], vec!["b"])
+    );
+    assert!(response["warnings"].to_string().contains(&failing.url), "{response}");
+    let response = instant(&querier, "x", &[]).await;
+    assert!(response["error"].to_string().contains(&failing.url), "{response}");
+}
+
+#[tokio::test]
+async fn store_match_chooses_endpoints_by_their_address() {
+    let (down, up) = (Remote::failing_after(0, vec![]).await, Remote::start(x(&[], 2.0)).await);
+    let chosen = format!("{{__address__='{}'}}", up.url.trim_start_matches("http://"));
+    let parameters = [("storeMatch[]", "{__address__='other'}"), ("storeMatch[]", &*chosen)];
+    for kind in ["varve", "remote_read"] {
+        let urls = [&down.url, &up.url];
+        let source = format!("{{name: b, type: {kind}, urls: {urls:?}, labels: {{region: b}}}}");
+        let querier = global(x(&[], 1.0), &[source]);
+        assert_eq!(vector(&instant(&querier, "x", &parameters).await), ["region=b 2"]);
+        assert!(vector(&instant(&querier, "x", &parameters[..1]).await).is_empty());
+        assert_eq!(down.take_requests(), 0);
+        assert_eq!(instant(&querier, "x", &[("storeMatch[]", "{")]).await["errorType"], "bad_data");
+    }
+    let response = instant(&global(x(&[], 1.0), &[]), "x", &parameters).await;
+    assert_eq!(vector(&response), ["region=a 1"]);
+    assert_eq!(named(&response["warnings"]), ["storeMatch[]"]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_source_that_hangs_leaves_time_for_a_partial_response() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
