@@ -48,6 +48,6 @@ fn main() -> Result<(), Box<dyn Error>> {
         .compile_fds(compile(&["remote_read"])?)?;
     // The client decodes messages itself, to charge their memory first. Tests use the servers.
     let thanos = generator().bytes(".thanos").build_client(false);
-    thanos.compile_fds(compile(&["thanos", "thanos_info"])?)?;
+    thanos.compile_fds(compile(&["thanos", "thanos_info", "thanos_rules"])?)?;
     Ok(())
 }

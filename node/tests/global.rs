@@ -18,6 +18,8 @@ mod sample_protocols;
 mod source_config;
 #[path = "global/store_failures.rs"]
 mod store_failures;
+#[path = "global/store_api.rs"]
+mod store_api;
 #[path = "global/terminal.rs"]
 mod terminal;
 #[path = "global/thanos.rs"]

@@ -9,7 +9,6 @@ mod alerts;
 mod configuration;
 mod edit;
 pub(crate) mod remote;
-mod rule_filter;
 mod rules;
 
 use std::collections::VecDeque;

@@ -29,6 +29,7 @@ pub mod records;
 mod rendezvous;
 pub mod ring;
 pub mod routing_table;
+pub mod rule_filter;
 pub mod scrapers;
 pub mod service;
 pub mod shards;

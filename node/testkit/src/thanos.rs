@@ -3,6 +3,7 @@
 //! A store with blocks responds as Thanos 0.41 does. One from [`ThanosTestStore::new`] sends given messages, even invalid ones.
 
 mod blocks;
+mod inventory;
 mod server;
 
 use std::collections::BTreeSet;

@@ -7,26 +7,18 @@ use alerting::group::{AlertingRule, Rule};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use chassis::form::Form;
+use cluster::rule_filter::{RuleFilter, RuleGroupPage};
 use model::calendar::rfc3339;
 use model::{Failure, TimestampMs};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::alerts::{AlertView, ShownAlert};
-use super::rule_filter::{RuleFilter, token};
 use super::{RulesApi, ShownGroup, answer};
 use crate::rules::status::RuleStatus;
 
 /// What Go writes for a time that never was.
 const NEVER: &str = "0001-01-01T00:00:00Z";
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct RuleGroups {
-    groups: Vec<GroupEntry>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    group_next_token: Option<String>,
-}
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -86,7 +78,10 @@ pub(super) async fn rules(State(api): State<Arc<RulesApi>>, request: Request) ->
     answer(list(&api, request).await)
 }
 
-async fn list(api: &RulesApi, request: Request) -> Result<(RuleGroups, Vec<String>), Failure> {
+async fn list(
+    api: &RulesApi,
+    request: Request,
+) -> Result<(RuleGroupPage<GroupEntry>, Vec<String>), Failure> {
     let tenant = api.tenant(&request)?;
     let form = Form::read(request).await.and_then(Form::whole)?;
     let filter = RuleFilter::read(&form)?;
@@ -94,31 +89,21 @@ async fn list(api: &RulesApi, request: Request) -> Result<(RuleGroups, Vec<Strin
     Ok((api.with_alerts(&tenant, |view| select(&groups, &filter, view))?, warnings))
 }
 
-/// The groups that somebody wants to see, as far as they fit the page.
 fn select(
     groups: &[ShownGroup],
     filter: &RuleFilter,
     view: &AlertView<'_>,
-) -> Result<RuleGroups, Failure> {
-    let mut first = 0;
-    if let Some(page) = filter.page.as_ref().filter(|page| !page.token.is_empty()) {
-        let found = groups.iter().position(|group| token(&group.held.id) == page.token);
-        first = found.ok_or_else(|| page.unknown_token())?;
-    }
-    let groups_max = filter.page.as_ref().map_or(usize::MAX, |page| page.groups_max);
-    let mut shown = RuleGroups { groups: vec![], group_next_token: None };
-    for group in groups[first..].iter().filter(|group| filter.shows_group(&group.held.id)) {
-        let entry = GroupEntry::new(group, filter, view);
-        if entry.rules.is_empty() {
-            continue;
-        }
-        if shown.groups.len() == groups_max {
-            shown.group_next_token = Some(token(&group.held.id));
-            break;
-        }
-        shown.groups.push(entry);
-    }
-    Ok(shown)
+) -> Result<RuleGroupPage<GroupEntry>, Failure> {
+    let groups =
+        groups.iter().map(|it| (it.held.id.namespace.as_str(), it.held.id.name.as_str(), it));
+    filter.select(groups, |group| {
+        Some(GroupEntry::new(group, filter, view)).filter(|entry| !entry.rules.is_empty())
+    })
+}
+
+fn is_selected(rule: &Rule, filter: &RuleFilter) -> bool {
+    let (is_alerting, labels) = (matches!(rule, Rule::Alerting(_)), rule.labels());
+    filter.shows_rule(is_alerting, rule.name(), |name| labels.get(name).copied())
 }
 
 impl GroupEntry {
@@ -127,7 +112,7 @@ impl GroupEntry {
         let unknown = RuleStatus::default();
         let view = (!filter.excludes_alerts).then_some(view);
         let rules = held.rules.rules.iter().zip(&held.rule_keys);
-        let rules = rules.filter(|(rule, _)| filter.shows_rule(rule)).map(|(rule, key)| {
+        let rules = rules.filter(|(rule, _)| is_selected(rule, filter)).map(|(rule, key)| {
             RuleEntry::new(rule, status.rules.get(key).unwrap_or(&unknown), view)
         });
         Self {

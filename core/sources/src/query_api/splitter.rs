@@ -44,6 +44,10 @@ enum Token {
 impl ListPosition {
     pub(super) const DATA: Self = Self { key: b"\"data\"", depth: 2 };
     pub(super) const RESULT: Self = Self { key: b"\"result\"", depth: 3 };
+    pub(super) const GROUPS: Self = Self { key: b"\"groups\"", depth: 3 };
+    pub(super) const ALERTS: Self = Self { key: b"\"alerts\"", depth: 3 };
+    /// Both `activeTargets` and `droppedTargets`.
+    pub(super) const TARGETS: Self = Self { key: b"Targets\"", depth: 3 };
 }
 
 impl Splitter {
