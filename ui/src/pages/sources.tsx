@@ -21,6 +21,11 @@ interface Endpoint {
   lastError: string;
   lastRequest: string | null;
   lastDurationSeconds: number;
+  /** The rest is what the store last advertised. */
+  component: string;
+  labelSets: Labels[];
+  minTime: string | null;
+  maxTime: string | null;
 }
 
 interface Labeled {
@@ -34,6 +39,7 @@ interface Source extends Labeled {
   match: string;
   until: string | null;
   optional: boolean;
+  replicationFactor: number;
   health: Health;
   lastError: string;
   endpoints: Endpoint[];
@@ -56,13 +62,24 @@ const COLUMNS: Column<Endpoint>[] = [
     title: "Endpoint",
     kind: "wide",
     order: ({ url }) => url,
-    cell: ({ url, labels, lastError }) => (
+    cell: ({ url, component, labels, labelSets, lastError }) => (
       <div class="stack close">
-        <code>{url}</code>
+        <span>
+          <code>{url}</code> {component && <Badge tone="plain">{component}</Badge>}
+        </span>
         {Object.keys(labels).length > 0 && <LabelChips labels={labels} />}
+        <Bounded items={labelSets} portion={5} noun="label sets">
+          {(set) => <LabelChips labels={set} />}
+        </Bounded>
         {lastError && <span class="mistake text">{lastError}</span>}
       </div>
     ),
+  },
+  { title: "Samples from", kind: "number", cell: ({ minTime }) => (minTime ? <Time at={minTime} /> : "–") },
+  {
+    title: "Samples until",
+    kind: "number",
+    cell: ({ minTime, maxTime }) => (maxTime ? <Time at={maxTime} /> : minTime ? "now" : "–"),
   },
   { title: "Last request", kind: "number", cell: ({ lastRequest }) => <Time at={lastRequest ?? 0} isRelative /> },
   {
@@ -111,23 +128,36 @@ function SourceList({ sources }: { sources: Source[] }) {
   }
   const found = sources
     .filter(({ health }) => state !== "failing" || health === "down" || health === "degraded")
-    .filter((it) => isFound(search, it.name, it.type, formatSeries(it.labels), ...it.endpoints.map(({ url }) => url)));
+    .filter((it) =>
+      isFound(
+        search,
+        it.name,
+        it.type,
+        formatSeries(it.labels),
+        ...it.endpoints.flatMap(({ url, component, labelSets }) => [
+          url,
+          component,
+          ...labelSets.map((set) => formatSeries(set)),
+        ]),
+      ),
+    );
   if (found.length === 0) return <Empty>No source matches.</Empty>;
   return (
     <>
       <Bounded items={found} portion={20} noun="sources">
         {(source) => <SourceCard key={source.name} source={source} />}
       </Bounded>
-      <p class="muted">States come from the queries of this process. A source is unknown until a query reads it.</p>
+      <p class="muted">States come from the probes and queries of this process.</p>
     </>
   );
 }
 
 function SourceCard({ source }: { source: Source }) {
-  const { name, type, match, until, optional, health, lastError, endpoints } = source;
+  const { name, type, match, until, optional, replicationFactor, health, lastError, endpoints } = source;
   const facts = labelFacts(source);
   if (match) facts.push(["Match", <code>{match}</code>]);
   if (until) facts.push(["Until", <Time at={until} />]);
+  if (replicationFactor > 1) facts.push(["Replication factor", replicationFactor]);
   const badges = (
     <>
       <Badge tone="plain">{type}</Badge>

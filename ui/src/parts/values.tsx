@@ -37,13 +37,14 @@ export function WebLink({ url, text = url }: { url: string; text?: string }) {
   );
 }
 
-export function AnnotationList({ annotations }: { annotations: Labels }) {
+/** URLs become links, unless they come from a `source`. */
+export function AnnotationList({ annotations, source }: { annotations: Labels; source?: string }) {
   const entries = Object.entries(annotations);
   if (entries.length === 0) return null;
   const linked = (text: string) => (
     <span class="text">
       {splitAtUrls(text).map((part) => (
-        <WebLink url={part} />
+        <WebLink url={source ? "" : part} text={part} />
       ))}
     </span>
   );

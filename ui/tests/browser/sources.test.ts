@@ -53,10 +53,14 @@ visit("alerts, rules and targets of a source appear on request, as text", {}, as
       rule_files: ["rules.yml"],
       scrape_configs: [{ job_name: "remote", static_configs: [{ targets: [await freeAddress()] }] }],
     },
-    "rules.yml": { groups: [{ name: "g", interval: "1s", rules: [{ alert: "Remote", expr: "vector(1)", annotations }] }] },
+    "rules.yml": {
+      groups: [{ name: "g", interval: "1s", rules: [{ alert: "Remote", expr: "vector(1)", annotations }] }],
+    },
   });
   const sources = [{ name: "us", type: "varve", urls: [`http://${us.address}`], labels: { region: "us" } }];
-  const eu = await Varve.run(["--config.file=varve.yml"], { "varve.yml": { query: { labels: { region: "eu" }, sources } } });
+  const eu = await Varve.run(["--config.file=varve.yml"], {
+    "varve.yml": { query: { labels: { region: "eu" }, sources } },
+  });
 
   for (const [path, empty, text] of [
     ["rules", "There are no rules.", "Remote"],

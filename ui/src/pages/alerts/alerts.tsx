@@ -8,6 +8,7 @@ import { Bounded } from "../../parts/bounded";
 import { ParameterSwitch, Search, Switch } from "../../parts/fields";
 import { Badge, Card, Empty, Facts, Fold, type Tone } from "../../parts/layout";
 import { Loaded, Notice } from "../../parts/notice";
+import { SourceBadge, SourcesSwitch, useAllSources, useSourcesQuery } from "../../parts/sources_switch";
 import { AnnotationList, Expression, LabelChips, Time, WebLink } from "../../parts/values";
 import { setParameters, useParameter } from "../../shell/address";
 import { formatDuration } from "../../text/duration";
@@ -45,7 +46,7 @@ export function AlertsPage() {
             ["receiver", "By receiver"],
             ["history", "History"],
           ]}
-          onChange={(chosen) => setParameters({ by: chosen, receiver: "", filter: "", alert: "" })}
+          onChange={(chosen) => setParameters({ by: chosen, receiver: "", filter: "", alert: "", sources: "" })}
         />
         {view === "" && (
           <ParameterSwitch
@@ -59,6 +60,7 @@ export function AlertsPage() {
             ]}
           />
         )}
+        {view === "" && <SourcesSwitch />}
       </div>
       {view === "" && <ByRule />}
       {view === "receiver" && <ByReceiver receiver={receiver} filter={filter} />}
@@ -68,7 +70,9 @@ export function AlertsPage() {
 }
 
 function ByRule() {
-  const asked = useAnswer<{ groups: RuleGroup[] }>("api/v1/rules?type=alert", { everyMs: EVERY_MS });
+  const asked = useAnswer<{ groups: RuleGroup[] }>(`api/v1/rules?type=alert${useSourcesQuery()}`, {
+    everyMs: EVERY_MS,
+  });
   const [search, state] = [useParameter("search"), useParameter("state")];
   const builtin = useBuiltinAlerts(EVERY_MS);
   const foundBuiltin = builtin.filter(
@@ -139,6 +143,7 @@ function AlertingRule({ group, rule }: { group: RuleGroup; rule: Rule }) {
       {alerts.length > 0 && alerts.every((alert) => alert.silencedBy) && <Badge tone="info">silenced</Badge>}
       {rule.health === "err" && <Badge tone="bad">error</Badge>}
       <span class="muted">{group.name}</span>
+      <SourceBadge source={rule.source} />
     </>
   );
   return (
@@ -155,7 +160,7 @@ function AlertingRule({ group, rule }: { group: RuleGroup; rule: Rule }) {
       {alerts.length === 0 && (
         <>
           <LabelChips labels={rule.labels} />
-          <AnnotationList annotations={rule.annotations ?? {}} />
+          <AnnotationList annotations={rule.annotations ?? {}} source={rule.source} />
         </>
       )}
       <Bounded items={alerts} portion={10} noun="alerts">
@@ -171,10 +176,10 @@ function Active({ alert, rule }: { alert: RuleAlert; rule?: Rule }) {
   const kept = rule && keptBy(rule, alert);
   const tone = silencedBy.length + inhibitedBy.length > 0 ? "plain" : stateTone(state);
   return (
-    <Alert labels={labels} annotations={annotations} since={activeAt} tone={tone}>
+    <Alert labels={labels} annotations={annotations} since={activeAt} tone={tone} source={alert.source}>
       <Badge tone={stateTone(state)}>{state}</Badge>
       {kept && <Badge tone="warn">{kept === "outage" ? "kept through an outage" : "kept by keep_firing_for"}</Badge>}
-      <Suppressions silencedBy={silencedBy} inhibitedBy={inhibitedBy} />
+      <Suppressions silencedBy={silencedBy} inhibitedBy={inhibitedBy} isRemote={!!alert.source} />
       {rule && (
         <span class="muted" title={value}>
           {kept && "last "}value {formatValue(parseValue(value))}
@@ -189,14 +194,26 @@ function Active({ alert, rule }: { alert: RuleAlert; rule?: Rule }) {
   );
 }
 
-function Suppressions({ silencedBy, inhibitedBy }: { silencedBy: string[]; inhibitedBy: string[] }) {
+function Suppressions({
+  silencedBy,
+  inhibitedBy,
+  isRemote,
+}: {
+  silencedBy: string[];
+  inhibitedBy: string[];
+  isRemote?: boolean;
+}) {
   return (
     <>
-      {silencedBy.map((id) => (
-        <a class="badge info" href={withParameters("silences", { id })}>
-          silenced
-        </a>
-      ))}
+      {silencedBy.map((id) =>
+        isRemote ? (
+          <Badge tone="info">silenced</Badge>
+        ) : (
+          <a class="badge info" href={withParameters("silences", { id })}>
+            silenced
+          </a>
+        ),
+      )}
       {inhibitedBy.length > 0 && <Badge tone="info">inhibited</Badge>}
     </>
   );
@@ -276,10 +293,13 @@ interface AlertProps {
   annotations: Labels;
   since: string;
   tone: Tone;
+  source?: string;
   children: ComponentChildren;
 }
 
-function Alert({ labels, annotations, since, tone, children }: AlertProps) {
+function Alert({ labels, annotations, since, tone, source, children }: AlertProps) {
+  // A silence would not apply to a source, nor match the external labels that are added to alerts of this cluster.
+  const canSilence = !useAllSources();
   return (
     <div class={`entry ${tone}`}>
       <div class="row apart">
@@ -289,12 +309,14 @@ function Alert({ labels, annotations, since, tone, children }: AlertProps) {
             started <Time at={since} isRelative />
           </span>
         </div>
-        <a class="button" href={withParameters("silences", { new: 1, filter: formatMatchers(matchersOf(labels)) })}>
-          Silence
-        </a>
+        {canSilence && (
+          <a class="button" href={withParameters("silences", { new: 1, filter: formatMatchers(matchersOf(labels)) })}>
+            Silence
+          </a>
+        )}
       </div>
       <LabelChips labels={labels} />
-      <AnnotationList annotations={annotations} />
+      <AnnotationList annotations={annotations} source={source} />
     </div>
   );
 }

@@ -12,6 +12,7 @@ export interface RuleAlert {
   silencedBy?: string[];
   inhibitedBy?: string[];
   builtin?: boolean;
+  source?: string;
 }
 
 export interface Rule {
@@ -23,6 +24,7 @@ export interface Rule {
   lastError?: string;
   evaluationTime: number;
   lastEvaluation: string;
+  source?: string;
   /** Only alerting rules have the rest. */
   state?: "firing" | "pending" | "inactive" | "unknown";
   duration?: number;

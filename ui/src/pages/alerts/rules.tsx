@@ -5,6 +5,7 @@ import { Bounded } from "../../parts/bounded";
 import { ParameterSwitch, Search } from "../../parts/fields";
 import { Badge, Card, Empty } from "../../parts/layout";
 import { Loaded } from "../../parts/notice";
+import { SourceBadge, SourcesSwitch, useSourcesQuery } from "../../parts/sources_switch";
 import { type Column, Table } from "../../parts/table";
 import { Expression, LabelChips, Time } from "../../parts/values";
 import { useParameter } from "../../shell/address";
@@ -21,10 +22,10 @@ const COLUMNS: Column<Rule>[] = [
     title: "Rule",
     kind: "wide",
     order: ({ name }) => name,
-    cell: ({ name, query, labels, lastError }) => (
+    cell: ({ name, query, labels, lastError, source }) => (
       <div class="stack close">
         <span>
-          <strong class="text">{name}</strong> <LabelChips labels={labels} />
+          <strong class="text">{name}</strong> <LabelChips labels={labels} /> <SourceBadge source={source} />
         </span>
         <Expression expr={query} />
         {lastError && <span class="mistake text">{lastError}</span>}
@@ -42,11 +43,14 @@ const COLUMNS: Column<Rule>[] = [
 ];
 
 export function RulesPage() {
-  const asked = useAnswer<{ groups: RuleGroup[] }>("api/v1/rules?exclude_alerts=true", { everyMs: 5000 });
+  const asked = useAnswer<{ groups: RuleGroup[] }>(`api/v1/rules?exclude_alerts=true${useSourcesQuery()}`, {
+    everyMs: 5000,
+  });
   const [search, show] = [useParameter("search"), useParameter("show")];
   const list = ({ groups }: { groups: RuleGroup[] }) => {
     const isWanted = (group: RuleGroup, rule: Rule) =>
-      ["", rule.type, rule.health].includes(show) && isFound(search, group.name, group.file, rule.name, rule.query);
+      ["", rule.type, rule.health].includes(show) &&
+      isFound(search, group.name, group.file, rule.name, rule.query, rule.source ?? "");
     const found = groups
       .map((group) => ({ ...group, rules: group.rules.filter((rule) => isWanted(group, rule)) }))
       .filter(({ rules }) => rules.length > 0);
@@ -78,6 +82,7 @@ export function RulesPage() {
             ["err", "Failing"],
           ]}
         />
+        <SourcesSwitch />
       </div>
       <KubernetesLink />
       <Loaded asked={asked}>{list}</Loaded>

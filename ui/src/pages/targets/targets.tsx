@@ -8,6 +8,7 @@ import { Bounded } from "../../parts/bounded";
 import { ParameterSwitch, Search, Select } from "../../parts/fields";
 import { Badge, Empty, Fold } from "../../parts/layout";
 import { Loaded, Notice } from "../../parts/notice";
+import { SourceBadge, SourcesSwitch, useAllSources, useSourcesQuery } from "../../parts/sources_switch";
 import { type Column, Table } from "../../parts/table";
 import { LabelChips, Time, WebLink } from "../../parts/values";
 import { setParameters, useParameter } from "../../shell/address";
@@ -28,6 +29,7 @@ interface ActiveTarget extends DiscoveredTarget {
   lastScrapeDuration: number;
   health: "up" | "down" | "unknown";
   scrapeInterval: string;
+  source?: string;
 }
 
 interface Targets {
@@ -68,10 +70,11 @@ const COLUMNS: Column<ActiveTarget>[] = [
     title: "Endpoint",
     kind: "wide",
     order: ({ scrapeUrl }) => scrapeUrl,
-    cell: ({ scrapeUrl, globalUrl, labels, lastError }) => (
+    cell: ({ scrapeUrl, globalUrl, labels, lastError, source }) => (
       <div class="stack close">
         <code>
-          <WebLink url={globalUrl} text={scrapeUrl} />
+          {/* A source could show one URL and link to another. */}
+          <WebLink url={source ? "" : globalUrl} text={scrapeUrl} /> <SourceBadge source={source} />
         </code>
         <LabelChips labels={labels} />
         {lastError && <span class="mistake text">{lastError}</span>}
@@ -91,8 +94,11 @@ const COLUMNS: Column<ActiveTarget>[] = [
 export function TargetsPage() {
   const [state, chosen] = [useParameter("state"), useParameter("pool")];
   const isDropped = state === "dropped";
+  const sources = useSourcesQuery();
   // All pools are requested, since some logins learn their names only from their targets.
-  const active = useAnswer<Targets>(isDropped ? undefined : "api/v1/targets?state=active", { everyMs: EVERY_MS });
+  const active = useAnswer<Targets>(isDropped ? undefined : `api/v1/targets?state=active${sources}`, {
+    everyMs: EVERY_MS,
+  });
   const dropped = useAnswer<Targets>(COUNTS_PATH, { everyMs: 2 * EVERY_MS });
   const jobs = useAnswer<ScrapePools>("api/v1/scrape_pools", { everyMs: 2 * EVERY_MS });
   const counts = dropped.answer?.value.droppedTargetCounts ?? {};
@@ -126,6 +132,7 @@ export function TargetsPage() {
             ["dropped", "Dropped"],
           ]}
         />
+        {!isDropped && <SourcesSwitch />}
         {!isDropped && <button onClick={() => setOpen(!areOpen)}>{areOpen ? "Collapse all" : "Expand all"}</button>}
       </div>
       <KubernetesLink />
@@ -183,6 +190,8 @@ function Active({ pools, ...list }: ListProps & { pools: Pool[] }) {
 function ActivePool({ pool, rows, areOpen, steps }: ListProps & { pool: Pool; rows: ActiveTarget[] }) {
   const { name, targets, error } = pool;
   const [isOpen, setOpen] = useState(areOpen);
+  // Relabeling can be replayed only with the jobs of this cluster, and without external labels.
+  const columns = useAllSources() ? COLUMNS : [...COLUMNS, steps];
   const up = targets.filter(({ health }) => health === "up").length;
   const tone = targets.some(({ health }) => health === "down") ? "bad" : up === targets.length ? "good" : "plain";
   const badges = (
@@ -203,7 +212,7 @@ function ActivePool({ pool, rows, areOpen, steps }: ListProps & { pool: Pool; ro
         </Notice>
       )}
       {targets.length === 0 && !error && <NoTargets {...pool} />}
-      {rows.length > 0 && <Table<ActiveTarget> noun="targets" columns={[...COLUMNS, steps]} rows={rows} portion={25} />}
+      {rows.length > 0 && <Table<ActiveTarget> noun="targets" columns={columns} rows={rows} portion={25} />}
     </Fold>
   );
 }
