@@ -164,9 +164,11 @@ impl PieceMerge {
         counts += histograms.counts;
         let counts = piece.archive.imports.first_counts(&piece.name, counts).await?;
         let is_estimated = manifest.is_estimated && counts.added > 0;
-        Box::pin(
-            piece.histograms.commit::<Histograms, HistogramRollups>(&piece, histograms, false),
-        )
+        Box::pin(piece.histograms.commit::<Histograms, HistogramRollups>(
+            &piece,
+            histograms,
+            is_estimated,
+        ))
         .await?;
         Box::pin(piece.numbers.commit::<Floats, DetailedRollups>(&piece, numbers, is_estimated))
             .await?;

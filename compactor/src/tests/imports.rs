@@ -4,6 +4,7 @@ mod coarser;
 mod deletes;
 mod faults;
 mod late;
+mod replicas;
 
 use std::collections::BTreeMap;
 

@@ -19,6 +19,7 @@ mod distribution;
 mod estimated_samples;
 mod histograms;
 mod late_samples;
+mod replicas;
 mod samples;
 mod series;
 
@@ -26,6 +27,7 @@ pub use cuts::CutGrid;
 pub use detailed::DetailedRollup;
 pub use distribution::{BUCKETS_MAX, Distribution, SketchBucket, variance};
 pub use histograms::HistogramRollup;
+pub use replicas::{ReplicaRollup, add_replica};
 pub use series::{RolledHistograms, RolledSeries, RolledValues};
 
 use crate::sample::is_stale;

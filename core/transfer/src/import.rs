@@ -153,12 +153,15 @@ impl<'a> Importer<'a> {
             let days: Vec<&PlannedDay> = days.collect();
             self.begin(ImportStage::Verifying, days.iter().filter(|day| day.is_shown).count());
             self.report.lock().verified_samples = Some(0);
-            self.pass(plan, &days, |day, spilled, _| self.verify_day(day, spilled))?;
+            self.pass(plan, &days, |day, spilled, _| self.verify_day(plan, day, spilled))?;
             let verified = self.report.lock();
             report.verified_samples = verified.verified_samples;
             report.overlapping_series = verified.overlapping_series;
             report.thinned_days.clone_from(&verified.thinned_days);
             report.errors.extend(verified.errors.iter().cloned());
+            // Days of earlier runs were read only now.
+            report.skipped.clone_from(&verified.skipped);
+            report.errors.extend(verified.missing_series());
         }
         Ok(report)
     }

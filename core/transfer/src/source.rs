@@ -106,13 +106,22 @@ pub trait SeriesSink {
     /// Adds estimated rollups at the unit's resolution. Each timestamp is the end of a window, and a multiple of its width.
     fn rollups(&mut self, rollups: DaySamples<'_, Rollup>) -> Result<(), InputError>;
 
+    /// The same for native histograms.
+    fn histogram_rollups(
+        &mut self,
+        rollups: DaySamples<'_, HistogramRollup>,
+    ) -> Result<(), InputError> {
+        self.stored_rollups(StoredRollups::Histograms(rollups))
+    }
+
     /// Adds exact rollups at the unit's resolution, each window once. A sink without support counts them as skipped.
     fn stored_rollups(&mut self, _rollups: StoredRollups<'_>) -> Result<(), InputError> {
         self.skipped("series with rollups", 1, "a series of a backup");
         Ok(())
     }
 
-    /// Counts what cannot be imported. `what` is a plural, such as `downsampled native histograms`.
+    /// Counts what cannot be imported. `what` is a plural, such as `exemplars`. If it has the word `series` or `histograms`,
+    /// the import is incomplete.
     fn skipped(&mut self, what: &'static str, count: u64, example: &str);
 }
 

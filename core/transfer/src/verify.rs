@@ -1,11 +1,12 @@
 //! `--verify`: compares a day of the source with what Varve's query API returns.
 //!
-//! Raw samples are read back and compared bit by bit. Of rollups, the day's count and sum of each series are compared. Where
-//! Varve has samples of another origin, which an import keeps, the series is checked for gaps instead.
+//! Raw samples are read back and compared bit by bit. Of rollups, the day's count, sum, minimum and maximum of each series are
+//! compared. Where Varve has samples of another origin, which an import keeps, the series is checked for gaps instead.
 //!
 //! Series are compared in batches. Their order keeps metrics and targets together, so a batch has a narrow selector.
 
 mod compare;
+mod totals;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -18,10 +19,12 @@ use serde::{Deserialize, Serialize};
 use tsdb::ChunkSamples;
 
 pub(crate) use self::compare::Value;
-use self::compare::{GAP_MS, Outcome, Totals, compare_samples};
+use self::compare::{GAP_MS, Outcome, compare_samples};
+use self::totals::{StoredTotals, Totals};
 use crate::api::ApiClient;
 use crate::fetch::fetch;
 use crate::remote_read::read_varve;
+use crate::remote_read::thinned::thinned_days;
 use crate::source::InputError;
 
 const BATCH_BYTES_MAX: usize = 32 << 20;
@@ -39,12 +42,34 @@ pub struct DayVerifier {
     varve: ApiClient,
     day: Day,
     stored: Tier,
-    fills_gaps: bool,
+    overlap: DayOverlap,
     raw: Vec<(Labels, ChunkSamples)>,
     totals: Vec<(Labels, Totals)>,
     metrics: BTreeSet<String>,
     bytes: usize,
     result: VerifiedDay,
+}
+
+/// Why Varve may differ from the source.
+#[derive(Debug, Clone, Copy)]
+pub struct DayOverlap {
+    /// Whether a sample may be missing where Varve has no gap.
+    pub fills_gaps: bool,
+    /// Whether windows may have got the peaks of another replica.
+    pub keeps_peaks: bool,
+    /// Whether the import has left samples out, because Varve had their time.
+    pub yielded: Yielded,
+}
+
+/// Whether an import has left samples out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Yielded {
+    /// Varve has to have all of them.
+    No,
+    /// It may have done so before the upload, which the cluster does not record.
+    Possibly,
+    /// The merge has counted some.
+    Yes,
 }
 
 /// The result for one day.
@@ -80,13 +105,13 @@ struct HistogramSum {
 }
 
 impl DayVerifier {
-    /// For a day whose finest tier is `stored`. With `fills_gaps`, a sample may be missing where Varve has no gap.
+    /// For a day whose finest tier is `stored`.
     #[must_use]
-    pub fn new(varve: &ApiClient, day: Day, stored: Tier, fills_gaps: bool) -> Self {
+    pub fn new(varve: &ApiClient, day: Day, stored: Tier, overlap: DayOverlap) -> Self {
         Self {
             varve: varve.clone(),
             day,
-            fills_gaps,
+            overlap,
             stored,
             raw: Vec::new(),
             totals: Vec::new(),
@@ -159,31 +184,65 @@ impl DayVerifier {
     }
 
     fn flush(&mut self) -> Result<(), InputError> {
-        let (raw, mut totals) = (std::mem::take(&mut self.raw), std::mem::take(&mut self.totals));
+        let (raw, totals) = (std::mem::take(&mut self.raw), std::mem::take(&mut self.totals));
         (self.metrics, self.bytes) = (BTreeSet::new(), 0);
-        for ((labels, source), stored) in raw.iter().zip(self.read(&raw)?) {
-            self.record(labels, compare_samples(source, &stored, self.fills_gaps));
+        self.compare_raw(&raw)?;
+        self.compare_totals(totals, self.stored)
+    }
+
+    fn compare_raw(&mut self, batch: &[(Labels, ChunkSamples)]) -> Result<(), InputError> {
+        let mut differing = Vec::new();
+        for ((labels, source), stored) in batch.iter().zip(self.read(batch)?) {
+            match compare_samples(source, &stored, self.overlap.fills_gaps) {
+                outcome @ Outcome::Different(_) => {
+                    differing.push((labels.clone(), (source, outcome)))
+                }
+                outcome => self.record(labels, outcome),
+            }
         }
-        let Some(resolution_ms) = self.stored.resolution_ms().filter(|_| !totals.is_empty()) else {
+        if differing.is_empty() {
+            return Ok(());
+        }
+        // Retention may keep only the rollups of some series. A read that selects one of these has no raw samples at all.
+        let is_thinned = !thinned_days(&self.varve, &[self.day], &[selector(batch)?])?.is_empty();
+        if !is_thinned {
+            differing.into_iter().for_each(|(labels, (_, outcome))| self.record(&labels, outcome));
+            return Ok(());
+        }
+        for metric in differing.chunk_by(|a, b| a.0.metric_name() == b.0.metric_name()) {
+            let totals = metric.iter().map(|it| (it.0.clone(), Totals::of_samples(it.1.0)));
+            self.compare_totals(totals.collect(), Tier::OneDay)?;
+        }
+        Ok(())
+    }
+
+    /// Compares series of one metric, which have windows of `tier`.
+    fn compare_totals(
+        &mut self,
+        mut batch: Vec<(Labels, Totals)>,
+        tier: Tier,
+    ) -> Result<(), InputError> {
+        let Some(resolution_ms) = tier.resolution_ms().filter(|_| !batch.is_empty()) else {
             return Ok(());
         };
-        let matchers = selector(&totals)?;
-        let (counts, sums) =
-            (self.query("count_over_time", &matchers)?, self.query("sum_over_time", &matchers)?);
-        let difference = |labels: &Labels, source: &Totals| {
+        let matchers = selector(&batch)?;
+        let query = |function: &str| self.query(function, &matchers);
+        let (counts, sums) = (query("count_over_time")?, query("sum_over_time")?);
+        let (mins, maxes) = (query("min_over_time")?, query("max_over_time")?);
+        let totals_of = |labels: &Labels| {
             let labels = labels.retain(|name| name != METRIC_NAME);
-            source
-                .difference(counts.get(&labels).copied().unwrap_or(0.0), sums.get(&labels).copied())
+            let [count, sum, min, max] =
+                [&counts, &sums, &mins, &maxes].map(|it| it.get(&labels).copied());
+            let [sum, min, max] = [sum, min, max].map(|it| it.unwrap_or(f64::NAN));
+            StoredTotals { count: count.unwrap_or(0.0), sum, min, max }
         };
-        totals.retain(|(labels, source)| difference(labels, source).is_some());
-        for ((labels, source), stored) in totals.iter().zip(self.read(&totals)?) {
-            let outcome = match difference(labels, source) {
-                Some(text) if !source.is_covered_by_others(&stored, self.day, resolution_ms) => {
-                    Outcome::Different(text)
-                }
-                _ => Outcome::Overlapping,
-            };
-            self.record(labels, outcome);
+        batch.retain(|(labels, source)| source.difference(totals_of(labels)).is_some());
+        for ((labels, source), stored) in batch.iter().zip(self.read(&batch)?) {
+            let totals = totals_of(labels);
+            let coverage = source.coverage(&stored, self.day, resolution_ms);
+            let is_explained = source.is_explained(totals, coverage, self.overlap);
+            let difference = source.difference(totals).filter(|_| !is_explained);
+            self.record(labels, difference.map_or(Outcome::Overlapping, Outcome::Different));
         }
         Ok(())
     }

@@ -140,6 +140,35 @@ fn a_first_sample_at_midnight_is_imported_and_adds_no_day_to_the_plan() {
 }
 
 #[test]
+fn a_later_import_of_a_fuller_replica_replaces_a_window_and_keeps_its_peak() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let node = start_node(directory.path());
+    let midnight_s = (this_second_ms() / DAY_MS - 100) * 86_400;
+    for (replica, minutes, offset_s, peak) in [("a", 10, 5, 100), ("b", 60, 9, 1)] {
+        let lines = (0..minutes).map(|minute| {
+            let value = if minute == 5 { peak } else { 1 };
+            format!("x {value} {}\n", midnight_s + minute * 60 + offset_s)
+        });
+        let file = node.folder.join(format!("{replica}.om"));
+        fs::write(file, lines.collect::<String>() + "# EOF\n").expect("it is writable");
+        // Downsampled blocks may contain raw chunks.
+        let thanos = format!(
+            r#""thanos": {{"labels": {{"replica": "{replica}"}}, "downsample": {{"resolution": 3600000}}}}"#
+        );
+        let create = format!("promtool tsdb create-blocks-from openmetrics {replica}.om {replica}");
+        let mark = format!(r#"sed -i 's/"version"/{thanos}, &/' {replica}/*/meta.json"#);
+        shell(&node, 0, &format!("{create}; {mark}"));
+    }
+    for (arguments, added) in [("a", 10), ("b", 50), ("a --again", 0), ("b --again", 0)] {
+        let import = format!("varve import blocks {arguments} --replica-label replica -y --verify");
+        let said = shell(&node, 0, &import);
+        assert!(said.contains(&format!(": {added} samples added")), "{said}");
+    }
+    let exported = shell(&node, 0, "varve export openmetrics --match x");
+    assert!(exported.contains("\nx 100 "), "{exported}");
+}
+
+#[test]
 fn downsampled_days_are_verified_by_their_totals_and_exported_with_a_warning() {
     let directory = tempfile::tempdir().expect("there is room");
     let node = start_node(directory.path());

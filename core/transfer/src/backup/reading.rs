@@ -63,7 +63,11 @@ impl<'a> DaysReader<'a> {
                 self.read_table::<Histograms>(files, sink, &|sink, it| sink.histograms(it))?;
             }
             Some(files) => self.read_table::<HistogramRollups>(files, sink, &|sink, rollups| {
-                sink.stored_rollups(StoredRollups::Histograms(coarsen(rollups, tier).samples()))
+                let rollups = coarsen(rollups, tier);
+                match files.is_estimated {
+                    true => sink.histogram_rollups(rollups.samples()),
+                    false => sink.stored_rollups(StoredRollups::Histograms(rollups.samples())),
+                }
             })?,
             None => {}
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use archive::raw::DaySamples;
+use model::rollup::RolledValues;
 use model::{Labels, TimeRange};
 use tsdb::{
     BlockFiles, ChunkSamples, DownsampledSeries, IndexReader, IndexedChunk, SegmentReader,
@@ -136,29 +137,35 @@ impl Reading<'_> {
                 self.downsampled.decode(width_ms, encoding, bytes)
             })?;
         }
-        let DownsampledSeries { rolled, histograms, .. } = &mut self.downsampled;
-        if *histograms > 0 {
-            self.sink.skipped(
-                "downsampled native histograms",
-                *histograms,
-                &series.labels.to_string(),
-            );
+        let DownsampledSeries { rolled, histograms, skipped, .. } = &mut self.downsampled;
+        if *skipped > 0 {
+            let example = series.labels.to_string();
+            self.sink.skipped("incomplete windows of native histograms", *skipped, &example);
         }
         let is_kept = |end_ms: &i64| {
             let window = TimeRange::new(end_ms.saturating_sub(width_ms), end_ms - 1);
             self.block_range.contains(*end_ms)
                 && !series.deleted.iter().any(|it| it.overlaps(window))
         };
-        let mut ends_ms = rolled.ends_ms.iter();
-        rolled.rollups.retain(|_| ends_ms.next().is_some_and(is_kept));
-        rolled.ends_ms.retain(is_kept);
-        if !rolled.rollups.is_empty() {
-            self.sink.rollups(DaySamples {
-                timestamps_ms: &rolled.ends_ms,
-                values: &rolled.rollups,
-                starts_ms: &[],
-            })?;
+        if let Some(rollups) = kept(rolled, is_kept) {
+            self.sink.rollups(rollups)?;
+        }
+        if let Some(rollups) = kept(histograms, is_kept) {
+            self.sink.histogram_rollups(rollups)?;
         }
         Ok(())
     }
+}
+
+/// Keeps the windows whose ends `is_kept` accepts. `None` if there are none.
+fn kept<R>(
+    rolled: &mut RolledValues<R>,
+    is_kept: impl Fn(&i64) -> bool,
+) -> Option<DaySamples<'_, R>> {
+    let RolledValues { ends_ms, rollups } = rolled;
+    let mut ends = ends_ms.iter();
+    rollups.retain(|_| ends.next().is_some_and(&is_kept));
+    ends_ms.retain(is_kept);
+    let windows = DaySamples { timestamps_ms: &ends_ms[..], values: &rollups[..], starts_ms: &[] };
+    (!windows.values.is_empty()).then_some(windows)
 }

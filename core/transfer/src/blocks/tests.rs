@@ -47,6 +47,13 @@ impl SeriesSink for Calls {
         self.add("rollups", rollups.timestamps_ms)
     }
 
+    fn histogram_rollups(
+        &mut self,
+        rollups: DaySamples<'_, model::rollup::HistogramRollup>,
+    ) -> Result<(), InputError> {
+        self.add("histogram rollups", rollups.timestamps_ms)
+    }
+
     fn skipped(&mut self, what: &'static str, count: u64, _: &str) {
         self.lines.push(format!("{count} {what}"));
     }
@@ -164,7 +171,7 @@ fn only_marked_unfinished_and_evidently_replaced_blocks_are_skipped() {
         );
         assert_eq!(
             read(&source, &units[2]).unwrap(),
-            "up; 1 downsampled native histograms; rollups [300000, 600000]"
+            "up; rollups [300000, 600000]; histogram rollups [600000]"
         );
     }
 }

@@ -76,9 +76,9 @@ impl Conflicts {
             self.of_kind(records, RecordKind::StoredFloats(tier), |it: &DetailedRollup| {
                 it.rollup.sum
             })?;
-            self.of_kind(records, RecordKind::StoredHistograms(tier), |it: &HistogramRollup| {
-                it.sum.as_ref().map_or(0.0, |sum| sum.sum)
-            })?;
+            let sum = |it: &HistogramRollup| it.sum.as_ref().map_or(0.0, |sum| sum.sum);
+            self.of_kind(records, RecordKind::StoredHistograms(tier), sum)?;
+            self.of_kind(records, RecordKind::EstimatedHistograms(tier), sum)?;
         }
         Ok(())
     }

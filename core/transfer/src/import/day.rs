@@ -21,7 +21,7 @@ use super::sink::UnitSink;
 use super::spill::SpilledDay;
 use crate::remote_read::{RemoteReadSource, VARVE_READ_PATH};
 use crate::source::{ImportSource, InputError, SourceFilter, SourceUnit};
-use crate::verify::DayVerifier;
+use crate::verify::{DayOverlap, DayVerifier, Yielded};
 
 impl Importer<'_> {
     pub(super) fn upload_day(
@@ -122,13 +122,23 @@ impl Importer<'_> {
 
     pub(super) fn verify_day(
         &self,
+        plan: &ImportPlan,
         planned: &PlannedDay,
         spilled: SpilledDay,
     ) -> Result<(), ImportFailure> {
         let PlannedDay { day, stored, .. } = *planned;
         let (overlap, failure) = (self.options.overlap, |error| self.work.failure(error));
         let mut join = DayJoin::new(day, spilled, overlap).map_err(failure)?;
-        let mut verifier = DayVerifier::new(self.api.varve, day, stored, overlap == Overlap::Fill);
+        let counts = self.api.await_state(day, planned.id, PieceState::Merged)?.counts;
+        let is_raw = planned.source == Tier::Raw;
+        let yielded = match counts.dropped {
+            0 if is_raw || plan.target.tier(day) == Some(Tier::Raw) => Yielded::Possibly,
+            0 => Yielded::No,
+            _ => Yielded::Yes,
+        };
+        let overlap =
+            DayOverlap { fills_gaps: overlap == Overlap::Fill, keeps_peaks: !is_raw, yielded };
+        let mut verifier = DayVerifier::new(self.api.varve, day, stored, overlap);
         while let Some(series) = join.next_series().map_err(failure)? {
             if stored == Tier::Raw {
                 verifier.samples(&series.labels, series.floats, series.histograms)?;
@@ -138,13 +148,11 @@ impl Importer<'_> {
             verifier.rollups(&series.labels, floats.samples(), histograms.samples())?;
         }
         let verified = verifier.finish()?;
-        let has_expired = verified.differing_series > 0
-            && self
-                .api
-                .await_state(day, planned.id, PieceState::Merged)
-                .is_ok_and(|it| it.counts.expired > 0);
-        let note =
-            if has_expired { " (retention does not keep all series of this day)" } else { "" };
+        let note = match counts.expired {
+            0 if yielded == Yielded::No => " (import it with --again to add what is missing)",
+            0 => "",
+            _ => " (retention does not keep all series of this day)",
+        };
         let mut report = self.report.lock();
         report.overlapping_series = report.overlapping_series.max(verified.overlapping_series);
         *report.verified_samples.get_or_insert(0) += verified.samples;
@@ -193,8 +201,12 @@ fn rollups_of(
 }
 
 fn push(writer: &mut PieceWriter, series: &JoinedSeries<'_>) -> Result<(), PieceError> {
-    let JoinedSeries { labels, floats, histograms, rollups, stored_floats, stored_histograms } =
-        series;
+    let JoinedSeries {
+        labels, floats, histograms, rollups, stored_floats, stored_histograms, ..
+    } = series;
+    if series.has_estimated_histograms {
+        writer.mark_estimated();
+    }
     if !stored_floats.values.is_empty() {
         writer.push_rollups(labels, *stored_floats)?;
     } else if rollups.values.is_empty() {

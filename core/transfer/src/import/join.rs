@@ -1,7 +1,8 @@
 //! Joins the records of one series and day.
 //!
 //! The records of one replica are a union by timestamp. Further replicas are added by [`Overlap`], in the order of their
-//! labels. What remains after the same rule against Varve's own samples is imported. Rollups fill what samples leave empty.
+//! labels. What remains after the same rule against Varve's own samples is imported. Of rollups that overlap, the fuller one
+//! is kept.
 
 use std::io;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 use archive::imports::{self, Overlap};
 use archive::raw::{DayBuffer, DaySamples};
 use model::histogram::ResetHint;
-use model::rollup::{DetailedRollup, HistogramRollup, SampleRollup};
+use model::rollup::{DetailedRollup, HistogramRollup, ReplicaRollup, SampleRollup, add_replica};
 use model::sample::is_stale;
 use model::{Day, Histogram, Labels, Rollup, Tier, TimeRange, TimestampMs};
 
@@ -31,6 +32,7 @@ pub(super) struct DayJoin {
     rollups: DayBuffer<Rollup>,
     stored_floats: DayBuffer<DetailedRollup>,
     stored_histograms: DayBuffer<HistogramRollup>,
+    has_estimated_histograms: bool,
     /// Samples that were dropped because Varve has that time.
     pub(super) existing: u64,
     pub(super) conflicts: Conflicts,
@@ -46,7 +48,9 @@ pub(super) struct JoinedSeries<'a> {
     pub(super) rollups: DaySamples<'a, Rollup>,
     /// The same for exact rollups.
     pub(super) stored_floats: DaySamples<'a, DetailedRollup>,
+    /// The same for histograms, exact or not.
     pub(super) stored_histograms: DaySamples<'a, HistogramRollup>,
+    pub(super) has_estimated_histograms: bool,
 }
 
 /// Ascending samples of both kinds, each timestamp once.
@@ -69,6 +73,7 @@ impl DayJoin {
             rollups,
             stored_floats,
             stored_histograms,
+            has_estimated_histograms: false,
             existing: 0,
             conflicts: Conflicts::new(range),
         })
@@ -106,6 +111,7 @@ impl DayJoin {
             rollups: within(self.rollups.samples(), self.range),
             stored_floats: within(self.stored_floats.samples(), self.range),
             stored_histograms: within(self.stored_histograms.samples(), self.range),
+            has_estimated_histograms: self.has_estimated_histograms,
         }
     }
 
@@ -128,12 +134,8 @@ impl DayJoin {
             self.joined.yield_to(&live_ms, self.overlap);
             self.existing += before - self.joined.count(self.range);
         }
-        self.rollups.clear();
-        for &tier in &Tier::ALL[1..] {
-            for record in source.iter().filter(|it| it.kind == RecordKind::Floats(tier)) {
-                self.add_rollups(record, tier, &live_ms)?;
-            }
-        }
+        self.rollups =
+            join_estimated(source, RecordKind::Floats, &mut self.joined.floats, &live_ms)?;
         let floats = source.iter().filter_map(|record| match record.kind {
             RecordKind::StoredFloats(tier) => Some((record, tier)),
             _ => None,
@@ -144,6 +146,10 @@ impl DayJoin {
             _ => None,
         });
         self.stored_histograms = join_stored(histograms, &mut self.joined.histograms, &live_ms)?;
+        let (kind, samples) = (RecordKind::EstimatedHistograms, &mut self.joined.histograms);
+        let estimated = join_estimated::<HistogramRollup>(source, kind, samples, &live_ms)?;
+        self.has_estimated_histograms = !within(estimated.samples(), self.range).values.is_empty();
+        Overlap::Union.add_rollups(&mut self.stored_histograms, estimated.samples());
         Ok(())
     }
 
@@ -159,25 +165,33 @@ impl DayJoin {
         live_ms.retain(|t| self.range.contains(*t) || own_ms.binary_search(t).is_err());
         Ok(live_ms)
     }
+}
 
-    fn add_rollups(
-        &mut self,
-        record: &SpillRecord,
-        tier: Tier,
-        live_ms: &[TimestampMs],
-    ) -> io::Result<()> {
-        let floats = std::mem::take(&mut self.joined.floats);
-        self.rollups = match floats.values.is_empty() {
-            true => coarsen(self.rollups.samples(), tier),
-            false => roll_up(floats.samples(), tier),
-        };
-        let mut more = DayBuffer::<Rollup>::default();
-        record.decode(&mut more)?;
-        sort_and_deduplicate(&mut more);
-        drop_live_windows(&mut more, tier, live_ms);
-        self.overlap.add_rollups(&mut self.rollups, more.samples());
-        Ok(())
+/// The rollups of the `kind` of each tier in `source`, with the fuller window where they overlap. If there are any, `samples`
+/// move into them.
+fn join_estimated<R: ReplicaRollup<Sample: Clone> + SpillValue>(
+    source: &[SpillRecord],
+    kind: fn(Tier) -> RecordKind,
+    samples: &mut DayBuffer<R::Sample>,
+    live_ms: &[TimestampMs],
+) -> io::Result<DayBuffer<R>> {
+    let mut rollups = DayBuffer::<R>::default();
+    for &tier in &Tier::ALL[1..] {
+        for record in source.iter().filter(|it| it.kind == kind(tier)) {
+            rollups = match samples.values.is_empty() {
+                true => coarsen(rollups.samples(), tier),
+                false => roll_up(samples.samples(), tier),
+            };
+            samples.clear();
+            let mut more = DayBuffer::<R>::default();
+            record.decode(&mut more)?;
+            sort_and_deduplicate(&mut more);
+            drop_live_windows(&mut more, tier, live_ms);
+            let more = (&more.timestamps_ms[..], &more.values[..]);
+            add_replica(&mut rollups.timestamps_ms, &mut rollups.values, more);
+        }
     }
+    Ok(rollups)
 }
 
 /// The exact rollups of `records`. If there are any, `samples` move into them.

@@ -31,6 +31,8 @@ pub(super) enum RecordKind {
     StoredFloats(Tier),
     /// Exact rollups of histograms.
     StoredHistograms(Tier),
+    /// Estimated rollups of histograms.
+    EstimatedHistograms(Tier),
 }
 
 /// A record as it was read.
@@ -69,6 +71,7 @@ pub(super) fn put_record(
             RecordKind::Histograms => 0x10,
             RecordKind::StoredFloats(tier) => 0x20 | tier as u8,
             RecordKind::StoredHistograms(tier) => 0x30 | tier as u8,
+            RecordKind::EstimatedHistograms(tier) => 0x40 | tier as u8,
         });
         out.extend(origin.to_le_bytes());
         put_part(out, |out| out.extend_from_slice(series.labels.encoded()));
@@ -103,7 +106,8 @@ impl SpillRecord {
             0 => RecordKind::Floats(tier),
             1 => RecordKind::Histograms,
             2 => RecordKind::StoredFloats(tier),
-            _ => RecordKind::StoredHistograms(tier),
+            3 => RecordKind::StoredHistograms(tier),
+            _ => RecordKind::EstimatedHistograms(tier),
         };
         let (origin, mut rest) = rest.split_first_chunk()?;
         let labels = Labels::from_encoded(take_part(&mut rest)?).ok()?;

@@ -73,6 +73,18 @@ pub struct ImportReport {
 }
 
 impl ImportReport {
+    /// Says which series of the source were skipped, wholly or in part. `None` if there are none.
+    #[must_use]
+    pub fn missing_series(&self) -> Option<String> {
+        let is_series = |what: &str| what.contains("series") || what.contains("histograms");
+        let skipped = self.skipped.iter().filter(|(what, _)| is_series(what));
+        let parts: Vec<_> = skipped.map(|(what, it)| format!("{} {what}", it.count)).collect();
+        let parts = (!parts.is_empty()).then(|| parts.join(" and "))?;
+        Some(format!(
+            "some series were not imported: skipped {parts}; keep the source if you need them"
+        ))
+    }
+
     pub(super) fn add_skipped(&mut self, skipped: &BTreeMap<&'static str, SkippedSamples>) {
         for (what, more) in skipped {
             let entry = self.skipped.entry(what).and_modify(|it| it.count += more.count);

@@ -9,6 +9,7 @@ use archive::imports::check_labels;
 use archive::raw::{DayBuffer, DaySamples};
 use model::block::BlockEncoder;
 use model::chunk::histogram::BUCKETS_MAX;
+use model::rollup::HistogramRollup;
 use model::{Day, Histogram, Labels, Rollup, Tier, TimeRange, TimestampMs};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -147,6 +148,23 @@ impl<'a> UnitSink<'a> {
         if continues && self.error.is_none() { Ok(()) } else { Err(InputError::Stopped) }
     }
 
+    fn write_histogram_rollups(
+        &mut self,
+        kind: RecordKind,
+        rollups: DaySamples<'_, HistogramRollup>,
+    ) -> Result<(), InputError> {
+        let mut all = rollups
+            .values
+            .iter()
+            .flat_map(|it| [&it.first, &it.last].into_iter().chain(&it.sum).chain(&it.corrections));
+        if all.any(|histogram| has_too_many_buckets(histogram)) {
+            let why = "a sum has too many buckets";
+            self.days.skip("rollups of native histograms", rollups.values.len(), why);
+            return Ok(());
+        }
+        self.write_now(kind, rollups)
+    }
+
     fn flush(&mut self) -> Result<(), InputError> {
         let continues = (self.on_samples)(self.buffered() as u64);
         let (tier, days) = (self.days.unit.tier, &mut self.days);
@@ -192,20 +210,19 @@ impl SeriesSink for UnitSink<'_> {
         self.flush_if_full()
     }
 
+    fn histogram_rollups(
+        &mut self,
+        rollups: DaySamples<'_, HistogramRollup>,
+    ) -> Result<(), InputError> {
+        self.write_histogram_rollups(RecordKind::EstimatedHistograms(self.days.unit.tier), rollups)
+    }
+
     fn stored_rollups(&mut self, rollups: StoredRollups<'_>) -> Result<(), InputError> {
         let tier = self.days.unit.tier;
         match rollups {
             StoredRollups::Floats(it) => self.write_now(RecordKind::StoredFloats(tier), it),
             StoredRollups::Histograms(it) => {
-                let mut all = it.values.iter().flat_map(|it| {
-                    [&it.first, &it.last].into_iter().chain(&it.sum).chain(&it.corrections)
-                });
-                if all.any(|histogram| has_too_many_buckets(histogram)) {
-                    let why = "a sum has too many buckets";
-                    self.days.skip("rollups of native histograms", it.values.len(), why);
-                    return Ok(());
-                }
-                self.write_now(RecordKind::StoredHistograms(tier), it)
+                self.write_histogram_rollups(RecordKind::StoredHistograms(tier), it)
             }
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use archive::imports::Overlap;
 use archive::raw::{DayBuffer, DaySamples, compare_series};
 use model::histogram::ResetHint;
+use model::rollup::HistogramRollup;
 use model::{Histogram, Labels, Matcher, Rollup, Tier, TimeRange};
 use proptest::prelude::*;
 
@@ -204,7 +205,7 @@ fn an_imported_day_does_not_displace_samples_of_the_next_one() {
 }
 
 #[test]
-fn rollups_fill_only_windows_without_samples() {
+fn rollups_fill_windows_without_samples_and_add_their_peaks_to_the_others() {
     let mut samples = buffer((1..=180).map(|minute| minute * 60_000), 0.0);
     samples.values = (0..180).map(|at| f64::from(at % 7) + 0.5).collect();
     let hours = roll_up::<Rollup>(samples.samples(), Tier::OneHour);
@@ -217,12 +218,35 @@ fn rollups_fill_only_windows_without_samples() {
         spill_up("", Some(1), &raw),
         spill_up("", None, &buffer([3 * HOUR_MS], 1.0)),
     ];
-    let first = Rollup::of_samples(&raw.timestamps_ms, &raw.values);
+    let first = Rollup { min: 0.5, ..Rollup::of_samples(&raw.timestamps_ms, &raw.values) };
     let expected = vec![(HOUR_MS, first), (2 * HOUR_MS, hours.values[1])];
     assert_eq!(
         join(&units, DAY, |it| (it.floats.values.len(), pairs(it.rollups))),
         [(0, expected)]
     );
+}
+
+#[test]
+fn the_fuller_window_of_two_replicas_is_imported() {
+    let histogram = Arc::new(Histogram { count: 1.0, zero_count: 1.0, ..Histogram::default() });
+    let hour = |replica, minutes: i64| {
+        let times = || (1..=minutes).map(|minute| minute * 60_000);
+        spill(&file(Tier::OneHour, replica), Some(0), |sink| {
+            sink.series(&labels("up")).unwrap();
+            let (floats, histograms) =
+                (buffer(times(), 1.0), buffer(times(), Arc::clone(&histogram)));
+            sink.rollups(roll_up::<Rollup>(floats.samples(), Tier::OneHour).samples()).unwrap();
+            let rollups = roll_up::<HistogramRollup>(histograms.samples(), Tier::OneHour);
+            sink.histogram_rollups(rollups.samples()).unwrap();
+        })
+    };
+    for (a, b) in [(10, 60), (60, 10)] {
+        let found = join(&[hour("replica=a", a), hour("replica=b", b)], DAY, |it| {
+            let counts = [it.rollups.values[0].count, it.stored_histograms.values[0].count];
+            (counts, it.has_estimated_histograms)
+        });
+        assert_eq!(found, [([60, 60], true)]);
+    }
 }
 
 #[test]

@@ -1,17 +1,13 @@
-//! Compares one series of the source with Varve's.
+//! Compares the raw samples of one series of the source with Varve's.
 
 use archive::imports::Overlap;
 use model::calendar::rfc3339;
-use model::rollup::HistogramRollup;
 use model::sample::is_stale;
-use model::{Day, Histogram, Rollup, TimestampMs};
+use model::{Histogram, TimestampMs};
 use tsdb::ChunkSamples;
 
 /// An import fills no shorter gap.
 pub(super) const GAP_MS: i64 = 5 * 60_000;
-
-/// Sums are added in different orders. This is relative to the magnitude of the terms.
-const SUM_TOLERANCE: f64 = 1e-9;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -19,17 +15,6 @@ pub(super) enum Outcome {
     /// Varve has no gap where samples of the source are missing.
     Overlapping,
     Different(String),
-}
-
-/// A series of a downsampled day.
-#[derive(Debug)]
-pub(super) struct Totals {
-    pub(super) count: u64,
-    /// `None` if PromQL cannot add the samples.
-    sum: Option<f64>,
-    magnitude: f64,
-    /// The first and last timestamp of each rollup.
-    pub(super) windows: Vec<[TimestampMs; 2]>,
 }
 
 pub(super) fn compare_samples(
@@ -81,7 +66,7 @@ pub(crate) enum Value<'a> {
     Histogram(&'a Histogram),
 }
 
-fn value_at(samples: &ChunkSamples, t: TimestampMs) -> Option<Value<'_>> {
+pub(super) fn value_at(samples: &ChunkSamples, t: TimestampMs) -> Option<Value<'_>> {
     if let Ok(index) = samples.timestamps_ms.binary_search(&t) {
         return Some(Value::float(samples.values[index]));
     }
@@ -124,79 +109,15 @@ impl std::fmt::Display for Value<'_> {
     }
 }
 
-fn timestamps(samples: &ChunkSamples) -> Vec<TimestampMs> {
+pub(super) fn timestamps(samples: &ChunkSamples) -> Vec<TimestampMs> {
     let mut all = [&samples.timestamps_ms[..], &samples.histogram_timestamps_ms[..]].concat();
     all.sort_unstable();
     all
 }
 
-impl Totals {
-    pub(super) fn new(floats: &[Rollup], histograms: &[HistogramRollup]) -> Self {
-        let mut totals = Self { count: 0, sum: Some(0.0), magnitude: 0.0, windows: Vec::new() };
-        for it in floats.iter().filter(|it| it.count > 0) {
-            totals.add(it.count, Some(it.sum), [it.first_ms, it.last_ms]);
-            totals.magnitude += it.min.abs().max(it.max.abs());
-        }
-        let (has_floats, mut is_custom) = (totals.count > 0, None);
-        for it in histograms.iter().filter(|it| it.count > 0) {
-            let is_mixed = has_floats
-                || *is_custom.get_or_insert(it.first.is_custom()) != it.first.is_custom();
-            let sum = it.sum.as_ref().filter(|_| !is_mixed).map(|sum| sum.sum);
-            totals.add(it.count, sum, [it.first_ms, it.last_ms]);
-        }
-        totals
-    }
-
-    fn add(&mut self, count: u64, sum: Option<f64>, window: [TimestampMs; 2]) {
-        self.count += count;
-        self.sum = self.sum.zip(sum).map(|(a, b)| a + b);
-        self.magnitude += sum.unwrap_or(0.0).abs();
-        self.windows.push(window);
-    }
-
-    /// How Varve's count and sum differ from these.
-    pub(super) fn difference(&self, count: f64, sum: Option<f64>) -> Option<String> {
-        if self.count == 0 {
-            return None;
-        }
-        if count != self.count as f64 {
-            return Some(format!("Varve has {count} samples and the source {}", self.count));
-        }
-        let (ours, theirs) = (self.sum?, sum.unwrap_or(f64::NAN));
-        let is_same = match ours.is_finite() {
-            true => (ours - theirs).abs() <= SUM_TOLERANCE * self.magnitude,
-            false => ours == theirs || ours.is_nan() && theirs.is_nan(),
-        };
-        (!is_same).then(|| format!("the sum is {theirs} in Varve and {ours} in the source"))
-    }
-
-    /// Whether Varve has samples that are not the source's, and has some for each of the source's rollups. `stored` has the first
-    /// and last sample of each of Varve's rollups.
-    pub(super) fn is_covered_by_others(
-        &self,
-        stored: &ChunkSamples,
-        day: Day,
-        resolution_ms: i64,
-    ) -> bool {
-        let (mut stored_ms, mut own_ms) = (timestamps(stored), self.windows.concat());
-        stored_ms.retain(|t| !matches!(value_at(stored, *t), Some(Value::Stale)));
-        own_ms.sort_unstable();
-        let is_covered = |[first_ms, last_ms]: &[TimestampMs; 2]| {
-            let start_ms = (first_ms - 1).div_euclid(resolution_ms) * resolution_ms;
-            let (from_ms, to_ms) =
-                (start_ms.min(last_ms - GAP_MS), (start_ms + resolution_ms).max(first_ms + GAP_MS));
-            stored_ms.get(stored_ms.partition_point(|t| *t <= from_ms)).is_some_and(|t| *t <= to_ms)
-        };
-        stored_ms.iter().any(|t| Day::of(*t) == day && own_ms.binary_search(t).is_err())
-            && self.windows.iter().all(is_covered)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const HOUR_MS: i64 = 3_600_000;
 
     fn at(timestamps_ms: impl IntoIterator<Item = i64>) -> ChunkSamples {
         let timestamps_ms: Vec<i64> = timestamps_ms.into_iter().collect();
@@ -234,26 +155,5 @@ mod tests {
         ] {
             assert_eq!(compare_samples(&source, &stored, fills_gaps), expected);
         }
-    }
-
-    #[test]
-    fn only_samples_of_another_origin_explain_different_totals() {
-        let mut totals = Totals::new(&[], &[]);
-        totals.add(60, Some(6.0), [10, HOUR_MS - 10]);
-        totals.add(60, Some(4.0), [HOUR_MS + 10, 2 * HOUR_MS - 10]);
-        assert_eq!(totals.difference(120.0, Some(10.0 + 1e-12)), None);
-        assert_eq!(
-            totals.difference(240.0, Some(10.0)).unwrap(),
-            "Varve has 240 samples and the source 120"
-        );
-        assert_eq!(
-            totals.difference(120.0, Some(11.0)).unwrap(),
-            "the sum is 11 in Varve and 10 in the source"
-        );
-        let is_explained =
-            |stored_ms: Vec<i64>| totals.is_covered_by_others(&at(stored_ms), Day(0), HOUR_MS);
-        assert!(is_explained(vec![20, HOUR_MS + 20]));
-        assert!(!is_explained(vec![20, HOUR_MS - 20]), "an hour is missing");
-        assert!(!is_explained(totals.windows.concat()), "these are the source's samples");
     }
 }

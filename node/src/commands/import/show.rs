@@ -95,6 +95,7 @@ pub(super) fn report(report: &ImportReport, overlap: Overlap) -> String {
     for (what, skipped) in &report.skipped {
         lines.push(format!("skipped {} {what}, such as {}", skipped.count, skipped.example));
     }
+    lines.extend(report.missing_series().map(|text| format!("warning: {text}")));
     if let Some((first, last)) = report.thinned_days.first().zip(report.thinned_days.last()) {
         lines.push(format!(
             "warning: {} from {first} to {last} arrived thinned, with only a few samples for each rollup, so {THINNED_LOSS}",
@@ -159,7 +160,20 @@ fn progress(progress: &ImportProgress, elapsed: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
+    use transfer::import::SkippedSamples;
+
     use super::*;
+
+    #[test]
+    fn skipped_series_get_a_warning_but_exemplars_do_not() {
+        let warns = |what| {
+            let skipped = [(what, SkippedSamples { count: 2, example: "x".to_owned() })].into();
+            let result = ImportReport { skipped, ..ImportReport::default() };
+            report(&result, Overlap::Fill).contains("warning: some series were not imported")
+        };
+        let reasons = ["series with invalid labels", "invalid native histograms", "exemplars"];
+        assert_eq!(reasons.map(warns), [true, true, false]);
+    }
 
     #[test]
     fn samples_that_yield_to_those_of_varve_are_reported_as_left_out() {
