@@ -289,6 +289,7 @@ fn headings(command: &clap::Command) -> BTreeMap<clap::Id, &'static str> {
         let heading = match flag.get_long()?.split_once('.')? {
             ("rules", _) => "Rules and alerts",
             ("archive", "read-only" | "generation") => "Storage",
+            ("thanos", _) => "Queries",
             ("limits", "file") => return None,
             ("gateway" | "otlp" | "scrape" | "limits", _) => "Ingestion",
             _ => return None,

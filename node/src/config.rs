@@ -70,6 +70,11 @@ pub struct Config {
     #[arg(long = "otlp.grpc.listen-address", value_name = "ADDRESS", value_parser = parse_listen_address)]
     pub otlp_grpc_listen_address: Option<SocketAddr>,
 
+    /// Address for Thanos' StoreAPI, usually port 10901; disabled by default. Only queriers listen on it, with the TLS
+    /// settings and logins of the API.
+    #[arg(long = "thanos.grpc.listen-address", value_name = "ADDRESS", value_parser = parse_listen_address)]
+    pub thanos_grpc_listen_address: Option<SocketAddr>,
+
     /// How the node logs.
     #[command(flatten)]
     pub log: chassis::telemetry::Config,

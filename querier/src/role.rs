@@ -22,13 +22,14 @@ use crate::exec::node_fan_in::NodeFanIn;
 use crate::http::{self, QueryApi};
 use crate::metrics::QuerierMetrics;
 use crate::storage::archive::{Archive, ArchiveClient};
-use crate::storage::lowest_timestamp;
+use crate::storage::lowest_timestamp::{self, LowestTimestamp};
 use crate::usage::UsageRecorder;
 
 /// The querier of one node. Cheap to clone; all clones are the same querier.
 #[derive(Debug, Clone)]
 pub struct Querier {
     api: Arc<QueryApi>,
+    lowest: LowestTimestamp,
 }
 
 /// Why a querier cannot be built.
@@ -79,22 +80,39 @@ impl Querier {
         config.validate()?;
         let metrics = Arc::new(QuerierMetrics::default());
         let memory = context.memory.clone();
-        let engine =
-            QueryEngine::new(&config, client.clone(), memory.clone(), Arc::clone(&metrics))?;
-        metrics.register(&mut context.metrics.lock(), engine.memory_pool());
         let clock = Arc::clone(&context.clock);
+        let engine = QueryEngine::new(
+            &config,
+            client.clone(),
+            memory.clone(),
+            Arc::clone(&clock),
+            Arc::clone(&metrics),
+        )?;
+        metrics.register(&mut context.metrics.lock(), engine.memory_pool());
         if config.usage_enabled {
             engine.usage().enable(Arc::clone(&clock));
         }
         let (engine, client) = (Arc::new(engine), Arc::new(client));
-        lowest_timestamp::register(&config, context, &client);
+        let lowest = lowest_timestamp::register(&config, context, &client);
         let activity = QueryActivity::new(config.slow());
-        Ok(Self { api: Arc::new(QueryApi { config, engine, client, activity, clock, memory }) })
+        let api = Arc::new(QueryApi { config, engine, client, activity, clock, memory });
+        Ok(Self { api, lowest })
     }
 
     /// The querier's routes: Prometheus' API for queries and labels.
     pub fn router(&self) -> Routes {
         http::router(Arc::clone(&self.api))
+    }
+
+    /// Adds the parameter `sources=all` to the lists of rules, alerts and targets in `routes`. A process without a `querier`
+    /// rejects it.
+    pub fn with_sources(querier: Option<&Self>, routes: Routes) -> Routes {
+        http::inventory::with_sources(routes, querier.map(|it| Arc::clone(&it.api)))
+    }
+
+    /// The gRPC methods of Thanos' StoreAPI and Info API.
+    pub fn thanos_methods(&self) -> Routes {
+        http::store_api::methods(Arc::clone(&self.api), self.lowest.clone())
     }
 
     /// The routes of deletes. Without a `registry`, they respond that the admin API is disabled.

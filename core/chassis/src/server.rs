@@ -13,7 +13,7 @@
 //!
 //! The listener is up before the roles are, so that a probe or a sender sees "starting, 3 of 17"
 //! rather than a refused connection. HTTP/2 is not spoken: who offers it speaks HTTP/1.1 as well, and what is not there
-//! cannot be flooded with stream resets. gRPC clients get a separate port ([`grpc_port`]).
+//! cannot be flooded with stream resets. gRPC clients get separate ports ([`grpc_port`]).
 //!
 //! The files of `--web.config.file` and `--web.logins.file` say whether connections are encrypted ([`tls`]), and who
 //! has to log in ([`authentication`]). Without them, neither costs anything.
@@ -79,6 +79,7 @@ mod web_pages;
 mod web_ui;
 
 pub use cors::CorsOrigin;
+pub use grpc_port::GrpcApi;
 pub use measure::HttpMetrics;
 pub use routes::redirect_to_clean_path;
 pub use web_pages::check_web_page;
@@ -191,7 +192,7 @@ pub enum Error {
 #[derive(Debug)]
 pub struct Server {
     listener: Listener,
-    grpc: Option<GrpcPort>,
+    grpc: Vec<GrpcPort>,
     shared: Arc<Shared>,
     restricts_tenants: bool,
 }
@@ -317,22 +318,28 @@ impl Server {
             let watch = files.watch(authenticator, right, context.clone());
             context.tasks.spawn_until_stopping("watch-web-files", watch);
         }
-        Ok(Self { listener, grpc: None, shared, restricts_tenants })
+        Ok(Self { listener, grpc: vec![], shared, restricts_tenants })
     }
 
-    /// Also listens for gRPC clients, with the same TLS settings and logins. Returns the address with the real port.
+    /// Also listens for clients of `api`, with the same TLS settings and logins. Returns the address with the real port.
     ///
     /// # Errors
     /// When the address cannot be listened on.
-    pub fn bind_grpc(&mut self, address: SocketAddr, config: &Config) -> io::Result<SocketAddr> {
-        let port = GrpcPort::bind(address, config, &self.shared)?;
-        Ok(self.grpc.insert(port).listener.local_address())
+    pub fn bind_grpc(
+        &mut self,
+        api: GrpcApi,
+        address: SocketAddr,
+        config: &Config,
+    ) -> io::Result<SocketAddr> {
+        let port = GrpcPort::bind(api, address, config, &self.shared)?;
+        let address = port.listener.local_address();
+        self.grpc.push(port);
+        Ok(address)
     }
 
-    /// Serves unary `methods` on the port of [`Server::bind_grpc`], if there is one. Each responds with an unframed
-    /// message or an HTTP error.
-    pub fn install_grpc(&self, methods: Routes) {
-        if let Some(port) = &self.grpc {
+    /// Serves `methods` on the port that [`Server::bind_grpc`] has opened for `api`, if there is one.
+    pub fn install_grpc(&self, api: GrpcApi, methods: Routes) {
+        if let Some(port) = self.grpc.iter().find(|port| port.api == api) {
             port.install(methods, &self.shared);
         }
     }

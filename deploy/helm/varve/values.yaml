@@ -120,6 +120,9 @@ serviceAccount:
 # Also accept OTLP over gRPC, on port 4317 of the gateway Service. OTLP over HTTP is always enabled.
 otlpGrpc: false
 
+# Serve Thanos' StoreAPI on port 10901 of the querier Service.
+thanosGrpc: false
+
 # The scope of service discovery: the whole cluster, or the release's namespace.
 discovery:
   clusterWide: true

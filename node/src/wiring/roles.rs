@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use chassis::grpc::Certificates;
 use chassis::routes::RouteAccess;
-use chassis::server::Server;
+use chassis::server::{GrpcApi, Server};
 use chassis::{Context, Readiness, Routes, process};
 use cluster::client::{HaPairsClient, Registration, ScrapersClient};
 use cluster::deletes::DeleteRegistry;
@@ -286,12 +286,14 @@ async fn bind_server(
     let keys = issuer_keys::key_source;
     let mut server =
         Server::bind_with_ui(&config.web, context, readiness, ui, folder, Some(keys)).await?;
-    if let Some(address) = config.otlp_grpc_listen_address
-        && config.target.has(Role::Gateway)
-    {
-        let bound = server.bind_grpc(address, &config.web);
-        let address = bound.map_err(|error| StartError::OtlpListen(address, error))?;
-        tracing::info!(%address, "listening for OTLP over gRPC");
+    for (api, role, address) in [
+        (GrpcApi::Otlp, Role::Gateway, config.otlp_grpc_listen_address),
+        (GrpcApi::Thanos, Role::Querier, config.thanos_grpc_listen_address),
+    ] {
+        let Some(address) = address.filter(|_| config.target.has(role)) else { continue };
+        let bound = server.bind_grpc(api, address, &config.web);
+        let address = bound.map_err(|error| StartError::GrpcListen(api.name(), address, error))?;
+        tracing::info!(%address, api = api.name(), "listening for gRPC clients");
     }
     if server.restricts_tenants() && !config.tenancy_enabled {
         tracing::warn!(
@@ -374,17 +376,18 @@ async fn routes_over(
         gateway.follow_config_file(move || Arc::clone(&loaded.borrow().file));
         gateway.elect_ha_replicas(parts.ha_pairs);
         routes = routes.merge(gateway.router()).merge(gateway::influx_ready(server.readiness()));
-        server.install_grpc(gateway.grpc_methods());
+        server.install_grpc(GrpcApi::Otlp, gateway.grpc_methods());
     }
     if writes && !reads {
         routes = routes.merge(deletes::rejecting_router(parts.deletes.is_some()));
     }
+    let mut lists = Routes::new();
     // Grafana and others look for targets where they send their queries, whichever process scrapes.
     if writes || reads {
         let others = scraping.as_ref().map_or(parts.scrapers, EnlistedGateway::others);
         let scraper = scraping.map(|scraping| scraping.start(&gateway));
         let others = Arc::new(others);
-        routes = routes.merge(Gateway::targets(TargetsApi { scraper, others, tenancy_enabled }));
+        lists = Gateway::targets(TargetsApi { scraper, others, tenancy_enabled });
     }
     if has_rules {
         let querier = Querier::new(parts.querier, context, client, Some(archive.clone()))?;
@@ -406,7 +409,7 @@ async fn routes_over(
         // Rules read and write in their own process, whether others can do that here or not.
         let started = parts.ruler.start(querier.evaluator(), gateway.appender(), context)?;
         clients.ruler = started.0;
-        routes = routes.merge(started.1);
+        lists = lists.merge(started.1);
         if reads {
             let retention = retention.in_effect();
             let timeline = querier.timeline_router(archive, move |tenant, tier| {
@@ -414,7 +417,8 @@ async fn routes_over(
             });
             routes = routes.merge(querier.router()).merge(timeline);
             routes = routes.merge(querier.delete_router(parts.deletes));
+            server.install_grpc(GrpcApi::Thanos, querier.thanos_methods());
         }
     }
-    Ok((routes, clients))
+    Ok((routes.merge(Querier::with_sources(clients.querier.as_ref(), lists)), clients))
 }

@@ -1,4 +1,5 @@
-//! `prometheus_tsdb_lowest_timestamp_seconds`, without which a Thanos sidecar does not become ready.
+//! `prometheus_tsdb_lowest_timestamp_seconds`, without which a Thanos sidecar does not become ready, and the same
+//! time for the Info API.
 //!
 //! The sidecar reads nothing before this time, so it is a lower bound, and 0 whenever that is unknown. A scrape starts the
 //! search in the background: it never waits for the archive, and a node that is not scraped does nothing.
@@ -31,8 +32,9 @@ const AGE_MAX: Duration = Duration::from_mins(5);
 /// How much later than the oldest sample [`ArchiveClient::oldest_ms`] can be.
 const PRECISION_MS: i64 = 24 * 3_600_000;
 
-#[derive(Debug)]
-struct LowestTimestamp {
+/// A lower bound of all sample times. Clones share the search.
+#[derive(Debug, Clone)]
+pub(crate) struct LowestTimestamp {
     /// Weak, because the registry outlives the querier.
     client: Weak<ArchiveClient>,
     tasks: Tasks,
@@ -47,15 +49,21 @@ struct Search {
 
 /// Registers the gauge. It stays 0 without external labels, which a sidecar requires, and with tenancy, where the sidecar's
 /// tenant is unknown.
-pub(crate) fn register(config: &Config, context: &Context, client: &Arc<ArchiveClient>) {
+pub(crate) fn register(
+    config: &Config,
+    context: &Context,
+    client: &Arc<ArchiveClient>,
+) -> LowestTimestamp {
     let searches = !config.external_labels.is_empty() && !config.tenancy_enabled;
     let client = if searches { Arc::downgrade(client) } else { Weak::new() };
     let gauge = LowestTimestamp { client, tasks: context.tasks.clone(), search: Arc::default() };
-    context.metrics.lock().register_collector(Box::new(gauge));
+    context.metrics.lock().register_collector(Box::new(gauge.clone()));
+    gauge
 }
 
 impl LowestTimestamp {
-    fn lowest_ms(&self) -> Option<TimestampMs> {
+    /// `None` while it is unknown.
+    pub(crate) fn lowest_ms(&self) -> Option<TimestampMs> {
         let (client, mut search) = (self.client.upgrade()?, self.search.lock());
         let age = search.started.map_or(Duration::MAX, |started| started.elapsed());
         if age > INTERVAL {

@@ -377,6 +377,18 @@ fn the_ingress_sends_documented_paths_to_the_role_that_serves_them() {
 }
 
 #[test]
+fn thanos_reaches_the_queriers() {
+    let release = Release::render("thanosGrpc: true");
+    assert_eq!(release.env("querier", "VARVE_THANOS_GRPC_LISTEN_ADDRESS"), [":10901"]);
+    assert_eq!(release.env("gateway", "VARVE_THANOS_GRPC_LISTEN_ADDRESS"), [""; 0]);
+    let port = json!({"name": "thanos-grpc", "containerPort": 10901});
+    assert_eq!(release.container("querier")["ports"][2], port);
+    let spec = |kind| &release.object(kind, "varve-querier")["spec"];
+    assert_eq!(spec("Service")["ports"][1]["targetPort"], port["name"]);
+    assert_eq!(spec("NetworkPolicy")["ingress"][1]["ports"][1]["port"], port["name"]);
+}
+
+#[test]
 fn otlp_reaches_the_gateways() {
     let release = Release::render("otlpGrpc: true\ningress: {enabled: true, host: a.example}");
     assert_eq!(release.backend("/v1/metrics"), "varve-gateway");

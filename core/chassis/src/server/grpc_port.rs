@@ -1,4 +1,4 @@
-//! An optional second port for clients that make unary gRPC calls. It shares the API's TLS settings, logins, limits and
+//! An optional port for the clients of one gRPC API. It shares the API's TLS settings, logins, limits and
 //! metrics. Calls between nodes use [`crate::grpc`] instead.
 //!
 //! ```text
@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A method is an ordinary route. It reads the request body itself, within its own memory limit, and responds with
-//! an unframed message or an HTTP error. So authentication and metrics need no second implementation.
+//! a success as [`GrpcApi`] describes, or an HTTP error. So authentication and metrics need no second implementation.
 
 mod idle;
 mod response;
@@ -22,6 +22,7 @@ use axum::extract::Request;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::{Router, middleware};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
@@ -30,7 +31,7 @@ use model::{Failure, FailureKind};
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
 
-use self::idle::UntilIdle;
+use self::idle::{RunningCall, UntilIdle};
 use super::authorize::ServedRoutes;
 use super::connection::OpenConnection;
 use super::measure::{MeasuredRoutes, measure};
@@ -48,9 +49,43 @@ const WINDOW_BYTES: u32 = 1 << 20;
 /// The size of a call's metadata.
 const HEADER_BYTES_MAX: u32 = 16 << 10;
 
+/// What a port serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GrpcApi {
+    /// OTLP metrics. A method responds with one unframed message.
+    Otlp,
+    /// Thanos' StoreAPI. A method responds in gRPC's own format, and may stream.
+    Thanos,
+}
+
+impl GrpcApi {
+    /// The name of its port in flags and metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Otlp => "otlp",
+            Self::Thanos => "thanos",
+        }
+    }
+
+    /// The gRPC response for that of a route. A stream keeps its `call` running until it ends.
+    async fn respond(self, response: Response, call: RunningCall) -> Response {
+        if self == Self::Otlp || !response.status().is_success() {
+            return response::from_http(response).await;
+        }
+        response.map(|body| {
+            Body::new(body.map_frame(move |frame| {
+                let _running = &call;
+                frame
+            }))
+        })
+    }
+}
+
 /// The listener and its methods.
 #[derive(Debug)]
 pub(super) struct GrpcPort {
+    pub(super) api: GrpcApi,
     pub(super) listener: Listener,
     methods: Arc<ArcSwap<Router>>,
 }
@@ -58,6 +93,7 @@ pub(super) struct GrpcPort {
 impl GrpcPort {
     /// Listens immediately. Calls get `UNAVAILABLE` until [`GrpcPort::install`].
     pub(super) fn bind(
+        api: GrpcApi,
         address: SocketAddr,
         config: &Config,
         shared: &Arc<Shared>,
@@ -65,7 +101,7 @@ impl GrpcPort {
         let starting: Router =
             Router::new().fallback(routes::not_yet).with_state(shared.readiness.clone());
         let methods = Arc::new(ArcSwap::from_pointee(starting));
-        let idle = connection_limits(config, "otlp", &shared.metrics);
+        let idle = connection_limits(config, api.name(), &shared.metrics);
         let accepting = Accepting {
             accept_task: "api-grpc-accept",
             connection_task: "api-grpc-connection",
@@ -94,8 +130,7 @@ impl GrpcPort {
                     slot.admit().await;
                     let response = route(&shared, methods, request).await;
                     slot.must_close().then(|| slot.finish());
-                    drop(call);
-                    Ok::<_, Infallible>(response::from_http(response).await)
+                    Ok::<_, Infallible>(api.respond(response, call).await)
                 }
             });
             http2::Builder::new(calls)
@@ -106,7 +141,7 @@ impl GrpcPort {
                 .serve_connection(TokioIo::new(tokio::io::join(reader, writer)), service)
         };
         let listener = Listener::start(bind_tcp(address)?, accepting, tasks, greet, serve)?;
-        Ok(Self { listener, methods })
+        Ok(Self { api, listener, methods })
     }
 
     /// Serves `methods` from the next call on.
@@ -115,7 +150,9 @@ impl GrpcPort {
         let served = Arc::new(ServedRoutes::new(table, &shared.reach));
         let measured = MeasuredRoutes { metrics: shared.metrics.clone(), served };
         let measured = middleware::from_fn_with_state(measured, measure);
-        self.methods.store(Arc::new(methods.fallback(unknown_method).layer(measured)));
+        let api = self.api;
+        let unknown = move |uri: Uri| async move { unknown_method(api, &uri) };
+        self.methods.store(Arc::new(methods.fallback(unknown).layer(measured)));
     }
 }
 
@@ -130,7 +167,11 @@ async fn route(shared: &Shared, methods: Router, mut request: Request) -> Respon
     response
 }
 
-async fn unknown_method(uri: Uri) -> Response {
-    let text = format!("unknown method {:.200}; this port accepts only metrics", uri.path());
+fn unknown_method(api: GrpcApi, uri: &Uri) -> Response {
+    let served = match api {
+        GrpcApi::Otlp => "accepts only metrics",
+        GrpcApi::Thanos => "serves only Thanos' Info, Store, Metadata and Exemplars APIs",
+    };
+    let text = format!("unknown method {:.200}; this port {served}", uri.path());
     status::text(&Failure::new(FailureKind::NotFound, "err-varve-no-such-path", text))
 }

@@ -88,6 +88,13 @@ pub fn encode_series(
     chunks
 }
 
+/// A chunk of one histogram, with float counts even if they are whole numbers.
+#[must_use]
+pub fn encode_float_histogram(t: TimestampMs, histogram: Histogram) -> EncodedChunk {
+    let hint = histogram.hint;
+    encode_part(&[(t, histogram)], Encoding::FloatHistogram, hint)
+}
+
 fn encode_floats(timestamps_ms: &[TimestampMs], values: &[f64], out: &mut Vec<EncodedChunk>) {
     for (timestamps_ms, values) in timestamps_ms.chunks(SAMPLES_MAX).zip(values.chunks(SAMPLES_MAX))
     {

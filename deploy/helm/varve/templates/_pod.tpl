@@ -72,6 +72,9 @@ spec:
         {{- if and (or $values.trial (eq $component "gateway")) $values.otlpGrpc }}
         - {name: otlp-grpc, containerPort: 4317}
         {{- end }}
+        {{- if and (or $values.trial (eq $component "querier")) $values.thanosGrpc }}
+        - {name: thanos-grpc, containerPort: 10901}
+        {{- end }}
       # A node that waits for its peers is alive, and must not be restarted.
       livenessProbe:
         {{- include "varve.probe" (dict "web" $values.web "check" "healthy") | nindent 8 }}
@@ -198,6 +201,9 @@ VARVE_STORAGE_PATH: /data
 VARVE_WEB_LISTEN_ADDRESS: ":9009"
 {{- if and (or $values.trial (eq .component "gateway")) $values.otlpGrpc }}
 VARVE_OTLP_GRPC_LISTEN_ADDRESS: ":4317"
+{{- end }}
+{{- if and (or $values.trial (eq .component "querier")) $values.thanosGrpc }}
+VARVE_THANOS_GRPC_LISTEN_ADDRESS: ":10901"
 {{- end }}
 VARVE_CLUSTER_PEERS: {{ include "varve.peers" .root | quote }}
 {{- if $values.certificates.enabled }}

@@ -35,6 +35,9 @@ spec:
         {{- if and (or $.Values.trial (eq $component "gateway")) $.Values.otlpGrpc }}
         - {port: otlp-grpc}
         {{- end }}
+        {{- if and (or $.Values.trial (eq $component "querier")) $.Values.thanosGrpc }}
+        - {port: thanos-grpc}
+        {{- end }}
     {{- end }}
     {{- if ($.Values.serviceMonitor).enabled }}
     {{- $prometheus := fromYamlArray "[{podSelector: {matchLabels: {app.kubernetes.io/name: prometheus}}}]" }}

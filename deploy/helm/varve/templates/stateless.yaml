@@ -83,5 +83,8 @@ spec:
     {{- if and (eq $component "gateway") $.Values.otlpGrpc }}
     - {name: otlp-grpc, port: 4317, targetPort: otlp-grpc}
     {{- end }}
+    {{- if and (eq $component "querier") $.Values.thanosGrpc }}
+    - {name: thanos-grpc, port: 10901, targetPort: thanos-grpc}
+    {{- end }}
 {{- end }}
 {{- end }}

@@ -8,9 +8,9 @@ pub enum StartError {
     /// The address cannot be listened on.
     #[error(transparent)]
     Server(#[from] chassis::server::Error),
-    /// The address for OTLP over gRPC cannot be listened on.
-    #[error("cannot listen on {0}: {1}; choose another with --otlp.grpc.listen-address")]
-    OtlpListen(std::net::SocketAddr, std::io::Error),
+    /// The address for a gRPC API cannot be listened on.
+    #[error("cannot listen on {1}: {2}; choose another with --{0}.grpc.listen-address")]
+    GrpcListen(&'static str, std::net::SocketAddr, std::io::Error),
     /// The configuration file is not there or not valid.
     #[error(transparent)]
     ConfigFile(#[from] config::Error),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use archive::backup::Backup;
 use archive::store::{self, ArchiveStore};
+use chassis::server::GrpcApi;
 use chassis::{Context, Readiness, jitter};
 use compactor::StoredRetention;
 use discovery::Discovery;
@@ -85,6 +86,7 @@ pub(super) async fn start(
     });
     let routes = querier.router().merge(timeline).merge(sources);
     server.install(routes.merge(status.router()).merge(lifecycle.router()));
+    server.install_grpc(GrpcApi::Thanos, querier.thanos_methods());
     readiness.ready();
     let (ingester, registration, clients) = (None, None, ClientRoles::default());
     Ok(Node { context, readiness, server, ingester, registration, clients, reloader, quit })

@@ -20,7 +20,7 @@ use crate::series_filter::SeriesFilter;
 
 /// External labels, and the matchers of one read.
 #[derive(Debug, Clone)]
-pub(super) struct ExternalLabels {
+pub(in crate::http) struct ExternalLabels {
     labels: Labels,
     /// Matchers that cannot be rewritten for the store. They are applied to the labels that the reader sees.
     left: Vec<Matcher>,
@@ -29,12 +29,12 @@ pub(super) struct ExternalLabels {
 }
 
 impl ExternalLabels {
-    pub(super) const fn new(labels: Labels) -> Self {
+    pub(in crate::http) const fn new(labels: Labels) -> Self {
         Self { labels, left: Vec::new(), filter: None }
     }
 
     /// Shows only the series that `filter` allows.
-    pub(super) fn restrict(&mut self, filter: &Arc<SeriesFilter>) {
+    pub(in crate::http) fn restrict(&mut self, filter: &Arc<SeriesFilter>) {
         self.filter = Some(Arc::clone(filter));
     }
 
@@ -42,7 +42,10 @@ impl ExternalLabels {
     ///
     /// # Errors
     /// When a regular expression is too large with what is added to it.
-    pub(super) fn stored(&mut self, matcher: Matcher) -> Result<Vec<Matcher>, MatcherError> {
+    pub(in crate::http) fn stored(
+        &mut self,
+        matcher: Matcher,
+    ) -> Result<Vec<Matcher>, MatcherError> {
         let name = matcher.name();
         let Some(value) = self.labels.get(name) else { return Ok(vec![matcher]) };
         Ok(match (matcher.matches(value), matcher.matches_empty()) {
@@ -62,7 +65,7 @@ impl ExternalLabels {
     }
 
     /// The labels that a reader sees; `None` for a series that it has not asked for.
-    pub(super) fn show<'a>(&self, stored: &'a Labels) -> Option<Cow<'a, Labels>> {
+    pub(in crate::http) fn show<'a>(&self, stored: &'a Labels) -> Option<Cow<'a, Labels>> {
         if self.filter.as_ref().is_some_and(|filter| !filter.allows(stored)) {
             return None;
         }

@@ -2,6 +2,7 @@
 
 mod archive_only;
 mod deletes;
+mod downsampled;
 mod oldest;
 mod resume;
 
@@ -36,7 +37,7 @@ use crate::query::lists::sort_distinct;
 use crate::storage::selection::StoredSelection;
 
 pub(crate) use deletes::DeleteCounts;
-pub(crate) use resume::{ArchiveBasis, ResumableAnswer};
+pub(crate) use resume::{ArchiveBasis, ClusterVersion, ResumableAnswer};
 
 /// How much of one side's answer is buffered while the other side is still computing.
 const PREFETCH_BYTES: usize = 1 << 20;
