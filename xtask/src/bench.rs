@@ -53,7 +53,8 @@ struct Subject {
     /// Imports against `vmctl` and `promtool`, the cost of recovery copies, and the time of a restore.
     #[arg(long)]
     import: bool,
-    /// The global query endpoint: pushdown to three clusters, remote read, pruning, and 200 sources.
+    /// The global query endpoint: pushdown to three clusters, remote read, pruning, and 200 sources; with `--thanos PROGRAM`,
+    /// its ratios to Thanos Query.
     #[arg(long)]
     global: bool,
     /// Rules, alerts and notifications.

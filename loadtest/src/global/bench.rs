@@ -1,6 +1,7 @@
-//! The cost of sources: pushdown, remote read, pruning, and 200 sources. A time counts only with a correct result.
+//! The cost of sources: pushdown, remote read, pruning, 200 sources, and a comparison with Thanos Query. A time counts only with a correct result.
 
 mod dataset;
+mod thanos;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -17,6 +18,7 @@ use testkit::ports::free_socket_address;
 use testkit::process;
 
 use self::dataset::{Dataset, SERIES_PER_TARGET, instance};
+use self::thanos::ThanosBench;
 use super::instance::Instance;
 use crate::report::{Report, median};
 use crate::shipped;
@@ -35,6 +37,9 @@ pub struct GlobalBenchArgs {
     /// An earlier varve binary, for the row `pruned`.
     #[arg(long)]
     before: Option<PathBuf>,
+    /// The Thanos program, for the row `thanos`.
+    #[arg(long, value_name = "PROGRAM")]
+    thanos: Option<PathBuf>,
     /// Accept a varve binary that is not the shipped build, for profiling.
     #[arg(long)]
     any_build: bool,
@@ -43,7 +48,7 @@ pub struct GlobalBenchArgs {
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "pushdown,remote-read,pruned,many"
+        default_value = "pushdown,remote-read,pruned,many,thanos"
     )]
     rows: Vec<Row>,
     /// Number of series, in percent of the default.
@@ -64,6 +69,8 @@ enum Row {
     Pruned,
     /// Connections and memory with 20 and 200 sources.
     Many,
+    /// Varve and Thanos Query read the same stores: CPU, memory, and the bytes for a refreshed panel.
+    Thanos,
 }
 
 impl GlobalBenchArgs {
@@ -83,6 +90,7 @@ impl GlobalBenchArgs {
                 Row::RemoteRead => self.remote_read(&mut report),
                 Row::Pruned => self.pruned(&mut report),
                 Row::Many => self.many(&mut report),
+                Row::Thanos => self.beside_thanos(&mut report),
             };
             failures.extend(measured.err().map(|error| format!("{row:?}: {error:#}")));
         }
@@ -221,6 +229,18 @@ impl GlobalBenchArgs {
             );
         }
         Ok(())
+    }
+
+    fn beside_thanos(&self, report: &mut Report) -> anyhow::Result<()> {
+        let Some(thanos) = &self.thanos else {
+            let measured = "not measured: add --thanos PROGRAM".to_owned();
+            report.add("compared with Thanos Query", "", measured);
+            return Ok(());
+        };
+        let (varve, scale_percent) = (Path::new(&self.varve), self.scale_percent);
+        let bench = ThanosBench { varve, thanos, scale_percent, rounds: self.rounds };
+        bench.cost(report)?;
+        bench.refresh(report)
     }
 
     fn many(&self, report: &mut Report) -> anyhow::Result<()> {

@@ -1,9 +1,10 @@
-//! An hour of counters with scrape offsets, jitter, missed scrapes and resets, and the query over them.
+//! Counters with scrape offsets, jitter, missed scrapes and resets, and the query over them. Loading writes an hour.
 
 use anyhow::{bail, ensure};
 use promql_oracle::promqltest::script::EvalTime;
 use promql_oracle::{LabelSet, Point, QueryRange, QueryValue, SampleValue, Series};
 use testkit::clock::{Stopwatch, now_ms};
+use testkit::query::QueryClient;
 
 use crate::backfill::Backfill;
 use crate::global::instance::Instance;
@@ -13,8 +14,8 @@ use crate::{answer, served, write_request};
 const QUERY: &str = "sum by (job) (rate(x[5m]))";
 const JOBS: u32 = 10;
 pub(super) const SERIES_PER_TARGET: u32 = 100;
-const INTERVAL_MS: i64 = 15_000;
-const HOUR_MS: i64 = 3_600_000;
+pub(super) const INTERVAL_MS: i64 = 15_000;
+pub(super) const HOUR_MS: i64 = 3_600_000;
 /// The hour, and the window of its first step.
 const SCRAPES: i64 = 260;
 
@@ -55,36 +56,37 @@ impl Dataset {
     }
 
     fn series(self, id: u32) -> Series {
+        let point = |(timestamp_ms, value)| Point {
+            timestamp_ms,
+            value: SampleValue::Float(value),
+            start_ms: 0,
+        };
+        let points = self.samples(id, 0, SCRAPES).into_iter().map(point).collect();
+        Series { labels: LabelSet::from_pairs(labels(id)), points }
+    }
+
+    /// The last `scrapes` of a series. Replicas read the same values, each with its own offset, delays and gaps.
+    pub(super) fn samples(self, id: u32, replica: u32, scrapes: i64) -> Vec<(i64, f64)> {
         let target = id / SERIES_PER_TARGET;
+        let scraper = target | replica << 24;
         let random = |of: u32, key: i64, bound: i64| {
             mix(mix(of.into()) ^ key.cast_unsigned()).cast_signed().rem_euclid(bound)
         };
         // No sample is on the edge of a window, which Prometheus 2 includes.
         let first_ms =
-            self.end_ms - SCRAPES * INTERVAL_MS + 1 + random(target, -1, INTERVAL_MS - 50);
-        let (restart, increase_max) = (random(target, -2, 20 * SCRAPES), 2 << random(!id, -1, 12));
-        let (mut value, mut points) = (random(!id, -2, 10_000_000), Vec::new());
-        for scrape in 0..SCRAPES {
+            self.end_ms - scrapes * INTERVAL_MS + 1 + random(scraper, -1, INTERVAL_MS - 50);
+        let (restart, increase_max) = (random(target, -2, 20 * scrapes), 2 << random(!id, -1, 12));
+        let (mut value, mut samples) = (random(!id, -2, 10_000_000), Vec::new());
+        for scrape in 0..scrapes {
             value = if scrape == restart { 0 } else { value + random(!id, scrape, increase_max) };
-            let delay_ms = match random(target, scrape, 200) {
+            let delay_ms = match random(scraper, scrape, 200) {
                 0 => continue,
                 draw @ 1..=20 => 2 + draw,
                 _ => 0,
             };
-            let timestamp_ms = first_ms + scrape * INTERVAL_MS + delay_ms;
-            points.push(Point {
-                timestamp_ms,
-                value: SampleValue::Float(value as f64),
-                start_ms: 0,
-            });
+            samples.push((first_ms + scrape * INTERVAL_MS + delay_ms, value as f64));
         }
-        let labels = LabelSet::from_pairs([
-            ("__name__", "x".to_owned()),
-            ("job", format!("service-{}", target % JOBS)),
-            ("instance", instance(target)),
-            ("handler", format!("/api/v1/resource-{}", id % SERIES_PER_TARGET)),
-        ]);
-        Series { labels, points }
+        samples
     }
 
     /// Runs the query over the hour, in 241 steps.
@@ -94,16 +96,36 @@ impl Dataset {
             end_ms: self.end_ms,
             step_ms: INTERVAL_MS,
         };
-        let watch = Stopwatch::start();
-        let (_, body) = served::evaluate(&server.client, QUERY, EvalTime::Range(range))?;
-        let ms = watch.seconds() * 1e3;
-        let result = answer::read(&body).map_err(anyhow::Error::msg)?;
-        ensure!(!result.annotations.iter().any(|it| it.is_warning), "{:?}", result.annotations);
-        let QueryValue::Matrix(matrix) = result.value else { bail!("{QUERY} returns no matrix") };
+        let (matrix, ms) = query_range(&server.client, range)?;
         let values =
             matrix.iter().flat_map(|series| &series.points).filter_map(|it| it.value.float());
         Ok(Timing { ms, total: values.sum() })
     }
+}
+
+/// The labels of a series.
+pub(super) fn labels(id: u32) -> [(&'static str, String); 4] {
+    let target = id / SERIES_PER_TARGET;
+    [
+        ("__name__", "x".to_owned()),
+        ("job", format!("service-{}", target % JOBS)),
+        ("instance", instance(target)),
+        ("handler", format!("/api/v1/resource-{}", id % SERIES_PER_TARGET)),
+    ]
+}
+
+/// The result of the query, which must have no warning, and the milliseconds that it took.
+pub(super) fn query_range(
+    client: &QueryClient,
+    range: QueryRange,
+) -> anyhow::Result<(Vec<Series>, f64)> {
+    let watch = Stopwatch::start();
+    let (_, body) = served::evaluate(client, QUERY, EvalTime::Range(range))?;
+    let ms = watch.seconds() * 1e3;
+    let result = answer::read(&body).map_err(anyhow::Error::msg)?;
+    ensure!(!result.annotations.iter().any(|it| it.is_warning), "{:?}", result.annotations);
+    let QueryValue::Matrix(matrix) = result.value else { bail!("{QUERY} returns no matrix") };
+    Ok((matrix, ms))
 }
 
 impl Timing {
