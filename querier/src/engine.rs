@@ -35,7 +35,7 @@ use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::prelude::SessionConfig;
 use model::tenant::TENANT_LABEL;
-use model::{Failure, FailureKind};
+use model::{Clock, Failure, FailureKind};
 use promql::annotation::render_some;
 use promql::ast::{Expr, ValueType};
 use promql::observe::StepMapping;
@@ -123,6 +123,7 @@ impl QueryEngine {
         config: &Config,
         client: ArchiveClient,
         memory: ProcessMemory,
+        clock: Arc<dyn Clock>,
         metrics: Arc<QuerierMetrics>,
     ) -> DataFusionResult<Self> {
         let pool = QueryPool::new(config.total_memory_bytes(), config.tenancy_enabled, memory);
@@ -143,7 +144,7 @@ impl QueryEngine {
         let shard_admission =
             Admission::new(sharding.threads, SHARDS_QUEUED_MAX, &QuerierMetrics::default());
         client.sharding.get_or_init(|| sharding);
-        let cache = Cache::new(client, config.cache_bytes_max, Arc::clone(&metrics));
+        let cache = Cache::new(client, config.cache_bytes_max, clock, Arc::clone(&metrics));
         let admission = Admission::for_users(config, &metrics);
         let sql_admission = Admission::for_sql(config, &metrics);
         Ok(Self {

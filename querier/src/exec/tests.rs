@@ -7,6 +7,7 @@ use datafusion::execution::TaskContext;
 use datafusion::physical_plan::{ExecutionPlan, displayable};
 use expect_test::expect;
 use futures::StreamExt;
+use model::clock::ManualClock;
 use model::{TenantId, Tenants};
 use promql::fragment::{Fragment, Selector, Window};
 use promql::grid::Grid;
@@ -40,7 +41,8 @@ async fn a_plan_is_one_node_over_its_fragments() {
     let (grid, selector) = (Grid::instant(1_000), Selector::new(vec![]));
     let fragment = Fragment::new(TenantId::anonymous(), grid, selector, window);
     let client = ArchiveClient::of_partitions(Arc::new(MemoryIngesters::new(2, [])));
-    let cache = Arc::new(Cache::new(client, 0, Arc::clone(&metrics)));
+    let cache =
+        Arc::new(Cache::new(client, 0, Arc::new(ManualClock::new(0)), Arc::clone(&metrics)));
     let answers = FragmentAnswers::open(&cache, None, &fragment, &tenants, &limiter, &metrics);
     let answers = answers.await.unwrap();
     let bind = BindContext {

@@ -1,7 +1,7 @@
 //! Labels that are not stored, but added to all series of a tenant, a cluster or a source.
 //!
 //! A request is rewritten to select and group without them, and they are added to the response. So an aggregation still
-//! transfers groups, and the result cache never contains them.
+//! transfers groups, and the cached results of partitions never contain them.
 //!
 //! A stored label with the same name is renamed to `original_NAME`, so that different series stay different. It is not
 //! renamed if it has the same value: Prometheus adds its external labels to everything that it sends.

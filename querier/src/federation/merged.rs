@@ -17,6 +17,7 @@ mod downsampled;
 mod input;
 mod oldest;
 mod scan;
+mod streams;
 
 use std::collections::HashSet;
 use std::num::NonZeroUsize;
@@ -43,7 +44,7 @@ use oldest::OldestSamples;
 use scan::without_replica_labels;
 
 /// Samples are fetched this far beyond both ends of a range, so that deduplication sees their neighbors.
-const MARGIN_MS: i64 = 300_000;
+pub(crate) const MARGIN_MS: i64 = 300_000;
 
 /// Concurrent computations for each core. More than one, so that a small one rarely waits for large ones.
 const THREADS_PER_CORE: usize = 8;

@@ -58,9 +58,9 @@ use tokio::time::{Instant, timeout_at};
 
 use self::completeness::Completeness;
 
-pub(crate) use client::{ArchiveBasis, ArchiveClient, DeleteCounts, ResumableAnswer};
+pub(crate) use client::{ArchiveBasis, ArchiveClient, ClusterVersion, DeleteCounts, ResumableAnswer};
 pub(crate) use completeness::SAMPLES_ARCHIVED;
-pub(crate) use divided::{DividedFragment, without_names};
+pub(crate) use divided::{DividedFragment, with_names, without_names};
 pub(crate) use local_run::{LocalRuntime, pass_on};
 pub(crate) use partition_answers::PartitionAnswers;
 pub use read_cache::ArchiveCache;

@@ -29,6 +29,8 @@
 //! what has come for these days since, and the archive whether its days are the same ([`crate::storage::archive`]). So steps that
 //! were computed over both sides are kept by the same rule, and no archived sample is read again.
 //!
+//! **Sources** do not report changes, so results from their samples are cached by age instead ([`sourced`]).
+//!
 //! **The same as without.** To the bit, and in the source's order of series. Only the order of groups may differ
 //! when one of them has no value at one end of the range: `topk` may then choose another one of equal groups, and sums
 //! of sums may be rounded differently.
@@ -42,6 +44,7 @@ mod join;
 mod key;
 mod lru;
 mod source_answer;
+pub(crate) mod sourced;
 
 use std::sync::Arc;
 
@@ -51,7 +54,7 @@ use cluster::client::{
     CachedSteps, FragmentStream, IngesterReader, PartitionVersion, ResumePoint, fragment_keys,
 };
 use futures::stream::StreamExt;
-use model::{Failure, PartitionId, TimestampMs};
+use model::{Clock, Failure, PartitionId, TimestampMs};
 use promql::annotation::Annotation;
 use promql::fragment::{Fragment, Window};
 use promql::meter::Meter;
@@ -76,6 +79,7 @@ pub(crate) struct Cache {
     lru: Arc<LruCache>,
     /// The partitions that `client` has left out, if it may.
     omissions: Option<Arc<Omissions>>,
+    clock: Arc<dyn Clock>,
     metrics: Arc<QuerierMetrics>,
 }
 
@@ -93,10 +97,11 @@ impl Cache {
     pub(crate) fn new(
         client: ArchiveClient,
         bytes_max: usize,
+        clock: Arc<dyn Clock>,
         metrics: Arc<QuerierMetrics>,
     ) -> Self {
         let lru = Arc::new(LruCache::new(bytes_max, Arc::clone(&metrics)));
-        Self { origin: client.clone(), client, lru, omissions: None, metrics }
+        Self { origin: client.clone(), client, lru, omissions: None, clock, metrics }
     }
 
     /// For questions whose answers are never cached.
@@ -112,8 +117,8 @@ impl Cache {
     /// The same for another `client`, without caching: its answers may be stale, or lack a partition. It knows by itself
     /// where samples are.
     pub(crate) fn bypass(&self, client: Arc<dyn IngesterReader>) -> Self {
-        let bypassing =
-            Self::new(ArchiveClient::of_partitions(client), 0, Arc::clone(&self.metrics));
+        let (clock, metrics) = (Arc::clone(&self.clock), Arc::clone(&self.metrics));
+        let bypassing = Self::new(ArchiveClient::of_partitions(client), 0, clock, metrics);
         Self { origin: self.origin.clone(), ..bypassing }
     }
 
@@ -261,7 +266,8 @@ impl Cache {
     fn put(&self, keyed: KeyedFragment, resumed: ResumedAnswer) -> ResumableAnswer {
         let ResumedAnswer { answers, basis, .. } = resumed;
         if is_whole(self.omissions.as_deref()) {
-            self.lru.put(CachedExtent { keyed, answers: answers.clone(), basis: basis.clone() });
+            let (answers, basis) = (answers.clone(), basis.clone());
+            self.lru.put(CachedExtent { keyed, answers, basis, sourced: None });
         }
         let messages = answers.into_iter().flat_map(SourceAnswer::into_messages);
         ResumableAnswer { messages: futures::stream::iter(messages.map(Ok)).boxed(), basis }
@@ -286,7 +292,7 @@ impl Cache {
             {
                 if collector.is_complete() {
                     let (answers, basis) = (collector.into_answers(), kept_basis.clone());
-                    lru.put(CachedExtent { keyed, answers, basis });
+                    lru.put(CachedExtent { keyed, answers, basis, sourced: None });
                 } else {
                     keeping = Some((keyed, collector));
                 }

@@ -3,6 +3,7 @@
 use std::thread::{self, ThreadId};
 
 use chassis::memory::ProcessMemory;
+use model::clock::ManualClock;
 use model::{TenantId, TimeRange};
 use parking_lot::Mutex;
 
@@ -16,7 +17,8 @@ fn engine(series: usize) -> QueryEngine {
     let one = |i| (labels(&[("__name__", "m"), ("i", &format!("{i:05}"))]), vec![(0, 1.0)]);
     let ingesters = Arc::new(MemoryIngesters::new(2, (0..series).map(one)));
     let client = ArchiveClient::of_partitions(ingesters);
-    QueryEngine::new(&Config::default(), client, ProcessMemory::default(), Arc::default()).unwrap()
+    let (memory, clock) = (ProcessMemory::default(), Arc::new(ManualClock::new(0)));
+    QueryEngine::new(&Config::default(), client, memory, clock, Arc::default()).unwrap()
 }
 
 fn anonymous() -> Tenants {

@@ -128,6 +128,13 @@ impl Member {
         self.advertised.iter().all(|label| series.iter().all(|it| label.matches(it)))
     }
 
+    /// Its settings that change a result, except for its endpoints.
+    pub(super) fn cache_key(&self) -> String {
+        let Self { source, labels, replica_labels, until_ms, advertised, .. } = self;
+        let (name, selector) = (source.as_ref().map(|source| &source.name), self.selector());
+        format!("{name:?} {labels:?} {selector:?} {replica_labels:?} {until_ms:?} {advertised:?}")
+    }
+
     fn selector(&self) -> &[Matcher] {
         self.source.as_ref().map_or(&[], |source| &source.matchers)
     }

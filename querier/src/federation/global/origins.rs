@@ -41,6 +41,8 @@ pub(super) struct SeriesOrigin {
     pub(super) members: Vec<Member>,
     /// The clusters that have answered, each once.
     pub(super) served: Mutex<Vec<(Arc<Source>, ServedBy)>>,
+    /// The infos in the responses of its sources.
+    pub(super) infos: Mutex<Vec<String>>,
 }
 
 /// What one origin sends for one tenant.
@@ -72,7 +74,8 @@ impl GlobalFragment {
             }
             let is_local = members.iter().all(|member| member.source.is_none());
             let global = Arc::clone(&self);
-            let origin = Arc::new(SeriesOrigin { global, members, served: Mutex::default() });
+            let (served, infos) = (Mutex::default(), Mutex::default());
+            let origin = Arc::new(SeriesOrigin { global, members, served, infos });
             let open = Arc::clone(&origin).open().boxed();
             opening.push(if is_local { open } else { spawn(open).map(Result::flatten).boxed() });
             origins.push(origin);
@@ -94,8 +97,14 @@ impl SeriesOrigin {
         matches!(&self.members[..], [member] if member.runs_fragments())
     }
 
+    /// Passes on an info from a source, and keeps it for the cache.
+    pub(super) fn inform(&self, text: String) {
+        self.infos.lock().push(text.clone());
+        self.global.view.inform(text);
+    }
+
     async fn open(self: Arc<Self>) -> Result<Vec<OriginAnswer>, Failure> {
-        let GlobalFragment { view, fragment, .. } = &*self.global;
+        let fragment = &self.global.fragment;
         if self.is_direct() {
             return Ok(self.open_direct(&self.members[0], fragment).await?.into_iter().collect());
         }
@@ -104,8 +113,7 @@ impl SeriesOrigin {
             .iter()
             .map(|member| MemberReader { origin: &self, member }.into_input())
             .collect();
-        let MergedAnswer { direct, streams } =
-            Box::pin(view.merger.open(&inputs, fragment)).await?;
+        let MergedAnswer { direct, streams } = Box::pin(self.merge(&inputs)).await?;
         let mut answers = vec![];
         let current = self.members.iter().find(|member| member.until_ms.is_none());
         if let Some((member, fragment)) = current.zip(direct) {

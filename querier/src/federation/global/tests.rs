@@ -1,5 +1,6 @@
 //! A querier whose sources are other queriers on loopback, compared with one that stores all series with their labels.
 
+mod cached;
 mod failures;
 
 use std::sync::Arc;
@@ -36,7 +37,11 @@ impl Remote {
     }
 
     async fn failing_after(successes: usize, series: Vec<Series>) -> Self {
-        let querier = querier(Arc::new(MemoryIngesters::new(1, series)), false);
+        Self::over(successes, Arc::new(MemoryIngesters::new(1, series))).await
+    }
+
+    async fn over(successes: usize, ingesters: Arc<MemoryIngesters>) -> Self {
+        let querier = querier(ingesters, false);
         let requests = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&requests);
         let app = axum::Router::new().fallback(move |request: Request| async move {

@@ -59,10 +59,7 @@ impl DividedFragment {
     /// # Errors
     /// When it has an aggregation whose states do not merge, which would be a bug.
     pub(crate) fn new(fragment: &Fragment, complete: TimeRange) -> Result<Self, OpError> {
-        let mut fragment = fragment.clone();
-        if sends_all_series(&fragment) {
-            (fragment.choice, fragment.removal) = (None, NameRemoval::Delayed);
-        }
+        let fragment = with_names(fragment);
         // Statistics count a sample as read by the first step that looks at it.
         let is_divisible = fragment.counted.is_none()
             && fragment.reads_samples
@@ -145,6 +142,15 @@ impl DividedFragment {
 fn sends_all_series(fragment: &Fragment) -> bool {
     let is_first = |op| op == AggregateOp::Limitk;
     fragment.aggregate.is_none() && fragment.choice.as_ref().is_none_or(|it| is_first(it.op))
+}
+
+/// The same fragment with rows that can be joined by their labels. [`without_names`] restores its result.
+pub(crate) fn with_names(fragment: &Fragment) -> Fragment {
+    let mut fragment = fragment.clone();
+    if sends_all_series(&fragment) {
+        (fragment.choice, fragment.removal) = (None, NameRemoval::Delayed);
+    }
+    fragment
 }
 
 /// The answer to `fragment` that was computed on both sides, once nobody has to tell its series apart any more.

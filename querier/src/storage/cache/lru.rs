@@ -6,6 +6,7 @@ use model::cache::ByteCache;
 
 use super::key::{CacheKey, KeyedFragment};
 use super::source_answer::SourceAnswer;
+use super::sourced::SourcedBasis;
 use crate::metrics::QuerierMetrics;
 use crate::storage::archive::ArchiveBasis;
 
@@ -17,6 +18,8 @@ pub(super) struct CachedExtent {
     pub(super) answers: Vec<SourceAnswer>,
     /// What they rest on beside their versions, if the archive has a part in them.
     pub(super) basis: Option<ArchiveBasis>,
+    /// Set instead if other systems have a part in the result. There is one answer then.
+    pub(super) sourced: Option<SourcedBasis>,
 }
 
 /// The newest extent of each key.
@@ -47,7 +50,8 @@ impl LruCache {
     pub(super) fn put(&self, extent: CachedExtent) {
         let key = extent.keyed.key.clone();
         let answers = extent.answers.iter().map(SourceAnswer::bytes).sum::<usize>();
-        let basis = extent.basis.as_ref().map_or(0, ArchiveBasis::bytes);
+        let basis = extent.basis.as_ref().map_or(0, ArchiveBasis::bytes)
+            + extent.sourced.as_ref().map_or(0, SourcedBasis::bytes);
         // The key counts, too: a matcher may list thousands of machines.
         let bytes = size_of::<CachedExtent>() + key.text.len() + answers + basis;
         if bytes <= self.extent_bytes_max() {
@@ -86,7 +90,9 @@ mod tests {
         // Extents without answers take what the struct and the question take; nine of them do not fit.
         let bytes_max = 8 * (ENTRY_BYTES + size_of::<CachedExtent>() + keyed(0).key.text.len());
         let lru = LruCache::new(bytes_max, Arc::clone(&metrics));
-        let put = |n| lru.put(CachedExtent { keyed: keyed(n), answers: vec![], basis: None });
+        let put = |n| {
+            lru.put(CachedExtent { keyed: keyed(n), answers: vec![], basis: None, sourced: None });
+        };
         (0..8).for_each(put);
         assert!(lru.get(&keyed(0).key).is_some());
         put(8);

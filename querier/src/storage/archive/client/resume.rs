@@ -57,6 +57,14 @@ pub(crate) struct ArchiveBasis {
     archive: ArchiveVersion,
 }
 
+/// The state of this cluster's samples, for a caller that computes from them and caches the result.
+#[derive(Debug)]
+pub(crate) struct ClusterVersion {
+    partitions: Vec<(SourceId, PartitionVersion)>,
+    /// `None` if the partitions had all samples.
+    basis: Option<ArchiveBasis>,
+}
+
 /// What the partitions say to a caller that has some steps.
 struct PartitionStates {
     /// What they have now, beginning with [`ARCHIVE_VERSION`].
@@ -98,6 +106,40 @@ impl ArchiveClient {
         Ok(ResumableAnswer { messages, basis: None })
     }
 
+    /// The version of the samples that `fragment` reads, and how many of its first steps read none that has changed since
+    /// `earlier`. Reads no series. `None` without ingesters, which are needed to detect changes.
+    ///
+    /// # Errors
+    /// As [`IngesterReader::run`].
+    pub(crate) async fn version(
+        &self,
+        fragment: &Fragment,
+        earlier: Option<&ClusterVersion>,
+    ) -> Result<Option<(ClusterVersion, usize)>, Failure> {
+        if self.ingesters.is_none() {
+            return Ok(None);
+        }
+        let steps = fragment.grid.steps;
+        let known = earlier.into_iter().flat_map(|earlier| &earlier.partitions);
+        let known = known.map(|&(source, version)| CachedSteps { source, version, steps });
+        let known: Vec<CachedSteps> = known.collect();
+        let PartitionStates { versions, standing } = self.standing(fragment, known).await?;
+        let mut basis = None;
+        if self.needs_archive(fragment) {
+            let archive = self.snapshot(&fragment.tenant, fragment.needs()).await?;
+            let complete = self.complete();
+            let older = archived_steps(fragment, complete).needs();
+            let archive = archive.version(&fragment.tenant, older).await?;
+            basis = Some(ArchiveBasis { complete, archive });
+        }
+        let unchanged = match (&basis, earlier.map(|earlier| &earlier.basis)) {
+            (None, Some(None)) => steps,
+            (Some(basis), Some(Some(earlier))) => basis.standing_steps(fragment, earlier),
+            _ => 0,
+        };
+        Ok(Some((ClusterVersion { partitions: versions, basis }, unchanged.min(standing))))
+    }
+
     async fn resume_over_both(
         &self,
         fragment: Fragment,
@@ -108,8 +150,7 @@ impl ArchiveClient {
         let (partitions, archive) =
             try_join(states, self.snapshot(&fragment.tenant, fragment.needs())).await?;
         let complete = self.complete();
-        // At least one step needs the archive, or this would not have been called.
-        let older = fragment.at_steps(0..fragment.steps_within(complete).start.max(1));
+        let older = archived_steps(fragment, complete);
         let annotations = tiers::annotations(self, &archive, &older).await?;
         let archive = archive.version(&fragment.tenant, older.needs()).await?;
         let basis = ArchiveBasis { complete, archive };
@@ -144,6 +185,11 @@ impl ArchiveClient {
     }
 }
 
+/// The steps that read samples before `complete`. Callers know that there is at least one.
+fn archived_steps(fragment: &Fragment, complete: TimeRange) -> Fragment {
+    fragment.at_steps(0..fragment.steps_within(complete).start.max(1))
+}
+
 /// Has the archive's part of `messages` say what is said of all steps, also of those that the caller has.
 pub(super) fn annotated(messages: FragmentStream, of_all: Vec<Annotation>) -> FragmentStream {
     if of_all.is_empty() {
@@ -174,6 +220,13 @@ impl ArchiveBasis {
     /// About how much memory it takes, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         size_of::<Self>() + self.archive.bytes()
+    }
+}
+
+impl ClusterVersion {
+    /// About how much memory it holds, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        size_of_val(self.partitions.as_slice()) + self.basis.as_ref().map_or(0, ArchiveBasis::bytes)
     }
 }
 

@@ -1,0 +1,264 @@
+//! Caches results that were computed from the samples of sources, which do not report their changes.
+//!
+//! ```text
+//!  steps     ▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓░░░░     ▓ older than AGE_MIN_MS when they were computed: reused
+//!  refresh     ▓▓▓▓▓▓▓▓▓▓▓▓▓▓░░░░░░   ░ computed from the sources
+//! ```
+//!
+//! An entry expires [`LIFETIME_MS`] after its oldest steps were computed, however often it was continued. If this cluster has
+//! a part in the result, its versions are kept too, so its writes, deletes and imports are visible at once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+
+use cluster::client::{FragmentStream, PartitionVersion, ResumePoint, SourceId};
+use cluster::pushdown::ServedBy;
+use futures::stream::{self, StreamExt};
+use model::{Failure, TimeRange, TimestampMs};
+use promql::annotation::{Annotation, Level};
+use promql::fragment::Fragment;
+use promql::meter::Meter;
+use promql::op::OperatorRuntime;
+use promql::run::ResultCombiner;
+use sources::Endpoint;
+use tokio::time::Instant;
+
+use super::join::join;
+use super::key::{KeyedFragment, Overlap};
+use super::lru::CachedExtent;
+use super::source_answer::SourceAnswer;
+use super::{Cache, is_whole, is_worth_keeping};
+use crate::query::cache_use::CacheUse;
+use crate::storage::archive::{
+    ClusterVersion, LocalRuntime, PartitionAnswers, pass_on, with_names, without_names,
+};
+use crate::storage::open_fragment::REPEATED_FAILURES;
+
+/// A step is cached if all samples that it reads are older. Newer ones may not have reached a source yet.
+pub(crate) const AGE_MIN_MS: i64 = 10 * 60_000;
+
+/// How long a change of older samples in a source can remain unnoticed.
+pub(crate) const LIFETIME_MS: i64 = 60 * 60_000;
+
+/// The most infos of sources that an entry keeps.
+const INFOS_MAX: usize = 50;
+
+/// What the responses of sources have said besides their samples.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SourceNotes {
+    /// The cluster behind each `varve` source, by the name of the source.
+    pub(crate) served: BTreeMap<String, ServedBy>,
+    pub(crate) infos: BTreeSet<String>,
+}
+
+/// The stores that a result is computed from.
+#[derive(Debug)]
+pub(crate) struct CachedOrigin {
+    /// Everything except the fragment and the samples that changes the result.
+    pub(crate) key: String,
+    /// The key has their addresses in memory, which are not reused while these exist.
+    pub(crate) endpoints: Vec<Weak<Endpoint>>,
+    /// If this cluster is among the stores: a fragment whose steps read all its samples that can change them.
+    pub(crate) local: Option<Fragment>,
+}
+
+/// When a cached result is valid.
+#[derive(Debug)]
+pub(super) struct SourcedBasis {
+    /// When its oldest steps were computed.
+    computed_ms: TimestampMs,
+    /// How many of its first steps were old enough.
+    settled: usize,
+    local: Option<ClusterVersion>,
+    endpoints: Vec<Weak<Endpoint>>,
+    notes: SourceNotes,
+}
+
+/// The cached steps of a fragment. [`Self::finish`] adds the others.
+#[derive(Debug)]
+pub(crate) struct SourcedLookup<'a> {
+    cache: &'a Cache,
+    cache_use: &'a CacheUse,
+    asked: &'a Fragment,
+    /// The same with metric names, by which series are joined.
+    named: Fragment,
+    keyed: KeyedFragment,
+    basis: SourcedBasis,
+    /// The entry, and its valid steps, of which there is at least one.
+    kept: Option<(Arc<CachedExtent>, Overlap)>,
+    started: Instant,
+}
+
+impl Cache {
+    /// Whether `fragment` has steps that could be cached if they come from sources.
+    pub(crate) fn has_settled_steps(&self, fragment: &Fragment) -> bool {
+        is_worth_keeping(fragment)
+            && self.lru.extent_bytes_max() > 0
+            && settled_steps(fragment, self.clock.now_ms()) > 0
+    }
+
+    /// Looks for the result of `asked` from `origin`. Call it before reading any samples. `None` if it cannot be cached.
+    ///
+    /// # Errors
+    /// When this cluster is in `origin`, and cannot be read.
+    pub(crate) async fn look_up<'a>(
+        &'a self,
+        asked: &'a Fragment,
+        origin: CachedOrigin,
+        cache_use: &'a CacheUse,
+    ) -> Result<Option<SourcedLookup<'a>>, Failure> {
+        let (named, now_ms, started) = (with_names(asked), self.clock.now_ms(), Instant::now());
+        let mut keyed = KeyedFragment::new(&named);
+        keyed.key.text = format!("{:?} {}", origin.key, keyed.key.text).into();
+        let extent = self.lru.get(&keyed.key);
+        let earlier = extent.as_ref().and_then(|extent| {
+            let basis = extent.sourced.as_ref().filter(|basis| basis.is_alive(now_ms))?;
+            let Overlap { from, steps } = keyed.overlap(&extent.keyed)?;
+            Some((basis, Overlap { from, steps: steps.min(basis.settled.saturating_sub(from)) }))
+        });
+        let (mut local, mut unchanged) = (None, usize::MAX);
+        if let Some(fragment) = &origin.local {
+            let version = earlier.and_then(|(basis, _)| basis.local.as_ref());
+            match self.client.version(fragment, version).await {
+                Ok(Some((version, steps))) => (local, unchanged) = (Some(version), steps),
+                // The read itself retries after these.
+                Err(failure) if !REPEATED_FAILURES.contains(&failure.id) => return Err(failure),
+                Ok(None) | Err(_) => return Ok(None),
+            }
+        }
+        let earlier = earlier
+            .map(|(basis, overlap)| {
+                (basis, Overlap { steps: overlap.steps.min(unchanged), ..overlap })
+            })
+            .filter(|(_, overlap)| overlap.steps > 0);
+        let basis = SourcedBasis {
+            computed_ms: earlier.map_or(now_ms, |(basis, _)| basis.computed_ms),
+            settled: settled_steps(&named, now_ms),
+            local,
+            endpoints: origin.endpoints,
+            notes: earlier.map(|(basis, _)| basis.notes.clone()).unwrap_or_default(),
+        };
+        let kept = extent.clone().zip(earlier.map(|(_, overlap)| overlap));
+        let cache = self;
+        Ok(Some(SourcedLookup { cache, cache_use, asked, named, keyed, basis, kept, started }))
+    }
+}
+
+impl SourceNotes {
+    pub(crate) fn add_infos(&mut self, infos: Vec<String>) {
+        let room = INFOS_MAX.saturating_sub(self.infos.len());
+        self.infos.extend(infos.into_iter().take(room));
+    }
+}
+
+impl SourcedBasis {
+    fn is_alive(&self, now_ms: TimestampMs) -> bool {
+        (0..LIFETIME_MS).contains(&now_ms.saturating_sub(self.computed_ms))
+    }
+
+    /// About how much memory it holds.
+    pub(super) fn bytes(&self) -> usize {
+        let local = self.local.as_ref().map_or(0, ClusterVersion::bytes);
+        let infos: usize = self.notes.infos.iter().map(String::len).sum();
+        let served = self.notes.served.len() * size_of::<(String, ServedBy)>();
+        local + infos + served + size_of_val(self.endpoints.as_slice())
+    }
+}
+
+impl SourcedLookup<'_> {
+    /// How many of the first steps are cached.
+    pub(crate) fn known(&self) -> usize {
+        self.kept.as_ref().map_or(0, |(_, overlap)| overlap.steps)
+    }
+
+    /// The fragment for the other steps, if there are any. Its series keep their names.
+    pub(crate) fn rest(&self) -> Option<Fragment> {
+        (self.known() < self.named.grid.steps).then(|| self.named.after(self.known()))
+    }
+
+    /// The notes for the cached steps. The caller adds those for the rest.
+    pub(crate) const fn notes(&mut self) -> &mut SourceNotes {
+        &mut self.basis.notes
+    }
+
+    /// Joins the cached steps with `parts`, which are the result of [`Self::rest`]. Caches all steps if the sources' responses
+    /// were complete, and there is no warning.
+    ///
+    /// # Errors
+    /// When the query exceeds a limit.
+    pub(crate) async fn finish(
+        self,
+        parts: Vec<FragmentStream>,
+        is_complete: bool,
+    ) -> Result<FragmentStream, Failure> {
+        let working = LocalRuntime::new(self.named.account.clone());
+        let parts = stream::iter(parts).flatten().boxed();
+        let parts = PartitionAnswers::receive(parts, &[], &working).await?;
+        let mut answer = self.combine(&parts, &working)?;
+        if let Some((extent, overlap)) = &self.kept {
+            let (kept, kept_steps) = (&extent.answers[0], extent.keyed.grid.steps);
+            keep_annotations(&mut answer.annotations, &kept.annotations, self.named.needs());
+            let mut meter = Meter::new(&working);
+            answer = join(&self.named, kept, kept_steps, *overlap, answer, &mut meter)?;
+        }
+        drop((parts, working));
+        self.cache.note(self.cache_use, self.known(), self.named.grid.steps);
+        let Self { cache, asked, keyed, basis, .. } = self;
+        let has_warning = answer.annotations.iter().any(|it| it.level == Level::Warning);
+        if is_complete && !has_warning && is_whole(cache.omissions.as_deref()) {
+            let (answers, sourced) = (vec![answer.clone()], Some(basis));
+            cache.lru.put(CachedExtent { keyed, answers, basis: None, sourced });
+        }
+        let held = Arc::new(LocalRuntime::new(asked.account.clone()));
+        held.reserve(answer.tiles.iter().map(|tile| tile.get_array_memory_size()).sum())?;
+        Ok(without_names(asked, pass_on(stream::iter(answer.into_messages().map(Ok)), held)))
+    }
+
+    /// The parts of the rest as one answer.
+    fn combine(
+        &self,
+        parts: &PartitionAnswers,
+        rt: &LocalRuntime,
+    ) -> Result<SourceAnswer, Failure> {
+        let rosters: Vec<_> = parts.rosters().cloned().collect();
+        let (roster, tiles) = match self.rest().filter(|_| rosters.len() > 1) {
+            Some(rest) => {
+                let mut combiner = ResultCombiner::new(&rest, &rosters, rt)?;
+                for (part, tile) in &parts.tiles {
+                    combiner.add(*part, tile)?;
+                }
+                combiner.finish()?
+            }
+            None => {
+                let tiles = parts.tiles.iter().map(|(_, tile)| tile.clone());
+                (rosters.first().cloned().unwrap_or_default(), tiles.collect())
+            }
+        };
+        let version = PartitionVersion { incarnation: 0, applied: 0 };
+        Ok(SourceAnswer {
+            source: SourceId::Archive,
+            resume_point: ResumePoint { version, skipped: self.known(), refs: vec![] },
+            roster,
+            complete: TimeRange::ALL,
+            tiles,
+            samples_read: parts.samples_read(),
+            store_reads: None,
+            took: self.started.elapsed(),
+            annotations: parts.annotations().cloned().chain(rt.take_annotations()).collect(),
+        })
+    }
+}
+
+fn settled_steps(fragment: &Fragment, now_ms: TimestampMs) -> usize {
+    fragment.steps_before(now_ms.saturating_sub(AGE_MIN_MS))
+}
+
+/// Adds the infos of cached steps. They do not name their steps, so only those about days before `needs` are dropped.
+fn keep_annotations(annotations: &mut Vec<Annotation>, kept: &[Annotation], needs: TimeRange) {
+    for info in kept {
+        let is_past = info.downsampling.is_some_and(|it| it.until.end_ms() < needs.start_ms);
+        if !is_past && !annotations.contains(info) {
+            annotations.push(info.clone());
+        }
+    }
+}
