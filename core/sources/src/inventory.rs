@@ -21,7 +21,7 @@ pub use self::merged::{InventoryOrigin, MergedInventory};
 use crate::charge::Charge;
 use crate::query_api::Api;
 pub use crate::query_api::inventory::InventoryReader;
-use crate::{Endpoint, Source, SourceError};
+use crate::{Endpoint, Source, SourceError, SourceType};
 
 /// A list, and what a request selects of it.
 #[derive(Debug)]
@@ -103,6 +103,15 @@ impl InventoryRequest<'_> {
         format!("/api/v1/{route}?{query}")
     }
 
+    /// Whether the HTTP response lists rule groups. In Thanos Query, only an alert's rule tells which store it is from.
+    pub(crate) fn reads_groups(self) -> bool {
+        match self.query {
+            InventoryQuery::Rules(_) => true,
+            InventoryQuery::Alerts => self.source.is_some_and(|it| it.kind == SourceType::QueryApi),
+            InventoryQuery::Targets { .. } => false,
+        }
+    }
+
     /// The route below `/api/v1/`, and the filters that depend neither on external labels nor on other servers.
     pub(crate) fn route(self) -> (&'static str, Vec<(&'static str, String)>) {
         let (route, parameters) = match self.query {
@@ -120,6 +129,7 @@ impl InventoryRequest<'_> {
                     vec![("type", kind), ("exclude_alerts", if excludes { "true" } else { "" })],
                 )
             }
+            InventoryQuery::Alerts if self.reads_groups() => ("rules", vec![("type", "alert")]),
             InventoryQuery::Alerts => ("alerts", vec![]),
             InventoryQuery::Targets { state, pool } => {
                 ("targets", vec![("state", state.as_str()), ("scrapePool", pool.as_str())])

@@ -124,11 +124,11 @@ fn thanos_stores_fail_one_by_one_and_only_their_tenants_see_them() {
         ThanosTestStore::gateway(vec![]).start(),
     ];
     let urls = stores.each_ref().map(|store| store.address.clone());
-    let source = format!(
-        "{{name: t, type: thanos_store, urls: {urls:?}, replica_labels: [replica], tenants: [x]}}"
+    let common = format!("type: thanos_store, urls: {urls:?}, replica_labels: [replica]");
+    let file = format!(
+        r#"query: {{sources: [{{name: t, {common}, tenants: [x]}}, {{name: a, {common}, tenants: [z], match: '{{cluster="a"}}'}}]}}"#
     );
-    let node =
-        Server::varve_with(&format!("query: {{sources: [{source}]}}"), &["--tenancy.enabled"]);
+    let node = Server::varve_with(&file, &["--tenancy.enabled"]);
     let get = |tenant: &str, route: &str, params: &[(&str, &str)]| {
         node.get_as(&[("X-Scope-OrgID", tenant)], &format!("/api/v1/{route}"), params)
     };
@@ -143,11 +143,15 @@ fn thanos_stores_fail_one_by_one_and_only_their_tenants_see_them() {
     assert_eq!(get("y", "rules", &[ALL]).json["data"], json!({"groups": []}));
     assert_eq!(node.get("/api/v1/targets", &[ALL]).status, 400);
 
+    let matched = || rows(&get("z", "alerts", &[ALL]).json["data"]["alerts"], "state");
+    assert_eq!(matched(), both[..1]);
+
     stores[0].stop();
     stores[3].stop();
     assert_eq!(alerts(), both);
     stores[2].stop();
     assert_eq!(get("x", "alerts", &[ALL]).status, 503);
+    assert_eq!(matched(), both[..1]);
     let partial = get("x", "alerts", &[ALL, PARTIAL]);
     assert_eq!(rows(&partial.json["data"]["alerts"], "state"), both[..1]);
     assert!(matches!(&partial.warnings()[..], [it] if it.contains(&urls[2])), "{}", partial.text);

@@ -113,10 +113,7 @@ impl<'a> MergedInventory<'a> {
         for group in inventory.groups {
             self.add_group(group, &labeling)?;
         }
-        for alert in inventory.alerts.into_iter().filter_map(|it| labeling.alert(it)) {
-            self.charge.grow(COPIES * alert.bytes())?;
-            keep_best(&mut self.alerts, alert.labels.0.clone(), alert, Alert::rank);
-        }
+        self.add_alerts(inventory.alerts.into_iter().filter_map(|it| labeling.alert(it)))?;
         inventory.targets.into_iter().try_for_each(|target| self.add_target(target, &labeling))
     }
 
@@ -160,13 +157,24 @@ impl<'a> MergedInventory<'a> {
         }
     }
 
+    fn add_alerts(&mut self, alerts: impl Iterator<Item = Alert>) -> Result<(), SourceError> {
+        for alert in alerts {
+            self.charge.grow(COPIES * alert.bytes())?;
+            keep_best(&mut self.alerts, alert.labels.0.clone(), alert, Alert::rank);
+        }
+        Ok(())
+    }
+
     fn add_group<F: Fn(&Labels) -> Labels>(
         &mut self,
         mut group: Group,
         labeling: &Labeling<'_, F>,
     ) -> Result<(), SourceError> {
         let query = self.query;
-        let InventoryQuery::Rules(filter) = query else { return Ok(()) };
+        let InventoryQuery::Rules(filter) = query else {
+            let rules = group.rules.into_iter().filter_map(|rule| labeling.rule(rule));
+            return self.add_alerts(rules.filter_map(|rule| rule.alerts).flatten());
+        };
         let rules = std::mem::take(&mut group.rules);
         self.charge.grow(COPIES * group.bytes())?;
         let merged = self.groups.entry((group.file.clone(), group.name.clone())).or_default();
@@ -294,7 +302,13 @@ impl<F: Fn(&Labels) -> Labels> Labeling<'_, F> {
     /// `None` if `match` excludes it and all its alerts. It keeps its replica labels, which `match[]` can select.
     fn rule(&self, mut rule: Rule) -> Option<Rule> {
         let stored = self.stored(&rule.labels.0);
-        let received = rule.alerts.take().unwrap_or_default();
+        let mut received = rule.alerts.take().unwrap_or_default();
+        // Thanos adds its external labels to a rule, but not to its alerts. A template may have expanded to nothing.
+        let literal = rule.labels.0.iter().filter(|(_, value)| !value.contains("{{"));
+        let literal = Labels::from_sorted(literal, &mut vec![]);
+        for alert in &mut received {
+            alert.labels.0 = overlay(&literal, &alert.labels.0);
+        }
         let count = received.len();
         let alerts: Vec<_> = received.into_iter().filter_map(|it| self.alert(it)).collect();
         let is_alerting = rule.r#type == RuleType::Alerting;

@@ -154,6 +154,19 @@ async fn the_match_of_a_source_hides_the_entries_of_other_series() {
     assert_eq!(merged["droppedTargets"], json!([]));
 }
 
+#[tokio::test]
+async fn an_alert_has_the_labels_that_thanos_adds_only_to_its_rule() {
+    let rules = ["a", "b", "hidden"].map(|cluster| {
+        let labels = json!({"cluster": cluster, "owner": "{{ $labels.owner }}"});
+        json!({"type": "alerting", "name": "Down", "query": "up", "labels": labels, "alerts": [alert("a", "firing")]})
+    });
+    let data = json!({"groups": [{"name": "g", "rules": rules}]});
+    let merged = merge("/api/v1/rules", r#"match: '{cluster!="hidden"}'"#, &[data]);
+    let rules = &merged["groups"][0]["rules"];
+    assert_eq!(column(rules, "/alerts/0/labels/cluster"), ["a", "b"]);
+    assert_eq!(column(rules, "/alerts/0/labels/owner"), ["", ""]);
+}
+
 #[test]
 fn invalid_and_oversized_responses_fail_and_leave_nothing_charged() {
     let (memory, query) = (Arc::<Memory>::default(), query("/api/v1/alerts"));

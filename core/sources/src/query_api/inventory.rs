@@ -22,7 +22,7 @@ impl<'a> InventoryReader<'a> {
     /// For the response to [`InventoryRequest::target`].
     #[must_use]
     pub fn new(request: InventoryRequest<'a>) -> Self {
-        let splitter = Splitter::new(position(request.query), request.account);
+        let splitter = Splitter::new(position(request), request.account);
         Self { request, splitter, inventory: Inventory::new(request.account) }
     }
 
@@ -32,11 +32,11 @@ impl<'a> InventoryReader<'a> {
     /// When it is invalid, or the request exceeds a limit.
     pub fn push(&mut self, piece: &[u8]) -> Result<(), SourceError> {
         self.request.account.check()?;
-        let (query, inventory) = (self.request.query, &mut self.inventory);
-        self.splitter.push(piece, &mut |element: &[u8]| match query {
-            InventoryQuery::Rules(_) => inventory.push_group(parse(element)?),
-            InventoryQuery::Alerts => inventory.push_alert(parse(element)?),
+        let (request, inventory) = (self.request, &mut self.inventory);
+        self.splitter.push(piece, &mut |element: &[u8]| match request.query {
             InventoryQuery::Targets { .. } => inventory.push_target(parse(element)?),
+            _ if request.reads_groups() => inventory.push_group(parse(element)?),
+            _ => inventory.push_alert(parse(element)?),
         })
     }
 
@@ -74,7 +74,7 @@ impl Api<'_> {
             }
             response => response?,
         };
-        let splitter = self.splitter(&response, position(request.query))?;
+        let splitter = self.splitter(&response, position(request))?;
         let mut reader = InventoryReader { splitter, ..InventoryReader::new(request) };
         while let Some(piece) = response.chunk().await? {
             reader.push(&piece)?;
@@ -83,11 +83,11 @@ impl Api<'_> {
     }
 }
 
-const fn position(query: &InventoryQuery) -> ListPosition {
-    match query {
-        InventoryQuery::Rules(_) => ListPosition::GROUPS,
-        InventoryQuery::Alerts => ListPosition::ALERTS,
+fn position(request: InventoryRequest<'_>) -> ListPosition {
+    match request.query {
         InventoryQuery::Targets { .. } => ListPosition::TARGETS,
+        _ if request.reads_groups() => ListPosition::GROUPS,
+        _ => ListPosition::ALERTS,
     }
 }
 

@@ -1,6 +1,5 @@
 //! Rules, alerts and targets of a Thanos component, if it advertises them. Alerts are part of their rules.
 
-use model::Labels;
 use model::calendar::rfc3339;
 use proto::thanos as pb;
 use proto::thanos::rules_request::Type;
@@ -13,7 +12,7 @@ use super::{ABORT, ThanosStoreClient, label_set, unknown_message};
 use crate::inventory::entries::{
     Alert, Group, LabelObject, Rule, RuleHealth, RuleType, State, Target, TargetHealth, TimeText,
 };
-use crate::inventory::{Inventory, InventoryQuery, InventoryRequest, overlay};
+use crate::inventory::{Inventory, InventoryQuery, InventoryRequest};
 use crate::protocol::add_warning;
 use crate::{Endpoint, SourceApi, SourceError};
 
@@ -35,7 +34,7 @@ pub(super) async fn fetch(
         InventoryQuery::Rules(_) | InventoryQuery::Alerts
             if store.advertised.serves(SourceApi::Rules) =>
         {
-            rules(endpoint, request, &store.advertised.label_sets, &mut inventory).await?;
+            rules(endpoint, request, &mut inventory).await?;
         }
         _ => {}
     }
@@ -45,7 +44,6 @@ pub(super) async fn fetch(
 async fn rules(
     endpoint: &Endpoint,
     request: InventoryRequest<'_>,
-    label_sets: &[Labels],
     inventory: &mut Inventory,
 ) -> Result<(), SourceError> {
     let lists_alerts = matches!(request.query, InventoryQuery::Alerts);
@@ -54,12 +52,7 @@ async fn rules(
     let mut call = Call::start(endpoint, "/thanos.Rules/Rules", &sent, request.account).await?;
     while let Some(pb::RulesResponse { result }) = call.next().await? {
         match result.ok_or_else(unknown_message)? {
-            RulesPart::Group(received) if lists_alerts => {
-                let rules = group(received, label_sets)?.rules.into_iter();
-                let mut alerts = rules.filter_map(|rule| rule.alerts).flatten();
-                alerts.try_for_each(|alert| inventory.push_alert(alert))?;
-            }
-            RulesPart::Group(received) => inventory.push_group(group(received, label_sets)?)?,
+            RulesPart::Group(received) => inventory.push_group(group(received)?)?,
             RulesPart::Warning(warning) => add_warning(&mut inventory.warnings, &warning),
         }
     }
@@ -95,9 +88,9 @@ async fn targets(
     Ok(())
 }
 
-fn group(received: pb::GroupStatus, label_sets: &[Labels]) -> Result<Group, SourceError> {
+fn group(received: pb::GroupStatus) -> Result<Group, SourceError> {
     let rules = received.rules.into_iter().map(|rule| match (rule.alerting, rule.recording) {
-        (Some(rule), _) => alerting_rule(rule, label_sets),
+        (Some(rule), _) => alerting_rule(rule),
         (None, Some(rule)) => recording_rule(rule),
         (None, None) => Err(unknown_message()),
     });
@@ -131,19 +124,12 @@ fn recording_rule(received: pb::RecordingRuleStatus) -> Result<Rule, SourceError
     })
 }
 
-fn alerting_rule(
-    mut received: pb::AlertingRuleStatus,
-    label_sets: &[Labels],
-) -> Result<Rule, SourceError> {
-    let own = labels(received.labels.take())?;
-    // Thanos adds its external labels to a rule, but not to its alerts.
-    let external =
-        own.0.retain(|name| label_sets.iter().any(|set| set.get(name) == own.0.get(name)));
+fn alerting_rule(mut received: pb::AlertingRuleStatus) -> Result<Rule, SourceError> {
     let mut alerts = vec![];
     for alert in std::mem::take(&mut received.alerts) {
         alerts.push(Alert {
             state: alert_state(&alert, &received),
-            labels: LabelObject(overlay(&external, &labels(alert.labels)?.0)),
+            labels: labels(alert.labels)?,
             annotations: labels(alert.annotations)?,
             active_at: time(alert.active_at),
             value: alert.value,
@@ -156,7 +142,7 @@ fn alerting_rule(
         r#type: RuleType::Alerting,
         name: received.name,
         query: received.query,
-        labels: own,
+        labels: labels(received.labels)?,
         health,
         last_error: received.last_error,
         evaluation_time: received.evaluation_seconds,

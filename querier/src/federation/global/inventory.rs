@@ -83,8 +83,8 @@ impl GlobalInventory<'_> {
         let request = InventoryRequest { query, source: Some(source), account };
         let is_targets = matches!(query, InventoryQuery::Targets { .. });
         let api = if is_targets { SourceApi::Targets } else { SourceApi::Rules };
-        let selection =
-            SourceSelection { selectors: query.selectors(), ..SourceSelection::all(api) };
+        let Some(selectors) = member.matcher_sets(query.selectors()) else { return Ok(vec![]) };
+        let selection = SourceSelection { selectors: &selectors, ..SourceSelection::all(api) };
         let call =
             view.call(member, members, selection, |endpoint| endpoint.fetch_inventory(request));
         let mut lists = vec![];
