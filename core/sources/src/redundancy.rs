@@ -53,7 +53,7 @@ impl<'a> Redundancy<'a> {
         Self {
             kind: source.kind,
             replica_labels: if merges_replicas { &source.replica_labels[..] } else { &[] },
-            replication_factor: source.definition.replication_factor,
+            replication_factor: source.replication_factor,
             stores: stores.collect(),
         }
     }
@@ -103,18 +103,31 @@ impl<'a> Redundancy<'a> {
         let may_share = |it: &Advertised| {
             is_same_kind(it) && (labels.is_empty() || it.label_sets.is_empty() || shares_labels(it))
         };
-        // Without replica labels to remove, only gateways return the very same series.
-        let is_merged = !self.replica_labels.is_empty();
-        let is_copy = |it: &Advertised| match labels.is_empty() {
-            true => is_same_kind(it) && (is_merged || it.is_gateway()),
-            false => is_same_kind(it) && shares_labels(it),
+        let unavailable = self.stores.iter().filter(|it| it.presence == Presence::Unavailable);
+        let lost = unavailable.filter(|it| it.advertised.as_deref().is_none_or(may_share));
+        lost.count() < self.replication_factor && self.is_covered(failed, &labels)
+    }
+
+    /// Whether working stores of its type advertise all its `labels`. Otherwise they contradict the declared factor.
+    fn is_covered(&self, failed: &Store, labels: &BTreeSet<Labels>) -> bool {
+        let (own, is_merged) = (failed.advertised.as_deref(), !self.replica_labels.is_empty());
+        let mut others = (self.stores.iter())
+            .filter(|it| it.presence != Presence::Unavailable)
+            .filter(|it| is_merged || it.discovered == failed.discovered)
+            .filter_map(|it| it.advertised.as_deref())
+            .filter(|it| own.is_none_or(|own| own.component == it.component));
+        let Some(own) = own.filter(|_| !labels.is_empty()) else {
+            // Without replica labels to remove, only gateways return the very same series.
+            return others.any(|it| is_merged || it.is_gateway());
         };
-        let (unavailable, mut available): (Vec<&Store>, Vec<&Store>) =
-            self.stores.iter().partition(|it| it.presence == Presence::Unavailable);
-        available.retain(|it| is_merged || it.discovered == failed.discovered);
-        let lost = unavailable.iter().filter(|it| it.advertised.as_deref().is_none_or(may_share));
-        lost.count() < self.replication_factor
-            && available.iter().any(|it| it.advertised.as_deref().is_some_and(is_copy))
+        // Gateways can be sharded by time. The end of their range is exclusive.
+        let has_times = |it: &Advertised| {
+            !own.is_gateway()
+                || (it.range.start_ms < own.range.end_ms && own.range.start_ms < it.range.end_ms)
+        };
+        let covered: BTreeSet<Labels> =
+            others.filter(|it| has_times(it)).flat_map(|it| self.kept(it)).collect();
+        labels.is_subset(&covered)
     }
 
     /// Whether a store that has never answered is presumably like the others. Only a hashring can have any number of members.

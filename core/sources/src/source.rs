@@ -49,6 +49,8 @@ pub struct Source {
     /// If it is an entry of `remote_read`.
     pub stock: Option<StockRemoteRead>,
     pub(crate) definition: Arc<Definition>,
+    /// How many of `endpoints` have each series.
+    pub(crate) replication_factor: usize,
     endpoints: Result<Vec<Arc<Endpoint>>, String>,
 }
 
@@ -73,6 +75,7 @@ impl Source {
             timeout: definition.timeout,
             stock: definition.transport.stock.clone(),
             definition: Arc::clone(definition),
+            replication_factor: definition.replication_factor,
             endpoints,
         }
     }
@@ -91,10 +94,14 @@ impl Source {
     pub fn with_matching_stores(&self, selectors: &[Vec<Matcher>]) -> Option<Self> {
         let mut source = self.clone();
         let Ok(endpoints) = &mut source.endpoints else { return Some(source) };
+        let count = endpoints.len();
         endpoints.retain(|endpoint| {
             let allows = |it: &Matcher| it.name() != ADDRESS || it.matches(endpoint.address());
             selectors.iter().any(|selector| selector.iter().all(allows))
         });
+        // Each store that is not read may have one of the copies.
+        let excluded = count - endpoints.len();
+        source.replication_factor = self.replication_factor.saturating_sub(excluded).max(1);
         if endpoints.is_empty() { None } else { Some(source) }
     }
 

@@ -171,6 +171,7 @@ fn probes_show_the_health_and_labels_of_all_types_and_explain_an_http_port() {
     // Their labels show that they are not replicas.
     a.process.kill().unwrap();
     assert_eq!(node.query("count(x)", T0_MS).status, 503);
-    assert_eq!(node.query("count(x{cluster='b'})", T0_MS).rows(), ["1"]);
+    // The failed server may have stored series with this label.
+    assert_eq!(node.query("count(x{cluster='b'})", T0_MS).status, 503);
     assert_eq!(node.query_with("count(x)", T0_MS, &[PARTIAL]).rows(), ["1"]);
 }

@@ -70,13 +70,16 @@ impl<'a> SourceCall<'a> {
         }
     }
 
-    /// A stored label overrides an external one in Prometheus, so a working server of remote read is always asked.
+    /// In remote read, a stored label overrides an external one, so external labels exclude no server.
+    fn needs(&self, kind: SourceType, endpoint: &Endpoint) -> bool {
+        kind != SourceType::ThanosStore || self.selection.needs(endpoint)
+    }
+
     fn skips(&self, kind: SourceType, endpoint: &Endpoint) -> bool {
         let is_current = |it: Arc<Advertised>| {
-            kind == SourceType::ThanosStore
-                && (0..ADVERTISED_AGE_MAX_MS).contains(&(endpoint.now_ms() - it.received_ms))
+            (0..ADVERTISED_AGE_MAX_MS).contains(&(endpoint.now_ms() - it.received_ms))
         };
-        !self.selection.needs(endpoint)
+        !self.needs(kind, endpoint)
             && (endpoint.has_failed() || endpoint.advertised().is_some_and(is_current))
     }
 }
@@ -135,7 +138,9 @@ impl Source {
         let is_declared =
             factor > 1 && endpoints.len() == factor && self.definition.locations.count() == factor;
         let Some(first) = endpoints.first().and_then(|it| it.advertised()) else { return false };
-        let is_alike = |it: Arc<Advertised>| it.is_gateway() && it.label_sets == first.label_sets;
+        let is_alike = |it: Arc<Advertised>| {
+            it.is_gateway() && it.label_sets == first.label_sets && it.range == first.range
+        };
         is_declared
             && call.failed.is_empty()
             && endpoints.iter().all(|it| it.advertised().is_some_and(is_alike))
@@ -149,7 +154,7 @@ impl Source {
             let is_given_up = call.may_omit && endpoint.is_hanging();
             matches!(outcomes[index], Outcome::Pending)
                 && !is_given_up
-                && (self.kind == SourceType::RemoteRead || call.selection.needs(endpoint))
+                && call.needs(self.kind, endpoint)
                 && !redundancy.is_replaced(index)
         })
     }
@@ -197,7 +202,7 @@ impl Source {
             };
             match result {
                 Ok(value) => responses.answered.push((endpoint, value)),
-                Err(_) if !call.selection.needs(endpoint) => {}
+                Err(_) if !call.needs(self.kind, endpoint) => {}
                 Err(error) if redundancy.is_replaced(index) => {
                     responses.replaced.push((endpoint, error));
                 }
@@ -207,3 +212,6 @@ impl Source {
         responses
     }
 }
+
+#[cfg(test)]
+mod tests;
