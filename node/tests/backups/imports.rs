@@ -20,6 +20,11 @@ use crate::fixture::{
 const CONFIG: &str = "storage: {archive: {overrides: [{match: '{__name__=\"slo\"}', raw: 90d}]}}";
 const SELECTOR: &str = "{__name__=~\"level|slo|latency\"}";
 
+/// Its token is its name.
+const RESTRICTED_LOGIN: &str = r#"logins:
+- {name: abroad, token_sha256: a6278590a4ba1f3cea117021643dbcc91fe55b1747d297472d49492295247581, matchers: '{region!="eu"}', rights: [read]}
+"#;
+
 /// Imports a day of native histograms through another node, since no text format has them.
 fn import_histograms(folder: &Path, to: &Varve, start_ms: i64) {
     let from = node(folder, "histograms").with_variable("VARVE_ARCHIVE_URL", "none").started();
@@ -107,7 +112,7 @@ fn purged_series_come_back_exactly_from_tables_inbox_and_recovery_copies() {
 #[test]
 fn remote_read_from_another_varve_reports_thinned_days_and_does_not_verify_them() {
     let folder = tempfile::tempdir().unwrap();
-    let [from, to] = ["from", "to"].map(|name| node(folder.path(), name).started());
+    let [mut from, to] = ["from", "to"].map(|name| node(folder.path(), name).started());
     let days_ms = [30, 2].map(days_ago);
     import_days(&from, &["level"], &days_ms);
     let (code, said) = remote_read(&from, &to, days_ms[1], &["--verify"]);
@@ -122,4 +127,13 @@ fn remote_read_from_another_varve_reports_thinned_days_and_does_not_verify_them(
     assert!(code == Some(1) && said.contains("cannot be verified"), "{said}");
     let (code, said) = remote_read(&from, &to, days_ms[0], &["--verify", "--match=absent"]);
     assert_eq!(code, Some(0), "{said}");
+
+    let [logins, client] = ["logins.yml", "client.yml"].map(|name| folder.path().join(name));
+    fs::write(&logins, RESTRICTED_LOGIN).unwrap();
+    fs::write(&client, "authorization: {credentials: abroad}").unwrap();
+    from.stop();
+    let from = from.with_variable("VARVE_WEB_LOGINS_FILE", &text(&logins)).started();
+    let flags = ["--verify", "--source.http.config.file", &text(&client)];
+    let (code, said) = remote_read(&from, &to, days_ms[0], &flags);
+    assert!(code == Some(1) && said.contains("cannot be verified"), "{said}");
 }

@@ -8,7 +8,7 @@ use promql::quote;
 use serde_json::Value;
 
 use super::or_all;
-use crate::api::ApiClient;
+use crate::api::{ApiClient, ApiError};
 use crate::fetch::{fetch, request};
 use crate::source::InputError;
 
@@ -16,7 +16,7 @@ use crate::source::InputError;
 const THINNED: &str = "only the first and the last sample of each";
 
 /// Restricts a query to the cluster's own series, which are all that remote read returns.
-const WITHOUT_SOURCES: &str = "x-varve-source-of";
+pub(crate) const WITHOUT_SOURCES: &str = "x-varve-source-of";
 
 /// Those of `days` on which `varve` thins selected series. Empty if it is another kind of server.
 pub(crate) fn thinned_days(
@@ -24,27 +24,37 @@ pub(crate) fn thinned_days(
     days: &[Day],
     selectors: &[Vec<Matcher>],
 ) -> Result<BTreeSet<Day>, InputError> {
-    let timeline = fetch(varve, "/api/v1/status/archive/timeline", &[]);
-    // Other servers do not have this route.
-    let Ok(timeline) = timeline.and_then(|it| it.data::<Value>()) else {
-        return Ok(BTreeSet::new());
-    };
-    let tiers = timeline["tiers"].as_array().into_iter().flatten();
-    let spans: Vec<&Value> = tiers.filter_map(|tier| tier["spans"].as_array()).flatten().collect();
     let mut thinned = BTreeSet::new();
-    for day in days {
-        let end_s = Some(day.end_ms() / 1000);
-        if !spans.iter().any(|it| it["start"].as_i64() < end_s && end_s <= it["end"].as_i64()) {
-            continue;
-        }
+    for day in archived_days(varve, days) {
         for selector in or_all(selectors) {
-            if is_thinned(varve, &selector, *day)? {
-                thinned.insert(*day);
+            if is_thinned(varve, &selector, day)? {
+                thinned.insert(day);
                 break;
             }
         }
     }
     Ok(thinned)
+}
+
+/// Those of `days` that `varve` may have in its archive.
+fn archived_days(varve: &ApiClient, days: &[Day]) -> Vec<Day> {
+    let timeline = fetch(varve, "/api/v1/status/archive/timeline", &[]);
+    let timeline = match timeline.and_then(|it| it.data::<Value>()) {
+        Ok(timeline) => timeline,
+        // A login with matchers may query and read samples, but not the timeline.
+        Err(ApiError::Rejected(it)) if it.has_error_id("err-varve-restricted-login") => {
+            return days.to_vec();
+        }
+        // Other servers do not have this route.
+        Err(_) => return vec![],
+    };
+    let tiers = timeline["tiers"].as_array().into_iter().flatten();
+    let spans: Vec<&Value> = tiers.filter_map(|tier| tier["spans"].as_array()).flatten().collect();
+    let is_archived = |day: &Day| {
+        let end_s = Some(day.end_ms() / 1000);
+        spans.iter().any(|it| it["start"].as_i64() < end_s && end_s <= it["end"].as_i64())
+    };
+    days.iter().copied().filter(is_archived).collect()
 }
 
 /// The info depends only on the tiers that the selector needs. So the query selects no series, and reaches no limit.
