@@ -19,7 +19,8 @@ pub(super) fn import_hint(directory: &Path, url: &str, has_tenants: bool) -> Opt
             quoted(url)
         )
     };
-    let snapshot = "start Prometheus on the directory with --web.enable-admin-api, take a snapshot";
+    // With its default retention, Prometheus would delete the blocks that are older than 15 days.
+    let snapshot = "start Prometheus on the directory with its previous retention flags and --web.enable-admin-api, take a snapshot";
     let steps = match (has_blocks, has_head) {
         (false, false) => return None,
         (true, false) => format!("run {}", command(directory)),
@@ -67,5 +68,6 @@ mod tests {
         let expected = "/my data' --url=http://a:1 --tenant=TENANT`; the last hours";
         assert!(hint(true).unwrap().contains(expected), "{:?}", hint(true));
         assert!(hint(true).unwrap().contains("also needs --yes"));
+        assert!(hint(true).unwrap().contains("its previous retention flags"));
     }
 }
