@@ -1,7 +1,8 @@
 //! `--verify`: compares a day of the source with what Varve's query API returns.
 //!
 //! Raw samples are read back and compared bit by bit. Of rollups, the day's count, sum, minimum and maximum of each series are
-//! compared. Where Varve has samples of another origin, which an import keeps, the series is checked for gaps instead.
+//! compared. Where Varve has samples of another origin, which an import keeps, the series is checked for gaps instead, and for
+//! windows that another import has displaced.
 //!
 //! Series are compared in batches. Their order keeps metrics and targets together, so a batch has a narrow selector.
 
@@ -14,7 +15,8 @@ use std::sync::Arc;
 use archive::raw::DaySamples;
 use model::labels::METRIC_NAME;
 use model::rollup::HistogramRollup;
-use model::{Day, Histogram, Labels, MatchOp, Matcher, Rollup, Tier, TimeRange};
+use model::{Day, Histogram, Labels, MatchOp, Matcher, Rollup, Tier, TimeRange, TimestampMs};
+use promql::quote;
 use serde::{Deserialize, Serialize};
 use tsdb::ChunkSamples;
 
@@ -22,9 +24,9 @@ pub(crate) use self::compare::Value;
 use self::compare::{GAP_MS, Outcome, compare_samples};
 use self::totals::{StoredTotals, Totals};
 use crate::api::ApiClient;
-use crate::fetch::fetch;
+use crate::fetch::request;
 use crate::remote_read::read_varve;
-use crate::remote_read::thinned::thinned_days;
+use crate::remote_read::thinned::{WITHOUT_SOURCES, thinned_days};
 use crate::source::InputError;
 
 const BATCH_BYTES_MAX: usize = 32 << 20;
@@ -35,6 +37,9 @@ const BATCH_METRICS_MAX: usize = 100;
 const SELECTOR_BYTES_MAX: usize = 32 << 10;
 
 const EXAMPLES_MAX: usize = 5;
+
+const HOUR_MS: i64 = 3_600_000;
+const DAY_MS: i64 = 24 * HOUR_MS;
 
 /// Verifies one day.
 #[derive(Debug)]
@@ -55,8 +60,8 @@ pub struct DayVerifier {
 pub struct DayOverlap {
     /// Whether a sample may be missing where Varve has no gap.
     pub fills_gaps: bool,
-    /// Whether windows may have got the peaks of another replica.
-    pub keeps_peaks: bool,
+    /// Whether the source is downsampled, and another import may have stored the same windows.
+    pub has_other_import: bool,
     /// Whether the import has left samples out, because Varve had their time.
     pub yielded: Yielded,
 }
@@ -88,7 +93,7 @@ pub struct VerifiedDay {
 }
 
 #[derive(Deserialize)]
-struct Vector {
+struct Elements {
     result: Vec<Element>,
 }
 
@@ -97,6 +102,8 @@ struct Element {
     metric: BTreeMap<String, String>,
     value: Option<(f64, String)>,
     histogram: Option<(f64, HistogramSum)>,
+    #[serde(default)]
+    values: Vec<(i64, String)>,
 }
 
 #[derive(Deserialize)]
@@ -195,7 +202,7 @@ impl DayVerifier {
         for ((labels, source), stored) in batch.iter().zip(self.read(batch)?) {
             match compare_samples(source, &stored, self.overlap.fills_gaps) {
                 outcome @ Outcome::Different(_) => {
-                    differing.push((labels.clone(), (source, outcome)))
+                    differing.push((labels.clone(), (source, outcome)));
                 }
                 outcome => self.record(labels, outcome),
             }
@@ -230,18 +237,26 @@ impl DayVerifier {
         let (counts, sums) = (query("count_over_time")?, query("sum_over_time")?);
         let (mins, maxes) = (query("min_over_time")?, query("max_over_time")?);
         let totals_of = |labels: &Labels| {
-            let labels = labels.retain(|name| name != METRIC_NAME);
+            let labels = without_name(labels);
             let [count, sum, min, max] =
                 [&counts, &sums, &mins, &maxes].map(|it| it.get(&labels).copied());
             let [sum, min, max] = [sum, min, max].map(|it| it.unwrap_or(f64::NAN));
             StoredTotals { count: count.unwrap_or(0.0), sum, min, max }
         };
         batch.retain(|(labels, source)| source.difference(totals_of(labels)).is_some());
+        // Equal or greater totals can hide a displaced window. Hours keep the response small.
+        let width_ms = resolution_ms.max(HOUR_MS);
+        let windows = (self.overlap.has_other_import && !batch.is_empty())
+            .then(|| self.window_counts(&matchers, width_ms))
+            .transpose()?;
         for ((labels, source), stored) in batch.iter().zip(self.read(&batch)?) {
             let totals = totals_of(labels);
             let coverage = source.coverage(&stored, self.day, resolution_ms);
             let is_explained = source.is_explained(totals, coverage, self.overlap);
-            let difference = source.difference(totals).filter(|_| !is_explained);
+            let counts = windows.as_ref().and_then(|it| it.get(&without_name(labels)));
+            let displaced = counts.and_then(|counts| source.displaced(counts, width_ms));
+            let difference =
+                displaced.or_else(|| source.difference(totals).filter(|_| !is_explained));
             self.record(labels, difference.map_or(Outcome::Overlapping, Outcome::Different));
         }
         Ok(())
@@ -289,22 +304,55 @@ impl DayVerifier {
         function: &str,
         matchers: &[Matcher],
     ) -> Result<HashMap<Labels, f64>, InputError> {
-        // PromQL has all escapes that JSON writes.
-        let quoted = |text: &str| serde_json::Value::from(text).to_string();
-        let text = |it: &Matcher| quoted(it.name()) + it.op().symbol() + &quoted(it.value());
-        let matchers: Vec<String> = matchers.iter().map(text).collect();
-        let query = format!("{function}({{{}}}[1d])", matchers.join(","));
+        let query = expression(function, matchers, DAY_MS);
         let time = (self.day.end_ms() / 1000).to_string();
-        let form =
-            [("query", query.as_str()), ("time", time.as_str()), ("resolution_mode", "strict")];
-        let vector: Vector = fetch(&self.varve, "/api/v1/query", &form)?.data()?;
+        let elements = self.evaluate("/api/v1/query", &[("query", &*query), ("time", &*time)])?;
         let values =
-            vector.result.into_iter().filter_map(|Element { metric, value, histogram }| {
+            elements.into_iter().filter_map(|Element { metric, value, histogram, .. }| {
                 let text = value.map(|(_, text)| text).or(histogram.map(|(_, it)| it.sum))?;
                 Some((Labels::from_pairs(metric), text.parse::<f64>().ok()?))
             });
         Ok(values.collect())
     }
+
+    /// The number of samples by the end of each window of the day, by labels without the metric name.
+    fn window_counts(
+        &self,
+        matchers: &[Matcher],
+        width_ms: i64,
+    ) -> Result<HashMap<Labels, BTreeMap<TimestampMs, u64>>, InputError> {
+        let query = expression("count_over_time", matchers, width_ms);
+        let [start, end, step] =
+            [self.day.previous().end_ms() + width_ms, self.day.end_ms(), width_ms]
+                .map(|ms| (ms / 1000).to_string());
+        let form = [("query", &*query), ("start", &*start), ("end", &*end), ("step", &*step)];
+        let series = self.evaluate("/api/v1/query_range", &form)?.into_iter().map(|it| {
+            let counts = it.values.into_iter().map(|(end_s, count)| {
+                (end_s.saturating_mul(1000), count.parse::<u64>().unwrap_or(0))
+            });
+            (Labels::from_pairs(it.metric), counts.collect::<BTreeMap<_, _>>())
+        });
+        Ok(series.collect())
+    }
+
+    /// Queries only Varve's own series, because the imported system may be one of its sources.
+    fn evaluate(&self, path: &str, form: &[(&str, &str)]) -> Result<Vec<Element>, InputError> {
+        let form = [form, &[("resolution_mode", "strict")][..]].concat();
+        let request = request(&self.varve, path, &form).with_header(WITHOUT_SOURCES, "command");
+        let elements: Elements = self.varve.call(&request)?.data()?;
+        Ok(elements.result)
+    }
+}
+
+fn without_name(labels: &Labels) -> Labels {
+    labels.retain(|name| name != METRIC_NAME)
+}
+
+/// `function` over the last `width_ms` of the selected series.
+fn expression(function: &str, matchers: &[Matcher], width_ms: i64) -> String {
+    let text = |it: &Matcher| quote(it.name()) + it.op().symbol() + &quote(it.value());
+    let matchers: Vec<String> = matchers.iter().map(text).collect();
+    format!("{function}({{{}}}[{}s])", matchers.join(","), width_ms / 1000)
 }
 
 /// Matches all series of a batch, and few others.

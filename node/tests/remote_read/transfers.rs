@@ -140,7 +140,7 @@ fn a_first_sample_at_midnight_is_imported_and_adds_no_day_to_the_plan() {
 }
 
 #[test]
-fn a_later_import_of_a_fuller_replica_replaces_a_window_and_keeps_its_peak() {
+fn the_fuller_replica_wins_in_one_import_and_a_later_one_fails_verification() {
     let directory = tempfile::tempdir().expect("there is room");
     let node = start_node(directory.path());
     let midnight_s = (this_second_ms() / DAY_MS - 100) * 86_400;
@@ -159,13 +159,21 @@ fn a_later_import_of_a_fuller_replica_replaces_a_window_and_keeps_its_peak() {
         let mark = format!(r#"sed -i 's/"version"/{thanos}, &/' {replica}/*/meta.json"#);
         shell(&node, 0, &format!("{create}; {mark}"));
     }
-    for (arguments, added) in [("a", 10), ("b", 50), ("a --again", 0), ("b --again", 0)] {
+    shell(&node, 0, "mkdir both; cp -r a/* b/* both");
+    let displaced = "has 10 samples in Varve and 60 in the source";
+    for (arguments, code, expected) in [
+        ("both --label run=1", 0, ": 60 samples added"),
+        ("both --label run=1 --again", 0, ": 0 samples added"),
+        ("a --label run=1", 0, ": 0 samples added"),
+        ("a --label run=2", 0, ": 10 samples added"),
+        ("b --label run=2", 1, displaced),
+    ] {
         let import = format!("varve import blocks {arguments} --replica-label replica -y --verify");
-        let said = shell(&node, 0, &import);
-        assert!(said.contains(&format!(": {added} samples added")), "{said}");
+        let said = shell(&node, code, &import);
+        assert!(said.contains(expected), "{said}");
     }
-    let exported = shell(&node, 0, "varve export openmetrics --match x");
-    assert!(exported.contains("\nx 100 "), "{exported}");
+    let exported = shell(&node, 0, r#"varve export openmetrics --match 'x{run="1"}'"#);
+    assert!(exported.contains("} 100 "), "{exported}");
 }
 
 #[test]

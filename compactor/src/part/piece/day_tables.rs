@@ -142,15 +142,6 @@ impl DayTables {
         self.has_all_samples() || version == Some(DayVersion::of_merge(merge))
     }
 
-    /// Whether an import of downsampled blocks has created the day, so that it has no samples of Varve's own to protect. An
-    /// import into any other day keeps its version, or leaves raw as its finest tier.
-    pub(super) fn has_only_imports(&self) -> bool {
-        self.days().next().is_some_and(|day| {
-            let is_own_version = day.import.map(DayVersion::of_merge) == Some(day.version);
-            day.is_estimated && day.kept.is_none() && is_own_version
-        })
-    }
-
     /// Commits the new files, finest tier first.
     pub(super) async fn commit<S: Table<Value: Bits>, R: Table<Value: Bits>>(
         &self,
@@ -162,8 +153,7 @@ impl DayTables {
             return Ok(());
         }
         // Queries ignore rollups whose version is not that of raw, which is safe only if raw has all samples.
-        let is_renewed = self.has_all_samples() || self.has_only_imports();
-        let finest = self.days().next().filter(|_| !is_renewed);
+        let finest = self.days().next().filter(|_| !self.has_all_samples());
         let version = finest.map_or(DayVersion::of_merge(piece.number), |day| day.version);
         let is_estimated = is_estimated || self.days().any(|day| day.is_estimated);
         let distributions = if new.lacks_distributions { &[][..] } else { &self.distributions };

@@ -173,7 +173,6 @@ impl<'a, K: Kind> KindMerge<'a, K> {
             preferred_ms.sort_unstable();
             self.series.fill_samples(overlap, &preferred_ms)
         } else {
-            let overlap = (!self.tables.has_only_imports()).then_some(overlap);
             self.series.fill_rollups(overlap, tier, of)
         };
         self.result.counts.added += samples - dropped;

@@ -6,14 +6,14 @@ use archive::digest::Bits;
 use archive::imports::{Overlap, PieceManifest, coarsen, roll_up};
 use archive::raw::{DayBuffer, DetailedRollups, Floats, HistogramRollups, Histograms, Table};
 use model::histogram::ResetHint;
-use model::rollup::{DetailedRollup, HistogramRollup, ReplicaRollup, SampleRollup, add_replica};
+use model::rollup::{DetailedRollup, HistogramRollup, SampleRollup};
 use model::{Day, Histogram, Rollup, Tier, TimeRange, TimestampMs};
 
 use crate::day_rollups::{ROLLED_TIERS, RollUp};
 
 /// A table of samples, with what differs between numbers and histograms.
 pub(in crate::part) trait Kind: Table<Value: Bits> {
-    type Rollup: Bits + SampleRollup<Sample = Self::Value> + ReplicaRollup + Send + Sync;
+    type Rollup: Bits + SampleRollup<Sample = Self::Value> + Send + Sync;
     type Rollups: Table<Value = Self::Rollup>;
 
     /// Rolls up a series without distributions.
@@ -191,11 +191,10 @@ impl<K: Kind> SeriesTiers<K> {
         dropped
     }
 
-    /// Adds what is imported to the rollups of `tier`. Without `overlap`, these are another replica's, and the fuller window
-    /// wins. Returns how many samples were dropped or have replaced others.
+    /// Adds what is imported to the rollups of `tier`. Returns how many samples were dropped.
     pub(super) fn fill_rollups(
         &mut self,
-        overlap: Option<Overlap>,
+        overlap: Overlap,
         tier: Tier,
         of: RollUp<K::Rollup, K::Value>,
     ) -> u64 {
@@ -204,15 +203,7 @@ impl<K: Kind> SeriesTiers<K> {
             false => coarsen(self.imported_rollups.samples(), tier, &mut self.candidates),
         }
         let all: u64 = self.candidates.values.iter().map(Bits::live).sum();
-        let (stored, more) = (&mut self.rollups[tier as usize - 1], self.candidates.samples());
-        let added = match overlap {
-            Some(overlap) => overlap.add_rollups(stored, more),
-            None => {
-                let more = (more.timestamps_ms, more.values);
-                add_replica(&mut stored.timestamps_ms, &mut stored.values, more)
-            }
-        };
-        all - added
+        all - overlap.add_rollups(&mut self.rollups[tier as usize - 1], self.candidates.samples())
     }
 
     /// Computes all tiers that are coarser than `finest`.

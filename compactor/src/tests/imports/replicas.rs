@@ -2,36 +2,25 @@
 
 use super::*;
 
-/// An archive that keeps [`OLD`] in `1h` and `1d`.
-async fn site() -> Site {
-    let site = Site::new().await;
-    site.import(Tier::Raw, &minutes("up", DAY, 0..1, 1)).await.unwrap();
-    site
-}
-
-/// Imports the first minutes of [`OLD`] as estimated rollups, and returns how many samples were added.
-async fn import_replica(site: &Site, count: i64, offset_ms: i64) -> u64 {
-    let manifest = site.write(Tier::OneHour, &minutes("up", OLD, 0..count, offset_ms)).await;
-    site.submit(&PieceManifest { is_estimated: true, ..manifest }).await;
-    site.outcome().await.unwrap()[0]
-}
-
+/// The archive does not record which windows have Varve's own samples, so it has to keep all.
 #[tokio::test(start_paused = true)]
-async fn each_fuller_window_replaces_an_imported_one_once() {
-    let site = site().await;
-    for (count, offset_ms, added) in [(10, 1, 10), (40, 2, 30), (20, 3, 0), (60, 4, 20), (60, 4, 0)]
-    {
-        assert_eq!(import_replica(&site, count, offset_ms).await, added);
+async fn a_fuller_replica_replaces_no_window_and_a_repeated_import_changes_no_value() {
+    for is_estimated in [false, true] {
+        let site = Site::new().await;
+        site.import(Tier::Raw, &minutes("up", DAY, 0..1, 1)).await.unwrap();
+        let import = async |count: i64, offset_ms: i64, is_estimated: bool| {
+            let manifest =
+                site.write(Tier::OneHour, &minutes("up", OLD, 0..count, offset_ms)).await;
+            site.submit(&PieceManifest { is_estimated, ..manifest }).await;
+            site.outcome().await.unwrap()
+        };
+        let hours =
+            async || rolled::<Rollups>(&site.store, SampleTables::tier, Tier::OneHour).await;
+        assert_eq!(import(10, 1, is_estimated).await, [10, 0, 0]);
+        assert_eq!(import(70, 2, true).await, [10, 60, 0]);
+        let before = hours().await;
+        assert_eq!(import(70, 2, true).await, [0, 70, 0]);
+        assert_eq!(hours().await, before);
+        assert_eq!(site.counts(OLD).await, [0, 20, 20]);
     }
-    assert_eq!(site.counts(OLD).await, [0, 60, 60]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn exact_windows_stay_even_if_the_import_is_repeated() {
-    let site = site().await;
-    site.import(Tier::OneHour, &minutes("up", OLD, 0..10, 1)).await.unwrap();
-    for added in [10, 0] {
-        assert_eq!(import_replica(&site, 70, 2).await, added);
-    }
-    assert_eq!(site.counts(OLD).await, [0, 20, 20]);
 }

@@ -102,6 +102,13 @@ impl ImportTarget {
         self.imported.get(&day.to_string()).is_some_and(|ids| ids.contains(&id))
     }
 
+    /// Whether a day has a piece besides this one, merged or waiting.
+    #[must_use]
+    pub fn has_other_import(&self, day: Day, id: PieceId) -> bool {
+        let of_day = [&self.imported, &self.waiting].map(|days| days.get(&day.to_string()));
+        of_day.into_iter().flatten().flatten().any(|other| *other != id)
+    }
+
     /// Whether a piece has been uploaded, and waits for its merge.
     #[must_use]
     pub fn is_waiting(&self, day: Day, id: PieceId) -> bool {

@@ -46,8 +46,7 @@ pub struct TableDay {
     pub distributions: Vec<Vec<Matcher>>,
     /// Whether some of its rollups were imported from aggregates, which lack timestamps, changes and resets.
     pub is_estimated: bool,
-    /// The newest merge that has imported samples into these files. A day without all raw samples keeps its version then,
-    /// unless an import of downsampled blocks has created it.
+    /// The newest merge that has imported samples into these files. A day without all raw samples keeps its version then.
     pub import: Option<u64>,
 }
 

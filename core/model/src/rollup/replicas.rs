@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{DetailedRollup, HistogramRollup, RolledValues, Rollup, SampleRollup};
+use super::{HistogramRollup, RolledValues, Rollup, SampleRollup};
 use crate::histogram::{Histogram, ResetHint};
 use crate::time::TimestampMs;
 
@@ -102,19 +102,6 @@ impl ReplicaRollup for Rollup {
         if is_estimate && previous.count > 0 && (self.first..=self.max).contains(&previous.last) {
             self.first = previous.last;
         }
-    }
-}
-
-impl ReplicaRollup for DetailedRollup {
-    fn keep_peaks(&mut self, dropped: &Self) {
-        // A distribution has to agree with the extremes.
-        if self.distribution.is_none() {
-            self.rollup.keep_peaks(&dropped.rollup);
-        }
-    }
-
-    fn follow(&mut self, previous: &Self) {
-        self.rollup.follow(&previous.rollup);
     }
 }
 

@@ -23,6 +23,9 @@ use crate::remote_read::{RemoteReadSource, VARVE_READ_PATH};
 use crate::source::{ImportSource, InputError, SourceFilter, SourceUnit};
 use crate::verify::{DayOverlap, DayVerifier, Yielded};
 
+const DISPLACED_NOTE: &str = " (an import never replaces a stored window; if these series come only from other imports, \
+                              delete them on that day, and import all replicas in one command)";
+
 impl Importer<'_> {
     pub(super) fn upload_day(
         &self,
@@ -136,8 +139,9 @@ impl Importer<'_> {
             0 => Yielded::No,
             _ => Yielded::Yes,
         };
+        let has_other_import = !is_raw && plan.target.has_other_import(day, planned.id);
         let overlap =
-            DayOverlap { fills_gaps: overlap == Overlap::Fill, keeps_peaks: !is_raw, yielded };
+            DayOverlap { fills_gaps: overlap == Overlap::Fill, has_other_import, yielded };
         let mut verifier = DayVerifier::new(self.api.varve, day, stored, overlap);
         while let Some(series) = join.next_series().map_err(failure)? {
             if stored == Tier::Raw {
@@ -150,6 +154,7 @@ impl Importer<'_> {
         let verified = verifier.finish()?;
         let note = match counts.expired {
             0 if yielded == Yielded::No => " (import it with --again to add what is missing)",
+            0 if has_other_import => DISPLACED_NOTE,
             0 => "",
             _ => " (retention does not keep all series of this day)",
         };

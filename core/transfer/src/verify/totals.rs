@@ -1,7 +1,9 @@
 //! Compares the totals of one series of a downsampled day with Varve's, and decides whether other data explains a difference.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use model::calendar::rfc3339;
 use model::rollup::{HistogramRollup, SampleRollup as _};
 use model::{Day, Rollup, TimestampMs};
 use tsdb::ChunkSamples;
@@ -24,6 +26,8 @@ pub(super) struct Totals {
     max: f64,
     /// The first and last timestamp of each rollup.
     pub(super) windows: Vec<[TimestampMs; 2]>,
+    /// The last timestamp and the count of each rollup.
+    counts: Vec<(TimestampMs, u64)>,
 }
 
 /// What Varve returns for the day; NaN where it returns nothing.
@@ -48,8 +52,9 @@ pub(super) enum Coverage {
 
 impl Totals {
     pub(super) fn new(floats: &[Rollup], histograms: &[HistogramRollup]) -> Self {
-        let (min, max, windows) = (f64::NAN, f64::NAN, Vec::new());
-        let mut totals = Self { count: 0, sum: Some(0.0), magnitude: 0.0, min, max, windows };
+        let (min, max, windows, counts) = (f64::NAN, f64::NAN, Vec::new(), Vec::new());
+        let mut totals =
+            Self { count: 0, sum: Some(0.0), magnitude: 0.0, min, max, windows, counts };
         for it in floats.iter().filter(|it| it.count > 0) {
             totals.add(it.count, Some(it.sum), [it.first_ms, it.last_ms]);
             totals.magnitude += it.min.abs().max(it.max.abs());
@@ -80,6 +85,26 @@ impl Totals {
         self.sum = self.sum.zip(sum).map(|(a, b)| a + b);
         self.magnitude += sum.unwrap_or(0.0).abs();
         self.windows.push(window);
+        self.counts.push((window[1], count));
+    }
+
+    /// Describes the first window in which Varve has fewer samples. `stored` has its counts by the end of each window.
+    pub(super) fn displaced(
+        &self,
+        stored: &BTreeMap<TimestampMs, u64>,
+        width_ms: i64,
+    ) -> Option<String> {
+        let mut counts = BTreeMap::<TimestampMs, u64>::new();
+        for (last_ms, count) in &self.counts {
+            *counts.entry(last_ms + (-last_ms).rem_euclid(width_ms)).or_default() += count;
+        }
+        counts.into_iter().find_map(|(end_ms, count)| {
+            let found = stored.get(&end_ms).copied().unwrap_or(0);
+            (found < count).then(|| {
+                let end = rfc3339(end_ms);
+                format!("the window that ends at {end} has {found} samples in Varve and {count} in the source")
+            })
+        })
     }
 
     /// How Varve's totals differ from these.
@@ -108,13 +133,12 @@ impl Totals {
         })
     }
 
-    /// Whether data of another origin explains a difference. If the import has yielded to none, fewer samples mean that a
-    /// fuller window was displaced.
+    /// Whether data of another origin explains a difference.
     pub(super) fn is_explained(
         &self,
         stored: StoredTotals,
         coverage: Coverage,
-        DayOverlap { keeps_peaks, yielded, .. }: DayOverlap,
+        DayOverlap { has_other_import, yielded, .. }: DayOverlap,
     ) -> bool {
         let (count, has_others) = (self.count as f64, coverage == Coverage::OtherTimes);
         let has_own = has_others && yielded != Yielded::No;
@@ -123,8 +147,9 @@ impl Totals {
             _ if stored.count > count => has_others || yielded == Yielded::Yes,
             _ if stored.count < count => has_own || yielded == Yielded::Yes,
             _ => {
+                // The other import may have added the peaks of another replica.
                 let is_wider = stored.min <= self.min && stored.max >= self.max;
-                has_own || (keeps_peaks && is_wider && self.has_sum(stored.sum))
+                has_own || (has_other_import && is_wider && self.has_sum(stored.sum))
             }
         }
     }
@@ -190,7 +215,17 @@ mod tests {
     }
 
     #[test]
-    fn own_data_explains_a_difference_but_a_displaced_window_or_a_lost_peak_does_not() {
+    fn a_displaced_window_is_found_even_if_varve_has_more_samples_in_all() {
+        let displaced = |first: u64, second: u64| {
+            two_hours().displaced(&[(HOUR_MS, first), (2 * HOUR_MS, second)].into(), HOUR_MS)
+        };
+        assert_eq!([displaced(2, 2), displaced(9, 2)], [None, None]);
+        let text = displaced(9, 1).unwrap();
+        assert!(text.contains("T02:00:00") && text.contains("1 samples in Varve and 2"), "{text}");
+    }
+
+    #[test]
+    fn own_data_explains_a_difference_but_missing_samples_or_a_lost_peak_do_not() {
         let (fewer, more) =
             (StoredTotals { count: 3.0, ..SAME }, StoredTotals { count: 5.0, ..SAME });
         let (lower, higher) =
@@ -204,7 +239,7 @@ mod tests {
             (higher, SameTimes, [true, true]),
         ] {
             let found = [Yielded::Yes, Yielded::No].map(|yielded| {
-                let overlap = DayOverlap { fills_gaps: true, keeps_peaks: true, yielded };
+                let overlap = DayOverlap { fills_gaps: true, has_other_import: true, yielded };
                 two_hours().is_explained(stored, coverage, overlap)
             });
             assert_eq!(found, expected, "{stored:?} {coverage:?}");
