@@ -10,6 +10,7 @@
 
 mod idle;
 mod response;
+mod streaming;
 
 use std::convert::Infallible;
 use std::io;
@@ -22,8 +23,8 @@ use axum::extract::Request;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::{Router, middleware};
-use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use hyper::rt::Executor;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -69,15 +70,21 @@ impl GrpcApi {
     }
 
     /// The gRPC response for that of a route. A stream keeps its `call` running until it ends.
-    async fn respond(self, response: Response, call: RunningCall) -> Response {
+    async fn respond(self, response: Response, call: RunningCall, calls: Calls) -> Response {
         if self == Self::Otlp || !response.status().is_success() {
             return response::from_http(response).await;
         }
+        // An error before the first message has only headers.
+        if response.headers().contains_key("grpc-status") {
+            return response;
+        }
         response.map(|body| {
-            Body::new(body.map_frame(move |frame| {
-                let _running = &call;
-                frame
-            }))
+            let (body, task) = streaming::forward(body);
+            calls.execute(async move {
+                task.await;
+                drop(call);
+            });
+            body
         })
     }
 }
@@ -130,7 +137,8 @@ impl GrpcPort {
                     slot.admit().await;
                     let response = route(&shared, methods, request).await;
                     slot.must_close().then(|| slot.finish());
-                    Ok::<_, Infallible>(api.respond(response, call).await)
+                    let calls = Calls(shared.context.tasks.clone());
+                    Ok::<_, Infallible>(api.respond(response, call, calls).await)
                 }
             });
             http2::Builder::new(calls)

@@ -76,6 +76,17 @@ async fn a_page_takes_few_queries_whatever_order_its_series_are_shown_in() {
     assert_eq!(read, (0..401).collect::<Vec<_>>());
 }
 
+#[tokio::test]
+async fn a_page_with_rollups_omits_series_that_are_newer_than_the_list() {
+    let (earlier, later, tenants) = (&engine(1), &engine(2), anonymous());
+    let page = later.as_query(&tenants, |limiter| async move {
+        let pages = earlier.pages(everything(), |labels| Some(Cow::Borrowed(labels)), &limiter);
+        let mut pages = pages.await?;
+        Box::pin(pages.next_with_rollups(later, &limiter, everything().range, 0)).await
+    });
+    assert_eq!(page.await.unwrap().series.keys().map(number).collect::<Vec<_>>(), [0]);
+}
+
 /// Where the labels of so many series are put in order.
 async fn thread_of(series: usize) -> ThreadId {
     let (engine, tenants) = (&engine(series), anonymous());

@@ -1,6 +1,6 @@
 //! Pages with raw samples where they exist, and with the rollups themselves for other days.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ::archive::select::Stretch;
@@ -119,9 +119,9 @@ impl Pages {
                 runs.push(self.read_run(run, read.engine, read.limiter).await?);
             }
         }
+        let wanted: Vec<Labels> =
+            places.iter().map(|place| self.stored[*place as usize].clone()).collect();
         if !days.stretches.is_empty() {
-            let wanted: Vec<Labels> =
-                places.iter().map(|place| self.stored[*place as usize].clone()).collect();
             let found = client.rollups(&selection, &days.stretches, &wanted, read.limiter).await?;
             for (stored, floats, histograms) in found {
                 rollups.insert(tenant.labels(&stored, &mut buffer), (floats, histograms));
@@ -131,8 +131,11 @@ impl Pages {
             let text = "a day expired or was imported while the request was running; please retry";
             return Err(Failure::new(FailureKind::Unavailable, "err-varve-tiers-changed", text));
         }
+        // A series that is newer than the list could belong on another page, and Thanos merges stores by their order.
+        let listed: BTreeSet<Labels> =
+            wanted.iter().map(|stored| tenant.labels(stored, &mut buffer)).collect();
         for rows in runs {
-            for i in 0..rows.len() {
+            for i in (0..rows.len()).filter(|i| listed.contains(rows.labels(*i))) {
                 let (labels, row) = (rows.labels(i), rows.row(i)?);
                 if late.binary_search(labels).is_ok() {
                     add_late(rollups.entry(labels.clone()).or_default(), &row, &days.stretches);

@@ -34,7 +34,7 @@ impl ExternalLabels {
     }
 
     /// Shows only the series that `filter` allows.
-    pub(in crate::http) fn restrict(&mut self, filter: &Arc<SeriesFilter>) {
+    pub(super) fn restrict(&mut self, filter: &Arc<SeriesFilter>) {
         self.filter = Some(Arc::clone(filter));
     }
 

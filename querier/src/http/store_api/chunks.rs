@@ -63,16 +63,18 @@ impl ChunkLayout {
         pieces(series, windows_max).into_iter().flat_map(move |piece| self.encode(piece))
     }
 
-    fn encode(self, piece: Piece) -> Vec<pb::TimedChunk> {
+    fn encode(self, piece: Piece) -> Box<dyn Iterator<Item = pb::TimedChunk> + Send> {
         let (is_count, is_counter) =
             (self.is_only(Aggregate::Count), self.is_only(Aggregate::Counter));
-        match piece {
+        let chunks = match piece {
             Piece::Raw(chunk) => vec![raw(chunk)],
-            Piece::Floats(_, windows) if is_count => unit_counts(
-                windows.iter().flat_map(|(_, it)| spread(it.first_ms, it.last_ms, it.count)),
-            ),
+            Piece::Floats(_, windows) if is_count => {
+                let windows = windows.into_iter();
+                let times = windows.flat_map(|(_, it)| spread(it.first_ms, it.last_ms, it.count));
+                return Box::new(unit_counts(times));
+            }
             Piece::Histograms(_, it, _) if is_count => {
-                unit_counts(spread(it.first_ms, it.last_ms, it.count))
+                return Box::new(unit_counts(spread(it.first_ms, it.last_ms, it.count)));
             }
             Piece::Floats(_, windows) if is_counter => vec![interpolated_counter(&windows)],
             Piece::Histograms(_, rollup, previous) if is_counter => {
@@ -80,7 +82,8 @@ impl ChunkLayout {
             }
             Piece::Floats(_, windows) => vec![self.aggregates(&windows)],
             Piece::Histograms(end_ms, rollup, _) => histograms::aggregates(self, end_ms, &rollup),
-        }
+        };
+        Box::new(chunks.into_iter())
     }
 
     /// One sample for each of `windows`, which is not empty. The counter also has the first and the last raw value, from which
@@ -179,15 +182,16 @@ fn spread(
     (0..intervals).map(move |i| first_ms + i * step_ms).chain([last_ms])
 }
 
-/// A count of 1 at each of `times`.
-fn unit_counts(times: impl Iterator<Item = TimestampMs>) -> Vec<pb::TimedChunk> {
-    let (mut times, mut chunks) = (times.peekable(), vec![]);
-    while let Some(min_time) = times.peek().copied() {
+/// A count of 1 at each of `times`. The chunks are encoded on demand, because one window can stand for millions of samples.
+fn unit_counts(
+    mut times: impl Iterator<Item = TimestampMs>,
+) -> impl Iterator<Item = pb::TimedChunk> {
+    std::iter::from_fn(move || {
         let part: Vec<TimestampMs> = times.by_ref().take(SAMPLES_MAX).collect();
-        let (max_time, count) = (part[part.len() - 1], Some(xor(part.iter().map(|t| (*t, 1.0)))));
-        chunks.push(pb::TimedChunk { min_time, max_time, count, ..pb::TimedChunk::default() });
-    }
-    chunks
+        let (min_time, max_time) = (*part.first()?, *part.last()?);
+        let count = Some(xor(part.iter().map(|t| (*t, 1.0))));
+        Some(pb::TimedChunk { min_time, max_time, count, ..pb::TimedChunk::default() })
+    })
 }
 
 /// The counter at the first and the last sample of each of `windows`, which is not empty, and on a line between them.

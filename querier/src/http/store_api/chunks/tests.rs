@@ -81,6 +81,15 @@ proptest! {
 }
 
 #[test]
+fn counts_are_encoded_on_demand() {
+    let mut series = stored(&[(1, 1.0)], WINDOW_MS);
+    let rollup = Rollup { count: 1 << 40, ..Rollup::of_samples(&[1, 1 << 40], &[1.0, 1.0]) };
+    series.windows[0].rollup = WindowRollup::Floats(rollup);
+    let first = ChunkLayout::of(&[Aggregate::Count.into()]).chunks(series).next().unwrap();
+    assert_eq!((first.min_time, first.max_time), (1, 120));
+}
+
+#[test]
 fn a_counter_has_the_layout_of_thanos_blocks() {
     let samples = [(10, 5.0), (20, 9.0), (30, 2.0), (400_000, 1.0), (600_000, 4.0)];
     let chunks = encoded(stored(&samples, 600_000), &[]);
