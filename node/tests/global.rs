@@ -4,6 +4,8 @@
 mod cached;
 #[path = "global/campaigns.rs"]
 mod campaigns;
+#[path = "global/downsampled.rs"]
+mod downsampled;
 #[path = "global/fixtures.rs"]
 mod fixtures;
 #[path = "global/inventory.rs"]

@@ -143,9 +143,9 @@ impl<'a> BoundFragment<'a> {
         let row_bytes = rows_per_tile(steps) * steps * size_of::<f64>();
         rt.reserve(row_bytes)?;
         let block = SAMPLE_BLOCKS.take();
-        let (needs, is_downsampled) = (fragment.rolls_up(), !scan.downsampled().is_empty());
+        let needs = fragment.rolls_up();
         let mut blocks =
-            Blocks { scan, block, rt, needs, is_downsampled, samples_read: 0, bytes: 0 };
+            Blocks { scan, block, rt, needs, is_downsampled: false, samples_read: 0, bytes: 0 };
         let counts = match (&fragment.window, &fragment.aggregate, &fragment.choice) {
             (Window::Stored { part, .. }, ..) => {
                 stored::run(part, fragment.sends_starts(), &mut blocks, out)?
@@ -193,7 +193,7 @@ struct Blocks<'a> {
     rt: &'a dyn OperatorRuntime,
     /// What the fragment can be computed from instead of samples.
     needs: Option<RollupNeeds>,
-    /// Whether windows are widened to rollups anywhere.
+    /// Whether windows are widened to rollups anywhere in `block`.
     is_downsampled: bool,
     samples_read: u64,
     /// What the largest block so far was charged.
@@ -206,6 +206,7 @@ impl Blocks<'_> {
         if !self.scan.next(BLOCK_SAMPLES, &mut self.block)? {
             return Ok(false);
         }
+        self.is_downsampled = !self.scan.downsampled().is_empty();
         let SampleBlock { rollups, histogram_rollups, detailed_rollups, .. } = &*self.block;
         let has_rollups =
             !rollups.all.rollups.is_empty() || !histogram_rollups.all.rollups.is_empty();

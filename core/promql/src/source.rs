@@ -187,8 +187,8 @@ pub trait SampleScan {
         GroupMap::bind(&self.roster(), grouping, drops_name, meter)
     }
 
-    /// Where windows are widened to rollups, in ascending order. If there is any such range, blocks have its rollups whole,
-    /// also beside the samples of a fragment that needs samples.
+    /// Where windows are widened to rollups in the last block, in ascending order. If there is any such range, the block has
+    /// its rollups whole, also beside the samples of a fragment that needs samples.
     fn downsampled(&self) -> &[DownsampledRange] {
         &[]
     }

@@ -122,9 +122,7 @@ impl Endpoint {
                 Some(Box::new(RemoteReadClient::new(transport.stock.as_ref())))
             }
             SourceType::QueryApi => Some(Box::<QueryApiClient>::default()),
-            SourceType::ThanosStore => {
-                Some(Box::new(ThanosStoreClient::new(Arc::clone(&caller.clock))))
-            }
+            SourceType::ThanosStore => Some(Box::<ThanosStoreClient>::default()),
         };
         let mut headers = transport.headers.clone();
         if let Ok(id) = HeaderValue::try_from(&caller.cluster_id) {

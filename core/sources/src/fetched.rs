@@ -6,6 +6,7 @@
 //! failure of its source. Later, other series of that source would already be part of the result.
 
 mod builder;
+mod windows;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use promql::source::SampleBlock;
 use tsdb::ChunkSamples;
 
 pub use self::builder::FetchedSeriesBuilder;
+use self::windows::WindowRun;
 use crate::charge::Charge;
 
 /// The validated series of one response.
@@ -31,6 +33,8 @@ pub struct FetchedSeries {
     series: Vec<Range<usize>>,
     parts: Vec<Part>,
     chunks: Vec<ChunkPosition>,
+    window_runs: Vec<WindowRun>,
+    aggregate_chunks: Vec<ChunkPosition>,
     /// The bytes of all chunks. A page is never reallocated.
     pages: Vec<Vec<u8>>,
     samples: u64,
@@ -41,6 +45,10 @@ pub struct FetchedSeries {
 #[derive(Debug)]
 struct Part {
     chunks: Range<usize>,
+    /// Its positions in `window_runs`.
+    windows: Range<usize>,
+    /// From the first sample of `chunks` to the last one.
+    extent: Option<TimeRange>,
     decoded_bytes: usize,
     /// Whether all are XOR chunks, in order and without overlap.
     is_plain: bool,
@@ -63,6 +71,8 @@ impl Default for FetchedSeries {
             series: vec![],
             parts: vec![],
             chunks: vec![],
+            window_runs: vec![],
+            aggregate_chunks: vec![],
             pages: vec![],
             samples: 0,
             charge: Charge::default(),
@@ -89,7 +99,7 @@ impl FetchedSeries {
         self.labels.is_empty()
     }
 
-    /// The number of samples in the requested range, including duplicates.
+    /// The number of samples in the requested range and of windows, including duplicates.
     #[must_use]
     pub const fn samples(&self) -> u64 {
         self.samples
@@ -102,16 +112,28 @@ impl FetchedSeries {
     }
 
     /// Appends the samples of a series that are in the requested range, strictly ascending. Does not close the series.
+    /// A store that may have windows extends the range to whole hours.
     pub fn decode(&self, series: usize, block: &mut SampleBlock) {
         match &self.parts[self.series[series].clone()] {
             [part] if part.is_plain => self.decode_plain(part, block),
-            parts => self.decode_mixed(parts, block),
+            parts => self.decode_parts(parts, block),
         }
         if !block.starts_ms.is_empty() {
             block.starts_ms.resize(block.values.len(), 0);
         }
         if !block.histograms.starts_ms.is_empty() {
             block.histograms.starts_ms.resize(block.histograms.values.len(), 0);
+        }
+    }
+
+    /// A store gateway sends a series once for each resolution. These parts mostly follow each other, and need no sorting.
+    fn decode_parts(&self, parts: &[Part], block: &mut SampleBlock) {
+        let mut sorted: Vec<_> = parts.iter().filter_map(|it| Some((it.extent?, it))).collect();
+        sorted.sort_by_key(|(extent, _)| extent.start_ms);
+        let are_disjoint = sorted.is_sorted_by(|(a, _), (b, _)| a.end_ms < b.start_ms);
+        match are_disjoint && parts.iter().all(|part| part.is_plain) {
+            true => sorted.iter().for_each(|(_, part)| self.decode_plain(part, block)),
+            false => self.decode_mixed(parts, block),
         }
     }
 
@@ -149,8 +171,11 @@ impl FetchedSeries {
     }
 
     fn chunks_of(&self, part: &Part) -> impl Iterator<Item = (u8, &[u8])> {
-        let chunks = self.chunks[part.chunks.clone()].iter();
-        chunks.map(|it| (it.encoding, &self.pages[it.page as usize][it.bytes.clone()]))
+        self.chunks[part.chunks.clone()].iter().map(|position| self.chunk(position))
+    }
+
+    fn chunk(&self, position: &ChunkPosition) -> (u8, &[u8]) {
+        (position.encoding, &self.pages[position.page as usize][position.bytes.clone()])
     }
 }
 

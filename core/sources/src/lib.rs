@@ -39,6 +39,7 @@ mod thanos_store;
 pub mod varve;
 
 pub use config::sections::query::SourceType;
+pub use tsdb::DownsampledSeries;
 
 pub use self::advertised::{Advertised, SourceApi, SourceSelection};
 pub use self::endpoint::Endpoint;

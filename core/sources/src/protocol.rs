@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use cluster::client::node::{IndexAnswer, IndexQuery};
 use model::labels::{LABEL_BYTES_MAX, METRIC_NAME};
 use model::matcher::satisfies;
-use model::{Labels, MatchOp, Matcher, TimeRange};
+use model::{Labels, MatchOp, Matcher, Tier, TimeRange};
 use promql::account::Account;
 
 use crate::error::excerpt;
@@ -67,6 +67,8 @@ pub struct SampleRequest<'a> {
     pub range: TimeRange,
     /// If false, only labels are kept.
     pub reads_samples: bool,
+    /// The coarsest tier that may stand for finer data. Where nothing finer is left, any tier is read.
+    pub resolution: Tier,
     /// Is charged for the response.
     pub account: &'a Account,
 }

@@ -1,9 +1,12 @@
 //! The client of Prometheus' query API, which Thanos Query, Mimir and VictoriaMetrics also serve.
 //!
 //! An instant query for `selector[range]` returns raw samples. Servers differ in whether the range includes its start, and
-//! in how they round times. So the request is widened to whole seconds, and the result is clipped here.
+//! in how they round times. So the request is widened to whole seconds, and the result is clipped here. What Thanos
+//! has only downsampled takes further queries ([`downsampled`]).
 
+mod downsampled;
 mod histograms;
+pub(crate) mod inventory;
 mod json;
 mod lists;
 pub(crate) mod selector;
@@ -40,6 +43,9 @@ const COMPLETE_AND_RAW: [(&str, &str); 3] = [
     ("max_source_resolution", "0s"),
 ];
 
+/// Thanos Query has one of these fields in every result, depending on its version.
+const THANOS_FIELDS: [&str; 2] = ["analysis", "explanation"];
+
 /// A header that VictoriaMetrics sets. It stores no NaN except staleness markers, which it returns.
 const VICTORIA_METRICS_HEADER: &str = "x-server-hostname";
 
@@ -58,6 +64,13 @@ pub(crate) struct Api<'a> {
     pub(crate) base_url: Option<&'a str>,
 }
 
+/// Collects the series of one or more responses.
+struct MatrixReader {
+    builder: FetchedSeriesBuilder,
+    layouts: HistogramLayouts,
+    response_bytes: u64,
+}
+
 #[async_trait]
 impl SampleProtocol for QueryApiClient {
     async fn samples(
@@ -72,37 +85,20 @@ impl SampleProtocol for QueryApiClient {
             vec![("query", format!("{}[{window}s]", selectors.concat())), ("time", end.to_string())]
         };
         let sets = [request.matchers.to_vec()];
-        let Some(mut response) = api.select(Method::POST, "query", &sets, parameters).await? else {
+        let Some(response) = api.select(Method::POST, "query", &sets, parameters).await? else {
             return Ok(FetchedSeries::default());
         };
         if let Some(range) = corrected_range(&response, request.range) {
             drop(response);
             return endpoint.fetch_samples(SampleRequest { range, ..request }).await;
         }
-        let has_markers = response.header(VICTORIA_METRICS_HEADER).is_some();
-        let mut builder = FetchedSeriesBuilder::new(request);
-        let mut layouts = HistogramLayouts::new(request.account);
-        let push = |element: &[u8]| {
-            let MatrixSeries { metric, values, histograms } = json::parse(element)?;
-            if !builder.begin(metric.0.clone())? {
-                return Ok(());
-            }
-            let marked =
-                |value: f64| if has_markers && value.is_nan() { stale_nan() } else { value };
-            let (times, values): (Vec<_>, Vec<_>) =
-                values.into_iter().flatten().map(|(t, value)| (t.0, marked(value.0))).unzip();
-            builder.push_samples(&times, &values, &[])?;
-            layouts.push(metric.0, histograms.unwrap_or_default(), &mut builder)
-        };
-        let envelope = api.read_result(&mut response, push).await?;
-        if envelope.data["resultType"] != "matrix" {
-            return Err(SourceError::invalid("the result is not a matrix"));
+        let mut reader = MatrixReader::new(request);
+        let is_thanos = reader.read(api, response).await?;
+        if is_thanos && request.reads_samples {
+            let bytes = Box::pin(downsampled::fetch(api, request, &mut reader.builder)).await?;
+            reader.response_bytes += bytes;
         }
-        layouts.finish(&mut builder)?;
-        envelope.warnings().iter().for_each(|warning| builder.warn(warning));
-        let mut fetched = builder.finish();
-        fetched.response_bytes = response.bytes;
-        Ok(fetched)
+        reader.finish()
     }
 
     async fn list(
@@ -115,6 +111,51 @@ impl SampleProtocol for QueryApiClient {
     }
 }
 
+impl MatrixReader {
+    fn new(request: SampleRequest<'_>) -> Self {
+        let layouts = HistogramLayouts::new(request.account);
+        Self { builder: FetchedSeriesBuilder::new(request), layouts, response_bytes: 0 }
+    }
+
+    /// Returns whether the server is Thanos Query.
+    async fn read(
+        &mut self,
+        api: Api<'_>,
+        mut response: Response<'_>,
+    ) -> Result<bool, SourceError> {
+        let Self { builder, layouts, response_bytes } = self;
+        let has_markers = response.header(VICTORIA_METRICS_HEADER).is_some();
+        let push = |element: &[u8]| {
+            let MatrixSeries { metric, values, histograms } = json::parse(element)?;
+            if !builder.begin(metric.0.clone())? {
+                return Ok(());
+            }
+            let marked =
+                |value: f64| if has_markers && value.is_nan() { stale_nan() } else { value };
+            let (times, values): (Vec<_>, Vec<_>) =
+                values.into_iter().flatten().map(|(t, value)| (t.0, marked(value.0))).unzip();
+            builder.push_samples(&times, &values, &[])?;
+            layouts.push(metric.0, histograms.unwrap_or_default(), builder)
+        };
+        let envelope = api.read_result(&mut response, push).await?;
+        if envelope.data["resultType"] != "matrix" {
+            return Err(SourceError::invalid("the result is not a matrix"));
+        }
+        let is_thanos = THANOS_FIELDS.iter().any(|field| envelope.data.get(field).is_some());
+        envelope.downsampling().for_each(|info| builder.warn(info));
+        envelope.warnings().iter().for_each(|warning| builder.warn(warning));
+        *response_bytes += response.bytes;
+        Ok(is_thanos)
+    }
+
+    fn finish(mut self) -> Result<FetchedSeries, SourceError> {
+        self.layouts.finish(&mut self.builder)?;
+        let mut fetched = self.builder.finish();
+        fetched.response_bytes = self.response_bytes;
+        Ok(fetched)
+    }
+}
+
 impl<'a> Api<'a> {
     /// Sends a request to `route`, which is relative to `/api/v1/`.
     pub(crate) async fn send(
@@ -123,9 +164,10 @@ impl<'a> Api<'a> {
         route: &str,
         parameters: &[(&'static str, String)],
     ) -> Result<Response<'a>, SourceError> {
+        let is_unset = |(name, _): &(&str, &str)| parameters.iter().all(|(set, _)| set != name);
         let form = Serializer::new(String::new())
             .extend_pairs(parameters)
-            .extend_pairs(COMPLETE_AND_RAW)
+            .extend_pairs(COMPLETE_AND_RAW.into_iter().filter(is_unset))
             .finish();
         let (path, body) = if method == Method::GET {
             (format!("/api/v1/{route}?{form}"), Bytes::new())

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use cluster::client::node::{IndexAnswer, IndexQuery, IndexQueryKind};
 use http::{HeaderValue, Method};
 use model::labels::METRIC_NAME;
-use model::{Labels, MatchOp, Matcher};
+use model::{Labels, MatchOp, Matcher, Tier};
 use promql::account::Account;
 use promql::row::histogram_bytes;
 use remote_read::{
@@ -142,7 +142,8 @@ impl RemoteReadClient {
         let limit = if query.subject == IndexQueryKind::Series { query.request.limit } else { 0 };
         let mut responses = vec![];
         for matchers in if sets.is_empty() { &all[..] } else { &sets[..] } {
-            let request = SampleRequest { matchers, range, reads_samples: false, account };
+            let (reads_samples, resolution) = (false, Tier::Raw);
+            let request = SampleRequest { matchers, range, reads_samples, resolution, account };
             responses.push(self.series(endpoint, request, limit).await?);
         }
         let series = responses.iter().flat_map(FetchedSeries::labels);

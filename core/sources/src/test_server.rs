@@ -7,7 +7,7 @@ use std::time::Duration;
 use chassis::Context;
 use cluster::client::node::{IndexQuery, IndexQueryKind};
 use model::series::SeriesRequest;
-use model::{FailureKind, Matcher, TenantId, TimeRange};
+use model::{FailureKind, Matcher, TenantId, Tier, TimeRange};
 use parking_lot::Mutex;
 use promql::account::Account;
 use promql::op::{OpError, OperatorRuntime};
@@ -79,7 +79,8 @@ impl TestServer {
 
     pub(crate) async fn samples(&self, matchers: &[Matcher]) -> Result<FetchedSeries, SourceError> {
         let account = &Account::of(Arc::<Memory>::clone(&self.memory));
-        let request = SampleRequest { matchers, range: RANGE, reads_samples: true, account };
+        let (range, resolution) = (RANGE, Tier::Raw);
+        let request = SampleRequest { matchers, range, reads_samples: true, resolution, account };
         self.source.call_any(self.source.timeout, |endpoint| endpoint.fetch_samples(request)).await
     }
 

@@ -2,8 +2,8 @@
 //! (`docs/internals/decisions/queries.md`).
 //!
 //! A store advertises its external labels and times ([`info`]), and gets no request that these exclude. It is asked to
-//! fail rather than to omit series. Only raw samples are read; a request for times at which a store has nothing but
-//! downsampled ones fails ([`downsampled`]).
+//! fail rather than to omit series. Each store returns the finest data that it has ([`samples`]); the querier chooses among
+//! the samples and windows of all stores.
 
 mod call;
 mod downsampled;
@@ -11,19 +11,21 @@ mod info;
 mod inventory;
 mod layout;
 mod lists;
+mod samples;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster::client::node::IndexQuery;
-use model::{Clock, Labels, MatchOp, Matcher, TimeRange};
+use model::{Labels, MatchOp, Matcher, TimeRange};
 use promql::account::Account;
 use proto::thanos as pb;
 use proto::thanos::series_response::Result as SeriesPart;
 
 use self::call::Call;
-use self::downsampled::RawCoverage;
+pub(crate) use self::downsampled::{ALWAYS_RAW_MS, HOUR_MS, whole_hours};
 use self::info::InfoCache;
+pub(crate) use self::samples::mixed_kinds;
 use crate::inventory::{Inventory, InventoryRequest};
 use crate::protocol::checked_labels;
 use crate::{
@@ -39,17 +41,12 @@ const ABORT: i32 = pb::PartialResponseStrategy::Abort as i32;
 const TIME_MS_MAX: i64 = 1 << 53;
 
 /// Reads one endpoint of a `thanos_store` source.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ThanosStoreClient {
-    clock: Arc<dyn Clock>,
     info: InfoCache,
 }
 
 impl ThanosStoreClient {
-    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, info: InfoCache::default() }
-    }
-
     /// With a `limit` other than 0, stops when it has at least that many series. Stores send them in order.
     async fn series(
         &self,
@@ -57,23 +54,18 @@ impl ThanosStoreClient {
         request: SampleRequest<'_>,
         limit: usize,
     ) -> Result<FetchedSeries, SourceError> {
-        let SampleRequest { matchers, range, reads_samples, account } = request;
+        let SampleRequest { matchers, range, account, .. } = request;
         let store = self.info.get(endpoint, account).await?;
         if !store.may_have(matchers, range) {
             return Ok(FetchedSeries::default());
         }
-        let mut coverage = RawCoverage::new(range, self.clock.now_ms(), account)
-            .filter(|_| reads_samples && store.may_downsample);
-        let read = clamp(coverage.as_ref().map_or(range, RawCoverage::raw_range));
+        if request.reads_samples {
+            return Box::pin(samples::fetch(endpoint, &store, request)).await;
+        }
         let sent = pb::SeriesRequest {
-            min_time: read.start_ms,
-            max_time: read.end_ms,
-            matchers: store.matchers(matchers),
-            max_resolution_window: if reads_samples { 0 } else { downsampled::WINDOW_MS },
-            aggregates: vec![],
-            partial_response_disabled: true,
-            partial_response_strategy: ABORT,
-            skip_chunks: !reads_samples,
+            max_resolution_window: HOUR_MS,
+            skip_chunks: true,
+            ..series_request(store.matchers(matchers), clamp(range))
         };
         let mut call = Call::start(endpoint, SERIES, &sent, account).await?;
         let (mut builder, mut buffer) = (FetchedSeriesBuilder::new(request), vec![]);
@@ -81,31 +73,17 @@ impl ThanosStoreClient {
         while (limit == 0 || listed < limit)
             && let Some(batch) = next_series(&mut call, &mut builder).await?
         {
-            for mut series in batch {
+            for series in batch {
                 let labels = labels(&series.labels, &mut buffer)?;
-                series.chunks.sort_by_key(|chunk| chunk.min_time);
-                if let Some(coverage) = &mut coverage {
-                    coverage.add(&labels, &series.chunks)?;
-                }
-                match builder.begin(labels.clone())? {
-                    true if reads_samples => push_chunks(&series.chunks, range, &mut builder)?,
-                    true => {
-                        builder.keep_series();
-                        listed += usize::from(previous.as_ref() < Some(&labels));
-                        previous = previous.max(Some(labels));
-                    }
-                    false => {}
+                if builder.begin(labels.clone())? {
+                    builder.keep_series();
+                    listed += usize::from(previous.as_ref() < Some(&labels));
+                    previous = previous.max(Some(labels));
                 }
             }
         }
-        let mut response_bytes = call.into_received_bytes();
-        if let Some(coverage) = coverage {
-            let mut call = Call::start(endpoint, SERIES, &coverage.request(sent), account).await?;
-            coverage.check(&mut call, &mut builder).await?;
-            response_bytes += call.into_received_bytes();
-        }
         let mut fetched = builder.finish();
-        fetched.response_bytes = response_bytes;
+        fetched.response_bytes = call.into_received_bytes();
         Ok(fetched)
     }
 }
@@ -162,22 +140,16 @@ async fn next_series(
     Ok(None)
 }
 
-fn push_chunks(
-    chunks: &[pb::TimedChunk],
-    range: TimeRange,
-    builder: &mut FetchedSeriesBuilder,
-) -> Result<(), SourceError> {
-    for chunk in chunks {
-        let Some(raw) = &chunk.raw else {
-            return Err(SourceError::invalid("a chunk has no raw samples"));
-        };
-        let encoding = u8::try_from(i64::from(raw.r#type) + 1)
-            .map_err(|_| SourceError::invalid(format!("unknown chunk encoding {}", raw.r#type)))?;
-        if chunk.min_time <= range.end_ms && chunk.max_time >= range.start_ms {
-            builder.push_chunk(encoding, &raw.data)?;
-        }
+/// A request for raw chunks, which a store answers completely or not at all.
+fn series_request(matchers: Vec<pb::LabelMatcher>, range: TimeRange) -> pb::SeriesRequest {
+    pb::SeriesRequest {
+        min_time: range.start_ms,
+        max_time: range.end_ms,
+        matchers,
+        partial_response_disabled: true,
+        partial_response_strategy: ABORT,
+        ..Default::default()
     }
-    Ok(())
 }
 
 /// Skipping such a message could omit series.

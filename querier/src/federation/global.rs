@@ -25,6 +25,7 @@ mod stores;
 
 use std::sync::Arc;
 
+use cluster::client::reads::SourceResolution;
 use model::{Matcher, TenantId, Tenants, TimeRange};
 use parking_lot::Mutex;
 use promql::parse::parse_selector;
@@ -64,6 +65,8 @@ pub(crate) struct SourceOptions {
     /// Whether label names and values of other systems are taken from their series, which are checked against the
     /// matchers. A plain list cannot be checked, and some servers ignore its matchers.
     pub(crate) verifies_labels: bool,
+    /// How downsampled data of sources is read.
+    pub(crate) resolution: SourceResolution,
 }
 
 /// The sources as one request sees them: a reload changes nothing, and a source that has failed is not called again.
@@ -88,6 +91,7 @@ impl SourceOptions {
             partial_response: None,
             store_matchers: Vec::new(),
             verifies_labels: false,
+            resolution: SourceResolution::EXACT,
         }
     }
 
@@ -113,7 +117,8 @@ impl SourceView {
         if !is_global && !has_parameters {
             return None;
         }
-        let (options, cache, merger) = (options.clone(), Arc::clone(cache), merger.clone());
+        let merger = merger.with_mode(options.resolution.mode);
+        let (options, cache) = (options.clone(), Arc::clone(cache));
         Some(Arc::new(Self { set, options, deadline, cache, merger, outcomes: Mutex::default() }))
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  inputs ─► fetch stored samples ─► remove replica labels ─► deduplicate ─► run the fragment here
-//!            input                   scan                     dedup          computation
+//!            input                   scan                     dedup, windows computation
 //! ```
 //!
 //! Fetching samples costs much more than pushing a fragment down. So if all inputs but one cluster have an `until`, that
@@ -18,12 +18,14 @@ mod input;
 mod oldest;
 mod scan;
 mod streams;
+mod windows;
 
 use std::collections::HashSet;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use cluster::client::FragmentStream;
+use cluster::client::reads::ResolutionMode;
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt};
 use model::{Failure, FailureKind, MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
@@ -42,6 +44,7 @@ pub(crate) use input::{
 };
 use oldest::OldestSamples;
 use scan::without_replica_labels;
+pub(crate) use windows::coarsest_tier;
 
 /// Samples are fetched this far beyond both ends of a range, so that deduplication sees their neighbors.
 pub(crate) const MARGIN_MS: i64 = 300_000;
@@ -54,6 +57,8 @@ const THREADS_PER_CORE: usize = 8;
 pub(crate) struct Merger {
     threads: Arc<Semaphore>,
     oldest: Arc<OldestSamples>,
+    /// How ranges treat the downsampled windows of sources.
+    mode: ResolutionMode,
 }
 
 /// The result of a fragment, in parts with disjoint series.
@@ -75,11 +80,17 @@ impl Default for Merger {
     fn default() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let threads = (cores * THREADS_PER_CORE).min(chassis::blocking::THREADS_MAX / 8);
-        Self { threads: Arc::new(Semaphore::new(threads)), oldest: Arc::default() }
+        let (threads, mode) = (Arc::new(Semaphore::new(threads)), ResolutionMode::default());
+        Self { threads, oldest: Arc::default(), mode }
     }
 }
 
 impl Merger {
+    /// A clone for a request with this `resolution_mode`.
+    pub(crate) fn with_mode(&self, mode: ResolutionMode) -> Self {
+        Self { mode, ..self.clone() }
+    }
+
     /// The time up to which a `remote_read` endpoint is read: the tenant's oldest sample, counting the archive. If that
     /// is not known there is no limit, which is slower but loses nothing.
     pub(crate) async fn oldest_ms(&self, cache: &Cache, tenant: &TenantId) -> TimestampMs {

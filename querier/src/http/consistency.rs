@@ -108,6 +108,7 @@ impl ReadSettings {
         };
         let denies_partial = matches!(form.first("deny_partial_response"), "1" | "true");
         let filter = api.filter(form, header.scope)?;
+        let resolution = resolution::of(form)?;
         let sources = SourceOptions {
             scope: header.scope,
             dedup: flag(form, "dedup")?.unwrap_or(true),
@@ -115,9 +116,9 @@ impl ReadSettings {
             partial_response: flag(form, "partial_response")?.or(denies_partial.then_some(false)),
             store_matchers: store_matchers(form)?,
             verifies_labels: filter.restricts(),
+            resolution,
         };
         let omissions = (sources.partial_response == Some(true)).then(Arc::<Omissions>::default);
-        let resolution = resolution::of(form)?;
         let uses_cache =
             consistency == Consistency::default() && resolution == SourceResolution::default();
         let is_special = !uses_cache || omissions.is_some();

@@ -42,7 +42,7 @@ mod read_ahead;
 mod read_cache;
 mod scan;
 mod series_union;
-mod shares;
+pub(crate) mod shares;
 mod tiers;
 mod widening;
 
@@ -58,7 +58,9 @@ use tokio::time::{Instant, timeout_at};
 
 use self::completeness::Completeness;
 
-pub(crate) use client::{ArchiveBasis, ArchiveClient, ClusterVersion, DeleteCounts, ResumableAnswer};
+pub(crate) use client::{
+    ArchiveBasis, ArchiveClient, ClusterVersion, DeleteCounts, ResumableAnswer,
+};
 pub(crate) use completeness::SAMPLES_ARCHIVED;
 pub(crate) use divided::{DividedFragment, with_names, without_names};
 pub(crate) use local_run::{LocalRuntime, pass_on};
@@ -66,6 +68,7 @@ pub(crate) use partition_answers::PartitionAnswers;
 pub use read_cache::ArchiveCache;
 pub(crate) use scan::BLOCK_SAMPLES_MAX;
 pub(crate) use series_union::SeriesUnion;
+pub(crate) use tiers::Thinned;
 pub(crate) use tiers::shards::{Sharding, serve_shard};
 
 /// How long a query waits for this process to open the archive: after a start, and when the archive has moved. Both take a

@@ -37,7 +37,7 @@ pub struct ReadOptions {
 }
 
 /// How coarsely a query may read the archive where finer samples are kept, too.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SourceResolution {
     /// The coarsest tier.
     pub coarsest: Tier,
@@ -46,7 +46,7 @@ pub struct SourceResolution {
 }
 
 /// How a query treats windows that start or end inside a rollup.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum ResolutionMode {
     /// Reads a finer tier. Where none is left, windows are widened to the rollups.
     #[default]
@@ -74,10 +74,14 @@ impl FromStr for Consistency {
     }
 }
 
-impl Default for SourceResolution {
+impl SourceResolution {
     /// As coarsely as results stay exact.
+    pub const EXACT: Self = Self { coarsest: Tier::OneDay, mode: ResolutionMode::Exact };
+}
+
+impl Default for SourceResolution {
     fn default() -> Self {
-        Self { coarsest: Tier::OneDay, mode: ResolutionMode::default() }
+        Self::EXACT
     }
 }
 

@@ -5,11 +5,12 @@ use std::fmt::Display;
 use model::chunk::histogram::BUCKETS_MAX;
 use model::chunk::prometheus::{Encoding, encode_series};
 use model::matcher::satisfies;
-use model::{Histogram, Labels, Matcher, TimestampMs};
+use model::{Histogram, Labels, Matcher, Tier, TimeRange, TimestampMs};
 use promql::roster::labels_bytes;
 use promql::row::histogram_bytes;
-use tsdb::ChunkSamples;
+use tsdb::{ChunkSamples, DownsampledSeries};
 
+use super::windows::{Aggregates, encode};
 use super::{ChunkPosition, FetchedSeries, Part, within};
 use crate::charge::Charge;
 use crate::protocol::add_warning;
@@ -34,13 +35,14 @@ pub struct FetchedSeriesBuilder {
     /// `None` while a series is ignored.
     open: Option<OpenPart>,
     scratch: ChunkSamples,
+    /// Boxed, because the builder is part of futures.
+    window_scratch: Box<DownsampledSeries>,
 }
 
 #[derive(Debug)]
 struct OpenPart {
     labels: Labels,
     part: Part,
-    last_ms: Option<TimestampMs>,
     is_kept: bool,
 }
 
@@ -48,7 +50,7 @@ impl FetchedSeriesBuilder {
     /// A builder for the response to `request`.
     #[must_use]
     pub fn new(request: SampleRequest<'_>) -> Self {
-        let SampleRequest { matchers, range, reads_samples, account } = request;
+        let SampleRequest { matchers, range, reads_samples, account, .. } = request;
         Self {
             fetched: FetchedSeries {
                 range,
@@ -60,6 +62,7 @@ impl FetchedSeriesBuilder {
             parts: vec![],
             open: None,
             scratch: ChunkSamples::default(),
+            window_scratch: Box::default(),
         }
     }
 
@@ -76,9 +79,10 @@ impl FetchedSeriesBuilder {
             return Ok(false);
         }
         self.fetched.charge.grow(labels_bytes(&labels) + PART_BYTES)?;
-        let next = self.fetched.chunks.len();
-        let part = Part { chunks: next..next, decoded_bytes: 0, is_plain: true };
-        self.open = Some(OpenPart { labels, part, last_ms: None, is_kept: false });
+        let (chunk, run) = (self.fetched.chunks.len(), self.fetched.window_runs.len());
+        let (chunks, windows) = (chunk..chunk, run..run);
+        let part = Part { chunks, windows, extent: None, decoded_bytes: 0, is_plain: true };
+        self.open = Some(OpenPart { labels, part, is_kept: false });
         Ok(true)
     }
 
@@ -108,14 +112,50 @@ impl FetchedSeriesBuilder {
         if samples == 0 || !*reads_samples {
             return Ok(());
         }
-        fetched.store(encoding, chunk)?;
+        let position = fetched.store(encoding, chunk)?;
+        fetched.chunks.push(position);
         fetched.samples += samples as u64;
         open.part.chunks.end += 1;
         open.part.decoded_bytes += decoded_bytes(scratch);
-        open.part.is_plain &=
-            encoding == Encoding::Xor as u8 && is_distinct && open.last_ms < Some(times[0]);
-        open.last_ms = times.last().copied();
+        let extent = open.part.extent;
+        let follows = extent.is_none_or(|extent| extent.end_ms < times[0]);
+        open.part.is_plain &= encoding == Encoding::Xor as u8 && is_distinct && follows;
+        let start_ms = extent.map_or(times[0], |extent| extent.start_ms);
+        open.part.extent = Some(TimeRange::new(start_ms, times[times.len() - 1]));
         Ok(())
+    }
+
+    /// Adds consecutive windows of `tier` to the current series.
+    pub(crate) fn push_windows(
+        &mut self,
+        tier: Tier,
+        aggregates: Aggregates<'_>,
+    ) -> Result<(), SourceError> {
+        let Self { open: Some(open), window_scratch, fetched, .. } = self else { return Ok(()) };
+        fetched.store_run(tier, aggregates, window_scratch)?.map_err(|why| open.invalid(why))?;
+        open.part.windows.end += 1;
+        open.is_kept = true;
+        if window_scratch.skipped > 0 {
+            let labels = &open.labels;
+            let text = format!("some downsampled histograms of {labels} are incomplete or invalid");
+            add_warning(&mut fetched.warnings, &text);
+        }
+        Ok(())
+    }
+
+    /// The same for aggregates that are not compressed yet.
+    pub(crate) fn push_window_columns(
+        &mut self,
+        tier: Tier,
+        columns: [&ChunkSamples; 5],
+    ) -> Result<(), SourceError> {
+        let Some(open) = &self.open else { return Ok(()) };
+        columns.iter().flat_map(|it| &it.histograms).try_for_each(|it| open.check(it))?;
+        let encoded = columns.map(encode);
+        let chunks = encoded.each_ref().map(|chunks| {
+            chunks.iter().map(|it| (it.encoding as u8, &it.bytes[..])).collect::<Vec<_>>()
+        });
+        self.push_windows(tier, chunks.each_ref().map(Vec::as_slice))
     }
 
     /// Compresses samples, and adds them to the current series.
@@ -193,7 +233,11 @@ impl OpenPart {
 }
 
 impl FetchedSeries {
-    fn store(&mut self, encoding: u8, chunk: &[u8]) -> Result<(), SourceError> {
+    pub(super) fn store(
+        &mut self,
+        encoding: u8,
+        chunk: &[u8],
+    ) -> Result<ChunkPosition, SourceError> {
         self.charge.grow(2 * size_of::<ChunkPosition>())?;
         let (len, capacity) = self.pages.last().map_or((0, 0), |it| (it.len(), it.capacity()));
         if len + chunk.len() > capacity {
@@ -205,8 +249,7 @@ impl FetchedSeries {
         let start = self.pages[page].len();
         self.pages[page].extend_from_slice(chunk);
         let page = u32::try_from(page).map_err(SourceError::invalid)?;
-        self.chunks.push(ChunkPosition { bytes: start..start + chunk.len(), page, encoding });
-        Ok(())
+        Ok(ChunkPosition { bytes: start..start + chunk.len(), page, encoding })
     }
 }
 

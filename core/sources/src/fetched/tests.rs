@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use model::Histogram;
 use model::chunk::prometheus::encode_series;
 use model::histogram::Side;
+use model::{Histogram, Tier};
 use promql::account::Account;
 use proptest::prelude::{any, prop, prop_assert, prop_assert_eq, proptest};
 
@@ -18,6 +18,7 @@ fn builder() -> FetchedSeriesBuilder {
         matchers: &[],
         range: RANGE,
         reads_samples: true,
+        resolution: Tier::Raw,
         account,
     });
     builder.begin(Labels::from_pairs([("a", "b")])).unwrap();

@@ -23,6 +23,7 @@ pub(super) struct Envelope {
     pub(super) data: serde_json::Value,
     error: Option<String>,
     warnings: Option<Vec<String>>,
+    infos: Option<Vec<String>>,
     /// Set by a VictoriaMetrics cluster that could not read all of its storage nodes.
     #[serde(default)]
     is_partial: bool,
@@ -65,6 +66,12 @@ impl Envelope {
             ));
         }
         Ok(self)
+    }
+
+    /// The infos in which a Varve cluster says that it has taken samples from rollups, and so has omitted most of them.
+    pub(super) fn downsampling(&self) -> impl Iterator<Item = &str> {
+        let infos = self.infos.iter().flatten().map(String::as_str);
+        infos.filter(|info| info.contains("only the first and the last sample of each"))
     }
 
     pub(super) fn warnings(self) -> Vec<String> {

@@ -26,6 +26,9 @@ const GRPC: &str = "application/grpc";
 /// A store gateway sends a series in one message. This is enough for years of it.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
+/// Replaces a store's own error, which a Thanos Query wraps in a description of any length.
+pub(super) const NO_EXTREMES: &str = "the store has no minimum and maximum of a downsampled series";
+
 /// Before each message: a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
 
@@ -159,6 +162,9 @@ impl Decoder for Undecoded {
 }
 
 fn error(status: &Status) -> SourceError {
+    if status.message().contains("aggregate min does not exist") {
+        return SourceError::Rejected(NO_EXTREMES.to_owned());
+    }
     let error = SourceError::Grpc { code: status.code(), message: excerpt(status.message()) };
     match status.code() {
         Code::InvalidArgument | Code::ResourceExhausted | Code::OutOfRange => {

@@ -15,10 +15,15 @@ pub(super) struct Layout(&'static [(u32, Self)]);
 const FLAT: Layout = Layout(&[]);
 /// A message whose first field is a list of labels.
 const LABEL_SET: Layout = Layout(&[(1, FLAT)]);
-const SERIES: Layout = Layout(&[(1, FLAT), (2, Layout(&[(3, FLAT), (4, FLAT)]))]);
+const CHUNK: Layout = Layout(&[(3, FLAT), (4, FLAT), (5, FLAT), (6, FLAT), (7, FLAT), (8, FLAT)]);
+const SERIES: Layout = Layout(&[(1, FLAT), (2, CHUNK)]);
 /// An entry of the map from names to descriptions.
 const FAMILY: Layout = Layout(&[(2, Layout(&[(2, FLAT)]))]);
 const EXEMPLAR_SERIES: Layout = Layout(&[(1, LABEL_SET), (2, Layout(&[(1, LABEL_SET)]))]);
+/// An alert or a target. Each label counts as one field, not three, because a sidecar sends all its targets in one message.
+const TWO_SETS: Layout = Layout(&[(1, FLAT), (2, FLAT)]);
+const ALERTING_RULE: Layout = Layout(&[(5, LABEL_SET), (6, LABEL_SET), (7, TWO_SETS)]);
+const RULE: Layout = Layout(&[(1, Layout(&[(3, LABEL_SET)])), (2, ALERTING_RULE)]);
 
 /// A message that a store sends.
 pub(super) trait ResponseMessage: Message + Default {
@@ -51,6 +56,14 @@ impl ResponseMessage for pb::MetadataResponse {
 
 impl ResponseMessage for pb::ExemplarsResponse {
     const LAYOUT: Layout = Layout(&[(1, EXEMPLAR_SERIES)]);
+}
+
+impl ResponseMessage for pb::RulesResponse {
+    const LAYOUT: Layout = Layout(&[(1, Layout(&[(3, RULE)]))]);
+}
+
+impl ResponseMessage for pb::TargetsResponse {
+    const LAYOUT: Layout = Layout(&[(1, Layout(&[(1, TWO_SETS), (2, TWO_SETS)]))]);
 }
 
 impl Layout {

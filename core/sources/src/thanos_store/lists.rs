@@ -5,7 +5,7 @@ use cluster::client::{FamilyMetadata, SeriesExemplars};
 use model::exemplar::Exemplar;
 use model::matcher::satisfies;
 use model::metadata::FAMILY_KINDS;
-use model::{Labels, Matcher, TimeRange};
+use model::{Labels, Matcher, Tier, TimeRange};
 use promql::account::Account;
 use promql::roster::labels_bytes;
 use proto::thanos as pb;
@@ -74,6 +74,7 @@ impl Listing<'_> {
             matchers,
             range: self.range,
             reads_samples: false,
+            resolution: Tier::Raw,
             account: self.account,
         };
         let fetched = client.series(self.endpoint, request, self.limit).await?;
@@ -103,6 +104,7 @@ impl Listing<'_> {
                 end,
                 matchers,
                 limit,
+                ..Default::default()
             };
             Call::start(self.endpoint, "/thanos.Store/LabelValues", &sent, self.account).await?
         } else {
@@ -113,6 +115,7 @@ impl Listing<'_> {
                 end,
                 matchers,
                 limit,
+                ..Default::default()
             };
             Call::start(self.endpoint, "/thanos.Store/LabelNames", &sent, self.account).await?
         };

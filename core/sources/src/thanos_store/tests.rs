@@ -6,15 +6,14 @@ use axum::Router;
 use chassis::Context;
 use cluster::client::SeriesRequest;
 use cluster::client::node::IndexQueryKind;
-use model::{Histogram, TenantId};
+use model::{Histogram, TenantId, Tier};
 use promql::source::SampleBlock;
-use testkit::thanos::{ThanosTestStore, series, serve};
+use testkit::thanos::{FIVE_MINUTES_MS, TestBlock, TestSeries, ThanosTestStore, series, serve};
 use tonic::Status;
 
 use super::*;
-use crate::Sources;
+use crate::{DownsampledSeries, Sources};
 
-const HOUR_MS: i64 = 3_600_000;
 const LIMIT: usize = 3;
 const UP: &str = "__name__=up,region=eu";
 
@@ -45,8 +44,8 @@ impl Reader {
     ) -> Result<FetchedSeries, SourceError> {
         let (matchers, range) =
             (&[Matcher::equal("region", region)], TimeRange::new(start_ms, end_ms));
-        let request =
-            SampleRequest { matchers, range, reads_samples: true, account: &self.account };
+        let (resolution, account) = (Tier::Raw, &self.account);
+        let request = SampleRequest { matchers, range, reads_samples: true, resolution, account };
         self.endpoint.fetch_samples(request).await
     }
 
@@ -142,43 +141,67 @@ async fn advertised_labels_and_times_prune_requests() {
 }
 
 #[tokio::test]
-async fn times_with_only_downsampled_data_fail_the_query_but_not_the_store() {
-    let minutes = |from: i64, to: i64| (from * HOUR_MS..to * HOUR_MS).step_by(60_000);
-    let windows = |labels, from: i64, to: i64| {
-        let mut series = floats(labels, (from + 1..=to).map(|hour| hour * HOUR_MS - 1));
-        series.chunks.iter_mut().for_each(|chunk| chunk.count = chunk.raw.take());
-        SeriesPart::Series(series)
+async fn finer_data_is_requested_only_for_the_times_that_need_it() {
+    let minutes = (0..96 * HOUR_MS).step_by(60_000).map(|t| (t, 1.0));
+    let up = [TestSeries::floats("__name__=up", minutes)];
+    let block = |resolution_ms, from: i64, to: i64| {
+        TestBlock::new("region=eu", resolution_ms, from * HOUR_MS..to * HOUR_MS, &up)
     };
-    // One series has lost its raw samples before hour 48. The other has all of them, and ends early.
-    let other = "__name__=other,region=eu";
-    let raw = vec![floats(other, minutes(0, 60)), floats(UP, minutes(48, 96))];
-    let store = ThanosTestStore::new("store", "region=eu", raw);
-    store.0.lock().downsampled = vec![windows(other, 0, 60), windows(UP, 10, 96)];
+    let blocks = vec![block(HOUR_MS, 0, 72), block(FIVE_MINUTES_MS, 24, 72), block(0, 48, 96)];
+    let store = ThanosTestStore::gateway(blocks);
     let reader = Reader::of(store.router()).await;
-    for (start_ms, end_ms) in [(0, 96 * HOUR_MS), (30 * HOUR_MS, 30 * HOUR_MS + 1)] {
-        let (now, fetch) = (tokio::time::Instant::now(), reader.fetch("eu", start_ms, end_ms));
-        let error = reader
-            .endpoint
-            .call(now, info::AGE_MAX, info::AGE_MAX, fetch)
-            .await
-            .unwrap_err()
-            .to_string();
-        assert!(!reader.endpoint.has_failed() && reader.endpoint.last_request().is_none());
-        assert!(
-            error
-                .contains(r#"only downsampled data of {__name__="up", region="eu"} on 1970-01-02"#),
-            "{error}"
-        );
+    for (from, to, resolutions_ms, raw_hours) in [
+        (0, 96, &[HOUR_MS, 0, FIVE_MINUTES_MS][..], 48),
+        (50, 96, &[HOUR_MS, 0], 46),
+        (80, 96, &[HOUR_MS], 16),
+    ] {
+        let fetched = reader.fetch("eu", from * HOUR_MS, to * HOUR_MS - 1).await.unwrap();
+        let requests = std::mem::take(&mut store.0.lock().requests);
+        let asked: Vec<_> = requests.iter().map(|it| it.max_resolution_window).collect();
+        assert_eq!(asked, resolutions_ms);
+        assert!(requests.iter().skip(2).all(|it| it.max_time < 49 * HOUR_MS));
+        assert_eq!(decoded(&fetched, 0).values.len(), raw_hours * 60);
     }
-    for (start_ms, end_ms, series) in
-        [(0, HOUR_MS, 1), (48 * HOUR_MS, i64::MAX, 2), (60 * HOUR_MS - 9, 70 * HOUR_MS, 1)]
+    let fetched = reader.fetch("eu", 0, 96 * HOUR_MS).await.unwrap();
+    let mut windows = DownsampledSeries::default();
+    for (tier, first_end_ms) in
+        [(Tier::OneHour, HOUR_MS), (Tier::FiveMinutes, 24 * HOUR_MS + FIVE_MINUTES_MS)]
     {
-        assert_eq!(reader.fetch("eu", start_ms, end_ms).await.unwrap().len(), series);
+        fetched.decode_windows(0, tier, &mut windows).unwrap();
+        assert_eq!(windows.rolled.ends_ms[0], first_end_ms);
     }
-    store.0.lock().requests.clear();
+
+    let store = ThanosTestStore::new("store", "region=eu", vec![]);
     let now_ms = reader.context.clock.now_ms();
-    reader.fetch("eu", now_ms - HOUR_MS, now_ms).await.unwrap();
-    assert_eq!(store.0.lock().requests.len(), 1, "recent times are not checked");
+    Reader::of(store.router()).await.fetch("eu", now_ms - HOUR_MS, now_ms).await.unwrap();
+    assert_eq!(store.0.lock().requests[0].max_resolution_window, 0, "recent times are raw");
+}
+
+#[tokio::test]
+async fn floats_keep_their_extremes_beside_downsampled_histograms() {
+    let histogram = Histogram { count: 1.0, zero_count: 1.0, ..Histogram::default() };
+    let (floats, histograms) =
+        ([(0, 1.0), (60_000, 3.0)], [(0, histogram.clone()), (60_000, histogram)]);
+    let series = [
+        TestSeries::floats("__name__=both,kind=float", floats),
+        TestSeries::histograms("__name__=both,kind=histogram", histograms),
+        TestSeries::floats("__name__=up", floats),
+    ];
+    let store = ThanosTestStore::gateway(vec![TestBlock::new(
+        "region=eu",
+        FIVE_MINUTES_MS,
+        0..HOUR_MS,
+        &series,
+    )]);
+    let fetched = Reader::of(store.router()).await.fetch("eu", 0, HOUR_MS).await.unwrap();
+    assert_eq!(fetched.warnings, [mixed_kinds("both")]);
+    let mut windows = DownsampledSeries::default();
+    let found =
+        [(0, Tier::FiveMinutes), (1, Tier::OneHour), (2, Tier::FiveMinutes)].map(|(row, tier)| {
+            fetched.decode_windows(row, tier, &mut windows).unwrap();
+            (windows.rolled.rollups.first().map(|it| it.max), windows.histograms.rollups.len())
+        });
+    assert_eq!(found, [(Some(2.0), 0), (None, 1), (Some(3.0), 0)]);
 }
 
 #[tokio::test]

@@ -21,6 +21,7 @@ use super::origins::{GlobalFragment, SeriesOrigin, spawn};
 use crate::federation::external_labels::ExternalLabels;
 use crate::federation::merged::{
     EndpointSamples, FragmentReader, InputReader, LocalReader, MergeInput, SampleReader,
+    coarsest_tier,
 };
 
 /// A member, and the origin that it belongs to.
@@ -123,9 +124,9 @@ impl SampleReader for MemberReader<'_> {
         let matchers = member.matchers(&fragment.selector.matchers);
         let (Some(source), Some(matchers)) = (&member.source, &matchers) else { return Ok(vec![]) };
         let (reads_samples, account) = (fragment.reads_samples, &fragment.account);
-        let call = self
-            .fetch_all(source, SampleRequest { matchers, range, reads_samples, account })
-            .boxed();
+        let resolution = coarsest_tier(fragment, view.options.resolution);
+        let request = SampleRequest { matchers, range, reads_samples, resolution, account };
+        let call = self.fetch_all(source, request).boxed();
         let mut responses =
             view.read(member, &self.origin.members, call).await?.unwrap_or_default();
         if !responses.iter().all(|response| member.is_as_advertised(&response.labels)) {
@@ -151,11 +152,11 @@ async fn fetch_endpoint(
     let Some(matchers) = matchers else { return Ok(FetchedSeries::default()) };
     let shared = source.endpoints()?.iter().find(|it| std::ptr::eq(Arc::as_ptr(it), endpoint));
     let endpoint = Arc::clone(shared.expect("a source calls only its own endpoints"));
-    let (range, reads_samples, account) =
-        (request.range, request.reads_samples, request.account.clone());
+    let SampleRequest { range, reads_samples, resolution, .. } = request;
+    let account = request.account.clone();
     let fetch = async move {
-        let request =
-            SampleRequest { matchers: &matchers, range, reads_samples, account: &account };
+        let (matchers, account) = (&matchers[..], &account);
+        let request = SampleRequest { matchers, range, reads_samples, resolution, account };
         endpoint.fetch_samples(request).await
     };
     spawn(fetch.boxed()).await.map_err(SourceError::Query)?

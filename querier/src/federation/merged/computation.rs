@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use arrow_array::RecordBatch;
 use cluster::FragmentMessage;
+use cluster::client::reads::ResolutionMode;
 use cluster::client::{FragmentStream, SourceId};
 use futures::stream;
 use model::{Failure, TimeRange};
@@ -50,12 +51,12 @@ impl Merger {
             samples.push(input.series);
         }
         let thread = Arc::clone(&self.threads).acquire_owned().await.map_err(|_| canceled())?;
-        let fragment = fragment.clone();
+        let (fragment, mode) = (fragment.clone(), self.mode);
         let work = tokio::task::spawn_blocking(move || {
             let (_thread, started) = (thread, Instant::now());
             let mut computed = match values.is_empty() {
-                true => Computed::new(&fragment, &samples)?,
-                false => downsampled::compute(&fragment, &samples, values)?,
+                true => Computed::new(&fragment, &samples, mode)?,
+                false => downsampled::compute(&fragment, &samples, values, mode)?,
             };
             computed.annotations.extend(annotations);
             computed.took = started.elapsed();
@@ -67,10 +68,14 @@ impl Merger {
 
 impl Computed {
     /// Runs `fragment` over `inputs`.
-    pub(super) fn new(fragment: &Fragment, inputs: &[InputSeries]) -> Result<Self, OpError> {
+    pub(super) fn new(
+        fragment: &Fragment,
+        inputs: &[InputSeries],
+        mode: ResolutionMode,
+    ) -> Result<Self, OpError> {
         let working = LocalRuntime::new(fragment.account.clone());
         let mut computed = Self::empty(Arc::new(LocalRuntime::new(fragment.account.clone())));
-        let source = MergedSamples { inputs, rt: &working };
+        let source = MergedSamples { inputs, fragment, mode, rt: &working };
         computed.end = run_fragment(fragment, &source, &working, &mut computed)?;
         computed.annotations = working.take_annotations();
         Ok(computed)

@@ -249,6 +249,21 @@ impl Timeline {
     }
 }
 
+/// Whether a replica with the same scrape interval can add nothing to `preferred` in `range`.
+pub(super) fn is_gapless(preferred: SeriesSamples<'_>, range: TimeRange) -> bool {
+    let times = preferred.timestamps_ms;
+    if times.len() <= DISTANCES || !preferred.histograms.values.is_empty() {
+        return false;
+    }
+    let distances_ms = times.iter().zip(&times[1..]).map(|(a, b)| b.saturating_sub(*a));
+    let (shortest_ms, longest_ms) =
+        distances_ms.fold((i64::MAX, 0), |(min, max), ms| (ms.min(min), ms.max(max)));
+    longest_ms / 2 < shortest_ms
+        && times[0].saturating_sub(shortest_ms) < range.start_ms
+        && times[times.len() - 1].saturating_add(shortest_ms) > range.end_ms
+        && !preferred.values.iter().any(|value| is_stale(*value))
+}
+
 fn have_same_value(a: SeriesSamples<'_>, b: SeriesSamples<'_>, t: TimestampMs) -> bool {
     let (a, b) = (within(a, TimeRange::new(t, t)), within(b, TimeRange::new(t, t)));
     match (a.values, b.values, a.histograms.values, b.histograms.values) {

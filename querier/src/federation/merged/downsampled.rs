@@ -4,6 +4,7 @@
 //! `count_over_time` far too small. So the cluster evaluates the windows of each replica from its rollups, and each step
 //! takes the first replica that has a value. The rest of the fragment runs here, over these values.
 
+use cluster::client::reads::ResolutionMode;
 use model::{Day, Failure, TimeRange, TimestampMs};
 use promql::annotation::Annotation;
 use promql::fragment::{Fragment, MapStep, Selector, Window};
@@ -56,9 +57,11 @@ pub(super) fn compute(
     fragment: &Fragment,
     samples: &[InputSeries],
     mut values: Vec<InputSeries>,
+    mode: ResolutionMode,
 ) -> Result<Computed, Failure> {
     let windows = windows_of(fragment);
-    let Computed { roster, tiles, end, annotations, rt, .. } = Computed::new(&windows, samples)?;
+    let Computed { roster, tiles, end, annotations, rt, .. } =
+        Computed::new(&windows, samples, mode)?;
     let batches = tiles.iter().map(|tile| Batch::of_tile(&windows, &roster, tile));
     let batches = batches.collect::<Result<_, _>>()?;
     values.push(InputSeries { batches, replica_labels: vec![], until_ms: None, _charged: rt });
@@ -70,7 +73,7 @@ pub(super) fn compute(
     if fragment.window.drops_name() {
         rest.maps.insert(0, MapStep::DropName);
     }
-    let mut computed = Computed::new(&rest, &values)?;
+    let mut computed = Computed::new(&rest, &values, mode)?;
     computed.end = end;
     computed.annotations.extend(annotations);
     Ok(computed)

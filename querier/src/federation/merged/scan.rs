@@ -5,22 +5,29 @@ use std::sync::Arc;
 
 use ::archive::raw::sort_key;
 use arrow_array::RecordBatch;
-use model::{Failure, Labels, TimeRange, TimestampMs};
+use cluster::client::reads::ResolutionMode;
+use model::{Failure, FailureKind, Labels, TimeRange, TimestampMs};
 use promql::fragment::Fragment;
 use promql::grid::Grid;
 use promql::meter::Meter;
 use promql::op::{OpError, OperatorRuntime};
 use promql::roster::{Roster, SharedRoster, labels_bytes, series_index};
-use promql::source::{SampleBlock, SampleScan, SampleSource, Selection, SeriesSamples};
+use promql::source::{
+    DownsampledRange, SampleBlock, SampleScan, SampleSource, Selection, SeriesSamples,
+};
 use promql::tile::{SamplesView, TileView, is_absent};
 use sources::FetchedSeries;
 
-use super::dedup::{Deduplicator, Fallback};
+use super::dedup::{Deduplicator, Fallback, is_gapless};
+use super::windows::WindowMerge;
 use crate::query::failure::cut_off;
 use crate::storage::archive::{BLOCK_SAMPLES_MAX, LocalRuntime, merge};
 
 /// A series of up to this size is charged only after it is decoded.
 const UNCHECKED_BYTES_MAX: usize = 1 << 20;
+
+/// Windows are held when they are decoded, merged, chosen and rolled up with the samples.
+const WINDOW_COPIES: usize = 4;
 
 /// The series of one input.
 pub(super) struct InputSeries {
@@ -53,6 +60,8 @@ pub(super) enum BatchSamples {
 /// Inputs in order of preference. Their series are selected already.
 pub(super) struct MergedSamples<'a> {
     pub(super) inputs: &'a [InputSeries],
+    pub(super) fragment: &'a Fragment,
+    pub(super) mode: ResolutionMode,
     pub(super) rt: &'a dyn OperatorRuntime,
 }
 
@@ -74,6 +83,9 @@ struct MergedScan<'a> {
     replicas: Vec<Replica<'a>>,
     next: usize,
     buffers: SeriesBuffers,
+    windows: WindowMerge<'a>,
+    /// What is charged for the windows of the largest series so far.
+    window_bytes: usize,
 }
 
 /// Blocks of one series each, which are reused.
@@ -116,6 +128,24 @@ impl<'a> Replica<'a> {
     /// With the replica labels.
     fn labels(&self) -> &'a Labels {
         &self.batch.labels[self.row]
+    }
+
+    /// Its response, if it is from an endpoint.
+    const fn fetched(&self) -> Option<&'a FetchedSeries> {
+        match &self.batch.samples {
+            BatchSamples::Fetched(fetched) => Some(fetched),
+            BatchSamples::None | BatchSamples::Stored(_) | BatchSamples::Steps(..) => None,
+        }
+    }
+
+    fn window_bytes(&self) -> usize {
+        self.fetched().map_or(0, |fetched| fetched.window_bytes(self.row))
+    }
+
+    /// Whether it is scraped at most about as often as `preferred`.
+    fn is_as_sparse_as(&self, preferred: SeriesSamples<'_>) -> bool {
+        let bytes = size_of_val(preferred.timestamps_ms) + size_of_val(preferred.values);
+        self.fetched().is_some_and(|fetched| fetched.decoded_bytes(self.row) <= bytes * 3 / 2)
     }
 
     /// Makes it the only series of `block`.
@@ -193,9 +223,16 @@ impl SampleSource for MergedSamples<'_> {
             }
             replica.series = series.len() - 1;
         }
-        let (roster, range, buffers) =
-            (Roster::shared(series), selection.range, SeriesBuffers::default());
-        Ok(Box::new(MergedScan { source: self, range, roster, replicas, next: 0, buffers }))
+        Ok(Box::new(MergedScan {
+            source: self,
+            range: selection.range,
+            roster: Roster::shared(series),
+            replicas,
+            next: 0,
+            buffers: SeriesBuffers::default(),
+            windows: WindowMerge::new(self.fragment, self.mode),
+            window_bytes: 0,
+        }))
     }
 }
 
@@ -204,27 +241,71 @@ impl SampleScan for MergedScan<'_> {
         SharedRoster::clone(&self.roster)
     }
 
+    fn downsampled(&self) -> &[DownsampledRange] {
+        self.windows.downsampled()
+    }
+
+    /// A series with windows gets a block of its own, because each is downsampled at other times.
     fn next(&mut self, samples_hint: usize, block: &mut SampleBlock) -> Result<bool, OpError> {
         block.clear();
+        self.windows.clear();
         for replicas in self.replicas[self.next..].chunk_by(|a, b| a.series == b.series) {
-            let samples = self.buffers.merge(replicas, self.source)?;
-            merge::append_run(merge::within(samples, self.range), false, block);
-            block.close_series(series_index(replicas[0].series));
-            self.next += replicas.len();
-            if block.len() + block.series.len() >= samples_hint.min(BLOCK_SAMPLES_MAX) {
+            let bytes = WINDOW_COPIES * replicas.iter().map(Replica::window_bytes).sum::<usize>();
+            let has_windows = bytes > 0;
+            if has_windows && !block.series.is_empty() {
                 break;
             }
+            if bytes > self.window_bytes {
+                self.source.rt.reserve(bytes - self.window_bytes)?;
+                self.window_bytes = bytes;
+            }
+            if has_windows {
+                self.source.add_windows(replicas, &mut self.windows)?;
+            }
+            let samples = self.buffers.merge(replicas, self.source, self.range)?;
+            if !(has_windows && self.windows.append(samples, block)) {
+                merge::append_run(merge::within(samples, self.range), false, block);
+            }
+            block.close_series(series_index(replicas[0].series));
+            self.next += replicas.len();
+            if has_windows
+                || block.len() + block.series.len() >= samples_hint.min(BLOCK_SAMPLES_MAX)
+            {
+                break;
+            }
+        }
+        if block.series.is_empty() {
+            self.windows.take_annotations().into_iter().for_each(|it| self.source.rt.annotate(it));
         }
         Ok(!block.series.is_empty())
     }
 }
 
+impl MergedSamples<'_> {
+    fn add_windows(
+        &self,
+        replicas: &[Replica<'_>],
+        windows: &mut WindowMerge<'_>,
+    ) -> Result<(), OpError> {
+        for replica in replicas.iter().filter(|replica| replica.window_bytes() > 0) {
+            let Some(fetched) = replica.fetched() else { continue };
+            let until_ms = self.inputs[replica.input].until_ms.unwrap_or(TimestampMs::MAX);
+            windows.add(fetched, replica.row, until_ms).map_err(|error| {
+                let text = format!("a source has sent too much of {}: {error}", replica.labels());
+                OpError::new(FailureKind::Unavailable, "err-varve-source-failed", text)
+            })?;
+        }
+        Ok(())
+    }
+}
+
 impl SeriesBuffers {
-    /// The samples of one series.
+    /// The samples of one series. Only those in `range` have to be complete.
     fn merge(
         &mut self,
         replicas: &[Replica<'_>],
         source: &MergedSamples<'_>,
+        range: TimeRange,
     ) -> Result<SeriesSamples<'_>, OpError> {
         let until_ms = |replica: &Replica<'_>| source.inputs[replica.input].until_ms;
         let first = &replicas[0];
@@ -233,8 +314,13 @@ impl SeriesBuffers {
         let mut usable =
             TimeRange::new(TimestampMs::MIN, until_ms(first).unwrap_or(TimestampMs::MAX));
         for (previous, replica) in replicas.iter().zip(&replicas[1..]) {
-            replica.read(&mut self.other, source.rt)?;
             let preferred = merge::within(self.merged.series_samples(0), usable);
+            // The second server of an HA pair rarely has anything to add, and then is not decoded.
+            let is_peer = replica.input == first.input && replica.labels() != first.labels();
+            if is_peer && replica.is_as_sparse_as(preferred) && is_gapless(preferred, range) {
+                continue;
+            }
+            replica.read(&mut self.other, source.rt)?;
             let samples = self.other.series_samples(0);
             let is_history = until_ms(replica).is_some() && replica.input != previous.input;
             // Single samples do not show whether two scrapers ran at the same time.

@@ -18,7 +18,7 @@ use model::TimestampMs;
 use model::rollup::{CutGrid, RolledValues, Rollup, SampleRollup};
 
 /// Rollups that can be cut between their first sample and their last one.
-pub(super) trait Shares: SampleRollup {
+pub(crate) trait Shares: SampleRollup {
     /// What is before a cut, which lies between the first sample and the last one, and what is behind it.
     fn cut_at(&self, cut_ms: TimestampMs) -> (Self, Self);
 }
@@ -28,7 +28,7 @@ pub(super) trait Shares: SampleRollup {
 struct Share(f64);
 
 /// Appends `series` until `until_ms` in shares, and what is later as it is: no cut lies inside of that.
-pub(super) fn append<R: Shares>(
+pub(crate) fn append<R: Shares>(
     series: &RolledValues<R>,
     cuts: &CutGrid,
     until_ms: TimestampMs,

@@ -47,6 +47,7 @@ use super::widening::Widening;
 use attempt::Attempt;
 use cost::{ReadCosts, may_check_sums, numbers_for, rollup_bytes, wants_rollups};
 use expired::ExpiredSource;
+pub(crate) use expired::Thinned;
 use scan::{RollupForm, SumCheck, TierParts, TierSource};
 
 /// The values of a fragment, and what it took the partitions to send what these are computed from.

@@ -76,8 +76,10 @@ fn encoded_series(column: u8) -> Vec<u8> {
 async fn series_have_the_field_numbers_of_thanos() {
     for series in [encoded_series(3), field(4, &[&encoded_series(3)])] {
         let response = [message(&[&series]), message(&[b"\x12\x01w"]), message(&[b"\x1a\x00"])];
-        let method =
-            exchange(&[b"\x08\x01\x10\x64", &matchers(3), b"\x30\x01\x38\x01"], response.concat());
+        let method = exchange(
+            &[b"\x08\x01\x10\x64", &matchers(3), b"\x30\x01\x38\x01\x80\x01\x10"],
+            response.concat(),
+        );
         let fetched =
             Reader::of(sidecar().route(SERIES, method)).await.fetch("eu", 1, 100).await.unwrap();
         let block = decoded(&fetched, 0);
@@ -90,15 +92,26 @@ async fn series_have_the_field_numbers_of_thanos() {
 async fn an_old_store_gateway_has_the_field_numbers_of_thanos() {
     let info = message(&[b"\x10\x01\x18\x64\x20\x04", &field(5, &[&field(1, &[LABEL])])]);
     let series = async |request: Bytes| {
-        let wants_counts = request.ends_with(b"\x20\x80\xdd\xdb\x01\x2a\x01\x01\x30\x01\x38\x01");
-        success(if wants_counts { message(&[&encoded_series(4)]) } else { vec![] })
+        let hours = b"\x20\x80\xdd\xdb\x01\x2a\x05\x01\x02\x03\x04\x05\x30\x01\x38\x01\x80\x01\x10";
+        // Count, sum, minimum, maximum and counter; the last byte of each value differs.
+        let aggregate =
+            |(number, byte): (u8, u8)| field(number, &[&field(2, &[&XOR[..10], &[byte]])]);
+        let aggregates = [(4, 0), (5, 3), (6, 1), (7, 2), (8, 2)].map(aggregate).concat();
+        let chunk = field(2, &[b"\x08\x05\x10\x05", &aggregates]);
+        let series = field(1, &[&field(1, &[LABEL]), &chunk]);
+        success(if request.ends_with(hours) { message(&[&series]) } else { vec![] })
     };
     let router = Router::new()
         .route(INFO, post(async || (GRPC, [("grpc-status", "12")], ())))
         .route("/thanos.Store/Info", exchange(&[], info))
         .route(SERIES, post(series));
     let reader = Reader::of(router).await;
-    assert!(reader.error().await.contains("only downsampled data"));
+    let (fetched, mut windows) =
+        (reader.fetch("eu", 1, 100).await.unwrap(), DownsampledSeries::default());
+    fetched.decode_windows(0, Tier::OneHour, &mut windows).unwrap();
+    let window = windows.rolled.rollups[0];
+    let last_bytes = [window.sum, window.min, window.max].map(|it| it.to_le_bytes()[0]);
+    assert_eq!((window.count, last_bytes), (1, [3, 1, 2]));
     let Advertised { label_sets, range, component, .. } =
         Arc::unwrap_or_clone(reader.endpoint.advertised().unwrap());
     assert_eq!(component, "store");

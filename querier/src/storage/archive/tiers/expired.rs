@@ -54,7 +54,7 @@ struct ExpiredScan<'a> {
 
 /// Samples that rollups know. Recycled from series to series.
 #[derive(Default)]
-struct Thinned {
+pub(crate) struct Thinned {
     numbers: ThinnedSamples<f64>,
     histograms: ThinnedSamples<Arc<Histogram>>,
 }
@@ -211,7 +211,7 @@ fn add_late(
 }
 
 impl Thinned {
-    fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.numbers.clear();
         self.histograms.clear();
     }
@@ -242,7 +242,7 @@ impl Thinned {
     }
 
     /// Appends the first and the last number of a rollup, and the `estimates` between them, as far as they are in `range`.
-    fn push(
+    pub(crate) fn push(
         &mut self,
         end_ms: TimestampMs,
         of: &Rollup,
@@ -265,7 +265,7 @@ impl Thinned {
     }
 
     /// The same of native histograms.
-    fn push_histograms(
+    pub(crate) fn push_histograms(
         &mut self,
         end_ms: TimestampMs,
         of: &HistogramRollup,
@@ -288,7 +288,7 @@ impl Thinned {
         }
     }
 
-    fn samples(&self) -> SeriesSamples<'_> {
+    pub(crate) fn samples(&self) -> SeriesSamples<'_> {
         let Self { numbers, histograms } = self;
         SeriesSamples {
             timestamps_ms: &numbers.timestamps_ms,

@@ -1,0 +1,169 @@
+//! Turns the responses to the queries for one metric into the aggregates of Thanos' chunks.
+//!
+//! The counter is added up from each window's growth. Without a reset, that is the distance between two maxima, which is
+//! exact. Otherwise it is the result of `irate` times the width.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use model::histogram::ResetHint;
+use model::labels::METRIC_NAME;
+use model::{Histogram, Labels, TimestampMs};
+use promql::source::SampleBlock;
+use tsdb::ChunkSamples;
+
+use super::window_end;
+use crate::{FetchedSeries, SourceError};
+
+/// The label in which `count_values` returns a window's count.
+pub(super) const COUNT_LABEL: &str = "varve_window_count";
+
+/// The count, sum, minimum, maximum and counter of consecutive windows.
+type Columns = [ChunkSamples; 5];
+
+/// The responses for counts, sums, rates, and unless the metric has histograms, minima and maxima.
+pub(super) struct Responses<'a> {
+    fetched: &'a [FetchedSeries],
+    /// The rows of each series in the response for counts.
+    count_rows: HashMap<Labels, Vec<usize>>,
+    width_ms: i64,
+}
+
+/// The windows of one series, by their ends.
+pub(super) struct SeriesWindows {
+    windows: BTreeMap<TimestampMs, Window>,
+    width_ms: i64,
+}
+
+#[derive(Default)]
+struct Window {
+    count: f64,
+    /// Its last sample is at this time, or up to 5 minutes earlier.
+    last_ms: TimestampMs,
+    /// Sum, rate, minimum and maximum.
+    floats: [Option<f64>; 4],
+    /// Sum and rate.
+    histograms: [Option<Arc<Histogram>>; 2],
+}
+
+impl<'a> Responses<'a> {
+    pub(super) fn new(fetched: &'a [FetchedSeries], width_ms: i64) -> Self {
+        let mut count_rows: HashMap<Labels, Vec<usize>> = HashMap::new();
+        for (row, labels) in fetched[0].labels().iter().enumerate() {
+            count_rows.entry(labels.retain(|name| name != COUNT_LABEL)).or_default().push(row);
+        }
+        Self { fetched, count_rows, width_ms }
+    }
+
+    /// The windows of a series of the metric.
+    pub(super) fn windows(&self, labels: &Labels) -> Result<SeriesWindows, SourceError> {
+        let (labels, width_ms) = (labels.retain(|name| name != METRIC_NAME), self.width_ms);
+        let (mut windows, mut block) = (BTreeMap::<_, Window>::new(), SampleBlock::default());
+        for row in self.count_rows.get(&labels).into_iter().flatten() {
+            let count = self.fetched[0].labels()[*row].get(COUNT_LABEL).unwrap_or_default();
+            let count: f64 = count.parse().map_err(SourceError::invalid)?;
+            block.clear();
+            self.fetched[0].decode(*row, &mut block);
+            for t in &block.timestamps_ms {
+                let end_ms = window_end(*t, width_ms);
+                let window = windows.entry(end_ms).or_default();
+                window.count += count;
+                window.last_ms = window.last_ms.max((*t).min(end_ms - 1));
+            }
+        }
+        for (column, fetched) in self.fetched[1..].iter().enumerate() {
+            let Ok(row) = fetched.labels().binary_search(&labels) else { continue };
+            block.clear();
+            fetched.decode(row, &mut block);
+            for (t, value) in block.timestamps_ms.iter().zip(&block.values) {
+                windows.entry(window_end(*t, width_ms)).or_default().floats[column] = Some(*value);
+            }
+            for (t, value) in block.histograms.timestamps_ms.iter().zip(&block.histograms.values) {
+                let window = windows.entry(window_end(*t, width_ms)).or_default();
+                if let Some(histogram) = window.histograms.get_mut(column) {
+                    *histogram = Some(Arc::clone(value));
+                }
+            }
+        }
+        windows.retain(|_, window| window.count >= 1.0);
+        Ok(SeriesWindows { windows, width_ms })
+    }
+}
+
+impl SeriesWindows {
+    pub(super) fn has_floats(&self) -> bool {
+        self.windows.values().any(|window| window.floats[0].is_some())
+    }
+
+    /// The floats and the histograms between two ends of windows, if there are any.
+    pub(super) fn columns(&self, after_ms: TimestampMs, until_ms: TimestampMs) -> Vec<Columns> {
+        let windows: Vec<_> = self.windows.range(after_ms + 1..=until_ms).collect();
+        let mut all = vec![];
+        for run in windows.chunk_by(|a, b| a.0 + self.width_ms == *b.0) {
+            let (run, seconds) = (run.iter().map(|it| it.1), self.width_ms as f64 / 1000.0);
+            all.extend([float_columns(run.clone(), seconds), histogram_columns(run, seconds)]);
+        }
+        all.retain(|[count, ..]| !count.is_empty());
+        all
+    }
+}
+
+fn float_columns<'a>(windows: impl Iterator<Item = &'a Window>, seconds: f64) -> Columns {
+    let mut columns = Columns::default();
+    // The counter and the maximum of the previous window.
+    let mut previous: Option<(f64, f64)> = None;
+    for Window { count, last_ms, floats, .. } in windows {
+        let [Some(sum), rate, min, max] = *floats else { continue };
+        let (min, max) = (min.unwrap_or(sum / count), max.unwrap_or(sum / count));
+        let total = match (previous, rate) {
+            // The distance of the extremes is no growth if a reset lies between them.
+            (None, Some(rate)) if 2.0 * rate * seconds < max - min => min + rate * seconds,
+            (None, _) => max,
+            (Some((total, previous_max)), _) if min >= previous_max => total + (max - previous_max),
+            (Some((total, _)), Some(rate)) => total + rate * seconds,
+            (Some((total, _)), None) => total + max,
+        };
+        previous = Some((total, max));
+        for (column, value) in columns.iter_mut().zip([*count, sum, min, max, total]) {
+            column.timestamps_ms.push(*last_ms);
+            column.values.push(value);
+        }
+    }
+    columns
+}
+
+fn histogram_columns<'a>(windows: impl Iterator<Item = &'a Window>, seconds: f64) -> Columns {
+    let mut columns = Columns::default();
+    // The counter and the mean of the previous window.
+    let mut previous: Option<(Histogram, Histogram)> = None;
+    for Window { count, last_ms, histograms, .. } in windows {
+        let [Some(sum), rate] = histograms else { continue };
+        let (mean, rate) = (scaled(sum, count.recip()), rate.as_deref());
+        let total = previous.and_then(|(mut total, previous_mean)| {
+            // Older versions of Thanos have no `irate` of histograms.
+            let mut growth = rate.map_or_else(|| mean.clone(), |rate| scaled(rate, seconds));
+            if rate.is_none() && !mean.is_reset_after(&previous_mean) {
+                growth.sub(&previous_mean).ok()?;
+            }
+            total.add(&growth).ok()?;
+            Some(Histogram { hint: ResetHint::Unknown, ..total })
+        });
+        let total = total.unwrap_or_else(|| mean.clone());
+        let [counts, sums, .., totals] = &mut columns;
+        counts.timestamps_ms.push(*last_ms);
+        counts.values.push(*count);
+        let sum = Histogram { hint: ResetHint::Gauge, ..Histogram::clone(sum) };
+        for (column, value) in [(sums, sum), (totals, total.clone())] {
+            column.histogram_timestamps_ms.push(*last_ms);
+            column.histograms.push(value);
+        }
+        previous = Some((total, mean));
+    }
+    columns
+}
+
+fn scaled(histogram: &Histogram, factor: f64) -> Histogram {
+    let mut scaled = Histogram { hint: ResetHint::Unknown, ..histogram.clone() };
+    scaled.mul(factor);
+    scaled
+}

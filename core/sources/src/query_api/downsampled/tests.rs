@@ -1,0 +1,84 @@
+//! Against a server that answers as Thanos Query does for a counter with hours 0 to 3 as 1h windows, and hour 4 raw.
+
+use std::collections::HashMap;
+use std::future::ready;
+
+use axum::Router;
+use axum::routing::post;
+use bytes::Bytes;
+use chassis::Context;
+use model::{Rollup, TenantId};
+use promql::account::Account;
+use serde_json::{Value, json};
+use testkit::thanos::serve;
+use tsdb::DownsampledSeries;
+
+use super::*;
+use crate::Sources;
+
+/// The counter grows by 60 in each hour, and is reset in the middle of the third one.
+fn aggregate(function: &str, resolution: &str) -> Vec<Option<f64>> {
+    let values = match (function, resolution) {
+        ("last_over_time", "3600000ms") => return vec![Some(1.0); 5],
+        ("last_over_time", _) => return vec![None, None, None, None, Some(1.0)],
+        ("count_values without ", "3600000ms") => [1.0; 4],
+        ("sum_over_time", "3600000ms") => [1830.0, 5430.0, 4530.0, 3630.0],
+        ("min_over_time", "3600000ms") => [1.0, 61.0, 1.0, 31.0],
+        ("max_over_time", "3600000ms") => [60.0, 120.0, 150.0, 90.0],
+        ("irate", "3600000ms") => [1.0 / 60.0; 4],
+        _ => panic!("{function} at {resolution}"),
+    };
+    values.map(Some).to_vec()
+}
+
+fn respond(body: &[u8]) -> String {
+    let form: HashMap<_, _> = url::form_urlencoded::parse(body).collect();
+    let (metric, values) = match form["query"].split_once('(') {
+        None => (json!({"__name__": "x"}), json!([[14_430, "91"]])),
+        Some((function, _)) => {
+            let values = (1..).zip(aggregate(function, &form["max_source_resolution"]));
+            let values = values.filter_map(|(hour, value): (i32, _)| {
+                Some(json!([f64::from(hour * 3600) - 0.001, value?.to_string()]))
+            });
+            let metric = match function {
+                "last_over_time" => json!({"__name__": "x"}),
+                "count_values without " => json!({COUNT_LABEL: "60"}),
+                _ => json!({}),
+            };
+            (metric, values.collect::<Value>())
+        }
+    };
+    let result = json!([{"metric": metric, "values": values}]);
+    json!({"status": "success", "data": {"resultType": "matrix", "result": result, "analysis": {}}})
+        .to_string()
+}
+
+#[tokio::test]
+async fn hours_without_raw_samples_get_their_aggregates() {
+    let router = Router::new().route("/api/v1/{route}", post(|body: Bytes| ready(respond(&body))));
+    let url = serve(router).await;
+    let yaml = format!(
+        "query: {{labels: {{at: a}}, sources: [{{name: t, type: query_api, labels: {{at: b}}, urls: ['http://{url}']}}]}}"
+    );
+    let (context, tenant) = (Context::system(), TenantId::anonymous());
+    let set = Sources::fixed(&yaml, &context).unwrap().current().unwrap();
+    let source = set.visible_to(&tenant).next().unwrap();
+    let (matchers, account) = ([Matcher::equal(METRIC_NAME, "x")], Account::nobody());
+    let request = SampleRequest {
+        matchers: &matchers,
+        range: TimeRange::new(0, 5 * HOUR_MS),
+        reads_samples: true,
+        resolution: Tier::Raw,
+        account: &account,
+    };
+    let fetched = source.endpoints().unwrap()[0].fetch_samples(request).await.unwrap();
+    assert_eq!(crate::test_server::rows(&fetched), ["x ([14430000], [91.0])"]);
+
+    let mut windows = DownsampledSeries::default();
+    fetched.decode_windows(0, Tier::OneHour, &mut windows).unwrap();
+    assert_eq!(windows.rolled.ends_ms, [1, 2, 3, 4].map(|hour| hour * HOUR_MS));
+    let all = windows.rolled.rollups.iter().fold(Rollup::EMPTY, |all, next| all.then(next));
+    assert_eq!((all.count, all.min, all.max, all.sum), (240, 1.0, 150.0, 15_420.0));
+    let increase = all.last - all.first + all.corrections;
+    assert!((increase - 239.0).abs() < 1e-6, "{increase}");
+}
