@@ -4,6 +4,7 @@
 //!  scripts, fuzzer ─ cases ─┬─▶ one cluster ─────────────────┐
 //!                           └─▶ deployment: several servers ─┴─ equivalence
 //!  targets ─▶ two Prometheus servers, killed in turns ─▶ Varve ─ ha_pair
+//!  a real Thanos ◀─▶ Varve ─ thanos
 //! ```
 
 pub mod bench;
@@ -12,6 +13,7 @@ mod deployment;
 pub mod equivalence;
 pub mod ha_pair;
 mod instance;
+mod thanos;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -41,6 +43,11 @@ enum Campaign {
         /// Minimum duration.
         #[arg(long, default_value_t = 600)]
         seconds: u64,
+    },
+    /// Compare Varve with Thanos Query over real Thanos stores that are stopped in turn, and let Thanos Query read Varve.
+    Thanos {
+        /// The Thanos program.
+        program: PathBuf,
     },
 }
 
@@ -75,6 +82,7 @@ impl GlobalArgs {
                 writeln!(out, "{report}")?;
                 Ok(report.is_clean())
             }
+            Campaign::Thanos { program } => thanos::run(&self.varve, program, out),
         }
     }
 
