@@ -43,8 +43,14 @@ const COMPLETE_AND_RAW: [(&str, &str); 3] = [
     ("max_source_resolution", "0s"),
 ];
 
-/// Thanos Query has one of these fields in every result, depending on its version.
+/// Recent versions of Thanos Query have one of these fields in every result.
 const THANOS_FIELDS: [&str; 2] = ["analysis", "explanation"];
+
+/// All versions send this header, unless CORS is disabled. Prometheus' list has no `Accept-Encoding`.
+const THANOS_HEADER: (&str, &str) = (
+    "access-control-allow-headers",
+    "Accept, Accept-Encoding, Authorization, Content-Type, Origin",
+);
 
 /// A header that VictoriaMetrics sets. It stores no NaN except staleness markers, which it returns.
 const VICTORIA_METRICS_HEADER: &str = "x-server-hostname";
@@ -62,6 +68,15 @@ pub(crate) struct Api<'a> {
     pub(crate) account: &'a Account,
     /// Replaces the endpoint's URL.
     pub(crate) base_url: Option<&'a str>,
+}
+
+/// What a response shows about its server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Server {
+    Thanos,
+    /// It may ignore `lookback_delta`, which would multiply the counts of its windows.
+    OldThanos,
+    Other,
 }
 
 /// Collects the series of one or more responses.
@@ -93,9 +108,10 @@ impl SampleProtocol for QueryApiClient {
             return endpoint.fetch_samples(SampleRequest { range, ..request }).await;
         }
         let mut reader = MatrixReader::new(request);
-        let is_thanos = reader.read(api, response).await?;
-        if is_thanos && request.reads_samples {
-            let bytes = Box::pin(downsampled::fetch(api, request, &mut reader.builder)).await?;
+        let server = reader.read(api, response).await?;
+        if server != Server::Other && request.reads_samples {
+            let history = downsampled::fetch(api, server, request, &mut reader.builder);
+            let bytes = Box::pin(history).await?;
             reader.response_bytes += bytes;
         }
         reader.finish()
@@ -117,12 +133,11 @@ impl MatrixReader {
         Self { builder: FetchedSeriesBuilder::new(request), layouts, response_bytes: 0 }
     }
 
-    /// Returns whether the server is Thanos Query.
     async fn read(
         &mut self,
         api: Api<'_>,
         mut response: Response<'_>,
-    ) -> Result<bool, SourceError> {
+    ) -> Result<Server, SourceError> {
         let Self { builder, layouts, response_bytes } = self;
         let has_markers = response.header(VICTORIA_METRICS_HEADER).is_some();
         let push = |element: &[u8]| {
@@ -141,11 +156,17 @@ impl MatrixReader {
         if envelope.data["resultType"] != "matrix" {
             return Err(SourceError::invalid("the result is not a matrix"));
         }
-        let is_thanos = THANOS_FIELDS.iter().any(|field| envelope.data.get(field).is_some());
+        let server = if THANOS_FIELDS.iter().any(|field| envelope.data.get(field).is_some()) {
+            Server::Thanos
+        } else if response.header(THANOS_HEADER.0) == Some(THANOS_HEADER.1) {
+            Server::OldThanos
+        } else {
+            Server::Other
+        };
         envelope.downsampling().for_each(|info| builder.warn(info));
         envelope.warnings().iter().for_each(|warning| builder.warn(warning));
         *response_bytes += response.bytes;
-        Ok(is_thanos)
+        Ok(server)
     }
 
     fn finish(mut self) -> Result<FetchedSeries, SourceError> {

@@ -23,7 +23,7 @@ use proto::thanos as pb;
 use proto::thanos::series_response::Result as SeriesPart;
 
 use self::call::Call;
-pub(crate) use self::downsampled::{ALWAYS_RAW_MS, HOUR_MS, whole_hours};
+pub(crate) use self::downsampled::{HOUR_MS, whole_hours};
 use self::info::InfoCache;
 pub(crate) use self::samples::mixed_kinds;
 use crate::inventory::{Inventory, InventoryRequest};

@@ -10,7 +10,7 @@
 //! | `irate`, over at least two windows | counter |
 //! | others | mean |
 //!
-//! So a range query with one step for each window returns an aggregate. Cheap queries first find the hours that have no raw
+//! So a range query with one step for each window returns an aggregate. Other queries first find the hours that have no raw
 //! samples, and only these are read.
 
 mod columns;
@@ -24,10 +24,16 @@ use model::{Labels, Matcher, Tier, TimeRange, TimestampMs};
 use promql::source::SampleBlock;
 
 use self::columns::{COUNT_LABEL, Responses};
-use super::{Api, MatrixReader};
+use super::{Api, MatrixReader, Server};
 use crate::charge::Charge;
-use crate::thanos_store::{ALWAYS_RAW_MS, HOUR_MS, mixed_kinds, whole_hours};
+use crate::thanos_store::{HOUR_MS, mixed_kinds, whole_hours};
 use crate::{FetchedSeries, FetchedSeriesBuilder, SampleRequest, SourceError};
+
+/// A compactor that downsamples refuses a shorter retention for raw blocks.
+const RAW_RETENTION_MS_MIN: i64 = 40 * HOUR_MS;
+
+const OLD_THANOS: &str = "downsampled data is omitted, because query_api reads it only from Thanos 0.33 or later; \
+                          upgrade Thanos Query, or use type: thanos_store";
 
 /// Servers reject range queries with more than 11,000 steps.
 const STEPS_MAX: i64 = 10_000;
@@ -62,10 +68,12 @@ struct History<'a> {
 /// Adds the windows of the hours without raw samples to `builder`. Returns the size of the responses.
 pub(super) async fn fetch<'a>(
     api: Api<'a>,
+    server: Server,
     request: SampleRequest<'a>,
     builder: &'a mut FetchedSeriesBuilder,
 ) -> Result<u64, SourceError> {
-    let old = TimeRange::new(0, api.endpoint.now_ms() - ALWAYS_RAW_MS).intersection(request.range);
+    let old =
+        TimeRange::new(0, api.endpoint.now_ms() - RAW_RETENTION_MS_MIN).intersection(request.range);
     if old.is_empty() {
         return Ok(0);
     }
@@ -75,6 +83,10 @@ pub(super) async fn fetch<'a>(
     let mut history = History { api, request, builder, charge, response_bytes: 0 };
     let (mut hourly, histograms) = history.hours(Tier::OneHour, range).await?;
     history.take_finer(&mut hourly, Tier::Raw).await?;
+    if server == Server::OldThanos && !hourly.is_empty() {
+        history.builder.warn(OLD_THANOS);
+        return Ok(history.response_bytes);
+    }
     let finer = history.take_finer(&mut hourly, Tier::FiveMinutes).await?;
     let names: BTreeSet<&str> =
         hourly.keys().chain(finer.keys()).map(Labels::metric_name).collect();
@@ -164,7 +176,7 @@ impl History<'_> {
         }
         let fetched = try_join_all(runs).await?;
         fetched.iter().for_each(|it| self.note(it));
-        let responses = Responses::new(&fetched, width_ms);
+        let mut responses = Responses::new(&fetched, width_ms, self.api.account)?;
         for (labels, ends_ms) in series {
             self.api.account.check()?;
             if !self.builder.begin(labels.clone())? {

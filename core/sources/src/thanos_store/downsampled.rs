@@ -16,8 +16,8 @@ use crate::charge::Charge;
 /// Thanos' coarsest resolution.
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 
-/// Thanos downsamples only blocks of 40 hours or more, so raw blocks have to be kept for longer than this.
-pub(crate) const ALWAYS_RAW_MS: i64 = 24 * HOUR_MS;
+/// Neither Thanos nor a Varve cluster has only windows of more recent times.
+pub(super) const ALWAYS_RAW_MS: i64 = 24 * HOUR_MS;
 
 /// What the responses of one store have covered so far.
 pub(super) struct Coverage {

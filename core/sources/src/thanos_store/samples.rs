@@ -213,9 +213,6 @@ impl SampleReader<'_> {
         // The chunks of a Varve cluster start with their first sample, and those of Thanos with their first timestamp.
         let is_start_known = counts.timestamps_ms.first().is_some_and(|t| chunk.min_time < *t);
         let first_ms = first_ms.or(is_start_known.then_some(chunk.min_time));
-        // Only a Varve cluster begins a chunk before its first window's timestamp.
-        let is_early = counts.timestamps_ms.first().is_some_and(|t| chunk.min_time < *t);
-        let first_ms = first_ms.or_else(|| is_early.then_some(chunk.min_time));
         let tier = tier_of(&counts.timestamps_ms, first_ms, asked);
         if matches!(pass, Pass::Means(_)) {
             let sums = decoded(Some(sum))?;

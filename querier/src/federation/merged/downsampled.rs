@@ -14,6 +14,12 @@ use super::computation::Computed;
 use super::input::{ClusterResponse, FetchedInput};
 use super::scan::{Batch, InputSeries};
 
+/// A range up to this long is incomplete at few steps, so the info is enough.
+const SHORT_RANGE_MS_MAX: i64 = 3_600_000;
+
+const ACROSS_SOURCES: &str = "counts, sums, extremes and increases may be incomplete, because ranges on downsampled days are \
+                              not joined with a source that has `until`; use shorter ranges, or import the source's data";
+
 /// The values of the windows that read downsampled days, from each input that has such days, and their annotations.
 pub(super) async fn fetch(
     fetched: &mut [FetchedInput<'_>],
@@ -23,6 +29,7 @@ pub(super) async fn fetch(
     if fragment.window.sends_samples() || !fragment.reads_samples {
         return Ok((values, annotations));
     }
+    let has_seam = has_seam(fetched, fragment);
     for input in fetched {
         let last_day = input.annotations.iter().filter_map(Annotation::thinned_until).max();
         let (Some(last_day), Some((reader, matchers))) = (last_day, &input.cluster) else {
@@ -32,6 +39,9 @@ pub(super) async fn fetch(
         let raw = TimeRange::new(last_day.end_ms().saturating_add(1), TimestampMs::MAX);
         let mut steps = fragment.steps_within(raw).start;
         annotations.extend((steps > 0).then(|| approximation(fragment, last_day)));
+        if steps > 0 && has_seam && !input.series.is_empty() {
+            annotations.push(Annotation::warning(fragment.selector.span, ACROSS_SOURCES));
+        }
         if let Some(until_ms) = input.series.until_ms {
             steps = steps.min(fragment.steps_before(until_ms.saturating_add(1)));
         }
@@ -79,6 +89,16 @@ pub(super) fn compute(
     Ok(computed)
 }
 
+/// Whether a long range may start in a source with `until`, and end in another input. These can overlap, so the seam is not
+/// always at `until`.
+fn has_seam(fetched: &[FetchedInput<'_>], fragment: &Fragment) -> bool {
+    let mut inputs = fetched.iter().map(|input| &input.series).filter(|series| !series.is_empty());
+    matches!(fragment.window, Window::Range { .. })
+        && fragment.window.width_ms() > SHORT_RANGE_MS_MAX
+        && inputs.clone().count() > 1
+        && inputs.any(|series| series.until_ms.is_some())
+}
+
 /// Only the windows of `fragment`. Series keep their names, by which replicas are matched.
 fn windows_of(fragment: &Fragment) -> Fragment {
     let removal = NameRemoval::Delayed;
@@ -88,7 +108,7 @@ fn windows_of(fragment: &Fragment) -> Fragment {
 fn approximation(fragment: &Fragment, last_day: Day) -> Annotation {
     let text = format!(
         "Data up to {last_day} is downsampled, so deduplication is approximate: each value comes from one replica or \
-         source, and gaps inside its range are not filled."
+         source, and gaps inside its range are not filled, so counts, sums and increases can be too low."
     );
     Annotation::downsampled(fragment.selector.span, text, last_day, false)
 }

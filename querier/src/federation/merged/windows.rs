@@ -46,11 +46,14 @@ pub(super) struct WindowMerge<'a> {
 
 /// The coarsest tier of Thanos that may stand for finer data.
 ///
-/// As in the archive, ranges must start and end with its windows, or nearly so with `resolution_mode=fast`. Thanos does not
-/// keep single samples, so otherwise only the functions of its aggregates qualify. The number of steps does not matter,
-/// which lets the result cache compute some of them.
+/// Its windows are not exact: they exclude their end, and their first values are estimates. So they replace samples only on
+/// request: with `max_source_resolution` for aligned aggregates, and with `resolution_mode=fast` for nearly aligned ranges. The
+/// number of steps does not matter, which lets the result cache compute some of them.
 pub(crate) fn coarsest_tier(fragment: &Fragment, resolution: SourceResolution) -> Tier {
     use RangeFunction as F;
+    if resolution.mode != ResolutionMode::Fast && resolution.coarsest > Tier::OneHour {
+        return Tier::Raw;
+    }
     let Some(RollupNeeds { cuts, distributions: false }) = fragment.rolls_up() else {
         return Tier::Raw;
     };
@@ -79,8 +82,8 @@ pub(crate) fn coarsest_tier(fragment: &Fragment, resolution: SourceResolution) -
         let width_ms = tier.resolution_ms().unwrap_or(1);
         let is_aligned =
             [cuts.first_ms, step_ms, cuts.width_ms].iter().all(|ms| ms % width_ms == 0);
-        let is_exact = is_aggregate && is_aligned && cuts.width_ms >= 2 * width_ms;
-        *tier <= resolution.coarsest && (is_exact || width_ms / 2 <= tolerance_ms)
+        let is_close = is_aggregate && is_aligned && cuts.width_ms >= 2 * width_ms;
+        *tier <= resolution.coarsest && (is_close || width_ms / 2 <= tolerance_ms)
     };
     [Tier::OneHour, Tier::FiveMinutes].into_iter().find(fits).unwrap_or(Tier::Raw)
 }

@@ -9,14 +9,20 @@ use std::sync::Arc;
 use model::histogram::ResetHint;
 use model::labels::METRIC_NAME;
 use model::{Histogram, Labels, TimestampMs};
+use promql::account::Account;
+use promql::roster::labels_bytes;
 use promql::source::SampleBlock;
 use tsdb::ChunkSamples;
 
 use super::window_end;
+use crate::charge::Charge;
 use crate::{FetchedSeries, SourceError};
 
 /// The label in which `count_values` returns a window's count.
 pub(super) const COUNT_LABEL: &str = "varve_window_count";
+
+/// A series is held as samples, as windows, as columns, and as rollups that validate these.
+const SERIES_COPIES: usize = 5;
 
 /// The count, sum, minimum, maximum and counter of consecutive windows.
 type Columns = [ChunkSamples; 5];
@@ -27,6 +33,9 @@ pub(super) struct Responses<'a> {
     /// The rows of each series in the response for counts.
     count_rows: HashMap<Labels, Vec<usize>>,
     width_ms: i64,
+    /// For `count_rows`, and the largest series so far.
+    charge: Charge,
+    index_bytes: usize,
 }
 
 /// The windows of one series, by their ends.
@@ -47,17 +56,25 @@ struct Window {
 }
 
 impl<'a> Responses<'a> {
-    pub(super) fn new(fetched: &'a [FetchedSeries], width_ms: i64) -> Self {
+    pub(super) fn new(
+        fetched: &'a [FetchedSeries],
+        width_ms: i64,
+        account: &Account,
+    ) -> Result<Self, SourceError> {
+        let index_bytes = fetched[0].labels().iter().map(labels_bytes).sum();
+        let mut charge = Charge::new(account);
+        charge.grow(index_bytes)?;
         let mut count_rows: HashMap<Labels, Vec<usize>> = HashMap::new();
         for (row, labels) in fetched[0].labels().iter().enumerate() {
             count_rows.entry(labels.retain(|name| name != COUNT_LABEL)).or_default().push(row);
         }
-        Self { fetched, count_rows, width_ms }
+        Ok(Self { fetched, count_rows, width_ms, charge, index_bytes })
     }
 
     /// The windows of a series of the metric.
-    pub(super) fn windows(&self, labels: &Labels) -> Result<SeriesWindows, SourceError> {
+    pub(super) fn windows(&mut self, labels: &Labels) -> Result<SeriesWindows, SourceError> {
         let (labels, width_ms) = (labels.retain(|name| name != METRIC_NAME), self.width_ms);
+        self.charge.grow_to(self.index_bytes + SERIES_COPIES * self.decoded_bytes(&labels))?;
         let (mut windows, mut block) = (BTreeMap::<_, Window>::new(), SampleBlock::default());
         for row in self.count_rows.get(&labels).into_iter().flatten() {
             let count = self.fetched[0].labels()[*row].get(COUNT_LABEL).unwrap_or_default();
@@ -87,6 +104,16 @@ impl<'a> Responses<'a> {
         }
         windows.retain(|_, window| window.count >= 1.0);
         Ok(SeriesWindows { windows, width_ms })
+    }
+
+    /// The size of a series' samples in all responses. `labels` have no name.
+    fn decoded_bytes(&self, labels: &Labels) -> usize {
+        let count_rows = self.count_rows.get(labels).into_iter().flatten();
+        let counts = count_rows.map(|row| self.fetched[0].decoded_bytes(*row));
+        let others = self.fetched[1..].iter().filter_map(|fetched| {
+            fetched.labels().binary_search(labels).ok().map(|row| fetched.decoded_bytes(row))
+        });
+        counts.chain(others).sum()
     }
 }
 

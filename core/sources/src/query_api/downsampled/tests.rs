@@ -15,6 +15,7 @@ use tsdb::DownsampledSeries;
 
 use super::*;
 use crate::Sources;
+use crate::query_api::THANOS_HEADER;
 
 /// The counter grows by 60 in each hour, and is reset in the middle of the third one.
 fn aggregate(function: &str, resolution: &str) -> Vec<Option<f64>> {
@@ -31,7 +32,8 @@ fn aggregate(function: &str, resolution: &str) -> Vec<Option<f64>> {
     values.map(Some).to_vec()
 }
 
-fn respond(body: &[u8]) -> String {
+/// A result has the empty object `field`.
+fn respond(body: &[u8], field: &str) -> String {
     let form: HashMap<_, _> = url::form_urlencoded::parse(body).collect();
     let (metric, values) = match form["query"].split_once('(') {
         None => (json!({"__name__": "x"}), json!([[14_430, "91"]])),
@@ -49,14 +51,13 @@ fn respond(body: &[u8]) -> String {
         }
     };
     let result = json!([{"metric": metric, "values": values}]);
-    json!({"status": "success", "data": {"resultType": "matrix", "result": result, "analysis": {}}})
+    json!({"status": "success", "data": {"resultType": "matrix", "result": result, field: {}}})
         .to_string()
 }
 
-#[tokio::test]
-async fn hours_without_raw_samples_get_their_aggregates() {
-    let router = Router::new().route("/api/v1/{route}", post(|body: Bytes| ready(respond(&body))));
-    let url = serve(router).await;
+async fn fetch_from(field: &'static str) -> FetchedSeries {
+    let handler = move |body: Bytes| ready(([THANOS_HEADER], respond(&body, field)));
+    let url = serve(Router::new().route("/api/v1/{route}", post(handler))).await;
     let yaml = format!(
         "query: {{labels: {{at: a}}, sources: [{{name: t, type: query_api, labels: {{at: b}}, urls: ['http://{url}']}}]}}"
     );
@@ -73,7 +74,19 @@ async fn hours_without_raw_samples_get_their_aggregates() {
     };
     let fetched = source.endpoints().unwrap()[0].fetch_samples(request).await.unwrap();
     assert_eq!(crate::test_server::rows(&fetched), ["x ([14430000], [91.0])"]);
+    fetched
+}
 
+#[tokio::test]
+async fn an_old_thanos_with_downsampled_hours_causes_a_warning() {
+    let fetched = fetch_from("stats").await;
+    assert_eq!(fetched.warnings, [OLD_THANOS]);
+    assert_eq!(fetched.window_bytes(0), 0);
+}
+
+#[tokio::test]
+async fn hours_without_raw_samples_get_their_aggregates() {
+    let fetched = fetch_from("analysis").await;
     let mut windows = DownsampledSeries::default();
     fetched.decode_windows(0, Tier::OneHour, &mut windows).unwrap();
     assert_eq!(windows.rolled.ends_ms, [1, 2, 3, 4].map(|hour| hour * HOUR_MS));

@@ -109,7 +109,8 @@ impl<R: WindowRollup> Windows<R> {
             }
             chosen.extend(finer);
         }
-        let first = chosen.partition_point(|it| it.range.end_ms < needs.start_ms);
+        // A window of Thanos has no sample at its end.
+        let first = chosen.partition_point(|it| it.range.end_ms <= needs.start_ms);
         let past = chosen.partition_point(|it| it.range.start_ms <= needs.end_ms);
         if first >= past {
             return chosen.clear();

@@ -66,20 +66,30 @@ fn samples_that_were_not_fetched_are_no_gap() {
 }
 
 #[test]
-fn windows_replace_samples_only_for_aligned_aggregates() {
+fn a_range_that_starts_with_an_hour_does_not_use_the_previous_window() {
+    let (mut windows, (times, values)) = (Windows::default(), counter(60..120));
+    add(&mut windows, 1, 0..360);
+    windows.choose(&times, &values, TimeRange::new(HOUR_MS, 2 * HOUR_MS - 1), TimestampMs::MAX);
+    assert_eq!(windows.spans().count(), 0);
+}
+
+#[test]
+fn windows_replace_samples_only_on_request() {
     let (exact, max) = (SourceResolution::default(), RangeFunction::MaxOverTime);
+    let hourly = SourceResolution { coarsest: Tier::OneHour, ..exact };
     let fast = SourceResolution { mode: ResolutionMode::Fast, ..exact };
     let raw = SourceResolution { coarsest: Tier::Raw, ..exact };
     let instant = || Window::Instant { lookback_ms: 5 * MINUTE_MS };
     for (window, start_ms, resolution, expected) in [
-        (Window::range(max, 6 * HOUR_MS), 0, exact, Tier::OneHour),
-        (Window::range(max, 6 * HOUR_MS), 5 * MINUTE_MS, exact, Tier::FiveMinutes),
-        (Window::range(max, 6 * HOUR_MS), 1, exact, Tier::Raw),
+        (Window::range(max, 6 * HOUR_MS), 0, exact, Tier::Raw),
+        (Window::range(max, 6 * HOUR_MS), 0, hourly, Tier::OneHour),
+        (Window::range(max, 6 * HOUR_MS), 5 * MINUTE_MS, hourly, Tier::FiveMinutes),
+        (Window::range(max, 6 * HOUR_MS), 1, hourly, Tier::Raw),
         (Window::range(max, 6 * HOUR_MS), 0, raw, Tier::Raw),
-        (Window::range(max, 5 * MINUTE_MS), 0, exact, Tier::Raw),
-        (Window::range(RangeFunction::Changes, 6 * HOUR_MS), 0, exact, Tier::Raw),
+        (Window::range(max, 5 * MINUTE_MS), 0, hourly, Tier::Raw),
+        (Window::range(RangeFunction::Changes, 6 * HOUR_MS), 0, hourly, Tier::Raw),
         (Window::range(RangeFunction::Deriv, 6 * HOUR_MS), 0, fast, Tier::Raw),
-        (instant(), 0, exact, Tier::Raw),
+        (instant(), 0, hourly, Tier::Raw),
         (instant(), 1, fast, Tier::OneHour),
     ] {
         let grid = Grid { start_ms, step_ms: 6 * HOUR_MS, steps: 1 };

@@ -183,6 +183,35 @@ async fn downsampled_replicas_have_the_graph_of_one_replica_and_say_that_it_is_a
 }
 
 #[tokio::test]
+async fn a_long_range_from_a_source_into_downsampled_days_has_a_warning() {
+    let samples = (-600..200_i64).map(|i| ((MIDNIGHT + i * 60) * 1000 + 7, (i + 600) as f64));
+    let counter = MemorySeries::of_numbers(series(4), samples.collect());
+    let part = |from, to| history_of([copy(&counter, ("replica", ""), from..to)]);
+    let old = Sides::new(&part(-36_000, -18_000), &history_of([]), 1, features(false)).whole;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("'http://{}/api/v1/read'", listener.local_addr().unwrap());
+    let source =
+        format!("name: old, type: remote_read, urls: [{url}], until: 2025-12-31T19:00:00Z");
+    let querier = downsampled(&part(-18_000, 99_999)).await;
+    configure(&querier, &format!("query: {{sources: [{{{source}}}]}}"));
+    let check = async {
+        for (query, warns) in [
+            ("increase(http_total[8h])", true),
+            ("increase(http_total[2h])", false),
+            ("rate(http_total[1h] offset 210m)", false),
+        ] {
+            let found = json(&answer(&querier, range(query, -3_600, 1, 3_600)).await);
+            assert_eq!(found["status"], "success", "{found}");
+            assert_eq!(found["warnings"].to_string().contains("not joined"), warns, "{found}");
+        }
+    };
+    tokio::select! {
+        () = check => {}
+        ended = axum::serve(listener, axum::Router::new().fallback_service(old.router())).into_future() => panic!("{ended:?}"),
+    }
+}
+
+#[tokio::test]
 async fn delayed_fragments_change_no_bit_of_a_join_with_or_without_the_archive() {
     let history = History::new(5);
     let mut sides = Sides::new(&history, &history, 3, features(false));
