@@ -2,16 +2,18 @@
 //!
 //! Rules do not use it. Neither does a `varve` source that computes its own result: it has a cache that is never stale.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use model::Failure;
 use promql::fragment::{Edges, Fragment};
+use sources::varve::ServedBy;
 
 use super::origins::{GlobalFragment, SeriesOrigin};
 use super::{Member, SourceOptions, SourceScope};
 use crate::federation::merged::{MARGIN_MS, MergeInput, MergedAnswer};
 use crate::storage::archive::without_names;
-use crate::storage::cache::sourced::{CachedOrigin, SourceNotes};
+use crate::storage::cache::sourced::CachedOrigin;
 
 impl SeriesOrigin {
     /// Runs the fragment over `inputs`, which are the members.
@@ -36,7 +38,7 @@ impl SeriesOrigin {
             }
             parts = Box::pin(answer.into_streams(inputs)).await?;
         }
-        self.exchange_notes(lookup.notes());
+        self.exchange_served(lookup.served());
         let stream = lookup.finish(parts, view.is_complete(&self.members)).await?;
         Ok(MergedAnswer { direct: None, streams: vec![stream] })
     }
@@ -67,21 +69,13 @@ impl SeriesOrigin {
         Some(CachedOrigin { key: key.join("\n"), endpoints, local })
     }
 
-    /// Repeats what the sources have said for the cached steps, and adds what they have said now to `notes`.
-    fn exchange_notes(&self, notes: &mut SourceNotes) {
+    /// Keeps the clusters that have responded with the cached steps, so a cluster that is read twice is still detected.
+    fn exchange_served(&self, cached: &mut BTreeMap<String, ServedBy>) {
         let mut served = self.served.lock();
+        cached.extend(served.drain(..).map(|(source, by)| (source.name.clone(), by)));
         for source in self.members.iter().filter_map(|member| member.source.as_ref()) {
-            match served.iter().find(|(other, _)| other.name == source.name) {
-                Some((_, by)) => drop(notes.served.insert(source.name.clone(), by.clone())),
-                None => {
-                    let by = notes.served.get(&source.name);
-                    served.extend(by.map(|by| (Arc::clone(source), by.clone())));
-                }
-            }
+            served.extend(cached.get(&source.name).map(|by| (Arc::clone(source), by.clone())));
         }
-        drop(served);
-        notes.infos.iter().for_each(|info| self.global.view.inform(info.clone()));
-        notes.add_infos(std::mem::take(&mut *self.infos.lock()));
     }
 }
 

@@ -41,8 +41,6 @@ pub(super) struct SeriesOrigin {
     pub(super) members: Vec<Member>,
     /// The clusters that have answered, each once.
     pub(super) served: Mutex<Vec<(Arc<Source>, ServedBy)>>,
-    /// The infos in the responses of its sources.
-    pub(super) infos: Mutex<Vec<String>>,
 }
 
 /// What one origin sends for one tenant.
@@ -74,8 +72,7 @@ impl GlobalFragment {
             }
             let is_local = members.iter().all(|member| member.source.is_none());
             let global = Arc::clone(&self);
-            let (served, infos) = (Mutex::default(), Mutex::default());
-            let origin = Arc::new(SeriesOrigin { global, members, served, infos });
+            let origin = Arc::new(SeriesOrigin { global, members, served: Mutex::default() });
             let open = Arc::clone(&origin).open().boxed();
             opening.push(if is_local { open } else { spawn(open).map(Result::flatten).boxed() });
             origins.push(origin);
@@ -95,12 +92,6 @@ impl SeriesOrigin {
     /// Whether one member computes the whole fragment.
     pub(super) fn is_direct(&self) -> bool {
         matches!(&self.members[..], [member] if member.runs_fragments())
-    }
-
-    /// Passes on an info from a source, and keeps it for the cache.
-    pub(super) fn inform(&self, text: String) {
-        self.infos.lock().push(text.clone());
-        self.global.view.inform(text);
     }
 
     async fn open(self: Arc<Self>) -> Result<Vec<OriginAnswer>, Failure> {

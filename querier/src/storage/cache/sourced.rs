@@ -8,7 +8,7 @@
 //! An entry expires [`LIFETIME_MS`] after its oldest steps were computed, however often it was continued. If this cluster has
 //! a part in the result, its versions are kept too, so its writes, deletes and imports are visible at once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use cluster::client::{FragmentStream, PartitionVersion, ResumePoint, SourceId};
@@ -40,17 +40,6 @@ pub(crate) const AGE_MIN_MS: i64 = 10 * 60_000;
 /// How long a change of older samples in a source can remain unnoticed.
 pub(crate) const LIFETIME_MS: i64 = 60 * 60_000;
 
-/// The most infos of sources that an entry keeps.
-const INFOS_MAX: usize = 50;
-
-/// What the responses of sources have said besides their samples.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct SourceNotes {
-    /// The cluster behind each `varve` source, by the name of the source.
-    pub(crate) served: BTreeMap<String, ServedBy>,
-    pub(crate) infos: BTreeSet<String>,
-}
-
 /// The stores that a result is computed from.
 #[derive(Debug)]
 pub(crate) struct CachedOrigin {
@@ -71,7 +60,8 @@ pub(super) struct SourcedBasis {
     settled: usize,
     local: Option<ClusterVersion>,
     endpoints: Vec<Weak<Endpoint>>,
-    notes: SourceNotes,
+    /// The cluster behind each `varve` source, by the name of the source.
+    served: BTreeMap<String, ServedBy>,
 }
 
 /// The cached steps of a fragment. [`Self::finish`] adds the others.
@@ -136,18 +126,11 @@ impl Cache {
             settled: settled_steps(&named, now_ms),
             local,
             endpoints: origin.endpoints,
-            notes: earlier.map(|(basis, _)| basis.notes.clone()).unwrap_or_default(),
+            served: earlier.map(|(basis, _)| basis.served.clone()).unwrap_or_default(),
         };
         let kept = extent.clone().zip(earlier.map(|(_, overlap)| overlap));
         let cache = self;
         Ok(Some(SourcedLookup { cache, cache_use, asked, named, keyed, basis, kept, started }))
-    }
-}
-
-impl SourceNotes {
-    pub(crate) fn add_infos(&mut self, infos: Vec<String>) {
-        let room = INFOS_MAX.saturating_sub(self.infos.len());
-        self.infos.extend(infos.into_iter().take(room));
     }
 }
 
@@ -159,9 +142,8 @@ impl SourcedBasis {
     /// About how much memory it holds.
     pub(super) fn bytes(&self) -> usize {
         let local = self.local.as_ref().map_or(0, ClusterVersion::bytes);
-        let infos: usize = self.notes.infos.iter().map(String::len).sum();
-        let served = self.notes.served.len() * size_of::<(String, ServedBy)>();
-        local + infos + served + size_of_val(self.endpoints.as_slice())
+        let served = self.served.len() * size_of::<(String, ServedBy)>();
+        local + served + size_of_val(self.endpoints.as_slice())
     }
 }
 
@@ -176,9 +158,9 @@ impl SourcedLookup<'_> {
         (self.known() < self.named.grid.steps).then(|| self.named.after(self.known()))
     }
 
-    /// The notes for the cached steps. The caller adds those for the rest.
-    pub(crate) const fn notes(&mut self) -> &mut SourceNotes {
-        &mut self.basis.notes
+    /// The clusters that have responded for the cached steps, by source. The caller adds those for the rest.
+    pub(crate) const fn served(&mut self) -> &mut BTreeMap<String, ServedBy> {
+        &mut self.basis.served
     }
 
     /// Joins the cached steps with `parts`, which are the result of [`Self::rest`]. Caches all steps if the sources' responses
