@@ -100,7 +100,7 @@ async fn request(endpoint: &Endpoint, account: &Account) -> Result<ComponentInfo
         5 => "receive",
         _ => "",
     };
-    let store = Some(StoreInfo { min_time, max_time });
+    let store = Some(StoreInfo { min_time, max_time, ..StoreInfo::default() });
     let component_type = component.to_owned();
     Ok(ComponentInfo { label_sets, component_type, store, ..ComponentInfo::default() })
 }
