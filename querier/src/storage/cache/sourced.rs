@@ -6,7 +6,8 @@
 //! ```
 //!
 //! An entry expires [`LIFETIME_MS`] after its oldest steps were computed, however often it was continued. If this cluster has
-//! a part in the result, its versions are kept too, so its writes, deletes and imports are visible at once.
+//! a part in the result, its versions are kept too, so its writes, deletes and imports are visible at once. An entry also
+//! ends when a store advertises more than it did, for example after it has loaded blocks.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -59,9 +60,17 @@ pub(super) struct SourcedBasis {
     /// How many of its first steps were old enough.
     settled: usize,
     local: Option<ClusterVersion>,
-    endpoints: Vec<Weak<Endpoint>>,
+    /// Each with what it advertised when the oldest steps were computed.
+    endpoints: Vec<(Weak<Endpoint>, Option<StoreCoverage>)>,
     /// The cluster behind each `varve` source, by the name of the source.
     served: BTreeMap<String, ServedBy>,
+}
+
+/// How much a store advertises. It is not in the key, because limits such as `--min-time=-2d` move with the clock.
+#[derive(Debug, Clone, Copy)]
+struct StoreCoverage {
+    label_sets: usize,
+    range: TimeRange,
 }
 
 /// The cached steps of a fragment. [`Self::finish`] adds the others.
@@ -121,11 +130,15 @@ impl Cache {
                 (basis, Overlap { steps: overlap.steps.min(unchanged), ..overlap })
             })
             .filter(|(_, overlap)| overlap.steps > 0);
+        let endpoints = match earlier {
+            Some((basis, _)) => basis.endpoints.clone(),
+            None => origin.endpoints.iter().map(|it| (Weak::clone(it), coverage(it))).collect(),
+        };
         let basis = SourcedBasis {
             computed_ms: earlier.map_or(now_ms, |(basis, _)| basis.computed_ms),
             settled: settled_steps(&named, now_ms),
             local,
-            endpoints: origin.endpoints,
+            endpoints,
             served: earlier.map(|(basis, _)| basis.served.clone()).unwrap_or_default(),
         };
         let kept = extent.clone().zip(earlier.map(|(_, overlap)| overlap));
@@ -137,6 +150,9 @@ impl Cache {
 impl SourcedBasis {
     fn is_alive(&self, now_ms: TimestampMs) -> bool {
         (0..LIFETIME_MS).contains(&now_ms.saturating_sub(self.computed_ms))
+            && !self.endpoints.iter().any(|(endpoint, earlier)| {
+                coverage(endpoint).zip(*earlier).is_some_and(|(now, earlier)| now.exceeds(earlier))
+            })
     }
 
     /// About how much memory it holds.
@@ -144,6 +160,15 @@ impl SourcedBasis {
         let local = self.local.as_ref().map_or(0, ClusterVersion::bytes);
         let served = self.served.len() * size_of::<(String, ServedBy)>();
         local + served + size_of_val(self.endpoints.as_slice())
+    }
+}
+
+impl StoreCoverage {
+    /// An end that follows the clock moves by less than [`LIFETIME_MS`], and one after a new block by more.
+    const fn exceeds(self, earlier: Self) -> bool {
+        self.label_sets > earlier.label_sets
+            || self.range.start_ms < earlier.range.start_ms
+            || self.range.end_ms > earlier.range.end_ms.saturating_add(LIFETIME_MS)
     }
 }
 
@@ -185,7 +210,11 @@ impl SourcedLookup<'_> {
         }
         drop((parts, working));
         self.cache.note(self.cache_use, self.known(), self.named.grid.steps);
-        let Self { cache, asked, keyed, basis, .. } = self;
+        let Self { cache, asked, keyed, mut basis, .. } = self;
+        for (endpoint, known) in &mut basis.endpoints {
+            // This query may have been the first to reach the store.
+            *known = known.or_else(|| coverage(endpoint));
+        }
         let has_warning = answer.annotations.iter().any(|it| it.level == Level::Warning);
         if is_complete && !has_warning && is_whole(cache.omissions.as_deref()) {
             let (answers, sourced) = (vec![answer.clone()], Some(basis));
@@ -231,6 +260,11 @@ impl SourcedLookup<'_> {
     }
 }
 
+fn coverage(endpoint: &Weak<Endpoint>) -> Option<StoreCoverage> {
+    let advertised = endpoint.upgrade()?.advertised()?;
+    Some(StoreCoverage { label_sets: advertised.label_sets.len(), range: advertised.range })
+}
+
 fn settled_steps(fragment: &Fragment, now_ms: TimestampMs) -> usize {
     fragment.steps_before(now_ms.saturating_sub(AGE_MIN_MS))
 }
@@ -241,6 +275,30 @@ fn keep_annotations(annotations: &mut Vec<Annotation>, kept: &[Annotation], need
         let is_past = info.downsampling.is_some_and(|it| it.until.end_ms() < needs.start_ms);
         if !is_past && !annotations.contains(info) {
             annotations.push(info.clone());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_blocks_exceed_a_coverage_and_limits_that_follow_the_clock_do_not() {
+        let store = |label_sets, start_ms, end_ms| StoreCoverage {
+            label_sets,
+            range: TimeRange::new(start_ms, end_ms),
+        };
+        let (earlier, live) = (store(2, 0, 100), store(1, 0, i64::MAX));
+        for (now, earlier, expected) in [
+            (earlier, store(0, i64::MAX, i64::MIN), true),
+            (store(3, 0, 100), earlier, true),
+            (store(2, -1, 100), earlier, true),
+            (store(2, 0, 100 + 2 * LIFETIME_MS), earlier, true),
+            (store(2, LIFETIME_MS, 100 + LIFETIME_MS), earlier, false),
+            (live, live, false),
+        ] {
+            assert_eq!(now.exceeds(earlier), expected, "{now:?} after {earlier:?}");
         }
     }
 }
