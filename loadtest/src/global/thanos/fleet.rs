@@ -9,7 +9,7 @@ use testkit::query::{LabelMap, QueryClient};
 use testkit::wait::await_true;
 use tsdb::BlockMeta;
 
-use super::answers::Graph;
+use super::answers::{Graph, GraphAnswer};
 use super::components::{Component, write_block};
 use super::history::{DAY_MS, HOUR_MS, History, MINUTE_MS, SCRAPERS};
 use super::outages::{Expectation, Outage, Readers};
@@ -166,6 +166,7 @@ impl ThanosFleet {
         findings.expect("local series are aggregated in their partitions", is_separate, &plan);
         shards[0].kill();
         let local = Graph::at("alive{cluster='central'}", setup.history.day(1)).ask(&varve, &[]);
+        let local = local.and_then(GraphAnswer::without_warnings);
         findings.add("a local query while a gateway is down".to_owned(), local.map(drop));
         Ok(())
     }
