@@ -48,14 +48,14 @@ impl Shared {
         let outdated = self.settings.borrow().outdated_jobs.clone();
         let mut holders: BTreeMap<_, _> =
             outdated.into_iter().map(|job| (job, vec![Arc::clone(&self.name)])).collect();
-        if !holders.is_empty() {
-            for (gateway, answer) in others.ask(pack(&Question::Pools), &[]).await {
-                let jobs: Vec<String> = answer.and_then(|it| unpack(&it)).unwrap_or_default();
-                for job in &jobs {
-                    if let Some(names) = holders.get_mut(job) {
-                        names.push(gateway.as_str().into());
-                    }
-                }
+        let answers = match holders.is_empty() {
+            true => Vec::new(),
+            false => others.ask(pack(&Question::Pools), &[]).await,
+        };
+        for (gateway, answer) in answers {
+            let jobs: Vec<String> = answer.and_then(|it| unpack(&it)).unwrap_or_default();
+            for job in jobs {
+                holders.entry(job).and_modify(|names| names.push(gateway.as_str().into()));
             }
         }
         let lists = holders.into_iter().map(|(job, names)| (job, ScraperList::new(0, names)));

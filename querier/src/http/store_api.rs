@@ -155,7 +155,7 @@ fn entries_max(limit: i64) -> usize {
 
 fn status(failure: Failure) -> Status {
     match failure.kind {
-        FailureKind::Forbidden => chassis::grpc::denied(failure.id, failure.message),
+        FailureKind::Forbidden => chassis::grpc::denied(failure.id, failure.message.into_owned()),
         _ => chassis::grpc::status(&failure),
     }
 }

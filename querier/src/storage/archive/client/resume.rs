@@ -150,7 +150,7 @@ impl ArchiveClient {
         let (partitions, archive) =
             try_join(states, self.snapshot(&fragment.tenant, fragment.needs())).await?;
         let complete = self.complete();
-        let older = archived_steps(fragment, complete);
+        let older = archived_steps(&fragment, complete);
         let annotations = tiers::annotations(self, &archive, &older).await?;
         let archive = archive.version(&fragment.tenant, older.needs()).await?;
         let basis = ArchiveBasis { complete, archive };
