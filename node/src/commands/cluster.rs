@@ -36,7 +36,7 @@ pub(crate) enum Cluster {
     Status {
         #[command(flatten)]
         args: StatusArgs,
-        /// Wait up to this long for all problems to clear; exits with 1 if any remain. Useful for scripted rolling
+        /// Wait up to this long until a node can be restarted safely; exits with 1 otherwise. Useful for scripted rolling
         /// restarts.
         #[arg(long, value_name = "DURATION", value_parser = config::parse_duration)]
         wait: Option<Duration>,

@@ -40,10 +40,11 @@ fn config(stores: &str) -> String {
 fn probed(node: &Server) -> Value {
     let source = || node.get("/api/v1/status/sources", &[]).json["data"]["sources"][0].take();
     let is_probed = |source: &Value| {
-        let endpoints = source["endpoints"].as_array().unwrap();
+        let endpoints = source["endpoints"].as_array().expect("a list of endpoints");
         !endpoints.is_empty() && endpoints.iter().all(|it| it["health"] != "unknown")
     };
-    await_for("the probes", Duration::from_secs(60), || Some(source()).filter(is_probed)).unwrap()
+    await_for("the probes", Duration::from_secs(60), || Some(source()).filter(is_probed))
+        .expect("the probes")
 }
 
 #[test]
