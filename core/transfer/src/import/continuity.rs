@@ -139,7 +139,9 @@ fn remedy(old: &Labels, new: &Labels) -> String {
     let old = if respells { normalized(old) } else { old.clone() };
     let mut flags = Vec::from_iter(respells.then(|| "--normalize-le".to_owned()));
     for (name, _) in &difference(&old, new) {
-        if !name.contains("replica") || new.get(name).is_some() {
+        // The Prometheus Operator adds this label together with `prometheus_replica`.
+        let is_external = name.contains("replica") || name == "prometheus";
+        if !is_external || new.get(name).is_some() {
             return "if these are the same series, change its labels with --relabel.file"
                 .to_owned();
         }

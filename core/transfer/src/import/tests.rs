@@ -343,6 +343,10 @@ fn the_warning_about_live_series_names_the_flag() {
     assert_eq!(remedy("a,b,c", "a,b"), "");
     assert_eq!(remedy("a job=2", "a job=1 dc=x,a job=2 dc=x"), "--label dc=x");
     assert_eq!(remedy("a replica=0", "a"), "--replica-label replica");
+    assert_eq!(
+        remedy("a prometheus=k8s prometheus_replica=0", "a"),
+        "--replica-label prometheus --replica-label prometheus_replica"
+    );
     assert_eq!(remedy("a,b,c_bucket le=1", "a,b,c_bucket le=1.0"), "--normalize-le");
     assert_eq!(remedy("a job=1", "a job=2"), "--relabel.file");
     assert_eq!(remedy("a", "b"), "--url");
