@@ -158,6 +158,19 @@ impl FetchedSeriesBuilder {
         self.push_windows(tier, chunks.each_ref().map(Vec::as_slice))
     }
 
+    /// The same for one of several replicas of the current series.
+    pub(crate) fn push_replica_columns(
+        &mut self,
+        replica: usize,
+        tier: Tier,
+        columns: [&ChunkSamples; 5],
+    ) -> Result<(), SourceError> {
+        let start = self.fetched.window_runs.len();
+        self.push_window_columns(tier, columns)?;
+        self.fetched.window_runs[start..].iter_mut().for_each(|run| run.replica = replica);
+        Ok(())
+    }
+
     /// Compresses samples, and adds them to the current series.
     ///
     /// # Errors

@@ -17,6 +17,8 @@ pub(crate) type Aggregates<'a> = [&'a [(u8, &'a [u8])]; 5];
 #[derive(Debug)]
 pub(super) struct WindowRun {
     tier: Tier,
+    /// Tells apart the replicas that a response has under the same labels. The lowest wins a tie.
+    pub(super) replica: usize,
     start_ms: TimestampMs,
     /// The positions in `aggregate_chunks` of each aggregate.
     aggregates: [Range<usize>; 5],
@@ -31,6 +33,7 @@ impl FetchedSeries {
     }
 
     /// Replaces the contents of `windows` with those that a series has in `tier`. They may exceed the requested range.
+    /// Of replicas, the fuller window counts.
     ///
     /// # Errors
     /// When there are too many.
@@ -41,10 +44,21 @@ impl FetchedSeries {
         windows: &mut DownsampledSeries,
     ) -> Result<(), SourceError> {
         let mut runs: Vec<_> = self.runs_of(series).filter(|run| run.tier == tier).collect();
-        runs.sort_by_key(|run| run.start_ms);
-        windows.clear();
-        let decoded = runs.into_iter().try_for_each(|run| self.decode_run(run, windows));
-        decoded.map_err(SourceError::invalid)
+        runs.sort_by_key(|run| (run.replica, run.start_ms));
+        let decode = |runs: &[&WindowRun], windows: &mut DownsampledSeries| {
+            windows.clear();
+            let decoded = runs.iter().try_for_each(|run| self.decode_run(run, windows));
+            decoded.map_err(SourceError::invalid)
+        };
+        let mut replicas = runs.chunk_by(|a, b| a.replica == b.replica);
+        decode(replicas.next().unwrap_or_default(), windows)?;
+        for runs in replicas {
+            let mut other = DownsampledSeries::default();
+            decode(runs, &mut other)?;
+            windows.rolled.add_replica(&other.rolled);
+            windows.histograms.add_replica(&other.histograms);
+        }
+        Ok(())
     }
 
     fn runs_of(&self, series: usize) -> impl Iterator<Item = &WindowRun> {
@@ -71,8 +85,13 @@ impl FetchedSeries {
         aggregates: Aggregates<'_>,
         windows: &mut DownsampledSeries,
     ) -> Result<Result<(), FormatProblem>, SourceError> {
-        let mut run =
-            WindowRun { tier, start_ms: 0, aggregates: Default::default(), decoded_bytes: 0 };
+        let mut run = WindowRun {
+            tier,
+            replica: 0,
+            start_ms: 0,
+            aggregates: Default::default(),
+            decoded_bytes: 0,
+        };
         for (positions, chunks) in run.aggregates.iter_mut().zip(aggregates) {
             let start = self.aggregate_chunks.len();
             for (encoding, chunk) in chunks {

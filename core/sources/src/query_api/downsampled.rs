@@ -12,8 +12,12 @@
 //!
 //! So a range query with one step for each window returns an aggregate. Other queries first find the hours that have no raw
 //! samples, and only these are read.
+//!
+//! Thanos' deduplication skips two windows before it changes to another replica, and takes a partial window for a full one.
+//! So these queries read each replica, and the fuller window is chosen here.
 
 mod columns;
+mod histograms;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,6 +39,11 @@ const RAW_RETENTION_MS_MIN: i64 = 40 * HOUR_MS;
 const OLD_THANOS: &str = "downsampled data is omitted, because query_api reads it only from Thanos 0.33 or later; \
                           upgrade Thanos Query, or use type: thanos_store";
 
+const ESTIMATED_HISTOGRAMS: &str = "increases of downsampled native histograms are estimated, because Thanos Query does \
+                                    not return their counters; use type: thanos_store";
+
+const SERIES_CHANGED: &str = "its series changed while their downsampled data was read; try again";
+
 /// Servers reject range queries with more than 11,000 steps.
 const STEPS_MAX: i64 = 10_000;
 
@@ -54,6 +63,8 @@ struct WindowQuery {
     step_ms: i64,
     /// The coarsest data that it reads.
     tier: Tier,
+    /// Whether Thanos merges replicas, as it does for raw samples.
+    deduplicates: bool,
 }
 
 /// The queries for one selection.
@@ -61,6 +72,8 @@ struct History<'a> {
     api: Api<'a>,
     request: SampleRequest<'a>,
     builder: &'a mut FetchedSeriesBuilder,
+    /// The labels that Thanos removes when it deduplicates.
+    replica_labels: BTreeSet<String>,
     charge: Charge,
     response_bytes: u64,
 }
@@ -79,14 +92,15 @@ pub(super) async fn fetch<'a>(
     }
     // The adjacent windows show whether a series continues.
     let range = whole_hours(TimeRange::new((old.start_ms - HOUR_MS).max(0), old.end_ms + HOUR_MS));
-    let charge = Charge::new(api.account);
-    let mut history = History { api, request, builder, charge, response_bytes: 0 };
+    let (charge, replica_labels) = (Charge::new(api.account), BTreeSet::new());
+    let mut history = History { api, request, builder, replica_labels, charge, response_bytes: 0 };
     let (mut hourly, histograms) = history.hours(Tier::OneHour, range).await?;
     history.take_finer(&mut hourly, Tier::Raw).await?;
     if server == Server::OldThanos && !hourly.is_empty() {
         history.builder.warn(OLD_THANOS);
         return Ok(history.response_bytes);
     }
+    history.find_replica_labels(&hourly).await?;
     let finer = history.take_finer(&mut hourly, Tier::FiveMinutes).await?;
     let names: BTreeSet<&str> =
         hourly.keys().chain(finer.keys()).map(Labels::metric_name).collect();
@@ -146,6 +160,27 @@ impl History<'_> {
         Ok(taken)
     }
 
+    /// Compares the series of `hours` with the deduplicated ones. Unlike Thanos' flags, these pass any proxy.
+    async fn find_replica_labels(&mut self, hours: &Hours) -> Result<(), SourceError> {
+        let Some(range) = extent(hours.values()) else { return Ok(()) };
+        let query = WindowQuery::over_time("last_over_time", HOUR_MS, Tier::OneHour);
+        let query = WindowQuery { deduplicates: true, ..query };
+        let fetched = query.run(self.api, self.request.matchers, range).await?;
+        self.note(&fetched);
+        let (all, kept) = (label_names(hours.keys()), label_names(fetched.labels().iter()));
+        self.replica_labels = all.difference(&kept).map(|name| (*name).to_owned()).collect();
+        // Otherwise, the label of a series that has disappeared would count as a replica label.
+        if hours.keys().any(|it| fetched.labels().binary_search(&self.merged(it)).is_err()) {
+            return Err(SourceError::Unavailable(SERIES_CHANGED.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// The labels that the raw samples of a replica have.
+    fn merged(&self, labels: &Labels) -> Labels {
+        labels.retain(|name| !self.replica_labels.contains(name))
+    }
+
     async fn read_metric(
         &mut self,
         name: &str,
@@ -160,9 +195,9 @@ impl History<'_> {
         let rate = ("irate(".to_owned(), format!("[{}ms])", 2 * width_ms));
         let mut queries = vec![
             // Two chunks can each have a part of an hour.
-            WindowQuery { around: count, step_ms: FINEST_MS, tier },
+            WindowQuery { around: count, step_ms: FINEST_MS, tier, deduplicates: false },
             WindowQuery::over_time("sum_over_time", width_ms, tier),
-            WindowQuery { around: rate, step_ms: width_ms, tier },
+            WindowQuery { around: rate, step_ms: width_ms, tier, deduplicates: false },
         ];
         // Thanos fails a request for extremes if it meets a histogram.
         if !has_histograms {
@@ -177,9 +212,13 @@ impl History<'_> {
         let fetched = try_join_all(runs).await?;
         fetched.iter().for_each(|it| self.note(it));
         let mut responses = Responses::new(&fetched, width_ms, self.api.account)?;
-        for (labels, ends_ms) in series {
+        if has_histograms {
+            self.builder.warn(ESTIMATED_HISTOGRAMS);
+        }
+        for (replica, (labels, ends_ms)) in series.into_iter().enumerate() {
             self.api.account.check()?;
-            if !self.builder.begin(labels.clone())? {
+            let merged = self.merged(labels);
+            if !self.builder.begin(merged)? {
                 continue;
             }
             let windows = responses.windows(labels)?;
@@ -188,7 +227,7 @@ impl History<'_> {
             }
             for run in ends_ms.chunk_by(|a, b| a + HOUR_MS == *b) {
                 for columns in windows.columns(run[0] - HOUR_MS, run[run.len() - 1]) {
-                    self.builder.push_window_columns(tier, columns.each_ref())?;
+                    self.builder.push_replica_columns(replica, tier, columns.each_ref())?;
                 }
             }
         }
@@ -207,7 +246,7 @@ impl WindowQuery {
     /// The range omits a millisecond, so that servers whose ranges include their start do not read the previous window.
     fn over_time(function: &str, width_ms: i64, tier: Tier) -> Self {
         let around = (format!("{function}("), format!("[{}ms])", width_ms - 1));
-        Self { around, step_ms: width_ms, tier }
+        Self { around, step_ms: width_ms, tier, deduplicates: false }
     }
 
     /// Runs it for the windows of `range`, which consists of whole hours.
@@ -217,7 +256,7 @@ impl WindowQuery {
         matchers: &[Matcher],
         range: TimeRange,
     ) -> Result<FetchedSeries, SourceError> {
-        let Self { around: (before, after), step_ms, tier } = self;
+        let Self { around: (before, after), step_ms, tier, deduplicates } = self;
         let mut reader = MatrixReader::new(SampleRequest {
             matchers: &[],
             range: TimeRange::ALL,
@@ -231,14 +270,16 @@ impl WindowQuery {
         while start_ms <= last_ms {
             let end_ms = last_ms.min(start_ms + (STEPS_MAX - 1) * step_ms);
             let parameters = |selectors: Vec<String>| {
-                vec![
+                let mut parameters = vec![
                     ("query", format!("{before}{}{after}", selectors.concat())),
                     ("start", seconds(start_ms)),
                     ("end", seconds(end_ms)),
                     ("step", (step_ms / 1000).to_string()),
                     ("lookback_delta", format!("{}ms", step_ms - 1)),
                     ("max_source_resolution", format!("{}ms", tier.resolution_ms().unwrap_or(0))),
-                ]
+                ];
+                parameters.extend((!*deduplicates).then(|| ("dedup", "false".to_owned())));
+                parameters
             };
             if let Some(response) =
                 api.select(Method::POST, "query_range", &sets, parameters).await?
@@ -249,6 +290,10 @@ impl WindowQuery {
         }
         reader.finish()
     }
+}
+
+fn label_names<'a>(series: impl Iterator<Item = &'a Labels>) -> BTreeSet<&'a str> {
+    series.flat_map(Labels::iter).map(|(name, _)| name).collect()
 }
 
 /// From the start of the first of these hours to the last millisecond of the last one.

@@ -38,7 +38,8 @@ pub(super) fn push(
     for (at, own) in all.iter().enumerate() {
         let (before, after) = (all[..at].last(), all.get(at + 1));
         let continues = |it: &&HistogramRollup| {
-            let has_grown = before.is_some() || own.counter.count >= it.last.count;
+            let has_grown =
+                before.is_some() || own.counter.count >= it.last.count * (1.0 - TOLERANCE);
             it.count > 0 && has_grown && it.last.is_custom() == own.counter.is_custom()
         };
         let rollup = match rolled.rollups.last().filter(continues) {

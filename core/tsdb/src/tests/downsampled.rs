@@ -175,6 +175,25 @@ fn a_counter_of_histograms_keeps_its_increase_across_chunks_and_resets() {
 }
 
 #[test]
+fn a_rounding_error_between_chunks_of_histograms_is_no_reset() {
+    let chunks: [&[(f64, f64)]; 2] = [&[(505.0, 101.0)], &[(500.0, 100.0)]];
+    assert_eq!(histogram_windows(&chunks, ResetHint::Unknown).resets, 1);
+    let large = 1e12;
+    let chunks: [&[(f64, f64)]; 2] = [&[(5.0 * large, large + 1.0)], &[(5.0 * large, large)]];
+    assert_eq!(histogram_windows(&chunks, ResetHint::Unknown).resets, 0);
+}
+
+#[test]
+fn a_block_of_histograms_starts_at_its_mean_and_joins_the_previous_one_without_a_reset() {
+    // A straight line through the later window would start at 1000, below the earlier one's last value.
+    let earlier = histogram_windows(&[&[(5_150.0, 1_050.0)]], ResetHint::Unknown);
+    let later = histogram_windows(&[&[(5_500.0, 1_200.0)]], ResetHint::Unknown);
+    assert!((later.first.count - 1_100.0).abs() < 1e-9, "{later:?}");
+    let both = earlier.then(&later);
+    assert_eq!((both.resets, both.last.count), (0, 1_200.0));
+}
+
+#[test]
 fn a_gauge_of_histograms_keeps_its_sum_and_last_value() {
     let all = histogram_windows(&[&[(500.0, 90.0), (100.0, 7.0)]], ResetHint::Gauge);
     assert_eq!((all.count, all.sum.unwrap().count), (10, 600.0));

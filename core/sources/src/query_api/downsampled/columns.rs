@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use model::histogram::ResetHint;
 use model::labels::METRIC_NAME;
 use model::{Histogram, Labels, TimestampMs};
 use promql::account::Account;
@@ -14,6 +13,7 @@ use promql::roster::labels_bytes;
 use promql::source::SampleBlock;
 use tsdb::ChunkSamples;
 
+use super::histograms::{HistogramWindow, histogram_columns};
 use super::window_end;
 use crate::charge::Charge;
 use crate::{FetchedSeries, SourceError};
@@ -24,8 +24,14 @@ pub(super) const COUNT_LABEL: &str = "varve_window_count";
 /// A series is held as samples, as windows, as columns, and as rollups that validate these.
 const SERIES_COPIES: usize = 5;
 
+/// The scrape interval that is assumed where no window shows it. A short one invents no growth.
+const INTERVAL_SECONDS_MIN: f64 = 1.0;
+
+/// A counter that seems to grow by more than this times the distance of its extremes has fallen in between.
+const FALLING_FACTOR: f64 = 1.25;
+
 /// The count, sum, minimum, maximum and counter of consecutive windows.
-type Columns = [ChunkSamples; 5];
+pub(super) type Columns = [ChunkSamples; 5];
 
 /// The responses for counts, sums, rates, and unless the metric has histograms, minima and maxima.
 pub(super) struct Responses<'a> {
@@ -127,24 +133,42 @@ impl SeriesWindows {
         let windows: Vec<_> = self.windows.range(after_ms + 1..=until_ms).collect();
         let mut all = vec![];
         for run in windows.chunk_by(|a, b| a.0 + self.width_ms == *b.0) {
-            let (run, seconds) = (run.iter().map(|it| it.1), self.width_ms as f64 / 1000.0);
-            all.extend([float_columns(run.clone(), seconds), histogram_columns(run, seconds)]);
+            let run: Vec<&Window> = run.iter().map(|it| it.1).collect();
+            let seconds = self.width_ms as f64 / 1000.0;
+            all.push(float_columns(&run, seconds));
+            let histograms: Vec<_> = run.iter().filter_map(|it| it.histogram(seconds)).collect();
+            all.extend(histogram_columns(&histograms));
         }
         all.retain(|[count, ..]| !count.is_empty());
         all
     }
 }
 
-fn float_columns<'a>(windows: impl Iterator<Item = &'a Window>, seconds: f64) -> Columns {
+impl Window {
+    fn histogram(&self, seconds: f64) -> Option<HistogramWindow> {
+        let [sum, rate] = &self.histograms;
+        let (sum, rate) = (sum.as_deref()?, rate.as_deref());
+        Some(HistogramWindow::new(self.last_ms, self.count, sum, rate, seconds))
+    }
+}
+
+fn float_columns(windows: &[&Window], seconds: f64) -> Columns {
     let mut columns = Columns::default();
+    // The first and the last window may be partial.
+    let inner = windows.get(1..windows.len().saturating_sub(1)).unwrap_or_default();
+    let full_count = inner.iter().map(|it| it.count).reduce(f64::max);
+    let interval = full_count.map_or(INTERVAL_SECONDS_MIN, |count| seconds / count);
     // The counter and the maximum of the previous window.
     let mut previous: Option<(f64, f64)> = None;
-    for Window { count, last_ms, floats, .. } in windows {
+    for Window { count, last_ms, floats, .. } in windows.iter().copied() {
         let [Some(sum), rate, min, max] = *floats else { continue };
         let (min, max) = (min.unwrap_or(sum / count), max.unwrap_or(sum / count));
+        // In the first window of a series, the rate is that since its first sample.
+        let own_growth = rate.unwrap_or(0.0) * seconds.min((count - 1.0) * interval);
         let total = match (previous, rate) {
             // The distance of the extremes is no growth if a reset lies between them.
             (None, Some(rate)) if 2.0 * rate * seconds < max - min => min + rate * seconds,
+            (None, _) if min < max && own_growth > FALLING_FACTOR * (max - min) => min + own_growth,
             (None, _) => max,
             (Some((total, previous_max)), _) if min >= previous_max => total + (max - previous_max),
             (Some((total, _)), Some(rate)) => total + rate * seconds,
@@ -159,38 +183,28 @@ fn float_columns<'a>(windows: impl Iterator<Item = &'a Window>, seconds: f64) ->
     columns
 }
 
-fn histogram_columns<'a>(windows: impl Iterator<Item = &'a Window>, seconds: f64) -> Columns {
-    let mut columns = Columns::default();
-    // The counter and the mean of the previous window.
-    let mut previous: Option<(Histogram, Histogram)> = None;
-    for Window { count, last_ms, histograms, .. } in windows {
-        let [Some(sum), rate] = histograms else { continue };
-        let (mean, rate) = (scaled(sum, count.recip()), rate.as_deref());
-        let total = previous.and_then(|(mut total, previous_mean)| {
-            // Older versions of Thanos have no `irate` of histograms.
-            let mut growth = rate.map_or_else(|| mean.clone(), |rate| scaled(rate, seconds));
-            if rate.is_none() && !mean.is_reset_after(&previous_mean) {
-                growth.sub(&previous_mean).ok()?;
-            }
-            total.add(&growth).ok()?;
-            Some(Histogram { hint: ResetHint::Unknown, ..total })
-        });
-        let total = total.unwrap_or_else(|| mean.clone());
-        let [counts, sums, .., totals] = &mut columns;
-        counts.timestamps_ms.push(*last_ms);
-        counts.values.push(*count);
-        let sum = Histogram { hint: ResetHint::Gauge, ..Histogram::clone(sum) };
-        for (column, value) in [(sums, sum), (totals, total.clone())] {
-            column.histogram_timestamps_ms.push(*last_ms);
-            column.histograms.push(value);
-        }
-        previous = Some((total, mean));
-    }
-    columns
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-fn scaled(histogram: &Histogram, factor: f64) -> Histogram {
-    let mut scaled = Histogram { hint: ResetHint::Unknown, ..histogram.clone() };
-    scaled.mul(factor);
-    scaled
+    /// The counter of the first of these hours, whose values are all between 60 and 1320.
+    fn first_total(counts: &[f64], rate: f64) -> f64 {
+        let floats = [Some(1.0), Some(rate), Some(60.0), Some(1320.0)];
+        let window = |count: &f64| Window { count: *count, floats, ..Window::default() };
+        let windows: Vec<_> = counts.iter().map(window).collect();
+        float_columns(&windows.iter().collect::<Vec<_>>(), 3600.0)[4].values[0]
+    }
+
+    #[test]
+    fn the_first_window_of_a_series_keeps_its_resets() {
+        assert_eq!(first_total(&[60.0; 3], 1.0), 60.0 + 3540.0);
+        // A falling gauge adds each value to the counter, which shows even without a full window.
+        assert_eq!(first_total(&[60.0], 100.0), 60.0 + 5900.0);
+    }
+
+    #[test]
+    fn a_partial_first_window_gets_no_growth_for_the_time_before_the_series() {
+        assert_eq!(first_total(&[22.0, 60.0, 60.0], 1.0), 1320.0);
+        assert_eq!(first_total(&[22.0, 5.0], 1.0), 1320.0);
+    }
 }

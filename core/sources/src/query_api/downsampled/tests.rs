@@ -1,4 +1,5 @@
 //! Against a server that answers as Thanos Query does for a counter with hours 0 to 3 as 1h windows, and hour 4 raw.
+//! Its preferred replica has only the first ten minutes of hour 1, and Thanos' deduplication returns that replica.
 
 use std::collections::HashMap;
 use std::future::ready;
@@ -32,25 +33,43 @@ fn aggregate(function: &str, resolution: &str) -> Vec<Option<f64>> {
     values.map(Some).to_vec()
 }
 
+/// The result of a range query for one replica, with an element for each point.
+fn series(function: &str, resolution: &str, replica: &str) -> Vec<Value> {
+    let points = (1..).zip(aggregate(function, resolution));
+    let series = points.filter_map(|(hour, value): (i32, _)| {
+        let is_partial = hour == 2 && replica != "b";
+        let value = match (function, value?) {
+            ("sum_over_time", _) if is_partial => 655.0,
+            ("max_over_time", _) if is_partial => 70.0,
+            ("irate", _) if is_partial => 10.0 / 3600.0,
+            ("irate", _) if hour == 3 && replica != "b" => 110.0 / 3600.0,
+            (_, value) => value,
+        };
+        let mut metric = match function {
+            "last_over_time" => json!({"__name__": "x"}),
+            "count_values without " => json!({COUNT_LABEL: if is_partial { "10" } else { "60" }}),
+            _ => json!({}),
+        };
+        if !replica.is_empty() {
+            metric["replica"] = json!(replica);
+        }
+        let time = f64::from(hour * 3600) - 0.001;
+        Some(json!({"metric": metric, "values": [[time, value.to_string()]]}))
+    });
+    series.collect()
+}
+
 /// A result has the empty object `field`.
 fn respond(body: &[u8], field: &str) -> String {
     let form: HashMap<_, _> = url::form_urlencoded::parse(body).collect();
-    let (metric, values) = match form["query"].split_once('(') {
-        None => (json!({"__name__": "x"}), json!([[14_430, "91"]])),
+    let replicas: &[&str] = if form.contains_key("dedup") { &["a", "b"] } else { &[""] };
+    let result: Vec<Value> = match form["query"].split_once('(') {
+        None => vec![json!({"metric": {"__name__": "x"}, "values": [[14_430, "91"]]})],
         Some((function, _)) => {
-            let values = (1..).zip(aggregate(function, &form["max_source_resolution"]));
-            let values = values.filter_map(|(hour, value): (i32, _)| {
-                Some(json!([f64::from(hour * 3600) - 0.001, value?.to_string()]))
-            });
-            let metric = match function {
-                "last_over_time" => json!({"__name__": "x"}),
-                "count_values without " => json!({COUNT_LABEL: "60"}),
-                _ => json!({}),
-            };
-            (metric, values.collect::<Value>())
+            let resolution = &form["max_source_resolution"];
+            replicas.iter().flat_map(|it| series(function, resolution, it)).collect()
         }
     };
-    let result = json!([{"metric": metric, "values": values}]);
     json!({"status": "success", "data": {"resultType": "matrix", "result": result, field: {}}})
         .to_string()
 }
@@ -85,8 +104,10 @@ async fn an_old_thanos_with_downsampled_hours_causes_a_warning() {
 }
 
 #[tokio::test]
-async fn hours_without_raw_samples_get_their_aggregates() {
+async fn hours_without_raw_samples_get_the_aggregates_of_the_fuller_replica() {
     let fetched = fetch_from("analysis").await;
+    assert_eq!(fetched.labels(), [Labels::from_pairs([(METRIC_NAME, "x")])]);
+    assert!(fetched.warnings.is_empty(), "{:?}", fetched.warnings);
     let mut windows = DownsampledSeries::default();
     fetched.decode_windows(0, Tier::OneHour, &mut windows).unwrap();
     assert_eq!(windows.rolled.ends_ms, [1, 2, 3, 4].map(|hour| hour * HOUR_MS));
