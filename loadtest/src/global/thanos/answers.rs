@@ -53,6 +53,11 @@ impl Graph {
         Self { query, start_ms: time_ms, end_ms: time_ms, step_ms: HOUR_MS, resolution: "1h" }
     }
 
+    /// Whether it shows how many observations a native histogram gets.
+    pub(super) fn is_histogram_rate(&self) -> bool {
+        self.query.starts_with("histogram_count(rate(")
+    }
+
     pub(super) fn ask_thanos(&self, client: &QueryClient) -> anyhow::Result<GraphAnswer> {
         self.ask(client, &[("max_source_resolution", self.resolution)]).context("Thanos Query")
     }
@@ -91,6 +96,17 @@ impl GraphAnswer {
     pub(super) fn without_warnings(self) -> anyhow::Result<Self> {
         ensure!(self.warnings.is_empty(), "unexpected warnings: {:?}", self.warnings);
         Ok(self)
+    }
+
+    /// Replaces each point by that of `raw` if they differ by at most the share that `tolerance` gives for its time.
+    pub(super) fn rounded_to(mut self, raw: &Self, tolerance: impl Fn(i64) -> f64) -> Self {
+        for (key, value) in &mut self.points {
+            let Some(&exact) = raw.points.get(key) else { continue };
+            if (*value - exact).abs() <= tolerance(key.1) * exact.abs() {
+                *value = exact;
+            }
+        }
+        self
     }
 
     /// It has the points of `expected`, which must have some, and no others.
@@ -138,7 +154,18 @@ fn is_acceptable([found, reference, raw]: [Option<f64>; 3]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::is_acceptable;
+    use super::{GraphAnswer, is_acceptable};
+
+    #[test]
+    fn only_points_within_their_tolerance_are_rounded() {
+        let answer = |values: [f64; 3]| GraphAnswer {
+            points: (0..).zip(values).map(|(t, value)| ((String::new(), t), value)).collect(),
+            ..GraphAnswer::default()
+        };
+        let tolerance = |t: i64| if t == 0 { 0.0 } else { 0.05 };
+        let rounded = answer([98.0, 98.0, 90.0]).rounded_to(&answer([100.0; 3]), tolerance);
+        assert_eq!(rounded.points, answer([98.0, 100.0, 90.0]).points);
+    }
 
     #[test]
     fn a_value_equals_the_reference_or_is_closer_to_the_raw_data() {

@@ -18,7 +18,7 @@ use crate::server::ServerProcess;
 
 /// The days at which blocks start and end, before the end of the bucket. Each block is long enough to be downsampled to 1h,
 /// and no two fit into one, so the layout does not depend on the date.
-const BLOCK_EDGES: [i64; 5] = [50, 38, 25, 11, 0];
+pub(super) const BLOCK_EDGES: [i64; 5] = [50, 38, 25, 11, 0];
 /// The finest resolution that retention leaves of each block.
 const FINEST: [Tier; 4] = [Tier::OneHour, Tier::OneHour, Tier::FiveMinutes, Tier::Raw];
 

@@ -3,7 +3,9 @@
 use serde_json::json;
 use testkit::query::QueryClient;
 
-use super::fleet::ThanosFleet;
+use super::answers::Graph;
+use super::fleet::{BLOCK_EDGES, ThanosFleet};
+use super::history::{HOUR_MS, History};
 use super::{Findings, Setup};
 
 pub(super) fn check(
@@ -21,7 +23,20 @@ pub(super) fn check(
     let varve = QueryClient::new(&node.url);
 
     for it in fleet.expectations.iter().filter(|it| it.graph.end_ms <= history.bucket_end_ms) {
-        findings.add(it.graph.to_string(), it.check_complete(it.graph.ask(&varve, &[])));
+        let tolerance = |time_ms: i64| unknown_share(history, &it.graph, time_ms);
+        let answer = it.graph.ask(&varve, &[]).map(|found| found.rounded_to(&it.raw, tolerance));
+        findings.add(it.graph.to_string(), it.check_complete(answer));
     }
     fleet.check_exact_values(history, &varve, findings)
+}
+
+/// A downsampled block has no first sample of a histogram, so the import starts it at the mean of its first hour. A range that
+/// starts exactly with a block lacks half of that hour. `increase(latency[50d])` shows that other ranges lose nothing.
+fn unknown_share(history: History, graph: &Graph, time_ms: i64) -> f64 {
+    let starts_block = BLOCK_EDGES.iter().any(|days| history.day(*days) == time_ms - graph.step_ms);
+    if starts_block && graph.resolution == "1h" && graph.is_histogram_rate() {
+        0.5 * HOUR_MS as f64 / graph.step_ms as f64
+    } else {
+        0.0
+    }
 }

@@ -13,12 +13,19 @@ use super::answers::{Graph, GraphAnswer};
 use super::components::Component;
 use super::{Findings, TIMEOUT};
 
+/// How Varve's warnings begin for the source of type `query_api`.
+const QUERY_SOURCE: &str = "source \"thanos\": ";
+
+/// How far a rate of downsampled histograms may be from the raw data through `query_api`, which warns about it. That is three
+/// windows of a day. A false reset adds many more.
+const ESTIMATE_TOLERANCE: f64 = 0.125;
+
 /// A graph, with its results while all stores are up.
 #[derive(Debug)]
 pub(super) struct Expectation {
     pub(super) graph: Graph,
     thanos: GraphAnswer,
-    raw: GraphAnswer,
+    pub(super) raw: GraphAnswer,
     /// Whether it is repeated while a store is down.
     is_repeated: bool,
 }
@@ -60,6 +67,31 @@ impl Expectation {
     pub(super) fn check_complete(&self, answer: anyhow::Result<GraphAnswer>) -> anyhow::Result<()> {
         answer?.without_warnings()?.check_matches(&self.thanos, &self.raw)
     }
+
+    /// Checks an answer through `query_api`, while the store `stopped` is down.
+    ///
+    /// Thanos Query reports a store that it cannot connect to as a warning, even with `partial_response=false`: its proxy fails
+    /// only for `PartialResponseDisabled`, which its querier never sets. Such an answer is incomplete, and says so.
+    fn check_through_query(
+        &self,
+        mut answer: GraphAnswer,
+        stopped: Option<&Component>,
+    ) -> anyhow::Result<()> {
+        let reads_histograms =
+            self.graph.query.contains("latency") && self.graph.resolution != "0s";
+        let mut take = |text: &str| {
+            let matches = |it: &mut String| it.starts_with(QUERY_SOURCE) && it.contains(text);
+            answer.warnings.extract_if(.., matches).count() > 0
+        };
+        let is_estimated = reads_histograms && take("use type: thanos_store");
+        if stopped.is_some_and(|store| take(&store.grpc_address)) {
+            return answer.without_warnings().map(drop);
+        }
+        if is_estimated && self.graph.is_histogram_rate() {
+            answer = answer.rounded_to(&self.raw, |_| ESTIMATE_TOLERANCE);
+        }
+        self.check_complete(Ok(answer))
+    }
 }
 
 impl Outage<'_> {
@@ -85,7 +117,8 @@ impl Readers<'_> {
             let checked = it.check_complete(it.graph.ask(self.varve, &[]));
             findings.add(format!("thanos_store, {}", it.graph), checked);
             if let Some(client) = self.through_query {
-                let checked = it.check_complete(it.graph.ask(client, &[]));
+                let answer = it.graph.ask(client, &[]);
+                let checked = answer.and_then(|answer| it.check_through_query(answer, None));
                 findings.add(format!("query_api, {}", it.graph), checked);
             }
         }
@@ -113,17 +146,20 @@ impl Readers<'_> {
         };
         findings.add(what("partial_response=true"), checked);
 
+        let is_unavailable = |error: &anyhow::Error| error.to_string().starts_with("503");
+        let checked = match it.graph.ask(self.varve, &[]) {
+            Err(error) if is_affected && is_unavailable(&error) => Ok(()),
+            answer => it.check_complete(answer),
+        };
+        findings.add(what("thanos_store"), checked);
+
         // Thanos Query is a single source, and does not know which of its stores replace each other.
-        let clients = [("thanos_store", self.varve, is_affected)].into_iter();
-        for (kind, client, may_fail) in
-            clients.chain(self.through_query.map(|it| ("query_api", it, true)))
-        {
-            let checked = match it.graph.ask(client, &[]) {
-                Err(error) if may_fail && error.to_string().starts_with("503") => Ok(()),
-                answer => it.check_complete(answer),
-            };
-            findings.add(what(kind), checked);
-        }
+        let Some(client) = self.through_query else { return };
+        let checked = match it.graph.ask(client, &[]) {
+            Err(error) if is_unavailable(&error) => Ok(()),
+            answer => answer.and_then(|found| it.check_through_query(found, Some(&*outage.store))),
+        };
+        findings.add(what("query_api"), checked);
     }
 
     fn check_partial(
@@ -138,13 +174,17 @@ impl Readers<'_> {
     }
 
     fn await_recovery(&self, expectations: &[&Expectation]) -> anyhow::Result<()> {
-        let longest =
-            expectations.iter().map(|it| &it.graph).max_by_key(|it| it.end_ms - it.start_ms);
-        let graph = longest.context("no graph is repeated")?;
+        // Thanos Query reconnects after a backoff. Only a graph of all clusters and times needs every store.
+        let graphs =
+            expectations.iter().map(|it| &it.graph).filter(|it| !it.query.contains("cluster="));
+        // Histograms cause a warning through `query_api`.
+        let floats = graphs.filter(|it| !it.query.contains("latency"));
+        let longest = floats.max_by_key(|it| it.end_ms - it.start_ms);
+        let graph = longest.context("no graph of all clusters is repeated")?;
         let attempt = || {
             graph.ask_thanos(self.thanos)?.without_warnings()?;
             for client in [self.varve].into_iter().chain(self.through_query) {
-                graph.ask(client, &[])?;
+                graph.ask(client, &[])?.without_warnings()?;
             }
             anyhow::Ok(())
         };
