@@ -308,6 +308,10 @@ async fn secrets_are_read_when_they_are_needed() {
     let deadline = Instant::now() + Duration::from_millis(100);
     let error = sender.send(0, &notification(), &BTreeMap::new(), deadline).await.unwrap_err();
     assert!(error.to_string().contains("cannot read"), "{error}");
+    std::fs::write(&path, "\n").unwrap();
+    let deadline = Instant::now() + Duration::from_millis(100);
+    let error = sender.send(0, &notification(), &BTreeMap::new(), deadline).await.unwrap_err();
+    assert!(error.to_string().contains("url is empty; it must contain a URL"), "{error}");
     std::fs::write(&path, format!("http://{}/late\n", sink.address)).unwrap();
     sender.notify(&BTreeMap::new()).await.unwrap();
     assert_eq!(sink.seen()[0].path, "/late");

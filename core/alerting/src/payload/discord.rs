@@ -53,6 +53,6 @@ pub(super) fn messages(
         username: discord.username.as_deref().unwrap_or_default(),
         avatar_url: discord.avatar_url.as_deref().unwrap_or_default(),
     };
-    let url = texts.secret(discord.webhook_url.as_ref(), discord.webhook_url_file.as_ref())?;
+    let url = texts.secret_url(discord.webhook_url.as_ref(), discord.webhook_url_file.as_ref())?;
     Ok(vec![HttpMessage::post(url, &body)])
 }

@@ -17,7 +17,7 @@ pub(super) fn messages(
     texts: &Texts<'_>,
     truncated_alerts: usize,
 ) -> Result<Vec<HttpMessage>, PayloadError> {
-    let url = texts.secret(incidentio.url.as_ref(), incidentio.url_file.as_ref())?;
+    let url = texts.secret_url(incidentio.url.as_ref(), incidentio.url_file.as_ref())?;
     let mut body = webhook::body(texts, VERSION, truncated_alerts)?;
     let message = HttpMessage::post(url.clone(), &body);
     if message.body.len() <= BODY_BYTES_MAX {

@@ -115,7 +115,7 @@ pub(super) fn messages(
         },
     };
     let url =
-        texts.secret(mattermost.webhook_url.as_ref(), mattermost.webhook_url_file.as_ref())?;
+        texts.secret_url(mattermost.webhook_url.as_ref(), mattermost.webhook_url_file.as_ref())?;
     Ok(vec![HttpMessage::post(url, &body)])
 }
 

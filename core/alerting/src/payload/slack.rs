@@ -78,7 +78,7 @@ enum ActionValue {
 }
 
 pub(super) fn messages(slack: &Slack, texts: &Texts<'_>) -> Result<Vec<HttpMessage>, PayloadError> {
-    let mut url = texts.secret(slack.api_url.as_ref(), slack.api_url_file.as_ref())?;
+    let mut url = texts.secret_url(slack.api_url.as_ref(), slack.api_url_file.as_ref())?;
     let mut body = Body {
         channel: texts.get("channel", slack.channel.as_ref(), "")?,
         ts: None,

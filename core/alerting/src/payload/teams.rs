@@ -18,7 +18,7 @@ pub(super) fn messages(teams: &Teams, texts: &Texts<'_>) -> Result<Vec<HttpMessa
         "text": texts.get("text", teams.text.as_ref(), text)?,
         "themeColor": if is_firing(texts.notification) { "8C1A1A" } else { "2DC72D" },
     });
-    let url = texts.secret(teams.webhook_url.as_ref(), teams.webhook_url_file.as_ref())?;
+    let url = texts.secret_url(teams.webhook_url.as_ref(), teams.webhook_url_file.as_ref())?;
     Ok(vec![HttpMessage::post(url, &body)])
 }
 
@@ -54,7 +54,7 @@ pub(super) fn messages_v2(
         "contentUrl": null,
         "content": card,
     });
-    let url = texts.secret(teams.webhook_url.as_ref(), teams.webhook_url_file.as_ref())?;
+    let url = texts.secret_url(teams.webhook_url.as_ref(), teams.webhook_url_file.as_ref())?;
     let body = json!({ "type": "message", "attachments": [attachment] });
     Ok(vec![HttpMessage::post(url, &body)])
 }

@@ -50,6 +50,21 @@ impl<'a> Texts<'a> {
         self.expand(key, own.map_or(usual, String::as_str))
     }
 
+    /// A URL that is a secret. An empty file would otherwise cause an error about the URL's scheme.
+    pub(super) fn secret_url(
+        &self,
+        own: Option<&impl AsRef<str>>,
+        file: Option<&String>,
+    ) -> Result<String, PayloadError> {
+        let url = self.secret(own, file)?;
+        match file.filter(|path| url.is_empty() && !path.is_empty()) {
+            Some(path) => {
+                Err(PayloadError::Secret(format!("{path} is empty; it must contain a URL")))
+            }
+            None => Ok(url),
+        }
+    }
+
     /// A secret, or what is in its file.
     pub(super) fn secret(
         &self,

@@ -22,7 +22,7 @@ pub(super) fn messages(
     texts: &Texts<'_>,
     truncated_alerts: usize,
 ) -> Result<Vec<HttpMessage>, PayloadError> {
-    let url = texts.secret(webhook.url.as_ref(), webhook.url_file.as_ref())?;
+    let url = texts.secret_url(webhook.url.as_ref(), webhook.url_file.as_ref())?;
     let url = texts.expand("url", &url)?;
     if url.is_empty() {
         return Err(PayloadError::Unusable("webhook URL is empty after templating".to_owned()));

@@ -387,6 +387,9 @@ fn quoted(message: Option<&str>) -> String {
 
 /// One line that has the store's code and message, however long the description of the request is.
 fn condense(said: &str) -> String {
+    if said.contains("Header missing from response") {
+        return format!("{}; check that the endpoint is the store's S3 port", shorten(said));
+    }
     let Some((code, message)) = code(said).zip(message(said)) else { return shorten(said) };
     let request = said.split_once('<').map_or(said, |(request, _)| request);
     format!("{} {code}: {message}", shorten(request))

@@ -66,8 +66,10 @@ pub(crate) struct Authenticator {
 /// Why a request is refused before it reaches a route.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Refusal {
-    /// Nobody has proved who they are.
+    /// The credentials are missing or wrong.
     Unauthorized,
+    /// The token is a login's `token_sha256`. Only the audit log says so.
+    HashAsToken,
     /// There are more requests than `rate_limit` allows.
     TooManyRequests,
     /// There are more passwords to be checked than can wait.
@@ -147,6 +149,9 @@ impl Authenticator {
                     return verified
                         .map_err(|error| self.record(Refusal::Token(error), None, caller));
                 }
+                if known.is_none() && is_hash_of_a_token(token, accounts) {
+                    return Err(self.record(Refusal::HashAsToken, None, caller));
+                }
                 (None, known)
             }
             Credentials::Password { user, password } => {
@@ -170,6 +175,9 @@ impl Authenticator {
                 from: caller,
                 action: match &refusal {
                     Refusal::Token(error) => format!("log in: {error}"),
+                    Refusal::HashAsToken => {
+                        "log in: the client sent a token_sha256 instead of the token".to_owned()
+                    }
                     _ => "log in".to_owned(),
                 },
                 result: refusal.id().to_owned(),
@@ -177,6 +185,11 @@ impl Authenticator {
         }
         refusal
     }
+}
+
+fn is_hash_of_a_token(token: &[u8], accounts: &Accounts) -> bool {
+    let hash = str::from_utf8(token).ok().and_then(|text| text.parse::<TokenHash>().ok());
+    hash.is_some_and(|hash| accounts.of_token(&hash).is_some())
 }
 
 /// Whether `path` is one of [`PROBES`], on a server with this route prefix.
@@ -210,7 +223,7 @@ impl Credentials {
 impl Refusal {
     const fn id(&self) -> &'static str {
         match self {
-            Self::Unauthorized => "err-varve-unauthorized",
+            Self::Unauthorized | Self::HashAsToken => "err-varve-unauthorized",
             Self::TooManyRequests => "err-varve-request-rate",
             Self::TooManyPasswords => "err-varve-too-many-logins",
             Self::Token(TokenError::KeysUnavailable) => "err-varve-issuer-unavailable",
@@ -222,7 +235,9 @@ impl Refusal {
     fn answer(self) -> Response {
         let (kind, text) = match &self {
             // No kind stands for 401, which only this module needs.
-            Self::Unauthorized => (FailureKind::Forbidden, "Unauthorized".to_owned()),
+            Self::Unauthorized | Self::HashAsToken => {
+                (FailureKind::Forbidden, "Unauthorized".to_owned())
+            }
             Self::TooManyRequests => (FailureKind::TooMany, "Too Many Requests".to_owned()),
             // Not 429 or 401: Prometheus drops the samples that get these.
             Self::TooManyPasswords => (
@@ -236,7 +251,7 @@ impl Refusal {
         };
         let mut response = status::text(&Failure::new(kind, self.id(), text));
         if kind == FailureKind::Forbidden {
-            let challenge = if self == Self::Unauthorized {
+            let challenge = if matches!(self, Self::Unauthorized | Self::HashAsToken) {
                 "Basic"
             } else {
                 r#"Bearer error="invalid_token""#

@@ -204,7 +204,7 @@ impl Peers {
             .collect();
         if !absent.is_empty() {
             return Ok(Next::Wait(format!(
-                "waiting for {} to form a cluster: no response; check that --cluster.peers lists each node's --cluster.listen-address, and that no firewall blocks it",
+                "waiting for {} to form a cluster: no response; check that --cluster.peers lists each node's --cluster.listen-address, that no firewall blocks it, and the log for certificate errors",
                 absent.join(", ")
             )));
         }

@@ -183,7 +183,7 @@ impl RestoreArgs {
             let store =
                 open_for_reading(&config)?.context("--from is neither a bucket nor a directory")?;
             let backup = Backup::open_generation(&store, self.archive.generation).await?.with_context(|| {
-                format!("there is no backup at {store}; to restore the archive of a lost cluster, use --archive.url without --from")
+                format!("there is no backup at {store}; check the path in --from. If you have only the archive of a lost cluster, omit --from")
             })?;
             // So that a dry run reports it too.
             if let Some(to) = open_for_reading(&Config { url: Some(url.to_owned()), ..config })? {

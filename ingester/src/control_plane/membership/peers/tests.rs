@@ -30,7 +30,7 @@ fn only_the_first_founds_and_only_when_all_are_there() {
     let next = |answers: &[Option<HelloAnswer>]| peers(&names).next(answers).unwrap();
     assert_eq!(next(&[first.clone(), other.clone(), other.clone()]), Next::Found);
     let expected = wait(
-        "waiting for c:1 to form a cluster: no response; check that --cluster.peers lists each node's --cluster.listen-address, and that no firewall blocks it",
+        "waiting for c:1 to form a cluster: no response; check that --cluster.peers lists each node's --cluster.listen-address, that no firewall blocks it, and the log for certificate errors",
     );
     assert_eq!(next(&[first, other.clone(), None]), expected);
     let expected = wait("waiting for a:1 to create the cluster");

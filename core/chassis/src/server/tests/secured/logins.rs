@@ -210,4 +210,9 @@ async fn failed_logins_are_logged_once_a_second_and_secrets_never() {
     assert_eq!(lines.len(), 3, "{text}");
     assert!(lines.iter().all(|line| line.contains("err-varve-unauthorized")), "{text}");
     assert!(lines[1].contains("dave") && lines[2].contains("127.0.0.1"), "{text}");
+    pass(2 * LOOK_INTERVAL).await;
+    ask("/hello", &format!("Authorization: Bearer {ABC}\r\n")).await;
+    let text = String::from_utf8(log.0.lock().clone()).unwrap();
+    assert_eq!(failed.load(Ordering::SeqCst), 7);
+    assert!(text.contains("a token_sha256 instead of the token"), "{text}");
 }
