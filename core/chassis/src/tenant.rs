@@ -46,7 +46,11 @@ pub fn all_of<B>(request: &Request<B>, tenancy_enabled: bool) -> Result<Tenants,
     match tenants.ids().iter().find(is_foreign) {
         None => Ok(tenants),
         Some(tenant) => {
-            let text = format!("this login may not access tenant {tenant} (from X-Scope-OrgID)");
+            // The StoreAPI copies Thanos' header to the other one.
+            let headers = request.headers();
+            let is_copy = headers.get(THANOS_HEADER) == headers.get(TENANT_HEADER);
+            let header = if is_copy { "THANOS-TENANT" } else { "X-Scope-OrgID" };
+            let text = format!("this login may not access tenant {tenant} (from {header})");
             Err(Failure::new(FailureKind::Forbidden, "err-varve-foreign-tenant", text))
         }
     }
@@ -229,6 +233,17 @@ mod tests {
             request.extensions_mut().insert(Arc::new(Login { scope, ..Login::anybody() }));
             assert_eq!(of(&request, tenancy_enabled).unwrap().as_str(), expected);
             assert_eq!(ignored_header(&request, tenancy_enabled).is_some(), warns, "{request:?}");
+        }
+    }
+
+    #[test]
+    fn a_foreign_tenant_is_reported_with_its_header() {
+        for (thanos, expected) in [("c", "(from THANOS-TENANT)"), ("a", "(from X-Scope-OrgID)")] {
+            let scope = Scope::Listed(vec![TenantId::new("a").unwrap()]);
+            let mut request = request(&["c"]);
+            request.headers_mut().insert(THANOS_HEADER, HeaderValue::from_static(thanos));
+            request.extensions_mut().insert(Arc::new(Login { scope, ..Login::anybody() }));
+            assert!(of(&request, true).unwrap_err().message.contains(expected), "{thanos}");
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! One task probes all endpoints in rounds. Without sources it has no timer. No probe reads samples.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,9 +14,10 @@ use model::labels::METRIC_NAME;
 use model::{Matcher, TimeRange};
 use remote_read::{REQUEST_HEADERS, request_body};
 use tokio::time::{Instant, timeout};
+use tracing::warn;
 
 use crate::response::Response;
-use crate::{Endpoint, SourceError, SourceType, Sources};
+use crate::{Endpoint, Source, SourceError, SourceType, Sources};
 
 /// The mean time between two rounds. Thanos stores and failed endpoints are probed in each.
 const ROUND_INTERVAL: Duration = Duration::from_secs(10);
@@ -51,6 +53,7 @@ impl Sources {
     }
 
     async fn probe(&self) {
+        let mut warned = BTreeSet::new();
         loop {
             let mut probes = self.probes();
             if probes.is_empty() {
@@ -59,6 +62,16 @@ impl Sources {
             }
             probes.retain(Probe::claim);
             stream::iter(probes).for_each_concurrent(PROBES_MAX, Probe::run).await;
+            let found: BTreeSet<_> = self
+                .current()
+                .iter()
+                .flat_map(|set| set.sources.iter())
+                .filter_map(|it| Some((it.name.clone(), unlisted_replica_label(it)?)))
+                .collect();
+            for (source, label) in found.difference(&warned) {
+                warn!(%source, %label, "replicas count twice; add this label to the source's replica_labels");
+            }
+            warned = found;
             timeout(jitter::spread(ROUND_INTERVAL), self.published()).await.unwrap_or_default();
         }
     }
@@ -74,6 +87,20 @@ impl Sources {
         }
         probes
     }
+}
+
+/// The label that was probably meant, if no store advertises one of the source's `replica_labels`.
+pub(crate) fn unlisted_replica_label(source: &Source) -> Option<String> {
+    let stores: Vec<_> = source.endpoints().ok()?.iter().filter_map(|it| it.advertised()).collect();
+    let (listed, sets) = (&source.replica_labels, stores.iter().flat_map(|it| &it.label_sets));
+    listed.iter().find(|name| sets.clone().all(|set| set.get(name).is_none()))?;
+    let mut seen = BTreeMap::new();
+    let sidecars = stores.iter().filter(|it| it.component == "sidecar");
+    sidecars.flat_map(|it| &it.label_sets).find_map(|set| {
+        let (name, value) = set.iter().find(|(name, _)| name.contains("replica"))?;
+        let other = seen.insert((name, set.retain(|it| it != name)), value)?;
+        (other != value && listed.iter().all(|it| it != name)).then(|| name.to_owned())
+    })
 }
 
 impl Probe {

@@ -6,9 +6,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::Labels;
+use model::{Labels, TimeRange};
 
 use crate::{Advertised, Endpoint, Source, SourceType};
+
+/// How far a gateway may be behind another of the same bucket: it may not have loaded the newest two-hour block yet.
+const GATEWAY_LAG_MS: i64 = 3 * 3_600_000;
 
 /// What a store has contributed to a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +30,8 @@ pub(crate) struct Redundancy<'a> {
     /// Empty if the request distinguishes replicas.
     replica_labels: &'a [String],
     replication_factor: usize,
+    /// The times that the request reads.
+    range: TimeRange,
     stores: Vec<Store>,
 }
 
@@ -42,6 +47,7 @@ impl<'a> Redundancy<'a> {
     pub(crate) fn new(
         source: &'a Source,
         merges_replicas: bool,
+        range: TimeRange,
         presence: impl Fn(usize, &Endpoint) -> Presence,
     ) -> Self {
         let endpoints = source.endpoints().unwrap_or_default().iter().map(Arc::as_ref);
@@ -54,6 +60,7 @@ impl<'a> Redundancy<'a> {
             kind: source.kind,
             replica_labels: if merges_replicas { &source.replica_labels[..] } else { &[] },
             replication_factor: source.replication_factor,
+            range,
             stores: stores.collect(),
         }
     }
@@ -108,26 +115,25 @@ impl<'a> Redundancy<'a> {
         lost.count() < self.replication_factor && self.is_covered(failed, &labels)
     }
 
-    /// Whether working stores of its type advertise all its `labels`. Otherwise they contradict the declared factor.
+    /// Whether working stores of its type advertise all its `labels` and times. Otherwise they contradict the declared factor.
     fn is_covered(&self, failed: &Store, labels: &BTreeSet<Labels>) -> bool {
         let (own, is_merged) = (failed.advertised.as_deref(), !self.replica_labels.is_empty());
-        let mut others = (self.stores.iter())
+        // Without replica labels to remove, only gateways return the very same series.
+        let others: Vec<(TimeRange, BTreeSet<Labels>)> = (self.stores.iter())
             .filter(|it| it.presence != Presence::Unavailable)
             .filter(|it| is_merged || it.discovered == failed.discovered)
             .filter_map(|it| it.advertised.as_deref())
-            .filter(|it| own.is_none_or(|own| own.component == it.component));
-        let Some(own) = own.filter(|_| !labels.is_empty()) else {
-            // Without replica labels to remove, only gateways return the very same series.
-            return others.any(|it| is_merged || it.is_gateway());
+            .filter(|it| own.is_none_or(|own| own.component == it.component))
+            .filter(|it| !labels.is_empty() || is_merged || it.is_gateway())
+            .map(|it| (it.range, self.kept(it)))
+            .collect();
+        let gateway = own.filter(|own| own.is_gateway() && !own.range.is_empty());
+        let has_copy = |set: Option<&Labels>| {
+            let copies = others.iter().filter(|it| set.is_none_or(|set| it.1.contains(set)));
+            let ranges: Vec<TimeRange> = copies.map(|it| it.0).collect();
+            !ranges.is_empty() && gateway.is_none_or(|own| covers(ranges, own.range, self.range))
         };
-        // Gateways can be sharded by time. The end of their range is exclusive.
-        let has_times = |it: &Advertised| {
-            !own.is_gateway()
-                || (it.range.start_ms < own.range.end_ms && own.range.start_ms < it.range.end_ms)
-        };
-        let covered: BTreeSet<Labels> =
-            others.filter(|it| has_times(it)).flat_map(|it| self.kept(it)).collect();
-        labels.is_subset(&covered)
+        has_copy(None) && labels.iter().map(Some).all(has_copy)
     }
 
     /// Whether a store that has never answered is presumably like the others. Only a hashring can have any number of members.
@@ -148,10 +154,26 @@ impl<'a> Redundancy<'a> {
     }
 }
 
+/// Whether `ranges` together have the times of `failed` that are `read`. The end of a gateway's range is exclusive.
+fn covers(mut ranges: Vec<TimeRange>, failed: TimeRange, read: TimeRange) -> bool {
+    ranges.retain(|it| it.start_ms < failed.end_ms && failed.start_ms < it.end_ms);
+    ranges.sort_by_key(|it| it.start_ms);
+    let mut next_ms = read.start_ms.max(failed.start_ms);
+    let last_ms = read.end_ms.min(failed.end_ms.saturating_sub(GATEWAY_LAG_MS));
+    for range in ranges {
+        if range.start_ms > next_ms {
+            break;
+        }
+        if range.end_ms > last_ms {
+            return true;
+        }
+        next_ms = next_ms.max(range.end_ms);
+    }
+    false
+}
+
 #[cfg(test)]
 mod tests {
-    use model::TimeRange;
-
     use super::*;
 
     /// A store is `component:cluster:replica`, or `?` if it has never answered. With `!` before it, it is unavailable.
@@ -170,7 +192,13 @@ mod tests {
             Store { discovered: Labels::empty(), advertised: advertised.map(Arc::new), presence }
         };
         let stores = all.split(' ').map(store).collect();
-        let redundancy = Redundancy { kind, replica_labels, replication_factor: factor, stores };
+        let redundancy = Redundancy {
+            kind,
+            replica_labels,
+            replication_factor: factor,
+            range: TimeRange::ALL,
+            stores,
+        };
         all.split(' ').enumerate().all(|(i, it)| !it.starts_with('!') || redundancy.is_replaced(i))
     }
 
@@ -200,6 +228,26 @@ mod tests {
             let complete = [vec!["r".to_owned()], vec![]]
                 .map(|labels| is_complete(SourceType::ThanosStore, factor, &labels, stores));
             assert_eq!(complete, expected, "{factor}: {stores}");
+        }
+    }
+
+    #[test]
+    fn gateways_must_cover_the_times_that_are_read_from_a_failed_one() {
+        let hours = |(start, end): (i64, i64)| TimeRange::new(start * 3_600_000, end * 3_600_000);
+        for (working, read, expected) in [
+            (vec![(0, 100)], (-50, 150), true),
+            (vec![(0, 98)], (0, 100), true),
+            (vec![(0, 90)], (0, 100), false),
+            (vec![(0, 90)], (101, 102), false),
+            (vec![(0, 90)], (0, 80), true),
+            (vec![(75, 100)], (0, 100), false),
+            (vec![(75, 100)], (80, 100), true),
+            (vec![(50, 100), (0, 50)], (0, 100), true),
+            (vec![(60, 100), (0, 50)], (0, 100), false),
+        ] {
+            let ranges = working.iter().copied().map(hours).collect();
+            let is_covered = covers(ranges, hours((0, 100)), hours(read));
+            assert_eq!(is_covered, expected, "{working:?} for {read:?}");
         }
     }
 

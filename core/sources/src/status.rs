@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::calendar::rfc3339;
-use model::{Labels, Matcher, Tenants, TimestampMs};
+use model::{Labels, Matcher, Tenants, TimeRange, TimestampMs};
 use serde::Serialize;
 
 use crate::redundancy::{Presence, Redundancy};
@@ -153,11 +153,12 @@ impl Health {
         if !healths.contains(&Self::Down) {
             return if healths.contains(&Self::Up) { Self::Up } else { Self::Unknown };
         }
-        let redundancy = Redundancy::new(source, true, |index, _| match healths[index] {
-            Self::Up => Presence::Answered,
-            Self::Down => Presence::Unavailable,
-            Self::Unknown | Self::Degraded => Presence::Idle,
-        });
+        let redundancy =
+            Redundancy::new(source, true, TimeRange::ALL, |index, _| match healths[index] {
+                Self::Up => Presence::Answered,
+                Self::Down => Presence::Unavailable,
+                Self::Unknown | Self::Degraded => Presence::Idle,
+            });
         let is_missing =
             |index: usize| healths[index] == Self::Down && !redundancy.is_replaced(index);
         if (0..healths.len()).any(is_missing) { Self::Down } else { Self::Degraded }

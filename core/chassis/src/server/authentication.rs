@@ -70,6 +70,8 @@ enum Refusal {
     Unauthorized,
     /// The token is a login's `token_sha256`. Only the audit log says so.
     HashAsToken,
+    /// No login has one of these names of the client's certificate. Only the audit log says so.
+    UnknownCertificate(String),
     /// There are more requests than `rate_limit` allows.
     TooManyRequests,
     /// There are more passwords to be checked than can wait.
@@ -135,10 +137,12 @@ impl Authenticator {
         if let Some(login) = certificate.and_then(|shown| accounts.of_certificate(&shown.names)) {
             return Ok(Arc::clone(login));
         }
-        let Some(credentials) = Credentials::read(request.headers()) else {
-            return Err(Refusal::Unauthorized);
-        };
         let caller = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|caller| caller.0);
+        let Some(credentials) = Credentials::read(request.headers()) else {
+            let Some(shown) = certificate else { return Err(Refusal::Unauthorized) };
+            let names = format!("{:?}", shown.names.all().collect::<Vec<_>>());
+            return Err(self.record(Refusal::UnknownCertificate(names), None, caller));
+        };
         let (user, login) = match &credentials {
             Credentials::Token(token) => {
                 let known = accounts.jwt.cached(token);
@@ -177,6 +181,9 @@ impl Authenticator {
                     Refusal::Token(error) => format!("log in: {error}"),
                     Refusal::HashAsToken => {
                         "log in: the client sent a token_sha256 instead of the token".to_owned()
+                    }
+                    Refusal::UnknownCertificate(names) => {
+                        format!("log in: no login matches the certificate names {names}")
                     }
                     _ => "log in".to_owned(),
                 },
@@ -223,7 +230,9 @@ impl Credentials {
 impl Refusal {
     const fn id(&self) -> &'static str {
         match self {
-            Self::Unauthorized | Self::HashAsToken => "err-varve-unauthorized",
+            Self::Unauthorized | Self::HashAsToken | Self::UnknownCertificate(_) => {
+                "err-varve-unauthorized"
+            }
             Self::TooManyRequests => "err-varve-request-rate",
             Self::TooManyPasswords => "err-varve-too-many-logins",
             Self::Token(TokenError::KeysUnavailable) => "err-varve-issuer-unavailable",
@@ -235,7 +244,7 @@ impl Refusal {
     fn answer(self) -> Response {
         let (kind, text) = match &self {
             // No kind stands for 401, which only this module needs.
-            Self::Unauthorized | Self::HashAsToken => {
+            Self::Unauthorized | Self::HashAsToken | Self::UnknownCertificate(_) => {
                 (FailureKind::Forbidden, "Unauthorized".to_owned())
             }
             Self::TooManyRequests => (FailureKind::TooMany, "Too Many Requests".to_owned()),
@@ -251,10 +260,10 @@ impl Refusal {
         };
         let mut response = status::text(&Failure::new(kind, self.id(), text));
         if kind == FailureKind::Forbidden {
-            let challenge = if matches!(self, Self::Unauthorized | Self::HashAsToken) {
-                "Basic"
-            } else {
+            let challenge = if matches!(self, Self::Token(_)) {
                 r#"Bearer error="invalid_token""#
+            } else {
+                "Basic"
             };
             *response.status_mut() = StatusCode::UNAUTHORIZED;
             response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static(challenge));

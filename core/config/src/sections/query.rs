@@ -92,6 +92,15 @@ impl SourceType {
 impl<'de> Deserialize<'de> for SourceUrl {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
+        let address = text.trim_start_matches("http://").trim_start_matches("https://");
+        if ["dns+", "dnssrv+", "dnssrvnoa+", "dnsdualstack+"]
+            .iter()
+            .any(|it| address.starts_with(*it))
+        {
+            return Err(refused(
+                "Thanos' prefixes such as dns+ and dnssrv+ are not supported; use dns_sd_configs instead of urls",
+            ));
+        }
         let lacks_scheme = !text.contains('/');
         let url = if lacks_scheme { format!("http://{text}") } else { text };
         Ok(Self { url: url.parse().map_err(|reason: String| refused(&reason))?, lacks_scheme })
@@ -104,9 +113,7 @@ impl Check<Targets> for SourceSection {
         let is_discovered = targets.discovery != Discovery::default();
         let relabels =
             self.scheme.is_some() || self.path.is_some() || self.relabel_configs.is_some();
-        // With `tls_config`, a guess could send credentials unencrypted.
-        let needs_scheme =
-            self.r#type != SourceType::ThanosStore || targets.client.tls_config.is_some();
+        let lacks_scheme = urls.iter().any(|url| url.lacks_scheme);
         let rules = [
             (urls.is_empty() && !is_discovered, "a source needs urls or service discovery"),
             (!urls.is_empty() && is_discovered, "use either urls or service discovery, not both"),
@@ -114,8 +121,13 @@ impl Check<Targets> for SourceSection {
                 relabels && !is_discovered,
                 "scheme, path and relabel_configs apply only to service discovery, not to urls",
             ),
+            // A guess could send credentials unencrypted.
             (
-                needs_scheme && urls.iter().any(|url| url.lacks_scheme),
+                lacks_scheme && targets.client.tls_config.is_some(),
+                "with tls_config, urls must start with https://",
+            ),
+            (
+                lacks_scheme && self.r#type != SourceType::ThanosStore,
                 "urls must start with http:// or https://",
             ),
             (

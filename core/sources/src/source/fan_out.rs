@@ -177,10 +177,13 @@ impl Source {
     }
 
     fn redundancy<T>(&self, call: &SourceCall<'_>, outcomes: &[Outcome<T>]) -> Redundancy<'_> {
-        Redundancy::new(self, call.merges_replicas, |index, endpoint| match outcomes[index] {
-            Outcome::Ended(Ok(_)) => Presence::Answered,
-            Outcome::Skipped if !endpoint.has_failed() => Presence::Idle,
-            _ => Presence::Unavailable,
+        let range = call.selection.range;
+        Redundancy::new(self, call.merges_replicas, range, |index, endpoint| {
+            match outcomes[index] {
+                Outcome::Ended(Ok(_)) => Presence::Answered,
+                Outcome::Skipped if !endpoint.has_failed() => Presence::Idle,
+                _ => Presence::Unavailable,
+            }
         })
     }
 

@@ -106,6 +106,7 @@ async fn request(endpoint: &Endpoint, account: &Account) -> Result<ComponentInfo
 }
 
 /// An HTTP/1 server ends a gRPC connection without a reason, so its health route shows whether the port is the wrong one.
+/// A TLS server ends both connections.
 async fn explain(endpoint: &Endpoint, error: SourceError) -> SourceError {
     if endpoint.advertised().is_some() || !matches!(error, SourceError::Unavailable(_)) {
         return error;
@@ -116,6 +117,14 @@ async fn explain(endpoint: &Endpoint, error: SourceError) -> SourceError {
             "{endpoint} is an HTTP port, but thanos_store needs the gRPC port, which is set by \
              --grpc-address and usually 10901: {error}"
         )),
+        Ok(Err(second))
+            if endpoint.url.starts_with("http://")
+                && format!("{error} {second}").contains("EOF") =>
+        {
+            SourceError::Unavailable(format!(
+                "{error}; if the store uses TLS, start its URL with https://"
+            ))
+        }
         _ => error,
     }
 }

@@ -12,6 +12,7 @@ use testkit::thanos::{FIVE_MINUTES_MS, TestBlock, TestSeries, ThanosTestStore, s
 use tonic::Status;
 
 use super::*;
+use crate::test_server::TestServer;
 use crate::{DownsampledSeries, Sources};
 
 const LIMIT: usize = 3;
@@ -236,4 +237,11 @@ async fn a_list_of_series_is_read_only_up_to_its_limit() {
         .map(|it| floats(&format!("{it},region=eu"), [5]));
     let reader = Reader::of(ThanosTestStore::new("store", "", sent.to_vec()).router()).await;
     assert_eq!(reader.list(IndexQueryKind::Series).await.answer.series.len(), LIMIT);
+}
+
+#[tokio::test]
+async fn a_store_that_closes_plain_connections_gets_a_hint_about_tls() {
+    let server = TestServer::start("type: thanos_store", vec![vec![]; 8]).await;
+    let error = server.samples(&[]).await.unwrap_err().to_string();
+    assert!(error.contains("start its URL with https://"), "{error}");
 }

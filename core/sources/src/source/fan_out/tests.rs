@@ -7,6 +7,7 @@ use model::{Clock, MatchOp, Matcher, TenantId, TimeRange};
 use testkit::thanos::{TestBlock, TestSeries, ThanosTestStore, serve};
 
 use super::*;
+use crate::probe::unlisted_replica_label;
 use crate::targets::ADDRESS;
 use crate::{SourceApi, Sources};
 
@@ -79,6 +80,7 @@ async fn a_gateway_with_other_labels_or_times_is_no_copy() {
     for (other, missing) in [
         (vec![block("cluster=a", 0), block("cluster=b", 0)], 0),
         (vec![block("cluster=a", 0)], 1),
+        (vec![block("cluster=a", 5), block("cluster=b", 5)], 1),
         (vec![block("cluster=a", 10), block("cluster=b", 10)], 1),
     ] {
         let first = vec![block("cluster=a", 0), block("cluster=b", 0)];
@@ -96,4 +98,18 @@ async fn a_receiver_that_store_match_excludes_is_no_copy() {
     let last = source.endpoints().unwrap()[2].address();
     let others = [vec![Matcher::new(ADDRESS, MatchOp::NotEqual, last).unwrap()]];
     assert_eq!(without_first(&source.with_matching_stores(&others).unwrap()).await, (1, 1));
+}
+
+#[tokio::test]
+async fn a_misnamed_replica_label_is_found() {
+    for (labels, expected) in [
+        (["c=a,prometheus_replica=0", "c=a,prometheus_replica=1"], Some("prometheus_replica")),
+        (["c=a,prometheus_replica=0", "c=b,prometheus_replica=1"], None),
+        (["c=a,replica=0", "c=a,replica=1"], None),
+        (["c=a", "c=b"], None),
+    ] {
+        let stores = labels.map(|labels| ThanosTestStore::sidecar(labels, &x(0)));
+        let (source, _context) = probed(&stores, 1, Arc::new(ManualClock::new(0))).await;
+        assert_eq!(unlisted_replica_label(&source).as_deref(), expected);
+    }
 }

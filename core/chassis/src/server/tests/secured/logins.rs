@@ -215,4 +215,15 @@ async fn failed_logins_are_logged_once_a_second_and_secrets_never() {
     let text = String::from_utf8(log.0.lock().clone()).unwrap();
     assert_eq!(failed.load(Ordering::SeqCst), 7);
     assert!(text.contains("a token_sha256 instead of the token"), "{text}");
+
+    let policy = "client_auth_type: VerifyClientCertIfGiven, client_ca_file: ca.pem";
+    let web = format!("tls_server_config: {{{SERVER}, {policy}}}");
+    let files = Files::new();
+    let others = "logins: [{name: other, certificate: other.example, rights: [read]}]";
+    let secured = start(&files, Some(&web), Some(others)).await;
+    let answer = files.ask(&TlsClient::with("client"), &secured, "").await;
+    assert_eq!(answer.unwrap(), "401 Unauthorized");
+    let text = String::from_utf8(log.0.lock().clone()).unwrap();
+    let line = text.lines().find(|line| line.contains("no login matches the certificate"));
+    assert!(line.is_some_and(|line| line.contains("agent.example")), "{text}");
 }
