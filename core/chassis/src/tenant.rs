@@ -48,7 +48,8 @@ pub fn all_of<B>(request: &Request<B>, tenancy_enabled: bool) -> Result<Tenants,
         Some(tenant) => {
             // The StoreAPI copies Thanos' header to the other one.
             let headers = request.headers();
-            let is_copy = headers.get(THANOS_HEADER) == headers.get(TENANT_HEADER);
+            let is_copy =
+                headers.get(THANOS_HEADER).is_some_and(|it| Some(it) == headers.get(TENANT_HEADER));
             let header = if is_copy { "THANOS-TENANT" } else { "X-Scope-OrgID" };
             let text = format!("this login may not access tenant {tenant} (from {header})");
             Err(Failure::new(FailureKind::Forbidden, "err-varve-foreign-tenant", text))
