@@ -123,7 +123,9 @@ pub(super) fn query_range(
     let (_, body) = served::evaluate(client, QUERY, EvalTime::Range(range))?;
     let ms = watch.seconds() * 1e3;
     let result = answer::read(&body).map_err(anyhow::Error::msg)?;
-    ensure!(!result.annotations.iter().any(|it| it.is_warning), "{:?}", result.annotations);
+    // Thanos lists infos among the warnings.
+    let mut warnings = result.annotations.iter().filter(|it| it.is_warning);
+    ensure!(warnings.all(|it| it.text.starts_with("PromQL info")), "{:?}", result.annotations);
     let QueryValue::Matrix(matrix) = result.value else { bail!("{QUERY} returns no matrix") };
     Ok((matrix, ms))
 }
