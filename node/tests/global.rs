@@ -18,10 +18,10 @@ mod rules;
 mod sample_protocols;
 #[path = "global/source_config.rs"]
 mod source_config;
-#[path = "global/store_failures.rs"]
-mod store_failures;
 #[path = "global/store_api.rs"]
 mod store_api;
+#[path = "global/store_failures.rs"]
+mod store_failures;
 #[path = "global/terminal.rs"]
 mod terminal;
 #[path = "global/thanos.rs"]

@@ -182,7 +182,7 @@ async fn finer_data_is_requested_only_for_the_times_that_need_it() {
 async fn floats_keep_their_extremes_beside_downsampled_histograms() {
     let histogram = Histogram { count: 1.0, zero_count: 1.0, ..Histogram::default() };
     let (floats, histograms) =
-        ([(0, 1.0), (60_000, 3.0)], [(0, histogram.clone()), (60_000, histogram)]);
+        ([(0, 1.0), (30_000, 5.0), (60_000, 3.0)], [(0, histogram.clone()), (60_000, histogram)]);
     let series = [
         TestSeries::floats("__name__=both,kind=float", floats),
         TestSeries::histograms("__name__=both,kind=histogram", histograms),
@@ -202,8 +202,7 @@ async fn floats_keep_their_extremes_beside_downsampled_histograms() {
             fetched.decode_windows(row, tier, &mut windows).unwrap();
             (windows.rolled.rollups.first().map(|it| it.max), windows.histograms.rollups.len())
         });
-    // Without its maximum, the first series still has the last value of its counter.
-    assert_eq!(found, [(Some(3.0), 0), (None, 1), (Some(3.0), 0)]);
+    assert_eq!(found, [(Some(3.0), 0), (None, 1), (Some(5.0), 0)]);
 }
 
 #[tokio::test]
