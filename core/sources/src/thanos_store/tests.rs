@@ -181,8 +181,8 @@ async fn finer_data_is_requested_only_for_the_times_that_need_it() {
 #[tokio::test]
 async fn floats_keep_their_extremes_beside_downsampled_histograms() {
     let histogram = Histogram { count: 1.0, zero_count: 1.0, ..Histogram::default() };
-    let (floats, histograms) =
-        ([(0, 1.0), (30_000, 5.0), (60_000, 3.0)], [(0, histogram.clone()), (60_000, histogram)]);
+    let floats = [(0, 1.0), (15_000, 9.0), (30_000, 2.0), (45_000, 4.0), (60_000, 3.0)];
+    let histograms = [(0, histogram.clone()), (60_000, histogram)];
     let series = [
         TestSeries::floats("__name__=both,kind=float", floats),
         TestSeries::histograms("__name__=both,kind=histogram", histograms),
@@ -200,9 +200,11 @@ async fn floats_keep_their_extremes_beside_downsampled_histograms() {
     let found =
         [(0, Tier::FiveMinutes), (1, Tier::OneHour), (2, Tier::FiveMinutes)].map(|(row, tier)| {
             fetched.decode_windows(row, tier, &mut windows).unwrap();
-            (windows.rolled.rollups.first().map(|it| it.max), windows.histograms.rollups.len())
+            let floats = windows.rolled.rollups.iter().map(|it| (it.count, it.max));
+            (floats.collect::<Vec<_>>(), windows.histograms.rollups.len())
         });
-    assert_eq!(found, [(Some(3.0), 0), (None, 1), (Some(5.0), 0)]);
+    // The first series arrived before the histogram failed the request. Reading it again must not double or flatten it.
+    assert_eq!(found, [(vec![(5, 9.0)], 0), (vec![], 1), (vec![(5, 9.0)], 0)]);
 }
 
 #[tokio::test]
