@@ -350,3 +350,20 @@ async fn a_missed_delete_is_held_unless_all_partitions_have_rejected_its_range()
         assert_eq!(world.settle(&driver).await, DeleteState::Erased);
     }
 }
+
+/// A new leader may have completed the split, with a new partition that lacks the list.
+#[tokio::test(start_paused = true)]
+async fn a_deposed_leader_confirms_no_delete_or_undo_during_a_split() {
+    for change in [add("b"), DeleteChange::Undo(1)] {
+        let (world, driver) = World::with_hidden_delete().await;
+        let split = MetaCommand::Split { partition: PartitionId(0), nodes: vec![1] };
+        assert!(world.0.lock().execute(&split));
+        world.request(&driver, change).await.unwrap();
+        world.0.lock().is_quorum_lost = true;
+        world.settle(&driver).await;
+        assert_eq!(driver.confirmed(), 1);
+        world.0.lock().is_quorum_lost = false;
+        world.settle(&driver).await;
+        assert_eq!(driver.confirmed(), 2);
+    }
+}

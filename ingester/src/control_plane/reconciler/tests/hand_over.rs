@@ -3,8 +3,11 @@
 
 use archive::hand_over::FinishedMerge;
 use archive::merges::Merges;
+use head::command::encode_split;
+use head::split::Split;
 use head::testing::SamplesBySeries;
-use model::{Cut, Day, Key, TimestampMs};
+use model::machine::ReplicaLocation;
+use model::{Cut, Day, Key, PartitionId, Region, TimestampMs};
 
 use super::split::{all_agree_on_five, content, order_split, order_split_at, owner, start};
 use super::*;
@@ -262,5 +265,32 @@ async fn an_empty_cluster_confirms_an_import_once_all_nodes_are_upgraded_and_hav
     })
     .await;
     drop(first);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn no_import_is_confirmed_during_a_split_that_the_table_lacks() {
+    let mut cluster = Cluster::form().await;
+    let merge = FinishedMerge { reach_ms: NOW_MS, ..FinishedMerge::after(None) };
+    Merges::new(cluster.archive.store.clone()).finish(merge).await.unwrap();
+    // Leaders neither continue nor end a split whose replicas are newer than their table.
+    let replicas = vec![ReplicaLocation { id: 1_000, node: 1 }];
+    let split = Split { to: PartitionId(4), replicas, region: Region::default() };
+    let begun = async {
+        while cluster.nodes[0].ingester.announce_merge(1).await != Ok(true) {
+            for (node, hand_over) in cluster.nodes.iter().zip(&mut cluster.hand_overs) {
+                hand_over.turn(node.ingester.archiver()).await;
+            }
+        }
+        for local in cluster.nodes.iter().flat_map(|node| node.ingester.partitions()).cycle() {
+            if local.group.execute(encode_split(&split).into()).await.is_ok() {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(SOON, begun).await.expect("a leader begins the split");
+    assert_eq!(cluster.nodes[0].ingester.announce_merge(1).await, Ok(false));
     cluster.stop().await;
 }
