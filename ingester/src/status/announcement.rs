@@ -72,21 +72,29 @@ impl NodeStatus {
         received.extend(self.announce_here(merge));
         // Read last, to include a partition that a split has copied before the receipt.
         let machine = meta.group.machine();
-        Ok(machine
-            .with_table(|table| table.partitions.iter().all(|it| received.contains(&it.id.0))))
+        if !machine
+            .with_table(|table| table.partitions.iter().all(|it| received.contains(&it.id.0)))
+        {
+            return Ok(false);
+        }
+        // This node's table may lack a split that has ended.
+        let serving = Box::pin(meta.confirmed_partitions()).await;
+        Ok(serving.is_ok_and(|ids| ids.iter().all(|id| received.contains(id))))
     }
 
-    /// Announces `merge` to the leaders on this node, and returns the partitions that already have its receipt.
+    /// Announces `merge` to the leaders on this node, and returns the partitions that already have its receipt. One that
+    /// is being split is omitted, because the new partition copies it only up to the start of the split.
     pub(crate) fn announce_here(&self, merge: u64) -> Vec<u32> {
         let mut received = Vec::new();
         for local in
             self.partitions.all().iter().filter(|local| local.group.leads() && !local.is_copy())
         {
-            if local.group.machine().closed().days.merge() >= merge {
-                received.push(local.id.0);
-            } else {
+            let head = local.group.machine();
+            if head.closed().days.merge() < merge {
                 self.announced_merge.is_missing.store(true, Ordering::Relaxed);
                 self.announced_merge.wake_up.notify_one();
+            } else if head.ownership().split.is_none() {
+                received.push(local.id.0);
             }
         }
         received

@@ -63,7 +63,8 @@ pub(super) struct Driver {
     undo_windows: Mutex<UndoWindows>,
 }
 
-/// The partitions that serve reads. One that is still being copied gets the list with the copy.
+/// The partitions that serve reads. One that is still being copied gets the list with the copy: its parent reports nothing
+/// between the start and the end of the split ([`super::rpc::progress`]).
 pub(super) fn serving(table: &Table) -> impl Iterator<Item = u32> {
     table.partitions.iter().filter(|it| table.copied_by(it.id).is_none()).map(|it| it.id.0)
 }
@@ -109,6 +110,11 @@ impl Driver {
                 |id: &u32| survey.partitions.get(id).is_none_or(|it| it.version < version);
             if let Some(id) = serving(table).find(is_behind) {
                 return Err(unconfirmed(id));
+            }
+            // A parent reports again once its split has changed the routes, which a deposed leader may not have seen.
+            let is_copying = table.partitions.iter().any(|it| table.copied_by(it.id).is_some());
+            if is_copying && !cluster.has_quorum().await {
+                return Err(changed());
             }
             let now = cluster.table();
             if (now.route_epoch, now.archive.version) != (table.route_epoch, table.archive.version)
