@@ -57,6 +57,14 @@ fn dashboard() -> Vec<Request> {
     routes.into_iter().map(uncached).chain([range("up", -300, 25, STEP)]).collect()
 }
 
+/// Adds a delete of the archived samples of `metric` to `list`, and stores the list in the archive.
+async fn publish_delete(sides: &Sides, list: &mut DeleteList, metric: &str) {
+    let selectors = vec![vec![Matcher::equal("__name__", metric)]];
+    let delete = Delete::new(TenantId::anonymous(), selectors, TimeRange::new(1, MIDNIGHT * 1000));
+    list.apply(&DeleteChange::Add(Arc::new(delete)), NOW_MS).unwrap();
+    ArchiveDeletes::new(sides.archive.store.clone()).publish(list).await.unwrap();
+}
+
 impl WarmQuerier {
     async fn new() -> Self {
         let history = History::new(5);
@@ -131,11 +139,8 @@ async fn a_delete_hides_archived_samples_once_a_partition_reports_it() {
     let WarmQuerier { sides, .. } = WarmQuerier::new().await;
     // These partitions apply no deletes, so they must have no samples of the day.
     sides.ingesters.give_up(MIDNIGHT * 1000, |_, _| false);
-    let selectors = vec![vec![Matcher::equal("__name__", "http_total")]];
-    let delete = Delete::new(TenantId::anonymous(), selectors, TimeRange::new(1, MIDNIGHT * 1000));
     let mut list = DeleteList::default();
-    list.apply(&DeleteChange::Add(Arc::new(delete)), NOW_MS).unwrap();
-    ArchiveDeletes::new(sides.archive.store.clone()).publish(&list).await.unwrap();
+    publish_delete(&sides, &mut list, "http_total").await;
     sides.ingesters.require_catalog(0, Some(CatalogVersion { deletes: list.version, ..FIRST }));
     let (_, body) = answer(&sides.divided, uncached("query")).await;
     assert!(text(&body).contains(r#""result":[]"#), "{}", text(&body));
@@ -149,4 +154,22 @@ async fn the_cached_catalog_is_not_used_without_a_day_that_has_left_or_during_a_
     assert!(sides.opened.cached_snapshot(FIRST, Day(day.0 + 1)).is_none());
     sides.opened.set_incomplete(Some(IncompleteReason::Restoring), NOW_MS);
     assert!(sides.opened.cached_snapshot(FIRST, day).is_none());
+}
+
+#[tokio::test]
+async fn partitions_that_have_gone_back_do_not_bring_deleted_samples_back() {
+    let cached = CatalogVersion { merge: 2, deletes: 1 };
+    for older in [CatalogVersion { merge: 1, ..cached }, CatalogVersion { deletes: 0, ..cached }] {
+        let WarmQuerier { mut sides, history, .. } = WarmQuerier::new().await;
+        sides.archive.merge(Day::of(MIDNIGHT * 1000), &history.series).await;
+        sides.ingesters.give_up(MIDNIGHT * 1000, |_, _| false);
+        let mut list = DeleteList::default();
+        for (metric, version, is_hidden) in [("up", cached, false), ("http_total", older, true)] {
+            publish_delete(&sides, &mut list, metric).await;
+            sides.ingesters.require_catalog(0, Some(version));
+            let (status, body) = answer(&sides.divided, uncached("query")).await;
+            let is_empty = text(&body).contains(r#""result":[]"#);
+            assert_eq!((status, is_empty), (200, is_hidden), "{version:?}: {}", text(&body));
+        }
+    }
 }
