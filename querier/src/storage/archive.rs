@@ -166,7 +166,7 @@ impl Archive {
         matches!(&*self.access.borrow(), ArchiveAccess::Open(reader) if reader.store().is_remote())
     }
 
-    /// The cached snapshot if it has reached `version` and `day`; otherwise as [`Archive::snapshot`].
+    /// The cached snapshot if it is at `version` and has reached `day`; otherwise as [`Archive::snapshot`].
     async fn snapshot_at_least(
         &self,
         version: Option<CatalogVersion>,

@@ -2,7 +2,7 @@
 //!
 //! Checking for a new merge and for a new list of deletes takes two small, concurrent requests, which several queries share.
 //! Without either, the tables that were read before are still valid. A caller that knows which [`CatalogProgress`] it needs
-//! skips the check if the cached catalog has reached it.
+//! skips the check if the cached catalog has exactly that merge and that list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -176,7 +176,9 @@ impl Catalog {
         // The end of a restore or a repair must be visible before partitions have its receipt.
         let is_settled = !known.is_restoring && known.set_aside.is_empty();
         let is_recent = (0..CATALOG_MS).contains(&age_ms);
-        (is_settled && is_recent && known.progress().covers(required)).then_some(known)
+        // Partitions that are behind the catalog may have gone back to older data, and lost later changes too.
+        let is_ahead = known.merge > required.merge || known.deletes.version > required.deletes;
+        (is_settled && is_recent && !is_ahead && known.progress().covers(required)).then_some(known)
     }
 
     async fn look_for_changes(&self, known: Archived) -> Result<Archived, Failure> {
