@@ -340,6 +340,14 @@ pub enum FragmentMessage {
     },
 }
 
+impl FragmentMessage {
+    /// The roster of a source that has all samples of its series, without a resume point or a catalog version.
+    #[must_use]
+    pub const fn complete_roster(source: SourceId, roster: SharedRoster) -> Self {
+        Self::Roster { source, roster, complete: TimeRange::ALL, resume_point: None, catalog: None }
+    }
+}
+
 /// Reads of object storage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StoreReads {

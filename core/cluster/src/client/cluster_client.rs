@@ -453,14 +453,8 @@ async fn begun(mut stream: FragmentStream) -> Result<FragmentStream, NodeError> 
 
 /// What a partition without series would say.
 fn nothing(partition: PartitionId) -> FragmentStream {
-    let (source, roster) = (partition.into(), SharedRoster::default());
-    let roster = FragmentMessage::Roster {
-        source,
-        roster,
-        complete: TimeRange::ALL,
-        resume_point: None,
-        catalog: None,
-    };
+    let source = partition.into();
+    let roster = FragmentMessage::complete_roster(source, SharedRoster::default());
     let (counts, took, annotations, store_reads) = (None, Duration::ZERO, Vec::new(), None);
     let end =
         FragmentMessage::End { source, samples_read: 0, counts, took, annotations, store_reads };

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use arrow_array::RecordBatch;
 use futures::stream::{self, StreamExt};
-use model::{Failure, TenantId, TimeRange};
+use model::{Failure, TenantId};
 use promql::account::Account;
 use promql::annotation::Annotation;
 use promql::observe::StepCounts;
@@ -123,13 +123,7 @@ impl FragmentResult {
     fn into_messages(self, source: SourceId) -> impl Iterator<Item = FragmentMessage> + Send {
         let Self { roster, tiles, samples_read, counts, took, annotations, mut charge } = self;
         charge.release(roster.bytes());
-        let roster = FragmentMessage::Roster {
-            source,
-            roster,
-            complete: TimeRange::ALL,
-            resume_point: None,
-            catalog: None,
-        };
+        let roster = FragmentMessage::complete_roster(source, roster);
         let tile_bytes = charge.bytes.div_ceil(tiles.len().max(1));
         let tiles = tiles.into_iter().map(move |tile| {
             charge.release(tile_bytes);

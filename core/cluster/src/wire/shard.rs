@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::rollup::CutGrid;
-use model::{Day, PartitionId, Tier, TimeRange, TimestampMs};
+use model::{Day, PartitionId, Tier, TimestampMs};
 use promql::fragment::{Fragment, Selector, StoredPart, Window};
 use promql::grid::Grid;
 use promql::op::{OpError, RemainingLimits};
@@ -134,14 +134,8 @@ const fn mode_name(mode: ResolutionMode) -> &'static str {
 }
 
 fn encode_rows(rows: &ShardRows) -> Result<Vec<pb::RunReply>, OpError> {
-    let (source, roster) = (SourceId::from(PARTITION), SharedRoster::clone(&rows.roster));
-    let roster = FragmentMessage::Roster {
-        source,
-        roster,
-        complete: TimeRange::ALL,
-        resume_point: None,
-        catalog: None,
-    };
+    let source = SourceId::from(PARTITION);
+    let roster = FragmentMessage::complete_roster(source, SharedRoster::clone(&rows.roster));
     let mut replies: Vec<pb::RunReply> = encode_message(roster)?.collect();
     for tile in &rows.tiles {
         replies.extend(encode_message(FragmentMessage::Tile { source, tile: tile.clone() })?);

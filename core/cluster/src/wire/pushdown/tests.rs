@@ -1,7 +1,7 @@
 //! Everything that a querier sends is accepted; everything else is rejected or harmless.
 
 use bytes::BytesMut;
-use model::{Labels, Matcher, PartitionId};
+use model::{Labels, Matcher, PartitionId, TimeRange};
 use promql::fragment::{Fragment, RangeFunction};
 use promql::functions::FUNCTIONS;
 use promql::memory::MemorySource;
