@@ -7,11 +7,12 @@ mod splits;
 mod tenant_ingesters;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use cluster::client::reads::ReadOptions;
 use cluster::client::{
     CachedSteps, Cardinality, CatalogVersion, FamilyMetadata, FragmentStream, IngesterReader,
     LabelCardinalityRequest, PartitionVersion, ResumePoint, SelectedCardinality, SeriesExemplars,
@@ -111,6 +112,8 @@ pub(crate) struct MemoryIngesters {
     pub(crate) next_split: Mutex<Option<Cut>>,
     /// Unless it is 0, messages are delayed randomly.
     pub(crate) delay_seed: AtomicU64,
+    /// The ingesters that serve stale and partial reads. Without them, read options are ignored, as on a single node.
+    pub(crate) replicas: OnceLock<Weak<Self>>,
     after_rosters: AfterRosters,
     /// Since when partitions have every sample.
     complete_since_ms: AtomicI64,
@@ -178,6 +181,7 @@ impl MemoryIngesters {
             gate: ().into(),
             next_split: Mutex::default(),
             delay_seed: AtomicU64::new(0),
+            replicas: OnceLock::new(),
             after_rosters: AfterRosters::Tiles,
             complete_since_ms: AtomicI64::new(TimestampMs::MIN),
         }
@@ -349,6 +353,11 @@ fn limited<T>(entries: BTreeSet<T>, limit: usize) -> Vec<T> {
 impl IngesterReader for MemoryIngesters {
     fn partitions(&self, _: &[KeyRange]) -> Vec<PartitionId> {
         self.routes.current().partitions.iter().map(|route| route.id).collect()
+    }
+
+    fn reading(&self, _: ReadOptions) -> Option<Arc<dyn IngesterReader>> {
+        let replicas: Arc<Self> = self.replicas.get()?.upgrade()?;
+        Some(replicas)
     }
 
     async fn run(&self, fragment: Fragment) -> Result<FragmentStream, Failure> {

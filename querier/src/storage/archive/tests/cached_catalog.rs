@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::archive::deletes::ArchiveDeletes;
+use ::archive::gaps::{ArchiveGap, ArchiveGaps};
 use ::archive::testing::{RequestFate, StoreConditions, simulated};
 use model::deletes::{Delete, DeleteChange, DeleteList};
 use model::{Matcher, TimeRange};
@@ -85,8 +86,13 @@ impl WarmQuerier {
 
     /// Runs the dashboard, and returns how many of its queries have made a request.
     async fn queries_with_requests(&self) -> usize {
+        self.count_with_requests(dashboard()).await
+    }
+
+    /// Runs `panels`, and returns how many of them have made a request.
+    async fn count_with_requests(&self, panels: Vec<Request>) -> usize {
         let mut queries = 0;
-        for request in dashboard() {
+        for request in panels {
             let before = self.requests.0.load(Ordering::SeqCst);
             let (status, body) = answer(&self.sides.divided, request).await;
             assert_eq!(status, 200, "{}", text(&body));
@@ -172,4 +178,33 @@ async fn partitions_that_have_gone_back_do_not_bring_deleted_samples_back() {
             assert_eq!((status, is_empty), (200, is_hidden), "{version:?}: {}", text(&body));
         }
     }
+}
+
+#[tokio::test]
+async fn stale_and_partial_reads_check_the_bucket() {
+    let warm = WarmQuerier::new().await;
+    warm.sides.ingesters.replicas.set(Arc::downgrade(&warm.sides.ingesters)).unwrap();
+    for option in ["read_consistency=stale", "partial_response=true"] {
+        let mut panels = dashboard();
+        for panel in &mut panels {
+            *panel.uri_mut() = format!("{}&{option}", panel.uri()).parse().unwrap();
+        }
+        assert_eq!(warm.count_with_requests(panels).await, dashboard().len(), "{option}");
+    }
+    assert_eq!(warm.queries_with_requests().await, 0);
+}
+
+#[tokio::test]
+async fn an_accepted_gap_is_readable_at_once_with_the_cached_catalog() {
+    let WarmQuerier { mut sides, history, clock, .. } = WarmQuerier::new().await;
+    let day = Day::of(MIDNIGHT * 1000);
+    let gaps = ArchiveGaps::new(sides.archive.store.clone(), clock);
+    gaps.record(&ArchiveGap::between(day.previous(), day).into_iter().collect()).await.unwrap();
+    sides.archive.merge(day, &history.series).await;
+    let second = CatalogVersion { merge: 2, ..FIRST };
+    sides.ingesters.require_catalog(0, Some(second));
+    assert_eq!(answer(&sides.divided, uncached("query")).await.0, 500);
+    gaps.accept().await.unwrap();
+    assert_eq!(answer(&sides.divided, uncached("query")).await.0, 200);
+    assert!(sides.opened.cached_snapshot(second, day).is_some());
 }
