@@ -1,5 +1,7 @@
 //! An archive in memory with some samples, as merges leave it.
 
+mod layout;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,12 +13,12 @@ use ::archive::delta::{DeltaTable, TableChange, TableOperation};
 use ::archive::hand_over::FinishedMerge;
 use ::archive::merges::Merges;
 use ::archive::raw::{
-    DayBuffer, DetailedRollups, Floats, HistogramRollups, Histograms, LabelColumns, SampleTable,
-    Table, TableWriter, schema,
+    DayBuffer, DetailedRollups, FileTail, Floats, HistogramRollups, Histograms, LabelColumns,
+    SampleTable, Table, TableWriter, schema,
 };
 use ::archive::store::ArchiveStore;
 use ::archive::tables::days::{DayVersion, set_estimated};
-use ::archive::tables::{DAY_COLUMN, Partition, SampleTables, data_file, day_of};
+use ::archive::tables::{DAY_COLUMN, Partition, SampleTables, data_file, day_of, tail_of};
 use ::archive::testing::empty_archive;
 use arrow_schema::{DataType, Field, Schema};
 use futures::stream::{self, StreamExt};
@@ -24,8 +26,19 @@ use model::rollup::{CutGrid, DetailedRollup, HistogramRollup, RolledValues, Samp
 use model::{Clock, Day, Labels, Matcher, Rollup, TenantId, Tier, TimestampMs};
 use promql::memory::MemorySeries;
 
+use self::layout::{OldRollups, padding};
+
 /// The metric whose rollups have distributions.
 const DISTRIBUTED: &str = "http_total";
+
+/// The pages of a file of float rollups.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct PageLayout {
+    /// Whether they have the size of version 0.4.0.
+    pub(super) is_old: bool,
+    /// The row of the test's series after which a page ends, modulo their number of rows. `None` adds no padding.
+    pub(super) last_row: Option<usize>,
+}
 
 /// An archive that gets a day at a time.
 #[derive(Debug)]
@@ -40,6 +53,8 @@ pub(super) struct FilledArchive {
     pub(super) is_restoring: bool,
     /// Whether new rollups are marked as estimated.
     pub(super) is_estimated: bool,
+    /// The layout of new rollups.
+    pub(super) layout: PageLayout,
     /// All that were ever written.
     files: Vec<Path>,
 }
@@ -55,6 +70,7 @@ impl FilledArchive {
             reach_ms: TimestampMs::MIN,
             is_restoring: false,
             is_estimated: false,
+            layout: PageLayout::default(),
             files: vec![],
         }
     }
@@ -110,7 +126,11 @@ impl FilledArchive {
             }
         };
         let numbers: Vec<_> = numbers.collect();
-        Box::pin(self.roll_up_into::<DetailedRollups>(tier, tiers, day, &numbers, of)).await;
+        if self.layout.is_old {
+            Box::pin(self.roll_up_into::<OldRollups>(tier, tiers, day, &numbers, of)).await;
+        } else {
+            Box::pin(self.roll_up_into::<DetailedRollups>(tier, tiers, day, &numbers, of)).await;
+        }
         let histograms = series.iter().map(|of| {
             let samples = of.histograms.iter().map(|(t, value)| (*t, Arc::clone(value), 0));
             (&of.labels, samples_of(day, samples))
@@ -142,11 +162,23 @@ impl FilledArchive {
             let (partition, now_ms) = (Partition::of(*tier, day), self.clock.now_ms());
             let mut writer =
                 DayWriter::<T>::new(&self.store, table.clone(), partition, label_columns(), now_ms);
+            let mut all = vec![];
             for (labels, DayBuffer { timestamps_ms, values, .. }) in series {
                 let mut rolled = RolledValues::<T::Value>::default();
                 rolled.roll_up_by(|t, values| of(labels, t, values), timestamps_ms, values, &cuts);
                 let (timestamps_ms, values) = (rolled.ends_ms, rolled.rollups);
                 let rolled = DayBuffer { timestamps_ms, values, starts_ms: vec![] };
+                all.push((Labels::clone(labels), rolled));
+            }
+            if let Some(last_row) = self.layout.last_row.filter(|_| T::IS_ROW_A_VALUE) {
+                let rows: usize = all.iter().map(|(_, rolled)| rolled.values.len()).sum();
+                let missing = T::ENCODINGS.page_rows - 1 - last_row % rows;
+                let sample = &series[0].1.values[..1];
+                let start_ms = day.previous().end_ms() + 1;
+                let first = padding(missing, start_ms, |labels, t| of(labels, &[t], sample));
+                all = first.into_iter().chain(all).collect();
+            }
+            for (labels, rolled) in &all {
                 writer.push(labels, rolled.samples()).await.unwrap();
             }
             let files = writer.finish().await.unwrap();
@@ -203,6 +235,14 @@ impl FilledArchive {
         while let Some(deleted) = deleted.next().await {
             deleted.unwrap();
         }
+    }
+
+    /// The path and the tail of a file with floats of `tier`.
+    pub(super) async fn first_file(&self, tier: Tier) -> (Path, FileTail) {
+        let table = self.tables().tier(&TenantId::anonymous(), tier);
+        let snapshot = table.snapshot().await.unwrap().unwrap();
+        let file = snapshot.files().next().unwrap();
+        (table.locate(&file.path), tail_of(file).unwrap())
     }
 
     fn tables(&self) -> SampleTables {

@@ -3,6 +3,7 @@
 
 mod complete;
 mod estimated_samples;
+mod faults;
 mod floats;
 mod imported;
 mod month;
@@ -14,12 +15,14 @@ mod sql_tables;
 use std::fmt::Debug;
 use std::io::Write as _;
 
+use ::archive::raw::{FileBytes, TableFile};
 use model::histogram::Side;
 use model::sample::stale_nan;
 use model::{Histogram, Tier};
 use proptest::sample::{Select, select};
 use serde_json::Value;
 
+use super::filled_archive::PageLayout;
 use super::*;
 
 /// Days that have left the ingesters; the last one ends at [`MIDNIGHT`].
@@ -110,13 +113,23 @@ fn days() -> impl Iterator<Item = Day> {
 
 /// All days have left, with all tiers, but for some samples that came late.
 async fn archived(history: &History, is_late: impl Fn(&Labels, TimestampMs) -> bool) -> Sides {
+    Box::pin(archived_with(history, &[PageLayout::default()], is_late)).await
+}
+
+/// As [`archived`], with the days taking `layouts` in turn.
+async fn archived_with(
+    history: &History,
+    layouts: &[PageLayout],
+    is_late: impl Fn(&Labels, TimestampMs) -> bool,
+) -> Sides {
     let mut sides = Sides::new(history, history, 2, features(false));
     let mut merged = history.series.clone();
     for of in &mut merged {
         of.numbers.retain(|(t, _)| !is_late(&of.labels, *t));
         of.histograms.retain(|(t, _)| !is_late(&of.labels, *t));
     }
-    for day in days() {
+    for (number, day) in days().enumerate() {
+        sides.archive.layout = layouts[number % layouts.len()];
         sides.archive.merge(day, &merged).await;
         sides.archive.roll_up(day, &merged).await;
     }
@@ -187,6 +200,40 @@ fn steps() -> impl Strategy<Value = (i64, i64, i64)> {
     })
 }
 
+/// Old or new pages, with a boundary at any row of the queried series.
+fn layout() -> impl Strategy<Value = PageLayout> {
+    (proptest::bool::ANY, 0..SERIES * 288)
+        .prop_map(|(is_old, row)| PageLayout { is_old, last_row: Some(row) })
+}
+
+#[tokio::test]
+async fn padding_puts_a_page_boundary_inside_a_series_in_both_layouts() {
+    let history = History::new(1);
+    let day = Day::of(MIDNIGHT * 1000);
+    for (is_old, page_rows) in [(false, 3_072), (true, 14_336)] {
+        let mut archive = FilledArchive::new(Arc::new(ManualClock::new(MIDNIGHT * 1000)));
+        archive.layout = PageLayout { is_old, last_row: Some(0) };
+        archive.merge(day, &history.series).await;
+        archive.roll_up_for(&[Tier::FiveMinutes], day, &history.series).await;
+        let (path, tail) = archive.first_file(Tier::FiveMinutes).await;
+        let bytes = FileBytes::Object(Arc::clone(archive.store.objects()), path);
+        let file = TableFile::open(bytes, tail).await.unwrap();
+
+        let metadata = file.file().metadata();
+        let columns = metadata.row_group(0).columns();
+        let column = columns.iter().position(|it| it.column_descr().name() == "time").unwrap();
+        let index = metadata.page_index_for_row_group(0);
+        let pages = index.page_locations(column).unwrap();
+        let starts = pages.iter().map(|page| usize::try_from(page.first_row_index).unwrap());
+        assert_eq!(starts.collect::<Vec<_>>(), [0, page_rows]);
+
+        let series = file.series(0).await.unwrap();
+        let first = series.iter().position(|it| it.labels == history.series[0].labels).unwrap();
+        assert_eq!(series[..first].iter().map(|it| it.rows).sum::<usize>(), page_rows - 1);
+        assert!(series[first].rows > 1);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(campaign().map_or(6, |all| all.div_ceil(QUERIES_EACH))))]
     #[test]
@@ -195,6 +242,7 @@ proptest! {
         seed in 0..1_000_i64,
         queries in proptest::collection::vec((query(), steps()), QUERIES_EACH as usize),
         late_day in proptest::option::of(0..DAYS),
+        layouts in proptest::array::uniform4(layout()),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
@@ -202,7 +250,7 @@ proptest! {
             // Without native histograms, raw samples replace the 5m tier.
             history.series.retain(|series| seed % 3 > 0 || series.histograms.is_empty());
             let late_day = late_day.and_then(|number| days().nth(usize::try_from(number).unwrap()));
-            let sides = archived(&history, |labels, t| {
+            let sides = archived_with(&history, &layouts, |labels, t| {
                 late_day == Some(Day::of(t)) && happens(seed + 3, labels, t, 11)
             }).await;
             for (query, (start, steps, step)) in &queries {
