@@ -220,14 +220,31 @@ fn read_outside(folder: &std::path::Path) -> Vec<(String, Found)> {
     lines.map(of_reader).collect()
 }
 
+/// Checks that the script has this many `readers`, and that each finds exactly the `expected` values.
+fn assert_read_outside(tables: &std::path::Path, readers: usize, expected: &Found) {
+    let read = read_outside(tables);
+    assert_eq!(read.len(), readers);
+    for (reader, found) in read {
+        for (sample, value) in expected {
+            assert_eq!(found.get(sample), Some(value), "{reader}: {sample:?}");
+        }
+        assert_eq!(found.len(), expected.len(), "{reader}");
+    }
+}
+
+/// An empty archive in `folder`, whose raw files will have at most `file_series`.
+async fn world_in(folder: &std::path::Path, file_series: usize) -> World {
+    let url = folder.to_str().unwrap();
+    let store = ArchiveStore::open(url, &Config::default(), |_| None).unwrap();
+    store.claim(uuid::Uuid::nil()).await.unwrap();
+    World::in_store(store, file_series)
+}
+
 #[tokio::test]
 #[ignore = "needs python"]
 async fn duckdb_and_delta_rs_read_each_sample_and_rollup_to_the_bit() {
     let folder = tempfile::tempdir().unwrap();
-    let url = folder.path().to_str().unwrap();
-    let store = ArchiveStore::open(url, &Config::default(), |_| None).unwrap();
-    store.claim(uuid::Uuid::nil()).await.unwrap();
-    let mut world = World::in_store(store, 4);
+    let mut world = world_in(folder.path(), 4).await;
     let (series, mut random) = (series(), Random(20_261_123));
     for merge in 0..MERGES {
         let day_end_ms = DAYS[usize::try_from(merge).unwrap() % DAYS.len()];
@@ -255,12 +272,29 @@ async fn duckdb_and_delta_rs_read_each_sample_and_rollup_to_the_bit() {
     let expected = expected(&world.samples);
     let tables = folder.path().join("tenants/anonymous");
     assert_eq!(fs::read_dir(&tables).unwrap().count(), 4);
-    let read = read_outside(&tables);
-    assert_eq!(read.len(), 4);
-    for (reader, found) in read {
-        for (sample, value) in &expected {
-            assert_eq!(found.get(sample), Some(value), "{reader}: {sample:?}");
-        }
-        assert_eq!(found.len(), expected.len(), "{reader}");
+    assert_read_outside(&tables, 4, &expected);
+}
+
+#[tokio::test]
+#[ignore = "needs python"]
+async fn duckdb_and_delta_rs_read_files_with_several_pages() {
+    const SERIES: usize = 400;
+    let folder = tempfile::tempdir().unwrap();
+    let mut world = world_in(folder.path(), SERIES).await;
+    let mut random = Random(7);
+    let mut new = Vec::new();
+    for number in 0..SERIES {
+        let instance = number.to_string();
+        let labels = labels(&[(METRIC_NAME, "up"), ("instance", &instance)]);
+        new.extend(
+            (1..=24).map(|hour| (labels.clone(), START_MS + hour * HOUR_MS, value(&mut random))),
+        );
     }
+    world.merge(new).await;
+    world.roll_up(Tier::OneHour, &[Day::of(START_MS + DAY_MS)]).await;
+    let expected = expected(&world.samples);
+    let windows = expected.keys().filter(|(labels, _)| labels.contains_key("window")).count();
+    assert!(windows > 2 * Rollups::ENCODINGS.page_rows, "{windows}");
+    assert!(world.samples.len() > 2 * Floats::ENCODINGS.list_page_rows);
+    assert_read_outside(&folder.path().join("tenants/anonymous"), 2, &expected);
 }
