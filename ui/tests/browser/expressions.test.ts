@@ -94,3 +94,26 @@ visit(
     await shows(page.locator(".operands"), "duplicate series");
   },
 );
+
+visit("Explain shows the time of each call to a node, and the retry of a failed one", {}, async (page) => {
+  const call = { node: 2, partitions: [0, 2], inline: false, seconds: 0.004, error: null };
+  const failed = { ...call, node: 3, partitions: [1], seconds: 1.5, error: "err-varve-node-unreachable" };
+  await page.route(/\/query_explain/, async (route) => {
+    const json = await (await route.fetch()).json();
+    json.data.stages[0].fragments[0].rounds = [
+      { round: 1, plan: "NodeCallsExec: partitions=2", seconds: 1.5, calls: [call, failed] },
+      { round: 2, plan: null, seconds: 0.004, calls: [{ ...call, partitions: [1], inline: true }] },
+    ];
+    await route.fulfill({ json });
+  });
+  await page.goto(`${node.pages}/${queryPath("sum(used)", { tab: "explain" })}`);
+  const rows = [
+    ["1", "2", "0, 2", "4ms", "ok"],
+    ["1", "3", "1", "1.5s", failed.error],
+    ["2", "2", "1", "4ms", "ok"],
+  ];
+  await haveTexts(page.getByRole("group", { name: "calls to nodes" }).locator("td:not(.wide)"), rows.flat());
+  await assertAccessible(page);
+  await page.getByText("Internal execution plan").click();
+  await shows(page, "NodeCallsExec: partitions=2");
+});

@@ -1,15 +1,35 @@
-// The plan of a query: its rewrites, the series that it reads, and the tiers of the archive that they come from.
+// The plan of a query: its rewrites, the series that it reads, and the nodes and archive tiers that they come from.
 
 import { Bounded } from "../../parts/bounded";
 import { Badge } from "../../parts/layout";
 import { Notice } from "../../parts/notice";
 import { type Column, Table } from "../../parts/table";
 import { Time } from "../../parts/values";
+import { formatElapsed } from "../../text/duration";
 import { counted, formatBytes, formatCount } from "../../text/number";
+
+interface NodeCall {
+  node: number;
+  partitions: number[];
+  seconds: number;
+  error: string | null;
+}
+
+interface RoutingRound {
+  round: number;
+  plan: string | null;
+  calls: NodeCall[];
+}
+
+interface CallRow extends NodeCall {
+  fragment: string;
+  round: number;
+}
 
 interface Fragment {
   fragment: string;
   series: number[];
+  rounds?: RoutingRound[];
 }
 
 interface ArchivePart {
@@ -44,6 +64,20 @@ const FRAGMENT_COLUMNS: Column<Fragment>[] = [
   },
 ];
 
+const CALL_COLUMNS: Column<CallRow>[] = [
+  { title: "Sent to nodes", kind: "wide", cell: ({ fragment }) => <code>{fragment}</code> },
+  { title: "Round", kind: "number", cell: ({ round }) => round },
+  { title: "Node", kind: "number", cell: ({ node }) => node, order: ({ node }) => node },
+  { title: "Partitions", cell: ({ partitions }) => partitions.join(", ") },
+  {
+    title: "First response",
+    kind: "number",
+    cell: ({ seconds }) => formatElapsed(seconds),
+    order: ({ seconds }) => seconds,
+  },
+  { title: "Result", kind: "tight", cell: ({ error }) => <Badge tone={error ? "bad" : "good"}>{error ?? "ok"}</Badge> },
+];
+
 const ARCHIVE_COLUMNS: Column<ArchivePart>[] = [
   { title: "Read from the archive", kind: "wide", cell: ({ selector }) => <code>{selector}</code> },
   { title: "Tier", cell: ({ resolution }) => <Badge tone="info">{resolution}</Badge> },
@@ -65,13 +99,26 @@ export function Explain({ explanation: { program, stages } }: { explanation: Exp
       </Bounded>
       <details>
         <summary>Internal execution plan</summary>
-        <pre>{[program, ...stages.map(({ name, plan }) => `${name}:\n${plan}`)].join("\n\n")}</pre>
+        <pre>{[program, ...stages.flatMap(plansOf)].join("\n\n")}</pre>
       </details>
     </>
   );
 }
 
+/** The DataFusion plan of a stage, followed by the nested plans of its routing rounds. */
+function plansOf({ name, plan, fragments }: Stage): string[] {
+  const nested = fragments.flatMap(({ rounds = [] }, i) =>
+    rounds.flatMap(({ round, plan }) => (plan ? `${name}, fragment #${i}, round ${round}:\n${plan}` : [])),
+  );
+  return [`${name}:\n${plan}`, ...nested];
+}
+
+function callsOf({ fragment, rounds = [] }: Fragment): CallRow[] {
+  return rounds.flatMap(({ round, calls }) => calls.map((call) => ({ ...call, fragment, round })));
+}
+
 function StageView({ name, steps, series, memoryBytes, fragments, archive }: Stage) {
+  const calls = fragments.flatMap(callsOf);
   return (
     <>
       <div class="row">
@@ -81,6 +128,7 @@ function StageView({ name, steps, series, memoryBytes, fragments, archive }: Sta
         {memoryBytes > 0 && <Badge tone="plain">at least {formatBytes(memoryBytes)} of memory</Badge>}
       </div>
       <Table noun="fragments" columns={FRAGMENT_COLUMNS} rows={fragments} empty="No samples are read." />
+      {calls.length > 0 && <Table noun="calls to nodes" columns={CALL_COLUMNS} rows={calls} />}
       {archive && <Table noun="parts of the archive" columns={ARCHIVE_COLUMNS} rows={archive} />}
     </>
   );
