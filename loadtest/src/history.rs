@@ -190,7 +190,7 @@ fn load(
 fn flags<'a>(bucket: Option<&'a Bucket>, dataset: &Dataset) -> Vec<&'a str> {
     let Some(bucket) = bucket else { return PEER_FLAGS.to_vec() };
     let mut flags = bucket.node_flags();
-    flags.push("--query.cache-bytes-max=0");
+    flags.extend(["--query.cache-bytes-max=0", "--web.enable-admin-api"]);
     if dataset.scenario == Scenario::Smoke {
         flags.extend(["--ingester.partitions=1", "--ingester.checkpoint-interval-ms=2000"]);
     }

@@ -2,10 +2,18 @@
 //!
 //! A host is scraped in the last minute of each interval, and of the data set. Aligned steps and instant queries thus find
 //! a sample within the default lookback, even at one sample a day.
+//!
+//! Varve imports the archived days of all data sets but the month. Sparse writes would make a chunk of every one or two samples,
+//! and those of a year would fill tiers that have expired. Archiving them takes hours.
 
+use std::collections::BTreeMap;
+use std::io::{BufWriter, Write};
 use std::ops::Range;
+use std::process::{Command, Stdio};
 use std::{fmt, thread};
 
+use anyhow::{Context, ensure};
+use model::Day;
 use serde::{Deserialize, Serialize};
 
 use crate::backfill::Backfill;
@@ -22,6 +30,8 @@ use crate::year::load::DAY_MS;
 const DAY_S: u32 = 86_400;
 /// 11:55 UTC: five minutes before an even hour, the most samples are not yet in blocks.
 const END_MINUTE: u32 = 715;
+/// The last days are never imported, because a node that receives writes still has them.
+const WRITTEN_DAYS: i64 = 3;
 const CONNECTIONS: u32 = 4;
 /// A host reboots after so many days. With churn, it is replaced instead.
 const UPTIME_DAYS: u32 = 30;
@@ -58,6 +68,7 @@ pub(super) struct Dataset {
 /// The host at one position of the fleet, between two reboots or replacements.
 #[derive(Debug)]
 struct Host {
+    name: String,
     position: u32,
     generation: u32,
     series: Vec<Series>,
@@ -135,7 +146,63 @@ impl Dataset {
             }
             Series { labels, values: Values::new(kind, mix(metric.seed ^ u64::from(number)), 0) }
         });
-        Host { position, generation, series: series.collect() }
+        Host { series: series.collect(), name, position, generation }
+    }
+
+    /// The number of scrapes in a request.
+    fn stride(&self) -> u32 {
+        (REQUEST_S_MAX / self.interval_s).clamp(1, REQUEST_TICKS_MAX)
+    }
+
+    /// The number of scrapes that Varve imports. It is a whole number of requests.
+    fn imported_ticks(&self) -> u32 {
+        let until_ms = Day::of(self.end_ms - WRITTEN_DAYS * DAY_MS).end_ms();
+        let is_imported = self.scenario != Scenario::Month;
+        let is_written = |tick: &u32| !is_imported || self.timestamp_ms(0, *tick) > until_ms;
+        (0..self.ticks()).find(is_written).unwrap_or(0) / self.stride() * self.stride()
+    }
+
+    /// Writes the imported scrapes of a host as JSON lines, one for each series and generation.
+    fn export(
+        &self,
+        metrics: &[Metric],
+        host: &mut Host,
+        out: &mut impl Write,
+    ) -> anyhow::Result<()> {
+        let position = host.position;
+        // As with writes, a generation begins with a request.
+        let generation = |tick: &u32| self.generation(position, tick - tick % self.stride());
+        let ticks: Vec<u32> = (0..self.imported_ticks()).collect();
+        for ticks in ticks.chunk_by(|tick, next| generation(tick) == generation(next)) {
+            *host = self.host(metrics, position, generation(&ticks[0]));
+            let times_ms: Vec<_> =
+                ticks.iter().map(|it| self.timestamp_ms(position, *it)).collect();
+            let times = serde_json::to_string(&times_ms)?;
+            for (metric, series) in metrics.iter().zip(&mut host.series) {
+                let labels = metric.labels.iter();
+                let labels =
+                    labels.map(|(name, value)| (name, value.replace("<host>", &host.name)));
+                let labels = serde_json::to_string(&labels.collect::<BTreeMap<_, _>>())?;
+                let values: Vec<f64> = ticks.iter().map(|it| series.values.advance(*it)).collect();
+                writeln!(out, r#"{{"metric":{labels},"values":{values:?},"timestamps":{times}}}"#)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs `varve import` with the first scrapes of all hosts.
+    fn import(&self, varve: Entrant<'_>, url: &str, hosts: &mut [Host]) -> anyhow::Result<()> {
+        let metrics = metrics()?;
+        let mut command = Command::new(varve.program);
+        command.args(["import", "vm-json", "-", "--yes", "--url", url]);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?;
+        let mut input = BufWriter::new(child.stdin.take().context("open the import's input")?);
+        let exported = hosts.iter_mut().try_for_each(|it| self.export(&metrics, it, &mut input));
+        let flushed = input.flush();
+        drop(input);
+        ensure!(child.wait()?.success(), "varve import has failed");
+        flushed?;
+        exported
     }
 
     /// The uncompressed request with these scrapes of a host. Scrapes must be in order.
@@ -168,12 +235,16 @@ impl Samples for Dataset {
         self.end_ms - i64::from(self.days) * DAY_MS..self.end_ms
     }
 
-    fn send(&self, _: Entrant<'_>, urls: &[String]) -> anyhow::Result<()> {
+    fn send(&self, entrant: Entrant<'_>, urls: &[String]) -> anyhow::Result<()> {
         let metrics = metrics()?;
         let mut hosts: Vec<_> = (0..self.hosts).map(|at| self.host(&metrics, at, 0)).collect();
+        let imported = if entrant.product.is_peer() { 0 } else { self.imported_ticks() };
+        if imported > 0 {
+            self.import(entrant, &urls[0], &mut hosts)?;
+        }
         let connections = (0..CONNECTIONS).map(|_| Backfill::open(&urls[0]));
         let mut connections = connections.collect::<anyhow::Result<Vec<_>>>()?;
-        let stride = (REQUEST_S_MAX / self.interval_s).clamp(1, REQUEST_TICKS_MAX);
+        let stride = self.stride();
         let send = &|shard: &mut [Host], connection: &mut Backfill, first: u32| {
             for host in shard {
                 let request = self.request(&metrics, host, first..self.ticks().min(first + stride));
@@ -181,7 +252,7 @@ impl Samples for Dataset {
             }
             anyhow::Ok(())
         };
-        for first in (0..self.ticks()).step_by(stride as usize) {
+        for first in (imported..self.ticks()).step_by(stride as usize) {
             let shards = hosts.chunks_mut(self.hosts.div_ceil(CONNECTIONS) as usize);
             let shards = shards.zip(&mut connections);
             thread::scope(|scope| {
@@ -238,6 +309,24 @@ mod tests {
             let interval_ms = i64::from(dataset.interval_s) * 1_000;
             assert!(times.iter().all(|time| interval_ms - time % interval_ms < 60_000));
         }
+    }
+
+    #[test]
+    fn writes_continue_an_import_as_they_continue_earlier_writes() {
+        let metrics = &metrics().unwrap()[..40];
+        let dataset = Dataset::new(Scenario::Churn, NOW_MS);
+        let request = |host: &mut Host, first| {
+            dataset.request(metrics, host, first..first + dataset.stride())
+        };
+        let next = dataset.imported_ticks();
+        let [mut imported, mut written] = [(); 2].map(|()| dataset.host(metrics, 77, 0));
+        let mut lines = Vec::new();
+        dataset.export(metrics, &mut imported, &mut lines).unwrap();
+        for first in (0..next).step_by(dataset.stride() as usize) {
+            request(&mut written, first);
+        }
+        assert_eq!(String::from_utf8(lines).unwrap().lines().count(), 2 * metrics.len());
+        assert_eq!(request(&mut imported, next), request(&mut written, next));
     }
 
     #[test]
