@@ -1,6 +1,6 @@
 //! The cache in memory for everything that queries decode from archived files.
 //!
-//! Its parts share a limit, so the memory goes to whatever the queries use: labels for a large tenant, rows for dashboards.
+//! Footers, indexes and rows share a limit, so the memory goes to whatever the queries use: labels for a large tenant, rows for dashboards.
 //! Files never change, so no entry becomes outdated.
 
 use std::any::Any;

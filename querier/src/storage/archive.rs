@@ -4,7 +4,7 @@
 //!  fragment ─► client ─┬─ the partitions have all that it looks at ──► partitions run it, as without an archive
 //!                      │
 //!                      └─ days have left ─► 1. fetch the partitions' data        tiers/fetch, partition_answers
-//!                                           2. plan the best tier for each day   tiers/plan, cover
+//!                                           2. plan the best tier for each day   tiers/plan, cover, cuts
 //!                                           3. execute in this process           tiers/execute, scan, local_run
 //! ```
 //!
@@ -37,6 +37,7 @@
 mod client;
 mod completeness;
 mod cover;
+mod cuts;
 mod divided;
 mod local_run;
 pub(crate) mod merge;

@@ -34,6 +34,8 @@ pub struct TableFile {
     metadata: ArrowReaderMetadata,
     /// [`Self::row_bytes`] of each row group. Every query needs it, and it is a sum over all columns.
     row_bytes: Arc<[u64]>,
+    /// The position of the metric name among the columns.
+    metric_column: Option<usize>,
 }
 
 /// A series of a row group.
@@ -83,7 +85,9 @@ impl TableFile {
         let row_bytes = file.metadata().row_groups().iter().map(|group| {
             u64::try_from(group.compressed_size() / group.num_rows().max(1)).unwrap_or(0).max(1)
         });
-        Ok(Self { row_bytes: row_bytes.collect(), file, metadata })
+        let mut columns = metadata.parquet_schema().columns().iter();
+        let metric_column = columns.position(|column| column.path().parts() == [METRIC_NAME]);
+        Ok(Self { row_bytes: row_bytes.collect(), metric_column, file, metadata })
     }
 
     /// The file below, for readers of other columns.
@@ -101,7 +105,7 @@ impl TableFile {
     /// Whether a row group can have series of this metric; of none, if it is empty.
     pub(crate) fn may_contain(&self, row_group: usize, metric: &str) -> bool {
         let columns = self.file.metadata().row_group(row_group).columns();
-        let named = columns.iter().find(|column| column.column_path().parts() == [METRIC_NAME]);
+        let named = self.metric_column.and_then(|position| columns.get(position));
         let Some(statistics) = named.and_then(|column| column.statistics()) else { return true };
         if metric.is_empty() {
             return statistics.null_count_opt() != Some(0);
@@ -131,6 +135,7 @@ impl TableFile {
             file: self.file.counted(requests),
             metadata: self.metadata.clone(),
             row_bytes: Arc::clone(&self.row_bytes),
+            metric_column: self.metric_column,
         }
     }
 

@@ -31,6 +31,9 @@ use super::source::CheckedFile;
 /// Rows that are decoded at a time.
 const BATCH_ROWS: usize = 8192;
 
+/// If runs of selected and skipped rows are shorter on average, as in a day of `1h`, decoding all rows is faster than skipping.
+const SKIPPED_RUN_ROWS_MIN: usize = 16;
+
 /// The column with the number of each row's series.
 const SERIES: &str = "series";
 
@@ -171,8 +174,9 @@ impl FetchedLabels {
             .with_row_groups(vec![self.row_group])
             .with_projection(projection(&self.metadata, is_wanted))
             .with_batch_size(BATCH_ROWS)
-            // The other way would decode all rows, and drop most of them afterwards.
-            .with_row_selection_policy(RowSelectionPolicy::Selectors);
+            .with_row_selection_policy(RowSelectionPolicy::Auto {
+                threshold: SKIPPED_RUN_ROWS_MIN,
+            });
         if let Some(rows) = rows {
             builder = builder.with_row_selection(rows);
         }

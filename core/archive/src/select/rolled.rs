@@ -51,6 +51,8 @@ pub struct RolledSelection {
     /// The stretches of each tier.
     cover: Arc<Cover>,
     needed: Arc<[RollupNumber]>,
+    /// See [`Self::joined_up_to`].
+    coarsest_joined: Tier,
     /// `None` if no delete matches.
     edges: Option<Arc<DeleteEdges>>,
 }
@@ -87,7 +89,9 @@ impl ArchiveSnapshot {
         cover: &[Stretch],
     ) -> Result<RolledSelection, Failure> {
         let stretches = by_tier(cover);
-        let tables = tables_of(&stretches);
+        let mut tables = tables_of(&stretches);
+        // Usually one tier follows the other. In this order, their rollups need no sorting.
+        tables.sort_by_key(|(_, ranges)| ranges.first().map(|range| range.start_ms));
         let range = match (cover.first(), cover.last()) {
             (Some(first), Some(last)) => TimeRange::new(first.range.start_ms, last.range.end_ms),
             _ => TimeRange::new(0, -1),
@@ -106,6 +110,7 @@ impl ArchiveSnapshot {
             rows: ArchivedSeries::new(Arc::clone(&self.shared), selected),
             cover: Arc::new(stretches),
             needed: RollupNumber::ALL.into(),
+            coarsest_joined: Tier::Raw,
             edges,
         })
     }
@@ -113,8 +118,8 @@ impl ArchiveSnapshot {
 
 pub(super) fn by_tier(stretches: &[Stretch]) -> Cover {
     let mut ranges: BTreeMap<Tier, Vec<TimeRange>> = BTreeMap::new();
-    for stretch in stretches {
-        ranges.entry(stretch.tier).or_default().push(stretch.range);
+    for run in stretches.chunk_by(|stretch, next| stretch.tier == next.tier) {
+        ranges.entry(run[0].tier).or_default().extend(run.iter().map(|stretch| stretch.range));
     }
     ranges.into_iter().map(|(tier, ranges)| (tier, ranges.into())).collect()
 }
@@ -150,6 +155,17 @@ impl RolledSelection {
     #[must_use]
     pub fn with_numbers(self, needed: &[RollupNumber]) -> Self {
         Self { needed: needed.into(), ..self }
+    }
+
+    /// Allows the rollups of a stretch to be joined as they are read, in the tiers up to `coarsest`.
+    #[must_use]
+    pub fn joined_up_to(self, coarsest: Tier) -> Self {
+        // Deletes apply to single rollups. Joined floats would also lose their order among a series' histograms.
+        let mut groups = self.rows.selected.groups.iter();
+        if self.edges.is_some() || groups.any(|it| matches!(it.kind, TableKind::Histograms(_))) {
+            return self;
+        }
+        Self { coarsest_joined: coarsest, ..self }
     }
 
     /// Reads the rollups of some of them, whose ranges ascend and do not overlap.
@@ -297,8 +313,12 @@ impl RolledSelection {
             Tier::Raw => self.rows.cache.samples(rows).await?,
             _ => self.rows.cache.rollups(rows, &self.needed).await?,
         };
-        let (stretches, needed) = (self.stretches(tier, rows), Arc::clone(&self.needed));
-        Ok(decoder.map(move |rows| PartRollups::Cached(CachedPart::new(rows, &stretches, &needed))))
+        let stretches = self.stretches(tier, rows);
+        let needed = Arc::clone(&self.needed);
+        let is_joined = tier <= self.coarsest_joined;
+        Ok(decoder.map(move |rows| {
+            PartRollups::Cached(CachedPart::new(rows, &stretches, &needed).joined(is_joined))
+        }))
     }
 
     /// Fetches rollups, of which some columns may be left out.

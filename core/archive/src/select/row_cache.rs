@@ -2,6 +2,9 @@
 //!
 //! An entry has the rows of one series in one row group. One selection may use a third of the cache: a large scan then neither
 //! evicts the indexes, nor its own first series before the next query reaches them.
+//!
+//! Many short series of rollups in the same pages bypass the cache: decoding them together costs little more than finding their
+//! entries, and those of a large fleet would evict everything else.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,11 +17,17 @@ use super::selection::SeriesRows;
 use crate::memory_cache::{CacheKey, FileId, FilePart, MemoryCache};
 use crate::raw::{FileError, PackedRow, PackedWindows, RollupNumber};
 
+/// The fewest series of a piece that bypasses the cache.
+const SCANNED_SERIES_MIN: usize = 48;
+
+/// The most rows that such a piece spans for each of its series: a week of `1h`, or a day of every tenth series.
+const SCANNED_ROWS_MAX: usize = 240;
+
 /// The floats of a series in a row group.
 #[derive(Debug, Clone)]
 pub(super) enum CachedRows {
     Samples(Arc<[PackedRow]>),
-    Rollups(Arc<PackedWindows>),
+    Rollups(PackedWindows),
 }
 
 /// The access of one selection to the cache. Clones share its limit.
@@ -68,7 +77,7 @@ impl CacheShare {
         if missing.is_empty() {
             return Ok(self.all_cached(lookups));
         }
-        let mut fetched = Box::pin(rows.file.fetch_packed(rows.group, &missing)).await?;
+        let mut fetched = Box::pin(rows.counted_file().fetch_packed(rows.group, &missing)).await?;
         Ok(self.decoder(lookups, move |rows| {
             Ok(CachedRows::Samples(rows.map(|row| fetched.read(row)).collect::<Result<_, _>>()?))
         }))
@@ -80,14 +89,17 @@ impl CacheShare {
         rows: GroupRows<'_>,
         needed: &[RollupNumber],
     ) -> Result<Decoder<Vec<CachedRows>>, FileError> {
+        if is_scan(rows.rows) {
+            return Box::pin(scan_rollups(rows, needed)).await;
+        }
         let lookups = self.look_up(rows, needed);
         let missing = missing(&lookups);
         if missing.is_empty() {
             return Ok(self.all_cached(lookups));
         }
-        let mut fetched = Box::pin(rows.file.fetch_windows(rows.group, &missing, needed)).await?;
-        Ok(self
-            .decoder(lookups, move |rows| Ok(CachedRows::Rollups(Arc::new(fetched.read(rows)?)))))
+        let mut fetched =
+            Box::pin(rows.counted_file().fetch_windows(rows.group, &missing, needed)).await?;
+        Ok(self.decoder(lookups, move |rows| Ok(CachedRows::Rollups(fetched.read(rows)?))))
     }
 
     fn look_up(&self, rows: GroupRows<'_>, needed: &[RollupNumber]) -> Vec<Lookup> {
@@ -136,4 +148,25 @@ impl CacheShare {
 
 fn missing(lookups: &[Lookup]) -> Vec<Range<usize>> {
     lookups.iter().filter(|it| it.cached.is_none()).map(|it| it.rows.clone()).collect()
+}
+
+fn is_scan(series: &[SeriesRows]) -> bool {
+    let [first, .., last] = series else { return false };
+    let span = first.rows.start..last.rows.end;
+    series.len() >= SCANNED_SERIES_MIN && span.len() <= series.len() * SCANNED_ROWS_MAX
+}
+
+/// Fetches rollups without the cache.
+async fn scan_rollups(
+    rows: GroupRows<'_>,
+    needed: &[RollupNumber],
+) -> Result<Decoder<Vec<CachedRows>>, FileError> {
+    let series: Vec<Range<usize>> = rows.rows.iter().map(SeriesRows::range).collect();
+    let mut fetched = rows.counted_file().fetch_windows(rows.group, &series, needed).await?;
+    let mut read = 0;
+    Ok(Decoder::new(move |count, _| {
+        let windows = fetched.read_together(&series[read..read + count])?;
+        read += count;
+        Ok(windows.into_iter().map(CachedRows::Rollups).collect())
+    }))
 }

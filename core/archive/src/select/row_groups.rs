@@ -71,11 +71,13 @@ impl Shared {
                 continue;
             }
             let table = self.catalog.files(tenant, *kind, archived).await?;
-            // Some have several days.
+            // A file is listed for each of its days.
             let mut known = BTreeSet::new();
             let of_days = days.into_iter().flat_map(|days| table.by_day.range(days));
             for file in of_days.flat_map(|(_, files)| files) {
-                if is_wanted(&|it| file.statistics.may_contain(it)) && known.insert(&file.path) {
+                if known.insert(Arc::as_ptr(file).addr())
+                    && is_wanted(&|it| file.statistics.may_contain(it))
+                {
                     files.push((*kind, Arc::clone(file)));
                 }
             }
@@ -211,10 +213,19 @@ async fn load_index(group: &RowGroup) -> Result<(Arc<SeriesIndex>, usize), Failu
 /// The days of ascending ranges up to the newest one that the archive has. No day is in two of them.
 fn days_of(ranges: &[TimeRange], archived: Day) -> Vec<RangeInclusive<Day>> {
     let mut days: Vec<RangeInclusive<Day>> = Vec::new();
-    for range in ranges.iter().filter(|range| !range.is_empty()) {
-        let (first, last) = (Day::of(range.start_ms), Day::of(range.end_ms).min(archived));
+    let mut covered_ms = None;
+    for range in ranges {
+        // Most ranges lie within the day of the previous one.
+        if range.is_empty() || covered_ms >= Some(range.end_ms) {
+            continue;
+        }
+        covered_ms = Some(Day::of(range.end_ms).end_ms());
+        let first = Day::of(range.start_ms);
+        let last = Day::of(range.end_ms).min(archived);
         match days.last_mut() {
-            Some(days) if first <= *days.end() => *days = *days.start()..=last.max(*days.end()),
+            Some(days) if first.previous() <= *days.end() => {
+                *days = *days.start()..=last.max(*days.end())
+            }
             _ if first <= last => days.push(first..=last),
             _ => {}
         }

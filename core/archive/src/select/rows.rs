@@ -75,6 +75,8 @@ pub(super) struct GroupRows<'a> {
     pub(super) file: &'a TableFile,
     pub(super) group: usize,
     pub(super) rows: &'a [SeriesRows],
+    /// Counts the requests that reading them takes.
+    pub(super) requests: &'a Arc<Requests>,
 }
 
 /// What some series have.
@@ -291,17 +293,17 @@ impl<R: ReadRows> PieceFetcher<R> {
 
     async fn fetch(&self, piece: ClosedPiece) -> Result<OpenPiece<R::Found>, FileError> {
         let ClosedPiece { group: place, rows, together } = piece;
-        let (group, requests) = (&self.selected.groups[place as usize], Arc::default());
-        let file = &group.file.counted(&requests);
+        let RowGroup { kind, file, number, .. } = &self.selected.groups[place as usize];
+        let requests = &Arc::default();
         let open =
-            |rows| self.reader.open(group.kind, GroupRows { file, group: group.number, rows });
+            |rows| self.reader.open(*kind, GroupRows { file, group: *number, rows, requests });
         if !together.is_empty() && self.is_cold.load(Ordering::Relaxed) {
             // What that reads stays in the cache.
             drop(open(&together).await?);
         }
         let decoder = open(&rows).await?;
         self.is_cold.fetch_or(requests.count.load(Ordering::Relaxed) > 0, Ordering::Relaxed);
-        self.requests.add_all(&requests);
+        self.requests.add_all(requests);
         Ok(OpenPiece { group: place, rows, read: 0, decoder })
     }
 }
@@ -377,12 +379,17 @@ fn cut(
 }
 
 impl GroupRows<'_> {
+    /// The file to read them from, which counts its requests.
+    pub(super) fn counted_file(self) -> TableFile {
+        self.file.counted(self.requests)
+    }
+
     /// Reads their bytes.
     pub(super) async fn fetch<T: Table>(
         self,
         left_out: &[&str],
     ) -> Result<FetchedSamples<T>, FileError> {
         let rows = self.rows.iter().map(SeriesRows::range);
-        self.file.samples_of::<T>(self.group, rows, left_out)?.fetch().await
+        self.counted_file().samples_of::<T>(self.group, rows, left_out)?.fetch().await
     }
 }

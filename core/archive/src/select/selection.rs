@@ -1,11 +1,11 @@
 //! The series that a query has selected, and where their samples are.
 
-use std::collections::HashMap;
 use std::fmt::Debug;
 use std::mem::take;
 use std::ops::Range;
 use std::sync::Arc;
 
+use hashbrown::HashMap;
 use model::deletes::{Delete, DeleteFilter, DeletedRanges};
 use model::{Failure, Labels, Tier, TimeRange};
 

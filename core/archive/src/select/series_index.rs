@@ -21,6 +21,9 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::raw::CodedLabels;
 
+/// A search skips so many series at a time if none of them can match.
+const SCREENED_SERIES: u32 = 64;
+
 /// The series of a row group, in the order of its rows.
 #[derive(Debug, Default)]
 pub(super) struct SeriesIndex {
@@ -187,11 +190,41 @@ impl SeriesIndex {
                     .iter()
                     .all(|(condition, label)| condition.accepts(self.pair(*label, position)))
             };
-            if may_match {
-                found.extend(segment.series.clone().filter(is_selected));
+            if !may_match {
+                continue;
+            }
+            for start in segment.series.clone().step_by(SCREENED_SERIES as usize) {
+                let end = segment.series.end.min(start + SCREENED_SERIES);
+                let positions = start - segment.series.start..end - segment.series.start;
+                if varying.iter().all(|(it, label)| self.may_satisfy(it, *label, &positions)) {
+                    found.extend((start..end).filter(is_selected));
+                }
             }
         }
         found
+    }
+
+    /// Whether a series at `positions` of a segment has a pair between the first and the last one that `condition` accepts.
+    fn may_satisfy(
+        &self,
+        condition: &PairCondition,
+        label: SegmentLabel,
+        positions: &Range<u32>,
+    ) -> bool {
+        let Some(start) = label.offsets else { return true };
+        let Some((first, last)) = condition.satisfied.first().zip(condition.satisfied.last())
+        else {
+            return false;
+        };
+        let offset = |pair: u32| {
+            let offset = i64::from(pair) - i64::from(label.pair);
+            i16::try_from(offset).unwrap_or(if offset < 0 { i16::MIN } else { i16::MAX })
+        };
+        let least = offset(first.start);
+        let greatest = offset(last.end - 1);
+        let offsets = &self.offsets[(start + positions.start) as usize..][..positions.len()];
+        // Without an early exit, this loop is vectorized.
+        offsets.iter().fold(false, |is_found, it| is_found | ((least <= *it) & (*it <= greatest)))
     }
 
     /// The series that satisfy any of the sets, ascending; all without a set.

@@ -1,6 +1,7 @@
 //! Which tiers have which days, so that queries choose.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures::future::{try_join, try_join_all};
@@ -74,8 +75,36 @@ impl ArchiveSnapshot {
         matchers: &[Matcher],
         range: TimeRange,
     ) -> Result<TierDays, Failure> {
-        let numbers = self.days_of(TableKind::Numbers, tenant, matchers);
-        let histograms = self.days_of(TableKind::Histograms, tenant, matchers);
+        self.tier_days_of(tenant, matchers, range, Day::NONE..=self.archived.day).await
+    }
+
+    /// As [`Self::tier_days_in`], but only with the days of `range` and the two adjacent ones, so that its cost does not depend
+    /// on the age of the archive.
+    ///
+    /// # Errors
+    /// As [`Self::tier_days_in`].
+    #[chassis::boxed]
+    pub async fn tier_days_around(
+        &self,
+        tenant: &TenantId,
+        matchers: &[Matcher],
+        range: TimeRange,
+    ) -> Result<TierDays, Failure> {
+        let last = Day(Day::of(range.end_ms).0 + 1).min(self.archived.day);
+        let first = Day::of(range.start_ms).previous().min(last);
+        self.tier_days_of(tenant, matchers, range, first..=last).await
+    }
+
+    /// As [`Self::tier_days_in`], with the `listed` days.
+    async fn tier_days_of(
+        &self,
+        tenant: &TenantId,
+        matchers: &[Matcher],
+        range: TimeRange,
+        listed: RangeInclusive<Day>,
+    ) -> Result<TierDays, Failure> {
+        let numbers = self.days_of(TableKind::Numbers, tenant, matchers, &listed);
+        let histograms = self.days_of(TableKind::Histograms, tenant, matchers, &listed);
         let kinds: [KindDays; 2] = try_join(numbers, histograms).await?.into();
         let mut days = kinds[0].days.clone().and(&kinds[1].days);
         let mut candidates = days.finer_tiers(&kinds, range);
@@ -135,12 +164,13 @@ impl ArchiveSnapshot {
         Ok(complete)
     }
 
-    /// The days of one kind of samples.
+    /// The `listed` days of one kind of samples.
     async fn days_of(
         &self,
         kind: fn(Tier) -> TableKind,
         tenant: &TenantId,
         matchers: &[Matcher],
+        listed: &RangeInclusive<Day>,
     ) -> Result<KindDays, Failure> {
         let (catalog, archived) = (&self.shared.catalog, &self.archived);
         let tables = Tier::ALL.map(|tier| catalog.files(tenant, kind(tier), archived));
@@ -149,7 +179,7 @@ impl ArchiveSnapshot {
         let (mut whole, mut partial) = (TierDays::default(), TierDays::default());
         let mut without_distributions = BTreeSet::new();
         for (tier, table) in Tier::ALL.into_iter().zip(&tables) {
-            let days = table.days.range(..=archived.day);
+            let days = table.days.range(listed.clone());
             for (day, of) in days.filter(|(day, of)| is_current(day, of)) {
                 let found = if of.has_all(matchers) { &mut whole } else { &mut partial };
                 found.add(*day, tier);

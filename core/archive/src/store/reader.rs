@@ -24,6 +24,10 @@ use crate::raw::BLOCK_BYTES;
 /// Blocks that are read although nobody asks for them, if that saves a request: 1 MiB takes as long as one.
 const GAP_BLOCKS_MAX: u64 = 16;
 
+/// Requests begin and end at multiples of so many blocks: 256 KiB add little to their time, and the next panels of a dashboard
+/// usually read adjacent metrics.
+const ALIGNED_BLOCKS: u64 = 4;
+
 /// Blocks of one request: 16 MiB. Larger parts come with several, side by side.
 const REQUEST_BLOCKS_MAX: u64 = 256;
 
@@ -229,14 +233,15 @@ fn complete(
 fn requests(blocks: impl Iterator<Item = u64>) -> Vec<Range<u64>> {
     let mut requests: Vec<Range<u64>> = Vec::new();
     for number in blocks {
+        let start = number - number % ALIGNED_BLOCKS;
+        let end = start + ALIGNED_BLOCKS;
         match requests.last_mut() {
             Some(last)
-                if number - last.end <= GAP_BLOCKS_MAX
-                    && number - last.start < REQUEST_BLOCKS_MAX =>
+                if start <= last.end + GAP_BLOCKS_MAX && end - last.start <= REQUEST_BLOCKS_MAX =>
             {
-                last.end = number + 1;
+                last.end = end;
             }
-            _ => requests.push(number..number + 1),
+            _ => requests.push(start..end),
         }
     }
     requests
@@ -274,9 +279,9 @@ mod tests {
     fn blocks_come_with_few_requests_of_bounded_size() {
         for (blocks, expected) in [
             (vec![], vec![]),
-            (vec![0, 1, 5], vec![(0, 6)]),
-            (vec![3, 20], vec![(3, 21)]),
-            (vec![3, 21], vec![(3, 4), (21, 22)]),
+            (vec![0, 1, 5], vec![(0, 8)]),
+            (vec![3, 23], vec![(0, 24)]),
+            (vec![3, 24], vec![(0, 4), (24, 28)]),
             ((0..600).collect(), vec![(0, 256), (256, 512), (512, 600)]),
         ] {
             let found = requests(blocks.into_iter());

@@ -1,4 +1,4 @@
-//! Which tier answers for which days.
+//! Chooses the tier that is read for each day.
 //!
 //! ```text
 //!  windows      (────────────────────────]            begins and ends at any time
@@ -19,15 +19,17 @@ use model::{Day, Tier, TimeRange, TimestampMs};
 use promql::annotation::Annotation;
 use promql::ast::Span;
 
+use super::cuts::{before_ends, last_end_ms};
+
 /// So many days at the end of a range tell whether tiers are of use for it.
 const DAYS_LOOKED_AT: usize = 1_000;
 
-/// What is wanted of the archive.
+/// The requirements of a fragment on the archive.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Demand {
-    /// When.
+    /// The times that are read.
     pub(super) range: TimeRange,
-    /// Where windows begin and end; `None` if samples are wanted, not what they come to.
+    /// Where windows begin and end; `None` if samples are needed instead of rollups.
     pub(super) cuts: Option<CutGrid>,
     /// The coarsest tier that may stand for finer ones.
     pub(super) coarsest: Tier,
@@ -39,7 +41,7 @@ pub(super) struct Demand {
     pub(super) prefers_samples: bool,
 }
 
-/// What a function has to know of how values are spread.
+/// The property of a distribution that a function needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Spread {
     /// Exactly known.
@@ -51,7 +53,7 @@ pub(super) enum Spread {
 /// The parts of the archive that answer.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Cover {
-    /// In order of time. What lies between them nobody has.
+    /// In order of time. The gaps between them have no data, or no window reads them.
     pub(super) stretches: Vec<Stretch>,
     /// The whole days on which windows cut rollups or lack samples, ascending.
     pub(super) approximate_days: Vec<Stretch>,
@@ -63,17 +65,17 @@ pub(super) struct Cover {
     estimated: Option<Day>,
 }
 
-/// What is said of results that are not exact.
+/// The reason why results are not exact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Approximation {
-    /// The coarsest tier to blame.
+    /// The coarsest tier that causes it.
     tier: Tier,
     /// The newest day that it had to answer for.
     until: Day,
     loss: Loss,
 }
 
-/// What is missing, from little to much.
+/// The loss of precision, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Loss {
     /// Quantiles come from sketches.
@@ -144,7 +146,7 @@ impl Cover {
         self.approximation.map_or(TimestampMs::MIN, |it| it.until.end_ms())
     }
 
-    /// What is reported to the user about the selector at `span`.
+    /// The info about the precision of the selector at `span`.
     pub(super) fn annotation(&self, span: Span) -> Option<Annotation> {
         Some(self.approximation?.annotation(span))
     }
@@ -176,7 +178,7 @@ impl Cover {
         parts
     }
 
-    /// Remembers what is worst, and how far that reaches. Days come in their order.
+    /// Records the greatest loss and its last day. Days are added in ascending order.
     fn note(&mut self, next: Approximation) {
         if matches!(next.loss, Loss::Shared | Loss::Thinned) {
             self.approximate_days.push(Stretch { tier: next.tier, range: next.until.range() });
@@ -192,42 +194,41 @@ impl Cover {
         });
     }
 
-    /// Adds what windows look at of a day. Each cut ends a stretch of samples, since these are rolled up from one end to
-    /// the other.
+    /// Adds the parts of a day that windows read.
     fn add(&mut self, demand: &Demand, day: Day, tier: Tier) {
-        let Demand { range, cuts, .. } = demand;
-        let mut start_ms = range.start_ms.max(day.previous().end_ms().saturating_add(1));
-        let day_end_ms = range.end_ms.min(day.end_ms());
-        let is_cut = cuts.is_some() && demand.spread.is_none() && tier == Tier::Raw;
-        while start_ms <= day_end_ms {
-            let cut_ms = cuts.and_then(|cuts| cuts.next(start_ms)).unwrap_or(day_end_ms);
-            let end_ms = cut_ms.min(day_end_ms);
-            if cuts.is_none_or(|cuts| is_looked_at(&cuts, end_ms)) {
-                self.push(tier, TimeRange::new(start_ms, end_ms), is_cut);
+        let start_ms = demand.range.start_ms.max(day.range().start_ms);
+        let end_ms = demand.range.end_ms.min(day.end_ms());
+        // Days with late samples are read in another way, so raw days stay apart if they may be rolled up.
+        let is_apart = demand.cuts.is_some() && demand.spread.is_none() && tier == Tier::Raw;
+        let Some(cuts) = demand.cuts.filter(|cuts| cuts.width_ms > 0) else {
+            return self.push(tier, TimeRange::new(start_ms, end_ms), is_apart);
+        };
+        let mut add_windows = |first_end_ms: TimestampMs, last_end_ms: TimestampMs| {
+            let first_ms = first_end_ms.saturating_sub(cuts.width_ms - 1);
+            let range = TimeRange::new(start_ms.max(first_ms), end_ms.min(last_end_ms));
+            if !range.is_empty() {
+                self.push(tier, range, is_apart);
             }
-            start_ms = end_ms.saturating_add(1);
+        };
+        if cuts.width_ms >= cuts.step_ms {
+            return add_windows(cuts.first_ms, last_end_ms(&cuts));
         }
+        let ends = TimeRange::new(start_ms, end_ms.saturating_add(cuts.width_ms));
+        before_ends(&cuts, 0, ends).for_each(|t| add_windows(t, t));
     }
 
     /// Adds whole rollups, also where one lies across an end of `range`.
-    fn push(&mut self, tier: Tier, range: TimeRange, is_cut: bool) {
+    fn push(&mut self, tier: Tier, range: TimeRange, is_apart: bool) {
         let resolution_ms = tier.resolution_ms().unwrap_or(1);
         let start_ms = range.start_ms - (range.start_ms - 1).rem_euclid(resolution_ms);
         let end_ms = range.end_ms + (-range.end_ms).rem_euclid(resolution_ms);
         match self.stretches.last_mut() {
-            Some(last) if last.tier == tier && !is_cut && start_ms <= last.range.end_ms + 1 => {
+            Some(last) if last.tier == tier && !is_apart && start_ms <= last.range.end_ms + 1 => {
                 last.range.end_ms = end_ms;
             }
             _ => self.stretches.push(Stretch { tier, range: TimeRange::new(start_ms, end_ms) }),
         }
     }
-}
-
-/// Whether a window looks at `t`, which ends a stretch without cuts.
-fn is_looked_at(cuts: &CutGrid, t: TimestampMs) -> bool {
-    let ends = CutGrid { width_ms: 0, ..*cuts };
-    cuts.width_ms == 0
-        || ends.next(t).is_some_and(|end_ms| end_ms.saturating_sub(cuts.width_ms) < t)
 }
 
 impl Demand {
@@ -260,30 +261,31 @@ impl Demand {
             return Some((finest, (finest != Tier::Raw).then_some(Loss::Thinned)));
         };
         let skipped = (self.prefers_samples && finest == Tier::Raw).then_some(Tier::FiveMinutes);
-        let allowed =
+        let mut allowed =
             tiers.iter().rev().filter(|tier| **tier <= self.coarsest && Some(**tier) != skipped);
-        let mut beside = allowed.map(|tier| (*tier, beside_ms(*tier, day, cuts)));
-        let fitting = beside.find(|(_, beside_ms)| *beside_ms <= self.tolerance_ms);
-        let (tier, beside_ms) = fitting.unwrap_or_else(|| (finest, beside_ms(finest, day, cuts)));
+        let fitting = allowed.find(|tier| fits(**tier, day, cuts, self.tolerance_ms));
+        let tier = fitting.copied().unwrap_or(finest);
+        let is_cut = !fits(tier, day, cuts, 0);
         let loss = match self.spread {
-            None => (beside_ms > 0).then_some(Loss::Shared),
-            Some(_) if beside_ms > 0 => Some(Loss::Widened),
+            None => is_cut.then_some(Loss::Shared),
+            Some(_) if is_cut => Some(Loss::Widened),
             Some(spread) => (spread == Spread::Quantiles).then_some(Loss::Sketched),
         };
         Some((tier, loss))
     }
 }
 
-/// How far the cuts of a day are from the ends of a tier's rollups, at most.
-fn beside_ms(tier: Tier, day: Day, cuts: &CutGrid) -> i64 {
-    let Some(resolution_ms) = tier.resolution_ms() else { return 0 };
-    let (mut most_ms, mut after_ms): (i64, TimestampMs) = (0, day.previous().end_ms());
-    while let Some(cut_ms) = cuts.next(after_ms + 1).filter(|cut_ms| *cut_ms < day.end_ms()) {
-        let behind_ms = cut_ms.rem_euclid(resolution_ms);
-        most_ms = most_ms.max(behind_ms.min(resolution_ms - behind_ms));
-        after_ms = cut_ms;
-    }
-    most_ms
+/// Whether every cut of a day is within `tolerance_ms` of the end of a tier's rollup.
+fn fits(tier: Tier, day: Day, cuts: &CutGrid, tolerance_ms: i64) -> bool {
+    let Some(resolution_ms) = tier.resolution_ms() else { return true };
+    let is_near = |cut_ms: TimestampMs| {
+        let inside_ms = cut_ms.rem_euclid(resolution_ms);
+        inside_ms.min(resolution_ms - inside_ms) <= tolerance_ms
+    };
+    // With steps of whole rollups, all windows cut them at the same places.
+    let checked = if cuts.step_ms % resolution_ms == 0 { 1 } else { usize::MAX };
+    let fit = |before_ms| before_ends(cuts, before_ms, day.range()).take(checked).all(is_near);
+    fit(0) && fit(cuts.width_ms)
 }
 
 #[cfg(test)]

@@ -306,13 +306,7 @@ impl MessageSender {
 
 impl FragmentSink for MessageSender {
     fn roster(&mut self, roster: SharedRoster) -> Result<(), OpError> {
-        self.send(FragmentMessage::Roster {
-            source: SourceId::Archive,
-            roster,
-            complete: TimeRange::ALL,
-            resume_point: None,
-            catalog: None,
-        })
+        self.send(FragmentMessage::complete_roster(SourceId::Archive, roster))
     }
 
     fn tile(&mut self, tile: RecordBatch) -> Result<(), OpError> {

@@ -46,12 +46,16 @@ impl Widening {
         Self { days, mode, estimates_samples }
     }
 
-    /// The same days for the kernels; empty if nothing is widened.
+    /// The same days for the kernels, which search them at every step; empty if nothing is widened.
     pub(super) fn ranges(&self) -> Vec<DownsampledRange> {
-        let range = |Stretch { tier, range }: &Stretch| {
-            Some(DownsampledRange { range: *range, resolution_ms: tier.resolution_ms()? })
+        let continues = |day: &Stretch, next: &Stretch| {
+            day.tier == next.tier && day.range.end_ms + 1 == next.range.start_ms
         };
-        self.days.iter().filter_map(range).collect()
+        let range = |days: &[Stretch]| {
+            let range = TimeRange::new(days[0].range.start_ms, days.last()?.range.end_ms);
+            Some(DownsampledRange { range, resolution_ms: days[0].tier.resolution_ms()? })
+        };
+        self.days.chunk_by(continues).filter_map(range).collect()
     }
 
     /// The rollups next to those of `cover` that are longer than `width_ms`, as far as they end before `until_ms`. They

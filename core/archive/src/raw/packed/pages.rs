@@ -197,7 +197,10 @@ impl ColumnCells {
     /// The floats of a row; `None` if it has integers.
     pub(super) fn floats(&self, row: usize) -> Option<Vec<f64>> {
         let PageNumbers::SplitFloats(floats) = &self.page.numbers else { return None };
-        Some(join_bytes(floats, self.positions(row)).map(f64::from_le_bytes).collect())
+        let positions = self.positions(row);
+        let mut words = vec![0; positions.len()];
+        join_bytes(floats, positions.start, &mut words);
+        Some(words.into_iter().map(|word| f64::from_bits(word.cast_unsigned())).collect())
     }
 
     /// Reads the next chosen rows of a column of single numbers, one into each of `words`: an integer, or the bits of a float.
@@ -243,11 +246,7 @@ impl ColumnCells {
                     words.iter_mut().for_each(|word| *word = *word << 32 >> 32);
                 }
             }
-            PageNumbers::SplitFloats(floats) => {
-                for (word, bytes) in words.iter_mut().zip(join_bytes(floats, positions)) {
-                    *word = i64::from_le_bytes(bytes);
-                }
-            }
+            PageNumbers::SplitFloats(floats) => join_bytes(floats, position, words),
             PageNumbers::PlainIntegers(integers) => {
                 for (word, bytes) in words.iter_mut().zip(&integers.as_chunks().0[positions]) {
                     *word = i32::from_le_bytes(*bytes).into();
@@ -295,14 +294,17 @@ impl Default for PageNumbers {
     }
 }
 
-/// The bytes of the floats at `positions` of [`PageNumbers::SplitFloats`].
-#[inline]
-fn join_bytes(floats: &[u8], positions: Range<usize>) -> impl Iterator<Item = [u8; 8]> {
+/// Fills `words` with the bits of [`PageNumbers::SplitFloats`] from `position` on.
+fn join_bytes(floats: &[u8], position: usize, words: &mut [i64]) {
     let all = floats.len() / size_of::<f64>();
-    let count = positions.len();
-    let stream = |byte: usize| &floats[byte * all + positions.start..][..count];
-    let [a, b, c, d, e, f, g, h] = std::array::from_fn(stream);
-    (0..count).map(move |i| [a[i], b[i], c[i], d[i], e[i], f[i], g[i], h[i]])
+    words.fill(0);
+    for byte in (0..size_of::<f64>()).step_by(4) {
+        let stream = |next: usize| floats[(byte + next) * all + position..].iter();
+        let bytes = stream(0).zip(stream(1)).zip(stream(2).zip(stream(3)));
+        for (word, ((a, b), (c, d))) in words.iter_mut().zip(bytes) {
+            *word |= i64::from(u32::from_le_bytes([*a, *b, *c, *d])) << (8 * byte);
+        }
+    }
 }
 
 /// Decompresses a page; `None` if it is malformed.

@@ -36,12 +36,26 @@ const COLUMNS: [Column; 12] = [
 const COUNT: usize = 1;
 const FIRST: usize = 4;
 const LAST: usize = 5;
+const CORRECTIONS: usize = 6;
 
 /// The rollups of a series in one file. Its columns were checked against each other, so reading it cannot fail.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct PackedWindows {
+    cells: Arc<WindowCells>,
+    /// The position of the series' first row in `cells`.
+    first_row: usize,
     len: usize,
     ends: WindowEnds,
+    /// Whether several windows can be joined from their counts, the first window and the last one.
+    joins_by_ends: bool,
+}
+
+/// The cells of the series that were read together.
+#[derive(Debug)]
+struct WindowCells {
+    rows: usize,
+    /// Whether a window has no samples.
+    has_empty: bool,
     /// In the order of [`COLUMNS`].
     columns: [StoredColumn; COLUMNS.len()],
     /// The integers and the bits of floats of all columns. The first is the 0 of the columns that were not read.
@@ -55,21 +69,19 @@ pub(crate) struct FetchedWindows {
     cells: Vec<ColumnCells>,
     /// The positions in [`COLUMNS`] of the columns that are read.
     chosen: Vec<usize>,
-    /// Reused from series to series.
-    words: Vec<i64>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum WindowEnds {
     /// The step is positive.
     Regular {
         first_ms: TimestampMs,
         step_ms: i64,
     },
-    Listed(Box<[TimestampMs]>),
+    Listed(Arc<[TimestampMs]>),
 }
 
-/// The place of a column in [`PackedWindows::words`].
+/// The place of a column in [`WindowCells::words`].
 #[derive(Debug, Clone, Copy, Default)]
 struct StoredColumn {
     start: usize,
@@ -117,46 +129,80 @@ impl TableFile {
         let mut names = vec!["time"];
         names.extend(chosen.iter().map(|at| COLUMNS[*at].name));
         let cells = self.fetch_pages(row_group, &names, rows).await?;
-        Ok(FetchedWindows { file: Arc::clone(self.name()), cells, chosen, words: Vec::new() })
+        Ok(FetchedWindows { file: Arc::clone(self.name()), cells, chosen })
     }
 }
 
 impl FetchedWindows {
     /// Reads the next of the chosen ranges, which has the rows of one series.
     pub(crate) fn read(&mut self, rows: Range<usize>) -> Result<PackedWindows, FileError> {
-        self.decode(&rows).map_err(|error| FileError::of_reader(&self.file, error))
+        Ok(self.read_together(&[rows])?.swap_remove(0))
     }
 
-    fn decode(&mut self, rows: &Range<usize>) -> ParquetResult<PackedWindows> {
-        let invalid = || {
-            ParquetError::General(format!("the columns of the rows {rows:?} contradict each other"))
-        };
-        let Self { cells, chosen, words, .. } = self;
-        let (time, cells) = cells.split_first_mut().ok_or_else(invalid)?;
-        let len = rows.len();
-        words.resize(len, 0);
-        let defined = time.read_words(rows.start, Type::INT64, words)?;
-        let ends = WindowEnds::of(words).filter(|_| defined == len).ok_or_else(invalid)?;
-        words.clear();
+    /// As [`Self::read`] for several series, which share their memory. That is faster if each has few rows.
+    pub(crate) fn read_together(
+        &mut self,
+        series: &[Range<usize>],
+    ) -> Result<Vec<PackedWindows>, FileError> {
+        self.decode(series).map_err(|error| FileError::of_reader(&self.file, error))
+    }
+
+    fn decode(&mut self, series: &[Range<usize>]) -> ParquetResult<Vec<PackedWindows>> {
+        let mut ends_ms = vec![0; series.iter().map(Range::len).sum()];
+        if series.is_empty() {
+            return Ok(Vec::new());
+        }
+        let defined = read_series(&mut self.cells[0], series, Type::INT64, &mut ends_ms)?;
+        if defined == 0 || defined < ends_ms.len() {
+            return Err(contradiction(&series[0]));
+        }
+        let cells = Arc::new(self.decode_cells(series, ends_ms.len())?);
+        let mut all = Vec::with_capacity(series.len());
+        let mut first_row = 0;
+        for rows in series {
+            let len = rows.len();
+            let ends =
+                WindowEnds::of(&ends_ms[first_row..][..len]).ok_or_else(|| contradiction(rows))?;
+            let joins_by_ends = !cells.has_empty
+                && match self.chosen.last().copied() {
+                    Some(LAST) => true,
+                    Some(CORRECTIONS) => !cells.has_reset(first_row..first_row + len),
+                    _ => false,
+                };
+            all.push(PackedWindows {
+                cells: Arc::clone(&cells),
+                first_row,
+                len,
+                ends,
+                joins_by_ends,
+            });
+            first_row += len;
+        }
+        Ok(all)
+    }
+
+    /// Decodes the columns beside `time` of series with `len` rows in total.
+    fn decode_cells(&mut self, series: &[Range<usize>], len: usize) -> ParquetResult<WindowCells> {
+        let mut words = Vec::with_capacity(1 + len * self.chosen.len());
         words.push(0);
         let mut columns = [StoredColumn::default(); COLUMNS.len()];
         let mut rows_with_samples = 0;
-        for (at, cells) in chosen.iter().copied().zip(cells) {
+        for (at, cells) in self.chosen.iter().copied().zip(&mut self.cells[1..]) {
             let Column { physical_type, null, .. } = COLUMNS[at];
             let start = words.len();
             match null {
-                Null::SameAs(other) => columns[other].repeat(len, words),
+                Null::SameAs(other) => columns[other].repeat(len, &mut words),
                 Null::Zero | Null::NoSamples => words.resize(start + len, 0),
             }
             let own = &mut words[start..];
-            let defined = cells.read_words(rows.start, physical_type, own)?;
+            let defined = read_series(cells, series, physical_type, own)?;
             if at == COUNT {
                 rows_with_samples = own.iter().filter(|count| **count != 0).count();
             }
             let varying_bits = own.iter().fold(0, |bits, word| bits | (word ^ own[0]));
             let has_negative = physical_type == Type::INT32 && (own[0] | varying_bits) < 0;
             if has_negative || (null == Null::NoSamples && defined != rows_with_samples) {
-                return Err(invalid());
+                return Err(contradiction(&series[0]));
             }
             columns[at] = StoredColumn { start, row_mask: usize::MAX };
             if varying_bits == 0 {
@@ -164,7 +210,48 @@ impl FetchedWindows {
                 words.truncate(start + 1);
             }
         }
-        Ok(PackedWindows { len, ends, columns, words: words.as_slice().into() })
+        let has_empty = rows_with_samples < len;
+        Ok(WindowCells { rows: len, has_empty, columns, words: words.into() })
+    }
+}
+
+/// Reads the rows of all `series` into `words`, adjacent ones at once. Returns the number of rows that are not null.
+fn read_series(
+    cells: &mut ColumnCells,
+    series: &[Range<usize>],
+    physical_type: Type,
+    words: &mut [i64],
+) -> ParquetResult<usize> {
+    let mut filled = 0;
+    let mut defined = 0;
+    for run in series.chunk_by(|rows, next| rows.end == next.start) {
+        let rows = run[0].start..run[run.len() - 1].end;
+        defined +=
+            cells.read_words(rows.start, physical_type, &mut words[filled..][..rows.len()])?;
+        filled += rows.len();
+    }
+    Ok(defined)
+}
+
+fn contradiction(rows: &Range<usize>) -> ParquetError {
+    ParquetError::General(format!(
+        "the columns of the rows from {} on contradict each other",
+        rows.start
+    ))
+}
+
+impl WindowCells {
+    #[inline]
+    fn word(&self, column: StoredColumn, row: usize) -> i64 {
+        self.words[column.start.wrapping_add(row & column.row_mask)]
+    }
+
+    /// Whether the value falls within one of these windows, or between two.
+    fn has_reset(&self, rows: Range<usize>) -> bool {
+        let word = |column: usize, row| self.word(self.columns[column], row);
+        let float = |column, row| f64::from_bits(word(column, row).cast_unsigned());
+        rows.clone().any(|row| word(CORRECTIONS, row) != 0)
+            || rows.skip(1).any(|row| float(FIRST, row) < float(LAST, row - 1))
     }
 }
 
@@ -198,12 +285,15 @@ impl PackedWindows {
             WindowEnds::Regular { .. } => 0,
             WindowEnds::Listed(ends_ms) => size_of_val(&**ends_ms),
         };
-        size_of::<Self>() + ends + size_of_val(&*self.words)
+        let cells = size_of::<WindowCells>() + size_of_val(&*self.cells.words);
+        size_of::<Self>() + ends + cells * self.len / self.cells.rows
     }
 
     /// The number of windows that end in one of the ascending `stretches`.
     pub(crate) fn count_in(&self, stretches: &[TimeRange]) -> usize {
-        self.rows_in(stretches).map(|rows| rows.len()).sum()
+        let runs = self.overlapping(stretches).chunk_by(|a, b| a.end_ms + 1 == b.start_ms);
+        let ranges = runs.map(|run| TimeRange::new(run[0].start_ms, run[run.len() - 1].end_ms));
+        ranges.map(|range| self.rows_of(range).len()).sum()
     }
 
     /// Appends the rollups of the windows that end in one of the ascending `stretches`.
@@ -218,17 +308,55 @@ impl PackedWindows {
         }
     }
 
-    fn rows_in(&self, stretches: &[TimeRange]) -> impl Iterator<Item = Range<usize>> {
+    /// As [`Self::append_to`], with one rollup for all windows of a stretch.
+    pub(crate) fn append_joined<R: From<Rollup>>(
+        &self,
+        stretches: &[TimeRange],
+        all: &mut RolledValues<R>,
+    ) {
+        for rows in self.rows_in(stretches).filter(|rows| !rows.is_empty()) {
+            all.ends_ms.push(self.end_ms(rows.end - 1));
+            all.rollups.push(self.joined(rows).into());
+        }
+    }
+
+    /// The rollup of one or more rows.
+    #[inline]
+    fn joined(&self, rows: Range<usize>) -> Rollup {
+        let oldest = self.rollup(rows.start);
+        if !self.joins_by_ends || rows.len() == 1 {
+            return (rows.start + 1..rows.end).fold(oldest, |all, row| all.then(&self.rollup(row)));
+        }
+        let Rollup { last_ms, last, is_stale, .. } = self.rollup(rows.end - 1);
+        let count = match self.cells.columns[COUNT] {
+            StoredColumn { row_mask: 0, .. } => oldest.count * rows.len() as u64,
+            StoredColumn { start, .. } => {
+                self.cells.words[start + self.first_row..][rows].iter().sum::<i64>().cast_unsigned()
+            }
+        };
+        Rollup { count, last_ms, last, is_stale, ..oldest }
+    }
+
+    /// The stretches that overlap the ends of the windows.
+    fn overlapping<'a>(&self, stretches: &'a [TimeRange]) -> &'a [TimeRange] {
         let first_ms = self.end_ms(0);
         let last_ms = self.end_ms(self.len - 1);
         let later = &stretches[stretches.partition_point(|stretch| stretch.end_ms < first_ms)..];
-        later.iter().take_while(move |stretch| stretch.start_ms <= last_ms).map(|stretch| {
-            let start = stretch.start_ms.checked_sub(1).map_or(0, |t| self.count_until(t));
-            start..self.count_until(stretch.end_ms)
-        })
+        &later[..later.partition_point(|stretch| stretch.start_ms <= last_ms)]
+    }
+
+    fn rows_in(&self, stretches: &[TimeRange]) -> impl Iterator<Item = Range<usize>> {
+        self.overlapping(stretches).iter().map(|stretch| self.rows_of(*stretch))
+    }
+
+    #[inline]
+    fn rows_of(&self, range: TimeRange) -> Range<usize> {
+        let start = range.start_ms.checked_sub(1).map_or(0, |t| self.count_until(t));
+        start..self.count_until(range.end_ms)
     }
 
     /// The number of windows that end at `t` or before.
+    #[inline]
     fn count_until(&self, t: TimestampMs) -> usize {
         match &self.ends {
             WindowEnds::Regular { first_ms, .. } if t < *first_ms => 0,
@@ -253,9 +381,11 @@ impl PackedWindows {
 
     #[inline(always)] // As a call, it writes each rollup twice.
     fn rollup(&self, row: usize) -> Rollup {
-        let word = |it: &StoredColumn| self.words[it.start.wrapping_add(row & it.row_mask)];
+        let position = self.first_row + row;
+        let word = |it: &StoredColumn| self.cells.word(*it, position);
         let float = |column| f64::from_bits(word(column).cast_unsigned());
-        let [stale, count, first_age_ms, last_age_ms, first, last, optional @ ..] = &self.columns;
+        let [stale, count, first_age_ms, last_age_ms, first, last, optional @ ..] =
+            &self.cells.columns;
         let [corrections, resets, changes, sum, min, max] = optional;
         let is_stale = word(stale) != 0;
         let count = word(count).cast_unsigned();

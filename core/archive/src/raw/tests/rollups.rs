@@ -35,14 +35,16 @@ fn read_windows(
     stretches: &[TimeRange],
 ) -> Vec<DayBuffer<Rollup>> {
     let mut fetched = file.fetch_windows(row_group, rows, needed).now_or_never().unwrap().unwrap();
-    let read = |rows: &Range<usize>| {
-        let windows = fetched.read(rows.clone()).unwrap();
+    let (together, single) = rows.split_at(rows.len() / 2);
+    let mut all = fetched.read_together(together).unwrap();
+    all.extend(single.iter().map(|rows| fetched.read(rows.clone()).unwrap()));
+    let read = |windows: &PackedWindows| {
         let mut found = RolledValues::<Rollup>::default();
         windows.append_to(stretches, &mut found);
         assert_eq!(windows.count_in(stretches), found.rollups.len());
         day(found.ends_ms.into_iter().zip(found.rollups))
     };
-    rows.iter().map(read).collect()
+    all.iter().map(read).collect()
 }
 
 /// The labels and the rows of each series in a row group.
@@ -108,7 +110,36 @@ proptest! {
             let all = timestamps_ms.into_iter().zip(values);
             prop_assert_eq!(found, day(all.filter(|(t, _)| stretches.iter().any(|it| it.contains(*t)))));
         }
+        for needed in [&[][..], &[RollupNumber::Corrections], &RollupNumber::ALL] {
+            let mut fetched = file.fetch_windows(0, &rows, needed).now_or_never().unwrap().unwrap();
+            let (together, single) = rows.split_at(rows.len() / 4);
+            let mut all = fetched.read_together(together).unwrap();
+            all.extend(single.iter().map(|rows| fetched.read(rows.clone()).unwrap()));
+            all.iter().for_each(|windows| assert_joins(windows, needed, &stretches));
+        }
     }
+}
+
+/// Checks that the joined rollup of each stretch has the `needed` numbers of all its windows.
+fn assert_joins(windows: &PackedWindows, needed: &[RollupNumber], stretches: &[TimeRange]) {
+    let mut expected = RolledValues::<Rollup>::default();
+    for stretch in stretches {
+        let mut single = RolledValues::<Rollup>::default();
+        windows.append_to(&[*stretch], &mut single);
+        for rollup in &single.rollups {
+            expected.push(*single.ends_ms.last().unwrap(), rollup);
+        }
+    }
+    let mut found = RolledValues::<Rollup>::default();
+    windows.append_joined(stretches, &mut found);
+    for rollup in found.rollups.iter_mut().chain(&mut expected.rollups) {
+        *rollup = match needed {
+            [] => Rollup { resets: 0, changes: 0, corrections: 0.0, ..*rollup },
+            [_] => Rollup { resets: 0, changes: 0, ..*rollup },
+            _ => *rollup,
+        };
+    }
+    assert_eq!(found, expected, "{needed:?}");
 }
 
 proptest! {

@@ -15,6 +15,8 @@ pub(super) struct CachedPart {
     series: Vec<CachedRows>,
     stretches: Arc<[TimeRange]>,
     of_samples: RowRollups,
+    /// Whether the rollups of each stretch become one.
+    is_joined: bool,
 }
 
 impl CachedPart {
@@ -24,7 +26,11 @@ impl CachedPart {
         needed: &[RollupNumber],
     ) -> Self {
         let of_samples = RowRollups::new(Arc::clone(stretches), needed);
-        Self { series, stretches: Arc::clone(stretches), of_samples }
+        Self { series, stretches: Arc::clone(stretches), of_samples, is_joined: false }
+    }
+
+    pub(super) fn joined(self, is_joined: bool) -> Self {
+        Self { is_joined, ..self }
     }
 
     /// Appends the rollups of the series at `position` to `all`, in which that series starts at `start`.
@@ -53,6 +59,9 @@ impl CachedPart {
                 for (end_ms, at) in by_stretch(timestamps_ms, &self.stretches) {
                     push(end_ms, Rollup::of_samples(&timestamps_ms[at.clone()], &values[at]));
                 }
+            }
+            CachedRows::Rollups(windows) if self.is_joined => {
+                windows.append_joined(&self.stretches, all);
             }
             CachedRows::Rollups(windows) => windows.append_to(&self.stretches, all),
         }

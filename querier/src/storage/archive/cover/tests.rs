@@ -170,7 +170,7 @@ proptest! {
         let days = DAYS.zip(&tiers).flat_map(|(day, tiers)| tiers.iter().map(move |tier| (Day(day), *tier)));
         let demand = demand(cuts);
         let cover = Cover::new(&demand, &days.collect(), &BTreeSet::new());
-        let stretches = &cover.stretches;
+        let stretches = super::super::cuts::divide(&cover.stretches, &cuts, Tier::Raw);
         prop_assert!(stretches.is_sorted_by(|one, next| one.range.end_ms < next.range.start_ms));
         // Samples each 70 seconds, of which windows look at some.
         let windows: Vec<TimeRange> = (0..cuts.steps as i64).map(|step| {

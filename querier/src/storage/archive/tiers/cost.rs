@@ -21,7 +21,10 @@ const ROLLUP_SAMPLES: i64 = 24;
 /// Partitions send up to so long a range as samples, which takes one call instead of two.
 const SENT_SAMPLES_MS_MAX: i64 = 15 * MINUTE_MS;
 
-/// What the sketch of many values usually takes: those of four orders of magnitude.
+/// Joining rollups saves time if at least so many lie between two cuts, on average.
+const JOINED_ROLLUPS_MIN: i64 = 3;
+
+/// The usual size of a sketch of many values: those of four orders of magnitude.
 const SKETCH_BYTES: usize = 4 << 10;
 
 /// The cost of raw samples relative to that of rollups.
@@ -75,6 +78,15 @@ pub(super) fn wants_rollups(fragment: &Fragment, demand: &Demand) -> bool {
     sent_ms > SENT_SAMPLES_MS_MAX && ((is_sparse && is_allowed) || demand.may_use_tiers())
 }
 
+/// The coarsest tier whose rollups are joined between `cuts` as they are read. Raw samples always are.
+pub(super) fn coarsest_joined(fragment: &Fragment, cuts: CutGrid) -> Tier {
+    let spacing_ms = spacing_ms(cuts);
+    let is_dense =
+        |tier: &Tier| tier.resolution_ms().is_some_and(|ms| ms * JOINED_ROLLUPS_MIN <= spacing_ms);
+    // Joining would change the rounding of sums.
+    Tier::ALL.into_iter().rfind(is_dense).filter(|_| !is_sum(fragment)).unwrap_or(Tier::Raw)
+}
+
 /// Whether `fragment` has one sum for each series, which can be checked before any result is passed on.
 pub(super) fn may_check_sums(fragment: &Fragment) -> bool {
     is_sum(fragment) && fragment.grid.steps == 1
@@ -95,7 +107,7 @@ const fn spacing_ms(CutGrid { step_ms, steps, width_ms, .. }: CutGrid) -> i64 {
     }
 }
 
-/// What a window needs of rollups beside the first and the last sample.
+/// The numbers of rollups that a window needs beside the first and the last sample.
 pub(super) fn numbers_for(window: &Window) -> &'static [RollupNumber] {
     let function = match window {
         Window::Range { function, .. } => function,

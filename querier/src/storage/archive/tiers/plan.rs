@@ -16,9 +16,10 @@ use promql::op::OperatorRuntime;
 
 use super::super::client::ArchiveClient;
 use super::super::cover::{Cover, Demand, Spread};
+use super::super::cuts;
 use super::super::local_run::LocalRuntime;
 use super::super::widening::Widening;
-use super::cost::{ReadCosts, may_check_sums, numbers_for};
+use super::cost::{ReadCosts, coarsest_joined, may_check_sums, numbers_for};
 use super::fetch::PartitionInput;
 use super::scan::{RollupLayout, SumCheck};
 
@@ -100,17 +101,18 @@ impl ArchiveSelection {
     ) -> Result<Self, Failure> {
         let tenant = &fragment.tenant;
         let matchers = &fragment.selector.matchers;
-        let days = archive.tier_days_in(tenant, matchers, demand.range).await?;
+        let days = archive.tier_days_around(tenant, matchers, demand.range).await?;
         let costs = ReadCosts::estimate(archive, fragment, demand).await?;
         let mut tiers = TierPlan::new(demand, &days, fragment, fetched, costs);
         let widening = Widening::new(mode, fragment, &tiers.cover);
         let width_ms = fragment.window.width_ms();
         let adjacent = widening.adjacent(&tiers.cover, &days, width_ms, fetched.since_ms);
         tiers.widen(&widening, adjacent);
+        let joined = tiers.divide_at_cuts(fragment);
         let samples = archive.select(tenant, matchers, tiers.samples);
         let rollups = archive.select_rolled(tenant, matchers, &tiers.rollups);
         let (samples, rollups) = try_join(samples, rollups).await?;
-        let rollups = rollups.with_numbers(numbers_for(&fragment.window));
+        let rollups = rollups.with_numbers(numbers_for(&fragment.window)).joined_up_to(joined);
         Ok(Self {
             tiers,
             widening,
@@ -187,6 +189,18 @@ impl TierPlan {
             layout.downsampled = downsampled;
         }
     }
+
+    /// Divides the stretches that are read as one rollup each, and returns the coarsest tier that has such stretches.
+    fn divide_at_cuts(&mut self, fragment: &Fragment) -> Tier {
+        let Some(ScanKind::Rollups(layout)) = &self.scan else { return Tier::Raw };
+        // Late samples are added to single rollups, and a window that is shorter than a rollup reads the adjacent ones.
+        let needs_single_rollups = !layout.added.is_empty()
+            || layout.downsampled.iter().any(|days| days.resolution_ms > layout.cuts.width_ms);
+        let coarsest =
+            if needs_single_rollups { Tier::Raw } else { coarsest_joined(fragment, layout.cuts) };
+        self.rollups = cuts::divide(&self.rollups, &layout.cuts, coarsest);
+        coarsest
+    }
 }
 
 /// The parts of `cover` that are rollups of `late` days.
@@ -242,8 +256,9 @@ pub(crate) async fn annotations(
         client.completeness.whole_days_since_ms(),
         fragment.rolls_up(),
     );
-    let days =
-        archive.tier_days_in(&fragment.tenant, &fragment.selector.matchers, demand.range).await?;
+    let days = archive
+        .tier_days_around(&fragment.tenant, &fragment.selector.matchers, demand.range)
+        .await?;
     let cover = Cover::new(&demand, &days, &BTreeSet::new());
     let infos =
         Widening::new(client.resolution.mode, fragment, &cover).annotations(fragment, &cover);
