@@ -53,6 +53,8 @@ pub struct RolledSelection {
     needed: Arc<[RollupNumber]>,
     /// See [`Self::joined_up_to`].
     coarsest_joined: Tier,
+    /// Whether rollups can be joined at all. This is the same for all shards.
+    may_join: bool,
     /// `None` if no delete matches.
     edges: Option<Arc<DeleteEdges>>,
 }
@@ -98,7 +100,11 @@ impl ArchiveSnapshot {
         };
         let wanted = Wanted { tenant, matcher_sets: &[matchers], tables: &tables };
         let mut groups = self.shared.row_groups(&self.archived, wanted).await?;
-        let (filter, mut edges) = (self.delete_filter(tenant, matchers, range), None);
+        let filter = self.delete_filter(tenant, matchers, range);
+        // Deletes apply to single rollups. Joined floats would also lose their order among a series' histograms.
+        let may_join =
+            filter.is_empty() && groups.iter().all(|it| matches!(it.kind, TableKind::Numbers(_)));
+        let mut edges = None;
         let mut found = self.shared.select(matchers, &self.series, &groups, filter).await?;
         if found.has_deletes() {
             let selected =
@@ -111,6 +117,7 @@ impl ArchiveSnapshot {
             cover: Arc::new(stretches),
             needed: RollupNumber::ALL.into(),
             coarsest_joined: Tier::Raw,
+            may_join,
             edges,
         })
     }
@@ -160,12 +167,7 @@ impl RolledSelection {
     /// Allows the rollups of a stretch to be joined as they are read, in the tiers up to `coarsest`.
     #[must_use]
     pub fn joined_up_to(self, coarsest: Tier) -> Self {
-        // Deletes apply to single rollups. Joined floats would also lose their order among a series' histograms.
-        let mut groups = self.rows.selected.groups.iter();
-        if self.edges.is_some() || groups.any(|it| matches!(it.kind, TableKind::Histograms(_))) {
-            return self;
-        }
-        Self { coarsest_joined: coarsest, ..self }
+        if self.may_join { Self { coarsest_joined: coarsest, ..self } } else { self }
     }
 
     /// Reads the rollups of some of them, whose ranges ascend and do not overlap.
@@ -375,13 +377,12 @@ impl RolledSelection {
 /// Keeps of the rollups behind `start` those that lie in stretches.
 fn keep<R: Clone>(all: &mut DayBuffer<R>, start: usize, stretches: &[TimeRange]) {
     let (ends_ms, rollups) = (&all.timestamps_ms[start..], &all.values[start..]);
-    let mut wanted = by_stretch(ends_ms, stretches).map(|(_, places)| places);
-    let first = wanted.next();
-    if first.as_ref().map_or(0, Range::len) == rollups.len() {
+    let wanted = || by_stretch(ends_ms, stretches).map(|(_, places)| places);
+    if wanted().map(|places| places.len()).sum::<usize>() == rollups.len() {
         return;
     }
     let (mut kept_ms, mut kept) = (vec![], vec![]);
-    for places in first.into_iter().chain(wanted) {
+    for places in wanted() {
         kept_ms.extend_from_slice(&ends_ms[places.clone()]);
         kept.extend_from_slice(&rollups[places]);
     }

@@ -224,7 +224,7 @@ fn days_of(ranges: &[TimeRange], archived: Day) -> Vec<RangeInclusive<Day>> {
         let last = Day::of(range.end_ms).min(archived);
         match days.last_mut() {
             Some(days) if first.previous() <= *days.end() => {
-                *days = *days.start()..=last.max(*days.end())
+                *days = *days.start()..=last.max(*days.end());
             }
             _ if first <= last => days.push(first..=last),
             _ => {}

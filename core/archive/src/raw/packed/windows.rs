@@ -32,6 +32,8 @@ const COLUMNS: [Column; 12] = [
     Column::optional(RollupNumber::Max, Type::DOUBLE, Null::SameAs(LAST)),
 ];
 
+const DAY_MS: i64 = 86_400_000;
+
 // Positions in `COLUMNS`.
 const COUNT: usize = 1;
 const FIRST: usize = 4;
@@ -211,7 +213,7 @@ impl FetchedWindows {
             }
         }
         let has_empty = rows_with_samples < len;
-        Ok(WindowCells { rows: len, has_empty, columns, words: words.into() })
+        Ok(WindowCells { rows: len, has_empty, columns, words: words.as_slice().into() })
     }
 }
 
@@ -267,6 +269,15 @@ impl StoredColumn {
 }
 
 impl WindowEnds {
+    fn may_skip_a_day(&self) -> bool {
+        match self {
+            Self::Regular { step_ms, .. } => *step_ms > DAY_MS,
+            Self::Listed(ends_ms) => {
+                ends_ms.windows(2).any(|it| it[1].saturating_sub(it[0]) > DAY_MS)
+            }
+        }
+    }
+
     /// `None` if there are no timestamps, or if they do not ascend.
     fn of(ends_ms: &[TimestampMs]) -> Option<Self> {
         let first_ms = *ends_ms.first()?;
@@ -308,12 +319,16 @@ impl PackedWindows {
         }
     }
 
-    /// As [`Self::append_to`], with one rollup for all windows of a stretch.
+    /// As [`Self::append_to`], with one rollup for all windows of a stretch, unless the series lacks a day.
     pub(crate) fn append_joined<R: From<Rollup>>(
         &self,
         stretches: &[TimeRange],
         all: &mut RolledValues<R>,
     ) {
+        // Another file may have the missing day, and its rollups belong between these.
+        if self.ends.may_skip_a_day() {
+            return self.append_to(stretches, all);
+        }
         for rows in self.rows_in(stretches).filter(|rows| !rows.is_empty()) {
             all.ends_ms.push(self.end_ms(rows.end - 1));
             all.rollups.push(self.joined(rows).into());

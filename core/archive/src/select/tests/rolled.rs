@@ -255,3 +255,22 @@ async fn a_tier_that_keeps_some_series_longer_has_a_day_for_these_alone() {
         assert_eq!(tiers(&world, &matcher(op, value), days[1]).await, without, "{value}");
     }
 }
+
+#[tokio::test]
+async fn joined_rollups_stay_in_order_if_another_file_has_a_day_in_between() {
+    let mut world = World::new(9);
+    let sample = |hour: i32| {
+        let t = START_MS + i64::from(hour) * 60 * MINUTE_MS;
+        (labels(&[("job", "a")]), t, Value::Number(f64::from(hour).to_bits()))
+    };
+    world.merge((1..=72).map(sample)).await;
+    let days = [1, 2, 3].map(|day| Day::of(START_MS + day * DAY_MS));
+    world.roll_up(Tier::OneHour, &[days[0], days[2]]).await;
+    world.roll_up(Tier::OneHour, &[days[1]]).await;
+    let range = TimeRange::new(START_MS + 1, days[2].end_ms());
+    let cover = [Stretch { tier: Tier::OneHour, range }];
+    let snapshot = world.reader(CACHE_BYTES).snapshot().await.unwrap();
+    let selected = snapshot.select_rolled(&world.tenant, &[], &cover).await.unwrap();
+    let (found, _) = read_rolled(&selected.joined_up_to(Tier::OneHour), &cover, 1).await;
+    assert_eq!(found, rolled::<Rollup>(&world.samples, &cover, Value::number));
+}

@@ -83,8 +83,9 @@ pub(super) fn coarsest_joined(fragment: &Fragment, cuts: CutGrid) -> Tier {
     let spacing_ms = spacing_ms(cuts);
     let is_dense =
         |tier: &Tier| tier.resolution_ms().is_some_and(|ms| ms * JOINED_ROLLUPS_MIN <= spacing_ms);
-    // Joining would change the rounding of sums.
-    Tier::ALL.into_iter().rfind(is_dense).filter(|_| !is_sum(fragment)).unwrap_or(Tier::Raw)
+    // Statistics count rollups, and joining would change the rounding of sums.
+    let is_allowed = fragment.counted.is_none() && !is_sum(fragment);
+    Tier::ALL.into_iter().rfind(is_dense).filter(|_| is_allowed).unwrap_or(Tier::Raw)
 }
 
 /// Whether `fragment` has one sum for each series, which can be checked before any result is passed on.
