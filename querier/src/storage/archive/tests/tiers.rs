@@ -35,9 +35,6 @@ const INTERVAL: i64 = 100;
 /// The ingesters have so many seconds of the next day.
 const HELD: i64 = 4 * 3_600;
 
-/// Queries of the same samples.
-const QUERIES_EACH: u32 = 60;
-
 const FUNCTIONS: [&str; 17] = [
     "rate",
     "increase",
@@ -170,6 +167,11 @@ fn campaign() -> Option<u32> {
     std::env::var("VARVE_TIERS_QUERIES").ok()?.parse().ok()
 }
 
+/// The number of queries of the same samples. In a campaign, writing the files would otherwise take most of the time.
+fn queries_each() -> u32 {
+    campaign().map_or(60, |_| 400)
+}
+
 /// One of `all`. The last ones need samples, so a campaign, which is about tiers, leaves these out.
 fn choose<T: Clone + Debug + 'static>(all: &'static [T], need_samples: usize) -> Select<T> {
     select(&all[..all.len() - campaign().map_or(0, |_| need_samples)])
@@ -235,12 +237,12 @@ async fn padding_puts_a_page_boundary_inside_a_series_in_both_layouts() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(campaign().map_or(6, |all| all.div_ceil(QUERIES_EACH))))]
+    #![proptest_config(ProptestConfig::with_cases(campaign().map_or(6, |all| all.div_ceil(queries_each()))))]
     #[test]
     #[ignore = "slow"]
     fn tiers_give_the_results_of_samples(
         seed in 0..1_000_i64,
-        queries in proptest::collection::vec((query(), steps()), QUERIES_EACH as usize),
+        queries in proptest::collection::vec((query(), steps()), queries_each() as usize),
         late_day in proptest::option::of(0..DAYS),
         layouts in proptest::array::uniform4(layout()),
     ) {
@@ -265,7 +267,7 @@ proptest! {
             Ok::<_, TestCaseError>(())
         })?;
         if campaign().is_some() {
-            writeln!(std::io::stdout(), "compared\t{QUERIES_EACH}").unwrap();
+            writeln!(std::io::stdout(), "compared\t{}", queries.len()).unwrap();
         }
     }
 }

@@ -218,3 +218,35 @@ async fn sparse_series_and_native_histograms_have_lines_at_any_step() {
         }
     }
 }
+
+/// A query with statistics reads every rollup by itself.
+#[tokio::test]
+async fn joining_rollups_between_cuts_changes_no_approximate_result() {
+    let sides = downsampled(&two_years(), &[61, 60, 59, 16, 15, 14]).await;
+    for query in [
+        "rate(requests_total[12h1m])",
+        "increase(requests_total[61m])",
+        "rate(requests_total[16m])",
+        "resets(requests_total[1d7m])",
+        "max_over_time(free_bytes[5h2m])",
+        "count_over_time(free_bytes[5h2m])",
+        "first_over_time(free_bytes[5h2m])",
+        "free_bytes",
+    ] {
+        for start in [-62 * DAY, -62 * DAY + 1_037, -17 * DAY, -17 * DAY + 1_037] {
+            for mode in ["exact", "fast", "strict"] {
+                let uri = range(query, start, 13, DAY / 4).uri().clone();
+                let ask = async |statistics: &str| {
+                    let uri = format!("{uri}&nocache=1&resolution_mode={mode}{statistics}");
+                    let request = Request::get(uri).body(Body::empty()).unwrap();
+                    let (status, body) = answer(&sides.divided, request).await;
+                    assert_eq!(status, 200, "{}", text(&body));
+                    json(&body)["data"]["result"].take()
+                };
+                let joined = ask("").await;
+                let single = ask("&stats=all").await;
+                assert!(is_close(&joined, &single), "{uri} {mode}:\n{joined}\n{single}");
+            }
+        }
+    }
+}
