@@ -235,7 +235,7 @@ async fn joining_rollups_between_cuts_changes_no_approximate_result() {
     ] {
         for start in [-62 * DAY, -62 * DAY + 1_037, -17 * DAY, -17 * DAY + 1_037] {
             for mode in ["exact", "fast", "strict"] {
-                let uri = range(query, start, 13, DAY / 4).uri().clone();
+                let uri = range(query, start, 12, DAY / 4).uri().clone();
                 let ask = async |statistics: &str| {
                     let uri = format!("{uri}&nocache=1&resolution_mode={mode}{statistics}");
                     let request = Request::get(uri).body(Body::empty()).unwrap();
