@@ -1,4 +1,4 @@
-//! What a cluster asks of its bucket: little while it is idle, nothing for a warm query, and again after a conflict.
+//! The requests of a cluster to its bucket: few while it is idle, none for a warm query, and a retry after a conflict.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
