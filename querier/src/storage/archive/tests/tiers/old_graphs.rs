@@ -219,6 +219,13 @@ async fn sparse_series_and_native_histograms_have_lines_at_any_step() {
     }
 }
 
+async fn result(sides: &Sides, uri: &str) -> Value {
+    let request = Request::get(uri).body(Body::empty()).unwrap();
+    let (status, body) = answer(&sides.divided, request).await;
+    assert_eq!(status, 200, "{}", text(&body));
+    json(&body)["data"]["result"].take()
+}
+
 /// A query with statistics reads every rollup by itself.
 #[tokio::test]
 async fn joining_rollups_between_cuts_changes_no_approximate_result() {
@@ -236,16 +243,10 @@ async fn joining_rollups_between_cuts_changes_no_approximate_result() {
         for start in [-62 * DAY, -62 * DAY + 1_037, -17 * DAY, -17 * DAY + 1_037] {
             for mode in ["exact", "fast", "strict"] {
                 let uri = range(query, start, 12, DAY / 4).uri().clone();
-                let ask = async |statistics: &str| {
-                    let uri = format!("{uri}&nocache=1&resolution_mode={mode}{statistics}");
-                    let request = Request::get(uri).body(Body::empty()).unwrap();
-                    let (status, body) = answer(&sides.divided, request).await;
-                    assert_eq!(status, 200, "{}", text(&body));
-                    json(&body)["data"]["result"].take()
-                };
-                let joined = ask("").await;
-                let single = ask("&stats=all").await;
-                assert!(is_close(&joined, &single), "{uri} {mode}:\n{joined}\n{single}");
+                let uri = format!("{uri}&nocache=1&resolution_mode={mode}");
+                let joined = result(&sides, &uri).await;
+                let single = result(&sides, &format!("{uri}&stats=all")).await;
+                assert!(is_close(&joined, &single), "{uri}:\n{joined}\n{single}");
             }
         }
     }
