@@ -103,6 +103,7 @@ async fn assert_has(
     assert_eq!(found, expected(samples, &[], TimeRange::ALL));
     for cover in covers {
         let selected = snapshot.select_rolled(&world.tenant, &[], cover).await.unwrap();
+        let selected = selected.joined_up_to(Tier::OneDay);
         let (numbers, histograms) = read_rolled(&selected, cover, at_once).await;
         let expected = rolled::<Rollup>(samples, cover, Value::number);
         assert!(numbers.keys().eq(expected.keys()), "{cover:?}");
@@ -115,6 +116,20 @@ async fn assert_has(
             expected.iter().all(|(key, it)| is_same_histogram(&histograms[key], it)),
             "{cover:?}"
         );
+    }
+}
+
+#[tokio::test]
+async fn rollups_are_not_joined_across_an_open_delete() {
+    let world = world_with(&Tier::ALL).await;
+    hide(&world, job("a"), minutes(62, 127)).await;
+    let snapshot = world.reader(CACHE_BYTES).snapshot().await.unwrap();
+    for tier in [Tier::FiveMinutes, Tier::OneHour] {
+        let cover = [Stretch { tier, range: FIRST_DAY }];
+        let selected = snapshot.select_rolled(&world.tenant, &[], &cover).await.unwrap();
+        let (found, _) = read_rolled(&selected.joined_up_to(tier), &cover, 2).await;
+        let counts: Vec<_> = found.values().map(|rollup| rollup.count).collect();
+        assert_eq!(counts, [175, 240], "{tier:?}");
     }
 }
 

@@ -265,12 +265,38 @@ async fn joined_rollups_stay_in_order_if_another_file_has_a_day_in_between() {
     };
     world.merge((1..=72).map(sample)).await;
     let days = [1, 2, 3].map(|day| Day::of(START_MS + day * DAY_MS));
-    world.roll_up(Tier::OneHour, &[days[0], days[2]]).await;
-    world.roll_up(Tier::OneHour, &[days[1]]).await;
     let range = TimeRange::new(START_MS + 1, days[2].end_ms());
-    let cover = [Stretch { tier: Tier::OneHour, range }];
-    let snapshot = world.reader(CACHE_BYTES).snapshot().await.unwrap();
-    let selected = snapshot.select_rolled(&world.tenant, &[], &cover).await.unwrap();
-    let (found, _) = read_rolled(&selected.joined_up_to(Tier::OneHour), &cover, 1).await;
-    assert_eq!(found, rolled::<Rollup>(&world.samples, &cover, Value::number));
+    for tier in [Tier::OneHour, Tier::OneDay] {
+        world.roll_up(tier, &[days[0], days[2]]).await;
+        world.roll_up(tier, &[days[1]]).await;
+        let cover = [Stretch { tier, range }];
+        let snapshot = world.reader(CACHE_BYTES).snapshot().await.unwrap();
+        let selected = snapshot.select_rolled(&world.tenant, &[], &cover).await.unwrap();
+        let (found, _) = read_rolled(&selected.joined_up_to(tier), &cover, 1).await;
+        assert_eq!(found, rolled::<Rollup>(&world.samples, &cover, Value::number), "{tier:?}");
+    }
+}
+
+#[tokio::test]
+async fn rollups_of_floats_are_not_joined_across_a_native_histogram() {
+    let at = |hour: i64| START_MS + hour * 60 * MINUTE_MS;
+    let sample = |hour, value| (labels(&[("job", "a")]), at(hour), value);
+    let tier = Tier::OneHour;
+    for (middle, ends_ms) in
+        [(Value::Number(0), vec![at(3)]), (Value::Histogram(Arc::default()), vec![at(1), at(3)])]
+    {
+        let mut world = World::new(9);
+        world
+            .merge([sample(1, Value::Number(0)), sample(2, middle), sample(3, Value::Number(0))])
+            .await;
+        world.roll_up(tier, &[Day::of(at(1))]).await;
+        let cover = [Stretch { tier, range: TimeRange::new(START_MS + 1, at(3)) }];
+        let snapshot = world.reader(CACHE_BYTES).snapshot().await.unwrap();
+        let selected = snapshot.select_rolled(&world.tenant, &[], &cover).await.unwrap();
+        let mut reader = selected.joined_up_to(tier).reader(iter::once(0..1));
+        let mut page = reader.next(1, &mut ReadCost::default()).await.unwrap();
+        let mut numbers = RolledValues::default();
+        assert!(page.take(&mut numbers, &mut RolledValues::default()));
+        assert_eq!(numbers.ends_ms, ends_ms);
+    }
 }

@@ -229,7 +229,14 @@ async fn result(sides: &Sides, uri: &str) -> Value {
 /// A query with statistics reads every rollup by itself.
 #[tokio::test]
 async fn joining_rollups_between_cuts_changes_no_approximate_result() {
-    let sides = downsampled(&two_years(), &[61, 60, 59, 16, 15, 14]).await;
+    let mut history = two_years();
+    for series in &mut history.series {
+        // A prime interval puts markers at every position in a rollup, including the last.
+        for (_, value) in series.numbers.iter_mut().step_by(7) {
+            *value = stale_nan();
+        }
+    }
+    let sides = downsampled(&history, &[61, 60, 59, 16, 15, 14]).await;
     for query in [
         "rate(requests_total[12h1m])",
         "increase(requests_total[61m])",
@@ -246,6 +253,7 @@ async fn joining_rollups_between_cuts_changes_no_approximate_result() {
                 let uri = format!("{uri}&nocache=1&resolution_mode={mode}");
                 let joined = result(&sides, &uri).await;
                 let single = result(&sides, &format!("{uri}&stats=all")).await;
+                assert!(!single.as_array().unwrap().is_empty(), "{uri} has no result");
                 assert!(is_close(&joined, &single), "{uri}:\n{joined}\n{single}");
             }
         }
