@@ -50,6 +50,8 @@ pub(crate) struct PackedWindows {
     ends: WindowEnds,
     /// Whether several windows can be joined from their counts, the first window and the last one.
     joins_by_ends: bool,
+    /// Whether two consecutive windows end more than a day apart.
+    may_skip_a_day: bool,
 }
 
 /// The cells of the series that were read together.
@@ -61,7 +63,7 @@ struct WindowCells {
     /// In the order of [`COLUMNS`].
     columns: [StoredColumn; COLUMNS.len()],
     /// The integers and the bits of floats of all columns. The first is the 0 of the columns that were not read.
-    words: Box<[i64]>,
+    words: Vec<i64>,
 }
 
 /// The compressed pages of chosen rows.
@@ -171,12 +173,14 @@ impl FetchedWindows {
                     Some(CORRECTIONS) => !cells.has_reset(first_row..first_row + len),
                     _ => false,
                 };
+            let may_skip_a_day = ends.may_skip_a_day();
             all.push(PackedWindows {
                 cells: Arc::clone(&cells),
                 first_row,
                 len,
                 ends,
                 joins_by_ends,
+                may_skip_a_day,
             });
             first_row += len;
         }
@@ -213,7 +217,11 @@ impl FetchedWindows {
             }
         }
         let has_empty = rows_with_samples < len;
-        Ok(WindowCells { rows: len, has_empty, columns, words: words.as_slice().into() })
+        if series.len() == 1 {
+            // A single series may be cached. Shrinking in place need not release the spare capacity, but a copy does.
+            words = words.as_slice().into();
+        }
+        Ok(WindowCells { rows: len, has_empty, columns, words })
     }
 }
 
@@ -296,7 +304,7 @@ impl PackedWindows {
             WindowEnds::Regular { .. } => 0,
             WindowEnds::Listed(ends_ms) => size_of_val(&**ends_ms),
         };
-        let cells = size_of::<WindowCells>() + size_of_val(&*self.cells.words);
+        let cells = size_of::<WindowCells>() + self.cells.words.capacity() * size_of::<i64>();
         size_of::<Self>() + ends + cells * self.len / self.cells.rows
     }
 
@@ -325,8 +333,8 @@ impl PackedWindows {
         stretches: &[TimeRange],
         all: &mut RolledValues<R>,
     ) {
-        // Another file may have the missing day, and its rollups belong between these.
-        if self.ends.may_skip_a_day() {
+        // Only one file of a tier has a series' day, so the rollups of another file can lie between these only on a missing day.
+        if self.may_skip_a_day {
             return self.append_to(stretches, all);
         }
         for rows in self.rows_in(stretches).filter(|rows| !rows.is_empty()) {
