@@ -193,8 +193,8 @@ impl TierPlan {
     /// Divides the stretches that are read as one rollup each, and returns the coarsest tier that has such stretches.
     fn divide_at_cuts(&mut self, fragment: &Fragment) -> Tier {
         let Some(ScanKind::Rollups(layout)) = &self.scan else { return Tier::Raw };
-        // Late samples are added to single rollups, and a window that is shorter than a rollup reads the adjacent ones.
-        // The cuts of a plain selector have no width: it times a stale marker by the interval of a single rollup.
+        // Late samples are added to single rollups. On downsampled days, a window that is shorter than a rollup reads the
+        // adjacent ones, and a plain selector, whose cuts have no width, times a stale marker by a single rollup's interval.
         let needs_single_rollups = !layout.added.is_empty()
             || layout.downsampled.iter().any(|days| days.resolution_ms > layout.cuts.width_ms);
         let coarsest =
