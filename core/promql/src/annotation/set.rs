@@ -28,3 +28,30 @@ impl AnnotationSet {
         std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use model::Day;
+
+    use super::*;
+    use crate::ast::Span;
+
+    #[test]
+    fn an_info_about_downsampling_has_the_leftmost_position_in_any_order() {
+        let info = |start: u32| {
+            Annotation::downsampled(
+                Span::new(start, start + 1),
+                "approximate".to_owned(),
+                Day(1),
+                false,
+            )
+        };
+        for starts in [[0, 4, 8], [8, 0, 4], [8, 4, 0]] {
+            let set = AnnotationSet::default();
+            for start in starts {
+                set.add(info(start));
+            }
+            assert_eq!(set.take(), [info(0)], "{starts:?}");
+        }
+    }
+}
