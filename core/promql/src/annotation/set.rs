@@ -13,11 +13,18 @@ const OPERATOR_ANNOTATIONS_MAX: usize = 1_000;
 pub struct AnnotationSet(Mutex<Vec<Annotation>>);
 
 impl AnnotationSet {
-    /// Keeps `annotation` unless the same was said before, of whatever place, as in Prometheus.
+    /// Adds `annotation` unless the set has its level and text at any position, as in Prometheus.
+    ///
+    /// An info about downsampling gets the leftmost of its positions, because selectors finish in any order.
     pub fn add(&self, annotation: Annotation) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_same = |it: &Annotation| it.level == annotation.level && it.text == annotation.text;
-        if all.len() < OPERATOR_ANNOTATIONS_MAX && !all.iter().any(is_same) {
+        let start = |it: &Annotation| it.span.map_or(u32::MAX, |span| span.start);
+        if let Some(known) = all.iter().position(is_same) {
+            if annotation.downsampling.is_some() && start(&annotation) < start(&all[known]) {
+                all[known].span = annotation.span;
+            }
+        } else if all.len() < OPERATOR_ANNOTATIONS_MAX {
             all.push(annotation);
         }
     }
