@@ -7,8 +7,9 @@ use std::fs;
 use parking_lot::Mutex;
 use testkit::api::{delete_json, get, write};
 use testkit::clock::now_ms;
-use testkit::command::{ask, varve};
+use testkit::command::{ask, copy_directory, varve};
 use testkit::moto::{Access, MotoBucket, VARIABLES, Verdict};
+use testkit::ports::free_address;
 use testkit::query::seconds;
 use testkit::trio::form;
 use testkit::varve::Varve;
@@ -158,4 +159,41 @@ fn warm_queries_skip_the_bucket_and_miss_no_backfill_or_delete() {
     let response = write(&nodes[0].url(), &[format!("__name__=visits_0 user=eve 1@{noon_ms}")]);
     assert_eq!(response.status, 204, "{}", response.text());
     nodes.iter().for_each(|node| assert_count(node, 0, "2", "written late"));
+}
+
+#[test]
+#[ignore = "needs moto"]
+fn a_warm_querier_hides_deleted_samples_after_a_start_from_older_data() {
+    let folder = tempfile::tempdir().unwrap();
+    let front = MotoBucket::start("older", Access::Whole);
+    skip_probe(&front, "older");
+    let peer = free_address();
+    let mut node = Varve::new(&folder.path().join("node"))
+        .listening(&peer)
+        .with_variables(&VARIABLES)
+        .with_variable("VARVE_ARCHIVE_URL", &front.url())
+        .with_variable("VARVE_WEB_ENABLE_ADMIN_API", "true")
+        .started();
+    node.await_archive("used");
+    let noon_ms = (now_ms() / DAY_MS - 3) * DAY_MS + DAY_MS / 2;
+    import(&node, "ada", noon_ms);
+    import(&node, "bob", noon_ms - DAY_MS);
+    node.stop();
+    let older = folder.path().join("older");
+    copy_directory(&node.data, &older);
+    node.start();
+    node.await_archive("used");
+    let querier = node.beside(&folder.path().join("querier"), "querier");
+    let querier = querier
+        .without_variable("VARVE_CLUSTER_LISTEN_ADDRESS")
+        .with_variable("VARVE_CLUSTER_PEERS", &peer)
+        .started();
+    assert_current_and_warm(std::slice::from_ref(&querier), &front, "2", "imported");
+
+    delete_json(&node.url(), &[r#"{user="ada"}"#, "--yes", "--no-preview"]);
+    node.stop();
+    node.data = older;
+    node.start();
+    let count = || querier.client().vector("sum(count_over_time(visits_0[9d]))", now_ms()).ok();
+    assert_eq!(querier.await_for("the first answer", count)[0].value.1, "1");
 }
