@@ -2,8 +2,8 @@
 //!
 //! Only the parts that need most of it hold it. The others get clones of the fields that they use.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use archive::copies::lineage;
 use chassis::Context;
@@ -45,6 +45,8 @@ pub(crate) struct LocalNode {
     pub(crate) archive: ArchiveUse,
     /// The version of the list of deletes up to which its files are erased.
     pub(crate) erased_deletes: Arc<AtomicU64>,
+    /// The version of the archive's list of deletes when this process first opened the archive for writing.
+    pub(crate) first_archive_deletes: OnceLock<u64>,
 }
 
 impl LocalNode {
@@ -66,6 +68,7 @@ impl LocalNode {
             retention: CurrentRetention::of(&config),
             archive: ArchiveUse::new(config.has_archive, topology.clone()),
             erased_deletes: Arc::default(),
+            first_archive_deletes: OnceLock::new(),
             context: context.clone(),
             id,
             config,

@@ -86,6 +86,7 @@ impl DeleteControl {
     ) -> Result<(), Failure> {
         let stored = Box::pin(ArchiveDeletes::new(store.clone()).newest()).await?;
         self.archive_version.store(stored.version, Ordering::Relaxed);
+        self.node.first_archive_deletes.get_or_init(|| stored.version);
         *self.archive.lock() = Some((location.clone(), ArchiveDeletes::new(store.clone())));
         self.has_new_archive.store(true, Ordering::Relaxed);
         Ok(())

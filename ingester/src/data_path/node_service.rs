@@ -114,6 +114,19 @@ impl NodeService {
         messages.boxed()
     }
 
+    /// Removes catalog versions that may lack deletes of the archive, so that queriers check the store. After a start from
+    /// older data, such a version could match an equally old cached catalog.
+    fn without_unverified_catalogs(&self, messages: FragmentStream) -> FragmentStream {
+        let deletes_min = self.node.first_archive_deletes.get().copied();
+        let messages = messages.map(move |mut message| {
+            if let Ok(FragmentMessage::Roster { catalog, .. }) = &mut message {
+                *catalog = catalog.filter(|it| deletes_min.is_some_and(|min| it.deletes >= min));
+            }
+            message
+        });
+        messages.boxed()
+    }
+
     /// The heads of the partitions that `scope` names, each as fresh as it wants.
     async fn heads_in(&self, scope: &ReadScope) -> Result<Vec<Arc<Head>>, NodeError> {
         self.check_epoch(scope.epoch)?;
@@ -181,7 +194,7 @@ impl IngesterNode for NodeService {
         let heads = self.heads_in(&scope).await?;
         split_reads::await_split_end(self.node.meta.group.machine(), &heads, &scope).await?;
         let messages = fragments::run(heads.clone(), fragment, known, self.limits.clone());
-        let messages = self.metered(messages, &scope);
+        let messages = self.metered(self.without_unverified_catalogs(messages), &scope);
         Ok(split_reads::check_stream(heads, scope, messages))
     }
 
