@@ -106,3 +106,18 @@ impl From<FileError> for Failure {
         Self::new(kind, id, error.to_string())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_read_names_the_store_first_and_once() {
+        let inner = object_store::Error::Generic { store: "S3", source: "timed out".into() };
+        let source = object_store::Error::Generic { store: "S3", source: inner.into() };
+        let failure = Failure::from(FileError::Unread { file: "a.parquet".into(), source });
+        assert_eq!(failure.id, "err-varve-archive-away");
+        let expected = "the archive's store failed to read a.parquet: Generic S3 error: timed out";
+        assert!(failure.message.starts_with(expected), "{failure}");
+    }
+}

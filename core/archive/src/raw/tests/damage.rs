@@ -88,7 +88,7 @@ fn bytes_from_a_store_are_read_in_ranges_and_its_errors_are_told() {
         let error = TableFile::open(FileBytes::Object(store, missing), tail).await.unwrap_err();
         let failure = model::Failure::from(error);
         assert_eq!(failure.id, "err-varve-archive-file-missing");
-        assert!(failure.message.starts_with("raw/b.parquet of the archive cannot be read: "));
+        assert!(failure.message.starts_with("the archive's store failed to read raw/b.parquet: "));
     });
 }
 
