@@ -51,7 +51,7 @@ pub enum FileError {
         what: String,
     },
     /// The store did not give the bytes.
-    #[error("{file} of the archive cannot be read: {}", store::summary(source))]
+    #[error("the archive's store failed to read {file}: {}", store::summary(source))]
     Unread {
         /// Which file.
         file: Arc<str>,

@@ -387,6 +387,9 @@ fn quoted(message: Option<&str>) -> String {
 
 /// One line that has the store's code and message, however long the description of the request is.
 fn condense(said: &str) -> String {
+    // `object_store` repeats its prefix when it fails to resume a download.
+    let repeated = said.split_once(": ").filter(|(prefix, rest)| rest.starts_with(*prefix));
+    let said = repeated.map_or(said, |(_, rest)| rest);
     if said.contains("Header missing from response") {
         return format!("{}; check that the endpoint is the store's S3 port", shorten(said));
     }
