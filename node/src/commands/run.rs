@@ -28,11 +28,14 @@ use crate::wiring::roles::{Node, TASKS_DEADLINE};
 ///
 /// `raft_inner` logs an error for each call to a replica that has stopped, also on a shutdown or after a split. A replica
 /// that fails is logged by `openraft::core`, and by the ingester when it opens the replica again.
-const QUIET: [&str; 5] = [
+///
+/// `object_store` logs each retry, and returns the final error to its caller.
+const QUIET: [&str; 6] = [
     "openraft=error",
     "openraft::raft::raft_inner=off",
     "datafusion=warn",
     "hyper=warn",
+    "object_store=warn",
     "varve::audit=info",
 ];
 
