@@ -4,6 +4,7 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -50,6 +51,8 @@ pub(super) struct Slots {
     index: Mutex<Option<Index>>,
     /// Held by whoever writes.
     writing: Mutex<()>,
+    /// Limits the log to one warning, because a damaged file can have thousands of blocks.
+    damage_warning: Once,
 }
 
 impl Volume {
@@ -102,7 +105,15 @@ impl Slots {
             _ => Some(Index::load(slots, &fs::read(folder.join(ENTRIES))?)),
         };
         let (index, writing) = (Mutex::new(index), Mutex::default());
-        Ok(Self { folder: folder.to_owned(), measure, blocks, entries, index, writing })
+        Ok(Self {
+            folder: folder.to_owned(),
+            measure,
+            blocks,
+            entries,
+            index,
+            writing,
+            damage_warning: Once::new(),
+        })
     }
 
     /// Whether a block is there.
@@ -117,10 +128,25 @@ impl Slots {
         match self.blocks.read_exact_at(&mut bytes, slot as u64 * BLOCK_BYTES) {
             Ok(()) if crc32c::crc32c(&bytes) == entry.checksum => return Some(bytes.into()),
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => self.turn_off(&error),
-            // It is damaged, or the slot has just got another block.
-            _ => self.erase(self.remove(key)),
+            _ => self.discard(key, slot),
         }
         None
+    }
+
+    /// Removes a block that `slot` did not contain.
+    fn discard(&self, key: u64, slot: usize) {
+        let removed = self.remove(key);
+        // A block that was evicted during the read is not damaged.
+        if removed == Some(slot) {
+            self.damage_warning.call_once(|| {
+                warn!(
+                    folder = %self.folder.display(),
+                    "a block in the archive's disk cache is damaged, and is fetched again; check the disk unless the \
+                     machine has crashed; further damage is not logged until the next restart"
+                );
+            });
+        }
+        self.erase(removed);
     }
 
     /// Writes blocks that are not there yet.
