@@ -34,7 +34,7 @@ impl ReadMetrics {
         let registry = registry.sub_registry_with_prefix("varve_archive");
         registry.register(
             "cache_requests",
-            "Blocks of archived files requested by queries, by source: memory, disk, or neither (miss)",
+            "Blocks of archived files requested by queries, by source: memory, disk, or neither (miss); excludes data that is cached in decoded form",
             metrics.lookups.clone(),
         );
         registry.register(
