@@ -199,20 +199,18 @@ impl ApiClient {
             }
         };
         if retries.ends_silence(start) {
-            let cause = match error {
-                // Without the path, which differs between requests.
-                ApiError::Rejected(it) => {
-                    format!(
-                        "{} returned {}: {}",
-                        self.shown_without_query(""),
-                        it.status,
-                        it.message()
-                    )
-                }
-                _ => error.to_string(),
-            };
             let delay = if retry_after.is_zero() { String::new() } else { format!(" ({asked})") };
-            self.notify_once(format!("retrying{delay}: {cause}"));
+            // Without the path, which differs between requests.
+            let server = self.shown_without_query("");
+            self.notify_once(match error {
+                ApiError::Rejected(it) if it.has_error_id("err-varve-import-busy") => format!(
+                    "waiting for {server} to process earlier uploads, which needs a running compactor"
+                ),
+                ApiError::Rejected(it) => {
+                    format!("retrying{delay}: {server} returned {}: {}", it.status, it.message())
+                }
+                _ => format!("retrying{delay}: {error}"),
+            });
         }
         sleep_until(start).await;
         true
