@@ -108,8 +108,8 @@ struct Running {
 }
 
 impl PromqlExec {
-    /// A plan of `stage` over `leaves`. As everywhere in `promql::tile`, tiles without histograms lack the schema's
-    /// last column.
+    /// A plan of `stage` over `leaves`. As everywhere in `promql::tile`, tiles may be trimmed, and those without
+    /// histograms lack the schema's last column. The query is already charged for them.
     pub(crate) fn new(stage: UnboundStage, leaves: Vec<RemoteFragmentExec>) -> Self {
         let schema = TileBuilder::for_series(stage.grid.steps).full_schema();
         let properties = Arc::new(PlanProperties::new(
@@ -176,7 +176,6 @@ impl PromqlExec {
     async fn start(self, context: Arc<TaskContext>) -> Result<Running, Failure> {
         let OpenStage { stage, rosters, inputs } = self.open(&context).await?;
         let limiter = Arc::clone(&self.stage.limiter);
-        limiter.check_needs(stage.needs())?;
         let mut unread = VecDeque::new();
         for fragment in stage.read_order() {
             unread.extend((0..rosters[fragment].len()).map(|source| (fragment, source)));

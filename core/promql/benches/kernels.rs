@@ -22,7 +22,7 @@ use promql::kernel::select::WindowKernel;
 use promql::meter::Meter;
 use promql::op::{OpError, OperatorRuntime};
 use promql::roster::{Roster, SharedRoster};
-use promql::row::Row;
+use promql::row::{Row, RowRef};
 use promql::run::{FragmentSink, run_fragment};
 use promql::source::{
     SampleBlock, SampleScan, SampleSource, Selection, SeriesRollups, SeriesSamples,
@@ -109,10 +109,13 @@ fn aggregations(c: &mut Criterion) {
         .collect();
     for op in [AggregateOp::Sum, AggregateOp::Avg, AggregateOp::Max, AggregateOp::Stddev] {
         group.bench_function(op.as_str(), |b| {
-            let mut states = GroupStates::new(op, 8, STEPS).expect("an operator with a state");
+            let mut states =
+                GroupStates::reserve(op, 8, STEPS, &Nowhere).expect("an operator with a state");
             b.iter(|| {
                 for (i, row) in rows.iter().enumerate() {
-                    states.add(i % 8, black_box(row));
+                    states
+                        .add(i % 8, RowRef::of_numbers(0, black_box(row)), &Nowhere)
+                        .expect("no limit");
                 }
             });
         });
@@ -126,10 +129,13 @@ fn aggregations(c: &mut Criterion) {
         })
         .collect();
     group.bench_function("sum, rows with gaps", |b| {
-        let mut states = GroupStates::new(AggregateOp::Sum, 8, STEPS).expect("sum has a state");
+        let mut states =
+            GroupStates::reserve(AggregateOp::Sum, 8, STEPS, &Nowhere).expect("sum has a state");
         b.iter(|| {
             for (i, row) in sparse.iter().enumerate() {
-                states.add(i % 8, black_box(row));
+                states
+                    .add(i % 8, RowRef::of_numbers(0, black_box(row)), &Nowhere)
+                    .expect("no limit");
             }
         });
     });

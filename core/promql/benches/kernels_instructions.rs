@@ -17,8 +17,29 @@ use promql::fragment::{RangeFunction, Window};
 use promql::grid::Grid;
 use promql::kernel::aggregate::GroupStates;
 use promql::kernel::select::WindowKernel;
+use promql::op::{OpError, OperatorRuntime};
+use promql::row::RowRef;
 
 const STEPS: usize = 240;
+
+#[derive(Debug)]
+struct Unlimited;
+
+impl OperatorRuntime for Unlimited {
+    fn reserve(&self, _: usize) -> Result<(), OpError> {
+        Ok(())
+    }
+
+    fn release(&self, _: usize) {}
+
+    fn check(&self) -> Result<(), OpError> {
+        Ok(())
+    }
+
+    fn count_samples(&self, _: usize) -> Result<(), OpError> {
+        Ok(())
+    }
+}
 
 /// A kernel and the samples it runs over.
 struct Setup {
@@ -46,8 +67,9 @@ fn instant() -> Setup {
 
 fn sum() -> (GroupStates, Vec<f64>) {
     let row: Vec<f64> = (0..STEPS).map(|step| step as f64 * 0.1).collect();
-    let mut states = GroupStates::new(AggregateOp::Sum, 1, STEPS).expect("sum has a state");
-    states.add(0, &row);
+    let mut states =
+        GroupStates::reserve(AggregateOp::Sum, 1, STEPS, &Unlimited).expect("sum has a state");
+    states.add(0, RowRef::of_numbers(0, &row), &Unlimited).expect("no limit");
     (states, row)
 }
 
@@ -63,7 +85,7 @@ fn windows_240(mut setup: Setup) -> (usize, Setup) {
 #[library_benchmark]
 #[bench::sum(sum())]
 fn aggregate_240((mut states, row): (GroupStates, Vec<f64>)) -> GroupStates {
-    states.add(0, black_box(&row));
+    states.add(0, RowRef::of_numbers(0, black_box(&row)), &Unlimited).expect("no limit");
     states
 }
 

@@ -10,11 +10,12 @@ use crate::ast::Grouping;
 use crate::meter::Meter;
 use crate::op::OpError;
 use crate::series_set::SeriesSet;
+use crate::tile::hold;
 
 mod count_values;
 mod info;
 
-pub(crate) use count_values::{ValueCounts, put_rows};
+pub(crate) use count_values::ValueCounts;
 
 /// How series are made of others.
 #[derive(Debug, Clone)]
@@ -44,8 +45,8 @@ pub struct InfoJoin {
 }
 
 impl Derivation {
-    /// The series that are made of `set`; `sets` is what the stages before have left. They are charged
-    /// by `meter`, and so is what is needed to make them.
+    /// The series that are derived from `set` and the `sets` of earlier stages. Their labels are charged by `meter`, and
+    /// their tiles until [`SeriesSet::release`].
     ///
     /// # Errors
     /// When values or labels contradict each other, a tile is malformed, or the query may not go on.
@@ -63,7 +64,10 @@ impl Derivation {
                 let earlier = |slot: usize| sets.get(slot).and_then(Option::as_ref);
                 match (earlier(join.base), earlier(join.times)) {
                     (Some(base), Some(times)) => info::apply(join, base, times, set, meter),
-                    _ => Ok(set.clone()),
+                    _ => {
+                        set.tiles.iter().try_for_each(|tile| hold(tile, meter.runtime()))?;
+                        Ok(set.clone())
+                    }
                 }
             }
         }

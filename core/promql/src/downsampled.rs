@@ -100,13 +100,13 @@ impl OldestRead {
 }
 
 impl Run {
-    /// For each step of `row`, the run that contains it.
+    /// For each cell of `row`, the run that contains it.
     pub(crate) fn all(row: RowRef<'_>) -> Vec<Option<Self>> {
-        let (steps, mut first) = (row.cells.len(), 0);
-        let mut runs = vec![None; steps];
-        for past in (0..=steps).filter(|step| *step == steps || !row.has_value_at(*step)) {
+        let mut first = row.first;
+        let mut runs = vec![None; row.cells.len()];
+        for past in (row.first..=row.steps().end).filter(|step| !row.has_value_at(*step)) {
             let run = Self { first: series_index(first), past: Reverse(series_index(past)) };
-            runs[first..past].fill(Some(run));
+            runs[first - row.first..past - row.first].fill(Some(run));
             first = past + 1;
         }
         runs

@@ -25,6 +25,7 @@ pub mod fragment;
 pub mod functions;
 pub mod grid;
 pub mod json;
+mod kept;
 pub mod kernel;
 mod lex;
 pub mod local;

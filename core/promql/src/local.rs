@@ -19,7 +19,7 @@ use crate::run::{FragmentSink, run_fragment};
 use crate::series_set::SeriesSet;
 use crate::source::SampleSource;
 use crate::stage::BindContext;
-use crate::tile::{SamplesView, TileView};
+use crate::tile::{SamplesView, TileView, hold, release};
 
 /// What a program has come to.
 #[derive(Debug)]
@@ -85,15 +85,18 @@ impl Local<'_> {
             }
         }
         meter.release();
-        match slots.result_plan(&program.result) {
+        let result = match slots.result_plan(&program.result) {
             ResultPlan::Scalar { value, .. } => Ok(LocalResult::Scalar(value)),
             ResultPlan::Text(text) => Ok(LocalResult::Text(text)),
             ResultPlan::Samples(fragment) => self.samples(&fragment),
             ResultPlan::Vector { body, .. } | ResultPlan::Matrix(body) => {
                 let set = self.body(&body, slots.sets(), program.removal, true)?;
+                set.release(self.rt);
                 rows(&set)
             }
-        }
+        };
+        slots.sets().iter().flatten().for_each(|set| set.release(self.rt));
+        result
     }
 
     fn fragment(&self, fragment: &Fragment) -> Result<Vec<Inbox>, OpError> {
@@ -114,6 +117,8 @@ impl Local<'_> {
     ) -> Result<SeriesSet, OpError> {
         let inboxes = body.fragments.iter().map(|fragment| self.fragment(fragment));
         let inboxes = inboxes.collect::<Result<Vec<_>, _>>()?;
+        let received = || inboxes.iter().flatten().flat_map(|inbox| &inbox.tiles);
+        received().try_for_each(|tile| hold(tile, self.rt))?;
         let rosters: Vec<Vec<SharedRoster>> = inboxes
             .iter()
             .map(|partitions| partitions.iter().map(|it| SharedRoster::clone(&it.roster)).collect())
@@ -135,6 +140,7 @@ impl Local<'_> {
         if bound.inputs() == 0 {
             running.end(0, &mut tiles, self.rt)?;
         }
+        received().for_each(|tile| release(tile, self.rt));
         self.rt.release(bound.table_bytes());
         let roster = SharedRoster::clone(bound.roster());
         Ok(SeriesSet { grid, roster, tiles, oldest: bound.oldest_read() })

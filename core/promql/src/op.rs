@@ -33,6 +33,17 @@ pub trait OperatorRuntime: fmt::Debug + Send + Sync {
     /// When the query's sample limit is exceeded.
     fn count_samples(&self, samples: usize) -> Result<(), OpError>;
 
+    /// Counts values that the query now holds in memory. Only a querier limits their number.
+    ///
+    /// # Errors
+    /// When the limit would be exceeded; they are not counted then.
+    fn hold_samples(&self, _samples: usize) -> Result<(), OpError> {
+        Ok(())
+    }
+
+    /// Subtracts values that the query no longer holds.
+    fn release_samples(&self, _samples: usize) {}
+
     /// Keeps an annotation for the query's answer; the same one twice is kept once.
     fn annotate(&self, _annotation: Annotation) {}
 

@@ -7,7 +7,7 @@ use model::Histogram;
 use model::rollup::HistogramRollup;
 
 use crate::roster::series_index;
-use crate::tile::{ABSENT, is_absent};
+use crate::tile::{ABSENT, count_present, is_absent};
 
 /// One series over the steps of a grid.
 ///
@@ -31,10 +31,12 @@ pub struct StepHistogram {
     pub value: Arc<Histogram>,
 }
 
-/// A row that lies in somebody's store.
-#[derive(Debug, Clone, Copy)]
+/// A borrowed row, which may be trimmed: it has no value before or after its cells.
+#[derive(Debug, Clone, Copy, Default)]
 pub struct RowRef<'a> {
-    /// One cell a step.
+    /// The step of the first cell.
+    pub first: usize,
+    /// One cell for each step from `first`.
     pub cells: &'a [f64],
     /// As [`Row::histograms`].
     pub histograms: &'a [StepHistogram],
@@ -83,10 +85,10 @@ impl Row {
         self.histograms.clear();
     }
 
-    /// Takes over the values of `other`; keeps its buffers.
-    pub fn copy_from(&mut self, other: RowRef<'_>) {
+    /// Expands `other` to a row of `steps` steps, in the buffers of this one.
+    pub fn copy_from(&mut self, other: RowRef<'_>, steps: usize) {
         self.cells.clear();
-        self.cells.extend_from_slice(other.cells);
+        other.expand(0..steps, ABSENT, &mut self.cells);
         self.histograms.clear();
         self.histograms.extend_from_slice(other.histograms);
     }
@@ -94,7 +96,7 @@ impl Row {
     /// Lends it.
     #[must_use]
     pub fn as_ref(&self) -> RowRef<'_> {
-        RowRef { cells: &self.cells, histograms: &self.histograms }
+        RowRef { first: 0, cells: &self.cells, histograms: &self.histograms }
     }
 
     /// Lends it to be written.
@@ -127,6 +129,78 @@ impl Row {
 }
 
 impl<'a> RowRef<'a> {
+    /// A row without histograms, whose `cells` begin at step `first`.
+    #[must_use]
+    pub const fn of_numbers(first: usize, cells: &'a [f64]) -> Self {
+        Self { first, cells, histograms: &[] }
+    }
+
+    /// The steps that have cells.
+    #[must_use]
+    pub const fn steps(self) -> Range<usize> {
+        self.first..self.first + self.cells.len()
+    }
+
+    /// The same row from its first value to its last one.
+    #[must_use]
+    #[inline]
+    pub fn trimmed(self) -> Self {
+        let ends = self.histograms.first().zip(self.histograms.last());
+        let histograms = ends.map(|(first, last)| first.step as usize..last.step as usize + 1);
+        self.trimmed_around(histograms.unwrap_or_default())
+    }
+
+    /// The cells from the first number to the last one, extended to those of the steps `kept`.
+    #[inline]
+    pub(crate) fn trimmed_around(self, kept: Range<usize>) -> Self {
+        let live = live_steps(self.cells);
+        self.within(spanning(self.first + live.start..self.first + live.end, kept))
+    }
+
+    /// The same row with only the cells at `steps`. Histograms are not filtered.
+    #[inline]
+    pub(crate) fn within(self, steps: Range<usize>) -> Self {
+        let position = |step: usize| step.saturating_sub(self.first).min(self.cells.len());
+        let start = position(steps.start);
+        let cells = &self.cells[start..position(steps.end).max(start)];
+        Self { first: self.first + start, cells, ..self }
+    }
+
+    /// Appends a cell for each of `steps` to `out`; `empty` where the row has none.
+    #[inline]
+    pub fn expand(self, steps: Range<usize>, empty: f64, out: &mut Vec<f64>) {
+        let start = out.len();
+        let known = self.within(steps.clone());
+        if !known.cells.is_empty() {
+            out.resize(start + known.first - steps.start, empty);
+            out.extend_from_slice(known.cells);
+        }
+        out.resize(start + steps.len(), empty);
+    }
+
+    /// The cell at any step.
+    #[must_use]
+    #[inline]
+    pub fn cell(self, step: usize) -> f64 {
+        self.cells.get(step.wrapping_sub(self.first)).copied().unwrap_or(ABSENT)
+    }
+
+    /// The steps that have a number, with that number.
+    pub fn present(self) -> impl Iterator<Item = (usize, f64)> + 'a {
+        self.steps().zip(self.cells.iter().copied()).filter(|(_, cell)| !is_absent(*cell))
+    }
+
+    /// The steps that have a number, and then those that have a histogram.
+    pub(crate) fn value_steps(self) -> impl Iterator<Item = usize> + 'a {
+        let histograms = self.histograms.iter().map(|at| at.step as usize);
+        self.present().map(|(step, _)| step).chain(histograms)
+    }
+
+    /// The number of values.
+    pub(crate) fn samples(self) -> usize {
+        count_present(self.cells) + self.histograms.len()
+    }
+
     /// Whether there is a value at any step.
     #[must_use]
     pub fn has_value(self) -> bool {
@@ -142,8 +216,9 @@ impl<'a> RowRef<'a> {
     /// along [`Row::histograms`] instead.
     #[must_use]
     pub fn at(self, step: usize) -> Cell<'a> {
-        if !is_absent(self.cells[step]) {
-            return Cell::Number(self.cells[step]);
+        let cell = self.cell(step);
+        if !is_absent(cell) {
+            return Cell::Number(cell);
         }
         match self.histograms.binary_search_by_key(&series_index(step), |at| at.step) {
             Ok(place) => Cell::Histogram(&self.histograms[place].value),
@@ -162,7 +237,7 @@ impl RowMut<'_> {
     /// Lends it for reading.
     #[must_use]
     pub fn as_ref(&self) -> RowRef<'_> {
-        RowRef { cells: self.cells, histograms: self.histograms }
+        RowRef { first: 0, cells: self.cells, histograms: self.histograms }
     }
 
     /// Lends it on.
@@ -200,7 +275,7 @@ impl StepHistogram {
 
 /// The steps from the first number to the last one; `0..0` if there is none. Steps between them may be absent.
 ///
-/// Under churn, most cells of a long row are absent, and kernels skip them. The range is not stored with a row, because
+/// Under churn, most cells of a long row are absent, and kernels skip them. The range is not stored with a [`Row`], because
 /// every operator would have to maintain it, and absent cells are skipped here many times faster than they are computed.
 #[must_use]
 #[inline]
@@ -218,6 +293,26 @@ pub fn live_steps(cells: &[f64]) -> Range<usize> {
     let after = cells.as_rchunks::<CHUNK>().1.iter().rev().take_while(is_empty).count() * CHUNK;
     let last = cells[..cells.len() - after].iter().rposition(is_present);
     before + first..last.map_or(0, |last| last + 1)
+}
+
+/// Makes all cells absent but those of `steps`, and returns these.
+#[inline]
+pub(crate) fn clear_outside(cells: &mut [f64], steps: Range<usize>) -> &mut [f64] {
+    cells[..steps.start].fill(ABSENT);
+    cells[steps.end..].fill(ABSENT);
+    &mut cells[steps]
+}
+
+/// The smallest range that includes the steps of both ranges.
+#[inline]
+pub(crate) fn spanning(a: Range<usize>, b: Range<usize>) -> Range<usize> {
+    if b.is_empty() {
+        a
+    } else if a.is_empty() {
+        b
+    } else {
+        a.start.min(b.start)..a.end.max(b.end)
+    }
 }
 
 /// About how much memory a histogram holds, in bytes.

@@ -321,7 +321,7 @@ fn run_samples(
         for (i, series) in block.series.iter().enumerate() {
             let (timestamps_ms, values) = block.samples(i);
             if let Some(counter) = &mut counter {
-                counter.add(&block.series_samples(i), RowRef { cells: &[], histograms: &[] });
+                counter.add(&block.series_samples(i), RowRef::default());
             }
             t.clear();
             v.clear();
@@ -400,10 +400,8 @@ fn run_groups(
     let mut rows = FragmentRows::new(fragment, blocks.rt);
     let mut annotations = AggregateAnnotations::default();
     fill_groups(&mut rows, group_of, blocks, &mut states, &mut annotations)?;
-    let state_bytes = states.bytes();
-    states.send(|tile| out.tile(tile))?;
+    states.send(blocks.rt, |tile| out.tile(tile))?;
     annotations.annotate(aggregate.op, aggregate.span, blocks.rt);
-    blocks.rt.release(state_bytes);
     Ok(rows.finish())
 }
 
@@ -433,7 +431,7 @@ fn fill_groups(
                         states.add_rate((group, step), (rate, layouts), metric, annotations, rt)
                     })?;
                     if added {
-                        states.end_histograms(group);
+                        states.end_histograms(group, rt)?;
                     }
                     continue;
                 }

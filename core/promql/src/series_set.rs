@@ -7,9 +7,9 @@ use crate::downsampled::OldestRead;
 use crate::fragment::ScalarOperand;
 use crate::grid::Grid;
 use crate::kernel::scalar::combine;
-use crate::op::OpError;
+use crate::op::{OpError, OperatorRuntime};
 use crate::roster::SharedRoster;
-use crate::tile::{TileView, is_absent};
+use crate::tile::{TileView, release};
 
 /// Series with their rows.
 #[derive(Debug, Clone)]
@@ -36,6 +36,11 @@ pub enum ScalarFunction {
 }
 
 impl SeriesSet {
+    /// Releases the memory and the samples that were charged for the tiles when they were computed.
+    pub fn release(&self, rt: &dyn OperatorRuntime) {
+        self.tiles.iter().for_each(|tile| release(tile, rt));
+    }
+
     /// `scalar(v)`: at each step the only number, or NaN when there is none or several.
     ///
     /// # Errors
@@ -46,9 +51,8 @@ impl SeriesSet {
         for tile in &self.tiles {
             let view = TileView::new(tile, self.grid.steps)?;
             for row in 0..view.len() {
-                let cells = view.row(row).iter().enumerate();
-                for (step, cell) in cells.filter(|(_, cell)| !is_absent(**cell)) {
-                    values[step] = *cell;
+                for (step, number) in view.numbers(row).present() {
+                    values[step] = number;
                     found[step] += 1;
                 }
             }

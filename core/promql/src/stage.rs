@@ -14,8 +14,8 @@
 //! Each node has a grid of its own: below a [`FinalStage::Broadcast`] or a [`FinalStage::Subquery`]
 //! rows have other steps than above.
 //!
-//! What is bound knows how many series there are. So what it will hold at least ([`MemoryEstimate`]) is known
-//! before it takes a sample, and a query that cannot fit need not begin.
+//! A roster does not prove that a series has any value, so no query is refused for its series times its steps. Operators
+//! charge the values that they keep, as they arrive.
 //!
 //! Rows are pushed upwards one at a time. A node either changes the row in place and lets it pass, or
 //! keeps what it needs and emits its own rows when all of its children have ended. A row without
@@ -230,15 +230,6 @@ pub struct BindContext<'a> {
     pub is_last: bool,
 }
 
-/// What a stage will hold at least, as far as rosters tell.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct MemoryEstimate {
-    /// Values of series that come from the partitions, one at each step.
-    pub cells: usize,
-    /// Memory for rows that are kept, the answer's among them, in bytes.
-    pub bytes: usize,
-}
-
 /// A final stage with all of its tables; cheap to clone.
 #[derive(Debug, Clone)]
 pub struct BoundStage(Arc<Bound>);
@@ -252,7 +243,7 @@ struct Bound {
     partitions: Vec<usize>,
     leaves: Vec<BoundLeaf>,
     nodes: Vec<BoundNode>,
-    needs: MemoryEstimate,
+    estimated_bytes: usize,
     /// What the tables and rosters were charged.
     table_bytes: usize,
     explanation: String,
@@ -401,7 +392,7 @@ impl FinalStage {
     ) -> Result<BoundStage, OpError> {
         let mut binder = Binder::new(context, rt);
         let (roster, oldest) = binder.root(self)?;
-        let Binder { leaves, nodes, needs, meter, .. } = binder;
+        let Binder { leaves, nodes, estimated_bytes, meter, .. } = binder;
         Ok(BoundStage(Arc::new(Bound {
             grid: context.grid,
             roster,
@@ -409,7 +400,7 @@ impl FinalStage {
             partitions: context.rosters.iter().map(Vec::len).collect(),
             leaves,
             nodes,
-            needs,
+            estimated_bytes,
             table_bytes: meter.finish()?,
             explanation: self.to_string(),
         })))
@@ -445,10 +436,10 @@ impl BoundStage {
         self.0.oldest
     }
 
-    /// What it will hold at least.
+    /// The memory for the rows that the stage is expected to keep, if each has a value at every step. It is no bound.
     #[must_use]
-    pub fn needs(&self) -> MemoryEstimate {
-        self.0.needs
+    pub fn estimated_bytes(&self) -> usize {
+        self.0.estimated_bytes
     }
 
     /// What its tables were charged, in bytes.

@@ -13,7 +13,7 @@ use crate::op::{OpError, OperatorRuntime};
 use crate::roster::{NameRemoval, SharedRoster};
 use crate::run::{FragmentSink, run_fragment};
 use crate::stage::{BindContext, BoundStage, FinalStage};
-use crate::tile::{TileView, is_absent};
+use crate::tile::{TileView, is_absent, release};
 use arrow_array::RecordBatch;
 
 /// One series: labels as text, samples as pairs.
@@ -26,6 +26,7 @@ pub(crate) struct Ledger {
     pub(crate) bytes_peak: AtomicUsize,
     pub(crate) bytes_max: Option<usize>,
     pub(crate) samples: AtomicUsize,
+    pub(crate) held_samples: AtomicUsize,
     /// Whether nobody waits for it any more.
     pub(crate) is_stopped: bool,
 }
@@ -99,6 +100,8 @@ pub(crate) fn finish(
         running.end(0, &mut tiles, &ledger)?;
     }
     ledger.release(bound.table_bytes());
+    tiles.iter().for_each(|tile| release(tile, &ledger));
+    assert_eq!(ledger.held_samples.into_inner(), 0, "a stage releases its samples");
     assert_eq!(ledger.bytes.into_inner(), 0, "a stage gives back what it was charged");
     Ok(print(&bound, &tiles))
 }
@@ -110,7 +113,7 @@ fn print(bound: &BoundStage, tiles: &[RecordBatch]) -> Vec<String> {
         for (i, series) in view.series().iter().enumerate() {
             let mut line = bound.roster().series[*series as usize].to_string();
             for cell in view.row(i) {
-                let text = if is_absent(*cell) { "_".to_owned() } else { cell.to_string() };
+                let text = if is_absent(cell) { "_".to_owned() } else { cell.to_string() };
                 line = format!("{line} {text}");
             }
             lines.push(line);
@@ -153,6 +156,15 @@ impl OperatorRuntime for Ledger {
             return Ok(());
         }
         Err(OpError::new(FailureKind::Canceled, "err-varve-test-stopped", "nobody waits"))
+    }
+
+    fn hold_samples(&self, samples: usize) -> Result<(), OpError> {
+        self.held_samples.fetch_add(samples, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn release_samples(&self, samples: usize) {
+        self.held_samples.fetch_sub(samples, Ordering::Relaxed);
     }
 
     fn count_samples(&self, samples: usize) -> Result<(), OpError> {

@@ -12,6 +12,10 @@
 //!
 //! `series` indexes the roster that was sent before the tiles; `S` is the number of steps.
 //!
+//! In memory, rows of series and states are trimmed to the steps from their first value to their last one. If that shortens
+//! any row, the columns of cells are a `List<Float64>`, followed by `before: UInt32 │ after: UInt32`: the numbers of steps
+//! that were left out. [`TileView`] reads both forms. Only the dense one is sent to other processes.
+//!
 //! Invariant: an absent cell holds [`ABSENT`], the stale marker, which no selector or function ever returns (arithmetic
 //! makes it quiet). So kernels look at one slice of floats, and no bitmap is built. In a tile from another process, an
 //! absent cell may also be an Arrow null. NaN is a value.
@@ -20,22 +24,26 @@ use std::sync::{Arc, LazyLock};
 
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float64Type, UInt32Type};
-use arrow_array::{Array, ArrayRef, FixedSizeListArray, Float64Array, RecordBatch, UInt32Array};
-use arrow_buffer::{NullBuffer, ScalarBuffer};
-use arrow_schema::{DataType, Field, FieldRef, Schema, SchemaRef};
+use arrow_array::{Array, ArrayRef, FixedSizeListArray, Float64Array, RecordBatch};
+use arrow_buffer::{ArrowNativeType, NullBuffer, ScalarBuffer};
+use arrow_schema::{DataType, Field, FieldRef};
 use model::{FailureKind, Histogram};
 use smallvec::SmallVec;
 
 use crate::kernel::lanes::may_have_nan;
-use crate::op::OpError;
-use crate::row::{Row, RowMut, StepHistogram};
-use histogram::{HistogramsBuilder, HistogramsView};
+use crate::op::{OpError, OperatorRuntime};
+use crate::row::{Row, RowRef, StepHistogram};
+use histogram::HistogramsView;
 
+mod builder;
+mod dense;
 mod histogram;
 mod layout;
 mod rollups;
 mod samples;
 
+pub use builder::TileBuilder;
+pub use dense::{to_dense, trimmed};
 pub use layout::{TileLayout, has_histograms};
 pub use rollups::{RollupsBuilder, RollupsView};
 pub use samples::{SamplesBuilder, SamplesView};
@@ -52,9 +60,12 @@ pub const TILE_ROWS_MAX: usize = 8_192;
 /// The most parts that a state tile has.
 pub const STATE_PARTS_MAX: usize = 3;
 
-/// How many times as much room a column gets when it is full. Most tiles have a row or two, and room for a full one is
-/// more than the allocator has at hand.
-const ROOM_GROWTH: usize = 4;
+/// The columns of a trimmed tile that count the steps before and after each row's cells.
+const BEFORE: &str = "before";
+const AFTER: &str = "after";
+
+/// The cell of each column at a step without a value. Only the first part of a state marks that.
+pub const EMPTY_PARTS: [f64; STATE_PARTS_MAX] = [ABSENT, 0.0, 0.0];
 
 /// The columns of cells of series tiles.
 const SERIES_COLUMNS: &[&str] = &["f"];
@@ -69,7 +80,11 @@ pub const fn is_absent(cell: f64) -> bool {
 /// How many cells have a value.
 #[must_use]
 pub fn count_present(row: &[f64]) -> usize {
-    row.iter().filter(|cell| !is_absent(**cell)).count()
+    let count = |chunk: &[f64]| match may_have_nan(chunk) {
+        true => chunk.iter().filter(|cell| !is_absent(**cell)).count(),
+        false => chunk.len(),
+    };
+    row.chunks(256).map(count).sum()
 }
 
 /// Whether any cell has no value.
@@ -84,18 +99,36 @@ pub fn rows_per_tile(steps: usize) -> usize {
     (TILE_CELLS / steps.max(1)).clamp(1, TILE_ROWS_MAX)
 }
 
-/// Gathers rows until a tile is full.
-#[derive(Debug)]
-pub struct TileBuilder {
-    schema: SchemaRef,
-    steps: usize,
-    series: Vec<u32>,
-    columns: SmallVec<[Vec<f64>; STATE_PARTS_MAX]>,
-    histograms: HistogramsBuilder,
-    /// Those of the last row, until the next one comes.
-    last: Vec<StepHistogram>,
-    /// The rows for which the next tile gets room at once: those of the previous one, or what the caller expects.
-    expected_rows: usize,
+/// The number of values in a tile of any kind. Rollups are not counted.
+#[must_use]
+pub fn samples_of(tile: &RecordBatch) -> usize {
+    let count = |column: Option<&ArrayRef>| {
+        let column = column?;
+        let items = match column.as_fixed_size_list_opt() {
+            Some(list) => list.values(),
+            None => column.as_list_opt::<i32>()?.values(),
+        };
+        let cells = items.as_primitive_opt::<Float64Type>();
+        Some(cells.map_or(items.len(), |cells| count_present(cells.values())))
+    };
+    let histograms = tile.columns().last().filter(|_| has_histograms(tile));
+    count(tile.columns().get(1)).unwrap_or(0) + count(histograms).unwrap_or(0)
+}
+
+/// Charges the memory and the samples of a tile that is kept.
+///
+/// # Errors
+/// When a limit of the query would be exceeded; nothing is charged then.
+pub fn hold(tile: &RecordBatch, rt: &dyn OperatorRuntime) -> Result<(), OpError> {
+    let samples = samples_of(tile);
+    rt.hold_samples(samples)?;
+    rt.reserve(tile.get_array_memory_size()).inspect_err(|_| rt.release_samples(samples))
+}
+
+/// Releases the charges of [`hold`].
+pub fn release(tile: &RecordBatch, rt: &dyn OperatorRuntime) {
+    rt.release_samples(samples_of(tile));
+    rt.release(tile.get_array_memory_size());
 }
 
 /// Reads a series tile or a state tile.
@@ -104,154 +137,11 @@ pub struct TileView<'a> {
     steps: usize,
     series: &'a [u32],
     columns: SmallVec<[&'a [f64]; STATE_PARTS_MAX]>,
+    /// In a trimmed tile, the step of each row's first cell; otherwise empty.
+    firsts: &'a [u32],
+    /// In a trimmed tile, the positions of the rows in each column.
+    offsets: &'a [i32],
     histograms: Option<HistogramsView<'a>>,
-}
-
-impl TileBuilder {
-    /// For series tiles.
-    #[must_use]
-    pub fn for_series(steps: usize) -> Self {
-        Self::new(steps, SERIES_COLUMNS)
-    }
-
-    /// For tiles with one column of cells for each name.
-    #[must_use]
-    pub fn new(steps: usize, columns: &[&str]) -> Self {
-        let mut fields = vec![Field::new("series", DataType::UInt32, false)];
-        let cells = DataType::FixedSizeList(item(), list_size(steps));
-        fields.extend(columns.iter().map(|name| Field::new(*name, cells.clone(), false)));
-        Self {
-            schema: Arc::new(Schema::new(fields)),
-            steps,
-            series: Vec::new(),
-            columns: columns.iter().map(|_| Vec::new()).collect(),
-            histograms: HistogramsBuilder::default(),
-            last: vec![],
-            expected_rows: 0,
-        }
-    }
-
-    /// The same builder for about `rows` rows, whose cells are then not moved while a tile grows.
-    pub(crate) const fn expecting(mut self, rows: usize) -> Self {
-        self.expected_rows = rows;
-        self
-    }
-
-    /// The columns of tiles of this kind that have histograms.
-    #[must_use]
-    pub fn full_schema(&self) -> SchemaRef {
-        let fields = self.schema.fields().iter().cloned();
-        Arc::new(Schema::new(fields.chain([histogram::field()]).collect::<Vec<_>>()))
-    }
-
-    /// The number of rows gathered so far.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.series.len()
-    }
-
-    /// Whether there is no row yet.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.series.is_empty()
-    }
-
-    /// Whether the tile should be taken before the next row.
-    #[must_use]
-    pub fn is_full(&self) -> bool {
-        self.len() >= rows_per_tile(self.steps) || self.histograms.is_full()
-    }
-
-    /// Appends a row without values to a series tile and lends it to be written.
-    pub fn push_row(&mut self, series: u32) -> RowMut<'_> {
-        self.start_row(series);
-        let column = &mut self.columns[0];
-        let start = column.len();
-        column.resize(start + self.steps, ABSENT);
-        RowMut { cells: &mut column[start..], histograms: &mut self.last }
-    }
-
-    /// Adds `series`, and makes room for its cells.
-    fn start_row(&mut self, series: u32) {
-        self.settle();
-        self.series.push(series);
-        for column in &mut self.columns {
-            if column.capacity() < column.len() + self.steps {
-                let (len, expected) = (self.series.len(), self.expected_rows);
-                let rows = if len <= expected { expected } else { len * ROOM_GROWTH };
-                let cells = rows.min(rows_per_tile(self.steps)) * self.steps;
-                column.reserve_exact(cells.saturating_sub(column.len()));
-            }
-        }
-    }
-
-    /// Keeps the histograms of the last row, which nobody can write any more.
-    fn settle(&mut self) {
-        if !self.last.is_empty() {
-            self.histograms.append(self.series.len() - 1, &mut self.last);
-        }
-    }
-
-    /// Appends a histogram to the last row, which cannot be taken back afterwards.
-    pub(crate) fn push_histogram(&mut self, step: usize, value: &Histogram) {
-        self.settle();
-        self.histograms.push(self.series.len() - 1, crate::roster::series_index(step), value);
-    }
-
-    /// Takes the last row back.
-    pub fn pop_row(&mut self) {
-        if self.series.pop().is_some() {
-            self.last.clear();
-            for column in &mut self.columns {
-                column.truncate(column.len() - self.steps);
-            }
-        }
-    }
-
-    /// Appends a row to all columns; `parts` has a slice of cells for each. Lends the row's
-    /// histograms to be written.
-    pub fn push_parts(&mut self, series: u32, parts: &[&[f64]]) -> &mut Vec<StepHistogram> {
-        self.start_row(series);
-        for (column, part) in self.columns.iter_mut().zip(parts) {
-            column.extend_from_slice(part);
-        }
-        &mut self.last
-    }
-
-    /// A tile of complete `columns`, which are not copied. The builder must be empty.
-    pub(crate) fn take_columns(
-        &mut self,
-        series: Vec<u32>,
-        columns: [Vec<f64>; STATE_PARTS_MAX],
-    ) -> Result<RecordBatch, OpError> {
-        self.series = series;
-        self.columns.iter_mut().zip(columns).for_each(|(ours, theirs)| *ours = theirs);
-        self.take()
-    }
-
-    /// The gathered rows as a tile; the builder is empty afterwards.
-    ///
-    /// # Errors
-    /// When Arrow refuses the columns, which would be a bug.
-    pub fn take(&mut self) -> Result<RecordBatch, OpError> {
-        self.settle();
-        let rows = self.series.len();
-        self.expected_rows = rows;
-        let mut columns: Vec<ArrayRef> =
-            vec![Arc::new(UInt32Array::from(std::mem::take(&mut self.series)))];
-        for column in &mut self.columns {
-            let mut cells = std::mem::take(column);
-            // Whoever keeps a small tile should not keep the room for a full one.
-            cells.shrink_to_fit();
-            columns.push(Arc::new(cells_array(cells, self.steps)?));
-        }
-        let mut schema = Arc::clone(&self.schema);
-        if !self.histograms.is_empty() {
-            columns.push(self.histograms.take(rows)?);
-            schema = self.full_schema();
-        }
-        RecordBatch::try_new(schema, columns).map_err(|e| malformed(&e))
-    }
 }
 
 impl<'a> TileView<'a> {
@@ -260,27 +150,53 @@ impl<'a> TileView<'a> {
     /// # Errors
     /// When the columns are not those of a tile.
     pub fn new(tile: &'a RecordBatch, steps: usize) -> Result<Self, OpError> {
-        let (mut columns, mut histograms) = (SmallVec::new(), None);
-        for (column, field) in tile.columns().iter().zip(tile.schema_ref().fields()).skip(1) {
-            if field.name() == histogram::COLUMN {
-                histograms = HistogramsView::new(column)?;
-                continue;
-            }
-            let list = column
-                .as_fixed_size_list_opt()
-                .filter(|list| list.value_length() == list_size(steps))
-                .ok_or_else(|| malformed(&"a column of cells has another number of steps"))?;
-            let cells = list
-                .values()
-                .as_primitive_opt::<Float64Type>()
-                .ok_or_else(|| malformed(&"cells are not Float64"))?;
-            check_nulls(cells)?;
-            columns.push(cells.values().as_ref());
+        let view = Self::of_any_grid(tile)?;
+        if view.steps != steps {
+            return Err(malformed(&"a column of cells has another number of steps"));
         }
-        if columns.is_empty() || columns.len() > STATE_PARTS_MAX {
+        Ok(view)
+    }
+
+    fn of_any_grid(tile: &'a RecordBatch) -> Result<Self, OpError> {
+        let mut view = Self {
+            steps: 0,
+            series: series_column(tile)?,
+            columns: SmallVec::new(),
+            firsts: &[],
+            offsets: &[],
+            histograms: None,
+        };
+        for (column, field) in tile.columns().iter().zip(tile.schema_ref().fields()).skip(1) {
+            match field.name().as_str() {
+                histogram::COLUMN => view.histograms = HistogramsView::new(column)?,
+                BEFORE => view.firsts = step_counts(column)?,
+                AFTER => {
+                    let after = step_counts(column)?[0] as usize;
+                    view.steps = view.numbers(0).steps().end + after;
+                }
+                _ => view.add_cells(column)?,
+            }
+        }
+        if view.columns.is_empty() || view.columns.len() > STATE_PARTS_MAX {
             return Err(malformed(&"a tile has one to three columns of cells"));
         }
-        Ok(Self { steps, series: series_column(tile)?, columns, histograms })
+        Ok(view)
+    }
+
+    fn add_cells(&mut self, column: &'a ArrayRef) -> Result<(), OpError> {
+        let wrong = || malformed(&"cells are not a list of Float64");
+        let cells = if let Some(list) = column.as_fixed_size_list_opt() {
+            self.steps = list.value_length().as_usize();
+            list.values()
+        } else {
+            let list = column.as_list_opt::<i32>().ok_or_else(wrong)?;
+            self.offsets = list.value_offsets();
+            list.values()
+        };
+        let cells = cells.as_primitive_opt::<Float64Type>().ok_or_else(wrong)?;
+        check_nulls(cells)?;
+        self.columns.push(cells.values());
+        Ok(())
     }
 
     /// The number of rows.
@@ -301,22 +217,37 @@ impl<'a> TileView<'a> {
         self.series
     }
 
-    /// The cells of row `i` of a series tile.
+    /// The first column of row `i`, expanded to a cell for each step.
     #[must_use]
-    pub fn row(&self, i: usize) -> &'a [f64] {
+    pub fn row(&self, i: usize) -> Vec<f64> {
+        let mut cells = Vec::with_capacity(self.steps);
+        self.numbers(i).expand(0..self.steps, ABSENT, &mut cells);
+        cells
+    }
+
+    /// The first column of row `i`, without the row's histograms.
+    #[must_use]
+    #[inline]
+    pub fn numbers(&self, i: usize) -> RowRef<'a> {
         self.part(0, i)
     }
 
     /// The cells of row `i` in column `part`.
     #[must_use]
-    pub fn part(&self, part: usize, i: usize) -> &'a [f64] {
-        &self.columns[part][i * self.steps..(i + 1) * self.steps]
+    #[inline]
+    pub fn part(&self, part: usize, i: usize) -> RowRef<'a> {
+        let column = self.columns[part];
+        let Some(first) = self.firsts.get(i) else {
+            return RowRef::of_numbers(0, &column[i * self.steps..][..self.steps]);
+        };
+        let cells = &column[self.offsets[i].as_usize()..self.offsets[i + 1].as_usize()];
+        RowRef::of_numbers(*first as usize, cells)
     }
 
-    /// All parts of the state in row `i`.
+    /// All parts of the state in row `i`. They have the steps of [`Self::numbers`].
     #[must_use]
     pub fn parts(&self, i: usize) -> SmallVec<[&'a [f64]; STATE_PARTS_MAX]> {
-        (0..self.columns.len()).map(|part| self.part(part, i)).collect()
+        (0..self.columns.len()).map(|part| self.part(part, i).cells).collect()
     }
 
     /// Whether any row may have histograms.
@@ -342,13 +273,13 @@ impl<'a> TileView<'a> {
         self.histograms.map_or(Ok(()), |histograms| histograms.visit(i, visit))
     }
 
-    /// Copies row `i` of a series tile to `row`, which keeps its buffers.
+    /// Expands row `i` of a series tile into `row`, which keeps its buffers.
     ///
     /// # Errors
     /// When its histograms are damaged.
     pub fn copy_row(&self, i: usize, row: &mut Row) -> Result<(), OpError> {
         row.cells.clear();
-        row.cells.extend_from_slice(self.row(i));
+        self.numbers(i).expand(0..self.steps, ABSENT, &mut row.cells);
         let Some(histograms) = self.histograms else {
             row.histograms.clear();
             return Ok(());
@@ -359,8 +290,13 @@ impl<'a> TileView<'a> {
     /// The number of row `i` at step `step`.
     #[must_use]
     pub fn cell(&self, i: usize, step: usize) -> Option<f64> {
-        Some(self.row(i)[step]).filter(|cell| !is_absent(*cell))
+        Some(self.numbers(i).cell(step)).filter(|cell| !is_absent(*cell))
     }
+}
+
+fn step_counts(column: &ArrayRef) -> Result<&[u32], OpError> {
+    let counts = column.as_primitive_opt::<UInt32Type>().filter(|counts| !counts.is_empty());
+    Ok(counts.ok_or_else(|| malformed(&"a trimmed tile lacks its step counts"))?.values())
 }
 
 fn item() -> FieldRef {

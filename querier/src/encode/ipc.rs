@@ -14,7 +14,6 @@ use arrow_schema::{ArrowError, DataType, Field, Fields, Schema, SchemaRef, TimeU
 use axum::body::Body;
 use bytes::Bytes;
 use model::{Failure, FailureKind, Histogram, Labels, TimestampMs};
-use promql::tile::is_absent;
 
 use super::AnswerDetails;
 use super::text::put_strings;
@@ -181,9 +180,9 @@ impl Columns {
                 self.push_points(timestamps_ms.iter().copied().zip(values.iter().copied()));
                 self.histograms.push(histograms.iter().map(|(t, histogram)| (*t, histogram)));
             }
-            ResultRow::Cells { grid, cells, histograms } => {
-                let cells = cells.iter().enumerate().filter(|(_, cell)| !is_absent(**cell));
-                self.push_points(cells.map(|(step, cell)| (grid.at(step), *cell)));
+            ResultRow::Cells { grid, numbers, histograms } => {
+                let cells = numbers.present();
+                self.push_points(cells.map(|(step, cell)| (grid.at(step), cell)));
                 let at = |step: u32| grid.at(step as usize);
                 self.histograms.push(histograms.iter().map(|it| (at(it.step), &*it.value)));
             }

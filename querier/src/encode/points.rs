@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use model::{Histogram, TimestampMs};
 use promql::grid::Grid;
+use promql::row::RowRef;
 use promql::tile::is_absent;
 
 use super::number::{put_digits, put_float, put_timestamp};
@@ -35,10 +36,11 @@ impl GridTimestamps {
         stamps
     }
 
-    /// Where the text of each step is.
-    fn ranges(&self) -> impl Iterator<Item = Range<usize>> {
-        let mut start = 0;
-        self.ends.iter().map(move |end| std::mem::replace(&mut start, *end)..*end)
+    /// The position of each step's text, from step `first`.
+    fn ranges(&self, first: usize) -> impl Iterator<Item = Range<usize>> {
+        let (before, ends) = self.ends.split_at(first);
+        let mut start = before.last().copied().unwrap_or(0);
+        ends.iter().map(move |end| std::mem::replace(&mut start, *end)..*end)
     }
 
     /// Appends one of them. A copy of a fixed size is four instructions instead of a call.
@@ -75,7 +77,7 @@ pub(super) fn put_points(
                 put_point(out, *at_ms, *value);
             }
         }
-        ResultRow::Cells { cells, .. } => put_cells(out, key, stamps, cells),
+        ResultRow::Cells { numbers, .. } => put_cells(out, key, stamps, *numbers),
     }
     if out.len() > before {
         out.extend_from_slice(close);
@@ -85,8 +87,9 @@ pub(super) fn put_points(
 
 /// Writes `key` and the values, if there are any. Most of a large answer is written here, so each value takes only two
 /// copies.
-fn put_cells(out: &mut Vec<u8>, key: &[u8], stamps: &GridTimestamps, cells: &[f64]) {
-    let mut present = stamps.ranges().zip(cells).filter(|(_, cell)| !is_absent(**cell));
+fn put_cells(out: &mut Vec<u8>, key: &[u8], stamps: &GridTimestamps, row: RowRef<'_>) {
+    let mut present =
+        stamps.ranges(row.first).zip(row.cells).filter(|(_, cell)| !is_absent(**cell));
     let Some((first, cell)) = present.next() else { return };
     out.extend_from_slice(key);
     let first = &stamps.texts[first];
@@ -198,10 +201,14 @@ mod tests {
         };
         let histograms = vec![StepHistogram { step: 1, value: Arc::new(histogram()) }];
         let text = r#"{"count":"6.5","sum":"0.5","buckets":[[3,"-0.25","0.25","1"],[0,"0.5","1","2"],[0,"2","4","3.5"]]}"#;
-        let row = ResultRow::Cells { grid, cells: &[2.0, ABSENT], histograms: histograms.clone() };
+        let row = ResultRow::Cells {
+            grid,
+            numbers: RowRef::of_numbers(0, &[2.0, ABSENT]),
+            histograms: histograms.clone(),
+        };
         let expected = format!(r#","values":[[1,"2"]],"histograms":[[1.500,{text}]]"#);
         assert_eq!(put(&row, true), expected);
-        let row = ResultRow::Cells { grid, cells: &[ABSENT, ABSENT], histograms };
+        let row = ResultRow::Cells { grid, numbers: RowRef::of_numbers(1, &[ABSENT]), histograms };
         assert_eq!(put(&row, false), format!(r#","histogram":[1.500,{text}]"#));
         let row = ResultRow::Samples {
             timestamps_ms: &[1_000, 2_000],

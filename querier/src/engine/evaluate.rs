@@ -4,7 +4,6 @@ use async_trait::async_trait;
 use cluster::{Evaluate, Evaluated, Evaluation, TimeSeries};
 use model::{Failure, Labels, Sample};
 use promql::parse::ParseOptions;
-use promql::tile::is_absent;
 use tokio::time::Instant;
 
 use super::{QueryEngine, QueryRequest, invalid};
@@ -85,9 +84,9 @@ fn time_series(rows: &ResultRows, i: usize) -> Result<TimeSeries, Failure> {
     let labels = rows.labels(i).clone();
     let sample = |(timestamp_ms, value)| Sample { timestamp_ms, value };
     Ok(match rows.row(i)? {
-        ResultRow::Cells { grid, cells, histograms } => {
-            let cells = cells.iter().enumerate().filter(|(_, cell)| !is_absent(**cell));
-            let samples = cells.map(|(step, cell)| sample((grid.at(step), *cell))).collect();
+        ResultRow::Cells { grid, numbers, histograms } => {
+            let cells = numbers.present();
+            let samples = cells.map(|(step, cell)| sample((grid.at(step), cell))).collect();
             let histograms = histograms.into_iter();
             let histograms = histograms.map(|it| (grid.at(it.step as usize), it.value)).collect();
             TimeSeries { labels, samples, histograms }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arrow_array::RecordBatch;
-use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::execution::TaskContext;
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::try_join_all;
-use futures::stream::StreamExt;
+use futures::stream::TryStreamExt;
 use model::{Failure, Tenants};
 use promql::fragment::Fragment;
 use promql::grid::Grid;
@@ -17,6 +17,7 @@ use promql::plan::{Body, Program, ResultPlan, Stage, StageResults};
 use promql::roster::{NameRemoval, Roster, SharedRoster};
 use promql::series_set::SeriesSet;
 use promql::stage::{BoundStage, FinalStage};
+use promql::tile::hold;
 use tokio::time::Instant;
 
 use crate::exec::answers::FragmentAnswers;
@@ -84,8 +85,8 @@ pub(super) struct Binding<'a> {
 /// Series that were computed.
 struct Computed {
     set: SeriesSet,
-    /// The memory for which the query is still charged.
-    bytes: usize,
+    /// The memory for which the query is still charged, apart from the tiles.
+    label_bytes: usize,
 }
 
 impl Execution {
@@ -100,10 +101,10 @@ impl Execution {
             let (removal, is_last) = (program.removal, false);
             let binding =
                 Binding { name: &format!("${slot}"), sets: slots.sets(), removal, is_last };
-            let Computed { set, bytes } = self.run_body(body, binding).await?;
+            let Computed { set, label_bytes } = self.run_body(body, binding).await?;
             slots.fill(stage, set, &mut meter)?;
             if !matches!(stage, Stage::Set(_)) {
-                limiter.release(bytes);
+                limiter.release(label_bytes);
             }
         }
         let (removal, is_last) = (program.removal, true);
@@ -154,7 +155,6 @@ impl Execution {
         let started = Instant::now();
         let grid = body.grid;
         let name = binding.name;
-        let samples_before = self.limiter.samples();
         let plan = self.plan(body, binding, true).await?;
         let tiles = self.execute(&plan).await?;
         let (stage, bound_at) = plan.bound().expect("a successful execution binds the stage");
@@ -164,17 +164,13 @@ impl Execution {
         self.timings.evaluation += evaluation;
         self.trace(name, &plan, stage, preparation, evaluation);
 
-        let cells = tiles.iter().map(|tile| tile.num_rows() * grid.steps).sum::<usize>();
-        self.limiter.set_samples(samples_before + cells);
         let roster = SharedRoster::clone(stage.roster());
         // The labels of the result stay charged, all others were dropped.
         let table_bytes = stage.table_bytes();
         let label_bytes = table_bytes.min(roster.bytes());
         self.limiter.release(table_bytes - label_bytes);
-        let bytes =
-            label_bytes + tiles.iter().map(RecordBatch::get_array_memory_size).sum::<usize>();
         let oldest = stage.oldest_read();
-        Ok(Computed { set: SeriesSet { grid, roster, tiles, oldest }, bytes })
+        Ok(Computed { set: SeriesSet { grid, roster, tiles, oldest }, label_bytes })
     }
 
     /// Builds the plan of a stage, without calling any partition. Without `reads_samples` it can only be explained.
@@ -225,7 +221,7 @@ impl Execution {
         for offset in offsets {
             while let Some(tile) = input.next_tile().await? {
                 self.limiter.check()?;
-                self.limiter.reserve(tile.get_array_memory_size())?;
+                hold(&tile, &*self.limiter)?;
                 tiles.push((offset, tile));
             }
         }
@@ -270,15 +266,8 @@ impl Execution {
 
     async fn execute(&self, plan: &PromqlExec) -> Result<Vec<RecordBatch>, Failure> {
         let stream = plan.execute(0, Arc::clone(&self.shared.context));
-        let mut stream: SendableRecordBatchStream =
-            stream.map_err(|error| from_datafusion(&error))?;
-        let mut tiles = vec![];
-        while let Some(tile) = stream.next().await {
-            let tile = tile.map_err(|error| from_datafusion(&error))?;
-            self.limiter.reserve(tile.get_array_memory_size())?;
-            tiles.push(tile);
-        }
-        Ok(tiles)
+        let stream = stream.map_err(|error| from_datafusion(&error))?;
+        stream.try_collect().await.map_err(|error| from_datafusion(&error))
     }
 
     fn trace(

@@ -37,7 +37,7 @@ pub(crate) struct ExplainedStage {
     pub(crate) steps: usize,
     /// At most so many series in its result. Where labels are made of values, only the groups count.
     pub(crate) series: usize,
-    /// The least memory for its rows, in bytes.
+    /// The memory for its rows in bytes, if every series has a value at every step.
     pub(crate) bytes: usize,
     /// Of each fragment, how many series or groups each partition has.
     pub(crate) fragments: Vec<ExplainedFragment>,
@@ -121,7 +121,7 @@ impl Execution {
             plan: displayable(&plan).indent(false).to_string(),
             steps: grid.steps,
             series: stage.roster().len(),
-            bytes: stage.needs().bytes,
+            bytes: stage.estimated_bytes(),
             fragments: fragments.collect(),
             archive: self.limiter.recorder().map(QueryRecorder::take_archive).unwrap_or_default(),
             shards: self.limiter.recorder().map(QueryRecorder::take_shards).unwrap_or_default(),

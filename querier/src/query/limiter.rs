@@ -11,7 +11,6 @@ use promql::account::Account;
 use promql::annotation::{Annotation, AnnotationSet};
 use promql::observe::QueryObserver;
 use promql::op::{OpError, OperatorRuntime, RemainingLimits};
-use promql::stage::MemoryEstimate;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -135,20 +134,6 @@ impl QueryLimiter {
         Account::of(query)
     }
 
-    /// Fails when a stage is going to exceed a limit, before it has used anything.
-    pub(crate) fn check_needs(&self, needs: MemoryEstimate) -> Result<(), Failure> {
-        let PerQueryLimits { memory_bytes_max, samples_max } = self.limits;
-        let samples = self.samples.load(Ordering::Relaxed).saturating_add(needs.cells);
-        if samples > samples_max {
-            return Err(too_many_samples(&format!("at least {samples}"), samples_max).failure);
-        }
-        let bytes = self.memory.reservation.size().saturating_add(needs.bytes);
-        if bytes > memory_bytes_max {
-            return Err(too_much_memory(&format!("at least {bytes}"), memory_bytes_max).failure);
-        }
-        Ok(())
-    }
-
     /// Splits off memory that the caller has reserved, and that has to outlive the query: it is given back when the
     /// result is dropped.
     pub(crate) fn split_off(&self, bytes: usize) -> MemoryReservation {
@@ -165,21 +150,6 @@ impl QueryLimiter {
         Ok(Bytes::from_owner(ChargedAnswer { answer, _memory }))
     }
 
-    /// Corrects the number of samples in memory after some were dropped.
-    pub(crate) fn set_samples(&self, samples: usize) {
-        self.samples.store(samples, Ordering::Relaxed);
-    }
-
-    /// Subtracts samples that were counted and have been passed on.
-    pub(crate) fn release_samples(&self, samples: usize) {
-        self.samples.fetch_sub(samples, Ordering::Relaxed);
-    }
-
-    /// Samples in memory now.
-    pub(crate) fn samples(&self) -> usize {
-        self.samples.load(Ordering::Relaxed)
-    }
-
     /// The most samples that were in memory at any time.
     pub(crate) fn samples_peak(&self) -> usize {
         self.samples_peak.load(Ordering::Relaxed)
@@ -191,7 +161,7 @@ impl OperatorRuntime for QueryLimiter {
         let max = self.limits.memory_bytes_max;
         let needed = self.memory.reservation.size().saturating_add(bytes);
         if needed > max {
-            return Err(too_much_memory(&needed.to_string(), max));
+            return Err(too_much_memory(needed, max));
         }
         self.memory.grow(bytes)?;
         // Other threads of the query may have reserved at the same moment.
@@ -200,7 +170,7 @@ impl OperatorRuntime for QueryLimiter {
             return Ok(());
         }
         self.release(bytes);
-        Err(too_much_memory(&needed.to_string(), max))
+        Err(too_much_memory(needed, max))
     }
 
     fn release(&self, bytes: usize) {
@@ -218,11 +188,23 @@ impl OperatorRuntime for QueryLimiter {
         Err(timed_out("expression evaluation"))
     }
 
-    fn count_samples(&self, samples: usize) -> Result<(), OpError> {
-        let now = self.samples.fetch_add(samples, Ordering::Relaxed).saturating_add(samples);
-        self.samples_peak.fetch_max(now, Ordering::Relaxed);
-        let max = self.limits.samples_max;
-        if now <= max { Ok(()) } else { Err(too_many_samples(&now.to_string(), max)) }
+    /// Only ingesters limit the samples that are read.
+    fn count_samples(&self, _samples: usize) -> Result<(), OpError> {
+        Ok(())
+    }
+
+    fn hold_samples(&self, samples: usize) -> Result<(), OpError> {
+        let held = self.samples.fetch_add(samples, Ordering::Relaxed).saturating_add(samples);
+        if held > self.limits.samples_max {
+            self.release_samples(samples);
+            return Err(too_many_samples(held, self.limits.samples_max));
+        }
+        self.samples_peak.fetch_max(held, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn release_samples(&self, samples: usize) {
+        self.samples.fetch_sub(samples, Ordering::Relaxed);
     }
 
     fn annotate(&self, annotation: Annotation) {
@@ -253,7 +235,7 @@ impl AsRef<[u8]> for ChargedAnswer {
     }
 }
 
-fn too_much_memory(needed: &str, max: usize) -> OpError {
+fn too_much_memory(needed: usize, max: usize) -> OpError {
     OpError::new(
         FailureKind::Execution,
         "err-varve-query-memory",
@@ -266,7 +248,7 @@ fn too_much_memory(needed: &str, max: usize) -> OpError {
 }
 
 /// Begins with Prometheus' text, which clients match.
-fn too_many_samples(needed: &str, max: usize) -> OpError {
+fn too_many_samples(needed: usize, max: usize) -> OpError {
     OpError::new(
         FailureKind::Execution,
         "err-varve-query-samples",

@@ -13,7 +13,7 @@ use promql::grid::Grid;
 use promql::meter::Meter;
 use promql::op::{OpError, OperatorRuntime};
 use promql::roster::{Roster, SharedRoster, labels_bytes};
-use promql::row::StepHistogram;
+use promql::row::{RowRef, StepHistogram};
 use promql::series_set::SeriesSet;
 use promql::tile::{SamplesView, TileView};
 
@@ -75,7 +75,7 @@ pub(crate) enum ResultRow<'a> {
         /// The instants.
         grid: Grid,
         /// Numbers.
-        cells: &'a [f64],
+        numbers: RowRef<'a>,
         /// Native histograms.
         histograms: Vec<StepHistogram>,
     },
@@ -220,7 +220,7 @@ impl ResultRows {
                 let view = TileView::new(tile, grid.steps).map_err(|error| error.failure)?;
                 let mut histograms = vec![];
                 view.histograms(row, &mut histograms).map_err(|error| error.failure)?;
-                Ok(ResultRow::Cells { grid, cells: view.row(row), histograms })
+                Ok(ResultRow::Cells { grid, numbers: view.numbers(row), histograms })
             }
             RowKind::Samples => {
                 let view = SamplesView::new(tile).map_err(|error| error.failure)?;

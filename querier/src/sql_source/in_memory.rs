@@ -91,11 +91,11 @@ fn push(builder: &mut SamplesBuilder, series: u32, row: ResultRow<'_>) {
     let steps_ms: Vec<TimestampMs>;
     let (histogram_times, histograms): (Vec<TimestampMs>, Vec<Arc<Histogram>>);
     let (timestamps_ms, values) = match row {
-        ResultRow::Cells { grid, cells, histograms: all } => {
-            steps_ms = (0..grid.steps).map(|step| grid.at(step)).collect();
+        ResultRow::Cells { grid, numbers, histograms: all } => {
+            steps_ms = numbers.steps().map(|step| grid.at(step)).collect();
             (histogram_times, histograms) =
                 all.into_iter().map(|it| (grid.at(it.step as usize), it.value)).unzip();
-            (&steps_ms[..], cells)
+            (&steps_ms[..], numbers.cells)
         }
         ResultRow::Samples { timestamps_ms, values, histograms: all } => {
             (histogram_times, histograms) =

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arrow_array::RecordBatch;
-use arrow_array::cast::AsArray;
 use cluster::FragmentMessage;
 use cluster::client::{FragmentStream, SourceId, StoreReads};
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder};
@@ -20,6 +19,7 @@ use promql::fragment::Fragment;
 use promql::observe::QueryObserver;
 use promql::op::OperatorRuntime;
 use promql::roster::SharedRoster;
+use promql::tile::{hold, release};
 
 use super::archive::SAMPLES_ARCHIVED;
 use super::cache::Cache;
@@ -161,7 +161,7 @@ impl OpenFragment {
         loop {
             let state = &mut self.sources[source];
             if let Some(tile) = state.queued.pop_front() {
-                self.limiter.release(tile.get_array_memory_size());
+                release(&tile, &*self.limiter);
                 return Ok(Some(tile));
             }
             if state.has_ended {
@@ -187,8 +187,7 @@ impl OpenFragment {
             }
             FragmentMessage::Tile { source, tile } => {
                 self.metrics.fragment_rows.inc_by(tile.num_rows() as u64);
-                self.limiter.count_samples(samples_of(&tile))?;
-                self.limiter.reserve(tile.get_array_memory_size())?;
+                hold(&tile, &*self.limiter)?;
                 let source = self.source(source)?;
                 source.rows += tile.num_rows();
                 source.queued.push_back(tile);
@@ -249,6 +248,15 @@ impl OpenFragment {
     }
 }
 
+impl Drop for OpenFragment {
+    /// The query goes on if the fragment is sent again.
+    fn drop(&mut self) {
+        for tile in self.sources.iter().flat_map(|source| &source.queued) {
+            release(tile, &*self.limiter);
+        }
+    }
+}
+
 impl Source {
     const fn new(id: SourceId) -> Self {
         Self {
@@ -260,13 +268,4 @@ impl Source {
             has_ended: false,
         }
     }
-}
-
-/// Samples that a tile brings into memory.
-fn samples_of(tile: &RecordBatch) -> usize {
-    let Some(column) = tile.columns().get(1) else { return 0 };
-    if let Some(cells) = column.as_fixed_size_list_opt() {
-        return cells.values().len();
-    }
-    column.as_list_opt::<i32>().map_or(0, |samples| samples.values().len())
 }

@@ -3,6 +3,9 @@
 //! Adding a series reads the matrix from front to back, without following a pointer or comparing a layout in each row.
 //! The numbers are those of [`Histogram::kahan_add`], but a sum may have more empty buckets.
 
+use std::iter::repeat_n;
+use std::ops::Range;
+
 use super::kahan::{add_all, add_to};
 use super::runs::visit_runs;
 use super::{Histogram, ResetHint, Side};
@@ -18,7 +21,9 @@ const TOTALS: usize = 3;
 pub struct HistogramSums {
     /// Has the buckets of all that were added; its numbers mean nothing.
     layout: Histogram,
-    /// The row of each step that has one.
+    grid_steps: usize,
+    first_step: usize,
+    /// The row of each step, from the first step with a sum to the last one.
     rows: Vec<Option<usize>>,
     /// For each row, the totals and buckets of the sum, and then those of its compensation.
     numbers: Vec<f64>,
@@ -27,11 +32,17 @@ pub struct HistogramSums {
 impl HistogramSums {
     /// Empty sums for histograms with the resolution of `first`.
     #[must_use]
-    pub fn new(steps: usize, first: &Histogram) -> Self {
+    pub fn new(grid_steps: usize, first: &Histogram) -> Self {
         let (positive, negative, hint) = (Side::default(), Side::default(), ResetHint::Gauge);
         let custom_bounds = std::sync::Arc::clone(&first.custom_bounds);
         let layout = Histogram { hint, positive, negative, custom_bounds, ..*first };
-        Self { layout, rows: vec![None; steps], numbers: Vec::new() }
+        Self { layout, grid_steps, first_step: 0, rows: Vec::new(), numbers: Vec::new() }
+    }
+
+    /// The steps from the first one with a sum to the last one.
+    #[must_use]
+    pub const fn steps(&self) -> Range<usize> {
+        self.first_step..self.first_step + self.rows.len()
     }
 
     /// About how much memory the sums take, in bytes.
@@ -39,7 +50,7 @@ impl HistogramSums {
     #[must_use]
     pub const fn bytes(&self) -> usize {
         size_of::<Self>()
-            + self.rows.len() * size_of::<Option<usize>>()
+            + self.rows.capacity() * size_of::<Option<usize>>()
             + (self.numbers.capacity() + width(&self.layout)) * size_of::<f64>()
     }
 
@@ -53,10 +64,11 @@ impl HistogramSums {
         if !(is_alike && (has_room || self.widen(value, upcoming))) {
             return false;
         }
-        let (width, is_first) = (width(&self.layout), self.rows[step].is_none());
-        let row = self.rows[step].unwrap_or_else(|| self.push_row(step));
+        let width = width(&self.layout);
+        let known = self.rows.get(step.wrapping_sub(self.first_step)).copied().flatten();
+        let row = known.unwrap_or_else(|| self.push_row(step));
         let (sums, lost) = self.numbers[row * 2 * width..][..2 * width].split_at_mut(width);
-        if is_first {
+        if known.is_none() {
             sums[..TOTALS].copy_from_slice(&[value.zero_count, value.count, value.sum]);
         } else {
             // Custom buckets have no zero bucket.
@@ -77,7 +89,7 @@ impl HistogramSums {
         let (mut sum, mut lost) = (self.layout.clone(), self.layout.clone());
         lost.hint = ResetHint::Unknown;
         let width = width(&self.layout);
-        for (step, row) in self.rows.iter().enumerate() {
+        for (step, row) in self.steps().zip(&self.rows) {
             let Some(row) = row else { continue };
             let halves = self.numbers[row * 2 * width..].chunks_exact(width);
             for (out, numbers) in [&mut sum, &mut lost].into_iter().zip(halves) {
@@ -93,12 +105,20 @@ impl HistogramSums {
     fn push_row(&mut self, step: usize) -> usize {
         let (len, width) = (self.numbers.len(), width(&self.layout));
         if self.numbers.capacity() < len + 2 * width {
-            self.numbers.reserve_exact(len.clamp(2 * width, self.rows.len() * 2 * width - len));
+            self.numbers.reserve_exact(len.clamp(2 * width, self.grid_steps * 2 * width - len));
         }
         // −0 changes no number that is added to it.
         self.numbers.resize(len + width, -0.0);
         self.numbers.resize(len + 2 * width, 0.0);
-        *self.rows[step].insert(len / (2 * width))
+        if self.rows.is_empty() {
+            self.first_step = step;
+        } else if step < self.first_step {
+            self.rows.splice(..0, repeat_n(None, self.first_step - step));
+            self.first_step = step;
+        }
+        let position = step - self.first_step;
+        self.rows.resize(self.rows.len().max(position + 1), None);
+        *self.rows[position].insert(len / (2 * width))
     }
 
     fn widen(&mut self, value: &Histogram, upcoming: &[Histogram]) -> bool {

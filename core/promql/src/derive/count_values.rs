@@ -1,8 +1,6 @@
 //! `count_values`: one series for each value of each group, with how many series have it.
 //!
-//! Values make labels, so which series there are is known when all rows have been seen. Each has a row of
-//! its own, however few steps have its value. The answer has all of these rows, so whoever counts a part
-//! of it never holds more than that; every row is charged before it is there.
+//! Values become labels, so the series of the result are known only after the last row.
 
 use arrow_array::RecordBatch;
 use hashbrown::HashMap;
@@ -10,13 +8,14 @@ use model::labels::{METRIC_NAME, SelectedLabels};
 
 use crate::ast::Grouping;
 use crate::bind::{GroupMap, KeyIndex};
+use crate::kept::{Charge, Trimmed};
 use crate::meter::Meter;
-use crate::op::OpError;
+use crate::op::{OpError, OperatorRuntime};
 use crate::print::decimal;
 use crate::roster::{Roster, SharedRoster};
 use crate::row::{Row, RowRef};
 use crate::series_set::SeriesSet;
-use crate::tile::{ABSENT, TileBuilder, TileView, is_absent};
+use crate::tile::{ABSENT, TileBuilder, TileView, hold, is_absent};
 
 /// Counts the values of groups.
 #[derive(Debug)]
@@ -29,7 +28,8 @@ pub(crate) struct ValueCounts<'a> {
     places: HashMap<(u32, u64), u32>,
     /// The row of each series. Groups that differ only in what is now the value's label share theirs.
     index: KeyIndex,
-    rows: Vec<Vec<f64>>,
+    rows: Vec<Trimmed<f64>>,
+    charge: Charge,
 }
 
 impl<'a> ValueCounts<'a> {
@@ -49,6 +49,7 @@ impl<'a> ValueCounts<'a> {
             places: HashMap::new(),
             index: KeyIndex::default(),
             rows: vec![],
+            charge: Charge::default(),
         }
     }
 
@@ -62,7 +63,7 @@ impl<'a> ValueCounts<'a> {
         meter.values(row.cells.len())?;
         // Values that are worth counting seldom change.
         let mut last: Option<(u64, u32)> = None;
-        for (step, number) in row.cells.iter().enumerate().filter(|(_, cell)| !is_absent(**cell)) {
+        for (step, number) in row.trimmed().present() {
             // All NaNs read the same.
             let bits = if number.is_nan() { f64::NAN.to_bits() } else { number.to_bits() };
             let place = match last {
@@ -70,23 +71,49 @@ impl<'a> ValueCounts<'a> {
                 _ => self.place(group, bits, meter)?,
             };
             last = Some((bits, place));
-            self.count(place, step);
+            self.count(place, step, meter.runtime())?;
         }
         for histogram in row.histograms {
             let place = self.place_of_text(group, &histogram.value.to_string(), meter)?;
-            self.count(place, histogram.step as usize);
+            self.count(place, histogram.step as usize, meter.runtime())?;
         }
         Ok(())
     }
 
-    /// The series, and the row of each.
-    pub(crate) fn finish(self) -> (SharedRoster, Vec<Vec<f64>>) {
-        (Roster::shared(self.index.into_keys()), self.rows)
+    /// Takes the series of the result, after the last row.
+    pub(crate) fn take_roster(&mut self) -> SharedRoster {
+        Roster::shared(std::mem::take(&mut self.index).into_keys())
     }
 
-    fn count(&mut self, place: u32, step: usize) {
-        let count = &mut self.rows[place as usize][step];
-        *count = if is_absent(*count) { 1.0 } else { *count + 1.0 };
+    /// Sends the rows of the result in tiles of `builder`, which has one column of cells, and frees them.
+    pub(crate) fn send(
+        mut self,
+        mut builder: TileBuilder,
+        rt: &dyn OperatorRuntime,
+        mut out: impl FnMut(RecordBatch) -> Result<(), OpError>,
+    ) -> Result<(), OpError> {
+        for (series, row) in (0..).zip(self.rows) {
+            if builder.is_full() {
+                out(builder.take()?)?;
+            }
+            builder.push(series, row.as_row());
+            self.charge.remove_samples(row.as_row().samples(), rt);
+            self.charge.remove_bytes(row.bytes(), rt);
+        }
+        self.charge.release(rt);
+        if builder.is_empty() { Ok(()) } else { out(builder.take()?) }
+    }
+
+    fn count(&mut self, place: u32, step: usize, rt: &dyn OperatorRuntime) -> Result<(), OpError> {
+        let row = &mut self.rows[place as usize];
+        row.cover(step..step + 1, self.steps, &[ABSENT], &mut self.charge, rt)?;
+        let count = row.at_mut(step);
+        if is_absent(*count) {
+            self.charge.add_samples(1, rt)?;
+            *count = 0.0;
+        }
+        *count += 1.0;
+        Ok(())
     }
 
     fn place(&mut self, group: u32, bits: u64, meter: &mut Meter<'_>) -> Result<u32, OpError> {
@@ -112,8 +139,8 @@ impl<'a> ValueCounts<'a> {
         }
         let place = self.index.get_or_insert(SelectedLabels::all(&labels), meter)?;
         if place as usize == self.rows.len() {
-            meter.charge(size_of::<Vec<f64>>() + self.steps * size_of::<f64>())?;
-            self.rows.push(vec![ABSENT; self.steps]);
+            self.charge.add_bytes(2 * size_of::<Trimmed<f64>>(), meter.runtime())?;
+            self.rows.push(Trimmed::default());
         }
         Ok(place)
     }
@@ -137,30 +164,14 @@ pub(super) fn apply(
             counts.add(of[*series as usize], row.as_ref(), meter)?;
         }
     }
-    let (roster, rows) = counts.finish();
-    // The tiles that they end in.
-    meter.charge(rows.len() * steps * size_of::<f64>())?;
+    let roster = counts.take_roster();
     let mut tiles = vec![];
-    put_rows(rows, TileBuilder::for_series(steps), |tile| {
+    counts.send(TileBuilder::for_series(steps), meter.runtime(), |tile| {
+        hold(&tile, meter.runtime())?;
         tiles.push(tile);
         Ok(())
     })?;
     Ok(SeriesSet { grid: set.grid, roster, tiles, oldest: set.oldest })
-}
-
-/// Gives `out` the rows of series 0, 1, 2, … in tiles of `builder`, which has one column of cells.
-pub(crate) fn put_rows(
-    rows: Vec<Vec<f64>>,
-    mut builder: TileBuilder,
-    mut out: impl FnMut(RecordBatch) -> Result<(), OpError>,
-) -> Result<(), OpError> {
-    for (series, row) in (0..).zip(rows) {
-        if builder.is_full() {
-            out(builder.take()?)?;
-        }
-        builder.push_parts(series, &[&row]);
-    }
-    if builder.is_empty() { Ok(()) } else { out(builder.take()?) }
 }
 
 #[cfg(test)]
@@ -175,12 +186,12 @@ mod tests {
         let (mut meter, mut counts) =
             (Meter::new(&ledger), ValueCounts::new(label, grouping, groups, 3));
         for (group, cells) in rows {
-            counts.add(*group, RowRef { cells, histograms: &[] }, &mut meter).unwrap();
+            counts.add(*group, RowRef::of_numbers(0, cells), &mut meter).unwrap();
         }
-        let (roster, rows) = counts.finish();
-        for (labels, row) in roster.series.iter().zip(rows) {
+        let roster = counts.take_roster();
+        for (labels, row) in roster.series.iter().zip(counts.rows) {
             let cell = |it: &f64| if is_absent(*it) { "_".to_owned() } else { it.to_string() };
-            let cells: Vec<String> = row.iter().map(cell).collect();
+            let cells: Vec<String> = (0..3).map(|step| cell(&row.as_row().cell(step))).collect();
             lines.push(format!("{labels} {}", cells.join(" ")));
         }
         lines

@@ -3,21 +3,20 @@
 //! An info series belongs to the series that agree with it in `instance` and `job`. What it says
 //! may change with time, so a series of the base becomes several results, each at its steps.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 
 use model::{FailureKind, Labels, LabelsBuilder, Matcher};
 
 use super::InfoJoin;
 use crate::annotation::operator::overlapping_series;
 use crate::downsampled::Run;
+use crate::kept::{Charge, Rows, Trimmed};
 use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
-use crate::roster::{Roster, SharedRoster, labels_bytes};
-use crate::row::{Cell, Row};
+use crate::roster::{Roster, SharedRoster, labels_bytes, series_index};
+use crate::row::{Row, RowRef};
 use crate::series_set::SeriesSet;
-use crate::tile::{TileBuilder, TileView};
+use crate::tile::{TileBuilder, TileView, hold};
 
 /// The labels of a target.
 const IDENTIFYING: [&str; 2] = ["instance", "job"];
@@ -25,15 +24,16 @@ const IDENTIFYING: [&str; 2] = ["instance", "job"];
 /// Stands for no series.
 const NOBODY: u32 = u32::MAX;
 
-/// The info series of a target, by metric.
-type Infos<'a> = BTreeMap<&'a str, Newest>;
+/// The info series of a target, by metric and step.
+type Infos<'a> = BTreeMap<&'a str, Trimmed<Newest>>;
 
-/// Of one metric of a target, at each step the series with the newest sample.
+/// The series of one metric and target that has the newest sample at a step.
+#[derive(Clone, Copy)]
 struct Newest {
-    series: Vec<u32>,
-    times_s: Vec<f64>,
-    /// Only for downsampled steps, where each series seems to have a sample at the time of the step.
-    runs: Vec<Option<Run>>,
+    series: u32,
+    time_s: f64,
+    /// Decides at downsampled steps, where each series seems to have a sample at the time of the step.
+    run: Option<Run>,
 }
 
 /// Conflicts at the first `steps` steps are not errors, because these are [downsampled](crate::downsampled).
@@ -66,9 +66,11 @@ pub(super) fn apply(
     check_numbers(infos, &others)?;
     let (rt, oldest) = (meter.runtime(), base.oldest.and(times.oldest));
     let tolerance = Tolerance { steps: times.oldest.approximate_steps(rt), rt };
-    let known = known(times, &others, &asked, tolerance, meter)?;
-    let (steps, approximate_steps) = (base.grid.steps, oldest.approximate_steps(rt));
-    let mut results = Results { steps, approximate_steps, ..Results::default() };
+    let mut charge = Charge::default();
+    let known = known(times, &others, &asked, tolerance, &mut charge, meter)?;
+    let rows = Rows::new(base.grid.steps);
+    let approximate_steps = oldest.approximate_steps(rt);
+    let mut results = Results { approximate_steps, rows, ..Results::default() };
     let mut row = Row::default();
     for tile in &base.tiles {
         let view = TileView::new(tile, base.grid.steps)?;
@@ -79,10 +81,10 @@ pub(super) fn apply(
             let passes = is_info(labels);
             let infos = known.get(&target(labels));
             let mut enriched = Enriched { labels, infos, tolerance, last: None };
-            for step in 0..row.steps() {
+            let row = row.as_ref().trimmed();
+            for step in row.steps() {
                 meter.values(STEP_COST)?;
-                let value = row.at(step);
-                if matches!(value, Cell::Absent) {
+                if !row.has_value_at(step) {
                     continue;
                 }
                 let named = if passes {
@@ -91,12 +93,13 @@ pub(super) fn apply(
                     enriched.at(step, &times.roster, &join.data)?
                 };
                 if let Some(named) = named {
-                    results.put(named, is_leaving, step, value, meter)?;
+                    results.put(named, is_leaving, step, row, meter)?;
                 }
             }
         }
     }
-    Ok(SeriesSet { oldest, ..results.into_set(base)? })
+    charge.release(rt);
+    Ok(SeriesSet { oldest, ..results.into_set(base, rt)? })
 }
 
 /// What finding the place of a value costs, beside looking at it.
@@ -112,25 +115,24 @@ fn asked(base: &SeriesSet) -> Result<(Vec<bool>, Vec<&Labels>), OpError> {
         for (i, series) in view.series().iter().enumerate() {
             present.push(&base.roster.series[*series as usize]);
             view.copy_row(i, &mut row)?;
-            for (step, is_asked) in asked.iter_mut().enumerate() {
-                *is_asked |= !matches!(row.at(step), Cell::Absent);
-            }
+            row.as_ref().trimmed().value_steps().for_each(|step| asked[step] = true);
         }
     }
     Ok((asked, present))
 }
 
-/// What is known of each target.
+/// The info series of each target, which are added to `charge`.
 fn known<'a>(
     times: &'a SeriesSet,
     base: &[&Labels],
     asked: &[bool],
     tolerance: Tolerance<'_>,
+    charge: &mut Charge,
     meter: &mut Meter<'_>,
 ) -> Result<HashMap<Labels, Infos<'a>>, OpError> {
     let mut all: HashMap<Labels, Infos<'a>> = HashMap::new();
     let (wanted, steps) = (Wanted::by(base), times.grid.steps);
-    let (approximate_steps, mut row) = (tolerance.steps.min(steps), Row::default());
+    let nobody = Newest { series: NOBODY, time_s: f64::NAN, run: None };
     for tile in &times.tiles {
         let view = TileView::new(tile, steps)?;
         for (i, series) in view.series().iter().enumerate() {
@@ -139,24 +141,15 @@ fn known<'a>(
                 continue;
             }
             meter.values(steps)?;
-            let newest = match all.entry(target(labels)).or_default().entry(labels.metric_name()) {
-                Entry::Occupied(entry) => entry.into_mut(),
-                Entry::Vacant(entry) => {
-                    meter.charge(steps * (size_of::<u32>() + size_of::<f64>()))?;
-                    meter.charge(approximate_steps * size_of::<Option<Run>>())?;
-                    let (series, times_s) = (vec![NOBODY; steps], vec![f64::NAN; steps]);
-                    entry.insert(Newest { series, times_s, runs: vec![None; approximate_steps] })
-                }
-            };
-            let mut runs = vec![];
-            if approximate_steps > 0 {
-                view.copy_row(i, &mut row)?;
-                runs = Run::all(row.as_ref());
-            }
-            for step in (0..steps).filter(|step| asked[*step]) {
-                let Some(time_s) = view.cell(i, step) else { continue };
-                let run = runs.get(step).copied().flatten();
-                newest.offer(step, *series, (time_s, run), &times.roster, tolerance)?;
+            let row = view.numbers(i).trimmed();
+            let infos = all.entry(target(labels)).or_default();
+            let newest = infos.entry(labels.metric_name()).or_default();
+            newest.cover(row.steps(), steps, &[nobody], charge, tolerance.rt)?;
+            let runs = if tolerance.steps > 0 { Run::all(row) } else { vec![] };
+            for (step, time_s) in row.present().filter(|(step, _)| asked[*step]) {
+                let run = runs.get(step - row.first).copied().flatten();
+                let candidate = Newest { series: *series, time_s, run };
+                newest.at_mut(step).offer(step, candidate, &times.roster, tolerance)?;
             }
         }
     }
@@ -178,12 +171,12 @@ impl Newest {
     fn offer(
         &mut self,
         step: usize,
-        series: u32,
-        (time_s, run): (f64, Option<Run>),
+        candidate: Self,
         roster: &Roster,
         tolerance: Tolerance<'_>,
     ) -> Result<(), OpError> {
-        let (other, other_s) = (self.series[step], self.times_s[step]);
+        let Self { series, time_s, run } = candidate;
+        let Self { series: other, time_s: other_s, .. } = *self;
         if other != NOBODY && other_s > time_s {
             return Ok(());
         }
@@ -196,14 +189,11 @@ impl Newest {
                     "found duplicate series for info metric: existing {existing} @ {at_ms}, new {new} @ {at_ms}"
                 )));
             }
-            if (run, new) < (self.runs[step], existing) {
+            if (run, new) < (self.run, existing) {
                 return Ok(());
             }
         }
-        (self.series[step], self.times_s[step]) = (series, time_s);
-        if let Some(kept) = self.runs.get_mut(step) {
-            *kept = run;
-        }
+        *self = candidate;
         Ok(())
     }
 }
@@ -217,7 +207,8 @@ impl Enriched<'_> {
         data: &[Matcher],
     ) -> Result<Option<Labels>, OpError> {
         let newest = self.infos.iter().flat_map(|infos| infos.values());
-        let newest = newest.map(|newest| newest.series[step]).filter(|series| *series != NOBODY);
+        let newest = newest.filter_map(|newest| Some(newest.get(step)?.series));
+        let newest = newest.filter(|series| *series != NOBODY);
         if let Some((last, named)) = &self.last
             && newest.clone().eq(last.iter().copied())
         {
@@ -314,69 +305,67 @@ fn enriched<'a>(
 /// The rows of the results.
 #[derive(Default)]
 struct Results {
-    steps: usize,
     approximate_steps: usize,
-    places: HashMap<Labels, usize>,
+    places: HashMap<Labels, u32>,
     series: Vec<Labels>,
     leaving: Vec<bool>,
-    rows: Vec<Row>,
+    rows: Rows,
 }
 
 impl Results {
+    /// Adds the value that `row` has at `step` to the result with `labels`.
     fn put(
         &mut self,
         labels: Labels,
         is_leaving: bool,
         step: usize,
-        value: Cell<'_>,
+        row: RowRef<'_>,
         meter: &mut Meter<'_>,
     ) -> Result<(), OpError> {
         let place = match self.places.get(&labels) {
             Some(place) => *place,
             None => {
-                // The row, and the tile that it ends in.
-                meter.charge(labels_bytes(&labels) + 2 * self.steps * size_of::<f64>())?;
+                meter.charge(labels_bytes(&labels))?;
+                let place = series_index(self.series.len());
                 self.series.push(labels.clone());
                 self.leaving.push(is_leaving);
-                self.rows.push(Row::absent(self.steps));
-                self.places.insert(labels, self.rows.len() - 1);
-                self.rows.len() - 1
+                self.places.insert(labels, place);
+                place
             }
         };
-        let row = &mut self.rows[place];
-        if !matches!(row.at(step), Cell::Absent) {
+        if self.rows.get(place).is_some_and(|kept| kept.has_value_at(step)) {
             let tolerance = Tolerance { steps: self.approximate_steps, rt: meter.runtime() };
             if tolerance.accepts(step) {
                 return Ok(());
             }
             return Err(wrong("vector cannot contain metrics with the same labelset".to_owned()));
         }
-        match value {
-            Cell::Absent => {}
-            Cell::Number(number) => row.cells[step] = number,
-            Cell::Histogram(histogram) => {
-                let at = row.histograms.partition_point(|at| (at.step as usize) < step);
-                let step = crate::roster::series_index(step);
-                let value = Arc::clone(histogram);
-                row.histograms.insert(at, crate::row::StepHistogram { step, value });
-            }
-        }
-        Ok(())
+        let found = row.histograms.binary_search_by_key(&series_index(step), |at| at.step);
+        let histograms = found.map(|at| &row.histograms[at..=at]).unwrap_or_default();
+        let value = RowRef { first: step, cells: &[row.cell(step)], histograms };
+        self.rows.merge(place, value, meter.runtime())
     }
 
-    fn into_set(self, base: &SeriesSet) -> Result<SeriesSet, OpError> {
-        let (mut builder, mut tiles) = (TileBuilder::for_series(base.grid.steps), vec![]);
-        for (series, mut row) in (0..).zip(self.rows) {
-            if builder.is_full() {
-                tiles.push(builder.take()?);
+    fn into_set(
+        mut self,
+        base: &SeriesSet,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<SeriesSet, OpError> {
+        let mut builder = TileBuilder::for_series(base.grid.steps);
+        let mut tiles = vec![];
+        let count = series_index(self.series.len());
+        for series in 0..count {
+            if let Some(row) = self.rows.get(series) {
+                builder.push(series, row);
             }
-            let place = builder.push_row(series);
-            place.cells.copy_from_slice(&row.cells);
-            place.histograms.append(&mut row.histograms);
+            self.rows.remove(series, rt);
+            if builder.is_full() || series + 1 == count {
+                let tile = builder.take()?;
+                hold(&tile, rt)?;
+                tiles.push(tile);
+            }
         }
-        if !builder.is_empty() {
-            tiles.push(builder.take()?);
-        }
+        self.rows.release(rt);
         let leaving = if self.leaving.contains(&true) { self.leaving } else { vec![] };
         let roster = SharedRoster::new(Roster { series: self.series, leaving });
         Ok(SeriesSet { grid: base.grid, roster, tiles, oldest: base.oldest })

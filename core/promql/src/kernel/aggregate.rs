@@ -14,50 +14,57 @@
 //! The first part of a step without numbers is absent. Prometheus' average switches to an
 //! incremental mean where the sum would overflow; so does ours, and the sign of the count tells.
 
+use std::ops::Range;
+
 use arrow_array::RecordBatch;
 use model::FailureKind;
 use smallvec::SmallVec;
 
 use crate::ast::AggregateOp;
+use crate::kept::{Charge, Trimmed};
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
-use crate::tile::{ABSENT, STATE_PARTS_MAX, TileBuilder, TileView, rows_per_tile};
-use histograms::Totals;
+use crate::row::RowRef;
+use crate::tile::{
+    ABSENT, EMPTY_PARTS, STATE_PARTS_MAX, TileBuilder, TileView, count_present, has_absent,
+    is_absent,
+};
 use state::{GroupState, starts_as_row};
+use totals::Totals;
 
 mod histograms;
 mod state;
+mod totals;
 
 pub use histograms::AggregateAnnotations;
 
-/// States of all groups of one aggregation, at all steps.
+/// The states of all groups of one aggregation.
 ///
-/// A group gets its cells with its first series, so they are still in the CPU's cache when they are computed. They are in
-/// blocks of the size of a tile: the allocator reuses those, and they are sent without a copy.
+/// A group gets its cells with its first series, and only for the steps at which its series have values. They are freed
+/// when its state or result is passed on.
 #[derive(Debug)]
 pub struct GroupStates {
     op: AggregateOp,
     steps: usize,
     parts: &'static [&'static str],
-    /// For each group that has a series, where its state is.
-    places: Vec<Option<StateLocation>>,
-    blocks: Vec<StateBlock>,
-    /// The rows of a full block.
-    block_rows: usize,
+    /// For each group that has a series, its position in `states`.
+    places: Vec<Option<u32>>,
+    /// The states in the order of their first series.
+    states: Vec<KeptState>,
     totals: Totals,
+    charge: Charge,
 }
 
-#[derive(Debug, Clone, Copy)]
-struct StateLocation {
-    block: u32,
-    row: u32,
-}
+/// The columns of one state, which have the same steps.
+type StateParts<'a> = SmallVec<[&'a [f64]; STATE_PARTS_MAX]>;
 
-/// The columns of a state tile; parts that the operator does not have are empty.
-#[derive(Debug, Default)]
-struct StateBlock {
-    groups: Vec<u32>,
-    parts: [Vec<f64>; STATE_PARTS_MAX],
+/// The numbers of one group's state.
+#[derive(Debug)]
+struct KeptState {
+    group: usize,
+    /// The number of steps that have a value.
+    samples: usize,
+    parts: Trimmed<f64>,
 }
 
 /// The names of the parts of a state, which are the columns of its tiles.
@@ -85,7 +92,7 @@ pub fn state_parts(op: AggregateOp) -> Result<&'static [&'static str], OpError> 
 }
 
 impl GroupStates {
-    /// Empty states, charged to the query; whoever owns them releases [`GroupStates::bytes`].
+    /// Empty states, which are charged to the query until [`GroupStates::release`].
     ///
     /// # Errors
     /// When `op` has no state that merges, or the query's memory limit would be exceeded.
@@ -95,18 +102,20 @@ impl GroupStates {
         steps: usize,
         rt: &dyn OperatorRuntime,
     ) -> Result<Self, OpError> {
-        rt.reserve(state_bytes(state_parts(op)?.len(), groups, steps))?;
-        Self::new(op, groups, steps)
+        let parts = state_parts(op)?;
+        let mut charge = Charge::default();
+        charge.add_bytes(groups * (size_of::<Option<u32>>() + size_of::<KeptState>()), rt)?;
+        let places = vec![None; groups];
+        let states = Vec::with_capacity(groups);
+        Ok(Self { op, steps, parts, places, states, totals: Totals::new(groups, steps), charge })
     }
 
-    /// Empty states that nobody is charged for.
-    ///
-    /// # Errors
-    /// When `op` has no state that merges.
-    pub fn new(op: AggregateOp, groups: usize, steps: usize) -> Result<Self, OpError> {
-        let (parts, places) = (state_parts(op)?, vec![None; groups]);
-        let (block_rows, totals) = (rows_per_tile(steps), Totals::new(groups));
-        Ok(Self { op, steps, parts, places, blocks: vec![], block_rows, totals })
+    /// Frees all states.
+    pub fn release(&mut self, rt: &dyn OperatorRuntime) {
+        self.places = vec![];
+        self.states = vec![];
+        self.totals.release(rt);
+        self.charge.release(rt);
     }
 
     /// The number of groups.
@@ -115,76 +124,114 @@ impl GroupStates {
         self.places.len()
     }
 
-    /// What was charged for these states.
+    /// Whether a group has a state that was not passed on yet.
     #[must_use]
-    pub fn bytes(&self) -> usize {
-        state_bytes(self.parts.len(), self.groups(), self.steps) + self.totals.reserved_bytes
-    }
-
-    /// Whether a series or a state has been added to a group.
-    pub(crate) fn has_series(&self, group: usize) -> bool {
+    pub fn has_series(&self, group: usize) -> bool {
         self.places[group].is_some()
     }
 
-    /// The state of a group to be sent on; `None` when it has no series.
-    #[must_use]
-    pub fn state(&self, group: usize) -> Option<SmallVec<[&[f64]; STATE_PARTS_MAX]>> {
-        let StateLocation { block, row } = self.places[group]?;
-        let parts = &self.blocks[block as usize].parts[..self.parts.len()];
-        Some(parts.iter().map(|part| &part[row as usize * self.steps..][..self.steps]).collect())
+    /// The first step and the parts of a group's state; `None` when it has no series.
+    pub(super) fn state(&self, group: usize) -> Option<(usize, StateParts<'_>)> {
+        let kept = &self.states[self.places[group]? as usize].parts;
+        Some((kept.steps().start, (0..self.parts.len()).map(|part| kept.column(part)).collect()))
     }
 
-    /// The state of a group, which is empty if it has had no series.
+    /// Gives a group cells at `steps`, and returns the position of its state.
     #[inline]
-    fn state_mut(&mut self, group: usize) -> GroupState<'_> {
-        let place = self.places[group].unwrap_or_else(|| self.insert(group, &[]));
-        place.state_in(&mut self.blocks, self.steps)
+    fn cover(
+        &mut self,
+        group: usize,
+        steps: Range<usize>,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<usize, OpError> {
+        let place = *self.places[group].get_or_insert_with(|| {
+            self.states.push(KeptState { group, samples: 0, parts: Trimmed::default() });
+            series_index(self.states.len() - 1)
+        }) as usize;
+        let empty = &EMPTY_PARTS[..self.parts.len()];
+        self.states[place].parts.cover(steps, self.steps, empty, &mut self.charge, rt)?;
+        Ok(place)
     }
 
-    /// Gives a group its cells. The first parts are `known`; the others are those of an empty state.
-    fn insert(&mut self, group: usize, known: &[&[f64]]) -> StateLocation {
-        let (parts, steps) = (self.parts.len(), self.steps);
-        if self.blocks.last().is_none_or(|block| block.groups.len() == self.block_rows) {
-            let rows = self.block_rows.min(self.groups() - self.blocks.len() * self.block_rows);
-            let mut block = StateBlock { groups: Vec::with_capacity(rows), ..Default::default() };
-            block.parts[..parts].iter_mut().for_each(|part| part.reserve_exact(rows * steps));
-            self.blocks.push(block);
+    /// The state of a group at the steps of `row`. Counts the values that it gains when `row` is added.
+    #[inline]
+    fn state_for(
+        &mut self,
+        group: usize,
+        row: RowRef<'_>,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<GroupState<'_>, OpError> {
+        let place = self.cover(group, row.steps(), rt)?;
+        let state = &mut self.states[place];
+        let is_full = state.samples == state.parts.steps().len();
+        let parts = state.parts.columns_mut(row.steps());
+        if !is_full && has_absent(parts[0]) {
+            let pairs = parts[0].iter().zip(row.cells);
+            let gained = pairs.filter(|(old, new)| is_absent(**old) && !is_absent(**new)).count();
+            self.charge.add_samples(gained, rt)?;
+            state.samples += gained;
         }
-        let last = self.blocks.len() - 1;
-        let block = &mut self.blocks[last];
-        let row = series_index(block.groups.len());
-        block.groups.push(series_index(group));
-        for (i, part) in block.parts[..parts].iter_mut().enumerate() {
-            match known.get(i) {
-                Some(cells) => part.extend_from_slice(&cells[..steps]),
-                None => part.resize(part.len() + steps, if i == 0 { ABSENT } else { 0.0 }),
-            }
-        }
-        *self.places[group].insert(StateLocation { block: series_index(last), row })
+        Ok(GroupState { parts })
     }
 
-    /// Adds one series to a group.
-    pub fn add(&mut self, group: usize, row: &[f64]) {
-        let op = self.op;
-        if !self.has_series(group) && starts_as_row(op) {
-            self.insert(group, &[row]);
-        } else {
-            self.state_mut(group).add(op, row);
-        }
+    /// Starts the state of a group at step `first`. The first parts are `known`; the others are zero.
+    fn insert(
+        &mut self,
+        group: usize,
+        first: usize,
+        known: &[&[f64]],
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        let samples = count_present(known[0]);
+        self.charge.add_samples(samples, rt)?;
+        let parts = Trimmed::copied(first, known, self.parts.len(), &mut self.charge, rt)?;
+        self.places[group] = Some(series_index(self.states.len()));
+        self.states.push(KeptState { group, samples, parts });
+        Ok(())
     }
 
-    /// Merges the state of a group from another partition.
+    /// Frees the state of a group.
+    fn remove(&mut self, group: usize, rt: &dyn OperatorRuntime) {
+        let Some(place) = self.places[group].take() else { return };
+        let state = &mut self.states[place as usize];
+        self.charge.remove_samples(state.samples, rt);
+        self.charge.remove_bytes(std::mem::take(&mut state.parts).bytes(), rt);
+        self.totals.remove(group, rt);
+    }
+
+    /// Adds the numbers of one series to a group.
     ///
     /// # Errors
-    /// When the number of parts is not the operator's.
-    pub fn merge(&mut self, group: usize, state: &[&[f64]]) -> Result<(), OpError> {
-        self.check_parts(state)?;
+    /// When a limit of the query would be exceeded.
+    pub fn add(
+        &mut self,
+        group: usize,
+        row: RowRef<'_>,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
         let op = self.op;
-        if self.has_series(group) {
-            self.state_mut(group).merge(op, state);
-        } else {
-            self.insert(group, state);
+        let row = row.trimmed();
+        if !self.has_series(group) && starts_as_row(op) {
+            return self.insert(group, row.first, &[row.cells], rt);
         }
+        self.state_for(group, row, rt)?.add(op, row.cells);
+        Ok(())
+    }
+
+    /// Merges the state of a group from another partition, which begins at step `first`.
+    pub(super) fn merge(
+        &mut self,
+        group: usize,
+        first: usize,
+        state: &[&[f64]],
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        self.check_parts(state)?;
+        if !self.has_series(group) {
+            return self.insert(group, first, state, rt);
+        }
+        let op = self.op;
+        self.state_for(group, RowRef::of_numbers(first, state[0]), rt)?.merge(op, state);
         Ok(())
     }
 
@@ -209,62 +256,64 @@ impl GroupStates {
         annotations: &mut AggregateAnnotations,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
-        self.merge(group, &tile.parts(i))?;
+        self.merge(group, tile.numbers(i).first, &tile.parts(i), rt)?;
         if tile.has_histograms() {
             self.merge_histograms(group, tile, i, annotations, rt)?;
         }
         Ok(())
     }
 
-    /// Writes the results of a group.
-    pub fn finish(&self, group: usize, row: &mut [f64]) {
+    /// Writes the numbers of a group's result.
+    pub(super) fn finish(&self, group: usize, row: &mut [f64]) {
         match self.state(group) {
-            Some(parts) => state::finish(self.op, &parts, row),
+            Some((first, parts)) => state::finish(self.op, first, &parts, row),
             None => row.fill(ABSENT),
         }
     }
 
-    /// Writes the results of a state without histograms into which no other one has to be merged.
-    pub(crate) fn finish_alone(&self, parts: &[&[f64]], row: &mut [f64]) -> Result<(), OpError> {
-        self.check_parts(parts)?;
-        state::finish(self.op, parts, row);
+    /// Writes the results of row `i` of `tile`, which has no histograms, and needs no merging.
+    pub(crate) fn finish_alone(
+        &self,
+        tile: &TileView<'_>,
+        i: usize,
+        row: &mut [f64],
+    ) -> Result<(), OpError> {
+        let parts = tile.parts(i);
+        self.check_parts(&parts)?;
+        state::finish(self.op, tile.numbers(i).first, &parts, row);
         Ok(())
     }
 
-    /// Sends the groups that have series as state tiles.
+    /// Moves the state of a group, if it has one, to a row of a state tile.
+    pub fn move_to(&mut self, group: usize, builder: &mut TileBuilder, rt: &dyn OperatorRuntime) {
+        if let Some((first, parts)) = self.state(group) {
+            builder.push_parts(series_index(group), first, &parts);
+            self.totals.push_to(group, builder);
+        }
+        self.remove(group, rt);
+    }
+
+    /// Sends the groups that have series as state tiles, and frees them.
     pub(crate) fn send(
-        self,
+        mut self,
+        rt: &dyn OperatorRuntime,
         mut out: impl FnMut(RecordBatch) -> Result<(), OpError>,
     ) -> Result<(), OpError> {
-        let mut builder = TileBuilder::new(self.steps, self.parts);
-        if self.totals.is_empty() {
-            let mut blocks = self.blocks.into_iter();
-            return blocks.try_for_each(|it| out(builder.take_columns(it.groups, it.parts)?));
+        let mut builder = TileBuilder::new(self.steps, self.parts).expecting(self.states.len());
+        // The order of the rows decides the rounding of a sum over them, so it must not change between versions.
+        let mut groups: Vec<usize> = self.states.iter().map(|state| state.group).collect();
+        if !self.totals.is_empty() {
+            groups.sort_unstable();
         }
-        // Histograms fill a tile with fewer rows than a block has.
-        for group in 0..self.groups() {
-            let Some(state) = self.state(group) else { continue };
+        for group in groups {
             if builder.is_full() {
                 out(builder.take()?)?;
             }
-            self.histograms(group, builder.push_parts(series_index(group), &state));
-            self.totals.push_matrix(group, &mut builder);
+            self.move_to(group, &mut builder, rt);
         }
+        self.release(rt);
         if builder.is_empty() { Ok(()) } else { out(builder.take()?) }
     }
-}
-
-impl StateLocation {
-    #[inline]
-    fn state_in(self, blocks: &mut [StateBlock], steps: usize) -> GroupState<'_> {
-        let start = self.row as usize * steps;
-        let parts = blocks[self.block as usize].parts.each_mut();
-        GroupState { parts: parts.map(|it| it.get_mut(start..start + steps).unwrap_or_default()) }
-    }
-}
-
-const fn state_bytes(parts: usize, groups: usize, steps: usize) -> usize {
-    parts * groups * steps * size_of::<f64>()
 }
 
 #[cfg(test)]

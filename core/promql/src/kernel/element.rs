@@ -21,7 +21,7 @@ use crate::annotation::histogram::{Operation, conflicting_resets, reconciled};
 use crate::annotation::operator::{incompatible_layouts, incompatible_types};
 use crate::ast::{BinaryOp, Span};
 use crate::fragment::ScalarOperand;
-use crate::row::{Cell, Row, RowMut, RowRef, Value};
+use crate::row::{Cell, Row, RowMut, RowRef, Value, clear_outside};
 use crate::tile::is_absent;
 
 /// Why an operator has no result, or one to be careful with.
@@ -183,10 +183,10 @@ pub fn combine(
     annotations: &mut OperatorAnnotations,
 ) {
     if is_trim(op) {
-        annotate_numbers(&left.cells, |step| !is_absent(right.cells[step]), annotations);
+        annotate_numbers(&left.cells, |step| !is_absent(right.cell(step)), annotations);
     }
     if left.histograms.is_empty() && right.histograms.is_empty() {
-        combine_rows(op, is_bool, &mut left.cells, right.cells);
+        combine_rows(op, is_bool, clear_outside(&mut left.cells, right.steps()), right.cells);
         return;
     }
     let mut results: Vec<(usize, Value)> = vec![];
@@ -197,7 +197,7 @@ pub fn combine(
         }
     }
     // Where a histogram takes part the cells of one side are absent, and so are the results.
-    combine_rows(op, is_bool, &mut left.cells, right.cells);
+    combine_rows(op, is_bool, clear_outside(&mut left.cells, right.steps()), right.cells);
     write(&mut left.as_mut(), results);
 }
 

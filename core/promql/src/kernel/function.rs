@@ -4,7 +4,7 @@ use model::Histogram;
 
 use super::date::Date;
 use crate::fragment::{MapFunction, ScalarOperand};
-use crate::row::RowMut;
+use crate::row::{RowMut, live_steps};
 use crate::tile::{ABSENT, is_absent};
 
 /// Makes of each value of `row` what `function` makes of it, and nothing where it has no value.
@@ -49,7 +49,8 @@ pub fn apply(function: MapFunction, args: &[ScalarOperand], row: RowMut<'_>) {
 
 #[inline]
 fn each(cells: &mut [f64], of: impl Fn(usize, f64) -> f64) {
-    for (step, cell) in cells.iter_mut().enumerate() {
+    let live = live_steps(cells);
+    for (step, cell) in live.clone().zip(&mut cells[live]) {
         if !is_absent(*cell) {
             *cell = of(step, *cell);
         }

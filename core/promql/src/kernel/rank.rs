@@ -5,9 +5,11 @@
 //! choice does not depend on the order in which partitions answer.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
-use smallvec::{Array, SmallVec};
+use smallvec::SmallVec;
 
+use crate::kept::{Charge, Growth};
 use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
@@ -42,13 +44,15 @@ const SHARED_PLACES_MAX: usize = 32;
 /// The heaps of one group, one for each step and with the worst entry on top.
 #[derive(Debug, Clone, Default)]
 struct Heaps {
+    /// The step of the first heap. There are none outside the steps that the group's series span.
+    first: usize,
     /// The first entries of all steps, then the second ones, as far as the longest heap needs and places are shared. So
     /// most values are rejected by one pass over adjacent entries.
     entries: SmallVec<[Entry; 1]>,
     /// The length of each step's heap; empty until a row is offered.
     lengths: SmallVec<[u32; 1]>,
     /// The further entries of each step; empty until a heap has any.
-    tails: Vec<SmallVec<[Entry; 1]>>,
+    tails: SmallVec<[SmallVec<[Entry; 1]>; 0]>,
 }
 
 /// The best of each group at each step.
@@ -60,7 +64,7 @@ pub struct Rankings {
     /// The most places of a heap in [`Heaps::entries`].
     shared_max: usize,
     groups: Vec<Heaps>,
-    reserved_bytes: usize,
+    charge: Charge,
 }
 
 /// Series that are among the best at some step.
@@ -130,18 +134,12 @@ impl Rankings {
         wanted: Vec<usize>,
         rt: &dyn OperatorRuntime,
     ) -> Result<Self, OpError> {
-        let reserved_bytes = groups * size_of::<Heaps>();
-        rt.reserve(reserved_bytes)?;
+        let mut charge = Charge::default();
+        charge.add_bytes(groups * size_of::<Heaps>(), rt)?;
         let wanted_max = wanted.iter().copied().max().unwrap_or(0);
         let shared_max =
             if wanted.len() == 1 { wanted_max } else { wanted_max.min(SHARED_PLACES_MAX) };
-        Ok(Self {
-            order,
-            wanted,
-            shared_max,
-            groups: vec![Heaps::default(); groups],
-            reserved_bytes,
-        })
+        Ok(Self { order, wanted, shared_max, groups: vec![Heaps::default(); groups], charge })
     }
 
     /// Offers the values of a series of `group`. Returns whether any is among the best so far.
@@ -155,42 +153,45 @@ impl Rankings {
         cells: &[f64],
         rt: &dyn OperatorRuntime,
     ) -> Result<bool, OpError> {
-        let (order, stride, heaps) = (self.order, cells.len(), &mut self.groups[group]);
-        if heaps.lengths.len() < stride {
-            self.reserved_bytes += reserve(&mut heaps.lengths, stride, rt)?;
-            heaps.lengths.resize(stride, 0);
-        }
-        let (entries, tails) = (&mut heaps.entries, &mut heaps.tails);
-        let (lengths, shared_max) = (heaps.lengths.as_mut_slice(), self.shared_max);
+        let Self { order, shared_max, .. } = *self;
+        let live = live_steps(cells);
+        let heaps = &mut self.groups[group];
+        heaps.cover(live.clone(), cells.len(), &mut self.charge, rt)?;
+        let Heaps { first, entries, lengths, tails } = heaps;
+        let lengths = lengths.as_mut_slice();
+        let stride = lengths.len();
         let mut is_kept = false;
-        for step in live_steps(cells).filter(|step| !is_absent(cells[*step])) {
+        let mut added = 0;
+        for step in live.filter(|step| !is_absent(cells[*step])) {
             let entry = Entry { value: cells[step], series };
-            let (length, wanted) = (lengths[step] as usize, self.wanted[step]);
+            let wanted = self.wanted[step];
+            let at = step - *first;
+            let length = lengths[at] as usize;
             if length >= wanted {
-                if wanted == 0 || !order.is_worse(entries[step], entry) {
+                if wanted == 0 || !order.is_worse(entries[at], entry) {
                     continue;
                 }
             } else if length >= shared_max {
                 if tails.is_empty() {
-                    let bytes = stride * size_of::<SmallVec<[Entry; 1]>>();
-                    rt.reserve(bytes)?;
-                    self.reserved_bytes += bytes;
-                    tails.resize(stride, SmallVec::new());
+                    self.charge.add_bytes(stride * size_of::<SmallVec<[Entry; 1]>>(), rt)?;
+                    *tails = SmallVec::from_elem(SmallVec::new(), stride);
                 }
-                self.reserved_bytes += lengthen(&mut tails[step], 1, wanted - shared_max, rt)?;
+                lengthen(&mut tails[at], 1, wanted - shared_max, &mut self.charge, rt)?;
             } else if entries.len() == length * stride {
-                self.reserved_bytes += lengthen(entries, stride, shared_max, rt)?;
+                lengthen(entries, stride, shared_max, &mut self.charge, rt)?;
             }
-            let tail = tails.get_mut(step).map(SmallVec::as_mut_slice).unwrap_or_default();
-            let mut heap = Heap { order, entries: &mut entries[step..], stride, tail };
+            let tail = tails.get_mut(at).map(SmallVec::as_mut_slice).unwrap_or_default();
+            let mut heap = Heap { order, entries: &mut entries[at..], stride, tail };
             if length < wanted {
                 heap.push(length, entry);
-                lengths[step] += 1;
+                lengths[at] += 1;
+                added += 1;
             } else {
                 heap.replace_top(wanted, entry);
             }
             is_kept = true;
         }
+        self.charge.add_samples(added, rt)?;
         Ok(is_kept)
     }
 
@@ -232,7 +233,7 @@ impl Rankings {
     /// Gives back what was charged.
     pub fn release(&mut self, rt: &dyn OperatorRuntime) {
         self.groups = vec![];
-        rt.release(std::mem::take(&mut self.reserved_bytes));
+        self.charge.release(rt);
     }
 
     /// Shows `visit` each of the best entries, with its step.
@@ -241,47 +242,62 @@ impl Rankings {
         meter: &mut Meter<'_>,
         mut visit: impl FnMut(usize, Entry),
     ) -> Result<(), OpError> {
-        let steps = self.wanted.len().max(1);
-        for entries in self.groups.iter().flat_map(|heaps| heaps.entries.chunks(steps)) {
-            meter.values(steps)?;
-            let best = entries.iter().enumerate().filter(|(_, it)| it.series != EMPTY.series);
-            best.for_each(|(step, entry)| visit(step, *entry));
-        }
-        for (step, tail) in self.groups.iter().flat_map(|heaps| heaps.tails.iter().enumerate()) {
-            meter.values(1 + tail.len())?;
-            for entry in tail {
-                visit(step, *entry);
+        for heaps in self.groups.iter().filter(|heaps| !heaps.lengths.is_empty()) {
+            for entries in heaps.entries.chunks(heaps.lengths.len()) {
+                meter.values(entries.len())?;
+                let best = heaps.steps().zip(entries).filter(|(_, it)| it.series != EMPTY.series);
+                best.for_each(|(step, entry)| visit(step, *entry));
+            }
+            for (step, tail) in heaps.steps().zip(&heaps.tails) {
+                meter.values(1 + tail.len())?;
+                tail.iter().for_each(|entry| visit(step, *entry));
             }
         }
         Ok(())
     }
 }
 
-/// Adds a place to the heap of each of `stride` steps, which have fewer than `length_max`. Returns the bytes that were charged.
+impl Heaps {
+    fn steps(&self) -> Range<usize> {
+        self.first..self.first + self.lengths.len()
+    }
+
+    /// Adds empty heaps, so that each of the steps `needed` has one.
+    fn cover(
+        &mut self,
+        needed: Range<usize>,
+        grid_steps: usize,
+        charge: &mut Charge,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        let Some(growth) = Growth::of(self.steps(), needed, grid_steps) else { return Ok(()) };
+        let places = self.entries.len() / self.lengths.len().max(1);
+        growth.apply(&mut self.entries, &vec![EMPTY; places], charge, rt)?;
+        growth.apply(&mut self.lengths, &[0], charge, rt)?;
+        if !self.tails.is_empty() {
+            growth.apply(&mut self.tails, &[SmallVec::new()], charge, rt)?;
+        }
+        self.first = growth.to.start;
+        Ok(())
+    }
+}
+
+/// Adds a place to the heap of each of `stride` steps, which have fewer than `length_max`.
 fn lengthen(
     entries: &mut SmallVec<[Entry; 1]>,
     stride: usize,
     length_max: usize,
+    charge: &mut Charge,
     rt: &dyn OperatorRuntime,
-) -> Result<usize, OpError> {
-    let (length, mut bytes) = (entries.len() / stride, 0);
+) -> Result<(), OpError> {
     if entries.len() + stride > entries.capacity() {
-        bytes = reserve(entries, length.clamp(1, length_max - length) * stride, rt)?;
+        let length = entries.len() / stride;
+        let more = length.clamp(1, length_max - length) * stride;
+        charge.add_bytes(more * size_of::<Entry>(), rt)?;
+        entries.reserve_exact(more);
     }
     entries.extend(std::iter::repeat_n(EMPTY, stride));
-    Ok(bytes)
-}
-
-/// Makes room for `more` items, and returns the bytes that the query was charged for them.
-fn reserve<A: Array>(
-    items: &mut SmallVec<A>,
-    more: usize,
-    rt: &dyn OperatorRuntime,
-) -> Result<usize, OpError> {
-    let bytes = more * size_of::<A::Item>();
-    rt.reserve(bytes)?;
-    items.reserve_exact(more);
-    Ok(bytes)
+    Ok(())
 }
 
 impl Heap<'_> {
@@ -325,6 +341,8 @@ impl Heap<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::Ordering::Relaxed;
+
     use super::*;
     use crate::testing::Ledger;
 
@@ -364,7 +382,7 @@ mod tests {
             cells[series] = 1.0;
             assert!(rankings.offer(0, series_index(series), &cells, &ledger).unwrap());
         }
-        assert!(rankings.reserved_bytes < 2 * 100 * size_of::<Entry>());
+        assert!(ledger.bytes.load(Relaxed) < 3 * 100 * size_of::<Entry>());
         assert_eq!(rankings.winners(100, &mut Meter::new(&ledger)).unwrap().series.len(), 100);
     }
 
@@ -372,6 +390,7 @@ mod tests {
     fn a_step_with_many_series_takes_no_memory_at_the_others() {
         let ledger = Ledger::default();
         let mut rankings = Rankings::new(RankBy::Greatest, 1, vec![1_000; 100], &ledger).unwrap();
+        rankings.offer(0, 3_000, &[-1.0; 100], &ledger).unwrap();
         // Each number below 3,000 once, out of order.
         let value = |series: u32| f64::from(series * 7 % 3_000);
         for series in 0..3_000 {
@@ -379,12 +398,13 @@ mod tests {
             cells[42] = value(series);
             rankings.offer(0, series, &cells, &ledger).unwrap();
         }
-        let places = (SHARED_PLACES_MAX + 2) * 100 + 1_000;
-        assert!(rankings.reserved_bytes < places * size_of::<Entry>() + size_of::<Heaps>());
-        let winners = rankings.winners(3_000, &mut Meter::new(&ledger)).unwrap();
+        let places = ((SHARED_PLACES_MAX + 3) * 100 + 1_000) * 9 / 8;
+        assert!(ledger.bytes.load(Relaxed) < places * size_of::<Entry>() + size_of::<Heaps>());
+        let winners = rankings.winners(3_001, &mut Meter::new(&ledger)).unwrap();
         let best: Vec<u32> = (0..3_000).filter(|series| value(*series) >= 2_000.0).collect();
         let chosen: Vec<(usize, f64)> = best.iter().map(|series| (42, value(*series))).collect();
-        assert_eq!((winners.series, winners.chosen), (best, chosen));
+        assert_eq!(winners.series[..1_000], best);
+        assert_eq!(winners.chosen[..1_000], chosen);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::ops::Range;
 use model::TimestampMs;
 
 use crate::grid::Grid;
+use crate::row::clear_outside;
 use crate::tile::{ABSENT, is_absent};
 
 /// The windows of a grid.
@@ -90,11 +91,9 @@ impl Windows {
     /// Makes all cells of `row` absent but those of `steps`, and returns these with their windows.
     #[inline]
     pub(super) fn narrow(self, row: &mut [f64], steps: Range<usize>) -> (Self, &mut [f64]) {
-        row[..steps.start].fill(ABSENT);
-        row[steps.end..].fill(ABSENT);
         let later_ms = self.step_ms.unsigned_abs().saturating_mul(steps.start as u64);
         let first_end_ms = self.first_end_ms.saturating_add_unsigned(later_ms);
-        (Self { first_end_ms, ..self }, &mut row[steps])
+        (Self { first_end_ms, ..self }, clear_outside(row, steps))
     }
 
     /// Writes to each step of `row` what `of` makes of its window, which is never empty; steps whose

@@ -37,7 +37,7 @@ impl StageResults {
         }
     }
 
-    /// Takes the series that `stage` has come to.
+    /// Takes the result of `stage`, and releases its tiles unless later stages read them.
     ///
     /// # Errors
     /// When nothing can be derived from them, the query may not go on, or they are malformed, which
@@ -52,10 +52,12 @@ impl StageResults {
             Stage::Scalar(_) => {
                 meter.charge(set.grid.steps * size_of::<f64>())?;
                 self.push(Some(set.to_scalar()?), None);
+                set.release(meter.runtime());
             }
             Stage::Derive { derivation, .. } => {
                 let derived = derivation.apply(&set, &self.sets, meter)?;
                 self.push(None, Some(Arc::new(derived)));
+                set.release(meter.runtime());
             }
             Stage::Set(_) | Stage::Compute { .. } => self.push(None, Some(Arc::new(set))),
         }

@@ -31,14 +31,14 @@ pub(super) fn run(
                 continue;
             }
             if let Some(series) = chooser.take(0, *series, &mut row, rt)? {
-                put(&mut builder, series, &mut row, out)?;
+                put(&mut builder, series, &row, out)?;
             }
         }
     }
     for k in 0..chooser.close(rt)? {
         meter.values(steps)?;
         if let Some(series) = chooser.emit(k, &mut row, rt)? {
-            put(&mut builder, series, &mut row, out)?;
+            put(&mut builder, series, &row, out)?;
         }
     }
     chooser.release(rt);
@@ -52,14 +52,12 @@ pub(super) fn run(
 pub(super) fn put(
     builder: &mut TileBuilder,
     series: u32,
-    row: &mut Row,
+    row: &Row,
     out: &mut dyn FragmentSink,
 ) -> Result<(), OpError> {
     if builder.is_full() {
         out.tile(builder.take()?)?;
     }
-    let place = builder.push_row(series);
-    place.cells.copy_from_slice(&row.cells);
-    place.histograms.append(&mut row.histograms);
+    builder.push(series, row.as_ref());
     Ok(())
 }

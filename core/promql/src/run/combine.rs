@@ -17,7 +17,7 @@ use crate::op::{OpError, OperatorRuntime};
 use crate::roster::{Roster, SharedRoster, series_index};
 use crate::row::Row;
 use crate::stage::start_choice;
-use crate::tile::{TileBuilder, TileView, malformed, series_column};
+use crate::tile::{TileBuilder, TileView, hold, malformed, samples_of, series_column};
 
 /// Combines the tiles of all partitions. Its memory, and that of its result, stays charged until the query ends.
 #[derive(Debug)]
@@ -93,10 +93,8 @@ impl<'a> ResultCombiner<'a> {
         }
         if let Some((aggregate, states)) = self.fragment.aggregate.as_ref().zip(self.states.take())
         {
-            let state_bytes = states.bytes();
-            states.send(|tile| self.out.tile(tile))?;
+            states.send(self.out.rt, |tile| self.out.tile(tile))?;
             self.annotations.annotate(aggregate.op, aggregate.span, self.out.rt);
-            self.out.rt.release(state_bytes);
         }
         self.drop_unused_series()?;
         self.choose_again()?;
@@ -110,19 +108,20 @@ impl<'a> ResultCombiner<'a> {
         let mut chooser = start_choice(choice, &self.roster, steps, &mut meter, rt)?;
         let (mut row, mut builder) = (Row::absent(steps), TileBuilder::for_series(steps));
         for tile in std::mem::take(&mut self.out.tiles) {
+            rt.release_samples(samples_of(&tile));
             let tile = TileView::new(&tile, steps)?;
             for (i, series) in tile.series().iter().enumerate() {
                 meter.values(steps)?;
                 tile.copy_row(i, &mut row)?;
                 if let Some(series) = chooser.take(0, *series, &mut row, rt)? {
-                    put(&mut builder, series, &mut row, &mut self.out)?;
+                    put(&mut builder, series, &row, &mut self.out)?;
                 }
             }
         }
         for k in 0..chooser.close(rt)? {
             meter.values(steps)?;
             if let Some(series) = chooser.emit(k, &mut row, rt)? {
-                put(&mut builder, series, &mut row, &mut self.out)?;
+                put(&mut builder, series, &row, &mut self.out)?;
             }
         }
         chooser.release(rt);
@@ -162,7 +161,7 @@ impl FragmentSink for ChargedTiles<'_> {
 
     fn tile(&mut self, tile: RecordBatch) -> Result<(), OpError> {
         if tile.num_rows() > 0 {
-            self.rt.reserve(tile.get_array_memory_size())?;
+            hold(&tile, self.rt)?;
             self.tiles.push(tile);
         }
         Ok(())

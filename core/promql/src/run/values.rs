@@ -2,7 +2,7 @@
 
 use super::{Blocks, FragmentRows, FragmentSink};
 use crate::ast::AggregateOp;
-use crate::derive::{ValueCounts, put_rows};
+use crate::derive::ValueCounts;
 use crate::fragment::Fragment;
 use crate::kernel::aggregate::state_parts;
 use crate::meter::Meter;
@@ -32,10 +32,9 @@ pub(super) fn run(
             }
         }
     }
-    let (roster, counted) = counts.finish();
-    out.roster(roster)?;
+    out.roster(counts.take_roster())?;
     let builder = TileBuilder::new(steps, state_parts(AggregateOp::Count)?);
-    put_rows(counted, builder, |tile| out.tile(tile))?;
+    counts.send(builder, rt, |tile| out.tile(tile))?;
     rt.release(meter.finish()?);
     Ok(rows.finish())
 }

@@ -3,7 +3,7 @@
 use super::node::RowNode;
 use crate::op::{OpError, OperatorRuntime};
 use crate::row::Row;
-use crate::tile::{ABSENT, is_absent};
+use crate::tile::ABSENT;
 
 /// Remembers at which steps any series has a value.
 #[derive(Debug)]
@@ -20,12 +20,7 @@ impl RowNode for AbsentNode {
         row: &mut Row,
         _rt: &dyn OperatorRuntime,
     ) -> Result<Option<u32>, OpError> {
-        for (has_value, cell) in self.has_value.iter_mut().zip(&row.cells) {
-            *has_value |= !is_absent(*cell);
-        }
-        for histogram in &row.histograms {
-            self.has_value[histogram.step as usize] = true;
-        }
+        row.as_ref().trimmed().value_steps().for_each(|step| self.has_value[step] = true);
         Ok(None)
     }
 

@@ -47,14 +47,14 @@ impl RowNode for AggregateNode {
         &mut self,
         k: usize,
         row: &mut Row,
-        _rt: &dyn OperatorRuntime,
+        rt: &dyn OperatorRuntime,
     ) -> Result<Option<u32>, OpError> {
-        self.states.finish_row(k, row.as_mut(), &mut self.annotations);
+        self.states.finish_row(k, row.as_mut(), &mut self.annotations, rt);
         Ok(row.has_value().then(|| series_index(k)))
     }
 
     fn release(&mut self, rt: &dyn OperatorRuntime) {
         self.annotations.annotate(self.op, self.span, rt);
-        rt.release(self.states.bytes());
+        self.states.release(rt);
     }
 }

@@ -1,17 +1,18 @@
 //! `left op right` over series that are matched one to one, many to one or one to many.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::join::{Join, Partner};
-use super::node::{RowNode, Rows};
+use super::node::RowNode;
 use crate::ast::{BinaryOp, MatchCardinality, Span};
 use crate::bind::MatchTable;
 use crate::downsampled::OldestRead;
+use crate::kept::Rows;
 use crate::kernel::element::{OperatorAnnotations, combine};
 use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
-use crate::row::{Row, RowRef};
-use crate::tile::is_absent;
+use crate::row::{Row, RowRef, spanning};
 
 /// Joins the rows of two operands.
 ///
@@ -80,7 +81,7 @@ impl Operator {
         scratch: &mut Row,
     ) {
         if is_swapped {
-            scratch.copy_from(one);
+            scratch.copy_from(one, many.steps());
             std::mem::swap(many, scratch);
             combine(self.op, self.is_bool, many, scratch.as_ref(), &mut self.annotations);
         } else {
@@ -99,8 +100,8 @@ impl BinaryNode {
         let many = usize::from(table.is_swapped());
         let oldest = [operands[many], operands[1 - many]];
         let rows = Sides {
-            many: Rows::new(steps, table.many.len()),
-            one: Rows::new(steps, table.one.len()),
+            many: Rows::new(steps),
+            one: Rows::new(steps),
             overlapping: vec![],
             many_steps: vec![],
             many_approximate_steps: 0,
@@ -145,10 +146,8 @@ impl BinaryNode {
     ) -> Result<Option<u32>, OpError> {
         self.find_partners(rt)?;
         if !self.rows.many_steps.is_empty() {
-            for (seen, cell) in self.rows.many_steps.iter_mut().zip(&row.cells) {
-                *seen |= !is_absent(*cell);
-            }
-            row.histograms.iter().for_each(|at| self.rows.many_steps[at.step as usize] = true);
+            let steps = row.as_ref().trimmed().value_steps();
+            steps.for_each(|step| self.rows.many_steps[step] = true);
         }
         let group = self.table.many[series as usize] as usize;
         match self.partners[group] {
@@ -191,12 +190,23 @@ impl BinaryNode {
         Ok(())
     }
 
+    /// The steps at which a variant of a group's one side may have a value.
+    fn variant_steps(&self, group: usize, variant: usize) -> Range<usize> {
+        if self.table.has_filling() {
+            return 0..self.scratch.steps();
+        }
+        let ones = self.table.groups[group].variants[variant].ones.iter();
+        ones.filter_map(|one| self.rows.one.get(*one)).map(RowRef::steps).fold(0..0, spanning)
+    }
+
     /// Lists the results of a group that have not passed already.
     fn list(&mut self, group: usize, meter: &mut Meter<'_>) -> Result<(), OpError> {
         let of = &self.table.groups[group];
         for variant in 0..of.variants.len() {
             let before = self.pairs.len();
-            let waiting = of.many.iter().filter(|many| self.rows.many.get(**many).is_some());
+            let steps = self.variant_steps(group, variant);
+            let meets = |row: RowRef<'_>| !row.within(steps.clone()).cells.is_empty();
+            let waiting = of.many.iter().filter(|it| self.rows.many.get(**it).is_some_and(meets));
             self.pairs.extend(waiting.map(|many| Pair { group, many: Some(*many), variant }));
             meter.values(1 + of.many.len())?;
             meter.charge((self.pairs.len() - before) * size_of::<Pair>())?;
@@ -253,12 +263,13 @@ impl RowNode for BinaryNode {
             self.join = Some(Join::new(&self.table, &self.rows, pair.group, row.steps(), rt)?);
         }
         let Some(join) = &mut self.join else { return Ok(None) };
-        if !join.load(&self.table, &self.rows, pair, &self.operator, row)? {
+        if !join.load(&self.table, &self.rows, pair, row) {
             return Ok(None);
         }
-        let Some(one) = &join.variants[pair.variant] else { return Ok(None) };
+        join.record_matches(&self.table, &self.rows, pair, self.operator.op, rt)?;
+        let Some(one) = join.variant(pair) else { return Ok(None) };
         self.operator.annotations.set_series(pair.many.unwrap_or(u32::MAX));
-        self.operator.apply(self.table.is_swapped(), row, one.as_ref(), &mut self.scratch);
+        self.operator.apply(self.table.is_swapped(), row, one, &mut self.scratch);
         let result = match pair.many {
             Some(many) => self.table.result(many, pair.variant),
             None => self.table.groups[pair.group].result_of_missing(pair.variant),

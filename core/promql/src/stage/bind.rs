@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    BindContext, BoundLeaf, BoundNode, FinalStage, LeafKind, MemoryEstimate, NodeKind, Target,
-    WindowKind,
+    BindContext, BoundLeaf, BoundNode, FinalStage, LeafKind, NodeKind, Target, WindowKind,
 };
 use crate::bind::{
     DuplicateMap, GroupMap, Relabel, drop_names, remove_leaving, roster_without_name,
@@ -24,13 +23,13 @@ pub(super) struct Binder<'a> {
     pub(super) grid: Grid,
     pub(super) leaves: Vec<BoundLeaf>,
     pub(super) nodes: Vec<BoundNode>,
-    pub(super) needs: MemoryEstimate,
+    pub(super) estimated_bytes: usize,
 }
 
 /// Something that pushes rows, and the series they are of.
 pub(super) struct Producer {
     pub(super) roster: SharedRoster,
-    /// How many rows will come at least.
+    /// The expected number of rows; 0 if values decide it.
     pub(super) rows: usize,
     oldest: OldestRead,
     from: Source,
@@ -60,14 +59,7 @@ impl Producer {
 impl<'a> Binder<'a> {
     pub(super) fn new(context: &'a BindContext<'a>, rt: &'a dyn OperatorRuntime) -> Self {
         let (grid, meter) = (context.grid, Meter::new(rt));
-        Self {
-            context,
-            meter,
-            grid,
-            leaves: vec![],
-            nodes: vec![],
-            needs: MemoryEstimate::default(),
-        }
+        Self { context, meter, grid, leaves: vec![], nodes: vec![], estimated_bytes: 0 }
     }
 
     /// Binds a whole tree and returns the series of its results and what it reads. Names whose removal is
@@ -88,7 +80,7 @@ impl<'a> Binder<'a> {
     /// An operator will hold so many rows of the present grid together. Another one may have released its own by then.
     pub(super) fn keeps(&mut self, rows: usize) {
         let cells = rows.saturating_mul(self.grid.steps);
-        self.needs.bytes = self.needs.bytes.max(cells.saturating_mul(size_of::<f64>()));
+        self.estimated_bytes = self.estimated_bytes.max(cells.saturating_mul(size_of::<f64>()));
     }
 
     pub(super) fn bind(&mut self, stage: &FinalStage) -> Bound {
@@ -172,8 +164,6 @@ impl<'a> Binder<'a> {
             FinalStage::Series { fragment, duplicates, is_leaving, is_whole } => {
                 let (roster, offsets) = self.joined(*fragment, *is_leaving)?;
                 let rows = if *is_whole { roster.len() } else { 0 };
-                let cells = rows.saturating_mul(self.grid.steps);
-                self.needs.cells = self.needs.cells.saturating_add(cells);
                 let leaf = LeafKind::Series { fragment: *fragment, offsets };
                 let oldest = self.context.oldest[*fragment];
                 let all = self.leaf(roster, leaf).with_rows(rows).reading(oldest);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use model::Histogram;
 use model::histogram::NanEffect;
 
-use super::node::{RowNode, Rows};
+use super::node::RowNode;
 use crate::annotation::Annotation;
 use crate::annotation::histogram::{
     bad_bucket_label, forced_monotonicity, fraction_lacks_nan, mixed_classic_native,
@@ -19,10 +19,11 @@ use crate::ast::Span;
 use crate::bind::BucketMap;
 use crate::fragment::ScalarOperand;
 use crate::grid::Grid;
+use crate::kept::Rows;
 use crate::kernel::bucket::{BucketCount, BucketRows, bucket_fraction, bucket_quantile};
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
-use crate::row::{Cell, Row, RowRef, StepHistogram};
+use crate::row::{Cell, Row, RowRef, StepHistogram, clear_outside, spanning};
 use crate::tile::{ABSENT, count_present, is_absent};
 
 /// What is asked about histograms.
@@ -129,8 +130,8 @@ impl HistogramNode {
         rt: &dyn OperatorRuntime,
     ) -> Self {
         questions.iter().for_each(|question| question.check(grid.steps, rt));
-        let rows = Rows::new(grid.steps, map.of.len());
-        let answers = Rows::new(grid.steps, questions.len() * map.of.len());
+        let rows = Rows::new(grid.steps);
+        let answers = Rows::new(grid.steps);
         Self {
             questions: questions.to_vec(),
             span,
@@ -147,27 +148,36 @@ impl HistogramNode {
     fn emit_classic(&mut self, question: usize, classic: u32, row: &mut Row) {
         let map = Arc::clone(&self.map);
         let buckets = &map.buckets[classic as usize];
-        let rows: Vec<(f64, &[f64])> = buckets
+        let rows: Vec<(f64, RowRef<'_>)> = buckets
             .iter()
-            .filter_map(|it| Some((it.upper_bound, self.rows.get(it.series)?.cells)))
+            .filter_map(|it| Some((it.upper_bound, self.rows.get(it.series)?)))
             .collect();
+        let spans = || rows.iter().map(|(_, row)| row.steps());
+        let live = spans().fold(0..0, spanning);
+        // The fast kernel needs a count of every bucket.
+        let shared = spans().fold(live.clone(), |a, b| a.start.max(b.start)..a.end.min(b.end));
+        let shared_rows: Vec<(f64, &[f64])> =
+            rows.iter().map(|(bound, row)| (*bound, row.within(shared.clone()).cells)).collect();
         let twin = map.twin_of_classic(classic).and_then(|series| self.rows.get(series));
         let question = &self.questions[question];
         let plain = match question {
             HistogramStatistic::Quantile { phi, .. } if twin.is_none() => {
-                Some((phi, BucketRows::new(&rows, row.steps())))
+                Some((phi, BucketRows::new(&shared_rows, shared.len())))
             }
             _ => None,
         };
-        for (step, cell) in row.cells.iter_mut().enumerate() {
-            let plain = plain.as_ref().filter(|_| question.is_asked_at(step));
-            if let Some(value) = plain.and_then(|(phi, rows)| rows.quantile(phi.at(step), step)) {
+        for (step, cell) in live.clone().zip(clear_outside(&mut row.cells, live)) {
+            let plain =
+                plain.as_ref().filter(|_| shared.contains(&step) && question.is_asked_at(step));
+            if let Some(value) =
+                plain.and_then(|(phi, rows)| rows.quantile(phi.at(step), step - shared.start))
+            {
                 *cell = value;
                 continue;
             }
             let counts = rows.iter().map(|(upper_bound, row)| BucketCount {
                 upper_bound: *upper_bound,
-                count: row[step],
+                count: row.cell(step),
             });
             self.counts.clear();
             self.counts.extend(counts.filter(|bucket| !is_absent(bucket.count)));
@@ -204,7 +214,7 @@ impl HistogramNode {
     ) -> Result<(), OpError> {
         for question in 0..self.questions.len() {
             self.put_native(question, series, &row.histograms, &mut row.cells, rt);
-            let answer = RowRef { cells: &row.cells, histograms: &[] };
+            let answer = RowRef::of_numbers(0, &row.cells);
             self.answers.insert(self.answer_index(question, series), answer, rt)?;
         }
         Ok(())
@@ -221,8 +231,8 @@ impl HistogramNode {
         row: &mut Row,
         rt: &dyn OperatorRuntime,
     ) {
-        if let Some(answer) = self.answers.get(self.answer_index(question, series)) {
-            return row.cells.copy_from_slice(answer.cells);
+        if self.answers.take(self.answer_index(question, series), row, rt) {
+            return;
         }
         let kept = self.rows.get(series).map(|kept| kept.histograms.to_vec()).unwrap_or_default();
         self.put_native(question, series, &kept, &mut row.cells, rt);
@@ -243,7 +253,7 @@ impl HistogramNode {
         for at in histograms {
             let step = at.step as usize;
             let has_bucket =
-                |series: u32| self.rows.get(series).is_some_and(|row| !is_absent(row.cells[step]));
+                |series: u32| self.rows.get(series).is_some_and(|row| !is_absent(row.cell(step)));
             if twin.is_some_and(|buckets| buckets.iter().any(|it| has_bucket(it.series))) {
                 rt.annotate(mixed_classic_native(self.span, map.metric(series)));
             } else if question.is_asked_at(step) {

@@ -2,14 +2,16 @@
 
 use hashbrown::HashMap;
 
-use super::binary::{Operator, Pair, Sides};
+use super::binary::{Pair, Sides};
+use crate::ast::BinaryOp;
 use crate::bind::MatchTable;
+use crate::kept::{Charge, Rows, Trimmed};
 use crate::kernel::element::is_defined;
 use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
-use crate::row::{Cell, Row, RowRef, live_steps};
-use crate::tile::{ABSENT, is_absent};
+use crate::row::{Row, RowRef};
+use crate::tile::ABSENT;
 
 /// What the many side of a group is joined with, as far as the one side tells.
 #[derive(Debug, Clone, Copy)]
@@ -26,15 +28,14 @@ pub(super) enum Partner {
 #[derive(Debug)]
 pub(super) struct Join {
     pub(super) group: usize,
-    /// The rows of each variant in one; where the one side is missing and filled in, with that
-    /// value. `None` without any value.
-    pub(super) variants: Vec<Option<Row>>,
+    /// The merged rows of each variant, with the fill value where the one side is missing.
+    variants: Rows,
     /// At which steps a missing many side is not filled in: there has been a result, or the one side
     /// is missing, too. Kept only where it would be.
     matched: Vec<bool>,
     /// For each [`MatchTable::conflict_key`], at which steps there was a result.
-    taken: HashMap<u32, Vec<bool>>,
-    reserved_bytes: usize,
+    taken: HashMap<u32, Trimmed<bool>>,
+    charge: Charge,
 }
 
 impl Partner {
@@ -57,8 +58,8 @@ impl Partner {
         let mut merged: Option<Row> = None;
         for (_, row) in present {
             meter.values(row.cells.len())?;
-            let merged = merged.get_or_insert_with(|| owned(first));
-            if overlap(merged.as_ref(), row) {
+            let merged = merged.get_or_insert_with(|| expanded(first, rows.one.steps()));
+            if row.value_steps().any(|step| merged.as_ref().has_value_at(step)) {
                 rows.overlapping.push(group);
                 return Ok(Self::Undecided);
             }
@@ -74,8 +75,8 @@ impl Partner {
         };
         if let Some(merged) = merged {
             // Series that succeed each other, as after a restart of their exporter, are one partner.
-            rows.one.replace(one, merged.as_ref(), meter.runtime())?;
-            of.ones().filter(|other| *other != one).for_each(|other| rows.one.remove(other));
+            of.ones().for_each(|other| rows.one.remove(other, meter.runtime()));
+            rows.one.insert_shared(one, merged.as_ref(), meter.runtime())?;
         }
         Ok(Self::Known { variant: series_index(variant), one })
     }
@@ -118,80 +119,88 @@ impl Join {
         rt: &dyn OperatorRuntime,
     ) -> Result<Self, OpError> {
         let of = &table.groups[group];
-        let reserved_bytes = of.variants.len() * steps * size_of::<f64>();
-        rt.reserve(reserved_bytes)?;
-        let merged = |ones: &[u32]| {
-            let mut rows = ones.iter().filter_map(|series| rows.one.get(*series));
-            let mut merged = owned(rows.next()?);
-            rows.for_each(|row| merge(&mut merged, row));
-            Some(merged)
-        };
-        let mut variants: Vec<Option<Row>> =
-            of.variants.iter().map(|variant| merged(&variant.ones)).collect();
-        let mut matched = vec![false; if table.matching.fill_left.is_some() { steps } else { 0 }];
-        if let (Some(filling), Some(fill)) = (of.filling, table.matching.fill_right) {
-            let is_missing = |step: usize| {
-                let absent = |row: &Row| matches!(row.at(step), Cell::Absent);
-                variants.iter().flatten().all(absent)
-            };
-            let missing: Vec<usize> = (0..steps).filter(|step| is_missing(*step)).collect();
-            let row = variants[filling as usize].get_or_insert_with(|| Row::absent(steps));
-            for step in missing {
-                row.cells[step] = fill;
-                if let Some(is_matched) = matched.get_mut(step) {
-                    *is_matched = true;
-                }
+        let mut variants = Rows::new(steps);
+        for (number, variant) in (0..).zip(&of.variants) {
+            for row in variant.ones.iter().filter_map(|series| rows.one.get(*series)) {
+                variants.merge(number, row, rt)?;
             }
         }
-        Ok(Self { group, variants, matched, taken: HashMap::new(), reserved_bytes })
+        let mut matched = vec![false; if table.matching.fill_left.is_some() { steps } else { 0 }];
+        if let (Some(filling), Some(fill)) = (of.filling, table.matching.fill_right) {
+            let mut filled = vec![fill; steps];
+            let present = of.ones().filter_map(|series| rows.one.get(series));
+            present.flat_map(RowRef::value_steps).for_each(|step| filled[step] = ABSENT);
+            let filled = RowRef::of_numbers(0, &filled);
+            variants.merge(filling, filled, rt)?;
+            if !matched.is_empty() {
+                filled.value_steps().for_each(|step| matched[step] = true);
+            }
+        }
+        Ok(Self { group, variants, matched, taken: HashMap::new(), charge: Charge::default() })
     }
 
-    /// Gives back what was charged.
-    pub(super) fn release(self, rt: &dyn OperatorRuntime) {
-        rt.release(self.reserved_bytes);
+    /// Releases the charged memory and samples.
+    pub(super) fn release(mut self, rt: &dyn OperatorRuntime) {
+        self.variants.release(rt);
+        self.charge.release(rt);
+    }
+
+    /// The one side of a pair, if it has a row.
+    pub(super) fn variant(&self, pair: Pair) -> Option<RowRef<'_>> {
+        self.variants.get(series_index(pair.variant))
     }
 
     /// Writes the many side of a pair into `row`. Returns whether there is one.
+    pub(super) fn load(&self, table: &MatchTable, rows: &Sides, pair: Pair, row: &mut Row) -> bool {
+        let Some(many) = pair.many else {
+            let fill = table.matching.fill_left.unwrap_or(ABSENT);
+            row.reset(self.variants.steps());
+            for (cell, is_matched) in row.cells.iter_mut().zip(&self.matched) {
+                *cell = if *is_matched { ABSENT } else { fill };
+            }
+            return true;
+        };
+        let Some(kept) = rows.many.get(many) else { return false };
+        row.copy_from(kept, self.variants.steps());
+        true
+    }
+
+    /// Records the steps at which both sides of a pair have values that `op` can combine.
     ///
     /// # Errors
-    /// When two of the many would give results with the same labels at a step.
-    pub(super) fn load(
+    /// When two of the many would give results with the same labels at a step, or the query has no memory left.
+    pub(super) fn record_matches(
         &mut self,
         table: &MatchTable,
         rows: &Sides,
         pair: Pair,
-        operator: &Operator,
-        row: &mut Row,
-    ) -> Result<bool, OpError> {
-        let Some(one) = &self.variants[pair.variant] else { return Ok(false) };
-        let group = &table.groups[pair.group];
-        let Some(many) = pair.many else {
-            let fill = table.matching.fill_left.unwrap_or(ABSENT);
-            row.reset(one.steps());
-            for (cell, is_matched) in row.cells.iter_mut().zip(&self.matched) {
-                *cell = if *is_matched { ABSENT } else { fill };
-            }
-            return Ok(true);
-        };
-        let Some(kept) = rows.many.get(many) else { return Ok(false) };
-        row.copy_from(kept);
-        let defined = |step: &usize| {
-            let (many, one) = (row.at(*step), one.at(*step));
-            let (left, right) = if table.is_swapped() { (one, many) } else { (many, one) };
-            is_defined(operator.op, left, right)
+        op: BinaryOp,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        let Some(series) = pair.many else { return Ok(()) };
+        let one = self.variants.get(series_index(pair.variant));
+        let Some((many, one)) = rows.many.get(series).zip(one) else { return Ok(()) };
+        let steps = many.within(one.steps()).steps();
+        let defined = |step: &usize| match table.is_swapped() {
+            true => is_defined(op, one.at(*step), many.at(*step)),
+            false => is_defined(op, many.at(*step), one.at(*step)),
         };
         if !self.matched.is_empty() {
-            (0..one.steps()).filter(defined).for_each(|step| self.matched[step] = true);
+            steps.clone().filter(defined).for_each(|step| self.matched[step] = true);
         }
-        if let Some(key) = table.conflict_key(group, table.result(many, pair.variant)) {
-            let taken = self.taken.entry(key).or_insert_with(|| vec![false; one.steps()]);
-            for step in (rows.many_approximate_steps..one.steps()).filter(defined) {
-                if std::mem::replace(&mut taken[step], true) {
-                    return Err(table.several_matches());
-                }
+        let result = table.result(series, pair.variant);
+        let Some(key) = table.conflict_key(&table.groups[pair.group], result) else {
+            return Ok(());
+        };
+        let exact = steps.start.max(rows.many_approximate_steps)..steps.end;
+        let taken = self.taken.entry(key).or_default();
+        taken.cover(exact.clone(), self.variants.steps(), &[false], &mut self.charge, rt)?;
+        for step in exact.filter(defined) {
+            if std::mem::replace(taken.at_mut(step), true) {
+                return Err(table.several_matches());
             }
         }
-        Ok(true)
+        Ok(())
     }
 }
 
@@ -217,8 +226,7 @@ fn first_duplicate(
     for later in ones {
         meter.values(owners.len())?;
         let Some(row) = rows.one.get(later) else { continue };
-        let is_present = |step: &usize| !matches!(row.at(*step), Cell::Absent);
-        for step in (0..owners.len()).filter(is_present) {
+        for step in row.value_steps() {
             let earlier = owners[step].replace(later);
             let matters = rows.many_steps[step] || table.has_filling();
             let is_earlier = first.as_ref().is_none_or(|first| step < first.step);
@@ -230,22 +238,15 @@ fn first_duplicate(
     Ok(first)
 }
 
-fn owned(row: RowRef<'_>) -> Row {
-    Row { cells: row.cells.to_vec(), histograms: row.histograms.to_vec() }
-}
-
-/// Whether both rows have a value at some step.
-fn overlap(a: RowRef<'_>, b: RowRef<'_>) -> bool {
-    let histogram_steps = a.histograms.iter().chain(b.histograms).map(|at| at.step as usize);
-    let is_shared = |step: usize| a.has_value_at(step) && b.has_value_at(step);
-    live_steps(b.cells).chain(histogram_steps).any(is_shared)
+fn expanded(row: RowRef<'_>, steps: usize) -> Row {
+    let mut expanded = Row::default();
+    expanded.copy_from(row, steps);
+    expanded
 }
 
 /// Takes over the values of `other`, which has none where `row` has one.
 fn merge(row: &mut Row, other: RowRef<'_>) {
-    for (cell, other) in row.cells.iter_mut().zip(other.cells) {
-        *cell = if is_absent(*other) { *cell } else { *other };
-    }
+    other.present().for_each(|(step, number)| row.cells[step] = number);
     row.histograms.extend_from_slice(other.histograms);
     row.histograms.sort_by_key(|at| at.step);
 }

@@ -62,7 +62,7 @@ impl MergedGroups {
         }
         row.cells.resize(self.steps, ABSENT);
         row.histograms.clear();
-        self.states.finish_alone(&tile.parts(i), &mut row.cells)?;
+        self.states.finish_alone(tile, i, &mut row.cells)?;
         Ok(row.has_value())
     }
 
@@ -73,18 +73,18 @@ impl MergedGroups {
 
     /// After the last tile: returns whether `row` now has the result of `group`, with a value. It has not for a group that
     /// has gone on already.
-    pub(super) fn emit(&mut self, group: usize, row: &mut Row) -> bool {
+    pub(super) fn emit(&mut self, group: usize, row: &mut Row, rt: &dyn OperatorRuntime) -> bool {
         if !self.states.has_series(group) {
             return false;
         }
         row.cells.resize(self.steps, ABSENT);
-        self.states.finish_row(group, row.as_mut(), &mut self.annotations);
+        self.states.finish_row(group, row.as_mut(), &mut self.annotations, rt);
         row.has_value()
     }
 
     /// Gives the annotations to `rt`, and gives back what was charged.
-    pub(super) fn release(self, rt: &dyn OperatorRuntime) {
+    pub(super) fn release(mut self, rt: &dyn OperatorRuntime) {
         self.annotations.annotate(self.op, self.span, rt);
-        rt.release(self.states.bytes());
+        self.states.release(rt);
     }
 }

@@ -6,11 +6,13 @@
 //!
 //! Callers read fragments in [`BoundStage::read_order`] as far as they can. Rows that come too early wait in [`EarlyRows`].
 
-use super::node::Rows;
+use std::collections::VecDeque;
+
 use super::{BoundNode, BoundStage, NodeKind, Target};
 use crate::ast::BinaryOp;
+use crate::kept::Rows;
 use crate::op::{OpError, OperatorRuntime};
-use crate::row::{Row, RowRef};
+use crate::row::Row;
 
 /// Rows of a join's second operand that have come before the end of the first.
 #[derive(Debug)]
@@ -19,7 +21,7 @@ pub(super) struct EarlyRows {
     pub(super) operand: usize,
     rows: Rows,
     /// In order of arrival.
-    series: Vec<u32>,
+    series: VecDeque<u32>,
 }
 
 impl BoundStage {
@@ -69,14 +71,8 @@ impl NodeKind {
 impl EarlyRows {
     /// The empty buffer of `node`, if that is a join.
     pub(super) fn of(node: &BoundNode) -> Option<Self> {
-        let series = match &node.kind {
-            NodeKind::Binary { table, .. } => table.many.len(),
-            NodeKind::SetOperator { op: BinaryOp::Or, table } => table.right.len(),
-            NodeKind::SetOperator { table, .. } => table.left.len(),
-            _ => return None,
-        };
         let operand = node.kind.second_operand()?;
-        Some(Self { operand, rows: Rows::new(node.steps, series), series: vec![] })
+        Some(Self { operand, rows: Rows::new(node.steps), series: VecDeque::new() })
     }
 
     /// Keeps a copy of `row`, if `node` needs it.
@@ -92,14 +88,15 @@ impl EarlyRows {
     ) -> Result<(), OpError> {
         if node.kind.needs(series) {
             self.rows.insert(series, row.as_ref(), rt)?;
-            self.series.push(series);
+            self.series.push_back(series);
         }
         Ok(())
     }
 
-    /// The rows with their series, in order of arrival.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (u32, RowRef<'_>)> {
-        self.series.iter().filter_map(|series| Some((*series, self.rows.get(*series)?)))
+    /// Moves the oldest row to `row`, and returns its series.
+    pub(super) fn pop(&mut self, row: &mut Row, rt: &dyn OperatorRuntime) -> Option<u32> {
+        let series = self.series.pop_front()?;
+        self.rows.take(series, row, rt).then_some(series)
     }
 
     /// Gives back what was charged.

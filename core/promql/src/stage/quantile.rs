@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use super::node::{RowNode, Rows};
+use super::node::RowNode;
 use crate::annotation::operator::ignored_histogram;
 use crate::ast::Span;
 use crate::bind::GroupMap;
 use crate::fragment::ScalarOperand;
+use crate::kept::Rows;
 use crate::kernel::over_time::quantile;
 use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
-use crate::row::Row;
-use crate::tile::{ABSENT, count_present, is_absent};
+use crate::row::{Row, RowRef};
+use crate::tile::is_absent;
 
 /// How much more than to look at a value it costs to sort it among many.
 const SORT_COST: usize = 8;
@@ -38,7 +39,7 @@ impl QuantileNode {
         Self {
             phi,
             span,
-            rows: Rows::new(steps, map.of.len()),
+            rows: Rows::new(steps),
             members: vec![vec![]; map.groups.len()],
             map,
             has_histograms: false,
@@ -58,7 +59,7 @@ impl RowNode for QuantileNode {
     ) -> Result<Option<u32>, OpError> {
         self.has_histograms |= !row.histograms.is_empty();
         row.histograms.clear();
-        if count_present(&row.cells) > 0 {
+        if row.has_value() {
             self.rows.insert(series, row.as_ref(), rt)?;
             self.members[self.map.of[series as usize] as usize].push(series);
         }
@@ -80,20 +81,25 @@ impl RowNode for QuantileNode {
     ) -> Result<Option<u32>, OpError> {
         let mut meter = Meter::new(rt);
         let members = self.members[k].iter().filter_map(|series| self.rows.get(*series));
-        let members: Vec<&[f64]> = members.map(|row| row.cells).collect();
-        row.histograms.clear();
-        for (step, cell) in row.cells.iter_mut().enumerate() {
-            // They are sorted.
-            meter.values(SORT_COST * members.len())?;
+        let mut members: Vec<RowRef<'_>> = members.collect();
+        members.sort_by_key(|member| member.first);
+        let first = members.first().map_or(0, |member| member.first);
+        let end = members.iter().map(|member| member.steps().end).max().unwrap_or(0);
+        let mut later = members.into_iter().peekable();
+        let mut live: Vec<RowRef<'_>> = vec![];
+        row.reset(self.rows.steps());
+        for step in first..end {
+            live.retain(|member| member.steps().end > step);
+            live.extend(std::iter::from_fn(|| later.next_if(|member| member.first <= step)));
+            meter.values(1 + SORT_COST * live.len())?;
             self.values.clear();
-            let values = members.iter().map(|cells| cells[step]);
+            let values = live.iter().map(|member| member.cell(step));
             self.values.extend(values.filter(|value| !is_absent(*value)));
-            *cell = if self.values.is_empty() {
-                ABSENT
-            } else {
-                quantile(self.phi.at(step), &self.values, &mut self.sorted)
-            };
+            if !self.values.is_empty() {
+                row.cells[step] = quantile(self.phi.at(step), &self.values, &mut self.sorted);
+            }
         }
+        self.members[k].iter().for_each(|series| self.rows.remove(*series, rt));
         Ok(row.has_value().then(|| series_index(k)))
     }
 

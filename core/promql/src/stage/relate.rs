@@ -29,7 +29,7 @@ impl Binder<'_> {
         let table = MatchTable::bind(op, is_bool, matching, removal, rosters, meter)?;
         let roster = SharedRoster::clone(&table.roster);
         let equal_results = table.equal_results.clone();
-        // The rows of the one side are buffered, so a join that cannot fit is refused before it reads a sample.
+        // The rows of the one side are buffered.
         let ones = &operands[usize::from(!table.is_swapped())];
         let unused = (0..series_index(ones.roster.len())).filter(|one| !table.needs_one(*one));
         self.keeps(ones.rows.saturating_sub(unused.count()));

@@ -14,7 +14,7 @@ use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
 use crate::row::Row;
-use crate::tile::{ABSENT, TileBuilder, TileView, rows_per_tile};
+use crate::tile::{ABSENT, TileBuilder, TileView, hold, rows_per_tile};
 
 /// All operators of one query's final stage. Its inputs are numbered by [`super::BoundStage::input`].
 pub struct RunningStage {
@@ -138,10 +138,22 @@ impl RunningStage {
             target = self.bound.nodes[node].target;
         }
         if self.output.is_full() {
-            out.push(self.output.take()?);
+            self.flush(out, rt)?;
         }
-        // The next row to come finds an empty list here, as it would after being copied.
-        self.output.push_parts(series, &[&self.row.cells]).append(&mut self.row.histograms);
+        self.output.push(series, self.row.as_ref());
+        self.row.histograms.clear();
+        Ok(())
+    }
+
+    /// Charges the output tile at once, because one call can produce any number of them.
+    fn flush(
+        &mut self,
+        out: &mut Vec<RecordBatch>,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        let tile = self.output.take()?;
+        hold(&tile, rt)?;
+        out.push(tile);
         Ok(())
     }
 
@@ -196,7 +208,7 @@ impl RunningStage {
         if let Some(mut merging) = self.leaves[leaf].merging.take() {
             for group in 0..merging.groups() {
                 meter.values(bound.leaves[leaf].steps)?;
-                if merging.emit(group, &mut self.row) {
+                if merging.emit(group, &mut self.row, rt) {
                     self.push_row(target, series_index(group), out, rt)?;
                 }
             }
@@ -225,14 +237,13 @@ impl RunningStage {
     fn push_early(
         &mut self,
         node: usize,
-        early: EarlyRows,
+        mut early: EarlyRows,
         out: &mut Vec<RecordBatch>,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
         let (target, mut meter) = (Target { node, operand: early.operand }, Meter::new(rt));
-        for (series, row) in early.iter() {
-            meter.values(row.cells.len())?;
-            self.row.copy_from(row);
+        while let Some(series) = early.pop(&mut self.row, rt) {
+            meter.values(self.row.steps())?;
             self.push_row(Some(target), series, out, rt)?;
         }
         early.release(rt);
@@ -270,7 +281,7 @@ impl RunningStage {
         Ok(())
     }
 
-    /// Takes one tile of `input`, and may add some to `out`.
+    /// Takes one tile of `input`, and may add some to `out`. These stay charged until [`crate::tile::release`].
     ///
     /// # Errors
     /// When the data violates an operator's rules or a limit is exceeded.
@@ -329,7 +340,7 @@ impl RunningStage {
         }
         rt.release(std::mem::take(&mut self.row_bytes));
         if !self.output.is_empty() {
-            out.push(self.output.take()?);
+            self.flush(out, rt)?;
         }
         Ok(())
     }

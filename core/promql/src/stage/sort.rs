@@ -5,7 +5,8 @@ use std::fmt;
 
 use model::Labels;
 
-use super::node::{RowNode, Rows};
+use super::node::RowNode;
+use crate::kept::Rows;
 use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::SharedRoster;
@@ -53,13 +54,13 @@ impl fmt::Display for SortBy {
 
 impl SortNode {
     pub(super) fn new(by: SortBy, names: SharedRoster, steps: usize) -> Self {
-        let rows = Rows::new(steps, names.len());
+        let rows = Rows::new(steps);
         Self { by, names, rows, order: vec![], steps }
     }
 
     fn sort(&mut self, meter: &mut Meter<'_>) -> Result<(), OpError> {
         let (rows, names) = (&self.rows, &self.names);
-        let value = |series: u32| rows.get(series).map_or(f64::NAN, |row| row.cells[0]);
+        let value = |series: u32| rows.get(series).map_or(f64::NAN, |row| row.cell(0));
         let labels = |series: u32| &names.series[series as usize];
         match &self.by {
             SortBy::Value { is_descending } => {
@@ -105,12 +106,10 @@ impl RowNode for SortNode {
         &mut self,
         k: usize,
         row: &mut Row,
-        _rt: &dyn OperatorRuntime,
+        rt: &dyn OperatorRuntime,
     ) -> Result<Option<u32>, OpError> {
         let series = self.order[k];
-        let Some(kept) = self.rows.get(series) else { return Ok(None) };
-        row.copy_from(kept);
-        Ok(Some(series))
+        Ok(self.rows.take(series, row, rt).then_some(series))
     }
 
     fn release(&mut self, rt: &dyn OperatorRuntime) {

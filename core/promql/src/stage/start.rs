@@ -10,7 +10,7 @@ use super::binary::{BinaryNode, Operator};
 use super::broadcast::BroadcastNode;
 use super::histogram::HistogramNode;
 use super::limit_ratio::LimitRatioNode;
-use super::node::{MapNode, RowNode, Rows};
+use super::node::{MapNode, RowNode};
 use super::quantile::QuantileNode;
 use super::set::SetNode;
 use super::sort::SortNode;
@@ -21,6 +21,7 @@ use crate::ast::{AggregateOp, Span};
 use crate::bind::GroupMap;
 use crate::downsampled::OldestRead;
 use crate::fragment::{PartialTopk, ScalarOperand};
+use crate::kept::Rows;
 use crate::kernel::aggregate::{AggregateAnnotations, GroupStates};
 use crate::kernel::element::OperatorAnnotations;
 use crate::kernel::limit::Limit;
@@ -45,7 +46,7 @@ impl NodeKind {
                 map: Arc::clone(map),
                 refuses: *refuses,
                 names: Arc::clone(names),
-                rows: Rows::new(steps, map.sharers.len()),
+                rows: Rows::new(steps),
                 firsts: HashMap::new(),
                 oldest: operands[0],
                 overlaps: Overlaps::default(),

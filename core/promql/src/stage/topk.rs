@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use super::node::{RowNode, Rows};
+use super::node::RowNode;
 use crate::annotation::operator::ignored_histogram;
 use crate::ast::{AggregateOp, Span};
 use crate::bind::GroupMap;
+use crate::kept::Rows;
 use crate::kernel::limit::Limit;
 use crate::kernel::rank::{RankBy, Rankings, TopSeries};
 use crate::meter::Meter;
@@ -67,7 +68,7 @@ impl TopkNode {
             rankings: Rankings::new(order, members.len(), wanted, rt)?,
             members,
             winners: TopSeries::default(),
-            histogram_rows: Rows::new(steps, map.of.len()),
+            histogram_rows: Rows::new(steps),
             map,
             has_ignored_histograms: false,
             reserved_bytes,

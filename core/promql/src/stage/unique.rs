@@ -3,19 +3,18 @@
 //! It fails only at its end, when it is known which steps are [downsampled](crate::downsampled).
 
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use model::FailureKind;
 
-use super::node::{RowNode, Rows};
+use super::node::RowNode;
 use crate::annotation::operator::overlapping_series;
 use crate::bind::DuplicateMap;
 use crate::downsampled::{OldestRead, Run, retain_steps};
+use crate::kept::{Charge, Rows, Trimmed};
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::{SharedRoster, series_index};
-use crate::row::{Cell, Row, RowRef};
-use crate::tile::is_absent;
+use crate::row::{Row, RowRef};
 
 /// Merges the rows of series that have the same labels.
 #[derive(Debug)]
@@ -39,8 +38,8 @@ pub(super) struct UniqueNode {
 pub(super) struct Overlaps {
     last_step: Option<usize>,
     /// For each place whose series overlap, the run that each kept value belongs to.
-    runs: HashMap<u32, Vec<Option<Run>>>,
-    reserved_bytes: usize,
+    runs: HashMap<u32, Trimmed<Option<Run>>>,
+    charge: Charge,
 }
 
 impl Overlaps {
@@ -52,21 +51,24 @@ impl Overlaps {
         new: &mut Row,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
-        let is_shared = |step: &usize| kept.has_value_at(*step) && new.as_ref().has_value_at(*step);
-        let last_step = (0..new.steps()).rfind(is_shared);
+        let row = new.as_ref().trimmed();
+        let last_step = row.value_steps().filter(|step| kept.has_value_at(*step)).max();
         self.last_step = self.last_step.max(last_step);
-        let best = match self.runs.entry(place) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(_) if last_step.is_none() => return Ok(()),
-            Entry::Vacant(entry) => {
-                let bytes = new.steps() * size_of::<Option<Run>>();
-                rt.reserve(bytes)?;
-                self.reserved_bytes += bytes;
-                entry.insert(Run::all(kept))
-            }
-        };
-        let own = Run::all(new.as_ref());
-        retain_steps(new, |step| own[step] >= best[step]);
+        let is_first = !self.runs.contains_key(&place);
+        if is_first && last_step.is_none() {
+            return Ok(());
+        }
+        let best = self.runs.entry(place).or_default();
+        if is_first {
+            best.cover(kept.steps(), new.steps(), &[None], &mut self.charge, rt)?;
+            best.columns_mut(kept.steps())[0].copy_from_slice(&Run::all(kept));
+        }
+        let steps = row.steps();
+        best.cover(steps.clone(), new.steps(), &[None], &mut self.charge, rt)?;
+        let [best, ..] = best.columns_mut(steps.clone());
+        let own = Run::all(row);
+        let is_better = |at: usize| own[at] >= best[at];
+        retain_steps(new, |step| !steps.contains(&step) || is_better(step - steps.start));
         for (best, own) in best.iter_mut().zip(own) {
             *best = own.max(*best);
         }
@@ -86,10 +88,8 @@ impl RowNode for UniqueNode {
         if self.map.sharers[place as usize] == 1 {
             return Ok(Some(place));
         }
-        if self.map.leaving.contains_key(&place)
-            && let Some(step) = (0..row.steps()).find(|step| !matches!(row.at(*step), Cell::Absent))
-        {
-            let own = (step, self.names.is_leaving(series as usize));
+        if self.map.leaving.contains_key(&place) {
+            let own = (row.as_ref().trimmed().first, self.names.is_leaving(series as usize));
             let first = self.firsts.entry(place).or_insert(own);
             *first = own.min(*first);
         }
@@ -98,22 +98,12 @@ impl RowNode for UniqueNode {
             return Ok(None);
         };
         if self.refuses {
-            let last = |row: RowRef<'_>| (0..row.cells.len()).rfind(|step| row.has_value_at(*step));
+            let last = |row: RowRef<'_>| row.trimmed().steps().next_back();
             let both_until = last(kept).min(last(row.as_ref()));
             self.overlaps.last_step = self.overlaps.last_step.max(both_until);
         }
         self.overlaps.resolve(place, kept, row, rt)?;
-        let has_histograms = !kept.histograms.is_empty() || !row.histograms.is_empty();
-        if has_histograms {
-            let merged = merge(kept, row.as_ref());
-            self.rows.replace(place, merged.as_ref(), rt)?;
-        } else if let Some(kept) = self.rows.cells_mut(place) {
-            for (kept, new) in kept.iter_mut().zip(&row.cells) {
-                if !is_absent(*new) {
-                    *kept = *new;
-                }
-            }
-        }
+        self.rows.merge(place, row.as_ref(), rt)?;
         Ok(None)
     }
 
@@ -131,11 +121,12 @@ impl RowNode for UniqueNode {
         &mut self,
         k: usize,
         row: &mut Row,
-        _rt: &dyn OperatorRuntime,
+        rt: &dyn OperatorRuntime,
     ) -> Result<Option<u32>, OpError> {
         let place = series_index(k);
-        let Some(kept) = self.rows.get(place) else { return Ok(None) };
-        row.copy_from(kept);
+        if !self.rows.take(place, row, rt) {
+            return Ok(None);
+        }
         Ok(Some(match self.firsts.get(&place) {
             Some((_, true)) => self.map.leaving[&place],
             _ => place,
@@ -144,22 +135,8 @@ impl RowNode for UniqueNode {
 
     fn release(&mut self, rt: &dyn OperatorRuntime) {
         self.rows.release(rt);
-        rt.release(std::mem::take(&mut self.overlaps).reserved_bytes);
+        std::mem::take(&mut self.overlaps).charge.release(rt);
     }
-}
-
-/// Two rows in one. Where both have a value, the new one stays.
-fn merge(kept: RowRef<'_>, new: RowRef<'_>) -> Row {
-    let mut merged = Row::absent(kept.cells.len());
-    for step in 0..merged.steps() {
-        let value = if new.has_value_at(step) { new.at(step) } else { kept.at(step) };
-        match value {
-            Cell::Absent => {}
-            Cell::Number(number) => merged.cells[step] = number,
-            Cell::Histogram(histogram) => merged.push_histogram(step, Arc::clone(histogram)),
-        }
-    }
-    merged
 }
 
 /// Text of Prometheus (`promql/engine.go`).

@@ -14,7 +14,6 @@ use crate::op::{OpError, OperatorRuntime};
 use crate::roster::SharedRoster;
 use crate::row::Row;
 use crate::source::{HistogramColumns, HistogramSamples, SeriesSamples};
-use crate::tile::is_absent;
 
 /// Runs a window kernel over rows.
 #[derive(Debug)]
@@ -53,11 +52,9 @@ impl WindowNode {
     fn gather(&mut self, row: &Row) {
         self.timestamps_ms.clear();
         self.values.clear();
-        for (step, cell) in row.cells.iter().enumerate() {
-            if !is_absent(*cell) {
-                self.timestamps_ms.push(self.kind.grid.at(step));
-                self.values.push(*cell);
-            }
+        for (step, number) in row.as_ref().trimmed().present() {
+            self.timestamps_ms.push(self.kind.grid.at(step));
+            self.values.push(number);
         }
         self.histograms.timestamps_ms.clear();
         self.histograms.values.clear();

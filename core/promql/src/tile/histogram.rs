@@ -18,7 +18,7 @@ use arrow_array::builder::BinaryBuilder;
 use arrow_array::cast::AsArray;
 use arrow_array::types::UInt32Type;
 use arrow_array::{Array, ArrayRef, BinaryArray, ListArray, StructArray, UInt32Array};
-use arrow_buffer::{Buffer, OffsetBuffer, ScalarBuffer};
+use arrow_buffer::{ArrowNativeType, Buffer, OffsetBuffer, ScalarBuffer};
 use arrow_schema::{DataType, Field, FieldRef, Fields};
 use model::Histogram;
 use model::histogram::{BucketSpan, ResetHint, Side, is_valid_schema};
@@ -70,8 +70,29 @@ impl HistogramsBuilder {
 
     /// Appends a histogram to row number `row`, the last one so far.
     pub(super) fn push(&mut self, row: usize, step: u32, value: &Histogram) {
-        self.ends.resize(row, list_size(self.steps.len()));
         encode(value, &mut self.bytes);
+        self.end_value(row, step);
+    }
+
+    /// Appends the histograms that row number `row` has in `view`, without decoding them.
+    pub(super) fn copy_row(&mut self, view: HistogramsView<'_>, row: usize) {
+        for place in view.places(row) {
+            self.bytes.extend_from_slice(view.values.value(place));
+            self.end_value(row, view.steps[place]);
+        }
+    }
+
+    /// The steps from the first to the last histogram of row number `row`, the last one so far.
+    pub(super) fn steps_of(&self, row: usize) -> Range<usize> {
+        if self.ends.len() <= row {
+            return 0..0;
+        }
+        let start = self.ends[..row].last().map_or(0, |end| end.as_usize());
+        extent(&self.steps[start..])
+    }
+
+    fn end_value(&mut self, row: usize, step: u32) {
+        self.ends.resize(row, list_size(self.steps.len()));
         self.steps.push(step);
         self.value_ends.push(self.bytes.len());
         self.ends.push(list_size(self.steps.len()));
@@ -154,12 +175,23 @@ impl<'a> HistogramsView<'a> {
         Ok(())
     }
 
+    /// The steps from the first to the last histogram of row `i`.
+    pub(super) fn steps_of(&self, i: usize) -> Range<usize> {
+        extent(&self.steps[self.places(i)])
+    }
+
     fn places(&self, i: usize) -> Range<usize> {
         let offsets = self.lists.value_offsets();
         // Arrow has checked that offsets are not negative and ascend.
         let at = |i: usize| usize::try_from(offsets[i]).unwrap_or(0);
         at(i)..at(i + 1)
     }
+}
+
+/// The smallest range that includes `steps`, which need not be sorted if they come from another process.
+fn extent(steps: &[u32]) -> Range<usize> {
+    let ends = steps.iter().min().zip(steps.iter().max());
+    ends.map(|(first, last)| *first as usize..*last as usize + 1).unwrap_or_default()
 }
 
 /// The type of the column.

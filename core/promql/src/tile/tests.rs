@@ -1,5 +1,6 @@
 //! Building and reading tiles.
 
+use arrow_array::UInt32Array;
 use model::Histogram;
 use model::histogram::{CUSTOM_SCHEMA, ResetHint, Side};
 
@@ -42,7 +43,7 @@ fn histograms_come_back_bit_by_bit() {
     builder.push_row(3);
     let schema = builder.full_schema();
     let tile = builder.take().unwrap();
-    assert_eq!(tile.schema(), schema);
+    assert_eq!(to_dense(&tile).unwrap().schema(), schema);
     let view = TileView::new(&tile, 2).unwrap();
     let mut row = Row::absent(2);
     let mut of = |i| {
@@ -84,7 +85,7 @@ fn a_slice_of_a_tile_is_a_tile() {
     }
     let tile = builder.take().unwrap().slice(2, 2);
     let view = TileView::new(&tile, 2).unwrap();
-    assert_eq!((view.series(), view.row(1)), (&[2, 3][..], &[3.0, 3.0][..]));
+    assert_eq!((view.series(), view.row(1)), (&[2, 3][..], vec![3.0, 3.0]));
 }
 
 #[test]
@@ -139,4 +140,32 @@ fn a_copied_row_reuses_only_the_histograms_that_are_not_shared() {
     assert_eq!(row.histograms[1].value.positive.counts.as_ptr(), buffer);
     view.copy_row(1, &mut row).unwrap();
     assert!(row.histograms.is_empty());
+}
+
+#[test]
+fn states_are_trimmed_in_memory_and_dense_between_processes() {
+    let mut builder = TileBuilder::new(1_000, &["sum", "count"]);
+    builder.push_parts(0, 10, &[&[ABSENT, 1.0, ABSENT, 2.0], &[0.0, 3.0, 0.0, 4.0]]);
+    // The count of an average of histograms is at a step without a number.
+    builder.push_parts(1, 997, &[&[ABSENT; 3], &[0.0, 5.0, 0.0]]);
+    builder.push_histogram(998, &Histogram::default());
+    builder.push_parts(2, 500, &[&[ABSENT], &[0.0]]);
+    let tile = builder.take().unwrap();
+    let dense = to_dense(&tile).unwrap();
+    assert_eq!(dense.schema(), builder.full_schema());
+    let view = TileView::new(&dense, 1_000).unwrap();
+    assert_eq!(view.parts(0)[1][9..15], [0.0, 0.0, 3.0, 0.0, 4.0, 0.0]);
+    assert_eq!(samples_of(&dense), 3);
+
+    for tile in [tile, trimmed(dense).unwrap()] {
+        assert!(tile.get_array_memory_size() < 4_000);
+        assert_eq!(samples_of(&tile), 3);
+        let view = TileView::new(&tile, 1_000).unwrap();
+        assert_eq!(Vec::from_iter(view.numbers(0).present()), [(11, 1.0), (13, 2.0)]);
+        assert_eq!(Vec::from_iter(view.part(1, 1).present()), [(998, 5.0)]);
+        assert!(view.numbers(2).cells.is_empty());
+        let mut histograms = vec![];
+        view.histograms(1, &mut histograms).unwrap();
+        assert_eq!(Vec::from_iter(histograms.iter().map(|at| at.step)), [998]);
+    }
 }

@@ -244,6 +244,7 @@ async fn rest(
         match message {
             FragmentMessage::Roster { resume_point, .. } => found = resume_point,
             FragmentMessage::Tile { tile, .. } => {
+                let tile = promql::tile::to_dense(&tile).unwrap();
                 steps = Some(tile.column(1).as_fixed_size_list().value_length());
             }
             FragmentMessage::End { .. } => {}

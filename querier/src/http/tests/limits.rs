@@ -25,7 +25,9 @@ fn usual() -> MemoryIngesters {
 async fn samples() {
     let config = Config { samples_max: 100, ..Config::default() };
     let (status, text) = run(config, usual()).await;
-    expect!["query processing would load too many samples into memory in query execution: at least 488, more than 100 (--query.max-samples, or max_samples_per_query in --limits.file); select fewer series, aggregate them, or take a shorter range or a longer step"].assert_eq(&text);
+    let start = "query processing would load too many samples into memory in query execution: ";
+    let rest = text.strip_prefix(start).unwrap().trim_start_matches(char::is_numeric);
+    expect![", more than 100 (--query.max-samples, or max_samples_per_query in --limits.file); select fewer series, aggregate them, or take a shorter range or a longer step"].assert_eq(rest);
     assert_eq!(status, 422);
 }
 
@@ -47,18 +49,28 @@ async fn memory() {
 }
 
 #[tokio::test]
-async fn a_join_whose_one_side_cannot_fit_is_refused_before_it_runs() {
+async fn only_values_that_exist_and_are_held_count_as_samples() {
     let series = (0..400).map(|i: i32| {
         (labels(&[("__name__", "m"), ("i", &i.to_string())]), vec![(T0 * 1000, 1.0)])
     });
-    let config = Config { query_memory_bytes_max: 2 << 20, ..Config::default() };
+    let config = Config { samples_max: 100_000, ..Config::default() };
     let fixture = Fixture::with_config(MemoryIngesters::new(1, series), config);
-    let (start, end) = (T0.to_string(), (T0 + 999).to_string());
-    for (query, status) in [("sum(m * m)", 422), ("sum(m * on () group_left () count(m))", 200)] {
+    let start = T0.to_string();
+    let end = (T0 + 999).to_string();
+    // Of the 1,000 steps, `m` has values at 300.
+    for (query, status) in [
+        ("last_over_time(m[250s])", 200),
+        ("last_over_time(m[251s])", 422),
+        ("sum by (i) (-(last_over_time(m[250s]) or none))", 200),
+        ("sum(m * m)", 422),
+        ("sum(m * on () group_left () count(m))", 200),
+        ("quantile(0.5, m)", 422),
+        ("m @ start()", 422),
+    ] {
         let parameters = [("query", query), ("start", &start), ("end", &end), ("step", "1")];
         let (found, body) = fixture.get("/api/v1/query_range", &parameters).await;
         assert_eq!(found.as_u16(), status, "{query}: {body:.300}");
-        assert_eq!(status == 422, body.contains("query needs at least "), "{body:.300}");
+        assert_eq!(status == 422, body.contains("--query.max-samples"), "{body:.300}");
     }
 }
 

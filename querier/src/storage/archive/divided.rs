@@ -6,7 +6,7 @@
 //!  newer     ░░░░░░░░░░░▓▓▓▓▓▓▓▓     partitions have every sample that these look at
 //! ```
 //!
-//! Rows of groups have a cell for each step, absent where the other part has the value: states merge between sources as
+//! A group has one row from each part, without values at the steps of the other: states merge between sources as
 //! they do between partitions. A series has one row, which is joined here ([`joined_rows`]). By its labels it is found on
 //! both sides, so it keeps its name until then ([`without_names`]).
 
@@ -27,7 +27,7 @@ use promql::fragment::Fragment;
 use promql::kernel::aggregate::state_parts;
 use promql::op::OpError;
 use promql::roster::{NameRemoval, Roster, series_index};
-use promql::tile::{ABSENT, TileBuilder, TileView};
+use promql::tile::{TileBuilder, TileView};
 
 use super::local_run::{LocalRuntime, pass_on};
 use super::partition_answers::PartitionAnswers;
@@ -185,19 +185,13 @@ impl Padding {
         }
     }
 
-    /// The rows of `tile` with a cell for each step; these may fill more than one.
+    /// The rows of `tile` on the grid of all steps, where they may fill several tiles.
     fn tiles(&self, tile: &RecordBatch) -> Result<Vec<RecordBatch>, OpError> {
         let view = TileView::new(tile, self.part.len())?;
         let mut rows = RowWriter::new(TileBuilder::new(self.steps, self.columns), &self.rt);
-        // As in an empty state: only the first column says that there is no value.
-        let empty = |column| vec![if column == 0 { ABSENT } else { 0.0 }; self.steps];
-        let mut columns: Vec<Vec<f64>> = (0..self.columns.len()).map(empty).collect();
         for (row, series) in view.series().iter().enumerate() {
-            for (column, cells) in columns.iter_mut().enumerate() {
-                cells[self.part.clone()].copy_from_slice(view.part(column, row));
-            }
-            let parts: Vec<&[f64]> = columns.iter().map(Vec::as_slice).collect();
-            let histograms = rows.room()?.push_parts(*series, &parts);
+            let start = self.part.start + view.numbers(row).first;
+            let histograms = rows.room()?.push_parts(*series, start, &view.parts(row));
             view.histograms(row, histograms)?;
             let first = series_index(self.part.start);
             histograms.iter_mut().for_each(|histogram| histogram.step += first);

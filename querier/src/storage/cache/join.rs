@@ -22,8 +22,8 @@ use promql::kernel::aggregate::state_parts;
 use promql::meter::Meter;
 use promql::op::OpError;
 use promql::roster::{Roster, SharedRoster, series_index};
-use promql::row::StepHistogram;
-use promql::tile::{ABSENT, STATE_PARTS_MAX, TileBuilder, TileView, is_absent};
+use promql::row::{StepHistogram, live_steps};
+use promql::tile::{EMPTY_PARTS, STATE_PARTS_MAX, TileBuilder, TileView};
 
 use super::key::Overlap;
 use super::source_answer::SourceAnswer;
@@ -99,11 +99,11 @@ pub(super) fn join(
     };
     let mut answer = AnswerBuilder::new(steps, columns);
     for (series, places) in union.places(&sides).into_iter().enumerate() {
-        meter.series(steps * columns.len() * size_of::<f64>())?;
-        answer.push(&union.roster.series[series], union.refs.get(series), &sides, places)?;
+        meter.values(steps * columns.len())?;
+        answer.push(&union.roster.series[series], union.refs.get(series), &sides, places, meter)?;
     }
     drop(sides);
-    let (roster, refs, tiles) = answer.finish()?;
+    let (roster, refs, tiles) = answer.finish(meter)?;
     let resume_point = ResumePoint { version: rest.resume_point.version, skipped: 0, refs };
     Ok(SourceAnswer { resume_point, roster, tiles, ..rest })
 }
@@ -136,16 +136,8 @@ impl<'a> Side<'a> {
 
     /// Appends the cells of one column of a row.
     fn put(&self, place: Option<RowLocation>, column: usize, cells: &mut Vec<f64>) {
-        match place {
-            Some(RowLocation { tile, row }) => {
-                cells.extend_from_slice(&self.tiles[tile].part(column, row)[self.steps.clone()]);
-            }
-            // As in an empty state: only the first column says that there is no value.
-            None => {
-                let empty = if column == 0 { ABSENT } else { 0.0 };
-                cells.resize(cells.len() + self.steps.len(), empty);
-            }
-        }
+        let row = place.map(|at| self.tiles[at.tile].part(column, at.row));
+        row.unwrap_or_default().expand(self.steps.clone(), EMPTY_PARTS[column], cells);
     }
 
     fn put_histograms(
@@ -239,6 +231,7 @@ impl AnswerBuilder {
         series_ref: Option<&SeriesRef>,
         sides: &[Side<'_>; 2],
         places: [Option<RowLocation>; 2],
+        meter: &mut Meter<'_>,
     ) -> Result<(), OpError> {
         let mut histograms = vec![];
         for (side, place) in sides.iter().zip(places) {
@@ -248,24 +241,34 @@ impl AnswerBuilder {
             cells.clear();
             sides.iter().zip(places).for_each(|(side, place)| side.put(place, number, cells));
         }
-        if histograms.is_empty() && self.columns[0].iter().all(|cell| is_absent(*cell)) {
+        if histograms.is_empty() && live_steps(&self.columns[0]).is_empty() {
             return Ok(());
         }
         if self.builder.is_full() {
-            self.tiles.push(self.builder.take()?);
+            self.flush(meter)?;
         }
         let mut row: [&[f64]; STATE_PARTS_MAX] = [&[]; STATE_PARTS_MAX];
         row.iter_mut().zip(&self.columns).for_each(|(part, cells)| *part = cells);
         let row = &row[..self.columns.len()];
-        *self.builder.push_parts(series_index(self.series.len()), row) = histograms;
+        *self.builder.push_parts(series_index(self.series.len()), 0, row) = histograms;
         self.series.push(labels.clone());
         self.refs.extend(series_ref);
         Ok(())
     }
 
-    fn finish(mut self) -> Result<(SharedRoster, Vec<SeriesRef>, Vec<RecordBatch>), OpError> {
+    fn flush(&mut self, meter: &mut Meter<'_>) -> Result<(), OpError> {
+        let tile = self.builder.take()?;
+        meter.charge(tile.get_array_memory_size())?;
+        self.tiles.push(tile);
+        Ok(())
+    }
+
+    fn finish(
+        mut self,
+        meter: &mut Meter<'_>,
+    ) -> Result<(SharedRoster, Vec<SeriesRef>, Vec<RecordBatch>), OpError> {
         if !self.builder.is_empty() {
-            self.tiles.push(self.builder.take()?);
+            self.flush(meter)?;
         }
         Ok((Roster::shared(self.series), self.refs, self.tiles))
     }

@@ -4,8 +4,9 @@ use arrow_array::RecordBatch;
 use model::Failure;
 use promql::op::OperatorRuntime;
 use promql::roster::SharedRoster;
+use promql::tile::release;
 
-use super::{OpenFragment, cut_off, samples_of};
+use super::{OpenFragment, cut_off};
 
 /// For a query that keeps nothing of the answer: all that it was charged for is released.
 pub(crate) struct UnorderedTiles(pub(crate) OpenFragment);
@@ -28,15 +29,13 @@ impl UnorderedTiles {
     fn pop(&mut self) -> Option<(Option<SharedRoster>, RecordBatch)> {
         let source = self.0.sources.iter_mut().find(|source| !source.queued.is_empty())?;
         let tile = source.queued.pop_front()?;
-        self.0.limiter.release(tile.get_array_memory_size());
-        self.0.limiter.release_samples(samples_of(&tile));
+        release(&tile, &*self.0.limiter);
         Some((source.roster.clone(), tile))
     }
 }
 
 impl Drop for UnorderedTiles {
     fn drop(&mut self) {
-        while self.pop().is_some() {}
         self.0.limiter.release(self.0.rosters().map(|roster| roster.bytes()).sum());
     }
 }

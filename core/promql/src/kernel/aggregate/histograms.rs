@@ -1,8 +1,6 @@
 //! The native histograms in the states of an aggregation.
 
-use hashbrown::HashMap;
 use model::Histogram;
-use model::histogram::HistogramSums;
 
 use super::GroupStates;
 use crate::annotation::histogram::{Operation, conflicting_resets, reconciled};
@@ -11,28 +9,8 @@ use crate::annotation::range::mixed_schemas;
 use crate::ast::{AggregateOp, Span};
 use crate::kernel::total::{Added, Total};
 use crate::op::{OpError, OperatorRuntime};
-use crate::roster::series_index;
-use crate::row::{RowMut, RowRef, StepHistogram, histogram_bytes};
-use crate::tile::{ABSENT, TileBuilder, TileView, is_absent};
-
-/// Sums and means of all groups; empty lists for groups without histograms.
-#[derive(Debug)]
-pub(super) struct Totals {
-    groups: Vec<Vec<Option<Box<Total>>>>,
-    /// Instead of those, the sums of the groups to which only rates with one resolution were added.
-    matrices: Vec<Option<Box<Matrix>>>,
-    /// The metrics whose histograms could not be added, by group and step; other partitions keep
-    /// theirs to themselves.
-    incompatible: HashMap<(usize, usize), String>,
-    pub(super) reserved_bytes: usize,
-}
-
-/// The sums of one group at all steps.
-#[derive(Debug)]
-struct Matrix {
-    sums: HistogramSums,
-    reserved_bytes: usize,
-}
+use crate::row::{RowMut, RowRef};
+use crate::tile::{ABSENT, TileView, is_absent};
 
 /// What the user should be told about the values of an aggregation; gathered, because it may be
 /// noticed at every step of every group.
@@ -95,109 +73,6 @@ impl AggregateAnnotations {
     }
 }
 
-impl Totals {
-    pub(super) fn new(groups: usize) -> Self {
-        Self {
-            groups: (0..groups).map(|_| vec![]).collect(),
-            matrices: vec![],
-            incompatible: HashMap::new(),
-            reserved_bytes: 0,
-        }
-    }
-
-    /// Whether no group has a histogram; each is charged.
-    pub(super) const fn is_empty(&self) -> bool {
-        self.reserved_bytes == 0
-    }
-
-    /// The place for a group's total at a step, charged to the query when it is new.
-    #[inline]
-    fn place(
-        &mut self,
-        (group, step): (usize, usize),
-        steps: usize,
-        value: &Histogram,
-        rt: &dyn OperatorRuntime,
-    ) -> Result<&mut Option<Box<Total>>, OpError> {
-        let totals = &mut self.groups[group];
-        if totals.is_empty() {
-            rt.reserve(steps * size_of::<Option<Box<Total>>>())?;
-            self.reserved_bytes += steps * size_of::<Option<Box<Total>>>();
-            totals.resize_with(steps, || None);
-        }
-        let place = &mut totals[step];
-        if place.is_none() {
-            let bytes = 2 * histogram_bytes(value);
-            rt.reserve(bytes)?;
-            self.reserved_bytes += bytes;
-        }
-        Ok(place)
-    }
-
-    /// Adds a rate to the matrix of its group; `false` if the group needs a total for each step.
-    #[inline]
-    fn add_to_matrix(
-        &mut self,
-        (group, step): (usize, usize),
-        steps: usize,
-        (rate, layouts): (&Histogram, &[Histogram]),
-        rt: &dyn OperatorRuntime,
-    ) -> Result<bool, OpError> {
-        if !self.groups[group].is_empty() {
-            return Ok(false);
-        }
-        if self.matrices.is_empty() {
-            self.matrices.resize_with(self.groups.len(), || None);
-        }
-        let matrix = self.matrices[group].get_or_insert_with(|| {
-            Box::new(Matrix { sums: HistogramSums::new(steps, rate), reserved_bytes: 0 })
-        });
-        let is_added = matrix.sums.add(step, rate, layouts);
-        let more = matrix.sums.bytes().saturating_sub(matrix.reserved_bytes);
-        if more > 0 {
-            rt.reserve(more)?;
-            matrix.reserved_bytes += more;
-            self.reserved_bytes += more;
-        }
-        Ok(is_added)
-    }
-
-    /// Replaces the matrix of a group, if it has one, with a total for each step.
-    fn split_matrix(
-        &mut self,
-        group: usize,
-        steps: usize,
-        rt: &dyn OperatorRuntime,
-    ) -> Result<(), OpError> {
-        let Some(matrix) = self.matrices.get_mut(group).and_then(Option::take) else {
-            return Ok(());
-        };
-        rt.release(matrix.reserved_bytes);
-        self.reserved_bytes -= matrix.reserved_bytes;
-        let mut result = Ok(());
-        matrix.sums.each(|step, sum, lost| match self.place((group, step), steps, sum, rt) {
-            // Only an average needs its count.
-            Ok(place) => *place = Some(Box::new(Total::from_parts(sum, Some(lost), 1.0))),
-            Err(error) => result = Err(error),
-        });
-        result
-    }
-
-    /// Appends the matrix of a group, if it has one, to the last row of a state tile, as [`Total::to_parts`] would.
-    pub(super) fn push_matrix(&self, group: usize, builder: &mut TileBuilder) {
-        let Some(Some(matrix)) = self.matrices.get(group) else { return };
-        matrix.sums.each(|step, sum, lost| {
-            builder.push_histogram(step, sum);
-            builder.push_histogram(step, lost);
-        });
-    }
-
-    fn of(&self, group: usize) -> impl Iterator<Item = (usize, &Total)> {
-        let totals = self.groups[group].iter().enumerate();
-        totals.filter_map(|(step, total)| Some((step, total.as_deref()?)))
-    }
-}
-
 impl GroupStates {
     /// Adds one series, whose metric is `metric`, to a group.
     ///
@@ -211,7 +86,8 @@ impl GroupStates {
         annotations: &mut AggregateAnnotations,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
-        self.add(group, row.cells);
+        let row = row.trimmed();
+        self.add(group, row, rt)?;
         if row.histograms.is_empty() {
             return Ok(());
         }
@@ -219,10 +95,9 @@ impl GroupStates {
             AggregateOp::Sum | AggregateOp::Avg => {}
             AggregateOp::Count | AggregateOp::Group => {
                 // Any value counts.
-                let mut cells = vec![ABSENT; self.steps];
-                row.histograms.iter().for_each(|at| cells[at.step as usize] = 0.0);
-                self.add(group, &cells);
-                return Ok(());
+                let mut cells = vec![ABSENT; row.cells.len()];
+                row.histograms.iter().for_each(|at| cells[at.step as usize - row.first] = 0.0);
+                return self.add(group, RowRef::of_numbers(row.first, &cells), rt);
             }
             _ => {
                 annotations.flags |= IGNORED;
@@ -232,7 +107,7 @@ impl GroupStates {
         for at in row.histograms {
             self.add_histogram((group, at.step as usize), &at.value, &metric, annotations, rt)?;
         }
-        self.end_histograms(group);
+        self.publish_counts(group);
         Ok(())
     }
 
@@ -247,8 +122,9 @@ impl GroupStates {
         annotations: &mut AggregateAnnotations,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
+        let (group, step) = group_and_step;
         let is_added = self.op == AggregateOp::Sum
-            && self.totals.add_to_matrix(group_and_step, self.steps, (rate, layouts), rt)?;
+            && self.totals.group_mut(group, rt)?.add_to_matrix(step, rate, layouts, rt)?;
         match is_added {
             true => Ok(()),
             false => self.add_histogram(group_and_step, rate, metric, annotations, rt),
@@ -263,8 +139,10 @@ impl GroupStates {
         annotations: &mut AggregateAnnotations,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
-        self.totals.split_matrix(group_and_step.0, self.steps, rt)?;
-        let place = self.totals.place(group_and_step, self.steps, value, rt)?;
+        let (group, step) = group_and_step;
+        let totals = self.totals.group_mut(group, rt)?;
+        totals.split_matrix(rt)?;
+        let place = totals.place(step, value, rt)?;
         match place {
             None => *place = Some(Box::new(Total::of(value))),
             Some(total) => {
@@ -278,20 +156,15 @@ impl GroupStates {
         Ok(())
     }
 
-    /// Completes the state of a group to which histograms were added.
-    pub(crate) fn end_histograms(&mut self, group: usize) {
-        // Only a group with cells is sent.
-        self.state_mut(group);
+    /// Completes the state of a group to which rates were added: a row needs cells at the steps of its histograms.
+    pub(crate) fn end_histograms(
+        &mut self,
+        group: usize,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        self.cover(group, self.totals.steps_of(group), rt)?;
         self.publish_counts(group);
-    }
-
-    /// The histograms of a group's state: of each step with any, the sum and what rounding took
-    /// from it; the sum alone where some could not be added.
-    pub fn histograms(&self, group: usize, out: &mut Vec<StepHistogram>) {
-        for (step, total) in self.totals.of(group) {
-            let step = series_index(step);
-            out.extend(total.to_parts().map(|value| StepHistogram { step, value }));
-        }
+        Ok(())
     }
 
     /// Merges the histograms in row `i` of a state tile, after [`GroupStates::merge`] of the rest of it.
@@ -303,10 +176,10 @@ impl GroupStates {
         annotations: &mut AggregateAnnotations,
         rt: &dyn OperatorRuntime,
     ) -> Result<(), OpError> {
-        let (is_mean, parts) = (self.op == AggregateOp::Avg, tile.parts(i));
+        let is_mean = self.op == AggregateOp::Avg;
         tile.visit_histograms(i, |step, sum, lost| {
-            let count = if is_mean { parts[2][step] } else { 1.0 };
-            let place = self.totals.place((group, step), self.steps, sum, rt)?;
+            let count = if is_mean { tile.part(2, i).cell(step) } else { 1.0 };
+            let place = self.totals.group_mut(group, rt)?.place(step, sum, rt)?;
             match place {
                 None => *place = Some(Box::new(Total::from_parts(sum, lost.as_deref(), count))),
                 Some(total) => annotations.note(total.merge_parts(sum, lost, count, is_mean)),
@@ -323,18 +196,23 @@ impl GroupStates {
             return;
         }
         let Some(place) = self.places[group] else { return };
-        let [sums, _, counts] = place.state_in(&mut self.blocks, self.steps).parts;
-        for (step, total) in self.totals.of(group).filter(|(step, _)| is_absent(sums[*step])) {
-            counts[step] = total.count;
+        let parts = &mut self.states[place as usize].parts;
+        let first = parts.steps().start;
+        let [sums, _, counts] = parts.columns_mut(parts.steps());
+        for (step, total) in self.totals.of(group) {
+            if is_absent(sums[step - first]) {
+                counts[step - first] = total.count;
+            }
         }
     }
 
-    /// Writes the results of a group.
+    /// Writes the results of a group, and frees its state.
     pub fn finish_row(
-        &self,
+        &mut self,
         group: usize,
         mut row: RowMut<'_>,
         annotations: &mut AggregateAnnotations,
+        rt: &dyn OperatorRuntime,
     ) {
         row.histograms.clear();
         self.finish(group, row.cells);
@@ -352,5 +230,6 @@ impl GroupStates {
                 annotations.note_incompatible(self.totals.incompatible.get(&(group, step)));
             }
         }
+        self.remove(group, rt);
     }
 }

@@ -9,7 +9,7 @@ use model::kahan;
 
 use crate::ast::AggregateOp;
 use crate::kernel::lanes::{LANES, add_finite};
-use crate::row::live_steps;
+use crate::row::{clear_outside, live_steps};
 use crate::tile::{ABSENT, STATE_PARTS_MAX, has_absent, is_absent};
 
 /// Steps that the general loop takes where the one for finite sums has stopped.
@@ -25,8 +25,9 @@ pub(super) const fn starts_as_row(op: AggregateOp) -> bool {
     matches!(op, AggregateOp::Sum | AggregateOp::Min | AggregateOp::Max)
 }
 
-/// Writes the results of `state`, which has the parts of `op`.
-pub(super) fn finish(op: AggregateOp, state: &[&[f64]], row: &mut [f64]) {
+/// Writes the results of `state`, which has the parts of `op` from step `first`, to all steps of `row`.
+pub(super) fn finish(op: AggregateOp, first: usize, state: &[&[f64]], row: &mut [f64]) {
+    let row = clear_outside(row, first..first + state[0].len());
     row.copy_from_slice(state[0]);
     match op {
         AggregateOp::Sum => finish_steps(state, row, |sum, compensation, _| sum + compensation),

@@ -4,7 +4,7 @@ use proptest::prelude::{Just, Strategy, prop_oneof, proptest};
 use proptest::{collection, prop_assert};
 
 use super::*;
-use crate::tile::is_absent;
+use crate::testing::Ledger;
 
 const OPS: [AggregateOp; 8] = [
     AggregateOp::Sum,
@@ -19,9 +19,9 @@ const OPS: [AggregateOp; 8] = [
 
 fn aggregate(op: AggregateOp, rows: &[Vec<f64>]) -> Vec<f64> {
     let steps = rows.first().map_or(0, Vec::len);
-    let mut states = GroupStates::new(op, 1, steps).unwrap();
+    let mut states = GroupStates::reserve(op, 1, steps, &Ledger::default()).unwrap();
     for row in rows {
-        states.add(0, row);
+        states.add(0, RowRef::of_numbers(0, row), &Ledger::default()).unwrap();
     }
     let mut result = vec![0.0; steps];
     states.finish(0, &mut result);
@@ -31,14 +31,14 @@ fn aggregate(op: AggregateOp, rows: &[Vec<f64>]) -> Vec<f64> {
 /// The same, with the rows dealt to `partitions` that are merged in order.
 fn aggregate_merged(op: AggregateOp, rows: &[Vec<f64>], partitions: usize) -> Vec<f64> {
     let steps = rows.first().map_or(0, Vec::len);
-    let mut merged = GroupStates::new(op, 1, steps).unwrap();
+    let mut merged = GroupStates::reserve(op, 1, steps, &Ledger::default()).unwrap();
     for partition in 0..partitions {
-        let mut states = GroupStates::new(op, 1, steps).unwrap();
+        let mut states = GroupStates::reserve(op, 1, steps, &Ledger::default()).unwrap();
         for row in rows.iter().skip(partition).step_by(partitions) {
-            states.add(0, row);
+            states.add(0, RowRef::of_numbers(0, row), &Ledger::default()).unwrap();
         }
-        if let Some(state) = states.state(0) {
-            merged.merge(0, &state).unwrap();
+        if let Some((first, state)) = states.state(0) {
+            merged.merge(0, first, &state, &Ledger::default()).unwrap();
         }
     }
     let mut result = vec![0.0; steps];
@@ -91,10 +91,10 @@ fn a_step_without_series_is_absent() {
 
 #[test]
 fn groups_do_not_touch_each_other() {
-    let mut states = GroupStates::new(AggregateOp::Sum, 3, 2).unwrap();
-    states.add(1, &[1.0, 2.0]);
-    states.add(2, &[3.0, ABSENT]);
-    states.add(1, &[10.0, 20.0]);
+    let mut states = GroupStates::reserve(AggregateOp::Sum, 3, 2, &Ledger::default()).unwrap();
+    states.add(1, RowRef::of_numbers(0, &[1.0, 2.0]), &Ledger::default()).unwrap();
+    states.add(2, RowRef::of_numbers(0, &[3.0, ABSENT]), &Ledger::default()).unwrap();
+    states.add(1, RowRef::of_numbers(0, &[10.0, 20.0]), &Ledger::default()).unwrap();
     assert!(states.state(0).is_none());
     let mut row = [0.0; 2];
     states.finish(1, &mut row);
@@ -107,9 +107,9 @@ fn groups_do_not_touch_each_other() {
 fn groups_with_series_are_sent_in_tiles() {
     // Two rows fill a tile.
     let steps = crate::tile::TILE_CELLS / 2;
-    let mut states = GroupStates::new(AggregateOp::Sum, 4, steps).unwrap();
+    let mut states = GroupStates::reserve(AggregateOp::Sum, 4, steps, &Ledger::default()).unwrap();
     for (group, value) in [(1, 1.0), (0, 2.0), (3, 4.0), (1, 8.0)] {
-        states.add(group, &vec![value; steps]);
+        states.add(group, RowRef::of_numbers(0, &vec![value; steps]), &Ledger::default()).unwrap();
     }
     let mut sent = vec![];
     let keep = |tile: RecordBatch| {
@@ -118,7 +118,7 @@ fn groups_with_series_are_sent_in_tiles() {
         sent.push(rows.map(|(i, group)| (*group, view.row(i)[steps - 1])).collect::<Vec<_>>());
         Ok(())
     };
-    states.send(keep).unwrap();
+    states.send(&Ledger::default(), keep).unwrap();
     assert_eq!(sent, [vec![(1, 9.0), (0, 2.0)], vec![(3, 4.0)]]);
 }
 
@@ -133,8 +133,8 @@ fn averages_that_overflow_merge() {
 
 #[test]
 fn a_state_of_another_operator_is_refused() {
-    let mut states = GroupStates::new(AggregateOp::Avg, 1, 1).unwrap();
-    let error = states.merge(0, &[&[1.0]]).unwrap_err().to_string();
+    let mut states = GroupStates::reserve(AggregateOp::Avg, 1, 1, &Ledger::default()).unwrap();
+    let error = states.merge(0, 0, &[&[1.0]], &Ledger::default()).unwrap_err().to_string();
     assert_eq!(error, "state of avg has 1 parts instead of 3");
 }
 

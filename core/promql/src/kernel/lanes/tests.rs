@@ -10,6 +10,8 @@ use crate::grid::Grid;
 use crate::kernel::aggregate::GroupStates;
 use crate::kernel::over_time;
 use crate::kernel::select::WindowKernel;
+use crate::row::RowRef;
+use crate::testing::Ledger;
 use crate::tile::{ABSENT, has_absent, is_absent};
 
 const ODD: &[f64] =
@@ -41,11 +43,14 @@ fn bits(value: f64) -> u64 {
 /// Aggregates `rows` in two partitions.
 fn aggregate(op: AggregateOp, rows: &[&[f64]]) -> Vec<u64> {
     let mut result = vec![0.0; rows[0].len()];
-    let mut merged = GroupStates::new(op, 1, result.len()).unwrap();
+    let mut merged = GroupStates::reserve(op, 1, result.len(), &Ledger::default()).unwrap();
     for rows in rows.chunks(rows.len().div_ceil(2)) {
-        let mut states = GroupStates::new(op, 1, result.len()).unwrap();
-        rows.iter().for_each(|row| states.add(0, row));
-        merged.merge(0, &states.state(0).unwrap()).unwrap();
+        let mut states = GroupStates::reserve(op, 1, result.len(), &Ledger::default()).unwrap();
+        for row in rows {
+            states.add(0, RowRef::of_numbers(0, row), &Ledger::default()).unwrap();
+        }
+        let (first, state) = states.state(0).unwrap();
+        merged.merge(0, first, &state, &Ledger::default()).unwrap();
     }
     merged.finish(0, &mut result);
     result.into_iter().map(bits).collect()

@@ -10,7 +10,7 @@ use crate::ast::MatchCardinality;
 use crate::roster::{Roster, series_index};
 use crate::row::{Cell, Row};
 use crate::testing::Ledger;
-use crate::tile::{ABSENT, TileBuilder, TileView, is_absent, rows_per_tile};
+use crate::tile::{ABSENT, TileBuilder, TileView, is_absent, release, rows_per_tile};
 
 /// Stands for a histogram among the cells of an operand.
 const HISTOGRAM: f64 = 99.0;
@@ -63,6 +63,7 @@ impl Run {
             };
             done.map_err(|error| error.to_string())?;
         }
+        tiles.iter().for_each(|tile| release(tile, rt));
         assert_eq!(rt.bytes.load(Ordering::Relaxed), before, "all charges are given back");
         let (mut lines, mut row) = (vec![], Row::default());
         for tile in &tiles {
@@ -232,7 +233,7 @@ fn a_join_buffers_only_its_one_side() {
     for (stage, buffered) in [(product, 20), (set_operator(BinaryOp::And), 0)] {
         let run = Run::new(&sum(stage), 500, vec![pods(300), ones.clone()]);
         assert_eq!(run.bound.read_order(), [1, 0]);
-        assert_eq!(run.bound.needs().bytes, buffered * 500 * size_of::<f64>());
+        assert_eq!(run.bound.estimated_bytes(), buffered * 500 * size_of::<f64>());
         let expected = Ok(vec![line(&Labels::empty(), &[300.0; 500])]);
         assert_eq!(run.lines(&[]), expected);
         assert!(run.rows_held() < buffered + 20, "{} rows", run.rows_held());

@@ -13,8 +13,8 @@ use model::{Failure, TimeRange};
 use promql::meter::Meter;
 use promql::op::OpError;
 use promql::roster::{SharedRoster, series_index};
-use promql::row::{StepHistogram, histogram_bytes};
-use promql::tile::{ABSENT, TileBuilder, TileView, is_absent};
+use promql::row::RowMut;
+use promql::tile::{TileBuilder, TileView, is_absent, series_column};
 
 use super::super::local_run::{LocalRuntime, pass_on};
 use super::super::partition_answers::PartitionAnswers;
@@ -46,14 +46,13 @@ struct RowJoiner {
     rt: Arc<LocalRuntime>,
 }
 
-/// The cells of the newer steps, row by row.
+/// The rows of the newer steps, which stay in their tiles.
 struct NewerRows {
-    steps: usize,
-    /// The row of each series that has one, and was not joined yet.
-    rows: HashMap<u32, usize>,
-    cells: Vec<f64>,
-    /// By series; few have any.
-    histograms: HashMap<u32, Vec<StepHistogram>>,
+    steps: RowSteps,
+    tiles: Vec<RecordBatch>,
+    /// The tile and row numbers of each series that was not joined yet. While a series moves from one partition to another,
+    /// both may have some of its steps.
+    rows: HashMap<u32, Vec<(usize, usize)>>,
 }
 
 /// Joins what `older` sends with the rows of `newer`.
@@ -114,9 +113,10 @@ impl RowJoiner {
                 self.put_newer_before(place, &mut rows)?;
             }
             let out = rows.room()?.push_row(place);
-            out.cells[..older].copy_from_slice(view.row(row));
+            let numbers = view.numbers(row);
+            out.cells[numbers.steps()].copy_from_slice(numbers.cells);
             view.histograms(row, out.histograms)?;
-            self.newer.take(place, &mut out.cells[older..], out.histograms);
+            self.newer.take(place, out)?;
         }
         rows.finish()
     }
@@ -134,7 +134,7 @@ impl RowJoiner {
         for series in self.next..place {
             if self.newer.rows.contains_key(&series) {
                 let out = rows.room()?.push_row(series);
-                self.newer.take(series, &mut out.cells[self.steps.older..], out.histograms);
+                self.newer.take(series, out)?;
             }
         }
         self.next = self.next.max(place);
@@ -146,59 +146,40 @@ impl NewerRows {
     fn new(
         newer: &PartitionAnswers,
         union: &SeriesUnion,
-        RowSteps { older, all, .. }: RowSteps,
+        steps: RowSteps,
         meter: &mut Meter<'_>,
     ) -> Result<Self, OpError> {
-        let steps = all - older;
-        let (rows, cells, histograms) = (HashMap::new(), vec![], HashMap::new());
-        let mut found = Self { steps, rows, cells, histograms };
-        for (partition, tile) in &newer.tiles {
-            let view = TileView::new(tile, steps)?;
-            for (row, series) in view.series().iter().enumerate() {
+        let mut found = Self { steps, tiles: vec![], rows: HashMap::new() };
+        for (number, (partition, tile)) in newer.tiles.iter().enumerate() {
+            meter.charge(tile.get_array_memory_size())?;
+            for (row, series) in series_column(tile)?.iter().enumerate() {
                 let series = union.others[*partition][*series as usize];
-                meter.series(steps * size_of::<f64>() + size_of::<(u32, usize)>())?;
-                found.add(series, view.row(row));
-                if view.has_histograms() {
-                    let mut histograms = vec![];
-                    view.histograms(row, &mut histograms)?;
-                    histograms.iter_mut().for_each(|it| it.step += series_index(older));
-                    meter.charge(histograms.iter().map(bytes_of).sum())?;
-                    found.add_histograms(series, histograms);
-                }
+                meter.series(size_of::<(u32, Vec<()>, usize, usize)>())?;
+                let locations = found.rows.entry(series).or_insert_with(|| Vec::with_capacity(1));
+                locations.push((number, row));
             }
+            found.tiles.push(tile.clone());
         }
         Ok(found)
     }
 
-    /// Adds a row. While a series moves from one partition to another, both may have some of its steps.
-    fn add(&mut self, series: u32, cells: &[f64]) {
-        let new = self.cells.len();
-        let start = *self.rows.entry(series).or_insert(new);
-        if start == new {
-            self.cells.resize(new + self.steps, ABSENT);
+    /// Writes the newer steps of a series to `out`, once. Of two values at a step, the first stays.
+    fn take(&mut self, series: u32, out: RowMut<'_>) -> Result<(), OpError> {
+        let RowSteps { older, all, .. } = self.steps;
+        let RowMut { cells, histograms } = out;
+        let mut newer = vec![];
+        for (tile, row) in self.rows.remove(&series).unwrap_or_default() {
+            let view = TileView::new(&self.tiles[tile], all - older)?;
+            let numbers = view.numbers(row);
+            for (cell, value) in cells[older + numbers.first..].iter_mut().zip(numbers.cells) {
+                *cell = if is_absent(*cell) { *value } else { *cell };
+            }
+            view.histograms(row, &mut newer)?;
         }
-        for (cell, value) in self.cells[start..start + self.steps].iter_mut().zip(cells) {
-            *cell = if is_absent(*cell) { *value } else { *cell };
-        }
+        newer.sort_by_key(|histogram| histogram.step);
+        newer.dedup_by_key(|histogram| histogram.step);
+        newer.iter_mut().for_each(|histogram| histogram.step += series_index(older));
+        histograms.append(&mut newer);
+        Ok(())
     }
-
-    /// The same for histograms.
-    fn add_histograms(&mut self, series: u32, histograms: Vec<StepHistogram>) {
-        let known = self.histograms.entry(series).or_default();
-        known.extend(histograms);
-        known.sort_by_key(|histogram| histogram.step);
-        known.dedup_by_key(|histogram| histogram.step);
-    }
-
-    /// Writes what a series has, once.
-    fn take(&mut self, series: u32, cells: &mut [f64], histograms: &mut Vec<StepHistogram>) {
-        if let Some(start) = self.rows.remove(&series) {
-            cells.copy_from_slice(&self.cells[start..start + self.steps]);
-        }
-        histograms.extend(self.histograms.remove(&series).unwrap_or_default());
-    }
-}
-
-fn bytes_of(histogram: &StepHistogram) -> usize {
-    size_of::<StepHistogram>() + histogram_bytes(&histogram.value)
 }

@@ -162,11 +162,10 @@ fn merge_groups(
     annotations.annotate(aggregate.op, aggregate.span, rt);
     let mut rows = RowWriter::new(TileBuilder::for_fragment(fragment)?, rt);
     for group in 0..groups.len() {
-        let Some(state) = states.state(group) else { continue };
-        states.histograms(group, rows.room()?.push_parts(series_index(group), &state));
+        states.move_to(group, rows.room()?, rt);
     }
     let tiles = rows.finish()?;
-    rt.release(states.bytes());
+    states.release(rt);
     Ok(ShardRows { roster: Roster::shared(groups), tiles })
 }
 
