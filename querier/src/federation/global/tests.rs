@@ -10,6 +10,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use chassis::Context;
+use cluster::client::IngesterReader;
 use datafusion::common::runtime::SpawnedTask;
 use model::clock::ManualClock;
 use model::{Labels, LabelsBuilder};
@@ -18,11 +19,11 @@ use sources::Sources;
 use tokio::net::TcpListener;
 use tower::util::ServiceExt;
 
-use crate::Querier;
 use crate::federation::tenants::tests::{T0, TENANT_QUERIES, answer, are_close, get, querier};
 use crate::testing::{
     JOINS, MemoryIngesters, QUERIES, SERIES, Series, TenantIngesters, labels, series,
 };
+use crate::{Config, Querier};
 
 /// A querier that listens on loopback.
 struct Remote {
@@ -41,7 +42,10 @@ impl Remote {
     }
 
     async fn over(successes: usize, ingesters: Arc<MemoryIngesters>) -> Self {
-        let querier = querier(ingesters, false);
+        Self::serving(successes, querier(ingesters, false)).await
+    }
+
+    async fn serving(successes: usize, querier: Querier) -> Self {
         let requests = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&requests);
         let app = axum::Router::new().fallback(move |request: Request| async move {
@@ -291,4 +295,26 @@ async fn explain_and_trace_name_the_sources_and_federate_reads_none() {
     for name in ["source b", "samples of source c"] {
         assert!(trace.contains(&format!(r#""message":"{name}","rows":1,"samples":1"#)), "{trace}");
     }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn short_lived_series_of_a_source_cost_their_samples_on_both_sides() {
+    let limited = |series: Vec<Series>| {
+        let context = Context::new(Arc::new(ManualClock::new((T0 + 300) * 1000)));
+        let config =
+            Config { query_memory_bytes_max: 8 << 20, samples_max: 100_000, ..Config::default() };
+        let client: Arc<dyn IngesterReader> = Arc::new(MemoryIngesters::new(2, series));
+        Querier::new(config, &context, client, None).unwrap()
+    };
+    let pod = |i: i64| {
+        let labels = labels(&[("__name__", "reads"), ("pod", &i.to_string())]);
+        (labels, vec![((T0 - i * 180) * 1000, 1.0)])
+    };
+    let remote = Remote::serving(usize::MAX, limited((0..3_000).map(pod).collect())).await;
+    let sources = section(&[remote.entry("b", "varve", "labels: {region: b}")]);
+    let global = configured(limited(vec![]), &sources);
+    // Each series has a value at 5 of 10,080 steps. Dense rows take 242 MB, and 11 MB in compressed frames.
+    let response = instant(&global, "sum(count_over_time(reads[7d:1m]))", &[]).await;
+    assert_eq!(vector(&response), ["15000"], "{response}");
 }

@@ -353,3 +353,28 @@ async fn shards_keep_to_the_memory_limit() {
     drop(body);
     sharded.await_memory_released().await;
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn short_lived_series_of_remote_shards_cost_their_samples() {
+    // Each series has a value at 15 of 3,960 steps. Dense rows take 63 MB, half of it from the peer.
+    const QUERY: &str = "sum(count_over_time(reads[22h:20s] offset 2h))";
+    let mut history = history(1);
+    history.series.extend((0..2_000_i64).map(|pod| {
+        let labels = labels(&[("__name__", "reads"), ("pod", &pod.to_string())]);
+        MemorySeries::of_numbers(labels, vec![((MIDNIGHT - 7_200 - pod * 30) * 1000, 1.0)])
+    }));
+    history.series.sort_by(|a, b| compare_series(&a.labels, &b.labels));
+    let sides = archived(&history, |_, _| false).await;
+    let config = Config { query_memory_bytes_max: 16 << 20, ..Config::default() };
+    let peer = Sharded::new(&sides, config.clone());
+    let runners = vec![Some(peer.querier.shard_runner())];
+    let sharded = Sharded::new(&sides, config).with_peers(runners).await;
+    let found = ask(&sharded.querier, QUERY, &[("trace", "1")]).await;
+    assert_eq!(found["data"]["result"][0]["value"][1], "30000");
+    // Shards that exceed the limit would be retried locally, or replaced by one pass.
+    assert!(found["trace"].to_string().contains("on node 1"), "{found}");
+    assert_eq!(sharded.shards("retried"), 0);
+    sharded.await_memory_released().await;
+    peer.await_memory_released().await;
+}
