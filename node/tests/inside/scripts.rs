@@ -1,6 +1,10 @@
 //! PromQL through whole partitions and the querier over them: samples are written to the log and applied to heads, and
 //! queried through HTTP. [`conformance`] runs Prometheus' test scripts; the test here runs some of the fuzzer's queries.
 
+#[path = "scripts/archiving.rs"]
+mod archiving;
+#[path = "scripts/churn.rs"]
+mod churn;
 #[path = "scripts/conformance.rs"]
 mod conformance;
 #[path = "../../examples/promqltest/whole.rs"]

@@ -13,6 +13,7 @@
 
 pub mod comparison;
 
+mod churn;
 mod expression;
 mod hours;
 mod joins;
@@ -160,6 +161,13 @@ impl CaseGenerator {
     #[must_use]
     pub fn of_joins() -> Self {
         Self { series: joins::all_series(), query: joins::query() }
+    }
+
+    /// Cuts the first quarter of an hour of each series into short-lived series around the end of 1 January 1970, and
+    /// evaluates the queries over dozens of steps.
+    #[must_use]
+    pub fn with_churn(self) -> Self {
+        Self { series: churn::series(self.series), query: churn::query(self.query) }
     }
 
     /// The series and queries of one seed.

@@ -49,6 +49,23 @@ fn joins_agree_with_the_naive_evaluator_with_and_without_rewrites() {
     }
 }
 
+#[test]
+#[ignore = "slow"]
+fn the_product_agrees_with_the_naive_evaluator_under_churn() {
+    let generator = CaseGenerator::new(Language::Whole).with_churn();
+    let total = check(&LOCAL, &generator, MetricNameRemoval::Delayed, 10);
+    assert!(total.failed * 2 < total.agreed, "{total:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn joins_agree_with_the_naive_evaluator_under_churn() {
+    let engines = ["local:1", "local:4", "local:4:whole", "head:chunks"];
+    let generator = CaseGenerator::of_joins().with_churn();
+    let total = check(&engines, &generator, MetricNameRemoval::Immediate, 7);
+    assert!(total.failed * 2 < total.agreed, "{total:?}");
+}
+
 fn check(
     names: &[&str],
     generator: &CaseGenerator,

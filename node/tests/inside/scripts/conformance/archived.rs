@@ -5,26 +5,14 @@
 //! together, and the scripts ask.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::Request;
 use model::{Day, TimestampMs};
 use promql_oracle::promqltest::suite::{complaints, run_file};
-use promql_oracle::{Engine, LabelSet, Point, QueryRange, QueryResult, SampleValue, Series};
-use serde_json::Value as Json;
-use testkit::wait::await_some;
+use promql_oracle::{Engine, QueryRange, QueryResult, Series};
 
 use super::paths;
-use crate::scripts::whole::{Setup, Whole};
-use crate::scripts::{FOUR, start};
-
-const HOUR_MS: i64 = 3_600_000;
-/// Longest wait for all samples to leave.
-const TIMEOUT: Duration = Duration::from_secs(180);
-
-/// All that a script has loaded by some line: load by load.
-type State = Vec<Vec<Series>>;
+use crate::scripts::archiving::{HOUR_MS, State, archive, tenant_of};
+use crate::scripts::whole::Whole;
 
 /// Notes what a script loads, and answers nothing.
 #[derive(Debug, Default)]
@@ -86,10 +74,6 @@ impl Engine for Archived {
     }
 }
 
-fn tenant_of(state: usize) -> String {
-    format!("state-{state}")
-}
-
 /// What a script loads.
 fn record(script: &Path) -> Vec<State> {
     let mut recorder = Recorder::default();
@@ -101,34 +85,6 @@ fn newest_ms(states: &[State]) -> TimestampMs {
     let series = states.iter().flatten().flatten();
     let points = series.flat_map(|series| &series.points);
     points.map(|point| point.timestamp_ms).max().unwrap_or_default()
-}
-
-/// Loads every state, and waits until the days up to `last` have left the partitions.
-fn archive(states: &[State], last: Day) -> Whole {
-    let mut whole = start(Setup { has_archive: true, ..FOUR });
-    for (number, state) in states.iter().enumerate() {
-        whole.choose(&tenant_of(number)).expect("a name");
-        for series in state {
-            whole.load(series).expect("partitions take any data");
-        }
-    }
-    whole.choose("time").expect("a name");
-    // A day leaves when the archive has the next one, too, which ends with the window after it.
-    let timestamp_ms = last.end_ms() + 26 * HOUR_MS;
-    let point = Point { timestamp_ms, value: SampleValue::Float(1.0), start_ms: 0 };
-    let labels = LabelSet::from_pairs([("__name__", "passes")]);
-    whole.load(&[Series { labels, points: vec![point] }]).expect("partitions take any data");
-    let mut seen = String::new();
-    let left = await_some(TIMEOUT, || {
-        let request = Request::get("/api/v1/status/cluster").body(Body::empty());
-        seen = whole.send(request.map_err(|error| error.to_string())?)?.1;
-        let status: Json = serde_json::from_str(&seen).map_err(|error| error.to_string())?;
-        let partitions = status["data"]["partitions"].as_array().ok_or("there are partitions")?;
-        let has_left = |partition: &Json| partition["left_ms"] == last.end_ms();
-        Ok::<_, String>(partitions.iter().all(has_left).then_some(()))
-    });
-    assert_eq!(left, Ok(Some(())), "days up to {last} should have left: {seen}");
-    whole
 }
 
 /// Runs the scripts whose samples are no later than `last_ms`, when the days up to `last` have left.
