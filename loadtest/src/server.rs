@@ -164,6 +164,12 @@ impl ServerProcess {
         self
     }
 
+    /// Leaves the query limits of Varve and Prometheus at their defaults.
+    pub(crate) fn with_default_limits(mut self) -> Self {
+        self.base_arguments.retain(|argument| !argument.starts_with("--query.max-samples="));
+        self
+    }
+
     /// The same on only these CPUs, listed as for `taskset`.
     pub(crate) fn with_affinity(mut self, cpus: &str) -> Self {
         let program = std::mem::replace(&mut self.binary, PathBuf::from("taskset"));

@@ -74,7 +74,7 @@ impl Entrant<'_> {
             return Ok(cluster);
         }
         let server = ServerProcess::new(self.product, self.program.to_owned(), folder.to_owned())?;
-        let mut server = server.with_arguments(self.flags);
+        let mut server = server.with_default_limits().with_arguments(self.flags);
         launch(&mut server)?;
         Ok(Deployment::Single(server))
     }
