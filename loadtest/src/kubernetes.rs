@@ -74,7 +74,7 @@ pub struct KubernetesArgs {
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..))]
     repetitions: u32,
     /// Minute of the UTC day at which the samples end, as in `ranges`.
-    #[arg(long, default_value_t = 187, value_parser = value_parser!(u32).range(..1440))]
+    #[arg(long, default_value_t = runner::END_MINUTE, value_parser = value_parser!(u32).range(..1440))]
     end_minute: u32,
     /// Keep the data of single servers in this directory, and reuse what is already loaded there, with the costs of that load.
     #[arg(long, value_name = "DIR")]

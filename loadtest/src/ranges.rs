@@ -54,9 +54,8 @@ struct Options {
     /// Keep the servers' data in this directory, and reuse what is already loaded there, with the settings of that load.
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
-    /// Minute of the UTC day at which the samples end. The default, 03:07, is near the middle of a two-hour window, and
-    /// halfway between two moves of a day to the archive.
-    #[arg(long, default_value_t = 187, value_parser = clap::value_parser!(u32).range(..1440))]
+    /// Minute of the UTC day at which the samples end. At the default, 11:55, the most samples are not yet in blocks.
+    #[arg(long, default_value_t = runner::END_MINUTE, value_parser = clap::value_parser!(u32).range(..1440))]
     end_minute: u32,
     /// Number of active targets, instead of 20, or 100 in `churn`.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=500))]

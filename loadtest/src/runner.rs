@@ -32,6 +32,9 @@ use crate::shipped;
 use crate::year::load::DAY_MS;
 use contender::{Contender, Entrant};
 
+/// 11:55 UTC: five minutes before an even hour, the most samples are not yet in blocks.
+pub(crate) const END_MINUTE: u32 = 715;
+
 /// The programs that a benchmark compares.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Programs {

@@ -28,8 +28,6 @@ use crate::write_request::{put_bytes, put_double, put_integer};
 use crate::year::load::DAY_MS;
 
 const DAY_S: u32 = 86_400;
-/// 11:55 UTC: five minutes before an even hour, the most samples are not yet in blocks.
-const END_MINUTE: u32 = 715;
 /// The last days are never imported, because a node that receives writes still has them.
 const WRITTEN_DAYS: i64 = 3;
 const CONNECTIONS: u32 = 4;
@@ -92,7 +90,7 @@ fn metrics() -> anyhow::Result<Vec<Metric>> {
 
 impl Dataset {
     pub(super) fn new(scenario: Scenario, now_ms: i64) -> Self {
-        let end_ms = runner::end_ms(now_ms, END_MINUTE);
+        let end_ms = runner::end_ms(now_ms, runner::END_MINUTE);
         let month = Self { scenario, hosts: 10, days: 32, interval_s: 60, end_ms };
         match scenario {
             Scenario::Month => month,
