@@ -48,6 +48,9 @@ pub enum Shape {
     Scrapes,
     /// The series of `node`. Those other than CPU counters, buckets and pressure gauges have the values of `scrapes`.
     Typical,
+    /// As `typical`, but a tenth of the series are CPU counters.
+    #[value(skip)]
+    MoreCpus,
 }
 
 /// What a slot on a host's page measures.
@@ -88,7 +91,11 @@ impl Fleet {
     pub fn lane(&self, s: u32) -> Lane {
         match self.slot(s) {
             Slot::Cpu(_) if self.shape == Shape::Scrapes => Lane::Scraped,
-            Slot::Awkward(_) | Slot::Metric(_) if self.shape == Shape::Typical => Lane::Scraped,
+            Slot::Awkward(_) | Slot::Metric(_)
+                if matches!(self.shape, Shape::Typical | Shape::MoreCpus) =>
+            {
+                Lane::Scraped
+            }
             Slot::Cpu(_) => Lane::Centiseconds,
             Slot::Bucket(i) => {
                 Lane::Bucket { i: i % bucket_count(), histogram: s - i % bucket_count() }
@@ -159,12 +166,12 @@ impl Fleet {
     const fn slot(&self, s: u32) -> Slot {
         let n = self.series_per_host;
         let slot = s % n;
-        match self.shape {
+        let cpu_end = match self.shape {
             Shape::Counters | Shape::Scrapes => return Slot::Cpu(slot),
             Shape::Histograms => return Slot::Native(slot),
-            Shape::Node | Shape::Typical => {}
-        }
-        let cpu_end = n * 87 / 1000;
+            Shape::Node | Shape::Typical => n * 87 / 1000,
+            Shape::MoreCpus => n / 10,
+        };
         let bucket_end = cpu_end + n * 200 / 1000 / bucket_count() * bucket_count();
         let awkward_end = bucket_end + (n * 3).div_ceil(1000);
         let load_end = awkward_end + n * 10 / 1000;

@@ -7,11 +7,15 @@ mod rows;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 
 use anyhow::ensure;
 use clap::Parser;
 use testkit::clock::now_ms;
 
+use crate::blast::join;
+use crate::counters::Counters;
 use crate::report::Report;
 use crate::runner::contender::{Contender, Entrant};
 use crate::runner::rounds::Rounds;
@@ -19,10 +23,12 @@ use crate::runner::table::Table;
 use crate::runner::{self, Programs};
 use crate::server::Product;
 use dataset::{Dataset, Scenario};
-use rows::Row;
+use rows::{Condition, Row};
 
 /// The connections that a browser opens to one host with HTTP/1.1.
 const CONNECTIONS: usize = 6;
+/// The minimum for a round during writes, so that it spans several of them.
+const INGESTING_REPETITIONS: u32 = 20;
 
 /// Arguments of `ranges`.
 #[derive(Debug, clap::Args)]
@@ -57,7 +63,7 @@ struct Options {
     /// Minute of the UTC day at which the samples end. At the default, 11:55, the most samples are not yet in blocks.
     #[arg(long, default_value_t = runner::END_MINUTE, value_parser = clap::value_parser!(u32).range(..1440))]
     end_minute: u32,
-    /// Number of active targets, instead of 20, or 100 in `churn`.
+    /// Number of active targets, instead of 20, or 100 in `churn` and `recent`.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=500))]
     targets: Option<u32>,
     /// Scrape interval of `churn`; a divisor of 60.
@@ -101,7 +107,9 @@ impl Options {
         let mut failures = Vec::new();
         for scenario in &self.scenarios {
             let temporary = tempfile::Builder::new().prefix("varve-ranges-").tempdir_in(base)?;
-            let folder = self.keep.as_deref().unwrap_or(temporary.path()).join(scenario.name());
+            // The rows of `recent` need a new load, and add samples to it.
+            let keep = self.keep.as_deref().filter(|_| *scenario != Scenario::Recent);
+            let folder = keep.unwrap_or(temporary.path()).join(scenario.name());
             let dataset = runner::kept_or(&folder, self.dataset(*scenario))?;
             report.tell(&format!("scenario {}", scenario.name()))?;
             let entrants = programs.iter().rev().map(|(product, program)| Entrant {
@@ -112,7 +120,7 @@ impl Options {
             });
             let mut contenders = runner::load(entrants, &folder, &dataset, &report)?;
             let mut table = Table::default();
-            // The other scenarios are not written as a Prometheus would.
+            // The other scenarios are too short, or not written as a Prometheus would.
             let target = |ratio: f64| (*scenario == Scenario::Day).then_some(ratio);
             for contender in &contenders {
                 contender.add_cpu(dataset.samples(), target(0.25), &mut table);
@@ -162,14 +170,11 @@ impl Options {
         let mut failures = Vec::new();
         for row in rows::of(dataset.scenario).into_iter().filter(is_selected) {
             report.tell(&format!("measuring {}", row.id))?;
-            let rounds = Rounds {
-                count: self.rounds,
-                repetitions: self.repetitions,
-                connections: CONNECTIONS,
-                is_cold: row.is_cold,
-            };
-            if let Err(error) = rounds.measure(&row.query_set(dataset), contenders, table) {
+            if let Err(error) = self.measure(&row, dataset, contenders, table) {
                 failures.push(format!("{} {}: {error:#}", dataset.scenario.name(), row.id));
+            }
+            if dataset.scenario == Scenario::Recent {
+                check_uncompacted(dataset, contenders)?;
             }
         }
         for contender in contenders {
@@ -177,4 +182,50 @@ impl Options {
         }
         Ok(failures)
     }
+
+    fn measure(
+        &self,
+        row: &Row,
+        dataset: &Dataset,
+        contenders: &mut [Contender],
+        table: &mut Table,
+    ) -> anyhow::Result<()> {
+        let set = row.query_set(dataset);
+        let mut rounds = Rounds {
+            count: self.rounds,
+            repetitions: self.repetitions,
+            connections: CONNECTIONS,
+            is_cold: row.condition == Condition::Cold,
+        };
+        match row.condition {
+            Condition::First => rounds.measure_first(&set, contenders, table),
+            Condition::Warm | Condition::Cold => rounds.measure(&set, contenders, table),
+            Condition::Ingesting => {
+                rounds.repetitions = self.repetitions.max(INGESTING_REPETITIONS);
+                let urls: Vec<_> =
+                    contenders.iter().flat_map(|it| it.deployment.write_urls()).collect();
+                let is_done = AtomicBool::new(false);
+                thread::scope(|scope| {
+                    let sender = scope.spawn(|| dataset.keep_sending(&urls, &is_done));
+                    let measured = rounds.measure(&set, contenders, table);
+                    is_done.store(true, Ordering::Relaxed);
+                    join(sender).and(measured)
+                })
+            }
+        }
+    }
+}
+
+/// Fails if a Varve has compacted samples of the last window since its start.
+fn check_uncompacted(dataset: &Dataset, contenders: &[Contender]) -> anyhow::Result<()> {
+    for contender in contenders {
+        let counters = Counters::read(&contender.deployment.storage_urls())?;
+        let compacted = counters.sum("varve_ingester_block_compaction_samples_total");
+        ensure!(
+            compacted <= dataset.compactable_samples(),
+            "{} has compacted the last window: {compacted} samples are in blocks",
+            contender.product
+        );
+    }
+    Ok(())
 }

@@ -4,10 +4,14 @@
 //! offset, some scrapes are late, and counters are reset.
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use std::{fmt, thread};
 
+use anyhow::bail;
 use model::sample::STALE_NAN_BITS;
 use serde::{Deserialize, Serialize};
+use testkit::clock::Stopwatch;
 
 use crate::backfill::Backfill;
 use crate::blast::join;
@@ -19,13 +23,19 @@ use crate::template::{Compression, RequestTemplate};
 use crate::year::load::DAY_MS;
 
 const DAY_S: u32 = 86_400;
-/// What a request has of each series, except in `day`. Below 30 minutes, after which Varve considers a series idle.
+/// What a request has of each series, except in `day` and `recent`. Below 30 minutes, after which Varve considers a series idle.
 const BATCH_S: u32 = 24 * 60;
 /// A target restarts after so many days.
 const UPTIME_DAYS: u32 = 10;
 const CONNECTIONS: usize = 5;
 /// Connections wait for each other after at least so many scrapes.
 const DRIFT_TICKS: u32 = 8;
+/// Varve compacts chunks into blocks by windows of this length.
+const WINDOW_S: u32 = 7_200;
+/// The scrapes that can be sent during queries without filling the last window.
+const FURTHER_TICKS: u32 = 19;
+/// A third of the scrape interval, so that more queries overlap with a write.
+const FURTHER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A data set and its queries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
@@ -36,6 +46,8 @@ pub(super) enum Scenario {
     Week,
     /// 100,000 active series for three days; each target is replaced once a day.
     Churn,
+    /// 100,000 series at 15 s for two hours, written scrape by scrape, and queried before they are in blocks.
+    Recent,
 }
 
 /// Everything that determines the samples.
@@ -45,6 +57,7 @@ pub(super) struct Dataset {
     /// The targets that are active at one time.
     pub(super) fleet: Fleet,
     pub(super) interval_s: u32,
+    /// 0 for `recent`, which lasts one window.
     days: u32,
     /// All samples are before it.
     pub(super) end_ms: i64,
@@ -73,6 +86,7 @@ impl Scenario {
             Self::Day => "day",
             Self::Week => "week",
             Self::Churn => "churn",
+            Self::Recent => "recent",
         }
     }
 }
@@ -84,14 +98,47 @@ impl Dataset {
             Scenario::Day => (20, 1_000, 15, 1),
             Scenario::Week => (20, 100, 15, 8),
             Scenario::Churn => (100, 1_000, 60, 3),
+            Scenario::Recent => (100, 1_000, 15, 0),
         };
-        let fleet = Fleet { hosts, series_per_host, run: "a".to_owned(), shape: Shape::Typical };
+        let shape = if scenario == Scenario::Recent { Shape::MoreCpus } else { Shape::Typical };
+        let fleet = Fleet { hosts, series_per_host, run: "a".to_owned(), shape };
         let end_ms = runner::end_ms(now_ms, end_minute);
         Self { scenario, fleet, interval_s, days, end_ms }
     }
 
     fn start_ms(&self) -> i64 {
-        self.end_ms - i64::from(self.days) * DAY_MS
+        self.end_ms - i64::from(self.duration_s()) * 1_000
+    }
+
+    const fn duration_s(&self) -> u32 {
+        if self.days == 0 { WINDOW_S } else { self.days * DAY_S }
+    }
+
+    /// The number of samples before the last window.
+    pub(super) fn compactable_samples(&self) -> f64 {
+        let last_window_s = (self.end_ms / 1_000 % i64::from(WINDOW_S)) as f64;
+        (self.samples() * (1.0 - last_window_s / f64::from(self.duration_s()))).ceil()
+    }
+
+    /// Sends the scrapes after the end to all servers, until `is_done`.
+    pub(super) fn keep_sending(&self, urls: &[String], is_done: &AtomicBool) -> anyhow::Result<()> {
+        let connections = urls.iter().map(|url| Backfill::open(url));
+        let mut connections = connections.collect::<anyhow::Result<Vec<_>>>()?;
+        let mut templates: Vec<Option<RequestTemplate>> =
+            (0..self.fleet.hosts).map(|_| None).collect();
+        let watch = Stopwatch::start();
+        for index in 0..FURTHER_TICKS * self.fleet.hosts {
+            watch.wait_until(FURTHER_INTERVAL * index / self.fleet.hosts);
+            if is_done.load(Ordering::Relaxed) {
+                return Ok(());
+            }
+            let position = index % self.fleet.hosts;
+            let tick = self.ticks() + index / self.fleet.hosts;
+            let body =
+                self.request(position..position + 1, tick, &mut templates[position as usize])?;
+            connections.iter_mut().try_for_each(|connection| connection.deliver(body))?;
+        }
+        bail!("the writes ended before the queries; lower --rounds or --repetitions")
     }
 
     pub(super) fn samples(&self) -> f64 {
@@ -104,13 +151,13 @@ impl Dataset {
     }
 
     const fn ticks(&self) -> u32 {
-        self.days * DAY_S / self.interval_s
+        self.duration_s() / self.interval_s
     }
 
     /// Targets and scrapes of a request. In `day`, it has Prometheus' default of 2,000 samples.
     const fn request_size(&self) -> (u32, u32) {
         match self.scenario {
-            Scenario::Day => (2, 1),
+            Scenario::Day | Scenario::Recent => (2, 1),
             Scenario::Week | Scenario::Churn => (1, BATCH_S / self.interval_s),
         }
     }
@@ -211,14 +258,15 @@ impl Sender {
 
 impl fmt::Display for Dataset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { scenario, fleet, interval_s, days, end_ms } = self;
+        let Self { scenario, fleet, interval_s, end_ms, .. } = self;
+        let hours = self.duration_s() / 3_600;
         let count = |lane: fn(&Lane) -> bool| {
             (0..fleet.n_series()).map(|s| fleet.lane(s)).filter(lane).count()
         };
         let minute = end_ms % DAY_MS / 60_000;
         write!(
             f,
-            "**{}**: {} active series of {} targets (`cpu` {}, `bucket` {}, `gauge` {}) at {interval_s} s for {days} d, \
+            "**{}**: {} active series of {} targets (`cpu` {}, `bucket` {}, `gauge` {}) at {interval_s} s for {hours} h, \
              until {:02}:{:02} UTC (Unix time {}), {} minutes into a two-hour window.",
             scenario.name(),
             fleet.n_series(),

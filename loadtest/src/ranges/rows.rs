@@ -62,24 +62,35 @@ enum Form {
     List(&'static str, i64),
 }
 
+/// The state of the servers when a row is measured.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Condition {
+    /// The first query after the load.
+    First,
+    Warm,
+    /// Warm, while further scrapes are written.
+    Ingesting,
+    /// The first query after a restart with an empty page cache.
+    Cold,
+}
+
 /// A row of the table.
 #[derive(Debug)]
 pub(super) struct Row {
     /// The name that `--rows` selects.
     pub(super) id: &'static str,
     target: Option<f64>,
-    /// It is the first query after a restart with an empty page cache.
-    pub(super) is_cold: bool,
+    pub(super) condition: Condition,
     queries: Vec<&'static str>,
     form: Form,
 }
 
 fn row(id: &'static str, query: &'static str, form: Form, target: Option<f64>) -> Row {
-    Row { id, target, is_cold: false, queries: vec![query], form }
+    Row { id, target, condition: Condition::Warm, queries: vec![query], form }
 }
 
 fn cold(id: &'static str, query: &'static str, form: Form) -> Row {
-    Row { is_cold: true, ..row(id, query, form, None) }
+    Row { condition: Condition::Cold, ..row(id, query, form, None) }
 }
 
 /// The rows of a scenario; cold ones are last.
@@ -88,6 +99,7 @@ pub(super) fn of(scenario: Scenario) -> Vec<Row> {
         Scenario::Day => day(),
         Scenario::Week => week(),
         Scenario::Churn => churn(),
+        Scenario::Recent => recent(),
     }
 }
 
@@ -156,6 +168,19 @@ fn churn() -> Vec<Row> {
         row("one-24h", ONE_SERIES, Form::Aligned(24, 240), PARITY),
         row("list-values", "$cpu", Form::List("/api/v1/label/instance/values", 72), PARITY),
         row("list-series", "$gauge", Form::List("/api/v1/series", 72), PARITY),
+    ]
+}
+
+fn recent() -> Vec<Row> {
+    let hour = Form::Aligned(1, 15);
+    let subquery = "avg_over_time(sum by (instance) (rate($cpu[5m]))[30m:1m])";
+    vec![
+        Row { condition: Condition::First, ..row("first-rate-1h", RATE, hour, None) },
+        row("rate-1h", RATE, hour, Some(0.25)),
+        row("subquery-instant", subquery, Form::Instant, Some(0.5)),
+        row("subquery-1h", subquery, hour, Some(0.5)),
+        Row { condition: Condition::Ingesting, ..row("ingesting-rate-1h", RATE, hour, None) },
+        cold("cold-rate-1h", RATE, hour),
     ]
 }
 
@@ -228,7 +253,7 @@ mod tests {
 
     #[test]
     fn every_request_bypasses_result_caches_and_has_no_placeholder() {
-        for scenario in [Scenario::Day, Scenario::Week, Scenario::Churn] {
+        for scenario in [Scenario::Day, Scenario::Week, Scenario::Churn, Scenario::Recent] {
             let dataset = Dataset::new(scenario, 1_800_000_000_000, 187);
             for request in of(scenario).iter().flat_map(|row| row.query_set(&dataset).queries) {
                 assert!(request.params.contains(&("nocache", "1".to_owned())), "{request:?}");

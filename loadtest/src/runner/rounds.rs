@@ -54,14 +54,37 @@ impl Rounds {
                 self.repeat(contender, &set.queries, 1, 0.0)?;
             }
         }
+        self.record(set, contenders, table, |contender| {
+            if self.is_cold {
+                contender.restart_cold()?;
+            }
+            self.once(contender, &set.queries)
+        })
+    }
+
+    /// Adds a row for a single run, without a warm-up or a restart.
+    pub(crate) fn measure_first(
+        self,
+        set: &QuerySet,
+        contenders: &mut [Contender],
+        table: &mut Table,
+    ) -> anyhow::Result<()> {
+        let single = Self { count: 1, ..self };
+        single.record(set, contenders, table, |it| self.repeat(it, &set.queries, 1, 0.0))
+    }
+
+    fn record(
+        self,
+        set: &QuerySet,
+        contenders: &mut [Contender],
+        table: &mut Table,
+        run: impl Fn(&mut Contender) -> anyhow::Result<Round>,
+    ) -> anyhow::Result<()> {
         let mut figures = Vec::new();
         for _ in 0..self.count {
             let mut responses = Vec::new();
             for contender in &mut *contenders {
-                if self.is_cold {
-                    contender.restart_cold()?;
-                }
-                let round = self.once(contender, &set.queries)?;
+                let round = run(contender)?;
                 figures.push((contender.product, round.median_ms, round.cpu_ms));
                 responses.push((contender.product, round.bodies));
             }
