@@ -14,6 +14,8 @@ mod histograms;
 pub(crate) mod manifests;
 pub(crate) mod queries;
 mod results;
+mod short_pods;
+mod sparse;
 mod topology;
 pub(crate) mod values;
 
@@ -40,6 +42,8 @@ pub(crate) use dataset::put_label;
 use dataset::{Batching, Content, Dataset};
 use manifests::Manifests;
 use queries::Workload;
+use short_pods::ShortPods;
+use sparse::SparseCluster;
 
 /// Arguments of `kubernetes`.
 #[derive(Debug, clap::Args)]
@@ -61,6 +65,9 @@ pub struct KubernetesArgs {
     /// Pods of the cluster. Nodes, namespaces and series grow with them.
     #[arg(long, default_value_t = 900, value_parser = value_parser!(u32).range(30..=30_000))]
     pods: u32,
+    /// Numbers of pods in `short-pods` and `cluster-short-pods`.
+    #[arg(long, value_delimiter = ',', default_value = "30000,100000", value_parser = value_parser!(u32).range(100..=1_000_000))]
+    short_pods: Vec<u32>,
     /// Hours of samples.
     #[arg(long, default_value_t = 26, value_parser = value_parser!(u32).range(1..=336))]
     hours: u32,
@@ -104,6 +111,14 @@ enum Part {
     ClusterResults,
     /// The same for `four-days`.
     ArchiveResults,
+    /// CPU and memory of three queries over pods with three samples each, beside Prometheus.
+    ShortPods,
+    /// The same on three nodes.
+    ClusterShortPods,
+    /// The panels that fail over a day, with a sample every five minutes.
+    SparseDay,
+    /// The panels that fail over 30 days, with a sample every hour.
+    SparseMonth,
 }
 
 /// The state of one run.
@@ -131,15 +146,23 @@ impl Part {
         !matches!(self, Self::Results | Self::ClusterResults | Self::ArchiveResults)
     }
 
+    const fn is_beside_prometheus(self) -> bool {
+        !matches!(self, Self::OneNode | Self::ThreeNodes | Self::FourDays)
+    }
+
     const fn nodes(self) -> usize {
-        if matches!(self, Self::ThreeNodes | Self::ClusterResults) { 3 } else { 1 }
+        if matches!(self, Self::ThreeNodes | Self::ClusterResults | Self::ClusterShortPods) {
+            3
+        } else {
+            1
+        }
     }
 
     const fn title(self) -> &'static str {
         match self {
-            Self::OneNode | Self::Results => "One node",
-            Self::ThreeNodes | Self::ClusterResults => "Three nodes",
-            Self::FourDays | Self::ArchiveResults => "One node with an archive",
+            Self::OneNode | Self::Results | Self::ShortPods | Self::SparseDay => "One node",
+            Self::ThreeNodes | Self::ClusterResults | Self::ClusterShortPods => "Three nodes",
+            Self::FourDays | Self::ArchiveResults | Self::SparseMonth => "One node with an archive",
             Self::Histograms => "Native histograms",
         }
     }
@@ -181,7 +204,7 @@ impl KubernetesArgs {
         let nodes = part.nodes();
         let cluster = self.victoria_metrics_cluster.as_deref().filter(|_| nodes > 1);
         let peer = match cluster {
-            _ if part == Part::Histograms || !part.is_timed() => {
+            _ if part.is_beside_prometheus() => {
                 (Product::Prometheus, self.prometheus.as_deref(), 1)
             }
             Some(_) => (Product::VictoriaMetrics, cluster, nodes),
@@ -221,6 +244,67 @@ impl Samples for PartSamples {
 
 impl Run<'_> {
     fn part(&mut self, part: Part, out: &mut impl Write) -> anyhow::Result<()> {
+        match part {
+            Part::ShortPods | Part::ClusterShortPods => self.short_pods(part, out),
+            Part::SparseDay => self.sparse(part, 24, 300, out),
+            Part::SparseMonth => self.sparse(part, 720, 3_600, out),
+            _ => self.workload(part, out),
+        }
+    }
+
+    fn short_pods(&mut self, part: Part, out: &mut impl Write) -> anyhow::Result<()> {
+        for &pods in &self.args.short_pods {
+            let folder = self.folder.join(format!("{pods}-short-pods"));
+            let end_ms = runner::end_ms(now_ms(), self.args.end_minute);
+            let samples = runner::kept_or(&folder, ShortPods { pods, end_ms })?;
+            let mut contenders =
+                runner::load(self.args.entrants(part), &folder, &samples, &self.report)?;
+            writeln!(out, "\n**{}**: {pods} short-lived pods.\n", part.title())?;
+            self.failures += samples.measure(&mut contenders, self.args.repetitions, out)?;
+            self.stop(contenders)?;
+        }
+        Ok(())
+    }
+
+    fn sparse(
+        &mut self,
+        part: Part,
+        hours: u32,
+        interval_s: u32,
+        out: &mut impl Write,
+    ) -> anyhow::Result<()> {
+        let pods = self.args.pods;
+        let folder = self.folder.join(format!("{pods}-pods-{hours}h-sparse"));
+        // Only at this minute are hourly samples within the lookback of hourly steps.
+        let end_ms = runner::end_ms(now_ms(), runner::END_MINUTE);
+        let dataset = Dataset { content: Content::Cluster { pods }, hours, end_ms };
+        let dataset = runner::kept_or(&folder, dataset)?;
+        let cluster = SparseCluster { dataset, interval_s, manifests: &self.manifests };
+        writeln!(out, "\n**{}**: {pods} pods at {interval_s} s for {hours} h.\n", part.title())?;
+        let mut failed = Vec::new();
+        for entrant in self.args.entrants(part) {
+            let product = entrant.product;
+            if product.is_peer() && failed.is_empty() {
+                continue;
+            }
+            let entrant = Entrant { flags: sparse::flags(product), ..entrant };
+            let contenders = runner::load([entrant], &folder, &cluster, &self.report)?;
+            let server = &contenders[0];
+            let queries =
+                if product.is_peer() { failed.clone() } else { cluster.panels(server, out)? };
+            let own = sparse::failures(queries, server, out)?;
+            if product == Product::Varve {
+                self.failures += own.len();
+                failed = own;
+            } else if product.is_peer() {
+                self.failures -= own.len();
+            }
+            self.stop(contenders)?;
+        }
+        Ok(())
+    }
+
+    fn workload(&mut self, part: Part, out: &mut impl Write) -> anyhow::Result<()> {
         let (dataset, folder) = self.dataset(part)?;
         let samples = PartSamples { dataset, is_of_one_node: dataset.hours == self.args.hours };
         let contenders = runner::load(self.args.entrants(part), &folder, &samples, &self.report)?;
@@ -237,6 +321,10 @@ impl Run<'_> {
             self.report.tell("comparing results")?;
             self.failures += results::compare(&sets, &contenders[0], prometheus, out)?;
         }
+        self.stop(contenders)
+    }
+
+    fn stop(&self, contenders: Vec<Contender>) -> anyhow::Result<()> {
         if self.args.wait {
             self.report.tell("press Enter to stop the servers")?;
             std::io::stdin().read_line(&mut String::new())?;

@@ -23,6 +23,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
+use model::Day;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -95,6 +96,11 @@ pub(crate) fn print_versions(
 /// results depend on how much of them is in chunks, blocks and the archive.
 pub(crate) fn end_ms(now_ms: i64, minute: u32) -> i64 {
     now_ms - (now_ms - i64::from(minute) * 60_000).rem_euclid(DAY_MS)
+}
+
+/// The end of the days that a data set may import. A node that receives writes still has the last three.
+pub(crate) fn imported_until_ms(end_ms: i64) -> i64 {
+    Day::of(end_ms - 3 * DAY_MS).end_ms()
 }
 
 /// The settings with which an earlier run has loaded `folder`. If there are none, records and returns `new`.

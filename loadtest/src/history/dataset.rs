@@ -7,13 +7,10 @@
 //! and those of a year would fill tiers that have expired. Archiving them takes hours.
 
 use std::collections::BTreeMap;
-use std::io::{BufWriter, Write};
+use std::io::Write;
 use std::ops::Range;
-use std::process::{Command, Stdio};
 use std::{fmt, thread};
 
-use anyhow::{Context, ensure};
-use model::Day;
 use serde::{Deserialize, Serialize};
 
 use crate::backfill::Backfill;
@@ -28,8 +25,6 @@ use crate::write_request::{put_bytes, put_double, put_integer};
 use crate::year::load::DAY_MS;
 
 const DAY_S: u32 = 86_400;
-/// The last days are never imported, because a node that receives writes still has them.
-const WRITTEN_DAYS: i64 = 3;
 const CONNECTIONS: u32 = 4;
 /// A host reboots after so many days. With churn, it is replaced instead.
 const UPTIME_DAYS: u32 = 30;
@@ -154,7 +149,7 @@ impl Dataset {
 
     /// The number of scrapes that Varve imports. It is a whole number of requests.
     fn imported_ticks(&self) -> u32 {
-        let until_ms = Day::of(self.end_ms - WRITTEN_DAYS * DAY_MS).end_ms();
+        let until_ms = runner::imported_until_ms(self.end_ms);
         let is_imported = self.scenario != Scenario::Month;
         let is_written = |tick: &u32| !is_imported || self.timestamp_ms(0, *tick) > until_ms;
         (0..self.ticks()).find(is_written).unwrap_or(0) / self.stride() * self.stride()
@@ -186,21 +181,6 @@ impl Dataset {
             }
         }
         Ok(())
-    }
-
-    /// Runs `varve import` with the first scrapes of all hosts.
-    fn import(&self, varve: Entrant<'_>, url: &str, hosts: &mut [Host]) -> anyhow::Result<()> {
-        let metrics = metrics()?;
-        let mut command = Command::new(varve.program);
-        command.args(["import", "vm-json", "-", "--yes", "--url", url]);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?;
-        let mut input = BufWriter::new(child.stdin.take().context("open the import's input")?);
-        let exported = hosts.iter_mut().try_for_each(|it| self.export(&metrics, it, &mut input));
-        let flushed = input.flush();
-        drop(input);
-        ensure!(child.wait()?.success(), "varve import has failed");
-        flushed?;
-        exported
     }
 
     /// The uncompressed request with these scrapes of a host. Scrapes must be in order.
@@ -238,7 +218,9 @@ impl Samples for Dataset {
         let mut hosts: Vec<_> = (0..self.hosts).map(|at| self.host(&metrics, at, 0)).collect();
         let imported = if entrant.product.is_peer() { 0 } else { self.imported_ticks() };
         if imported > 0 {
-            self.import(entrant, &urls[0], &mut hosts)?;
+            entrant.import(&urls[0], |input| {
+                hosts.iter_mut().try_for_each(|host| self.export(&metrics, host, input))
+            })?;
         }
         let connections = (0..CONNECTIONS).map(|_| Backfill::open(&urls[0]));
         let mut connections = connections.collect::<anyhow::Result<Vec<_>>>()?;

@@ -3,8 +3,10 @@
 //! As in Prometheus' remote write, series are spread over shards, and each shard sends them in the order of their scrapes.
 //! A request is encoded once for each rollout, and then only its samples are overwritten.
 
+use std::io::Write;
 use std::{fmt, thread};
 
+use anyhow::bail;
 use model::sample::STALE_NAN_BITS;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +16,8 @@ use super::values::Values;
 use crate::backfill::Backfill;
 use crate::blast::join;
 use crate::identity::mix;
+use crate::runner;
+use crate::runner::contender::Entrant;
 use crate::snappy::{self, Block};
 use crate::template::{SAMPLE_BYTES, put_field, put_float, six_byte_varint};
 
@@ -39,13 +43,15 @@ pub(super) enum Content {
     Histograms { series: u32 },
 }
 
-/// What a request contains. The samples are the same either way.
+/// The contents of a request. `Steady` and `Bulk` send the same samples.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Batching {
     /// One sample of 2,000 series, which is Prometheus' default.
     Steady,
     /// Ten minutes of 500 series, which all servers accept several times as fast.
     Bulk,
+    /// Every `spacing`th scrape of 1,000 series, for 20 minutes or a single one. No series gets a staleness marker.
+    Sparse { spacing: u32 },
 }
 
 /// A metric of an entity in its current generation.
@@ -75,6 +81,8 @@ struct Request<'a> {
     series: Vec<Series<'a>>,
     /// Samples of each.
     ticks: u32,
+    /// Scrapes from one sample to the next.
+    spacing: u32,
     block: Option<Block>,
 }
 
@@ -105,14 +113,50 @@ impl Dataset {
             }
             Content::Cluster { pods } => pods,
         };
-        let (metrics, topology) = (catalog::metrics()?, Topology { pods });
+        let metrics = catalog::metrics()?;
+        let topology = Topology { pods };
+        self.write(urls, topology, requests(&metrics, topology, batching), batching, 0)
+    }
+
+    /// Sends every `spacing`th scrape of `metrics`. Varve imports the old days, since archiving sparse writes takes hours.
+    pub(super) fn send_sparse(
+        &self,
+        entrant: Entrant<'_>,
+        urls: &[String],
+        metrics: &[Metric],
+        spacing: u32,
+    ) -> anyhow::Result<()> {
+        let Content::Cluster { pods } = self.content else { bail!("only a cluster can be sparse") };
+        let topology = Topology { pods };
+        let batching = Batching::Sparse { spacing };
+        let mut shards = requests(metrics, topology, batching);
+        let old_ms = runner::imported_until_ms(self.end_ms) - self.start_ms();
+        let old_hours = if entrant.product.is_peer() { 0 } else { old_ms.max(0) / 3_600_000 };
+        let imported = u32::try_from(old_hours)? * 3_600 / INTERVAL_S;
+        if imported > 0 {
+            let ticks: Vec<u32> = (0..imported).step_by(spacing as usize).collect();
+            let mut all = shards.iter_mut().flatten().flat_map(|request| &mut request.series);
+            entrant.import(&urls[0], |input| {
+                all.try_for_each(|series| series.export(self, topology, &ticks, input))
+            })?;
+        }
+        self.write(urls, topology, shards, batching, imported)
+    }
+
+    /// Sends the scrapes from `first_tick` on.
+    fn write(
+        &self,
+        urls: &[String],
+        topology: Topology,
+        requests: [Vec<Request<'_>>; SHARDS],
+        batching: Batching,
+        first_tick: u32,
+    ) -> anyhow::Result<()> {
         let mut shards = Vec::new();
-        for (requests, url) in
-            requests(&metrics, topology, batching).into_iter().zip(urls.iter().cycle())
-        {
+        for (requests, url) in requests.into_iter().zip(urls.iter().cycle()) {
             shards.push((Backfill::open(url)?, requests));
         }
-        let (_, ticks) = batching.request_size();
+        let ticks = batching.request_size().1 * batching.spacing();
         let stride = ticks.max(DRIFT_TICKS);
         let send = |(connection, requests): &mut (Backfill, Vec<Request<'_>>), first: u32| {
             (first..first + stride).step_by(ticks as usize).try_for_each(|tick| {
@@ -121,7 +165,7 @@ impl Dataset {
                     .try_for_each(|request| connection.deliver(request.at(self, topology, tick)))
             })
         };
-        (0..self.ticks()).step_by(stride as usize).try_for_each(|first| {
+        (first_tick..self.ticks()).step_by(stride as usize).try_for_each(|first| {
             thread::scope(|scope| {
                 let threads: Vec<_> = shards
                     .iter_mut()
@@ -139,7 +183,12 @@ impl Batching {
         match self {
             Self::Steady => (2_000, 1),
             Self::Bulk => (500, 20),
+            Self::Sparse { spacing } => (1_000, (1_200 / INTERVAL_S).div_ceil(spacing)),
         }
+    }
+
+    const fn spacing(self) -> u32 {
+        if let Self::Sparse { spacing } = self { spacing } else { 1 }
     }
 }
 
@@ -156,12 +205,13 @@ fn requests(
     }
     all.sort_by_key(|series| (series.target.offset_ms(), series.target.seed));
     let (series_max, ticks) = batching.request_size();
+    let spacing = batching.spacing();
     let mut shards: [Vec<Request<'_>>; SHARDS] = Default::default();
     for (index, series) in (0..).zip(all) {
         let shard = &mut shards[(mix(index) >> 32) as usize % SHARDS];
         match shard.last_mut().filter(|request| request.series.len() < series_max) {
             Some(request) => request.series.push(series),
-            None => shard.push(Request { series: vec![series], ticks, block: None }),
+            None => shard.push(Request { series: vec![series], ticks, spacing, block: None }),
         }
     }
     shards
@@ -187,6 +237,38 @@ impl<'a> Series<'a> {
         let seed = mix(metric.seed ^ entity.seed() ^ u64::from(generation));
         let values = Values::new(metric.kind, seed, age);
         Self { metric, entity, generation, labels, target, restart_tick, values }
+    }
+
+    /// Replaces the series with its generation at `tick`. Returns whether that is a new one.
+    fn roll_out(&mut self, topology: Topology, tick: u32) -> bool {
+        let generation = self.entity.generation(tick);
+        let is_new = generation != self.generation;
+        if is_new {
+            *self = Self::new(self.metric, topology, self.entity, generation);
+        }
+        is_new
+    }
+
+    /// Writes these scrapes as JSON lines, one for each generation.
+    fn export(
+        &mut self,
+        dataset: &Dataset,
+        topology: Topology,
+        ticks: &[u32],
+        out: &mut impl Write,
+    ) -> anyhow::Result<()> {
+        let entity = self.entity;
+        for ticks in ticks.chunk_by(|a, b| entity.generation(*a) == entity.generation(*b)) {
+            self.roll_out(topology, ticks[0]);
+            let variables = topology.variables(entity, self.generation);
+            let labels = variables.substitute(&serde_json::to_string(&self.metric.labels)?);
+            let times: Vec<i64> =
+                ticks.iter().map(|tick| self.target.timestamp_ms(dataset, *tick)).collect();
+            let bits = ticks.iter().map(|tick| self.advance(*tick, dataset.ticks()));
+            let values: Vec<f64> = bits.map(f64::from_bits).collect();
+            writeln!(out, r#"{{"metric":{labels},"values":{values:?},"timestamps":{times:?}}}"#)?;
+        }
+        Ok(())
     }
 
     /// The bits of its value. The last scrape before a rollout has a staleness marker.
@@ -226,15 +308,14 @@ impl Request<'_> {
     fn at(&mut self, dataset: &Dataset, topology: Topology, first: u32) -> &[u8] {
         if first.is_multiple_of(ROLLOUT_TICKS) {
             for series in &mut self.series {
-                let generation = series.entity.generation(first);
-                if generation != series.generation {
-                    *series = Series::new(series.metric, topology, series.entity, generation);
+                if series.roll_out(topology, first) {
                     self.block = None;
                 }
             }
         }
         let block = self.block.get_or_insert_with(|| encode(&self.series, self.ticks as usize));
-        let (ticks, end) = (first..first + self.ticks, dataset.ticks());
+        let ticks = (first..first + self.ticks * self.spacing).step_by(self.spacing as usize);
+        let end = dataset.ticks();
         let (mut target, mut timestamps, mut index) = (None, Vec::new(), 0);
         for series in &mut self.series {
             if target.replace(series.target) != Some(series.target) {

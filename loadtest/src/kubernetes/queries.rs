@@ -29,6 +29,8 @@ pub(super) struct Workload<'a> {
     dashboards: Vec<(&'a Dashboard, Selections)>,
     /// Dashboards with a variable that has no values, such as those for Windows.
     pub(super) skipped: Vec<&'a str>,
+    /// The scrape interval of Grafana's data source.
+    pub(super) interval_s: u32,
     end_ms: i64,
 }
 
@@ -41,8 +43,8 @@ impl Range {
     }
 
     /// Grafana's own variables.
-    fn variables(self) -> [(String, String); 3] {
-        let rate_interval_s = (self.step_s + INTERVAL_S).max(4 * INTERVAL_S);
+    fn variables(self, interval_s: u32) -> [(String, String); 3] {
+        let rate_interval_s = (self.step_s + interval_s).max(4 * interval_s);
         [
             ("__interval", self.step_s),
             ("__rate_interval", rate_interval_s),
@@ -109,7 +111,13 @@ impl<'a> Workload<'a> {
         end_ms: i64,
         list: impl Fn(&str, &str) -> anyhow::Result<BTreeSet<String>>,
     ) -> anyhow::Result<Self> {
-        let mut workload = Self { manifests, dashboards: Vec::new(), skipped: Vec::new(), end_ms };
+        let mut workload = Self {
+            manifests,
+            dashboards: Vec::new(),
+            skipped: Vec::new(),
+            interval_s: INTERVAL_S,
+            end_ms,
+        };
         for dashboard in &manifests.dashboards {
             match select_all(dashboard, &list)? {
                 Some(selections) => workload.dashboards.push((dashboard, selections)),
@@ -128,7 +136,8 @@ impl<'a> Workload<'a> {
     pub(super) fn panels(&self, hours: u32) -> QuerySet {
         let (range, mut queries) = (Range::new(hours), Vec::new());
         for (dashboard, selections) in &self.dashboards {
-            let selections = selections.clone().into_iter().chain(range.variables()).collect();
+            let selections =
+                selections.clone().into_iter().chain(range.variables(self.interval_s)).collect();
             for panel in &dashboard.panels {
                 let expression = substitute(&panel.expression, &selections);
                 queries.push(if panel.is_instant {

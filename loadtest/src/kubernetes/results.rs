@@ -39,9 +39,12 @@ pub(super) fn compare(
 }
 
 fn compare_one(query: &Query, varve: &Contender, prometheus: &Contender) -> anyhow::Result<()> {
-    let ask =
-        |server: &Contender| server.ask(query).and_then(|body| read(&body)).context(server.product);
-    same_values(&Ok(ask(varve)?), &Ok(ask(prometheus)?)).map_err(anyhow::Error::msg)
+    let ask = |server: &Contender| server.ask(query).context(server.product);
+    compare_bodies(&ask(varve)?, &ask(prometheus)?)
+}
+
+pub(super) fn compare_bodies(varve: &str, prometheus: &str) -> anyhow::Result<()> {
+    same_values(&Ok(read(varve)?), &Ok(read(prometheus)?)).map_err(anyhow::Error::msg)
 }
 
 /// With its series sorted, since most queries leave their order open.

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
+use std::process::{ChildStdin, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -61,6 +63,24 @@ struct LoadCost {
 }
 
 impl Entrant<'_> {
+    /// Runs `varve import` with the JSON lines that `export` writes.
+    pub(crate) fn import(
+        self,
+        url: &str,
+        export: impl FnOnce(&mut BufWriter<ChildStdin>) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let mut command = Command::new(self.program);
+        command.args(["import", "vm-json", "-", "--yes", "--url", url]);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?;
+        let mut input = BufWriter::new(child.stdin.take().context("open the import's input")?);
+        let exported = export(&mut input);
+        let flushed = input.flush();
+        drop(input);
+        ensure!(child.wait()?.success(), "varve import has failed");
+        flushed?;
+        exported
+    }
+
     fn deploy(self, folder: &Path) -> anyhow::Result<Deployment> {
         if self.nodes > 1 {
             let topology = Topology { nodes: self.nodes, partitions: None };
@@ -176,6 +196,30 @@ impl Contender {
         evict(&self.folder)?;
         self.client = QueryClient::new(&server.url);
         launch(server)
+    }
+
+    /// Replaces all processes, so that they hold no memory that earlier queries have freed, and waits until they are idle.
+    pub(crate) fn restart(&mut self) -> anyhow::Result<()> {
+        if let Deployment::Varve(nodes) = &mut self.deployment {
+            let all: Vec<usize> = (0..nodes.len()).collect();
+            nodes.kill(&all)?;
+            nodes.start_those_that_are_down()?;
+            nodes.await_whole()?;
+            self.deployment.await_balance(BALANCE_TIMEOUT)?;
+            self.client = self.deployment.query_clients().swap_remove(0);
+        } else {
+            self.restart_cold()?;
+        }
+        self.await_idle()
+    }
+
+    /// Lowers the peak memory to the resident memory, and returns it.
+    pub(crate) fn reset_peak(&self) -> anyhow::Result<u64> {
+        for pid in self.deployment.process_ids()? {
+            let path = format!("/proc/{pid}/clear_refs");
+            fs::write(&path, "5").with_context(|| format!("write {path}"))?;
+        }
+        self.peak_bytes()
     }
 
     /// The values of `label` among the series that exist at `at_ms`. The endpoint for label values also lists older ones.
