@@ -6,7 +6,7 @@
 use std::thread;
 use std::time::Duration;
 
-use testkit::clock::{Stopwatch, now_ms};
+use testkit::clock::Stopwatch;
 use testkit::query::{NO_CACHE, QueryClient, seconds};
 
 use crate::blast::join;
@@ -23,6 +23,8 @@ pub(crate) struct Askers {
     pub(crate) hosts: u32,
     pub(crate) per_second: u32,
     pub(crate) seconds: u32,
+    /// The evaluation time of the first query.
+    pub(crate) start_ms: i64,
 }
 
 /// What they saw.
@@ -41,7 +43,8 @@ impl Askers {
         let ask = |number: u32| {
             let due = Duration::from_secs(1) * number / self.per_second;
             watch.wait_until(due);
-            let (status, _) = question(&self.client, number, self.hosts)?;
+            let end_ms = self.start_ms + i64::from(number * 1000 / self.per_second);
+            let (status, _) = question(&self.client, number, self.hosts, end_ms)?;
             Ok(((watch.elapsed() - due).as_secs_f64() * 1000.0, status != 200))
         };
         let ask_some = |first: u32| -> anyhow::Result<Vec<(f64, bool)>> {
@@ -71,9 +74,13 @@ impl Waits {
 }
 
 /// What dashboards ask: a value, a rate over the last quarter of an hour, a sum over one host.
-fn question(client: &QueryClient, number: u32, hosts: u32) -> anyhow::Result<(u16, String)> {
+fn question(
+    client: &QueryClient,
+    number: u32,
+    hosts: u32,
+    end_ms: i64,
+) -> anyhow::Result<(u16, String)> {
     let host = Fleet::instance(number % hosts);
-    let end_ms = now_ms();
     let (start, end) = (seconds(end_ms - 900_000), seconds(end_ms));
     let of_host = format!("{{instance=\"{host}\"}}");
     let range = |query: &str| {

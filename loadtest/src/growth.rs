@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use clap::ValueEnum;
-use testkit::clock::{Stopwatch, now_ms, pause};
+use testkit::clock::{Stopwatch, pause};
 use testkit::process;
 use testkit::query::QueryClient;
 
@@ -18,6 +18,7 @@ use crate::blast::Blast;
 use crate::fleet::{Fleet, Shape};
 use crate::peers::writes;
 use crate::report::median;
+use crate::runner::default_end_ms;
 use crate::server::{Product, ServerProcess};
 
 const STEP_MS: i64 = 15_000;
@@ -154,9 +155,10 @@ fn head(columns: &[&str], out: &mut impl Write) -> anyhow::Result<()> {
     Ok(writeln!(out, "| {} |\n|{}", columns.join(" | "), "---|".repeat(columns.len()))?)
 }
 
-/// Values like those of a usual fleet, up to the present.
+/// Values like those of a usual fleet.
 fn usual_load(node: &ServerProcess, hosts: u32, ticks: u32) -> anyhow::Result<Blast> {
-    let mut load = writes::blast(node, hosts, ticks, now_ms() - i64::from(ticks) * STEP_MS)?;
+    let mut load =
+        writes::blast(node, hosts, ticks, default_end_ms() - i64::from(ticks) * STEP_MS)?;
     load.load.fleet.shape = Shape::Scrapes;
     Ok(load)
 }

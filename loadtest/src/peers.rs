@@ -228,9 +228,9 @@ impl PeersArgs {
         for (server, _) in servers {
             progress(&format!("{} serves queries during writes", server.product))?;
             server.thaw()?;
-            for _ in 0..self.rounds {
+            for round in 0..self.rounds {
                 figures.smallest.push(queries::smallest(server)?);
-                figures.mixed.push(mixed::run(server)?);
+                figures.mixed.push(mixed::run(server, round)?);
             }
             server.freeze()?;
         }

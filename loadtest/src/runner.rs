@@ -21,11 +21,13 @@ use std::fs;
 use std::io::Write;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use anyhow::{Context, anyhow};
 use model::Day;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use testkit::clock::now_ms;
 
 use crate::report::Report;
 use crate::server::{Product, version};
@@ -96,6 +98,12 @@ pub(crate) fn print_versions(
 /// results depend on how much of them is in chunks, blocks and the archive.
 pub(crate) fn end_ms(now_ms: i64, minute: u32) -> i64 {
     now_ms - (now_ms - i64::from(minute) * 60_000).rem_euclid(DAY_MS)
+}
+
+/// The last [`END_MINUTE`] before the first call, so that all loads and queries of a run agree on it.
+pub(crate) fn default_end_ms() -> i64 {
+    static END_MS: LazyLock<i64> = LazyLock::new(|| end_ms(now_ms(), END_MINUTE));
+    *END_MS
 }
 
 /// The end of the days that a data set may import. A node that receives writes still has the last three.

@@ -5,7 +5,6 @@ use std::sync::atomic::AtomicBool;
 
 use model::TimestampMs;
 use serde::Serialize;
-use testkit::clock::now_ms;
 use testkit::process;
 use testkit::query::Protocol;
 
@@ -14,6 +13,7 @@ use crate::blast::Blast;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::Cadence;
 use crate::ledger::LoadPlan;
+use crate::runner::default_end_ms;
 use crate::server::{Product, ServerProcess};
 
 const STEP_MS: i64 = 15_000;
@@ -95,7 +95,7 @@ impl WriteLoad {
     pub fn lengthen(self, server: &ServerProcess) -> anyhow::Result<TimestampMs> {
         match self {
             Self::New => lengthen(server),
-            Self::Steady | Self::SteadyV2 | Self::Million | Self::Wide => Ok(now_ms()),
+            Self::Steady | Self::SteadyV2 | Self::Million | Self::Wide => Ok(default_end_ms()),
         }
     }
 
@@ -110,7 +110,7 @@ impl WriteLoad {
             Self::Million => (1000, 8, 8),
             Self::Wide => (200, 720, 1440),
         };
-        let start_ms = now_ms() / STEP_MS * STEP_MS - i64::from(span) * STEP_MS;
+        let start_ms = default_end_ms() - i64::from(span) * STEP_MS;
         let mut blast = blast(server, hosts, ticks, start_ms)?;
         if self == Self::Wide {
             blast.load.fleet.shape = Shape::Counters;
@@ -139,12 +139,10 @@ impl WriteLoad {
     }
 }
 
-/// Continues the load `new` up to the present.
+/// Continues the load `new` up to the end of the data.
 fn lengthen(server: &ServerProcess) -> anyhow::Result<TimestampMs> {
     let ticks = QUERY_TICKS - NEW_TICKS;
-    // The measured ticks began `QUERY_TICKS` before the time they were sent at, some minutes ago at
-    // most; the hour that is queried lies in what is sent now in any case.
-    let start_ms = now_ms() / STEP_MS * STEP_MS - i64::from(ticks) * STEP_MS;
+    let start_ms = default_end_ms() - i64::from(ticks) * STEP_MS;
     let LoadPlan { fleet, cadence, .. } = blast(server, 100, ticks, start_ms)?.load;
     Backfill::open(&server.url)?.send(&[fleet], cadence, 0..ticks, BACKFILL_TICKS)?;
     Ok(start_ms + i64::from(ticks - 1) * STEP_MS)

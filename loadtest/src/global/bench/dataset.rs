@@ -3,12 +3,13 @@
 use anyhow::{bail, ensure};
 use promql_oracle::promqltest::script::EvalTime;
 use promql_oracle::{LabelSet, Point, QueryRange, QueryValue, SampleValue, Series};
-use testkit::clock::{Stopwatch, now_ms};
+use testkit::clock::Stopwatch;
 use testkit::query::QueryClient;
 
 use crate::backfill::Backfill;
 use crate::global::instance::Instance;
 use crate::identity::mix;
+use crate::runner::default_end_ms;
 use crate::{answer, served, write_request};
 
 const QUERY: &str = "sum by (job) (rate(x[5m]))";
@@ -39,7 +40,7 @@ pub(super) fn instance(target: u32) -> String {
 
 impl Dataset {
     pub(super) fn new() -> Self {
-        Self { end_ms: now_ms() / INTERVAL_MS * INTERVAL_MS }
+        Self { end_ms: default_end_ms() }
     }
 
     /// Writes the series, which differ for each `seed`. Returns the number of samples.
