@@ -25,6 +25,7 @@ use promql::parse::{ParseOptions, parse};
 use promql::plan::{PlanContext, Program, Pushdown, ResultPlan, Stage};
 use promql::roster::{NameRemoval, SharedRoster};
 use promql::run::{FragmentEnd, FragmentSink, run_fragment};
+use promql::tile::to_dense;
 
 use crate::client::node::{
     AppendOutcome, IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope,
@@ -399,4 +400,15 @@ pub(crate) fn partition(id: u32) -> MemorySource {
     let histograms = (1..8).map(|minute| (minute * 60_000 + 30_000, histogram(minute))).collect();
     all.push(MemorySeries { histograms, ..series("latency", 0) });
     MemorySource(all)
+}
+
+/// The messages as text, with dense tiles: sender and receiver may trim a tile differently.
+pub(crate) fn dense_text(messages: &[FragmentMessage]) -> String {
+    let mut messages = messages.to_vec();
+    for message in &mut messages {
+        if let FragmentMessage::Tile { tile, .. } = message {
+            *tile = to_dense(tile).unwrap();
+        }
+    }
+    format!("{messages:?}")
 }

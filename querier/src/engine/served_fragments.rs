@@ -1,15 +1,18 @@
 //! Runs a fragment for another cluster, as a query of this one: with its admission, limits, cache and archive.
 //!
-//! The response is complete before any of it is sent, so a failure has a status, and a slow caller holds no query slot.
+//! The result is complete before any of it is sent, so a failure has a status, and a slow caller holds no query slot.
+//! It is encoded as it is sent, because tiles are dense on the wire and may be far larger there.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use arrow_array::RecordBatch;
 use cluster::pushdown::{FragmentResult, ServeOptions, ServedBy, encode_fragment_response};
+use futures::stream::{self, Stream, StreamExt};
 use model::{Failure, TenantId, Tenants};
 use promql::fragment::{Fragment, Window};
 use promql::op::OperatorRuntime;
 use promql::run::ResultCombiner;
+use promql::tile::STATE_PARTS_MAX;
 use sources::Sources;
 use tokio::time::Instant;
 
@@ -24,6 +27,35 @@ use crate::query::pool::QueryMemory;
 use crate::query::recorder::QueryRecorder;
 use crate::query::report::Timings;
 use crate::series_filter::SeriesFilter;
+
+/// The connection's task yields after encoding a frame of this size. A full tile does not compress to less.
+const YIELD_FRAME_BYTES: usize = 8 << 10;
+
+/// A complete result that has not been sent yet.
+#[derive(Debug)]
+pub(crate) struct ServedFragment {
+    by: ServedBy,
+    result: FragmentResult,
+    limiter: Arc<QueryLimiter>,
+}
+
+impl ServedFragment {
+    /// The frames of the response. The result stays charged until the stream is dropped.
+    pub(crate) fn into_frames(self) -> impl Stream<Item = Result<Vec<u8>, Failure>> + Send {
+        let Self { by, result, limiter } = self;
+        let frames = stream::iter(encode_fragment_response(by, result)).then(move |frame| {
+            let _until_dropped = &limiter;
+            async move {
+                if frame.as_ref().is_ok_and(|frame| frame.len() >= YIELD_FRAME_BYTES) {
+                    tokio::task::yield_now().await;
+                }
+                frame
+            }
+        });
+        // Compression polls a body again after its end.
+        frames.fuse()
+    }
+}
 
 impl QueryEngine {
     /// The id of this cluster; empty if it is not known yet.
@@ -46,7 +78,7 @@ impl QueryEngine {
         })
     }
 
-    /// The frames of the response to `fragment`, each charged until it is sent.
+    /// Computes the result of `fragment`.
     ///
     /// # Errors
     /// When a limit is exceeded, or a partition cannot be read.
@@ -54,7 +86,7 @@ impl QueryEngine {
         &self,
         fragment: Fragment,
         options: ServeOptions,
-    ) -> Result<Vec<Bytes>, Failure> {
+    ) -> Result<ServedFragment, Failure> {
         let (started, grid) = (Instant::now(), fragment.grid);
         let tenants = &Tenants::from(fragment.tenant.clone());
         let length_ms = match fragment.window {
@@ -90,9 +122,10 @@ impl QueryEngine {
             };
             run_offloadable(execution.serve(fragment, by, started), offload, stop).await
         };
-        let frames = self.as_query_with(tenants, recorder, cache_use, work).await?;
+        let served = self.as_query_with(tenants, recorder, cache_use, work).await?;
+        served.limiter.release_permit();
         self.observe(started, None);
-        Ok(frames)
+        Ok(served)
     }
 }
 
@@ -102,7 +135,7 @@ impl Execution {
         fragment: Fragment,
         by: ServedBy,
         started: Instant,
-    ) -> Result<Vec<Bytes>, Failure> {
+    ) -> Result<ServedFragment, Failure> {
         let (limiter, reads_samples) = (&*self.limiter, fragment.reads_samples);
         let FragmentRequest { fragment, send } = self.request(fragment, reads_samples);
         let mut answers = send.await?;
@@ -118,7 +151,7 @@ impl Execution {
             combiner.add(partition, &tile)?;
         }
         let (roster, tiles) = combiner.finish()?;
-        let mut tile_bytes: usize = tiles.iter().map(|tile| tile.get_array_memory_size()).sum();
+        limiter.reserve(encoding_bytes(&fragment, &tiles))?;
         let result = FragmentResult {
             roster,
             tiles,
@@ -128,16 +161,14 @@ impl Execution {
             annotations: limiter.take_annotations(),
             ..FragmentResult::default()
         };
-        let mut frames = vec![];
-        encode_fragment_response(&by, result, |frame| {
-            limiter.check()?;
-            // Tiles are dropped as they are encoded, so frames take over their charge.
-            let replaced_bytes = frame.len().min(tile_bytes);
-            tile_bytes -= replaced_bytes;
-            limiter.release(replaced_bytes);
-            frames.push(limiter.charge_answer(frame)?);
-            Ok(())
-        })?;
-        Ok(frames)
+        Ok(ServedFragment { by, result, limiter: Arc::clone(&self.limiter) })
     }
+}
+
+/// An estimate of the largest encoded tile, which is held while the caller reads its frames.
+fn encoding_bytes(fragment: &Fragment, tiles: &[RecordBatch]) -> usize {
+    let columns = if fragment.aggregate.is_some() { STATE_PARTS_MAX } else { 1 };
+    let row_bytes = columns * fragment.grid.steps * size_of::<f64>();
+    let bytes = |tile: &RecordBatch| tile.get_array_memory_size().max(tile.num_rows() * row_bytes);
+    tiles.iter().map(bytes).max().unwrap_or(0)
 }

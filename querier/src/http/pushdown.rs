@@ -7,7 +7,6 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
-use bytes::Bytes;
 use chassis::status::api_error;
 use chassis::tenant;
 use cluster::client::node::IndexQueryKind;
@@ -51,17 +50,18 @@ pub(super) fn reject_loop(api: &QueryApi, headers: &HeaderMap) -> Result<(), Fai
     Err(Failure::new(FailureKind::Forbidden, "err-varve-source-loop", text))
 }
 
-async fn run_fragment(api: &QueryApi, request: Request) -> Result<Vec<Bytes>, Failure> {
+async fn run_fragment(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let origin = Origin::of(request.headers());
     let (fragment, options) = read(api, request, decode_fragment_request).await?;
     let (text, tenants) = (format!("fragment {fragment}"), Tenants::from(fragment.tenant.clone()));
     let used = SelectorUse::of_fragment(&fragment);
     api.engine.usage().record_use(&tenants, used, &ReaderKind::Cluster.into());
     let active = api.activity.begin(&text, &tenants, fragment.grid, origin, api.clock.now_ms());
-    active.finish(Box::pin(api.engine.serve_fragment(fragment, options))).await
+    let served = active.finish(Box::pin(api.engine.serve_fragment(fragment, options))).await?;
+    Ok(Body::from_stream(served.into_frames()))
 }
 
-async fn list(api: &QueryApi, request: Request) -> Result<Vec<Bytes>, Failure> {
+async fn list(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let (query, options) = read(api, request, decode_index_request).await?;
     let by = ServedBy { cluster: api.engine.cluster_id(), tenant: query.request.tenant.clone() };
     let (tenants, start_ms) = (Tenants::from(by.tenant.clone()), query.request.range.start_ms);
@@ -98,7 +98,8 @@ async fn list(api: &QueryApi, request: Request) -> Result<Vec<Bytes>, Failure> {
         })?;
         Ok(frames)
     });
-    frames.await
+    let frames = frames.await?.into_iter().map(Ok::<_, Infallible>);
+    Ok(Body::from_stream(futures::stream::iter(frames)))
 }
 
 /// Decodes the body for the tenant that the login and the header determine.
@@ -147,12 +148,9 @@ async fn read_body(body: Body, memory: &QueryMemory) -> Result<Vec<u8>, Failure>
     Ok(buffer)
 }
 
-fn respond(frames: Result<Vec<Bytes>, Failure>) -> Response {
-    match frames {
-        Ok(frames) => {
-            let frames = futures::stream::iter(frames.into_iter().map(Ok::<_, Infallible>));
-            typed(HeaderValue::from_static(MEDIA_TYPE), Body::from_stream(frames))
-        }
+fn respond(body: Result<Body, Failure>) -> Response {
+    match body {
+        Ok(body) => typed(HeaderValue::from_static(MEDIA_TYPE), body),
         Err(failure) => api_error(&failure),
     }
 }

@@ -30,7 +30,9 @@ use super::reads::{Consistency, Omissions};
 use super::*;
 use crate::routing_table::{PartitionRoute, RoutingTable};
 use crate::service::IngesterService;
-use crate::testing::{MemoryNode, Mood, VERSION, answer_of, answer_since, fragments_of, partition};
+use crate::testing::{
+    MemoryNode, Mood, VERSION, answer_of, answer_since, dense_text, fragments_of, partition,
+};
 use crate::topology::{Leader, NodeLocation, PartitionReplicas, Topology, TopologyWatch};
 
 const PARTITIONS: u32 = 6;
@@ -127,7 +129,7 @@ impl Cluster {
             | FragmentMessage::End { source, .. }) = message;
             heard.entry(source).or_default().push(message);
         }
-        Ok(format!("{heard:?}"))
+        Ok(answers_text(&heard))
     }
 
     /// Has no node know one of the calls any more, as if all were of another version.
@@ -221,7 +223,11 @@ fn expected(lacking: &[u32]) -> String {
         };
         (source, answer)
     };
-    format!("{:?}", (0..PARTITIONS).map(of).collect::<BTreeMap<_, _>>())
+    answers_text(&(0..PARTITIONS).map(of).collect())
+}
+
+fn answers_text(answers: &BTreeMap<SourceId, Vec<FragmentMessage>>) -> String {
+    answers.values().map(Vec::as_slice).map(dense_text).collect()
 }
 
 fn lost() -> NodeError {
@@ -264,7 +270,7 @@ async fn who_keeps_answers_hears_of_each_node_what_is_new() {
         (SourceId::Partition(PartitionId(id)), answer.unwrap())
     };
     let expected = (0..PARTITIONS).map(of).collect::<BTreeMap<_, _>>();
-    assert_eq!(Cluster::gather(stream).await.unwrap(), format!("{expected:?}"));
+    assert_eq!(Cluster::gather(stream).await.unwrap(), answers_text(&expected));
     let keys = fragment_keys(&fragment);
     let states = cluster.client.partition_states(&fragment, &keys, None).await.unwrap();
     let mut sources: Vec<_> = states.iter().filter_map(|state| state.source.partition()).collect();

@@ -1,4 +1,6 @@
-//! The answer to a fragment: messages in pieces, and what one hears of them put together again.
+//! Splits the answer to a fragment into replies, and joins them again.
+//!
+//! Tiles are dense on the wire. Each is expanded when it is sent and trimmed when it arrives.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -10,7 +12,7 @@ use promql::fragment::Fragment;
 use promql::observe::{StepCounts, StepMapping};
 use promql::op::OpError;
 use promql::roster::{Roster, SharedRoster};
-use promql::tile::{TileLayout, has_histograms};
+use promql::tile::{TileLayout, has_histograms, to_dense, trimmed};
 use proto::ingester as pb;
 use proto::ingester::run_reply::Part;
 
@@ -94,6 +96,7 @@ pub(crate) fn encode_message(
             Box::new(rosters.map(move |roster| reply(Part::Roster(roster))))
         }
         FragmentMessage::Tile { tile, .. } => {
+            let tile = to_dense(&tile)?;
             let has_histograms = has_histograms(&tile);
             let EncodedTile { mut header, body } =
                 encode_tile(&tile).map_err(|error| promql::tile::malformed(&error))?;
@@ -256,6 +259,7 @@ impl PartitionReply {
                 let Some((tile, has_histograms)) = add_piece(part, piece)? else { return Ok(None) };
                 let tile = decode_tile(tile, layout.schema(has_histograms))?;
                 layout.check(&tile, *series).map_err(|error| wrong(error.to_string()))?;
+                let tile = trimmed(tile).map_err(|error| wrong(error.to_string()))?;
                 Ok(Some(FragmentMessage::Tile { source, tile }))
             }
             (State::Tiles { part: None, .. }, Part::End(end)) => {

@@ -15,7 +15,7 @@ use promql::roster::{Roster, SharedRoster, labels_bytes, series_index};
 use promql::source::{
     DownsampledRange, SampleBlock, SampleScan, SampleSource, Selection, SeriesSamples,
 };
-use promql::tile::{SamplesView, TileView, is_absent};
+use promql::tile::{SamplesView, TileView};
 use sources::FetchedSeries;
 
 use super::dedup::{Deduplicator, Fallback, is_gapless};
@@ -177,10 +177,9 @@ impl<'a> Replica<'a> {
             }
             BatchSamples::Steps(tile, grid) => {
                 let (view, mut histograms) = (TileView::new(tile, grid.steps)?, vec![]);
-                let cells = view.row(row).iter().enumerate();
-                for (step, value) in cells.filter(|(_, value)| !is_absent(**value)) {
+                for (step, value) in view.numbers(row).present() {
                     block.timestamps_ms.push(grid.at(step));
-                    block.values.push(*value);
+                    block.values.push(value);
                 }
                 view.histograms(row, &mut histograms)?;
                 for histogram in histograms {

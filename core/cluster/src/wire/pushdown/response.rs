@@ -1,5 +1,6 @@
 //! Responses: frames with a result or a list, then a trailer. Nothing is returned to the caller before the trailer is read.
 
+use arrow_array::RecordBatch;
 use bytes::{Bytes, BytesMut};
 use model::{Failure, PartitionId, TenantId};
 use promql::account::Account;
@@ -44,31 +45,42 @@ pub struct PushdownDecoder<'a> {
     trailer: Option<pb::PushdownTrailer>,
     /// `None` if a list is expected.
     run: Option<(RunReplyDecoder, ResultChecker<'a>)>,
+    tile_frames: TileFrames,
     result: FragmentResult,
     list: IndexAnswer,
 }
 
-/// Passes the frames of the response to a fragment to `send`.
-///
-/// # Errors
-/// Those of `send`, and when a tile cannot be encoded.
+/// The size of the frames of the tile that is arriving.
+#[derive(Debug, Default)]
+struct TileFrames {
+    /// The decompressed messages, which are charged.
+    message_bytes: usize,
+    /// The tile's buffers within these messages.
+    body_bytes: usize,
+}
+
+/// The frames of the response to a fragment. They are encoded on demand, so only one tile is dense at a time.
 pub fn encode_fragment_response(
-    by: &ServedBy,
+    by: ServedBy,
     result: FragmentResult,
-    mut send: impl FnMut(Vec<u8>) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+) -> impl Iterator<Item = Result<Vec<u8>, Failure>> + Send {
+    let mut messages = result.into_messages(PARTITION.into());
+    let mut replies: Box<dyn Iterator<Item = pb::RunReply> + Send> = Box::new(std::iter::empty());
+    let mut by = Some(by);
     let mut frames = 0;
-    for message in result.into_messages(PARTITION.into()) {
-        for reply in encode_message(message)? {
-            send(encode_frame(&pb::PushdownFrame {
-                run: Some(reply),
-                list: None,
-                trailer: None,
-            })?)?;
-            frames += 1;
+    std::iter::from_fn(move || {
+        loop {
+            if let run @ Some(_) = replies.next() {
+                frames += 1;
+                return Some(encode_frame(&pb::PushdownFrame { run, list: None, trailer: None }));
+            }
+            match messages.next().map(encode_message) {
+                Some(Ok(next)) => replies = next,
+                Some(Err(error)) => return by.take().map(|_| Err(error.failure)),
+                None => return by.take().map(|by| encode_trailer(&by, vec![], frames)),
+            }
         }
-    }
-    send(encode_trailer(by, vec![], frames)?)
+    })
 }
 
 /// Passes the frames of a list to `send`.
@@ -105,6 +117,7 @@ impl<'a> PushdownDecoder<'a> {
             frames: 0,
             trailer: None,
             run: None,
+            tile_frames: TileFrames::default(),
             result: FragmentResult {
                 charge: ResponseCharge::new(account),
                 ..FragmentResult::default()
@@ -183,11 +196,16 @@ impl<'a> PushdownDecoder<'a> {
     fn add_frame(&mut self, message: Bytes) -> Result<(), PushdownError> {
         let mut decoding = ResponseCharge::new(&self.result.charge.account);
         decoding.reserve(decoded_bytes(&message)?)?;
+        let message_bytes = message.len();
         let frame = pb::PushdownFrame::decode(message).map_err(|error| wrong(error.to_string()))?;
         self.result.charge.reserve(FRAME_OVERHEAD_BYTES + entries(&frame) * ENTRY_BYTES)?;
         self.frames += u64::from(frame.trailer.is_none());
         match (frame.run, frame.list, frame.trailer, &mut self.run) {
             (Some(reply), None, None, Some((replies, checker))) => {
+                if let Some(Part::Tile(piece)) = &reply.part {
+                    self.tile_frames.message_bytes += message_bytes;
+                    self.tile_frames.body_bytes += piece.body.len();
+                }
                 if let Some(message) = replies.take(reply)? {
                     checker.check(&message)?;
                     self.add_message(message);
@@ -207,12 +225,23 @@ impl<'a> PushdownDecoder<'a> {
         let result = &mut self.result;
         match message {
             FragmentMessage::Roster { roster, .. } => result.roster = roster,
-            FragmentMessage::Tile { tile, .. } => result.tiles.push(tile),
+            FragmentMessage::Tile { tile, .. } => self.add_tile(tile),
             FragmentMessage::End { samples_read, counts, took, annotations, .. } => {
                 (result.samples_read, result.counts) = (samples_read, counts);
                 (result.took, result.annotations) = (took, annotations);
             }
         }
+    }
+
+    fn add_tile(&mut self, tile: RecordBatch) {
+        let TileFrames { message_bytes, body_bytes } = std::mem::take(&mut self.tile_frames);
+        // An array that points into the body reports all of its size, and keeps the whole message alive. A smaller tile
+        // is therefore a copy.
+        let tile_bytes = tile.get_array_memory_size();
+        if tile_bytes < body_bytes {
+            self.result.charge.release(message_bytes - tile_bytes);
+        }
+        self.result.tiles.push(tile);
     }
 }
 

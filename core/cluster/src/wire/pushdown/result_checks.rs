@@ -4,7 +4,7 @@ use arrow_array::RecordBatch;
 use model::{Histogram, Labels, TimestampMs};
 use promql::fragment::{Edges, Fragment};
 use promql::op::OpError;
-use promql::tile::{SamplesView, TileView, is_absent, series_column};
+use promql::tile::{SamplesView, TileView, series_column};
 
 use super::ensure;
 use super::request_checks::TIME_MS_MAX;
@@ -89,7 +89,7 @@ impl<'a> ResultChecker<'a> {
             ensure(histograms.is_sorted_by_key(|at| at.step), "histograms are out of order")?;
             histograms.iter().try_for_each(|at| check_buckets(&at.value))?;
             let fit = histograms.chunk_by(|a, b| a.step == b.step).all(|of_step| match of_step {
-                [only] => has_states || is_absent(view.row(i)[only.step as usize]),
+                [only] => has_states || view.cell(i, only.step as usize).is_none(),
                 [sum, compensation] => {
                     has_states && has_same_layout(&sum.value, &compensation.value)
                 }

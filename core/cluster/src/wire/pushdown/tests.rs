@@ -8,7 +8,7 @@ use promql::memory::MemorySource;
 use promql::roster::{NameRemoval, Roster};
 use promql::run::ResultCombiner;
 use promql::source::SeriesSamples;
-use promql::tile::{SamplesBuilder, TileView};
+use promql::tile::{SamplesBuilder, TileBuilder, TileView, to_dense};
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::RngSeed;
@@ -52,13 +52,11 @@ fn result_of(fragment: &Fragment) -> FragmentResult {
 }
 
 fn frames_of(result: FragmentResult) -> Vec<Vec<u8>> {
-    let mut frames = vec![];
-    let send = |frame| {
-        frames.push(frame);
-        Ok(())
-    };
-    encode_fragment_response(&server(), result, send).unwrap();
-    frames
+    encode_fragment_response(server(), result).map(Result::unwrap).collect()
+}
+
+fn dense(tiles: &[RecordBatch]) -> Vec<RecordBatch> {
+    tiles.iter().map(|tile| to_dense(tile).unwrap()).collect()
 }
 
 fn decode(fragment: &Fragment, body: &[u8]) -> Result<Served<FragmentResult>, PushdownError> {
@@ -103,9 +101,9 @@ fn planned_fragments_and_their_results_round_trip() {
         assert_eq!(format!("{decoded:?}"), format!("{:?}", (&fragment, options)));
 
         let sent = result_of(&fragment);
-        let expected = (server(), SharedRoster::clone(&sent.roster), sent.tiles.clone());
+        let expected = (server(), SharedRoster::clone(&sent.roster), dense(&sent.tiles));
         let Served { by, value, .. } = decode(&fragment, &frames_of(sent).concat()).unwrap();
-        assert_eq!((by, value.roster, value.tiles), expected, "{fragment}");
+        assert_eq!((by, value.roster, dense(&value.tiles)), expected, "{fragment}");
     }
 }
 
@@ -229,6 +227,31 @@ fn an_endless_response_ends_at_the_memory_limit_and_is_released() {
     assert!(matches!(error, PushdownError::Query(_)), "{error}");
     drop(decoder);
     account.reserve(60 << 20).unwrap();
+}
+
+#[test]
+fn a_result_is_charged_for_the_steps_that_have_values() {
+    // The 16 tiles have 8 MB on the wire, and 4 MiB are left.
+    for (live_steps, fits) in [(3, true), (1_000, false)] {
+        let mut fragment = fragment("requests_total");
+        fragment.grid.steps = 1_000;
+        fragment.account = Account::of(std::sync::Arc::new(Limited::default()));
+        fragment.account.reserve(60 << 20).unwrap();
+        let mut builder = TileBuilder::for_series(1_000);
+        let mut tiles = vec![];
+        for series in 0..1_024 {
+            builder.push_row(series).cells[..live_steps].fill(1.0);
+            if builder.len() == 64 {
+                tiles.push(builder.take().unwrap());
+            }
+        }
+        let roster = Roster::shared(vec![Labels::empty(); 1_024]);
+        let frames = frames_of(FragmentResult { roster, tiles, ..FragmentResult::default() });
+        match decode(&fragment, &frames.concat()) {
+            Ok(served) => assert!(fits && served.value.tiles.len() == 16),
+            Err(error) => assert!(!fits && matches!(error, PushdownError::Query(_)), "{error}"),
+        }
+    }
 }
 
 /// A frame with `content` in the field that `tags` lead to.

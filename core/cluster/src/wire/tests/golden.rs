@@ -85,7 +85,7 @@ fn golden_answers_are_understood() {
     assert_eq!(roster.series, [job("a"), job("b")]);
     let FragmentMessage::Tile { tile, .. } = hear("tile") else { panic!("a tile") };
     let view = TileView::new(&tile, 3).unwrap();
-    assert_eq!((view.series(), view.row(1)), (&[0, 1][..], vec![4.0, 5.0, 6.0]));
+    assert_eq!((view.series(), &view.row(1)[..]), (&[0, 1][..], &[4.0, 5.0, 6.0][..]));
     assert_eq!([0, 1, 2].map(|step| view.cell(0, step)), [Some(1.5), None, Some(2.5)]);
     let FragmentMessage::End { samples_read, annotations, .. } = hear("end") else {
         panic!("an end")

@@ -10,7 +10,7 @@ use prost::Message;
 
 use super::*;
 use crate::client::{CachedSteps, CatalogVersion, FragmentMessage};
-use crate::testing::{VERSION, answer_of, answer_since, fragments_of, partition};
+use crate::testing::{VERSION, answer_of, answer_since, dense_text, fragments_of, partition};
 
 fn replies_to(fragment: &Fragment) -> Vec<pb::RunReply> {
     let messages = answer_of(PartitionId(7), &partition(7), fragment).unwrap();
@@ -51,7 +51,24 @@ fn every_answer_comes_back() {
     for fragment in all_fragments() {
         let expected = answer_of(PartitionId(7), &partition(7), &fragment).unwrap();
         let heard = hear(&fragment, replies_to(&fragment)).unwrap();
-        assert_eq!(format!("{heard:?}"), format!("{expected:?}"), "{fragment}");
+        assert_eq!(dense_text(&heard), dense_text(&expected), "{fragment}");
+    }
+}
+
+#[test]
+fn a_tile_is_dense_only_on_the_wire() {
+    for query in ["requests_total", "sum by (job) (requests_total)"] {
+        let mut fragment = fragments_of(query, NameRemoval::Immediate).pop().unwrap();
+        fragment.counted = None;
+        fragment.grid.steps = 5_000;
+        let row_bytes = fragment.grid.steps * size_of::<f64>();
+        let replies = replies_to(&fragment);
+        assert!(replies[1].encoded_len() > row_bytes, "{query}");
+        let received = hear(&fragment, replies).unwrap();
+        let FragmentMessage::Tile { tile, .. } = &received[1] else { panic!("a tile") };
+        assert!(tile.get_array_memory_size() < row_bytes / 4, "{query}");
+        let sent = answer_of(PartitionId(7), &partition(7), &fragment).unwrap();
+        assert_eq!(dense_text(&received), dense_text(&sent), "{query}");
     }
 }
 
@@ -133,7 +150,7 @@ fn what_a_caller_lacks_comes_back() {
             let messages = expected.iter().cloned();
             let replies = messages.flat_map(|message| encode_message(message).unwrap());
             let heard: Vec<_> = replies.filter_map(|it| decoder.take(it).unwrap()).collect();
-            assert_eq!(format!("{heard:?}"), format!("{expected:?}"), "{fragment}");
+            assert_eq!(dense_text(&heard), dense_text(&expected), "{fragment}");
         }
     }
 }
