@@ -43,9 +43,12 @@ impl SampleSource for PlainSamples<'_> {
 }
 
 #[derive(Debug, Default)]
-struct Annotations(Mutex<BTreeSet<String>>);
+struct Recorder {
+    annotations: Mutex<BTreeSet<String>>,
+    counted_samples: Mutex<usize>,
+}
 
-impl OperatorRuntime for Annotations {
+impl OperatorRuntime for Recorder {
     fn reserve(&self, _: usize) -> Result<(), OpError> {
         Ok(())
     }
@@ -56,12 +59,13 @@ impl OperatorRuntime for Annotations {
         Ok(())
     }
 
-    fn count_samples(&self, _: usize) -> Result<(), OpError> {
+    fn count_samples(&self, samples: usize) -> Result<(), OpError> {
+        *self.counted_samples.lock() += samples;
         Ok(())
     }
 
     fn annotate(&self, annotation: Annotation) {
-        self.0.lock().insert(annotation.text);
+        self.annotations.lock().insert(annotation.text);
     }
 }
 
@@ -84,9 +88,9 @@ impl FragmentSink for Outcome {
 }
 
 fn run(fragment: &Fragment, source: &dyn SampleSource) -> Outcome {
-    let (rt, mut outcome) = (Annotations::default(), Outcome::default());
+    let (rt, mut outcome) = (Recorder::default(), Outcome::default());
     let counts = run_fragment(fragment, source, &rt, &mut outcome).unwrap().counts;
-    Outcome { counts, annotations: rt.0.into_inner(), ..outcome }
+    Outcome { counts, annotations: rt.annotations.into_inner(), ..outcome }
 }
 
 /// Everything has the same bits, except for sums over more than two hours.
@@ -293,7 +297,7 @@ fn a_scan_of_blocks_yields_only_what_the_fragment_needs() {
         (Grid::instant(end_ms), Grid::range(BASE_MS + HOUR_MS, end_ms, 2 * HOUR_MS));
     let long = |function| Window::range(function, 10 * HOUR_MS);
     let short = |function| Window::range(function, 5 * MINUTE_MS);
-    // Samples, rollups, and how many samples count towards the limit.
+    // Samples, rollups, and how many samples the statistics report as read.
     for (series, grid, window, expected) in [
         ("1", instant, long(RangeFunction::Increase), (0, 1, 600)),
         ("2", instant, long(RangeFunction::Increase), (600, 0, 600)),
@@ -307,11 +311,13 @@ fn a_scan_of_blocks_yields_only_what_the_fragment_needs() {
         let mut block = SampleBlock::default();
         rig.head.select_fragment(&fragment).unwrap().next(1, &mut block).unwrap();
         let source = RemainingFragment::at_hand(&rig.head, &fragment, None, SERIES).unwrap();
-        let end =
-            run_fragment(&fragment, &source, &Annotations::default(), &mut Outcome::default());
+        let rt = Recorder::default();
+        let end = run_fragment(&fragment, &source, &rt, &mut Outcome::default());
         let found =
             (block.values.len(), block.rollups.all.rollups.len(), end.unwrap().samples_read);
         assert_eq!(found, expected, "{fragment}");
+        // For the limit, a rollup counts as one sample.
+        assert_eq!(rt.counted_samples.into_inner(), expected.0 + expected.1, "{fragment}");
     }
 }
 

@@ -203,6 +203,7 @@ async fn limits_end_the_stream_with_a_failure() {
         let samples = QueryLimits { samples_max: 3, ..limits() };
         let samples = last_message(fragment.clone(), samples).await.unwrap_err();
         assert_eq!((samples.kind, samples.id), (FailureKind::Execution, "err-varve-query-samples"));
+        assert!(samples.message.contains("more than 3 samples on one ingester"), "{samples:?}");
         let timeout = QueryLimits { timeout: Duration::ZERO, ..limits() };
         let timeout = last_message(fragment, timeout).await.unwrap_err();
         assert_eq!(timeout.kind, FailureKind::Timeout);
