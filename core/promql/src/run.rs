@@ -218,9 +218,9 @@ impl Blocks<'_> {
             let text = "there are only rollups for a fragment that needs samples";
             return Err(OpError::new(FailureKind::Internal, "err-varve-internal", text));
         }
-        let samples = self.block.samples_read();
-        self.rt.count_samples(samples)?;
-        self.samples_read += samples as u64;
+        // The limit bounds work, and the cost of a summary does not depend on its samples.
+        self.rt.count_samples(self.block.len())?;
+        self.samples_read += self.block.samples_read() as u64;
         let bytes = self.block.bytes();
         if bytes > self.bytes {
             self.rt.reserve(bytes - self.bytes)?;

@@ -259,7 +259,7 @@ impl SampleBlock {
         self.len() == 0
     }
 
-    /// How many samples count as read.
+    /// The number of samples that statistics report as read, including summarized ones.
     pub(crate) fn samples_read(&self) -> usize {
         let summaries = if self.is_summarized { &self.rollups.all.rollups[..] } else { &[] };
         let samples = summaries.iter().map(|it| usize::try_from(it.count).unwrap_or(usize::MAX));

@@ -153,7 +153,7 @@ impl OperatorRuntime for JobRt<'_> {
             "err-varve-query-samples",
             format!(
                 "query processing would load too many samples into memory in query execution: \
-                 it reads more than {} samples in one partition (--ingester.query-samples-max); \
+                 it reads more than {} samples on one ingester (--ingester.query-samples-max); \
                  select fewer series or a shorter range, or raise the limit",
                 self.job.limits.samples_max
             ),
