@@ -27,7 +27,7 @@ mod row;
 mod windows;
 
 pub use cache::size_block_cache;
-pub(crate) use cache::{RECENT_BLOCKS, ReadKey};
+pub(crate) use cache::{RECENT_READS, ReadKey};
 pub use compaction::CompactionStep;
 pub(crate) use compaction::{CompactionLock, STEP_BYTES_MAX};
 pub(crate) use keys::{MetricHash, MetricHashes, chunks_end};

@@ -56,7 +56,7 @@ pub(crate) struct Deletes {
     missed_version: Option<u64>,
     /// The epoch of the last change.
     changed: u64,
-    /// How often this replica has rewritten rows. Background work that has read them before must not write.
+    /// Increases when a purge rewrites rows or removes a newest sample. Background work that began earlier must not write.
     pub(crate) rewrites: u64,
     /// How often it has deleted rows that running scans may need.
     pub(crate) sweeps: u64,

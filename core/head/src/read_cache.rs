@@ -16,10 +16,16 @@ const VALUE_BYTES: usize = 128;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct RowsVersion(u64);
 
+/// The usage of a cache when a scan started.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct UsageMark(u64);
+
 /// A cache in which no value takes more than an eighth.
 #[derive(Debug)]
-pub(crate) struct ReadCache<K, V> {
+pub(crate) struct ReadCache<K, V: ?Sized> {
     entries: ByteCache<K, Arc<V>>,
+    /// The sum of all calls of [`Self::count_use`].
+    used_bytes: AtomicU64,
 }
 
 impl Default for RowsVersion {
@@ -29,9 +35,9 @@ impl Default for RowsVersion {
     }
 }
 
-impl<K: Copy + Eq + Hash, V> ReadCache<K, V> {
+impl<K: Copy + Eq + Hash, V: ?Sized> ReadCache<K, V> {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { entries: ByteCache::new(bytes_max) }
+        Self { entries: ByteCache::new(bytes_max), used_bytes: AtomicU64::new(0) }
     }
 
     pub(crate) fn resize(&self, bytes_max: usize) {
@@ -40,6 +46,22 @@ impl<K: Copy + Eq + Hash, V> ReadCache<K, V> {
 
     pub(crate) fn get(&self, key: K) -> Option<Arc<V>> {
         self.entries.get(&key)
+    }
+
+    /// Records that a scan has used or added an entry of `bytes`.
+    pub(crate) fn count_use(&self, bytes: usize) {
+        self.used_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Marks the start of a scan.
+    pub(crate) fn mark(&self) -> UsageMark {
+        UsageMark(self.used_bytes.load(Ordering::Relaxed))
+    }
+
+    /// Whether less than half of the cache was used since `mark`. A scan that added more would evict other entries, and then
+    /// its own before it is repeated. All scans count, because a query has one for each partition.
+    pub(crate) fn has_room_since(&self, mark: UsageMark) -> bool {
+        self.mark().0.wrapping_sub(mark.0) < self.entries.bytes_max() / 2
     }
 
     /// Keeps the result of a read that was complete and found no damage.
@@ -55,6 +77,16 @@ mod tests {
     use model::cache::ENTRY_BYTES;
 
     use super::*;
+
+    #[test]
+    fn a_scan_has_room_until_half_of_the_cache_was_used() {
+        let cache = ReadCache::<u8, ()>::new(1000);
+        let first = cache.mark();
+        cache.count_use(300);
+        let second = cache.mark();
+        cache.count_use(200);
+        assert_eq!([first, second].map(|mark| cache.has_room_since(mark)), [false, true]);
+    }
 
     #[test]
     fn the_least_recently_used_entry_is_evicted() {

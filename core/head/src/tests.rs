@@ -1,6 +1,7 @@
 //! What a head promises: the semantics of samples, and that no restart changes anything.
 
 mod blocks;
+mod cached_chunks;
 mod changed;
 mod closed;
 mod cuts;

@@ -1,44 +1,59 @@
-//! The verified blocks that queries have read recently, for each window and set of series.
+//! The verified blocks and chunks that queries have read recently, for each window and set of series.
 //!
 //! Rules and dashboards select the same series again and again. Even from the store's own cache, finding, verifying and
 //! copying their blocks takes several times as long as using the summaries.
 
-use std::sync::LazyLock;
+use std::any::Any;
+use std::sync::{Arc, LazyLock};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::reader::WindowBlocks;
 use crate::read_cache::{ReadCache, RowsVersion};
 
 /// The cache takes one part in so many of the memory limit.
-const MEMORY_PARTS: u64 = 32;
-/// Holds a day of an estimated 7,000 series.
-const CACHE_BYTES_MIN: usize = 24 << 20;
-/// Holds a day of an estimated 40,000 series.
-const CACHE_BYTES_MAX: usize = 128 << 20;
+const MEMORY_PARTS: u64 = 24;
+/// Holds a day of an estimated 10,000 series.
+const CACHE_BYTES_MIN: usize = 32 << 20;
+/// Holds a day of an estimated 45,000 series.
+const CACHE_BYTES_MAX: usize = 144 << 20;
 
-pub(crate) static RECENT_BLOCKS: LazyLock<ReadCache<ReadKey, WindowBlocks>> =
+pub(crate) static RECENT_READS: LazyLock<ReadCache<ReadKey, dyn Any + Send + Sync>> =
     LazyLock::new(|| ReadCache::new(CACHE_BYTES_MIN));
 
-/// Everything that the blocks of a read depend on.
+/// Identifies the blocks or chunks that a set of series has in one window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct ReadKey {
-    version: RowsVersion,
-    left_by: u64,
-    series_hash: u128,
+pub(crate) enum ReadKey {
+    Blocks { version: RowsVersion, left_by: u64, series_hash: u128 },
+    Chunks { version: RowsVersion, rewrites: u64, series_hash: u128 },
 }
 
 impl ReadKey {
     /// `series` has only the refs whose blocks are read. So a series that begins later or has ended does not change the key.
-    pub(crate) fn new(version: RowsVersion, left_by: u64, series: &[[u8; 4]]) -> Self {
-        Self { version, left_by, series_hash: xxh3_128(series.as_flattened()) }
+    pub(crate) fn blocks(version: RowsVersion, left_by: u64, series: &[[u8; 4]]) -> Self {
+        Self::Blocks { version, left_by, series_hash: xxh3_128(series.as_flattened()) }
+    }
+
+    /// `rewrites` counts purges, which can move the newest sample of a series back.
+    pub(crate) fn chunks(version: RowsVersion, rewrites: u64, series: &[[u8; 4]]) -> Self {
+        Self::Chunks { version, rewrites, series_hash: xxh3_128(series.as_flattened()) }
+    }
+
+    /// Returns the cached value of this key.
+    pub(crate) fn get<V: Any + Send + Sync>(self) -> Option<Arc<V>> {
+        RECENT_READS.get(self)?.downcast::<V>().ok()
+    }
+
+    /// Inserts or replaces the cached value of this key.
+    pub(crate) fn put<V: Any + Send + Sync>(self, value: Arc<V>, heap_bytes: usize) {
+        let value: Arc<dyn Any + Send + Sync> = value;
+        RECENT_READS.put(self, &value, heap_bytes);
     }
 }
 
-/// Sizes the cache of blocks, which all heads of the process share. `free_bytes` is what the process may still take before
+/// Sizes the cache of blocks and chunks, which all heads of the process share. `free_bytes` is what the process may still take before
 /// it refuses new series. The cache gets at most half of that, so it has shrunk to its minimum by then.
 pub fn size_block_cache(memory_limit_bytes: u64, free_bytes: u64) {
-    RECENT_BLOCKS.resize(cache_bytes(memory_limit_bytes, free_bytes));
+    RECENT_READS.resize(cache_bytes(memory_limit_bytes, free_bytes));
 }
 
 fn cache_bytes(memory_limit_bytes: u64, free_bytes: u64) -> usize {
@@ -52,13 +67,13 @@ mod tests {
 
     #[test]
     fn the_size_follows_the_memory_limit_within_bounds() {
-        let sizes = [0, 2 << 30, u64::MAX].map(|limit| cache_bytes(limit, limit));
-        assert_eq!(sizes, [24 << 20, 64 << 20, 128 << 20]);
+        let sizes = [0, 1536 << 20, u64::MAX].map(|limit| cache_bytes(limit, limit));
+        assert_eq!(sizes, [32 << 20, 64 << 20, 144 << 20]);
     }
 
     #[test]
     fn the_cache_shrinks_before_memory_runs_out() {
-        let sizes = [256 << 20, 100 << 20, 48 << 20, 0].map(|free| cache_bytes(8 << 30, free));
-        assert_eq!(sizes, [128 << 20, 50 << 20, 24 << 20, 24 << 20]);
+        let sizes = [288 << 20, 100 << 20, 48 << 20, 0].map(|free| cache_bytes(8 << 30, free));
+        assert_eq!(sizes, [144 << 20, 50 << 20, 32 << 20, 32 << 20]);
     }
 }

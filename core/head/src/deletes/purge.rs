@@ -260,6 +260,8 @@ impl State {
                 page.set_first_hour(at, first_hour.unwrap_or(i32::MAX));
                 if let Some(last_ms) = last_ms {
                     page.open_mut(at).pass_over(last_ms.unwrap_or(TimestampMs::MIN));
+                    // Cached chunks cover times that can now be written again, even if a replay had no rows to rewrite.
+                    self.deletes.rewrites += 1;
                 }
             }
         }

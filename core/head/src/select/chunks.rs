@@ -12,9 +12,7 @@ use model::{Failure, FailureKind, SeriesRef, TimeRange, TimestampMs};
 use promql::op::OpError;
 use promql::source::capacity_bytes;
 
-use crate::blocks::{
-    BlockReader, BlockWindow, RECENT_BLOCKS, ReadKey, WindowBlocks, WindowContent,
-};
+use crate::blocks::{BlockReader, BlockWindow, ReadKey, WindowBlocks, WindowContent};
 use crate::closed::left_by;
 use crate::head::Head;
 use crate::read_cache::RowsVersion;
@@ -27,8 +25,10 @@ use crate::select::pieces::{self, Piece};
 use crate::select::scan::{ScanSnapshot, SelectedSeries, has_moved};
 use crate::start_timestamps::put_runs;
 use crate::state::State;
-use stored::{ChunksKey, StoredChunks};
+use cached::CachedChunks;
+use stored::CacheLookup;
 
+mod cached;
 mod stored;
 
 /// Refs this close are read in one go, which passes over those between.
@@ -48,7 +48,7 @@ pub(crate) struct Chunks {
     blocks: Vec<Arc<WindowBlocks>>,
     /// For each of them and each place, the position of that series in it, if it was read.
     positions: Vec<Option<u32>>,
-    /// The refs whose blocks are read in the current window.
+    /// The refs in the current cache key.
     wanted: Vec<[u8; 4]>,
     /// Series that the open chunk does not answer alone, by place in the batch.
     unanswered: Vec<bool>,
@@ -62,8 +62,12 @@ pub(crate) struct Chunks {
     reads_left: usize,
     /// Whether what is read enters the caches.
     fills_cache: bool,
-    /// What has been read of the current window for the cache.
-    recorded: Option<StoredChunks>,
+    /// For each window with a [`CacheLookup`] and each place, the time before which all in-order samples are in the store.
+    stored_before_ms: Vec<TimestampMs>,
+    /// The places whose chunks in the current window must be read from the store, ascending.
+    missing: Vec<usize>,
+    /// The chunks of those places, for the cache.
+    recorded: CachedChunks,
 }
 
 /// What is filed under one hour.
@@ -74,7 +78,7 @@ struct FiledWindow {
     has_late: bool,
     content: WindowContent,
     version: Option<RowsVersion>,
-    chunks_key: Option<ChunksKey>,
+    lookup: Option<CacheLookup>,
 }
 
 /// A chunk of a series of the batch.
@@ -107,7 +111,7 @@ impl FiledWindow {
         };
         let blocks = &state.sealed.blocks;
         let (content, version) = (blocks.content(hour), blocks.version(hour));
-        Self { hour, range, has_late, content, version, chunks_key: None }
+        Self { hour, range, has_late, content, version, lookup: None }
     }
 
     /// Whether it may have samples of a series that the open chunk does not have.
@@ -204,7 +208,10 @@ impl Chunks {
     /// Releases the blocks, and returns about how much memory the buffers take.
     pub(super) fn recycle(&mut self) -> usize {
         self.blocks.clear();
-        let blocks = capacity_bytes(&self.positions) + self.reader.heap_bytes();
+        self.recorded = CachedChunks::default();
+        let blocks = capacity_bytes(&self.stored_before_ms)
+            + capacity_bytes(&self.positions)
+            + self.reader.heap_bytes();
         capacity_bytes(&self.bytes) + capacity_bytes(&self.found) + blocks
     }
 
@@ -222,6 +229,7 @@ impl Chunks {
     ) -> Result<(), Interruption> {
         self.unanswered.clear();
         self.sealed_before_ms.clear();
+        self.stored_before_ms.clear();
         state.pages.prefetch_open_chunks(batch.iter().map(|found| found.series));
         for (place, found) in batch.iter().enumerate() {
             let first_ms = self.take_open(state, snapshot, place, found);
@@ -241,11 +249,11 @@ impl Chunks {
             if !snapshot.plan.needs(window.range) {
                 continue;
             }
-            let has_unstored = self.take_unstored(state, hour, snapshot, batch)?;
+            let unstored = self.take_unstored(state, hour, snapshot, batch)?;
             if batch.iter().zip(&self.unanswered).any(|(found, is)| window.may_have(found, *is)) {
                 // After a purge, `sealed_before_ms` may include times that can be written again.
-                if !has_unstored && state.deletes.rewrites == snapshot.rewrites {
-                    window.chunks_key = self.chunks_key(state, window, batch);
+                if state.deletes.rewrites == snapshot.rewrites {
+                    window.lookup = self.prepare_lookup(state, window, &unstored);
                 }
                 self.windows.push(window);
             }
@@ -253,32 +261,34 @@ impl Chunks {
         Ok(())
     }
 
-    /// Takes the sealed chunks of a window that are still in memory, and returns whether the batch has any.
+    /// Takes the sealed chunks of a window that are still in memory, and returns the place and first timestamp of each.
     fn take_unstored(
         &mut self,
         state: &State,
         hour: i32,
         snapshot: &ScanSnapshot,
         batch: &[SelectedSeries],
-    ) -> Result<bool, Interruption> {
+    ) -> Result<Vec<(usize, TimestampMs)>, Interruption> {
         let chunks_of = |run: &[SelectedSeries]| {
             let (first, last) = (run[0].series, run[run.len() - 1].series);
             state.sealed.in_memory(ChunkKey::first(hour, first), ChunkKey::first(hour, last + 1))
         };
         if chunks_of(batch).next().is_none() {
-            return Ok(false);
+            return Ok(Vec::new());
         }
-        let (mut start, mut has_any) = (0, false);
+        let mut start = 0;
+        let mut unstored = Vec::new();
         for run in batch.chunk_by(|a, b| b.series - a.series <= GAP_MAX) {
             for (key, value) in chunks_of(run) {
                 if let Ok(at) = run.binary_search_by_key(&key.series, |found| found.series) {
-                    self.take(snapshot, start + at, &run[at], *key, value)?;
-                    has_any = true;
+                    let sealed = SealedChunk::decode(*key, value);
+                    self.take(snapshot, start + at, &run[at], *key, sealed)?;
+                    unstored.push((start + at, key.first_ms));
                 }
             }
             start += run.len();
         }
-        Ok(has_any)
+        Ok(unstored)
     }
 
     /// Takes a series' open chunk, of whichever kind it has one, and returns its first timestamp.
@@ -360,8 +370,8 @@ impl Chunks {
                 count += 1;
             }
         }
-        let key = window.version.map(|version| ReadKey::new(version, left_by, &self.wanted));
-        if let Some(blocks) = key.and_then(|key| RECENT_BLOCKS.get(key)) {
+        let key = window.version.map(|version| ReadKey::blocks(version, left_by, &self.wanted));
+        if let Some(blocks) = key.and_then(ReadKey::get::<WindowBlocks>) {
             self.blocks.push(blocks);
             return Ok(());
         }
@@ -376,26 +386,26 @@ impl Chunks {
         let places = (0..batch.len()).filter(|place| is_wanted(*place));
         let blocks = Arc::new(self.reader.copy_blocks(whole, places));
         if let Some(key) = key.filter(|_| self.fills_cache && matches!(cursor.status(), Ok(true))) {
-            RECENT_BLOCKS.put(key, &blocks, blocks.heap_bytes());
+            key.put(Arc::clone(&blocks), blocks.heap_bytes());
         }
         self.blocks.push(blocks);
         self.count_reads(rows)
     }
 
-    /// Takes a sealed chunk, if it is in the snapshot and needed.
+    /// Takes a sealed chunk, if it is in the snapshot and needed. `sealed` is `None` if the chunk is damaged.
     fn take(
         &mut self,
         snapshot: &ScanSnapshot,
         place: usize,
         found: &SelectedSeries,
         key: ChunkKey,
-        value: &[u8],
+        sealed: Option<SealedChunk<'_>>,
     ) -> Result<(), Interruption> {
         self.count_reads(1)?;
         if key.first_ms > snapshot.range.end_ms.min(found.last_ms) {
             return Ok(());
         }
-        let sealed = SealedChunk::decode(key, value).ok_or(Interruption::Damaged(key))?;
+        let sealed = sealed.ok_or(Interruption::Damaged(key))?;
         let origin = sealed.origin;
         let is_newer = origin.kind == ChunkKind::OutOfOrder && origin.sealed_at > snapshot.applied;
         let has_left = origin.sealed_at <= left_by(&snapshot.closed, key.hour);

@@ -24,23 +24,26 @@ use promql::roster::{Roster, SharedRoster, labels_bytes};
 use promql::source::{PooledBuffer, SampleBlock, SampleScan};
 use smallvec::SmallVec;
 
-use crate::blocks::{MetricHash, MetricHashes};
+use crate::blocks::{MetricHash, MetricHashes, RECENT_READS};
 use crate::head::Head;
 use crate::histograms::HistogramSample;
 use crate::late_samples::LateSample;
 use crate::pages::Page;
+use crate::read_cache::UsageMark;
 use crate::sealed_chunks::{WINDOW_HOURS, window_hour};
-use crate::select::chunks::{GAP_MAX, undecodable};
+use crate::select::chunks::undecodable;
 use crate::select::evicted::EvictedSelection;
 use crate::select::plan::ScanPlan;
 use crate::select::scan_labels::ScanLabels;
-use crate::start_timestamps::{StartRun, start_at};
+use crate::start_timestamps::StartRun;
 use crate::state::State;
 use batch::Batch;
 use deleted::ScanDeletes;
+use late::late_of;
 
 mod batch;
 mod deleted;
+mod late;
 
 pub(crate) use batch::ScanCost;
 
@@ -128,6 +131,8 @@ pub(crate) struct ScanSnapshot {
     pub(crate) sweeps: u64,
     /// If the head has another number by now, the newest sample of a series may have been purged.
     pub(crate) rewrites: u64,
+    /// Limits the chunks that the scan adds to the cache.
+    pub(crate) cache_mark: UsageMark,
     deletes: ScanDeletes,
 }
 
@@ -140,7 +145,8 @@ impl ScanSnapshot {
         };
         let (sweeps, deletes) = (state.deletes.sweeps, ScanDeletes::default());
         let (applied, rewrites) = (state.counters.applied, state.deletes.rewrites);
-        Self { range, closed, applied, plan, sweeps, rewrites, deletes }
+        let cache_mark = RECENT_READS.mark();
+        Self { range, closed, applied, plan, sweeps, rewrites, cache_mark, deletes }
     }
 
     /// The times at which a series may have samples in the snapshot.
@@ -433,39 +439,6 @@ impl SampleScan for HeadScan<'_> {
 const fn is_full(block: &SampleBlock, samples_hint: usize) -> bool {
     let floats = block.values.len();
     floats + (block.len() - floats) * HISTOGRAM_FLOATS >= samples_hint
-}
-
-/// What the selected series have beside their chunks.
-fn late_of(
-    state: &State,
-    series: &[SelectedSeries],
-    needs_starts: bool,
-) -> BTreeMap<u32, LateOfSeries> {
-    let mut all = BTreeMap::<u32, LateOfSeries>::new();
-    // Not all that there are: a query may want one of a million series that have something.
-    for run in series.chunk_by(|a, b| b.series - a.series <= GAP_MAX) {
-        let refs = run[0].series..run[run.len() - 1].series + 1;
-        let is_selected = |wanted: u32| run.binary_search_by_key(&wanted, |f| f.series).is_ok();
-        for (series, floats) in state.late.range(refs.clone()) {
-            if is_selected(series) {
-                all.entry(series).or_default().floats = floats.to_vec();
-            }
-        }
-        for (series, histograms) in state.histograms.range(refs) {
-            if !histograms.late().is_empty() && is_selected(series) {
-                all.entry(series).or_default().histograms = histograms.late().to_vec();
-            }
-        }
-    }
-    if needs_starts && !state.starts.is_empty() {
-        for found in series {
-            let Some(starts) = state.starts.of(found.series) else { continue };
-            let late = all.entry(found.series).or_default();
-            late.starts.clone_from(&starts.late);
-            late.newest_start_ms = start_at(&starts.open, found.last_ms);
-        }
-    }
-    all
 }
 
 /// The series of `refs` that are in memory and may have samples in `range`.

@@ -130,28 +130,6 @@ proptest! {
     }
 }
 
-#[test]
-fn stored_chunks_are_cached_until_their_series_seals_another() {
-    let mut rig = TestHead::new();
-    let mut write = |series, ticks: std::ops::Range<i64>| {
-        rig.write(&ticks.map(|i| (load(0, series), BASE_MS + i * 15_000, 0)).collect::<Vec<_>>());
-        rig.spill();
-        (Arc::clone(&rig.head), Arc::clone(&rig.store))
-    };
-    let (head, store) = write(0, 0..130);
-    let samples = || read(&head, &[Matcher::equal("id", "0-0")], TimeRange::ALL)[&load(0, 0)].len();
-    assert_eq!(samples(), 130);
-    // From now on, only the cache has the first chunk.
-    let mut batch = store.batch();
-    batch.delete(Column::Chunks, &ChunkKey::new(0, BASE_MS).encode(STID));
-    store.write(batch).unwrap();
-    write(1, 0..130);
-    write(0, 130..140);
-    assert_eq!(samples(), 140);
-    write(0, 140..250);
-    assert_eq!(samples(), 250 - 120);
-}
-
 fn request(matcher_sets: Vec<Vec<Matcher>>, range: TimeRange) -> SeriesRequest {
     SeriesRequest { tenant: TenantId::anonymous(), matcher_sets, range, limit: 0 }
 }

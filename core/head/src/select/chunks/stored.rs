@@ -1,74 +1,57 @@
-//! The chunks that a batch has in one window of the store, and a cache of them.
+//! Reads the chunks that a batch has in one window of the store, through the cache.
 //!
-//! Chunks are sorted by ref. With churn, the series of a metric are scattered, and a seek for each takes longer than decoding
-//! its chunks. So what was read for such a batch is kept until one of its series seals another chunk.
+//! Finding and verifying a chunk in the store takes longer than decoding it. A cache entry records the time that it covers
+//! of each series. So when a series stores another chunk, only that series is read again, and the entry is replaced.
 
 use std::cmp::Ordering;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use model::storage::StateCursor;
-use promql::source::capacity_bytes;
-use xxhash_rust::xxh3::xxh3_128;
+use model::{TimeRange, TimestampMs};
 
+use super::cached::CachedChunks;
 use super::{Chunks, FiledWindow, Interruption};
-use crate::read_cache::{ReadCache, RowsVersion};
-use crate::sealed_chunks::ChunkKey;
+use crate::blocks::{RECENT_READS, ReadKey};
+use crate::read_cache::RowsVersion;
+use crate::sealed_chunks::{ChunkKey, SealedChunk};
 use crate::select::scan::{ScanSnapshot, SelectedSeries};
 use crate::state::State;
 
 /// Chunks that a cursor steps over in the time of one seek.
 const SEEK_CHUNKS: u32 = 10;
-/// Refs that are farther apart begin another run, which takes a seek.
-const RUN_GAP_MAX: u32 = 4;
-/// Longer runs are read about as fast from the store as from the cache.
-const CACHED_RUN_SERIES_MAX: usize = 8;
-/// The most that is cached for one batch and window.
-const RECORDED_BYTES_MAX: usize = 1 << 20;
+/// Chunks dominate the cost of a scan over so few windows, so it caches them however many series it has.
+const SHORT_SCAN_WINDOWS: usize = 2;
 
-/// Holds an hour of about 20,000 series.
-static RECENT_CHUNKS: LazyLock<ReadCache<ChunksKey, StoredChunks>> =
-    LazyLock::new(|| ReadCache::new(8 * RECORDED_BYTES_MAX));
-
-/// Everything that the stored chunks of a batch depend on, in a window without late samples.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct ChunksKey {
-    /// Changes when chunks are compacted or rewritten.
+/// The state of a window when the cursor was opened, which decides whether cached chunks are current.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct CacheLookup {
     version: RowsVersion,
-    /// A purge can move the newest sample of a series back.
-    rewrites: u64,
-    /// Of each series that is read, with the time before which all its samples are sealed.
-    series_hash: u128,
-}
-
-/// Chunks as the store has them, also those outside a snapshot. They are verified whenever they are used.
-#[derive(Debug, Default)]
-pub(super) struct StoredChunks {
-    values: Vec<u8>,
-    /// The place of each one's series in the batch, its key, and where its value ends.
-    chunks: Vec<(usize, ChunkKey, usize)>,
+    late_chunks: u64,
+    /// The window's first position in `Chunks::stored_before_ms`.
+    start: usize,
 }
 
 impl Chunks {
-    /// `None` if the window's chunks are not to be cached. The batch must have none of them in memory.
-    pub(super) fn chunks_key(
-        &self,
+    /// Returns `None` if the window's chunks cannot be cached. `unstored` is the result of [`Self::take_unstored`].
+    pub(super) fn prepare_lookup(
+        &mut self,
         state: &State,
         window: FiledWindow,
-        batch: &[SelectedSeries],
-    ) -> Option<ChunksKey> {
-        let version = window.version.filter(|_| window.content.has_chunks && !window.has_late)?;
-        let runs = batch.chunk_by(|a, b| b.series - a.series <= RUN_GAP_MAX).count();
-        if batch.len() > runs * CACHED_RUN_SERIES_MAX {
+        unstored: &[(usize, TimestampMs)],
+    ) -> Option<CacheLookup> {
+        let version = window.version.filter(|_| window.content.has_chunks)?;
+        // A late chunk is counted when it is sealed, so its arrival in the store would go unnoticed.
+        if window.has_late && !unstored.is_empty() {
             return None;
         }
-        let of_place = |(place, found): (usize, &SelectedSeries)| {
-            let is_read = window.may_have(found, self.unanswered[place]);
-            let fields = [i64::from(found.series), self.sealed_before_ms[place]];
-            if is_read { fields.map(i64::to_le_bytes) } else { [[u8::MAX; 8]; 2] }
-        };
-        let series: Vec<_> = batch.iter().enumerate().map(of_place).collect();
-        let series_hash = xxh3_128(series.as_flattened().as_flattened());
-        Some(ChunksKey { version, rewrites: state.deletes.rewrites, series_hash })
+        let late_chunks = state.sealed.windows().get(&window.hour)?.late_chunks;
+        let start = self.stored_before_ms.len();
+        self.stored_before_ms.extend_from_slice(&self.sealed_before_ms);
+        for &(place, first_ms) in unstored {
+            let before_ms = &mut self.stored_before_ms[start + place];
+            *before_ms = first_ms.min(*before_ms);
+        }
+        Some(CacheLookup { version, late_chunks, start })
     }
 
     /// Takes the chunks of a window from the cache or the store.
@@ -80,29 +63,81 @@ impl Chunks {
         snapshot: &ScanSnapshot,
         batch: &[SelectedSeries],
     ) -> Result<(), Interruption> {
-        if let Some(cached) = window.chunks_key.and_then(|key| RECENT_CHUNKS.get(key)) {
-            let mut start = 0;
-            for (place, key, end) in cached.chunks.iter().copied() {
-                self.take(snapshot, place, &batch[place], key, &cached.values[start..end])?;
-                start = end;
+        self.recorded.clear();
+        self.missing.clear();
+        let unanswered = &self.unanswered;
+        let is_needed = |place: &usize| window.may_have(&batch[*place], unanswered[*place]);
+        self.missing.extend((0..batch.len()).filter(is_needed));
+        let Some(lookup) = window.lookup else {
+            return self.read_stored(cursor, state_id, window, snapshot, batch);
+        };
+        self.wanted.clear();
+        self.wanted.extend(batch.iter().map(|found| found.series.to_le_bytes()));
+        let key = ReadKey::chunks(lookup.version, snapshot.rewrites, &self.wanted);
+        let cached = key.get::<CachedChunks>().filter(|it| it.late_chunks == lookup.late_chunks);
+        let may_add = (self.fills_cache || self.windows.len() <= SHORT_SCAN_WINDOWS)
+            && RECENT_READS.has_room_since(snapshot.cache_mark);
+        let mut entry_bytes = 0;
+        if let Some(cached) = &cached {
+            self.take_cached(cached, lookup, window, snapshot, batch)?;
+            entry_bytes = cached.heap_bytes();
+        }
+        if may_add {
+            for &place in &self.missing {
+                let range = self.stored_range(lookup, window, snapshot, place);
+                self.recorded.begin_series(place, range);
             }
-            return Ok(());
         }
-        let key = window.chunks_key.filter(|_| self.fills_cache);
-        self.recorded = key.map(|_| StoredChunks::default());
-        let outcome = self.read_stored(cursor, state_id, window, snapshot, batch);
-        if let Some((key, mut recorded)) = key.zip(self.recorded.take())
-            && outcome.is_ok()
-            && matches!(cursor.status(), Ok(true))
+        self.read_stored(cursor, state_id, window, snapshot, batch)?;
+        if matches!(cursor.status(), Ok(true))
+            && let Some(entry) = self.recorded.merge(cached.as_deref(), lookup.late_chunks)
         {
-            recorded.values.shrink_to_fit();
-            let bytes = capacity_bytes(&recorded.values) + capacity_bytes(&recorded.chunks);
-            RECENT_CHUNKS.put(key, &Arc::new(recorded), bytes);
+            entry_bytes = entry.heap_bytes();
+            key.put(Arc::new(entry), entry_bytes);
         }
-        outcome
+        RECENT_READS.count_use(entry_bytes);
+        Ok(())
     }
 
-    /// Steps over those of other series where that is cheaper than a seek.
+    /// The part of the window, from the start of the scan's range, in which the store has all in-order samples of a series.
+    fn stored_range(
+        &self,
+        lookup: CacheLookup,
+        window: FiledWindow,
+        snapshot: &ScanSnapshot,
+        place: usize,
+    ) -> TimeRange {
+        let last_ms = self.stored_before_ms[lookup.start + place].saturating_sub(1);
+        TimeRange {
+            start_ms: snapshot.range.start_ms.max(window.range.start_ms),
+            end_ms: last_ms.min(window.range.end_ms),
+        }
+    }
+
+    /// Takes the series that `cached` covers, and removes them from `missing`.
+    fn take_cached(
+        &mut self,
+        cached: &CachedChunks,
+        lookup: CacheLookup,
+        window: FiledWindow,
+        snapshot: &ScanSnapshot,
+        batch: &[SelectedSeries],
+    ) -> Result<(), Interruption> {
+        for place in std::mem::take(&mut self.missing) {
+            if !cached.covers(place, self.stored_range(lookup, window, snapshot, place)) {
+                self.missing.push(place);
+                continue;
+            }
+            let found = &batch[place];
+            for (first_ms, sealed) in cached.of(place) {
+                let key = ChunkKey { first_ms, ..ChunkKey::first(window.hour, found.series) };
+                self.take(snapshot, place, found, key, Some(sealed))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the `missing` series. Steps over the chunks of others where that is cheaper than a seek.
     fn read_stored(
         &mut self,
         cursor: &mut dyn StateCursor,
@@ -113,9 +148,10 @@ impl Chunks {
     ) -> Result<(), Interruption> {
         // Whose chunk the cursor is at, and how many chunks the previous series had.
         let (mut cursor_series, mut chunks) = (None, 0);
-        for (place, found) in batch.iter().enumerate() {
-            if !window.may_have(found, self.unanswered[place]) || cursor_series > Some(found.series)
-            {
+        for i in 0..self.missing.len() {
+            let place = self.missing[i];
+            let found = &batch[place];
+            if cursor_series > Some(found.series) {
                 continue;
             }
             let between = cursor_series.map(|at| (found.series - at).saturating_mul(chunks.max(1)));
@@ -133,8 +169,9 @@ impl Chunks {
                 match key.series.cmp(&found.series) {
                     Ordering::Greater => break Some(key.series),
                     Ordering::Equal => {
-                        self.take(snapshot, place, found, key, value)?;
-                        self.record(place, key, value);
+                        let sealed = SealedChunk::decode(key, value);
+                        self.take(snapshot, place, found, key, sealed)?;
+                        self.recorded.record(place, key.first_ms, sealed);
                         chunks += 1;
                         cursor.advance();
                     }
@@ -147,13 +184,5 @@ impl Chunks {
             };
         }
         Ok(())
-    }
-
-    fn record(&mut self, place: usize, key: ChunkKey, value: &[u8]) {
-        self.recorded.take_if(|it| it.values.len() + value.len() > RECORDED_BYTES_MAX);
-        if let Some(StoredChunks { values, chunks }) = &mut self.recorded {
-            values.extend_from_slice(value);
-            chunks.push((place, key, values.len()));
-        }
     }
 }
