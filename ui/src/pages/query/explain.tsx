@@ -125,7 +125,7 @@ function StageView({ name, steps, series, memoryBytes, fragments, archive }: Sta
         <h3>{name === "result" ? "Plan" : `Plan of intermediate result ${name}`}</h3>
         <Badge tone="plain">up to {counted(series, "series", "series")}</Badge>
         <Badge tone="plain">{counted(steps, "step")}</Badge>
-        {memoryBytes > 0 && <Badge tone="plain">at least {formatBytes(memoryBytes)} of memory</Badge>}
+        {memoryBytes > 0 && <Badge tone="plain">about {formatBytes(memoryBytes)} of memory without churn</Badge>}
       </div>
       <Table noun="fragments" columns={FRAGMENT_COLUMNS} rows={fragments} empty="No samples are read." />
       {calls.length > 0 && <Table noun="calls to nodes" columns={CALL_COLUMNS} rows={calls} />}

@@ -40,6 +40,7 @@ impl Heard {
             match message {
                 FragmentMessage::Roster { roster, .. } => series = roster,
                 FragmentMessage::Tile { tile, .. } => {
+                    let tile = promql::tile::to_dense(&tile).unwrap();
                     heard.read(&series, &TileView::new(&tile, fragment.grid.steps).unwrap());
                 }
                 FragmentMessage::End { annotations, .. } => {

@@ -151,10 +151,10 @@ async fn three_years_of_all_series_stream_within_the_memory_limit_or_are_refused
     sides.divided = Querier::new(config, &context, client, Some(sides.opened.clone())).unwrap();
     let request = |query: &str| range(query, (1 - STEPS) * DAY, STEPS, DAY);
 
-    // A join has to keep one side in memory, which is known before any step is computed.
+    // A join has to keep one side in memory, with the gaps between its days.
     let (status, body) = answer(&sides.divided, request(&format!("sum({ALL} * {ALL})"))).await;
     assert_eq!(status, 422, "{}", text(&body));
-    for expected in ["query needs at least ", "--query.memory-bytes-max"] {
+    for expected in ["query needs ", "--query.memory-bytes-max"] {
         assert!(text(&body).contains(expected), "{}", text(&body));
     }
     assert_correct(&sides.ask(|| request(&format!("sum({ALL})"))).await);
