@@ -25,6 +25,7 @@ use model::{TenantId, TimeRange, TimestampMs};
 
 use crate::checkpoint::restore::{CONTRADICTION, HeadError, ReadResult};
 use crate::head::Head;
+use crate::read_cache::RowsVersion;
 use crate::record::{RecordWriter, open_record};
 use crate::sealed_chunks::WINDOW_MS;
 use crate::state::{State, StoreView};
@@ -56,8 +57,9 @@ pub(crate) struct Deletes {
     missed_version: Option<u64>,
     /// The epoch of the last change.
     changed: u64,
-    /// Increases when a purge rewrites rows or removes a newest sample. Background work that began earlier must not write.
-    pub(crate) rewrites: u64,
+    /// Changes when a purge rewrites rows or trims series, and with an installed snapshot.
+    /// Background work that began earlier must not write.
+    pub(crate) rewrites: RowsVersion,
     /// How often it has deleted rows that running scans may need.
     pub(crate) sweeps: u64,
 }

@@ -24,7 +24,7 @@ pub(crate) static RECENT_READS: LazyLock<ReadCache<ReadKey, dyn Any + Send + Syn
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum ReadKey {
     Blocks { version: RowsVersion, left_by: u64, series_hash: u128 },
-    Chunks { version: RowsVersion, rewrites: u64, series_hash: u128 },
+    Chunks { version: RowsVersion, rewrites: RowsVersion, series_hash: u128 },
 }
 
 impl ReadKey {
@@ -33,8 +33,8 @@ impl ReadKey {
         Self::Blocks { version, left_by, series_hash: xxh3_128(series.as_flattened()) }
     }
 
-    /// `rewrites` counts purges, which can move the newest sample of a series back.
-    pub(crate) fn chunks(version: RowsVersion, rewrites: u64, series: &[[u8; 4]]) -> Self {
+    /// `rewrites` changes with purges, which can move the newest sample of a series back.
+    pub(crate) fn chunks(version: RowsVersion, rewrites: RowsVersion, series: &[[u8; 4]]) -> Self {
         Self::Chunks { version, rewrites, series_hash: xxh3_128(series.as_flattened()) }
     }
 

@@ -18,6 +18,7 @@ use super::windows::{Pass, WindowProgress, WindowRecord};
 use crate::dirty_pages::PAGE_LEN;
 use crate::evicted::PairReader;
 use crate::head::Head;
+use crate::read_cache::RowsVersion;
 use crate::sealed_chunks::ChunkKey;
 use crate::state::State;
 
@@ -67,7 +68,7 @@ struct StepPlan {
     record: WindowRecord,
     stored_bytes: u64,
     /// If a purge rewrites rows meanwhile, the step is repeated.
-    rewrites: u64,
+    rewrites: RowsVersion,
 }
 
 /// A step that is ready to be written.

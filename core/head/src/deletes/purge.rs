@@ -21,6 +21,7 @@ use crate::blocks::{MetricHash, MetricHashes};
 use crate::dirty_pages::PAGE_LEN;
 use crate::head::Head;
 use crate::pages::Page;
+use crate::read_cache::RowsVersion;
 use crate::sealed_chunks::window_hour;
 use crate::select::matching;
 use crate::state::{State, StoreView};
@@ -226,7 +227,7 @@ impl State {
         }
         self.deletes.put_counts(store.state_id, &mut rows);
         store.store.write(rows)?;
-        self.deletes.rewrites += 1;
+        self.deletes.rewrites = RowsVersion::default();
         for (hour, bytes) in freed {
             self.sealed.blocks.change_version(hour);
             self.sealed.shrink_window(hour, bytes);
@@ -260,10 +261,12 @@ impl State {
                 page.set_first_hour(at, first_hour.unwrap_or(i32::MAX));
                 if let Some(last_ms) = last_ms {
                     page.open_mut(at).pass_over(last_ms.unwrap_or(TimestampMs::MIN));
-                    // Cached chunks cover times that can now be written again, even if a replay had no rows to rewrite.
-                    self.deletes.rewrites += 1;
                 }
             }
+        }
+        if !batch.is_empty() {
+            // Cached chunks may cover times that can now be written again, even if a replay had no rows to rewrite.
+            self.deletes.rewrites = RowsVersion::default();
         }
         if !empty.is_empty() {
             self.forget(&empty);

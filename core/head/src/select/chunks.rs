@@ -26,7 +26,7 @@ use crate::select::scan::{ScanSnapshot, SelectedSeries, has_moved};
 use crate::start_timestamps::put_runs;
 use crate::state::State;
 use cached::CachedChunks;
-use stored::CacheLookup;
+use stored::{CacheLookup, UnstoredChunk};
 
 mod cached;
 mod stored;
@@ -261,14 +261,14 @@ impl Chunks {
         Ok(())
     }
 
-    /// Takes the sealed chunks of a window that are still in memory, and returns the place and first timestamp of each.
+    /// Takes the sealed chunks of a window that are still in memory, and lists them.
     fn take_unstored(
         &mut self,
         state: &State,
         hour: i32,
         snapshot: &ScanSnapshot,
         batch: &[SelectedSeries],
-    ) -> Result<Vec<(usize, TimestampMs)>, Interruption> {
+    ) -> Result<Vec<UnstoredChunk>, Interruption> {
         let chunks_of = |run: &[SelectedSeries]| {
             let (first, last) = (run[0].series, run[run.len() - 1].series);
             state.sealed.in_memory(ChunkKey::first(hour, first), ChunkKey::first(hour, last + 1))
@@ -283,7 +283,12 @@ impl Chunks {
                 if let Ok(at) = run.binary_search_by_key(&key.series, |found| found.series) {
                     let sealed = SealedChunk::decode(*key, value);
                     self.take(snapshot, start + at, &run[at], *key, sealed)?;
-                    unstored.push((start + at, key.first_ms));
+                    let kind = sealed.map(|it| it.origin.kind);
+                    unstored.push(UnstoredChunk {
+                        place: start + at,
+                        first_ms: key.first_ms,
+                        kind,
+                    });
                 }
             }
             start += run.len();

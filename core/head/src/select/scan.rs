@@ -29,7 +29,7 @@ use crate::head::Head;
 use crate::histograms::HistogramSample;
 use crate::late_samples::LateSample;
 use crate::pages::Page;
-use crate::read_cache::UsageMark;
+use crate::read_cache::{RowsVersion, UsageMark};
 use crate::sealed_chunks::{WINDOW_HOURS, window_hour};
 use crate::select::chunks::undecodable;
 use crate::select::evicted::EvictedSelection;
@@ -129,8 +129,8 @@ pub(crate) struct ScanSnapshot {
     pub(crate) plan: ScanPlan,
     /// If the head has another number by now, chunks of the snapshot may be gone.
     pub(crate) sweeps: u64,
-    /// If the head has another number by now, the newest sample of a series may have been purged.
-    pub(crate) rewrites: u64,
+    /// If the head has another version by now, the newest sample of a series may have been purged.
+    pub(crate) rewrites: RowsVersion,
     /// Limits the chunks that the scan adds to the cache.
     pub(crate) cache_mark: UsageMark,
     deletes: ScanDeletes,
@@ -321,6 +321,13 @@ impl<'a> HeadScan<'a> {
             if series >= BATCH_SERIES_MIN && series * windows >= BATCH_BLOCKS * metrics.len() {
                 break;
             }
+        }
+        if end - self.next >= BATCH_SERIES_MIN && end < self.series.len() {
+            // The refs decide where a batch ends. Otherwise, one series that leaves the range would move all later batches,
+            // and none of them would be found in the cache.
+            let candidates = end - (end - self.next) / 8..=end;
+            let hash = |end: &usize| self.series[*end].series.wrapping_mul(0x9E37_79B9);
+            end = candidates.min_by_key(hash).unwrap_or(end);
         }
         self.next..end
     }

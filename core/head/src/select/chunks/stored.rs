@@ -13,7 +13,7 @@ use super::cached::CachedChunks;
 use super::{Chunks, FiledWindow, Interruption};
 use crate::blocks::{RECENT_READS, ReadKey};
 use crate::read_cache::RowsVersion;
-use crate::sealed_chunks::{ChunkKey, SealedChunk};
+use crate::sealed_chunks::{ChunkKey, ChunkKind, SealedChunk};
 use crate::select::scan::{ScanSnapshot, SelectedSeries};
 use crate::state::State;
 
@@ -31,23 +31,32 @@ pub(super) struct CacheLookup {
     start: usize,
 }
 
+/// A sealed chunk of the batch that may not be in the store yet.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct UnstoredChunk {
+    pub(super) place: usize,
+    pub(super) first_ms: TimestampMs,
+    /// `None` if the chunk is damaged.
+    pub(super) kind: Option<ChunkKind>,
+}
+
 impl Chunks {
     /// Returns `None` if the window's chunks cannot be cached. `unstored` is the result of [`Self::take_unstored`].
     pub(super) fn prepare_lookup(
         &mut self,
         state: &State,
         window: FiledWindow,
-        unstored: &[(usize, TimestampMs)],
+        unstored: &[UnstoredChunk],
     ) -> Option<CacheLookup> {
         let version = window.version.filter(|_| window.content.has_chunks)?;
         // A late chunk is counted when it is sealed, so its arrival in the store would go unnoticed.
-        if window.has_late && !unstored.is_empty() {
+        if unstored.iter().any(|chunk| chunk.kind != Some(ChunkKind::InOrder)) {
             return None;
         }
         let late_chunks = state.sealed.windows().get(&window.hour)?.late_chunks;
         let start = self.stored_before_ms.len();
         self.stored_before_ms.extend_from_slice(&self.sealed_before_ms);
-        for &(place, first_ms) in unstored {
+        for &UnstoredChunk { place, first_ms, .. } in unstored {
             let before_ms = &mut self.stored_before_ms[start + place];
             *before_ms = first_ms.min(*before_ms);
         }
@@ -82,7 +91,7 @@ impl Chunks {
             self.take_cached(cached, lookup, window, snapshot, batch)?;
             entry_bytes = cached.heap_bytes();
         }
-        if may_add {
+        if may_add || cached.is_some() {
             for &place in &self.missing {
                 let range = self.stored_range(lookup, window, snapshot, place);
                 self.recorded.begin_series(place, range);
@@ -124,7 +133,9 @@ impl Chunks {
         batch: &[SelectedSeries],
     ) -> Result<(), Interruption> {
         for place in std::mem::take(&mut self.missing) {
-            if !cached.covers(place, self.stored_range(lookup, window, snapshot, place)) {
+            let mut needed = self.stored_range(lookup, window, snapshot, place);
+            needed.end_ms = needed.end_ms.min(snapshot.range.end_ms);
+            if !cached.covers(place, needed) {
                 self.missing.push(place);
                 continue;
             }
