@@ -53,6 +53,7 @@ use tokio::time::Instant;
 
 use crate::query::failure::to_datafusion;
 use crate::query::limiter::QueryLimiter;
+use crate::query::recorder::QueryRecorder;
 use crate::query::yield_timer::YieldTimer;
 use offload::{LIGHT_LOOKS_MAX, LIGHT_SERIES_MAX, Offload};
 use parallel_start::try_join_in_parallel;
@@ -151,45 +152,48 @@ impl PromqlExec {
         if series > LIGHT_SERIES_MAX || looks > LIGHT_LOOKS_MAX {
             self.stage.offload.begin().await;
         }
-        self.bind(inputs)
+        self.bind(inputs).await
     }
 
-    fn bind(&self, inputs: Vec<FragmentInput>) -> Result<OpenStage, Failure> {
+    /// Binds the stage, after computing the operands whose values that needs.
+    async fn bind(&self, mut inputs: Vec<FragmentInput>) -> Result<OpenStage, Failure> {
         let unbound = &*self.stage;
         let rosters = inputs.iter().map(|input| input.rosters(&unbound.limiter));
         let rosters = rosters.collect::<Result<Vec<_>, Failure>>()?;
         let oldest: Vec<_> =
             self.leaves().map(|leaf| OldestRead::of_fragment(leaf.fragment())).collect();
-        let context = BindContext {
-            grid: unbound.grid,
-            removal: unbound.removal,
-            rosters: &rosters,
-            oldest: &oldest,
-            sets: &unbound.sets,
-            is_last: unbound.is_last,
-        };
-        let stage = unbound.tree.bind(&context, &*unbound.limiter)?;
-        self.bound.get_or_init(|| (stage.clone(), Instant::now()));
-        Ok(OpenStage { stage, rosters, inputs })
+        let limiter = &unbound.limiter;
+        let mut operands = vec![];
+        loop {
+            let context = BindContext {
+                grid: unbound.grid,
+                removal: unbound.removal,
+                rosters: &rosters,
+                oldest: &oldest,
+                sets: &unbound.sets,
+                operands: &operands,
+                is_last: unbound.is_last,
+            };
+            let stage = unbound.tree.bind(&context, &**limiter)?;
+            if !stage.is_operand() {
+                self.bound.get_or_init(|| (stage.clone(), Instant::now()));
+                return Ok(OpenStage { stage, rosters, inputs });
+            }
+            let mut running = Box::new(Running::start(stage.clone(), &rosters, inputs, limiter)?);
+            let mut tiles = vec![];
+            while let Some(tile) = running.next().await? {
+                tiles.push(tile);
+            }
+            inputs = running.inputs;
+            stage.finish_operand(tiles, &mut operands, &**limiter)?;
+            // The next stage gives other operators the same numbers.
+            drop(limiter.recorder().map(QueryRecorder::take_operators));
+        }
     }
 
     async fn start(self, context: Arc<TaskContext>) -> Result<Running, Failure> {
         let OpenStage { stage, rosters, inputs } = self.open(&context).await?;
-        let limiter = Arc::clone(&self.stage.limiter);
-        let mut unread = VecDeque::new();
-        for fragment in stage.read_order() {
-            unread.extend((0..rosters[fragment].len()).map(|source| (fragment, source)));
-        }
-        Ok(Running {
-            running: stage.start(&*limiter)?,
-            stage,
-            inputs,
-            unread,
-            limiter,
-            ready: VecDeque::new(),
-            has_ended: false,
-            yield_timer: YieldTimer::start(),
-        })
+        Running::start(stage, &rosters, inputs, &self.stage.limiter)
     }
 }
 
@@ -258,6 +262,28 @@ impl ExecutionPlan for PromqlExec {
 }
 
 impl Running {
+    fn start(
+        stage: BoundStage,
+        rosters: &[Vec<SharedRoster>],
+        inputs: Vec<FragmentInput>,
+        limiter: &Arc<QueryLimiter>,
+    ) -> Result<Self, Failure> {
+        let mut unread = VecDeque::new();
+        for fragment in stage.read_order() {
+            unread.extend((0..rosters[fragment].len()).map(|source| (fragment, source)));
+        }
+        Ok(Self {
+            running: stage.start(&**limiter)?,
+            stage,
+            inputs,
+            unread,
+            limiter: Arc::clone(limiter),
+            ready: VecDeque::new(),
+            has_ended: false,
+            yield_timer: YieldTimer::start(),
+        })
+    }
+
     /// The next tile of the result.
     async fn next(&mut self) -> Result<Option<RecordBatch>, Failure> {
         loop {

@@ -26,7 +26,7 @@ mod sets;
 
 pub(crate) use duplicates::DuplicateMap;
 pub(crate) use histogram::BucketMap;
-pub(crate) use matching::MatchTable;
+pub(crate) use matching::{JoinSide, MatchTable};
 pub use relabel::Relabel;
 pub(crate) use sets::SetTable;
 

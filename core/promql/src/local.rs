@@ -18,7 +18,7 @@ use crate::row::Row;
 use crate::run::{FragmentSink, run_fragment};
 use crate::series_set::SeriesSet;
 use crate::source::SampleSource;
-use crate::stage::BindContext;
+use crate::stage::{BindContext, BoundStage};
 use crate::tile::{SamplesView, TileView, hold, release};
 
 /// What a program has come to.
@@ -125,8 +125,27 @@ impl Local<'_> {
             .collect();
         let oldest: Vec<_> = body.fragments.iter().map(OldestRead::of_fragment).collect();
         let (grid, rosters, oldest) = (body.grid, &rosters[..], &oldest[..]);
-        let context = BindContext { grid, removal, rosters, oldest, sets, is_last };
-        let bound = body.tree.bind(&context, self.rt)?;
+        let mut computed = vec![];
+        loop {
+            let operands = computed.as_slice();
+            let context = BindContext { grid, removal, rosters, oldest, sets, operands, is_last };
+            let bound = body.tree.bind(&context, self.rt)?;
+            let tiles = self.stage(&bound, &inboxes)?;
+            if !bound.is_operand() {
+                received().for_each(|tile| release(tile, self.rt));
+                self.rt.release(bound.table_bytes());
+                let roster = SharedRoster::clone(bound.roster());
+                return Ok(SeriesSet { grid, roster, tiles, oldest: bound.oldest_read() });
+            }
+            bound.finish_operand(tiles, &mut computed, self.rt)?;
+        }
+    }
+
+    fn stage(
+        &self,
+        bound: &BoundStage,
+        inboxes: &[Vec<Inbox>],
+    ) -> Result<Vec<RecordBatch>, OpError> {
         let (mut running, mut tiles) = (bound.start(self.rt)?, vec![]);
         for fragment in bound.read_order() {
             for (partition, inbox) in inboxes[fragment].iter().enumerate() {
@@ -140,10 +159,7 @@ impl Local<'_> {
         if bound.inputs() == 0 {
             running.end(0, &mut tiles, self.rt)?;
         }
-        received().for_each(|tile| release(tile, self.rt));
-        self.rt.release(bound.table_bytes());
-        let roster = SharedRoster::clone(bound.roster());
-        Ok(SeriesSet { grid, roster, tiles, oldest: bound.oldest_read() })
+        Ok(tiles)
     }
 
     fn samples(&self, fragment: &Fragment) -> Result<LocalResult, OpError> {

@@ -35,8 +35,8 @@ use crate::observe::StepMapping;
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::{NameRemoval, SharedRoster};
 use crate::series_set::SeriesSet;
-use bind::Binder;
 use histogram::HistogramStatistic;
+use operands::OperandKey;
 
 mod absent;
 mod aggregate;
@@ -49,6 +49,7 @@ mod join;
 mod limit_ratio;
 mod merge;
 mod node;
+mod operands;
 mod order;
 mod quantile;
 mod relate;
@@ -63,6 +64,7 @@ mod window;
 
 pub use explain::Operator;
 pub use histogram::HistogramFunction;
+pub use operands::ComputedOperand;
 pub use running::RunningStage;
 pub use sort::SortBy;
 pub(crate) use start::start_choice;
@@ -226,6 +228,8 @@ pub struct BindContext<'a> {
     pub oldest: &'a [OldestRead],
     /// What the program's earlier stages have left, by the number of the stage.
     pub sets: &'a [Option<Arc<SeriesSet>>],
+    /// The results of the stages that earlier attempts to bind the same tree have returned.
+    pub operands: &'a [Arc<ComputedOperand>],
     /// Whether this is the query's last stage.
     pub is_last: bool,
 }
@@ -241,6 +245,10 @@ struct Bound {
     oldest: OldestRead,
     /// Number of partitions of each fragment.
     partitions: Vec<usize>,
+    /// The fragments that have to be read.
+    fragments: Vec<usize>,
+    /// Present if only this operand is computed.
+    operand: Option<OperandKey>,
     leaves: Vec<BoundLeaf>,
     nodes: Vec<BoundNode>,
     estimated_bytes: usize,
@@ -283,6 +291,7 @@ enum LeafKind {
     },
     Vector(ScalarOperand),
     Set(Arc<SeriesSet>),
+    Operand(Arc<ComputedOperand>),
     Nothing,
 }
 
@@ -380,31 +389,6 @@ impl FinalStage {
             }
         }
     }
-
-    /// Computes all tables. Whoever is done with them releases [`BoundStage::table_bytes`].
-    ///
-    /// # Errors
-    /// When the query has no memory left for them, was cancelled, or its deadline passed.
-    pub fn bind(
-        &self,
-        context: &BindContext<'_>,
-        rt: &dyn OperatorRuntime,
-    ) -> Result<BoundStage, OpError> {
-        let mut binder = Binder::new(context, rt);
-        let (roster, oldest) = binder.root(self)?;
-        let Binder { leaves, nodes, estimated_bytes, meter, .. } = binder;
-        Ok(BoundStage(Arc::new(Bound {
-            grid: context.grid,
-            roster,
-            oldest,
-            partitions: context.rosters.iter().map(Vec::len).collect(),
-            leaves,
-            nodes,
-            estimated_bytes,
-            table_bytes: meter.finish()?,
-            explanation: self.to_string(),
-        })))
-    }
 }
 
 impl LeafKind {
@@ -412,7 +396,7 @@ impl LeafKind {
     const fn fragment(&self) -> Option<usize> {
         match self {
             Self::Series { fragment, .. } | Self::Merge { fragment, .. } => Some(*fragment),
-            Self::Vector(_) | Self::Set(_) | Self::Nothing => None,
+            Self::Vector(_) | Self::Set(_) | Self::Operand(_) | Self::Nothing => None,
         }
     }
 }
@@ -454,11 +438,11 @@ impl BoundStage {
         self.0.partitions[..fragment].iter().sum::<usize>() + partition
     }
 
-    /// How many inputs there are. Each has to be ended; when there is none, `end(0, …)` is called
+    /// The number of inputs in [`Self::read_order`]. Each has to be ended; when there is none, `end(0, …)` is called
     /// all the same.
     #[must_use]
     pub fn inputs(&self) -> usize {
-        self.0.partitions.iter().sum()
+        self.0.fragments.iter().map(|fragment| self.0.partitions[*fragment]).sum()
     }
 
     /// Starts it.

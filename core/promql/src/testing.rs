@@ -82,6 +82,7 @@ pub(crate) fn finish(
         rosters: &rosters,
         oldest: &vec![OldestRead::NOTHING; sent.len()],
         sets: &[],
+        operands: &[],
         is_last: true,
     };
     let bound = stage.bind(&context, &ledger)?;

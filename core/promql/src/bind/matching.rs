@@ -11,6 +11,7 @@
 //! may. Those from which the same labels are copied are one variant: they have the same results.
 //! One-to-one matching is the same with the left operand as the many side and nothing copied.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use model::labels::NameFilter;
@@ -22,6 +23,20 @@ use crate::ast::{BinaryOp, MatchCardinality, Matching};
 use crate::meter::Meter;
 use crate::op::OpError;
 use crate::roster::{NameRemoval, Roster, SharedRoster, labels_bytes, series_index};
+use crate::row::spanning;
+
+/// A join needs the lives of its series if its variants after the first would give more results than this for each series.
+const RESULTS_PER_SERIES_MAX: usize = 4;
+/// Fewer results than this cost less than computing the operands first.
+const FREE_RESULTS: usize = 1_000;
+
+/// The series of one operand.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct JoinSide<'a> {
+    pub(crate) roster: &'a SharedRoster,
+    /// For each series, the steps from its first value to its last one, if they are known.
+    pub(crate) lives: Option<&'a [Range<usize>]>,
+}
 
 /// Series of both sides whose matching labels agree.
 #[derive(Debug, Default, Clone)]
@@ -32,8 +47,6 @@ pub(crate) struct MatchGroup {
     pub(crate) variants: SmallVec<[Variant; 1]>,
     /// The variant that stands in where the one side is missing.
     pub(crate) filling: Option<u32>,
-    /// The result of the first of the many with the second variant; others follow.
-    further: u32,
     /// The result of a missing many side with the first variant; others follow.
     missing: u32,
 }
@@ -44,6 +57,8 @@ pub(crate) struct Variant {
     /// The series; none for labels that only a missing one side has.
     pub(crate) ones: SmallVec<[u32; 1]>,
     copied: Labels,
+    /// The results of a variant after the first, in the order of the many side.
+    results: Range<u32>,
 }
 
 /// The match groups of a binary operation.
@@ -60,6 +75,8 @@ pub(crate) struct MatchTable {
     pub(crate) roster: SharedRoster,
     /// For each series of the many side that has a partner, its result with the first variant.
     first_results: Vec<u32>,
+    /// For each result in [`Variant::results`], its series of the many side.
+    many_of_results: Vec<u32>,
     /// Whether some group has several series on its one side.
     pub(crate) has_several_ones: bool,
     /// The results that have equal labels, if there are any.
@@ -81,6 +98,13 @@ struct Naming<'a> {
     buffer: Vec<u8>,
 }
 
+impl JoinSide<'_> {
+    /// The steps at which a series may have a value.
+    fn life(self, series: u32) -> Range<usize> {
+        self.lives.map_or(0..usize::MAX, |lives| lives[series as usize].clone())
+    }
+}
+
 impl MatchGroup {
     /// The series of the one side.
     pub(crate) fn ones(&self) -> impl Iterator<Item = u32> {
@@ -99,7 +123,7 @@ impl MatchGroup {
 }
 
 impl MatchTable {
-    /// Matches the series of two rosters.
+    /// Matches the series of two operands. Returns `None` if there are too many results without their lives.
     ///
     /// # Errors
     /// When the query may not go on.
@@ -108,11 +132,13 @@ impl MatchTable {
         is_bool: bool,
         matching: &Matching,
         removal: NameRemoval,
-        operands: [&SharedRoster; 2],
+        mut sides: [JoinSide<'_>; 2],
         meter: &mut Meter<'_>,
-    ) -> Result<Self, OpError> {
-        let [left, right] = operands;
-        let (many, ones) = if is_swapped(matching) { (right, left) } else { (left, right) };
+    ) -> Result<Option<Self>, OpError> {
+        if is_swapped(matching) {
+            sides.reverse();
+        }
+        let [many, ones] = sides.map(|side| side.roster);
         let ([many_groups, one_groups], groups) = match_groups(matching, many, ones, meter)?;
         meter.charge(groups * size_of::<MatchGroup>() + 2 * many.len() * size_of::<u32>())?;
         let mut groups = vec![MatchGroup::default(); groups];
@@ -122,6 +148,11 @@ impl MatchTable {
         let drops_name = op.makes_metric() || (is_bool && removal == NameRemoval::Immediate);
         let mut naming = Naming::new(matching, drops_name);
         naming.add_ones(&mut groups, &one_groups, many, ones, meter)?;
+        let further = groups.iter().map(|it| it.many.len() * it.variants.len().saturating_sub(1));
+        let further_max = FREE_RESULTS + RESULTS_PER_SERIES_MAX * (many.len() + ones.len());
+        if further.sum::<usize>() > further_max && sides.iter().any(|side| side.lives.is_none()) {
+            return Ok(None);
+        }
         let (mut series, mut first_results) = (vec![], Vec::with_capacity(many.len()));
         for (labels, group) in many.series.iter().zip(&many_groups) {
             first_results.push(series_index(series.len()));
@@ -129,11 +160,11 @@ impl MatchTable {
                 series.push(naming.result(labels, variant, meter)?);
             }
         }
-        naming.add_further_results(&mut series, &mut groups, many, ones, meter)?;
+        let many_of_results = naming.add_further_results(&mut series, &mut groups, sides, meter)?;
         let is_leaving = is_bool && removal == NameRemoval::Delayed;
         let leaving = vec![true; if is_leaving { series.len() } else { 0 }];
         let roster = SharedRoster::new(Roster { series, leaving });
-        Ok(Self {
+        Ok(Some(Self {
             has_several_ones: groups.iter().any(MatchGroup::has_several_ones),
             equal_results: DuplicateMap::find(&roster, meter)?.map(Arc::new),
             groups,
@@ -141,9 +172,10 @@ impl MatchTable {
             one: one_groups,
             roster,
             first_results,
+            many_of_results,
             matching: matching.clone(),
             ones: SharedRoster::clone(ones),
-        })
+        }))
     }
 
     /// The group of a series of the many side.
@@ -151,14 +183,14 @@ impl MatchTable {
         &self.groups[self.many[many as usize] as usize]
     }
 
-    /// The result of a series of the many side with a variant of its group.
-    pub(crate) fn result(&self, many: u32, variant: usize) -> u32 {
-        let Some(further) = variant.checked_sub(1) else {
-            return self.first_results[many as usize];
-        };
-        let group = self.group_of_many(many);
-        let position = group.many.partition_point(|other| *other < many);
-        group.further + series_index(further * group.many.len() + position)
+    /// The result of a series of the many side with a variant of its group; `None` if they never exist together.
+    pub(crate) fn result(&self, many: u32, variant: usize) -> Option<u32> {
+        if variant == 0 {
+            return Some(self.first_results[many as usize]);
+        }
+        let Range { start, end } = self.group_of_many(many).variants[variant].results;
+        let position = self.many_of_results[start as usize..end as usize].binary_search(&many);
+        Some(start + series_index(position.ok()?))
     }
 
     /// A number that is equal for those results of `group` that must not have values at the same step; `None` if `result`
@@ -285,36 +317,49 @@ impl<'a> Naming<'a> {
         }
         let copied = copied.to_labels();
         meter.series(labels_bytes(&copied))?;
-        group.variants.push(Variant { ones: SmallVec::new(), copied });
+        group.variants.push(Variant { ones: SmallVec::new(), copied, results: 0..0 });
         Ok(group.variants.len() - 1)
     }
 
-    /// Appends and numbers the results with variants after the first, and those of a missing many side.
+    /// Appends and numbers the results with variants after the first, and those of a missing many side. `sides` are
+    /// the many side and the one side. Returns [`MatchTable::many_of_results`].
     fn add_further_results(
         &mut self,
         results: &mut Vec<Labels>,
         groups: &mut [MatchGroup],
-        many: &Roster,
-        ones: &Roster,
+        sides: [JoinSide<'_>; 2],
         meter: &mut Meter<'_>,
-    ) -> Result<(), OpError> {
+    ) -> Result<Vec<u32>, OpError> {
+        let [many, ones] = sides;
+        let mut many_of_results = vec![];
         for group in groups {
-            group.further = series_index(results.len());
-            for variant in group.variants.iter().skip(1) {
-                for series in &group.many {
-                    results.push(self.result(&many.series[*series as usize], variant, meter)?);
+            for (number, variant) in (0..).zip(&mut group.variants).skip(1) {
+                meter.values(group.many.len())?;
+                let start = series_index(results.len());
+                many_of_results.resize(results.len(), 0);
+                let life = match group.filling == Some(number) {
+                    true => 0..usize::MAX,
+                    false => variant.ones.iter().map(|one| ones.life(*one)).fold(0..0, spanning),
+                };
+                let meets = |other: Range<usize>| other.start < life.end && life.start < other.end;
+                for series in group.many.iter().filter(|series| meets(many.life(**series))) {
+                    let labels = &many.roster.series[*series as usize];
+                    results.push(self.result(labels, variant, meter)?);
+                    many_of_results.push(*series);
                 }
+                variant.results = start..series_index(results.len());
             }
             group.missing = series_index(results.len());
             let Some(one) = self.matching.fill_left.and_then(|_| group.ones().next()) else {
                 continue;
             };
-            let filled = self.matched.select(&ones.series[one as usize]).to_labels();
+            let filled = self.matched.select(&ones.roster.series[one as usize]).to_labels();
             for variant in &group.variants {
                 results.push(self.result(&filled, variant, meter)?);
             }
         }
-        Ok(())
+        meter.charge(size_of_val(many_of_results.as_slice()))?;
+        Ok(many_of_results)
     }
 
     /// The labels of a result, which are charged.
@@ -331,140 +376,4 @@ impl<'a> Naming<'a> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::Ledger;
-
-    fn labels(pairs: &[(&str, &str)]) -> Labels {
-        Labels::from_pairs(pairs.iter().copied())
-    }
-
-    fn matching(is_on: bool, names: &[&str]) -> Matching {
-        let labels = names.iter().map(|name| (*name).to_owned()).collect();
-        Matching { is_on, labels, ..Matching::default() }
-    }
-
-    fn bind(op: BinaryOp, m: &Matching, left: &[Labels], right: &[Labels]) -> MatchTable {
-        bind_as(op, false, NameRemoval::Immediate, m, [left, right])
-    }
-
-    fn bind_as(
-        op: BinaryOp,
-        is_bool: bool,
-        removal: NameRemoval,
-        matching: &Matching,
-        operands: [&[Labels]; 2],
-    ) -> MatchTable {
-        let [left, right] = operands.map(|series| Roster::shared(series.to_vec()));
-        let ledger = Ledger::default();
-        let mut meter = Meter::new(&ledger);
-        MatchTable::bind(op, is_bool, matching, removal, [&left, &right], &mut meter).unwrap()
-    }
-
-    fn results(table: &MatchTable) -> Vec<String> {
-        table.roster.series.iter().map(ToString::to_string).collect()
-    }
-
-    #[test]
-    fn results_keep_the_labels_that_prometheus_keeps() {
-        let left = [labels(&[("__name__", "m"), ("a", "1"), ("b", "2")])];
-        let result = |op, is_bool, removal, matching: &Matching| {
-            let table = bind_as(op, is_bool, removal, matching, [&left, &left]);
-            (results(&table).remove(0), table.roster.is_leaving(0))
-        };
-        let (all, now) = (matching(false, &[]), NameRemoval::Immediate);
-        for (op, is_bool, matching, expected) in [
-            (BinaryOp::Add, false, &all, r#"{a="1", b="2"}"#),
-            (BinaryOp::Gtr, false, &all, r#"{__name__="m", a="1", b="2"}"#),
-            (BinaryOp::Gtr, true, &all, r#"{a="1", b="2"}"#),
-            (BinaryOp::Gtr, false, &matching(false, &["b"]), r#"{__name__="m", a="1"}"#),
-            (BinaryOp::Gtr, false, &matching(true, &["a"]), r#"{a="1"}"#),
-            (BinaryOp::Mul, false, &matching(true, &["a", "__name__"]), r#"{a="1"}"#),
-        ] {
-            assert_eq!(result(op, is_bool, now, matching), (expected.to_owned(), false));
-        }
-        let later = NameRemoval::Delayed;
-        let named = r#"{__name__="m", a="1", b="2"}"#.to_owned();
-        assert_eq!(result(BinaryOp::Gtr, true, later, &all), (named, true));
-        assert!(!result(BinaryOp::Add, false, later, &all).1);
-    }
-
-    #[test]
-    fn series_meet_by_their_matching_labels() {
-        let left = [
-            labels(&[("__name__", "m"), ("a", "1"), ("x", "l")]),
-            labels(&[("__name__", "m"), ("a", "2"), ("x", "l")]),
-        ];
-        let right = [
-            labels(&[("__name__", "n"), ("a", "2"), ("x", "r")]),
-            labels(&[("__name__", "n"), ("a", "3"), ("x", "r")]),
-        ];
-        let bind = |m: &Matching| bind(BinaryOp::Add, m, &left, &right);
-        let table = bind(&matching(true, &["a"]));
-        assert_eq!(results(&table), [r#"{a="2"}"#], "a series without a partner has no result");
-        assert_eq!((table.result(1, 0), table.has_several_ones), (0, false));
-        assert_eq!((table.many, table.one), (vec![0, 1], vec![1, 2]));
-        let table = bind(&matching(false, &["x"]));
-        assert_eq!((table.many, table.one), (vec![0, 1], vec![1, 2]));
-        let table = bind(&matching(false, &[]));
-        assert_eq!((table.many, table.one), (vec![0, 1], vec![2, 3]));
-        let table = bind(&matching(true, &[]));
-        assert!(table.has_several_ones && table.equal_results.is_some());
-        assert_eq!(
-            table.duplicate_on_one_side([1, 0]).to_string(),
-            "found duplicate series for the match group {} on the right hand-side of the \
-             operation: [{__name__=\"n\", a=\"2\", x=\"r\"}, {__name__=\"n\", a=\"3\", x=\"r\"}];\
-             many-to-many matching not allowed: matching labels must be unique on one side"
-        );
-    }
-
-    #[test]
-    fn labels_are_copied_from_the_one_side() {
-        let m = Matching {
-            cardinality: MatchCardinality::OneToMany,
-            include: vec!["zone".to_owned()],
-            ..matching(true, &["a"])
-        };
-        let one = |zone: &str, pod: &str| labels(&[("a", "1"), ("zone", zone), ("pod", pod)]);
-        let many = |b: &str| labels(&[("__name__", "m"), ("a", "1"), ("b", b)]);
-        let ones = [one("eu", "p"), one("eu", "q"), one("us", "r")];
-        let table = bind(BinaryOp::Mul, &m, &ones, &[many("x"), many("y")]);
-        let group = &table.groups[0];
-        assert_eq!((group.many.len(), group.variants.len()), (2, 2));
-        assert_eq!(group.variants[0].ones[..], [0, 1]);
-        let numbers = [(0, 0), (1, 0), (0, 1), (1, 1)].map(|(many, of)| table.result(many, of));
-        assert_eq!(numbers, [0, 1, 2, 3]);
-        assert_eq!(
-            results(&table),
-            [
-                r#"{a="1", b="x", zone="eu"}"#,
-                r#"{a="1", b="y", zone="eu"}"#,
-                r#"{a="1", b="x", zone="us"}"#,
-                r#"{a="1", b="y", zone="us"}"#,
-            ]
-        );
-    }
-
-    #[test]
-    fn missing_sides_have_results_with_the_matching_labels() {
-        let m = Matching {
-            fill_left: Some(0.0),
-            fill_right: Some(1.0),
-            cardinality: MatchCardinality::ManyToOne,
-            include: vec!["z".to_owned()],
-            ..matching(false, &["b", "z"])
-        };
-        let left = [labels(&[("a", "1"), ("b", "x")]), labels(&[("a", "2"), ("b", "x")])];
-        let right = [labels(&[("a", "1"), ("z", "eu")]), labels(&[("a", "3"), ("z", "us")])];
-        let table = bind(BinaryOp::Add, &m, &left, &right);
-        assert_eq!(table.groups[0].filling, Some(1));
-        assert_eq!((table.groups[1].filling, table.groups[2].filling), (Some(0), None));
-        let name = |number: u32| results(&table)[number as usize].clone();
-        let group = &table.groups[0];
-        assert_eq!(name(table.result(0, 0)), r#"{a="1", b="x", z="eu"}"#);
-        assert_eq!(name(table.result(0, 1)), r#"{a="1", b="x"}"#);
-        assert_eq!(name(group.result_of_missing(0)), r#"{a="1", z="eu"}"#);
-        assert_eq!(name(table.result(1, 0)), r#"{a="2", b="x"}"#);
-        assert_eq!(name(table.groups[2].result_of_missing(0)), r#"{a="3", z="us"}"#);
-    }
-}
+mod tests;

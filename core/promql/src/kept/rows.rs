@@ -204,8 +204,11 @@ impl Rows {
         is_shared: bool,
         rt: &dyn OperatorRuntime,
     ) -> Result<u32, OpError> {
-        // A vector has room for up to twice its length.
-        self.charge.add_bytes(2 * size_of::<KeptCells>(), rt)?;
+        if self.cells.len() == self.cells.capacity() {
+            let more = (self.cells.len() / 4).max(16);
+            self.charge.add_bytes(more * size_of::<KeptCells>(), rt)?;
+            self.cells.reserve_exact(more);
+        }
         let numbers = Trimmed::copied(row.first, &[row.cells], 1, &mut self.charge, rt)?;
         self.cells.push(KeptCells { numbers, is_shared });
         Ok(series_index(self.cells.len()))

@@ -12,6 +12,7 @@ use crate::kept::Rows;
 use crate::kernel::element::{OperatorAnnotations, combine};
 use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
+use crate::roster::series_index;
 use crate::row::{Row, RowRef, spanning};
 
 /// Joins the rows of two operands.
@@ -153,7 +154,9 @@ impl BinaryNode {
         match self.partners[group] {
             Partner::Missing => return Ok(None),
             Partner::Known { variant, one } => {
-                let result = self.table.result(series, variant as usize);
+                let Some(result) = self.table.result(series, variant as usize) else {
+                    return Ok(None);
+                };
                 if self.table.conflict_key(&self.table.groups[group], result).is_none()
                     && let Some(one) = self.rows.one.get(one)
                 {
@@ -192,7 +195,7 @@ impl BinaryNode {
 
     /// The steps at which a variant of a group's one side may have a value.
     fn variant_steps(&self, group: usize, variant: usize) -> Range<usize> {
-        if self.table.has_filling() {
+        if self.table.groups[group].filling == Some(series_index(variant)) {
             return 0..self.scratch.steps();
         }
         let ones = self.table.groups[group].variants[variant].ones.iter();
@@ -258,9 +261,12 @@ impl RowNode for BinaryNode {
         let pair = self.pairs[k];
         if self.join.as_ref().is_none_or(|join| join.group != pair.group) {
             if let Some(before) = self.join.take() {
+                let done = &self.table.groups[before.group].many;
+                done.iter().for_each(|many| self.rows.many.remove(*many, rt));
                 before.release(rt);
             }
             self.join = Some(Join::new(&self.table, &self.rows, pair.group, row.steps(), rt)?);
+            self.table.groups[pair.group].ones().for_each(|one| self.rows.one.remove(one, rt));
         }
         let Some(join) = &mut self.join else { return Ok(None) };
         if !join.load(&self.table, &self.rows, pair, row) {
@@ -272,9 +278,9 @@ impl RowNode for BinaryNode {
         self.operator.apply(self.table.is_swapped(), row, one, &mut self.scratch);
         let result = match pair.many {
             Some(many) => self.table.result(many, pair.variant),
-            None => self.table.groups[pair.group].result_of_missing(pair.variant),
+            None => Some(self.table.groups[pair.group].result_of_missing(pair.variant)),
         };
-        Ok(row.has_value().then_some(result))
+        Ok(result.filter(|_| row.has_value()))
     }
 
     fn release(&mut self, rt: &dyn OperatorRuntime) {

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use super::operands::{NeededOperand, OperandKey};
 use super::{
-    BindContext, BoundLeaf, BoundNode, FinalStage, LeafKind, NodeKind, Target, WindowKind,
+    BindContext, BoundLeaf, BoundNode, BoundStage, FinalStage, LeafKind, NodeKind, Target,
+    WindowKind,
 };
 use crate::bind::{
     DuplicateMap, GroupMap, Relabel, drop_names, remove_leaving, roster_without_name,
@@ -23,7 +25,9 @@ pub(super) struct Binder<'a> {
     pub(super) grid: Grid,
     pub(super) leaves: Vec<BoundLeaf>,
     pub(super) nodes: Vec<BoundNode>,
-    pub(super) estimated_bytes: usize,
+    estimated_bytes: usize,
+    /// The first operand that has to be computed. If there is one, all that was bound is discarded.
+    pub(super) needed: Option<NeededOperand>,
 }
 
 /// Something that pushes rows, and the series they are of.
@@ -45,13 +49,62 @@ enum Source {
     Node(usize),
 }
 
+impl FinalStage {
+    /// Computes all tables, which stay charged with [`BoundStage::table_bytes`]. The result may be only
+    /// [an operand](BoundStage::is_operand).
+    ///
+    /// # Errors
+    /// When the query has no memory left for them, was canceled, or its deadline passed.
+    pub fn bind(
+        &self,
+        context: &BindContext<'_>,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<BoundStage, OpError> {
+        self.bind_as(None, context, rt)
+    }
+
+    fn bind_as(
+        &self,
+        operand: Option<OperandKey>,
+        context: &BindContext<'_>,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<BoundStage, OpError> {
+        let mut binder = Binder::new(context, rt);
+        let (roster, oldest) = binder.root(self)?;
+        let Binder { leaves, nodes, estimated_bytes, meter, needed, .. } = binder;
+        if let Some(NeededOperand { key, tree, grid }) = needed {
+            drop((roster, leaves, nodes));
+            meter.release();
+            return tree.bind_as(Some(key), &BindContext { grid, is_last: false, ..*context }, rt);
+        }
+        let is_wanted = |fragment: &usize| match operand {
+            Some(_) => leaves.iter().any(|leaf| leaf.kind.fragment() == Some(*fragment)),
+            None => !context.operands.iter().any(|it| it.fragments.contains(fragment)),
+        };
+        let fragments = (0..context.rosters.len()).filter(is_wanted).collect();
+        Ok(BoundStage(Arc::new(super::Bound {
+            grid: context.grid,
+            roster,
+            oldest,
+            partitions: context.rosters.iter().map(Vec::len).collect(),
+            fragments,
+            operand,
+            leaves,
+            nodes,
+            estimated_bytes,
+            table_bytes: meter.finish()?,
+            explanation: self.to_string(),
+        })))
+    }
+}
+
 impl Producer {
     /// The same rows, of other series.
     fn with_rows(self, rows: usize) -> Self {
         Self { rows, ..self }
     }
 
-    fn reading(self, oldest: OldestRead) -> Self {
+    pub(super) fn reading(self, oldest: OldestRead) -> Self {
         Self { oldest, ..self }
     }
 }
@@ -59,7 +112,15 @@ impl Producer {
 impl<'a> Binder<'a> {
     pub(super) fn new(context: &'a BindContext<'a>, rt: &'a dyn OperatorRuntime) -> Self {
         let (grid, meter) = (context.grid, Meter::new(rt));
-        Self { context, meter, grid, leaves: vec![], nodes: vec![], estimated_bytes: 0 }
+        Self {
+            context,
+            meter,
+            grid,
+            leaves: vec![],
+            nodes: vec![],
+            estimated_bytes: 0,
+            needed: None,
+        }
     }
 
     /// Binds a whole tree and returns the series of its results and what it reads. Names whose removal is
@@ -110,8 +171,11 @@ impl<'a> Binder<'a> {
             }
             FinalStage::Map { step, inner } => self.bind_map(step, inner),
             FinalStage::Binary { op, is_bool, matching, span, left, right } => {
-                let operands = [self.bind(left)?, self.bind(right)?];
-                self.bind_binary(*op, *is_bool, *span, matching, operands)
+                let key = |side| OperandKey { join: *span, side };
+                let operands =
+                    [self.bind_operand(key(0), left)?, self.bind_operand(key(1), right)?];
+                let joined = self.bind_binary(*op, *is_bool, *span, matching, operands)?;
+                Ok(joined.unwrap_or_else(|| self.need_operand(*span, [left, right])))
             }
             FinalStage::SetOperator { op, matching, left, right } => {
                 let operands = [self.bind(left)?, self.bind(right)?];

@@ -59,6 +59,7 @@ impl fmt::Display for LeafKind {
             Self::Series { fragment, .. } => write!(f, "series #{fragment}"),
             Self::Merge { fragment, op, .. } => write!(f, "merge {} #{fragment}", op.as_str()),
             Self::Vector(_) => f.write_str("vector"),
+            Self::Operand(_) => f.write_str("operand, computed during bind"),
             Self::Set(_) => f.write_str("set"),
             Self::Nothing => f.write_str("nothing"),
         }

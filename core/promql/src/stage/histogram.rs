@@ -303,7 +303,13 @@ impl RowNode for HistogramNode {
         let (question, result) = (k / self.map.results(), k % self.map.results());
         row.histograms.clear();
         match result.checked_sub(self.map.buckets.len()) {
-            None => self.emit_classic(question, series_index(result), row),
+            None => {
+                self.emit_classic(question, series_index(result), row);
+                let is_last = question + 1 == self.questions.len();
+                if is_last && self.map.twin_of_classic(series_index(result)).is_none() {
+                    self.map.buckets[result].iter().for_each(|it| self.rows.remove(it.series, rt));
+                }
+            }
             Some(series) => self.emit_native(question, series_index(series), row, rt),
         }
         Ok(row.has_value().then(|| series_index(k)))

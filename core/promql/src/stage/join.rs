@@ -189,7 +189,8 @@ impl Join {
             steps.clone().filter(defined).for_each(|step| self.matched[step] = true);
         }
         let result = table.result(series, pair.variant);
-        let Some(key) = table.conflict_key(&table.groups[pair.group], result) else {
+        let Some(key) = result.and_then(|it| table.conflict_key(&table.groups[pair.group], it))
+        else {
             return Ok(());
         };
         let exact = steps.start.max(rows.many_approximate_steps)..steps.end;

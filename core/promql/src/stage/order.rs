@@ -25,7 +25,7 @@ pub(super) struct EarlyRows {
 }
 
 impl BoundStage {
-    /// The numbers of all fragments, in the order in which reading them buffers the fewest rows.
+    /// The numbers of the fragments to read, in the order in which reading them buffers the fewest rows.
     #[must_use]
     pub fn read_order(&self) -> Vec<usize> {
         let nodes = &self.0.nodes;
@@ -38,7 +38,7 @@ impl BoundStage {
             paths[fragment] = targets.map(is_second).collect();
             paths[fragment].reverse();
         }
-        let mut order: Vec<usize> = (0..paths.len()).collect();
+        let mut order = self.0.fragments.clone();
         order.sort_by_key(|fragment| &paths[*fragment]);
         order
     }
@@ -95,8 +95,7 @@ impl EarlyRows {
 
     /// Moves the oldest row to `row`, and returns its series.
     pub(super) fn pop(&mut self, row: &mut Row, rt: &dyn OperatorRuntime) -> Option<u32> {
-        let series = self.series.pop_front()?;
-        self.rows.take(series, row, rt).then_some(series)
+        std::iter::from_fn(|| self.series.pop_front()).find(|it| self.rows.take(*it, row, rt))
     }
 
     /// Gives back what was charged.

@@ -7,15 +7,17 @@ use model::histogram::OpenMetricsFloat;
 
 use super::bind::{Binder, Bound, Producer};
 use super::histogram::HistogramStatistic;
+use super::operands::OperandKey;
 use super::{HistogramFunction, NodeKind};
 use crate::ast::{AggregateOp, BinaryOp, Grouping, Matching, Span};
-use crate::bind::{BucketMap, GroupMap, MatchTable, SetTable};
+use crate::bind::{BucketMap, GroupMap, JoinSide, MatchTable, SetTable};
 use crate::fragment::ScalarOperand;
 use crate::meter::Meter;
 use crate::op::OpError;
 use crate::roster::{SharedRoster, series_index};
 
 impl Binder<'_> {
+    /// Returns `None` if the operands have to be computed first.
     pub(super) fn bind_binary(
         &mut self,
         op: BinaryOp,
@@ -23,10 +25,14 @@ impl Binder<'_> {
         span: Span,
         matching: &Matching,
         operands: [Producer; 2],
-    ) -> Bound {
-        let rosters = [&operands[0].roster, &operands[1].roster];
-        let (removal, meter) = (self.context.removal, &mut self.meter);
-        let table = MatchTable::bind(op, is_bool, matching, removal, rosters, meter)?;
+    ) -> Result<Option<Producer>, OpError> {
+        let sides = [0, 1].map(|side| JoinSide {
+            roster: &operands[side].roster,
+            lives: self.computed(OperandKey { join: span, side }).map(|it| it.lives.as_slice()),
+        });
+        let removal = self.context.removal;
+        let table = MatchTable::bind(op, is_bool, matching, removal, sides, &mut self.meter)?;
+        let Some(table) = table else { return Ok(None) };
         let roster = SharedRoster::clone(&table.roster);
         let equal_results = table.equal_results.clone();
         // The rows of the one side are buffered.
@@ -35,7 +41,7 @@ impl Binder<'_> {
         self.keeps(ones.rows.saturating_sub(unused.count()));
         let kind = NodeKind::Binary { op, is_bool, span, table: Arc::new(table) };
         let result = self.node(&operands, roster, kind);
-        Ok(self.merge_equal(result, equal_results, false))
+        Ok(Some(self.merge_equal(result, equal_results, false)))
     }
 
     pub(super) fn bind_aggregate(

@@ -14,7 +14,7 @@ use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::series_index;
 use crate::row::Row;
-use crate::tile::{ABSENT, TileBuilder, TileView, hold, rows_per_tile};
+use crate::tile::{ABSENT, TileBuilder, TileView, hold, release, rows_per_tile};
 
 /// All operators of one query's final stage. Its inputs are numbered by [`super::BoundStage::input`].
 pub struct RunningStage {
@@ -68,7 +68,7 @@ impl RunningStage {
                     MergedGroups::new((*op, *span), metric, (*groups, leaf.steps), of, rt)?;
                 Ok(RunningLeaf { open: bound.partitions[*fragment], merging: Some(merging) })
             }
-            LeafKind::Vector(_) | LeafKind::Set(_) | LeafKind::Nothing => {
+            LeafKind::Vector(_) | LeafKind::Set(_) | LeafKind::Operand(_) | LeafKind::Nothing => {
                 Ok(RunningLeaf { open: 0, merging: None })
             }
         });
@@ -228,6 +228,13 @@ impl RunningStage {
                     self.push_series(leaf, 0, &tile, out, rt)?;
                 }
             }
+            LeafKind::Operand(operand) => {
+                for tile in operand.take_tiles() {
+                    release(&tile, rt);
+                    let tile = TileView::new(&tile, bound.leaves[leaf].steps)?;
+                    self.push_series(leaf, 0, &tile, out, rt)?;
+                }
+            }
             LeafKind::Series { .. } | LeafKind::Merge { .. } | LeafKind::Nothing => {}
         }
         self.close_operand(target, out, rt)
@@ -308,7 +315,10 @@ impl RunningStage {
                 LeafKind::Merge { of, .. } => {
                     self.push_states(leaf, &of[partition], &tile, out, rt)?;
                 }
-                LeafKind::Vector(_) | LeafKind::Set(_) | LeafKind::Nothing => {}
+                LeafKind::Vector(_)
+                | LeafKind::Set(_)
+                | LeafKind::Operand(_)
+                | LeafKind::Nothing => {}
             }
         }
         Ok(())

@@ -106,8 +106,15 @@ fn groups_of_one_partition_go_on_before_the_others_have_ended() {
     });
     let rosters = [sent.iter().map(|it| SharedRoster::clone(&it.roster)).collect()];
     let (removal, oldest) = (NameRemoval::Immediate, &[OldestRead::NOTHING]);
-    let context =
-        BindContext { grid, removal, rosters: &rosters, oldest, sets: &[], is_last: true };
+    let context = BindContext {
+        grid,
+        removal,
+        rosters: &rosters,
+        oldest,
+        sets: &[],
+        operands: &[],
+        is_last: true,
+    };
     let ledger = crate::testing::Ledger::default();
     let bound = FinalStage::of_fragment(0, &fragment).bind(&context, &ledger).unwrap();
     let (mut running, mut tiles, mut counts) = (bound.start(&ledger).unwrap(), vec![], vec![]);

@@ -188,9 +188,9 @@ impl<'a> HistogramsView<'a> {
     }
 }
 
-/// The smallest range that includes `steps`, which need not be sorted if they come from another process.
+/// The smallest range that includes the sorted `steps`.
 fn extent(steps: &[u32]) -> Range<usize> {
-    let ends = steps.iter().min().zip(steps.iter().max());
+    let ends = steps.first().zip(steps.last());
     ends.map(|(first, last)| *first as usize..*last as usize + 1).unwrap_or_default()
 }
 

@@ -118,10 +118,14 @@ impl TileLayout {
             return Ok(());
         }
         for i in 0..view.len() {
+            histograms.clear();
             view.histograms(i, &mut histograms)?;
-        }
-        if histograms.iter().any(|at| at.step as usize >= self.steps) {
-            return Err(malformed(&"a histogram is at a step that the grid does not have"));
+            if histograms.iter().any(|at| at.step as usize >= self.steps) {
+                return Err(malformed(&"a histogram is at a step that the grid does not have"));
+            }
+            if !histograms.is_sorted_by_key(|at| at.step) {
+                return Err(malformed(&"histograms are out of order"));
+            }
         }
         Ok(())
     }

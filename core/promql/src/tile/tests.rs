@@ -5,6 +5,9 @@ use model::Histogram;
 use model::histogram::{CUSTOM_SCHEMA, ResetHint, Side};
 
 use super::*;
+use crate::fragment::Window;
+use crate::grid::Grid;
+use crate::testing::fragment;
 
 #[test]
 fn rows_come_back_with_their_absent_cells() {
@@ -167,5 +170,20 @@ fn states_are_trimmed_in_memory_and_dense_between_processes() {
         let mut histograms = vec![];
         view.histograms(1, &mut histograms).unwrap();
         assert_eq!(Vec::from_iter(histograms.iter().map(|at| at.step)), [998]);
+    }
+}
+
+#[test]
+fn a_tile_with_histograms_out_of_order_is_refused() {
+    let window = Window::Instant { lookback_ms: 1 };
+    let layout = TileLayout::of(&fragment(Grid::range(0, 9, 1), window, vec![])).unwrap();
+    for (steps, is_valid) in [([2, 5, 7], true), ([5, 2, 7], false)] {
+        let mut builder = TileBuilder::for_series(10);
+        builder.push_row(0);
+        for step in steps {
+            builder.push_histogram(step, &Histogram::default());
+        }
+        let tile = to_dense(&builder.take().unwrap()).unwrap();
+        assert_eq!(layout.check(&tile, 1).is_ok(), is_valid, "{steps:?}");
     }
 }

@@ -74,6 +74,40 @@ async fn only_values_that_exist_and_are_held_count_as_samples() {
     }
 }
 
+#[tokio::test]
+async fn a_join_has_labels_only_for_series_that_exist_together() {
+    // Each of 300 versions has one step, and each pod meets two of them. The labels of all pairs take over 10 MiB.
+    let series = |name: &str, label: &str, number: i64, steps: std::ops::Range<i64>| {
+        let samples = steps.map(|step| ((T0 + 600 * step) * 1000, 3.0)).collect();
+        (labels(&[("__name__", name), (label, &format!("{number:030}"))]), samples)
+    };
+    let pods = (0..600).map(|pod| series("m", "pod", pod, pod / 2..pod / 2 + 2));
+    let builds = (1..300).map(|version| series("build", "version", version, version..version + 1));
+    let config = Config { query_memory_bytes_max: 4 << 20, ..Config::default() };
+    let fixture = Fixture::with_config(MemoryIngesters::new(2, pods.chain(builds)), config);
+    let start = (T0 + 600).to_string();
+    let end = (T0 + 600 * 299).to_string();
+    for (join, sum) in [
+        ("m * on () group_left (version) build", "36"),
+        ("-build * on () group_right (version) m", "-36"),
+        ("last_over_time((m * on () group_left (version) build)[2m:2m] offset -2m)", "36"),
+        ("m * on () group_left (version) build + on () group_left (version) build", "48"),
+    ] {
+        let query = format!("sum by (version) ({join})");
+        let parameters =
+            [("query", &*query), ("start", &start), ("end", &end), ("step", "600"), ("trace", "1")];
+        let (status, body) = fixture.get("/api/v1/query_range", &parameters).await;
+        assert_eq!(status, StatusCode::OK, "{query}: {body:.300}");
+        let body: serde_json::Value = serde_json::from_str(&body).unwrap();
+        let result = body["data"]["result"].as_array().unwrap();
+        assert_eq!(result.len(), 299, "{query}");
+        for (version, series) in (1..).zip(result) {
+            assert_eq!(series["metric"]["version"], format!("{version:030}"), "{query}");
+            assert_eq!(series["values"], serde_json::json!([[T0 + 600 * version, sum]]), "{query}");
+        }
+    }
+}
+
 /// Metadata and exemplars that a mebibyte does not hold.
 fn with_much_beside(ingesters: MemoryIngesters) -> MemoryIngesters {
     let (family, help, unit) = ("m".to_owned(), "x".repeat(2 << 20), String::new());

@@ -25,7 +25,6 @@ use model::{
 };
 use promql::fragment::{Fragment, Selector, StoredPart, Window};
 use promql::grid::Grid;
-use promql::op::OperatorRuntime;
 
 use super::completeness::Completeness;
 use super::divided::{DividedFragment, without_names};
@@ -168,8 +167,6 @@ impl ArchiveClient {
         }
         let newer = PartitionAnswers::receive(newer, &self.partitions_of(fragment), &*rt).await?;
         let joined = divided.join(older, &newer, Arc::clone(&rt)).await?;
-        // The join has copied the partitions' tiles.
-        rt.release(newer.tile_bytes());
         begin_with_archive(joined, newer.without_series()).await
     }
 

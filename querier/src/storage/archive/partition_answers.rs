@@ -111,11 +111,6 @@ impl PartitionAnswers {
         }
     }
 
-    /// What the query is charged for their tiles.
-    pub(super) fn tile_bytes(&self) -> usize {
-        self.tiles.iter().map(|(_, tile)| tile.get_array_memory_size()).sum()
-    }
-
     /// What the partitions have done, and that none has series of its own: those are in the archive's answer.
     pub(super) fn without_series(&self) -> FragmentStream {
         let answers = self.partitions.iter().flat_map(|partition| {

@@ -86,7 +86,6 @@ impl<'a> ResultChecker<'a> {
         for i in 0..view.len() {
             histograms.clear();
             view.histograms(i, &mut histograms).map_err(malformed)?;
-            ensure(histograms.is_sorted_by_key(|at| at.step), "histograms are out of order")?;
             histograms.iter().try_for_each(|at| check_buckets(&at.value))?;
             let fit = histograms.chunk_by(|a, b| a.step == b.step).all(|of_step| match of_step {
                 [only] => has_states || view.cell(i, only.step as usize).is_none(),

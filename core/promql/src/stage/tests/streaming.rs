@@ -37,6 +37,7 @@ impl Run {
             rosters: &rosters,
             oldest: &oldest,
             sets: &[],
+            operands: &[],
             is_last: true,
         };
         let bound = stage.bind(&context, &Ledger::default()).unwrap();

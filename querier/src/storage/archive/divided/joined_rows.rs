@@ -55,7 +55,7 @@ struct NewerRows {
     rows: HashMap<u32, Vec<(usize, usize)>>,
 }
 
-/// Joins what `older` sends with the rows of `newer`.
+/// Joins what `older` sends with the rows of `newer`, for which `rt` is charged already.
 pub(super) async fn join(
     mut older: FragmentStream,
     newer: &PartitionAnswers,
@@ -151,7 +151,6 @@ impl NewerRows {
     ) -> Result<Self, OpError> {
         let mut found = Self { steps, tiles: vec![], rows: HashMap::new() };
         for (number, (partition, tile)) in newer.tiles.iter().enumerate() {
-            meter.charge(tile.get_array_memory_size())?;
             for (row, series) in series_column(tile)?.iter().enumerate() {
                 let series = union.others[*partition][*series as usize];
                 meter.series(size_of::<(u32, Vec<()>, usize, usize)>())?;
