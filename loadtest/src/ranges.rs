@@ -13,6 +13,7 @@ use std::thread;
 use anyhow::ensure;
 use clap::Parser;
 use testkit::clock::now_ms;
+use testkit::varve::COMPACTED_SAMPLES;
 
 use crate::blast::join;
 use crate::counters::Counters;
@@ -27,8 +28,8 @@ use rows::{Condition, Row};
 
 /// The connections that a browser opens to one host with HTTP/1.1.
 const CONNECTIONS: usize = 6;
-/// The minimum for a round during writes, so that it spans several of them.
-const INGESTING_REPETITIONS: u32 = 20;
+/// The minimum for a round during writes, so that it spans a scrape of every target.
+const INGESTING_ROUND_S: f64 = 5.0;
 
 /// Arguments of `ranges`.
 #[derive(Debug, clap::Args)]
@@ -132,7 +133,7 @@ impl Options {
             table.print(out)?;
             contenders.into_iter().try_for_each(Contender::stop)?;
         }
-        ensure!(failures.is_empty(), "some rows have no figures:\n{}", failures.join("\n"));
+        ensure!(failures.is_empty(), "some rows have no valid figures:\n{}", failures.join("\n"));
         Ok(())
     }
 
@@ -156,7 +157,7 @@ impl Options {
         dataset
     }
 
-    /// Measures the selected rows. Returns the errors of those that have no figures.
+    /// Measures the selected rows. Returns the errors of those that have no valid figures.
     fn query(
         &self,
         dataset: &Dataset,
@@ -173,8 +174,11 @@ impl Options {
             if let Err(error) = self.measure(&row, dataset, contenders, table) {
                 failures.push(format!("{} {}: {error:#}", dataset.scenario.name(), row.id));
             }
-            if dataset.scenario == Scenario::Recent {
-                check_uncompacted(dataset, contenders)?;
+            if dataset.scenario == Scenario::Recent
+                && let Err(error) = check_uncompacted(dataset, contenders)
+            {
+                failures.push(format!("recent {}: {error:#}", row.id));
+                break;
             }
         }
         for contender in contenders {
@@ -194,6 +198,7 @@ impl Options {
         let mut rounds = Rounds {
             count: self.rounds,
             repetitions: self.repetitions,
+            duration_s: 0.0,
             connections: CONNECTIONS,
             is_cold: row.condition == Condition::Cold,
         };
@@ -201,7 +206,7 @@ impl Options {
             Condition::First => rounds.measure_first(&set, contenders, table),
             Condition::Warm | Condition::Cold => rounds.measure(&set, contenders, table),
             Condition::Ingesting => {
-                rounds.repetitions = self.repetitions.max(INGESTING_REPETITIONS);
+                rounds.duration_s = INGESTING_ROUND_S;
                 let urls: Vec<_> =
                     contenders.iter().flat_map(|it| it.deployment.write_urls()).collect();
                 let is_done = AtomicBool::new(false);
@@ -220,7 +225,7 @@ impl Options {
 fn check_uncompacted(dataset: &Dataset, contenders: &[Contender]) -> anyhow::Result<()> {
     for contender in contenders {
         let counters = Counters::read(&contender.deployment.storage_urls())?;
-        let compacted = counters.sum("varve_ingester_block_compaction_samples_total");
+        let compacted = counters.sum(COMPACTED_SAMPLES);
         ensure!(
             compacted <= dataset.compactable_samples(),
             "{} has compacted the last window: {compacted} samples are in blocks",

@@ -63,6 +63,11 @@ pub(crate) trait Samples {
     /// Sends all of them in the order of time. `urls` are the base URLs of the entrant's nodes.
     fn send(&self, entrant: Entrant<'_>, urls: &[String]) -> anyhow::Result<()>;
 
+    /// Whether Prometheus and an earlier Varve keep their default query limits, as the current Varve always does.
+    fn tests_query_limits(&self) -> bool {
+        false
+    }
+
     /// Whether to skip the fixed waits that only make figures repeatable.
     fn is_smoke_test(&self) -> bool {
         false

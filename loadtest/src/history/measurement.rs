@@ -88,8 +88,13 @@ impl<'a> Measurement<'a> {
     fn time(&mut self, row: Row, counted: &[&Timing]) -> anyhow::Result<Vec<Cost>> {
         ensure!(!counted.is_empty(), "no query has a result on all servers");
         let is_cold = row.subject == Subject::Cold;
-        let rounds =
-            Rounds { count: self.rounds, repetitions: 1, connections: CONNECTIONS, is_cold };
+        let rounds = Rounds {
+            count: self.rounds,
+            repetitions: 1,
+            duration_s: 0.0,
+            connections: CONNECTIONS,
+            is_cold,
+        };
         let mut costs = Vec::new();
         for _ in 0..rounds.count {
             for index in 0..self.contenders.len() {

@@ -50,7 +50,7 @@ pub(super) enum Batching {
     Steady,
     /// Ten minutes of 500 series, which all servers accept several times as fast.
     Bulk,
-    /// Every `spacing`th scrape of 1,000 series, for 20 minutes or a single one. No series gets a staleness marker.
+    /// Every `spacing`th scrape of 1,000 series, for 15 minutes or a single one. No series gets a staleness marker.
     Sparse { spacing: u32 },
 }
 
@@ -183,7 +183,8 @@ impl Batching {
         match self {
             Self::Steady => (2_000, 1),
             Self::Bulk => (500, 20),
-            Self::Sparse { spacing } => (1_000, (1_200 / INTERVAL_S).div_ceil(spacing)),
+            // A request must not span a rollout.
+            Self::Sparse { spacing } => (1_000, (900 / INTERVAL_S).div_ceil(spacing)),
         }
     }
 

@@ -27,8 +27,12 @@ const TEAMS: u32 = 10;
 /// Each request has the pods of ten minutes, since Prometheus rejects samples that are an hour late.
 const REQUESTS: u32 = 100;
 /// The figures of a round, and their highest acceptable ratios to Prometheus.
-const FIGURES: [(&str, Option<f64>); 3] =
-    [("CPU, ms", Some(0.5)), ("CPU of the first run, ms", None), ("added memory, MB", Some(1.0))];
+const FIGURES: [(&str, Option<f64>); 4] = [
+    ("CPU, ms", Some(0.5)),
+    ("CPU of the first run, ms", None),
+    ("added memory, MB", Some(1.0)),
+    ("peak memory, MB", None),
+];
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ShortPods {
@@ -40,7 +44,7 @@ pub(super) struct ShortPods {
 #[derive(Debug)]
 struct Round {
     /// In the order of [`FIGURES`].
-    figures: [f64; 3],
+    figures: [f64; 4],
     body: String,
 }
 
@@ -62,7 +66,7 @@ impl ShortPods {
         }
     }
 
-    /// Prints the table. Returns the number of queries that Varve fails, or answers differently from Prometheus.
+    /// Prints the table. Returns the number of queries that Varve or Prometheus fails, or on which they differ.
     pub(super) fn measure(
         &self,
         contenders: &mut [Contender],
@@ -82,7 +86,7 @@ impl ShortPods {
                     (0..rounds).map(|_| round(contender, query, warm_up)).collect();
                 if let Err(error) = &measured {
                     writeln!(out, "  - {product} fails: {error:#}")?;
-                    failures += usize::from(product == Product::Varve);
+                    failures += usize::from(product != Product::Before);
                 }
                 let mut measured = measured.unwrap_or_default();
                 add_rows(&mut table, &query.origin, product, &measured);
@@ -106,6 +110,10 @@ impl ShortPods {
 impl Samples for ShortPods {
     fn range_ms(&self) -> Range<i64> {
         self.end_ms - SPAN_MS - 2 * MINUTE_MS..self.end_ms
+    }
+
+    fn tests_query_limits(&self) -> bool {
+        true
     }
 
     fn send(&self, _: Entrant<'_>, urls: &[String]) -> anyhow::Result<()> {
@@ -147,11 +155,17 @@ fn round(contender: &mut Contender, query: &Query, warm_up: &Query) -> anyhow::R
     let before_s = contender.deployment.cpu_seconds()?;
     contender.ask(query)?;
     let between_s = contender.deployment.cpu_seconds()?;
-    let added_mb = contender.peak_bytes()?.saturating_sub(before_bytes) as f64 / 1e6;
+    let peak_bytes = contender.peak_bytes()?;
+    let added_mb = peak_bytes.saturating_sub(before_bytes) as f64 / 1e6;
     let body = contender.ask(query)?;
     let after_s = contender.deployment.cpu_seconds()?;
     ensure!(body.contains(r#""metric""#), "the result is empty");
-    let figures = [(after_s - between_s) * 1e3, (between_s - before_s) * 1e3, added_mb];
+    let figures = [
+        (after_s - between_s) * 1e3,
+        (between_s - before_s) * 1e3,
+        added_mb,
+        peak_bytes as f64 / 1e6,
+    ];
     Ok(Round { figures, body })
 }
 

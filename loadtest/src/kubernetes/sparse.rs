@@ -3,9 +3,12 @@
 //! A query's size depends on its series and steps. To load quickly, samples are therefore only as dense as needed for a
 //! value at every step, and metrics that no dashboard names are left out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::ops::Range;
+
+use anyhow::ensure;
+use model::time::parse_duration_ms;
 
 use super::catalog::{self, Metric};
 use super::dataset::{Dataset, INTERVAL_S};
@@ -67,13 +70,35 @@ impl SparseCluster<'_> {
         for name in &workload.skipped {
             writeln!(out, "- {name} is skipped, since a variable has no values.")?;
         }
-        Ok(workload.panels(self.dataset.hours).queries)
+        let mut queries = workload.panels(self.dataset.hours).queries;
+        for (name, text) in queries.iter_mut().flat_map(|query| &mut query.params) {
+            if *name == "query" {
+                *text = widen_ranges(text, 4 * interval_ms);
+            }
+        }
+        Ok(queries)
     }
+}
+
+/// Widens shorter ranges to `min_ms`. A rate over fewer than two samples is empty, and so cannot exceed a limit.
+fn widen_ranges(expression: &str, min_ms: i64) -> String {
+    let is_short = |range: &str| {
+        range.ends_with(['s', 'm', 'h']) && parse_duration_ms(range).is_ok_and(|ms| ms < min_ms)
+    };
+    let widen = |part: &str| match part.split_once(']') {
+        Some((range, rest)) if is_short(range) => format!("{}s]{rest}", min_ms / 1_000),
+        _ => part.to_owned(),
+    };
+    expression.split('[').map(widen).collect::<Vec<_>>().join("[")
 }
 
 impl Samples for SparseCluster<'_> {
     fn range_ms(&self) -> Range<i64> {
         self.dataset.start_ms()..self.dataset.end_ms
+    }
+
+    fn tests_query_limits(&self) -> bool {
+        true
     }
 
     fn send(&self, entrant: Entrant<'_>, urls: &[String]) -> anyhow::Result<()> {
@@ -82,6 +107,8 @@ impl Samples for SparseCluster<'_> {
 }
 
 /// Sends each query once. Prints and returns those that fail.
+///
+/// A peer may only fail with status 422, since a timeout or a crash does not show that a query is too large.
 pub(super) fn failures(
     queries: Vec<Query>,
     server: &Contender,
@@ -89,17 +116,28 @@ pub(super) fn failures(
 ) -> anyhow::Result<Vec<Query>> {
     let product = server.product;
     let count = queries.len();
-    let mut empty = 0_usize;
+    let mut empty_by_dashboard: BTreeMap<String, usize> = BTreeMap::new();
     let mut failed = Vec::new();
     for query in queries {
         match server.ask(&query) {
-            Ok(body) => empty += usize::from(body.contains(r#""result":[]"#)),
+            Ok(body) if body.contains(r#""result":[]"#) => {
+                *empty_by_dashboard.entry(query.origin).or_default() += 1;
+            }
+            Ok(_) => {}
             Err(error) => {
                 writeln!(out, "- {product} fails {}: {error:#}", query.describe())?;
+                let is_refused = error.to_string().starts_with("422 ");
+                ensure!(is_refused || !product.is_peer(), "{product} has failed: {error:#}");
                 failed.push(query);
             }
         }
     }
+    let empty: usize = empty_by_dashboard.values().sum();
     writeln!(out, "- **{product} fails {} of {count} queries**; {empty} are empty.", failed.len())?;
+    for (dashboard, queries) in empty_by_dashboard {
+        writeln!(out, "  - {dashboard}: {queries} empty")?;
+    }
+    let has_results = empty + failed.len() < count;
+    ensure!(has_results || product != Product::Varve, "none of {count} queries has a result");
     Ok(failed)
 }

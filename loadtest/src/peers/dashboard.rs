@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use serde::Serialize;
-use testkit::clock::Stopwatch;
+use testkit::clock::{Stopwatch, now_ms};
 use testkit::query::{QueryClient, seconds};
 
 use crate::blast::join;
-use crate::runner::default_end_ms;
 use crate::server::{Product, ServerProcess};
 
 const RANGE_MS: i64 = 6 * 3_600_000;
@@ -59,7 +58,7 @@ pub fn run(server: &ServerProcess) -> DashboardFigure {
 /// How long each of so many people waits, in seconds, ascending.
 fn open(url: &str, people: usize, step_ms: i64) -> anyhow::Result<Vec<f64>> {
     // As Grafana does it.
-    let end_ms = default_end_ms() / step_ms * step_ms;
+    let end_ms = now_ms() / step_ms * step_ms;
     let (start, end, step) =
         (seconds(end_ms - RANGE_MS / step_ms * step_ms), seconds(end_ms), seconds(step_ms));
     let together = Barrier::new(people * CONNECTIONS);

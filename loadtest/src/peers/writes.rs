@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 
 use model::TimestampMs;
 use serde::Serialize;
+use testkit::clock::now_ms;
 use testkit::process;
 use testkit::query::Protocol;
 
@@ -95,7 +96,15 @@ impl WriteLoad {
     pub fn lengthen(self, server: &ServerProcess) -> anyhow::Result<TimestampMs> {
         match self {
             Self::New => lengthen(server),
-            Self::Steady | Self::SteadyV2 | Self::Million | Self::Wide => Ok(default_end_ms()),
+            Self::Steady | Self::SteadyV2 | Self::Million | Self::Wide => Ok(self.end_ms()),
+        }
+    }
+
+    fn end_ms(self) -> TimestampMs {
+        match self {
+            // Result caches leave out the last minutes, but could hold all of an older dashboard.
+            Self::Steady | Self::SteadyV2 => now_ms() / STEP_MS * STEP_MS,
+            Self::New | Self::Million | Self::Wide => default_end_ms(),
         }
     }
 
@@ -110,7 +119,7 @@ impl WriteLoad {
             Self::Million => (1000, 8, 8),
             Self::Wide => (200, 720, 1440),
         };
-        let start_ms = default_end_ms() - i64::from(span) * STEP_MS;
+        let start_ms = self.end_ms() - i64::from(span) * STEP_MS;
         let mut blast = blast(server, hosts, ticks, start_ms)?;
         if self == Self::Wide {
             blast.load.fleet.shape = Shape::Counters;

@@ -81,7 +81,7 @@ impl Entrant<'_> {
         exported
     }
 
-    fn deploy(self, folder: &Path) -> anyhow::Result<Deployment> {
+    fn deploy(self, folder: &Path, samples: &impl Samples) -> anyhow::Result<Deployment> {
         if self.nodes > 1 {
             let topology = Topology { nodes: self.nodes, partitions: None };
             let plain = Interconnect::default();
@@ -94,7 +94,10 @@ impl Entrant<'_> {
             return Ok(cluster);
         }
         let server = ServerProcess::new(self.product, self.program.to_owned(), folder.to_owned())?;
-        let mut server = server.with_default_limits().with_arguments(self.flags);
+        let mut server = server.with_arguments(self.flags);
+        if self.product == Product::Varve || samples.tests_query_limits() {
+            server = server.with_default_limits();
+        }
         launch(&mut server)?;
         Ok(Deployment::Single(server))
     }
@@ -114,7 +117,7 @@ impl Contender {
         let cost = fs::read(folder.join(COST_FILE)).ok();
         let place = folder.display();
         ensure!(cost.is_some() || !folder.exists(), "{place} has an incomplete load; delete it");
-        let deployment = entrant.deploy(&folder)?;
+        let deployment = entrant.deploy(&folder, samples)?;
         let urls = deployment.write_urls();
         let pids = deployment.pid_list()?;
         let action = if cost.is_some() { "reuses its samples" } else { "is loaded" };
@@ -207,8 +210,12 @@ impl Contender {
             nodes.await_whole()?;
             self.deployment.await_balance(BALANCE_TIMEOUT)?;
             self.client = self.deployment.query_clients().swap_remove(0);
+        } else if let Deployment::Single(server) = &mut self.deployment {
+            server.stop()?;
+            self.client = QueryClient::new(&server.url);
+            launch(server)?;
         } else {
-            self.restart_cold()?;
+            bail!("cannot restart a cluster of {}", self.product);
         }
         self.await_idle()
     }

@@ -25,6 +25,8 @@ pub(crate) struct Rounds {
     pub(crate) count: u32,
     /// The minimum number of repetitions in a warm round.
     pub(crate) repetitions: u32,
+    /// The minimum duration of a warm round.
+    pub(crate) duration_s: f64,
     /// The number of queries that are sent at a time.
     pub(crate) connections: usize,
     /// Whether each round is a single run after a restart with an empty page cache.
@@ -51,7 +53,7 @@ impl Rounds {
     ) -> anyhow::Result<()> {
         if !self.is_cold {
             for contender in &*contenders {
-                self.repeat(contender, &set.queries, 1, 0.0)?;
+                self.repeat(contender, &set.queries, 1, 0.0, 0.0)?;
             }
         }
         self.record(set, contenders, table, |contender| {
@@ -70,7 +72,7 @@ impl Rounds {
         table: &mut Table,
     ) -> anyhow::Result<()> {
         let single = Self { count: 1, ..self };
-        single.record(set, contenders, table, |it| self.repeat(it, &set.queries, 1, 0.0))
+        single.record(set, contenders, table, |it| self.repeat(it, &set.queries, 1, 0.0, 0.0))
     }
 
     fn record(
@@ -104,9 +106,9 @@ impl Rounds {
     /// One server's round. The caller restarts the server before a cold one, and checks the responses.
     pub(crate) fn once(self, contender: &Contender, queries: &[Query]) -> anyhow::Result<Round> {
         if self.is_cold {
-            self.repeat(contender, queries, 1, 0.0)
+            self.repeat(contender, queries, 1, 0.0, 0.0)
         } else {
-            self.repeat(contender, queries, self.repetitions, ROUND_CPU_S_MIN)
+            self.repeat(contender, queries, self.repetitions, ROUND_CPU_S_MIN, self.duration_s)
         }
     }
 
@@ -116,19 +118,22 @@ impl Rounds {
         queries: &[Query],
         repetitions: u32,
         cpu_s_min: f64,
+        duration_s_min: f64,
     ) -> anyhow::Result<Round> {
         let deployment = &contender.deployment;
         let connect = |_| deployment.query_clients().swap_remove(0);
         let clients: Vec<_> = (0..self.connections.min(queries.len())).map(connect).collect();
         let mut times_ms = Vec::new();
         let before_s = deployment.cpu_seconds()?;
+        let started = Stopwatch::start();
         loop {
             let watch = Stopwatch::start();
             let bodies =
                 send_all(contender.product, &clients, queries).context(contender.product)?;
             times_ms.push(watch.seconds() * 1e3);
             let cpu_s = deployment.cpu_seconds()? - before_s;
-            if times_ms.len() >= repetitions as usize && cpu_s >= cpu_s_min {
+            let is_long_enough = cpu_s >= cpu_s_min && started.seconds() >= duration_s_min;
+            if times_ms.len() >= repetitions as usize && is_long_enough {
                 let cpu_ms = cpu_s * 1e3 / times_ms.len() as f64;
                 return Ok(Round {
                     median_ms: median(&times_ms),
