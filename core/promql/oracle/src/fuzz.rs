@@ -27,7 +27,7 @@ use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
 use crate::api::shown_value;
-use crate::engine::{Engine, MetricNameRemoval, QueryRange, QueryResult, Series};
+use crate::engine::{Engine, MetricNameRemoval, QueryRange, QueryResult, QueryValue, Series};
 use crate::product::is_narrowed;
 use crate::promqltest::script::EvalTime;
 use crate::promqltest::write;
@@ -99,6 +99,8 @@ pub struct SeedReport {
     pub narrowed: usize,
     /// Those of them that fail.
     pub failed: usize,
+    /// Agreed queries whose result has at least one series.
+    pub non_empty: usize,
     /// Queries whose answers hang on last bits, and differed.
     pub undecided: usize,
     /// The first that an engine answered otherwise; no later one was asked.
@@ -138,6 +140,7 @@ impl SeedReport {
         self.agreed += other.agreed;
         self.narrowed += other.narrowed;
         self.failed += other.failed;
+        self.non_empty += other.non_empty;
         self.undecided += other.undecided;
     }
 }
@@ -223,6 +226,7 @@ impl Fuzzer {
                 report.agreed += 1;
                 report.narrowed += usize::from(is_narrowed(&query.expr, query.time));
                 report.failed += usize::from(wanted.is_err());
+                report.non_empty += usize::from(wanted.as_ref().is_ok_and(has_series));
                 continue;
             };
             let case = FuzzCase { series: series.clone(), query: query.clone() };
@@ -297,6 +301,14 @@ fn try_out(
             compare(&without_chunk_hints(found), &without_chunk_hints(wanted))
         }
         _ => compare(&found, &wanted),
+    }
+}
+
+const fn has_series(result: &QueryResult) -> bool {
+    match &result.value {
+        QueryValue::Vector(samples) => !samples.is_empty(),
+        QueryValue::Matrix(series) => !series.is_empty(),
+        QueryValue::Scalar(_) | QueryValue::String(_) => false,
     }
 }
 

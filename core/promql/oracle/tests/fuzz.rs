@@ -55,6 +55,7 @@ fn the_product_agrees_with_the_naive_evaluator_under_churn() {
     let generator = CaseGenerator::new(Language::Whole).with_churn();
     let total = check(&LOCAL, &generator, MetricNameRemoval::Delayed, 10);
     assert!(total.failed * 2 < total.agreed, "{total:?}");
+    assert!(total.non_empty * 4 > total.agreed, "{total:?}");
 }
 
 #[test]
@@ -64,6 +65,7 @@ fn joins_agree_with_the_naive_evaluator_under_churn() {
     let generator = CaseGenerator::of_joins().with_churn();
     let total = check(&engines, &generator, MetricNameRemoval::Immediate, 7);
     assert!(total.failed * 2 < total.agreed, "{total:?}");
+    assert!(total.non_empty * 4 > total.agreed, "{total:?}");
 }
 
 fn check(

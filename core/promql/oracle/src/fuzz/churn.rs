@@ -17,7 +17,8 @@ const WAVES: i64 = 8;
 const START_MS: i64 = 24 * 60 * MINUTE_MS - WAVES / 2 * PERIOD_MS - LIFE_MS / 2;
 
 /// Times of `@`, and replacements that lie within a wave.
-const PINNED: [(&str, &str); 2] = [("@ 421", "@ 86421"), ("@ 1000.5", "@ 84600.5")];
+const PINNED: [(&str, &str); 3] =
+    [("@ 0", "@ 84000"), ("@ 421", "@ 86421"), ("@ 1000.5", "@ 84600.5")];
 
 /// Replacements that make groups short-lived. Without them, the members of a group succeed each other.
 const BY_WAVE: [(&str, &str); 4] = [
