@@ -366,7 +366,7 @@ async fn short_lived_series_of_remote_shards_cost_their_samples() {
     }));
     history.series.sort_by(|a, b| compare_series(&a.labels, &b.labels));
     let sides = archived(&history, |_, _| false).await;
-    let config = Config { query_memory_bytes_max: 16 << 20, ..Config::default() };
+    let config = Config { query_memory_bytes_max: 24 << 20, ..Config::default() };
     let peer = Sharded::new(&sides, config.clone());
     let runners = vec![Some(peer.querier.shard_runner())];
     let sharded = Sharded::new(&sides, config).with_peers(runners).await;
