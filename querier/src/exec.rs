@@ -179,12 +179,16 @@ impl PromqlExec {
                 self.bound.get_or_init(|| (stage.clone(), Instant::now()));
                 return Ok(OpenStage { stage, rosters, inputs });
             }
-            let mut running = Box::new(Running::start(stage.clone(), &rosters, inputs, limiter)?);
             let mut tiles = vec![];
-            while let Some(tile) = running.next().await? {
-                tiles.push(tile);
+            // An explanation has no values, not even for the parameters of operators.
+            if self.leaves().all(|leaf| leaf.fragment().reads_samples) {
+                let mut running =
+                    Box::new(Running::start(stage.clone(), &rosters, inputs, limiter)?);
+                while let Some(tile) = running.next().await? {
+                    tiles.push(tile);
+                }
+                inputs = running.inputs;
             }
-            inputs = running.inputs;
             stage.finish_operand(tiles, &mut operands, &**limiter)?;
             // The next stage gives other operators the same numbers.
             drop(limiter.recorder().map(QueryRecorder::take_operators));

@@ -37,7 +37,7 @@ use crate::select::plan::ScanPlan;
 use crate::select::scan_labels::ScanLabels;
 use crate::start_timestamps::StartRun;
 use crate::state::State;
-use batch::Batch;
+use batch::{Batch, aligned};
 use deleted::ScanDeletes;
 use late::late_of;
 
@@ -322,14 +322,12 @@ impl<'a> HeadScan<'a> {
                 break;
             }
         }
-        if end - self.next >= BATCH_SERIES_MIN && end < self.series.len() {
-            // The refs decide where a batch ends. Otherwise, one series that leaves the range would move all later batches,
-            // and none of them would be found in the cache.
-            let candidates = end - (end - self.next) / 8..=end;
-            let hash = |end: &usize| self.series[*end].series.wrapping_mul(0x9E37_79B9);
-            end = candidates.min_by_key(hash).unwrap_or(end);
+        match self.series.get(end) {
+            Some(next) if !self.snapshot.is_answered(next) => {
+                aligned(self.next..end, |place| self.series[place].series)
+            }
+            _ => self.next..end,
         }
-        self.next..end
     }
 
     /// The series, in the order of the roster.

@@ -148,9 +148,7 @@ impl MatchTable {
         let drops_name = op.makes_metric() || (is_bool && removal == NameRemoval::Immediate);
         let mut naming = Naming::new(matching, drops_name);
         naming.add_ones(&mut groups, &one_groups, many, ones, meter)?;
-        let further = groups.iter().map(|it| it.many.len() * it.variants.len().saturating_sub(1));
-        let further_max = FREE_RESULTS + RESULTS_PER_SERIES_MAX * (many.len() + ones.len());
-        if further.sum::<usize>() > further_max && sides.iter().any(|side| side.lives.is_none()) {
+        if needs_lives(&groups, sides) {
             return Ok(None);
         }
         let (mut series, mut first_results) = (vec![], Vec::with_capacity(many.len()));
@@ -258,6 +256,18 @@ impl MatchTable {
         let message = format!("multiple matches for labels: {why}");
         OpError::new(FailureKind::Execution, "err-varve-many-to-one", message)
     }
+}
+
+/// Whether `groups` have too many results, and the lives of the many side or the one side are still unknown.
+fn needs_lives(groups: &[MatchGroup], sides: [JoinSide<'_>; 2]) -> bool {
+    let [many, ones] = sides;
+    let is_live = |variant: &&Variant| variant.ones.iter().any(|one| !ones.life(*one).is_empty());
+    let further =
+        |it: &MatchGroup| it.many.len() * it.variants.iter().skip(1).filter(is_live).count();
+    let series = many.roster.len() + ones.roster.len();
+    sides.iter().any(|side| side.lives.is_none())
+        && groups.iter().map(further).sum::<usize>()
+            > FREE_RESULTS + RESULTS_PER_SERIES_MAX * series
 }
 
 fn is_swapped(matching: &Matching) -> bool {

@@ -122,9 +122,10 @@ fn each_value_that_is_counted_is_charged() {
     run_fragment(&fragment, &source, &rich, &mut Sent::default()).unwrap();
     assert_eq!(rich.bytes.into_inner(), 0);
     let bytes_peak = rich.bytes_peak.into_inner();
-    assert!(bytes_peak > 1_000 * 1_000 * size_of::<f64>(), "{bytes_peak} bytes");
+    // Beside a tile, each value has its labels and one step.
+    assert!((620_000..800_000).contains(&bytes_peak), "{bytes_peak} bytes");
 
-    let poor = Ledger { bytes_max: Some(1_000_000), ..Ledger::default() };
+    let poor = Ledger { bytes_max: Some(620_000), ..Ledger::default() };
     let error = run_fragment(&fragment, &source, &poor, &mut Sent::default()).unwrap_err();
     assert_eq!(error.failure.id, "err-varve-test-memory");
 }

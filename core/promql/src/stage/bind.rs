@@ -175,7 +175,7 @@ impl<'a> Binder<'a> {
                 let operands =
                     [self.bind_operand(key(0), left)?, self.bind_operand(key(1), right)?];
                 let joined = self.bind_binary(*op, *is_bool, *span, matching, operands)?;
-                Ok(joined.unwrap_or_else(|| self.need_operand(*span, [left, right])))
+                Ok(joined.unwrap_or_else(|| self.need_operand(*span, matching, [left, right])))
             }
             FinalStage::SetOperator { op, matching, left, right } => {
                 let operands = [self.bind(left)?, self.bind(right)?];

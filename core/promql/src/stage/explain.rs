@@ -33,8 +33,13 @@ impl BoundStage {
             _ => None,
         };
         let leaves = self.0.leaves.iter().filter_map(|leaf| {
-            let name = leaf.kind.to_string();
-            Some((place(leaf.target)?, Operator::reading(&name, leaf.kind.fragment())))
+            let place = place(leaf.target)?;
+            let mut operator = Operator::reading(&leaf.kind.to_string(), leaf.kind.fragment());
+            if let LeafKind::Operand(operand) = &leaf.kind {
+                let read = |it: &usize| Operator::reading(&format!("fragment #{it}"), Some(*it));
+                operator.operands = operand.fragments.iter().map(read).collect();
+            }
+            Some((place, operator))
         });
         let nodes = self.0.nodes.iter().enumerate().filter_map(|(number, node)| {
             let place = place(node.target)?;

@@ -205,6 +205,18 @@ impl HistogramNode {
         }
     }
 
+    /// Frees the rows of a classic histogram, unless the results of native histograms still need them.
+    fn free_buckets(&mut self, classic: u32, rt: &dyn OperatorRuntime) {
+        if self.map.twin_of_classic(classic).is_some() {
+            return;
+        }
+        for bucket in &self.map.buckets[classic as usize] {
+            if self.rows.get(bucket.series).is_some_and(|row| row.histograms.is_empty()) {
+                self.rows.remove(bucket.series, rt);
+            }
+        }
+    }
+
     /// Keeps the results of a series that is no bucket and has no classic twin. Overwrites the cells of `row`.
     fn answer(
         &mut self,
@@ -305,9 +317,8 @@ impl RowNode for HistogramNode {
         match result.checked_sub(self.map.buckets.len()) {
             None => {
                 self.emit_classic(question, series_index(result), row);
-                let is_last = question + 1 == self.questions.len();
-                if is_last && self.map.twin_of_classic(series_index(result)).is_none() {
-                    self.map.buckets[result].iter().for_each(|it| self.rows.remove(it.series, rt));
+                if question + 1 == self.questions.len() {
+                    self.free_buckets(series_index(result), rt);
                 }
             }
             Some(series) => self.emit_native(question, series_index(series), row, rt),

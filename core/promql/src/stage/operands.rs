@@ -11,7 +11,7 @@ use arrow_array::RecordBatch;
 
 use super::bind::{Binder, Bound, Producer};
 use super::{BoundStage, FinalStage, LeafKind};
-use crate::ast::Span;
+use crate::ast::{MatchCardinality, Matching, Span};
 use crate::downsampled::OldestRead;
 use crate::grid::Grid;
 use crate::op::{OpError, OperatorRuntime};
@@ -100,9 +100,17 @@ impl<'a> Binder<'a> {
     }
 
     /// Asks for the next operand of a join, and returns a placeholder for that join.
-    pub(super) fn need_operand(&mut self, join: Span, trees: [&FinalStage; 2]) -> Producer {
+    pub(super) fn need_operand(
+        &mut self,
+        join: Span,
+        matching: &Matching,
+        trees: [&FinalStage; 2],
+    ) -> Producer {
         if self.needed.is_none() {
-            let side = usize::from(self.computed(OperandKey { join, side: 0 }).is_some());
+            // The one side comes first: if few of its series have values, the many side can still be streamed.
+            let one = usize::from(matching.cardinality != MatchCardinality::OneToMany);
+            let has_one = self.computed(OperandKey { join, side: one }).is_some();
+            let side = if has_one { 1 - one } else { one };
             let key = OperandKey { join, side };
             self.needed = Some(NeededOperand { key, tree: trees[side].clone(), grid: self.grid });
         }

@@ -160,7 +160,7 @@ fn states_are_trimmed_in_memory_and_dense_between_processes() {
     assert_eq!(view.parts(0)[1][9..15], [0.0, 0.0, 3.0, 0.0, 4.0, 0.0]);
     assert_eq!(samples_of(&dense), 3);
 
-    for tile in [tile, trimmed(dense).unwrap()] {
+    for tile in [tile, trimmed(dense.clone()).unwrap()] {
         assert!(tile.get_array_memory_size() < 4_000);
         assert_eq!(samples_of(&tile), 3);
         let view = TileView::new(&tile, 1_000).unwrap();

@@ -27,6 +27,7 @@ const OPERATORS: &[&str] =
     &["+", "-", "*", "/", "%", "^", "atan2", "==", "!=", "<", "<=", ">", ">=", "> bool"];
 
 const JOINS: &[&str] = &[
+    "x * on (team) group_left (twin) label_join(max by (team, pair) (y), 'twin', '', 'pair')",
     "-x",
     "-h",
     "2 * h",

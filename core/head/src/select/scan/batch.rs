@@ -1,5 +1,7 @@
 //! The series of a scan that are gathered together, and the choice between samples and rollups for each of them.
 
+use std::ops::Range;
+
 use model::TimestampMs;
 use model::storage::ReadMode;
 use promql::op::OpError;
@@ -131,5 +133,35 @@ impl Batch {
 impl ReusableBuffer for Batch {
     fn recycle(&mut self) -> usize {
         self.chunks.recycle() + self.decoder.recycle() + self.summarizer.recycle()
+    }
+}
+
+/// Shortens a full batch by up to two thirds, so that it ends at the roundest ref. Otherwise, a series that leaves the range of
+/// a dashboard would move all later batches, and none of them would be found in the cache.
+pub(super) fn aligned(places: Range<usize>, ref_at: impl Fn(usize) -> u32) -> Range<usize> {
+    let ends = places.start + places.len() / 3 + 1..=places.end;
+    let end = ends.max_by_key(|end| (ref_at(end - 1) ^ ref_at(*end)).checked_ilog2());
+    places.start..end.unwrap_or(places.end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn later_batches_stay_the_same_when_earlier_series_leave() {
+        // Each host has 1,000 refs, of which some are selected.
+        for selected in [1, 100, 1_000] {
+            let ref_at =
+                |place| u32::try_from(place / selected * 1_000 + place % selected).unwrap();
+            let starts = |first: usize| {
+                let next = |start: &usize| Some(aligned(*start..start + 512, ref_at).end);
+                let all = std::iter::successors(Some(first), next);
+                Vec::from_iter(all.skip_while(|start| *start < 2_500).take(10))
+            };
+            for departed in [1, 30, 100, 200, 300] {
+                assert_eq!(starts(departed), starts(0), "{departed} of {selected} per host");
+            }
+        }
     }
 }

@@ -253,3 +253,12 @@ fn a_ranking_holds_k_entries_of_a_large_group_and_none_of_a_small_one() {
         assert!(run.rows_held() < rows_max, "by {by}: {} rows", run.rows_held());
     }
 }
+
+#[test]
+fn a_native_histogram_with_a_bucket_label_has_a_quantile() {
+    let function = HistogramFunction::Quantile(ScalarOperand::Constant(2.0), Span::default());
+    let stage = FinalStage::Histogram { function, span: Span::default(), inner: leaf(0) };
+    let series = labels(&[("le", "1")]);
+    let run = Run::new(&stage, 2, vec![vec![(series.clone(), vec![ABSENT, HISTOGRAM])]]);
+    assert_eq!(run.lines(&[]), Ok(vec![line(&series, &[ABSENT, f64::INFINITY])]));
+}
