@@ -43,7 +43,7 @@ async fn a_response_that_is_too_large_is_a_warning_if_its_source_is_optional() {
         [("varve", true), ("query_api", true), ("remote_read", true), ("remote_read", false)]
     {
         let context = Context::new(Arc::new(ManualClock::new((T0 + 300) * 1000)));
-        let config = crate::Config { query_memory_bytes_max: 2 << 20, ..crate::Config::default() };
+        let config = Config { query_memory_bytes_max: 2 << 20, ..Config::default() };
         let local = Arc::new(MemoryIngesters::new(1, x(&[], 1.0)));
         let settings = format!("labels: {{region: b}}, optional: {optional}");
         let yaml = section(&[remote.entry("b", kind, &settings)]);
