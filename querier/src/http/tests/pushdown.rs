@@ -81,7 +81,8 @@ async fn the_limits_of_queries_apply() {
             "--query.memory-bytes-max",
         ),
     ] {
-        let fragment = Fragment { grid: Grid { steps: 20_000, step_ms: 180, ..rates().grid }, ..rates() };
+        let fragment =
+            Fragment { grid: Grid { steps: 20_000, step_ms: 180, ..rates().grid }, ..rates() };
         let (status, body) =
             Fixture::with_config(counters(), config).send(request(&fragment)).await;
         assert!(status == 422 && body.contains(flag), "{status} {body}");
