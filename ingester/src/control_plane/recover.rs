@@ -78,8 +78,10 @@ fn look_through(storage_path: &Path, apply: bool, remedy: Remedy) -> Result<Reco
     let Some(storage) = OfflineStorage::find(storage_path) else {
         return Err(Error::NoStorage { path: storage_path.to_owned() });
     };
-    // Where this cannot be read, nothing will be cut.
-    if apply && remedy == Remedy::Cut && has_others(&storage).unwrap_or(false) {
+    // Damage that hides the answer also prevents every truncation. Other errors may be transient.
+    let unless_damage =
+        |error: StorageError| if error.is_damage() { Ok(false) } else { Err(error) };
+    if apply && remedy == Remedy::Cut && has_others(&storage).or_else(unless_damage)? {
         let place = storage_path.display();
         return Err(Error::Cluster(format!(
             "the node of {place} shares its partitions with other nodes: truncating its log would discard what it \
@@ -97,7 +99,7 @@ fn look_through(storage_path: &Path, apply: bool, remedy: Remedy) -> Result<Reco
         remedy,
     };
     match recovery.examine(&storage) {
-        Err(error) if is_damage(&error) => recovery.give_up(&what_is_wrong(&error)),
+        Err(error) if error.is_damage() => recovery.give_up(&what_is_wrong(&error)),
         examined => examined?,
     }
     if apply && recovery.damaged > 0 && !recovery.is_beyond {
@@ -222,7 +224,7 @@ impl Recovery {
     /// Reads all chunks and blocks, which a start does not.
     fn verify_samples(&mut self, state: &dyn StateStore) -> Result<(), StorageError> {
         match state.scan(Column::Chunks, &[], &[u8::MAX], &mut |_, _| ControlFlow::Continue(())) {
-            Err(error) if is_damage(&error) => {
+            Err(error) if error.is_damage() => {
                 self.unreadable_samples = Some(what_is_wrong(&error));
                 Ok(())
             }
@@ -283,9 +285,7 @@ fn has_others(storage: &OfflineStorage) -> Result<bool, StorageError> {
     if identity.is_some_and(|identity| identity.node != FIRST_NODE) {
         return Ok(true);
     }
-    let Ok(state) = storage.open_state() else {
-        return Ok(false);
-    };
+    let state = storage.open_state()?;
     if identity.is_none() && repair::had_others(&*state)? {
         return Ok(true);
     }
@@ -295,22 +295,6 @@ fn has_others(storage: &OfflineStorage) -> Result<bool, StorageError> {
 
 const fn will_cut(apply: bool) -> &'static str {
     if apply { "cut" } else { "--apply would cut" }
-}
-
-/// Whether a read failed because of what is on the disk, and not because somebody else is in the way.
-fn is_damage(error: &StorageError) -> bool {
-    match error {
-        StorageError::InUse { .. }
-        | StorageError::Full { .. }
-        | StorageError::Closed
-        | StorageError::Hangs { .. }
-        | StorageError::OutOfOrder { .. }
-        | StorageError::TooNew { .. } => false,
-        StorageError::Open { reason, .. } | StorageError::Io { reason, .. } => {
-            !reason.contains("Permission denied")
-        }
-        StorageError::Unreadable { .. } | StorageError::Damaged { .. } => true,
-    }
 }
 
 /// An error's text without the advice to do what is being done.
