@@ -31,6 +31,7 @@ use chassis::access::Right;
 use chassis::server::check_web_page;
 use chassis::{Context, Routes, tenant};
 use cluster::{Append, Appended, TimeSeries, Written};
+use model::failure::FailureCause;
 use model::forwarded::FORWARDED_BY_HEADER;
 use model::{Failure, FailureKind, TenantId};
 use parking_lot::Mutex;
@@ -125,9 +126,11 @@ impl WriteApi {
         let mut received = self.read(request, tenant, self.config.sizes()).await?;
         let Received { tenant, buffers, lease } = &mut received;
         let stored = self.store(version, tenant, lease, buffers).await;
-        let mut outcome = stored.map_err(|failure| match failure.id {
-            "err-varve-not-snappy" if declares_zstd => Codec::Zstd.invalid("it has no zstd frame"),
-            _ => failure,
+        let mut outcome = stored.map_err(|failure| {
+            match declares_zstd && failure.is(FailureCause::NotSnappy) {
+                true => Codec::Zstd.invalid("it has no zstd frame"),
+                false => failure,
+            }
         })?;
         outcome.warnings.extend(ignored.into_iter().flatten());
         Ok(outcome)

@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use archive::{MOVED, Path};
+use archive::Path;
 use chassis::problems::{ProblemKind, Problems};
 use chassis::{Backoff, jitter};
+use model::failure::FailureCause;
 use model::{Day, Failure};
 use tracing::{debug, info, warn};
 
@@ -120,7 +121,8 @@ impl Schedule {
 
     async fn note_failure(&mut self, error: &Failure) {
         // An archive that is unavailable or has moved is reported elsewhere.
-        let is_there = error.id != MOVED && self.archive.store.check_is_there().await.is_ok();
+        let is_there = !error.is(FailureCause::ArchiveMoved)
+            && self.archive.store.check_is_there().await.is_ok();
         self.failures = self.failures.saturating_add(u32::from(is_there));
         // One failure may be a conflict with a merge.
         if !is_there || self.failures < 2 {

@@ -1,14 +1,12 @@
 //! Why an object of the inbox, or the record of a merge, cannot be written or read.
 
+use model::failure::FailureCause;
 use model::{Failure, FailureKind};
 use object_store::path::Path;
 use parquet::errors::ParquetError;
 
 use crate::raw::FileError;
 use crate::store;
-
-/// The id of [`ArchiveError::Moved`].
-pub const MOVED: &str = "err-varve-archive-moved";
 
 /// Why an object cannot be written or read. Each text names the object.
 #[derive(Debug, thiserror::Error)]
@@ -127,7 +125,9 @@ impl From<ArchiveError> for Failure {
             }
             ArchiveError::Newer { .. } => (FailureKind::Unavailable, "err-varve-archive-newer"),
             ArchiveError::Moving { .. } => (FailureKind::Unavailable, "err-varve-archive-moving"),
-            ArchiveError::Moved { .. } => (FailureKind::Unavailable, MOVED),
+            ArchiveError::Moved { .. } => {
+                (FailureKind::Unavailable, FailureCause::ArchiveMoved.id())
+            }
             ArchiveError::Unfit { .. } => (FailureKind::Internal, "err-varve-internal"),
         };
         Self::new(kind, id, error.to_string())

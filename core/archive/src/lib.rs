@@ -74,5 +74,5 @@ pub mod store;
 pub mod tables;
 pub mod testing;
 
-pub use error::{ArchiveError, MOVED};
+pub use error::ArchiveError;
 pub use object_store::path::Path;

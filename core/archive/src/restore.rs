@@ -17,6 +17,7 @@ mod tests;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
+use model::failure::FailureCause;
 use model::{Clock, Day, Failure, FailureKind, TimeRange, TimestampMs};
 use object_store::path::Path;
 use uuid::Uuid;
@@ -187,7 +188,7 @@ impl RestoreSurvey {
         // The next merge would hide what an older version has lost. An open merge does not keep that from being recorded.
         let gaps = ArchiveGaps::new(store.clone(), clock);
         match Box::pin(gaps.record_older(&self.newest)).await {
-            Err(failure) if failure.id != CONFLICT => return Err(failure),
+            Err(failure) if !failure.is(FailureCause::ArchiveConflict) => return Err(failure),
             _ => {}
         }
         let merge = self.record_owner(&merges, cluster, reach_ms).await?;
@@ -235,11 +236,9 @@ impl RestoreSurvey {
             "another restore or a running cluster is changing the archive {}; stop it, and repeat this command",
             self.store
         );
-        Failure::new(FailureKind::Unavailable, CONFLICT, text)
+        Failure::new(FailureKind::Unavailable, FailureCause::ArchiveConflict.id(), text)
     }
 }
-
-const CONFLICT: &str = "err-varve-archive-conflict";
 
 async fn last_claim_ms(store: &ArchiveStore) -> Result<Option<TimestampMs>, ArchiveError> {
     let claims = store.list(&crate::claims::folder(&Path::default())).await?;

@@ -7,6 +7,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use model::failure::FailureCause;
 use model::{Failure, FailureKind};
 use serde::Serialize;
 
@@ -30,17 +31,17 @@ pub const RETRY_AFTER_S: u32 = 1;
 
 /// Errors that last until an operator acts. Their answers have no `Retry-After`: with one, a Prometheus retries at
 /// that pace for ever; without, it doubles its own wait after each attempt.
-const LASTING: [&str; 6] = [
-    "err-varve-archive-foreign",
-    "err-varve-disk-full",
-    "err-varve-foreign-cluster",
-    "err-varve-memory-full",
-    "err-varve-role-not-allowed",
-    "err-varve-tenant-deleted",
+const LASTING: [FailureCause; 6] = [
+    FailureCause::ArchiveForeign,
+    FailureCause::DiskFull,
+    FailureCause::ForeignCluster,
+    FailureCause::MemoryFull,
+    FailureCause::RoleNotAllowed,
+    FailureCause::TenantDeleted,
 ];
 
 /// The only invalid request that gets 409: it was valid in an earlier state.
-const CONFLICT: &str = "err-varve-delete-state";
+const CONFLICT: FailureCause = FailureCause::DeleteState;
 
 /// Prometheus' non-standard status for a caller that went away.
 const CLIENT_CLOSED_REQUEST: u16 = 499;
@@ -163,12 +164,12 @@ pub fn marked_error(body: &[u8]) -> Option<String> {
 fn answer(failure: &Failure, content_type: &'static str, body: Body) -> Response {
     let mut response = Response::new(body);
     *response.status_mut() =
-        if failure.id == CONFLICT { StatusCode::CONFLICT } else { http_status(failure.kind) };
+        if failure.is(CONFLICT) { StatusCode::CONFLICT } else { http_status(failure.kind) };
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     headers.insert(ERROR_ID, HeaderValue::from_static(failure.id));
     let is_unavailable = response.status() == StatusCode::SERVICE_UNAVAILABLE;
-    if is_unavailable && !LASTING.contains(&failure.id) {
+    if is_unavailable && !failure.is_any(&LASTING) {
         response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(RETRY_AFTER_S));
     }
     response

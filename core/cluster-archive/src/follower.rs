@@ -16,6 +16,7 @@ use cluster::{ArchiveLocation, ClusterArchive, Topology};
 use futures::FutureExt as _;
 use futures::future::{join3, select};
 use model::Failure;
+use model::failure::FailureCause;
 use tracing::{error, info, warn};
 
 use crate::lease::Standing;
@@ -103,11 +104,11 @@ impl Follower {
         while let Err(Refusal { failure, is_final }) = self.bring(now).await {
             let (id, text) = (failure.id, failure.message.clone());
             let archive = self.name(now);
-            if is_final || id == "err-varve-archive-not-shared" {
+            if is_final || failure.is(FailureCause::ArchiveNotShared) {
                 // A move is the way out of a store that cannot be used. It must not stop another cluster's merges.
                 self.archive
                     .may_move
-                    .store(id != "err-varve-archive-other-owner", Ordering::Relaxed);
+                    .store(!failure.is(FailureCause::ArchiveOtherOwner), Ordering::Relaxed);
             }
             // What was read until now has queries wait for the new place. Not for ever.
             if (now.location.is_some() || self.has_handed_over()) && (!tries.is_empty() || is_final)

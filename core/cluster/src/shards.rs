@@ -31,9 +31,6 @@ pub use service::QuerierService;
 /// The role under whose DNS name a standalone querier serves. With that of the cluster, it could impersonate an ingester.
 pub const QUERIER_ROLE: &str = "querier";
 
-/// The error of a node that does not run the querier role.
-const NO_QUERIER: &str = "err-varve-no-querier";
-
 /// A fragment over a range of series.
 #[derive(Debug, Clone)]
 pub struct ShardRequest {

@@ -14,6 +14,7 @@ use cluster::pushdown::{
 };
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method};
+use model::failure::FailureCause;
 use model::{Failure, FailureKind, Labels};
 use promql::account::Account;
 use promql::fragment::Fragment;
@@ -27,8 +28,8 @@ pub const CALLER_HEADER: &str = "x-varve-source-of";
 
 /// Errors of PromQL that a fragment can raise. The query would also fail in one cluster, so the source is not at fault. Its
 /// limits are not listed: a user needs to know which source has them, and can do without that source.
-const EVALUATION_ERRORS: [&str; 3] =
-    ["err-varve-parameter", "err-varve-same-labelset", "err-varve-smoothing-factor"];
+const EVALUATION_ERRORS: [FailureCause; 3] =
+    [FailureCause::Parameter, FailureCause::SameLabelset, FailureCause::SmoothingFactor];
 
 /// Reads a source of type `varve`.
 #[derive(Debug, Clone, Copy)]
@@ -119,8 +120,10 @@ async fn post(
     request.headers.insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
     let response = Response::send_unchecked(endpoint, request).await?;
     let id_header = ERROR_ID;
-    let id =
-        EVALUATION_ERRORS.into_iter().find(|id| response.header(id_header.as_str()) == Some(*id));
+    let id = EVALUATION_ERRORS
+        .into_iter()
+        .map(FailureCause::id)
+        .find(|id| response.header(id_header.as_str()) == Some(*id));
     let mut response = response.check_status().await.map_err(|error| match (error, id) {
         (SourceError::Status { status: 422, message }, Some(id)) => {
             SourceError::Query(Failure::new(FailureKind::Execution, id, message))

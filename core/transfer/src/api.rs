@@ -16,6 +16,7 @@ use bytes::Bytes;
 use client::{ClientRequest, ClientResponse, HttpClient};
 use config::values::HttpUrl;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use model::failure::FailureCause;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
@@ -203,7 +204,7 @@ impl ApiClient {
             // Without the path, which differs between requests.
             let server = self.shown_without_query("");
             self.notify_once(match error {
-                ApiError::Rejected(it) if it.has_error_id("err-varve-import-busy") => format!(
+                ApiError::Rejected(it) if it.has_cause(FailureCause::ImportBusy) => format!(
                     "waiting for {server} to process earlier uploads, which needs a running compactor"
                 ),
                 ApiError::Rejected(it) => {

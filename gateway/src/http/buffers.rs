@@ -4,6 +4,7 @@
 use std::ops::{Deref, DerefMut};
 
 use model::Failure;
+use model::failure::FailureCause;
 use parking_lot::Mutex;
 
 use super::body::Lease;
@@ -72,10 +73,10 @@ impl RequestBuffers {
             return Ok(self.decoded_bytes);
         }
         let result = Codec::Zstd.decompress(&self.compressed, bytes_max, lease, &mut self.decoded);
-        result.await.map_err(|failure| match failure.id {
+        result.await.map_err(|failure| match failure.is(FailureCause::BodyTooLarge) {
             // vmagent would retry a 413 forever.
-            "err-varve-body-too-large" => DecodeError::DecodedTooLarge { limit: bytes_max }.into(),
-            _ => failure,
+            true => DecodeError::DecodedTooLarge { limit: bytes_max }.into(),
+            false => failure,
         })?;
         (self.decoded_bytes, self.is_decompressed) = (self.decoded.len(), true);
         Ok(self.decoded_bytes)

@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use chassis::TokenBucket;
 use chassis::limits::{LimitsWatch, TenantLimits};
+use model::failure::FailureCause;
 use model::{Failure, FailureKind, TenantId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The immutable id of a refusal for the tenant's rate.
-pub(super) const TOO_FAST: &str = "err-varve-sample-rate";
+pub(super) const TOO_FAST: &str = FailureCause::SampleRate.id();
 
 /// What a bucket holds unless the tenant's limits say otherwise, in seconds that it takes to fill it. Scrapes come all
 /// at once, and a sender that was away has more to say than usual.

@@ -29,6 +29,7 @@ use chassis::problems::ProblemKind;
 use chassis::{Tasks, Ticker};
 use cluster::ArchiveLocation;
 use model::deletes::DeleteList;
+use model::failure::FailureCause;
 use model::{Failure, FailureKind};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -200,11 +201,9 @@ async fn pass(control: &DeleteControl) {
     *control.waiting_for.lock() = waiting_for;
 }
 
-/// The id of failures after which a request is retried.
-const UNAVAILABLE: &str = "err-varve-delete-unavailable";
-
+/// A failure after which the request is retried.
 fn unavailable(reason: impl Into<String>) -> Failure {
-    Failure::new(FailureKind::Unavailable, UNAVAILABLE, reason.into())
+    Failure::new(FailureKind::Unavailable, FailureCause::DeleteUnavailable.id(), reason.into())
 }
 
 #[cfg(test)]

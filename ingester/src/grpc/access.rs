@@ -14,6 +14,7 @@ use axum::middleware::{self, Next};
 use axum::response::Response;
 use chassis::grpc::{self, Caller};
 use cluster::service::RefusalObserver;
+use model::failure::FailureCause;
 use tonic::{Code, Status};
 use tracing::debug;
 
@@ -128,20 +129,21 @@ fn observe_refusals(mut request: Request, metrics: &MessageMetrics) -> Request {
     request
 }
 
-/// Why a call was not taken as it came. `None` when it was, whatever has become of it then.
+/// The `reason` label of a refused call. `None` if the call was accepted, even if it failed later.
 fn reason_of(refusal: &Status) -> Option<&'static str> {
-    let id = grpc::failure(refusal).map(|failure| failure.id);
-    Some(match id {
-        Some("err-varve-foreign-cluster") => "other_cluster",
-        Some("err-varve-stale-routes") => "stale_routes",
-        Some("err-varve-not-taken-in") => "not_taken_in",
-        Some("err-varve-bad-frame" | "err-varve-malformed-call" | "err-varve-newer-call") => {
-            "malformed"
-        }
-        // Said by tonic, before the service has heard of the call.
-        None if UNREADABLE.contains(&refusal.code()) => "unreadable",
-        Some(_) | None => return None,
-    })
+    const REASONS: [(FailureCause, &str); 6] = [
+        (FailureCause::ForeignCluster, "other_cluster"),
+        (FailureCause::StaleRoutes, "stale_routes"),
+        (FailureCause::NotTakenIn, "not_taken_in"),
+        (FailureCause::BadFrame, "malformed"),
+        (FailureCause::MalformedCall, "malformed"),
+        (FailureCause::NewerCall, "malformed"),
+    ];
+    let Some(failure) = grpc::failure(refusal) else {
+        // tonic returns these codes before the call reaches the service.
+        return UNREADABLE.contains(&refusal.code()).then_some("unreadable");
+    };
+    REASONS.into_iter().find(|(cause, _)| failure.is(*cause)).map(|(_, reason)| reason)
 }
 
 fn denial(method: &str, wanted: &[&str], shown: &[String]) -> String {

@@ -2,6 +2,7 @@
 //! DataFusion's.
 
 use datafusion::error::DataFusionError;
+use model::failure::FailureCause;
 use model::{Failure, FailureKind};
 
 /// Wraps a failure for a stream of DataFusion.
@@ -25,7 +26,7 @@ pub(crate) fn from_datafusion(error: &DataFusionError) -> Failure {
 
 /// Whether a query has exceeded its own memory limit, or that of all queries.
 pub(crate) fn is_out_of_memory(failure: &Failure) -> bool {
-    matches!(failure.id, "err-varve-query-memory" | "err-varve-total-query-memory")
+    failure.is_any(&[FailureCause::QueryMemory, FailureCause::TotalQueryMemory])
 }
 
 /// A source did not send everything.

@@ -52,11 +52,11 @@ mod widening;
 
 use std::time::Duration;
 
-use ::archive::MOVED;
 use ::archive::incomplete::IncompleteReason;
 use ::archive::select::{ArchiveReader, ArchiveSnapshot, CatalogProgress, TierTimeline};
 use chassis::problems::{ProblemKind, Problems};
 use cluster::client::CatalogVersion;
+use model::failure::FailureCause;
 use model::{Day, Failure, FailureKind, TenantId, TimestampMs};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -66,7 +66,6 @@ use self::completeness::Completeness;
 pub(crate) use client::{
     ArchiveBasis, ArchiveClient, ClusterVersion, DeleteCounts, ResumableAnswer,
 };
-pub(crate) use completeness::SAMPLES_ARCHIVED;
 pub(crate) use divided::{DividedFragment, with_names, without_names};
 pub(crate) use local_run::{LocalRuntime, pass_on};
 pub(crate) use partition_answers::PartitionAnswers;
@@ -207,7 +206,7 @@ impl Archive {
             let now = access.borrow_and_update().clone();
             let failure = match now {
                 ArchiveAccess::Open(reader) => match reader.snapshot().await {
-                    Err(failure) if failure.id == MOVED => failure,
+                    Err(failure) if failure.is(FailureCause::ArchiveMoved) => failure,
                     snapshot => return snapshot,
                 },
                 ArchiveAccess::Closed(Some(reason)) => {

@@ -21,7 +21,6 @@ use promql::op::OperatorRuntime;
 use promql::roster::SharedRoster;
 use promql::tile::{hold, release};
 
-use super::archive::SAMPLES_ARCHIVED;
 use super::cache::Cache;
 use crate::metrics::QuerierMetrics;
 use crate::query::failure::{cut_off, routes_changed};
@@ -38,9 +37,9 @@ pub(crate) const SOURCE: &str = "source";
 
 /// How often a fragment is sent again because the routes have changed, or samples have moved to the archive.
 pub(crate) const RETRIES_MAX: usize = 3;
-/// The errors after which it is.
-pub(crate) const REPEATED_FAILURES: [&str; 3] =
-    ["err-varve-routes-changed", FailureCause::StaleRoutes.id(), SAMPLES_ARCHIVED];
+/// The failures after which a fragment is sent again.
+pub(crate) const REPEATED_FAILURES: [FailureCause; 3] =
+    [FailureCause::RoutesChanged, FailureCause::StaleRoutes, FailureCause::SamplesArchived];
 
 /// A running fragment of one tenant, of which all rosters have arrived.
 pub(crate) struct OpenFragment {
@@ -84,7 +83,7 @@ impl OpenFragment {
             let (limiter, metrics) = (Arc::clone(&limiter), Arc::clone(&metrics));
             let (fragment, tenant) = (fragment.clone(), tenant.clone());
             match Self::open_once(cache, fragment, tenant, limiter, metrics).await {
-                Err(failure) if REPEATED_FAILURES.contains(&failure.id) => {}
+                Err(failure) if failure.is_any(&REPEATED_FAILURES) => {}
                 opened => return opened,
             }
         }

@@ -49,7 +49,7 @@ async fn each_restore_begins_above_all_generations_and_only_one_of_two_concurren
     let (one, other) = (survey(&store).await, survey(&store).await);
     let merge = transfer(&one, 1).await.unwrap();
     assert_eq!((merge.lineage, merge.reach_ms, merge.archived), (4, 2 * HOUR_MS - 1, Day::NONE));
-    assert_eq!(transfer(&other, 2).await.unwrap_err().id, CONFLICT);
+    assert_eq!(transfer(&other, 2).await.unwrap_err().id, "err-varve-archive-conflict");
     assert_eq!(store.owner().await.unwrap(), Some(Uuid::from_u128(1)));
     assert_eq!(transfer(&survey(&store).await, 2).await.unwrap().lineage, 5);
     let owner = store.read_if_there(&Path::from("varve.json")).await.unwrap().unwrap();

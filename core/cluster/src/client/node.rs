@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use model::cardinality::LabelCardinalityQuery;
+use model::failure::FailureCause;
 use model::{Failure, Labels, PartitionId};
 use promql::fragment::Fragment;
 
@@ -201,15 +202,20 @@ impl NodeError {
 }
 
 impl From<Failure> for NodeError {
-    /// By the failure's immutable id.
     fn from(failure: Failure) -> Self {
-        match failure.id {
-            "err-varve-no-leader" => Self::NotLeader { failure, leader: None },
-            "err-varve-stale-routes" => Self::StaleRoutes { failure, epoch: 0 },
-            "err-varve-outcome-unknown"
-            | "err-varve-node-unreachable"
-            | "err-varve-malformed-answer" => Self::Lost(failure),
-            _ => Self::Final(failure),
+        const LOST: [FailureCause; 3] = [
+            FailureCause::OutcomeUnknown,
+            FailureCause::NodeUnreachable,
+            FailureCause::MalformedAnswer,
+        ];
+        if failure.is(FailureCause::NoLeader) {
+            Self::NotLeader { failure, leader: None }
+        } else if failure.is(FailureCause::StaleRoutes) {
+            Self::StaleRoutes { failure, epoch: 0 }
+        } else if failure.is_any(&LOST) {
+            Self::Lost(failure)
+        } else {
+            Self::Final(failure)
         }
     }
 }

@@ -31,8 +31,6 @@ pub const RECORDS_PARTITION: PartitionId = PartitionId(0);
 pub const FRESH_TIME: Duration = Duration::from_secs(2);
 /// How long the leader waits after it has heard a ruler until others get its units.
 pub const LEASE_TIME: Duration = Duration::from_secs(3);
-/// The id of the failure that tells a ruler that another one has its name.
-pub const NAME_TAKEN: &str = "err-varve-ruler-name-taken";
 
 /// Before a follower looks for the leader again.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use chassis::{Context, jitter};
 use futures::future::BoxFuture;
 use model::Failure;
+use model::failure::FailureCause;
 use parking_lot::Mutex;
 use proto::questions::Answer;
 use proto::records as pb;
@@ -26,9 +27,7 @@ use tonic::Status;
 use tracing::{debug, warn};
 
 use super::name_clash::NameClash;
-use super::records::{
-    FRESH_TIME, NAME_TAKEN, RETRY_INTERVAL, RecordsClient, RecordsNode, SILENCE_MAX, lost,
-};
+use super::records::{FRESH_TIME, RETRY_INTERVAL, RecordsClient, RecordsNode, SILENCE_MAX, lost};
 use super::session::{self, Connection, Event, RoleEnd, TaskEnd, silent};
 use crate::records::RulerLease;
 use crate::wire::decode_units;
@@ -150,7 +149,8 @@ impl Member {
             }
             if let Err(failure) = released {
                 debug!(%failure, "failed to renew this ruler's lease");
-                let is_clash = failure.id == NAME_TAKEN && self.clash.note_refusal(&self.name);
+                let is_clash =
+                    failure.is(FailureCause::RulerNameTaken) && self.clash.note_refusal(&self.name);
                 if is_clash && !std::mem::replace(&mut self.is_warned, true) {
                     warn!(reason = %failure, "this process evaluates no rules");
                 }

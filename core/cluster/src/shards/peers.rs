@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use chassis::grpc::{self, Dialer};
 use futures::stream::StreamExt;
+use model::failure::FailureCause;
 use model::{Failure, FailureKind};
 use parking_lot::Mutex;
 use promql::op::RemainingLimits;
@@ -18,7 +19,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{NO_QUERIER, QUERIER_ROLE, QuerierId, RegistryClient, ShardRequest};
+use super::{QUERIER_ROLE, QuerierId, RegistryClient, ShardRequest};
 use crate::client::FragmentStream;
 use crate::ring::PreferenceRing;
 use crate::topology::TopologyWatch;
@@ -176,7 +177,7 @@ impl QuerierPeer {
     /// The failure of a call. Skips the querier unless it has answered.
     fn failed(&self, status: &Status) -> Failure {
         let failure = grpc::failure(status);
-        if failure.as_ref().is_none_or(|failure| failure.id == NO_QUERIER) {
+        if failure.as_ref().is_none_or(|failure| failure.is(FailureCause::NoQuerier)) {
             self.skip();
         }
         failure.unwrap_or_else(|| {

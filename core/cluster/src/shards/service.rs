@@ -5,13 +5,14 @@ use std::sync::{Arc, OnceLock, Weak};
 use async_trait::async_trait;
 use chassis::grpc;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use model::failure::FailureCause;
 use model::{Failure, FailureKind};
 use proto::ingester as pb;
 use proto::ingester::querier_server::{Querier, QuerierServer};
 use tonic::{Request, Response, Status};
 
 use super::registry::Registry;
-use super::{NO_QUERIER, QuerierId, ShardRunner};
+use super::{QuerierId, ShardRunner};
 use crate::service::check_cluster;
 use crate::topology::TopologyWatch;
 use crate::wire::MESSAGE_BYTES_MAX;
@@ -100,5 +101,5 @@ impl Querier for QuerierService {
 
 fn no_querier() -> Status {
     let text = "this node does not run the querier role";
-    grpc::status(&Failure::new(FailureKind::Unavailable, NO_QUERIER, text))
+    grpc::status(&Failure::new(FailureKind::Unavailable, FailureCause::NoQuerier.id(), text))
 }

@@ -9,6 +9,7 @@ use client::{ClientResponse, retry_after};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
 use model::Clock;
+use model::failure::FailureCause;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -145,10 +146,10 @@ impl ApiResponse {
         })
     }
 
-    /// Whether Varve has sent it for the error `id`.
+    /// Whether Varve has sent it for a failure with this `cause`.
     #[must_use]
-    pub fn has_error_id(&self, id: &str) -> bool {
-        self.headers.get(ERROR_ID).is_some_and(|own| own == id)
+    pub fn has_cause(&self, cause: FailureCause) -> bool {
+        self.headers.get(ERROR_ID).is_some_and(|own| own == cause.id())
     }
 
     /// Prometheus, Mimir, Cortex and Varve have no common status for their query limits.
@@ -170,7 +171,7 @@ impl ApiError {
             Self::Connection(_) => true,
             Self::Rejected(response) => {
                 matches!(response.status.as_u16(), 408 | 429 | 500..=599)
-                    && !response.has_error_id("err-varve-admin-disabled")
+                    && !response.has_cause(FailureCause::AdminDisabled)
                     && !response.exceeds_limit()
             }
             Self::Unusable(_) => false,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use archive::imports::{ImportTarget, PieceId, PieceManifest, PieceState, PieceStatus};
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use model::failure::FailureCause;
 use model::relabel::LabelMap;
 use model::{Day, Labels, TimeRange};
 use serde::de::DeserializeOwned;
@@ -31,7 +32,7 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const SERIES_MAX: &str = "20000";
 
 /// The tenant is missing or invalid, or the login has no access to it.
-const TENANT_ERRORS: [&str; 2] = ["err-varve-invalid-tenant", "err-varve-foreign-tenant"];
+const TENANT_ERRORS: [FailureCause; 2] = [FailureCause::InvalidTenant, FailureCause::ForeignTenant];
 
 /// The cluster that is imported into.
 #[derive(Debug)]
@@ -42,7 +43,7 @@ pub(super) struct ImportApi<'a> {
 impl From<ApiError> for ImportFailure {
     fn from(error: ApiError) -> Self {
         let ApiError::Rejected(response) = &error else { return Self::Cluster(error.to_string()) };
-        if response.has_error_id("err-varve-import-incomplete") {
+        if response.has_cause(FailureCause::ImportIncomplete) {
             return Self::LostUpload(error.to_string());
         }
         let remedy = match response.status {
@@ -51,7 +52,7 @@ impl From<ApiError> for ImportFailure {
                 "; --url must name an upgraded node that is not only a gateway"
             }
             StatusCode::PAYLOAD_TOO_LARGE => "; raise the body limit of any proxy before the node",
-            _ if TENANT_ERRORS.iter().any(|id| response.has_error_id(id)) => "; check --tenant",
+            _ if TENANT_ERRORS.iter().any(|cause| response.has_cause(*cause)) => "; check --tenant",
             _ => "",
         };
         Self::Cluster(format!("{error}{remedy}"))

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use model::failure::FailureCause;
 use model::{Day, Matcher};
 use promql::quote;
 use serde_json::Value;
@@ -42,7 +43,7 @@ fn archived_days(varve: &ApiClient, days: &[Day]) -> Vec<Day> {
     let timeline = match timeline.and_then(|it| it.data::<Value>()) {
         Ok(timeline) => timeline,
         // A login with matchers may query and read samples, but not the timeline.
-        Err(ApiError::Rejected(it)) if it.has_error_id("err-varve-restricted-login") => {
+        Err(ApiError::Rejected(it)) if it.has_cause(FailureCause::RestrictedLogin) => {
             return days.to_vec();
         }
         // Other servers do not have this route.

@@ -9,6 +9,7 @@ use chassis::grpc;
 use cluster::deletes::{DeleteAction, DeleteReceipts, DeleteRegistry};
 use cluster_archive::ClusterObserver as _;
 use model::deletes::{Delete, DeleteList, DeleteState, PurgeCounts};
+use model::failure::FailureCause;
 use model::{Failure, FailureKind, TenantId};
 use proto::meta::deletes_request::Action;
 use proto::meta::meta_client::MetaClient;
@@ -20,7 +21,7 @@ use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 
 use super::requests::{self, PHASE_TIMEOUT, pause};
-use super::{DeleteControl, UNAVAILABLE, unavailable};
+use super::{DeleteControl, unavailable};
 use crate::control_plane::observer::Observer;
 use crate::meta::access::MetaAccess;
 
@@ -69,7 +70,7 @@ impl DeleteRegistry for Observer {
 }
 
 fn is_unavailable(result: &Result<DeleteReceipts, Failure>) -> bool {
-    result.as_ref().is_err_and(|failure| failure.id == UNAVAILABLE)
+    result.as_ref().is_err_and(|failure| failure.is(FailureCause::DeleteUnavailable))
 }
 
 /// One attempt, on whichever node leads the meta group.

@@ -225,7 +225,7 @@ async fn of_an_undo_and_a_purge_that_race_only_the_first_takes_effect() {
         let seen = world.table();
         world.request(&driver, first).await.unwrap();
         let raced = driver.change(&world, &seen, std::slice::from_ref(&second)).await;
-        assert_eq!(raced.unwrap_err().id, UNAVAILABLE);
+        assert_eq!(raced.unwrap_err().id, "err-varve-delete-unavailable");
         assert_eq!(world.request(&driver, second).await.unwrap_err().id, "err-varve-delete-state");
         world.0.lock().now_ms = GRACE_MS;
         assert_eq!(world.settle(&driver).await, expected);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use cluster::client::node::NodeError;
-use cluster::client::records::NAME_TAKEN;
 use futures::stream::{BoxStream, StreamExt};
+use model::failure::FailureCause;
 use model::{Failure, FailureKind};
 use proto::questions::Question;
 use proto::records as pb;
@@ -131,7 +131,7 @@ fn name_taken(name: &str) -> NodeError {
         "another ruler is named {name}; unless it is the same ruler before a restart, give each machine a unique \
          host name"
     );
-    NodeError::Final(Failure::new(FailureKind::Execution, NAME_TAKEN, text))
+    NodeError::Final(Failure::new(FailureKind::Execution, FailureCause::RulerNameTaken.id(), text))
 }
 
 fn status(refusal: &NodeError) -> Status {

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use anyhow::bail;
-use archive::MOVED;
 use archive::backup::Backup;
 use archive::deletes::ArchiveDeletes;
 use archive::gaps::ArchiveGap;
@@ -13,6 +12,7 @@ use archive::restore::RestoreLosses;
 use chassis::Context;
 use futures::{StreamExt, stream};
 use model::calendar::rfc3339;
+use model::failure::FailureCause;
 use model::size::short;
 use model::{Day, Failure};
 use serde::Serialize;
@@ -63,7 +63,9 @@ pub(super) async fn verify(
     let files = contents.files(days).await?;
     let mut gaps = match contents.gaps().find().await {
         // The store that an archive has left has no newest merge, but its files can still be verified.
-        Err(failure) if failure.id == MOVED => contents.gaps().recorded().await?,
+        Err(failure) if failure.is(FailureCause::ArchiveMoved) => {
+            contents.gaps().recorded().await?
+        }
         found => found?,
     };
     let has = |gap: &ArchiveGap, day: &Day| (gap.first..=gap.last).contains(day);

@@ -8,6 +8,7 @@ use archive::store::ArchiveStore;
 use archive::store::remote::{ListQuery, ObjectList, ObjectPart, RemoteFolder, RemoteObject};
 use async_trait::async_trait;
 use axum::http::{Method, StatusCode};
+use model::failure::FailureCause;
 use model::{Failure, FailureKind};
 use transfer::api::{ApiClient, ApiError, ApiRequest, ApiResponse, Retries, RetryLimit};
 use url::form_urlencoded;
@@ -104,7 +105,7 @@ impl NodeApi {
 fn reason(response: &ApiResponse) -> String {
     let message = response.message();
     let remedy = match response.status {
-        _ if response.has_error_id("err-varve-admin-disabled") => {
+        _ if response.has_cause(FailureCause::AdminDisabled) => {
             "start the node with --web.enable-admin-api"
         }
         StatusCode::UNAUTHORIZED => "provide valid credentials with --http.config.file",

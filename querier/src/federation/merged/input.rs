@@ -132,7 +132,7 @@ impl ClusterResponse {
     ) -> Result<Self, Failure> {
         for _ in 0..RETRIES_MAX {
             match Self::receive_once(reader, fragment.clone()).await {
-                Err(failure) if REPEATED_FAILURES.contains(&failure.id) => {}
+                Err(failure) if failure.is_any(&REPEATED_FAILURES) => {}
                 received => return received,
             }
         }

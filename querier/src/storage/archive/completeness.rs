@@ -6,11 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use cluster::FragmentMessage;
 use cluster::client::FragmentStream;
 use futures::stream::StreamExt;
+use model::failure::FailureCause;
 use model::{Day, Failure, FailureKind, TimeRange, TimestampMs};
 use promql::annotation::{Annotation, Level};
-
-/// The error of a fragment that looked at days which have left a partition. Sent again, it asks the archive, too.
-pub(crate) const SAMPLES_ARCHIVED: &str = "err-varve-samples-archived";
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -90,7 +88,7 @@ impl Completeness {
         start_ms <= needed_ms
     }
 
-    /// Passes `stream` on, and fails with [`SAMPLES_ARCHIVED`] if a partition lacks samples from `needed_ms` on. Whoever
+    /// Passes `stream` on, and fails with [`FailureCause::SamplesArchived`] if a partition lacks samples from `needed_ms` on. Whoever
     /// receives it has all that was asked for, and hears of nothing else.
     pub(super) fn check(&self, stream: FragmentStream, needed_ms: TimestampMs) -> FragmentStream {
         let completeness = self.clone();
@@ -103,7 +101,7 @@ impl Completeness {
                 let text = format!(
                     "samples of {source} moved to the archive while the query was running; please retry"
                 );
-                Err(Failure::new(FailureKind::Unavailable, SAMPLES_ARCHIVED, text))
+                Err(Failure::new(FailureKind::Unavailable, FailureCause::SamplesArchived.id(), text))
             }
             message => message,
         });

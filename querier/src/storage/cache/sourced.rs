@@ -121,7 +121,7 @@ impl Cache {
             match self.client.version(fragment, version).await {
                 Ok(Some((version, steps))) => (local, unchanged) = (Some(version), steps),
                 // The read itself retries after these.
-                Err(failure) if !REPEATED_FAILURES.contains(&failure.id) => return Err(failure),
+                Err(failure) if !failure.is_any(&REPEATED_FAILURES) => return Err(failure),
                 Ok(None) | Err(_) => return Ok(None),
             }
         }

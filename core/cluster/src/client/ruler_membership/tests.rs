@@ -58,7 +58,7 @@ impl RecordsNode for Leader {
         if self.is_name_taken.load(Ordering::Relaxed) {
             return Err(NodeError::Final(Failure::new(
                 FailureKind::Execution,
-                NAME_TAKEN,
+                "err-varve-ruler-name-taken",
                 "taken",
             )));
         }
