@@ -4,7 +4,7 @@ use std::sync::{Arc, Once};
 
 use archive::store::ArchiveStore;
 use chassis::Context;
-use chassis::problems::{ProblemKind, Problems};
+use chassis::problems::Problems;
 use model::{Clock, Day, Failure, FailureKind};
 use tokio::sync::{Notify, watch};
 use tracing::error;
@@ -160,8 +160,6 @@ impl Compactor {
 
     async fn run(&self, store: Option<ArchiveStore>, metrics: CompactorMetrics, workers: Workers) {
         let Context { problems, clock, .. } = &self.context;
-        // That was about another store.
-        problems.set(ProblemKind::RetentionStuck, None);
         let Some(store) = store else { return std::future::pending().await };
         let (archive, progress) = (Archive::new(store, Arc::clone(clock)), self.progress.clone());
         let resources =
@@ -182,8 +180,8 @@ async fn work(
     let retention = config.retention.clone();
     let resources = MergeResources { retention, stored: stored.clone(), ..resources };
     let (archive, metrics) = (resources.archive.clone(), resources.metrics.clone());
-    let store_failure = StoreFailure::new(problems.clone());
-    let upkeep = Schedule::new(config, stored, archive, metrics, problems);
+    let store_failure = StoreFailure::new(&problems);
+    let upkeep = Schedule::new(config, stored, archive, metrics, &problems);
     tokio::select! {
         biased;
         () = Looker::new(resources).run(store_failure, queued) => {}

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use chassis::problems::{ProblemKind, Problems};
+use chassis::problems::{ProblemHandle, ProblemKind, Problems};
 use model::Failure;
 use model::failure::FailureCause;
 
@@ -15,16 +15,16 @@ const CAUSES: [FailureCause; 3] =
 /// An attempt that has not failed after this time shows that the store works. A merge may take hours.
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
 
-/// Sets the problem from the second failure in a row, or at once if the archive is gone, and clears it when dropped.
+/// Sets the problem from the second failure in a row, or at once if the archive is gone.
 #[derive(Debug)]
 pub(crate) struct StoreFailure {
-    problems: Problems,
+    problem: ProblemHandle,
     failures: u32,
 }
 
 impl StoreFailure {
-    pub(crate) const fn new(problems: Problems) -> Self {
-        Self { problems, failures: 0 }
+    pub(crate) fn new(problems: &Problems) -> Self {
+        Self { problem: problems.handle(ProblemKind::ArchiveFailing), failures: 0 }
     }
 
     /// Awaits `attempt`, and notes how it ends.
@@ -59,21 +59,13 @@ impl StoreFailure {
             self.failures.saturating_add(if failure.is(FailureCause::ArchiveGone) { 2 } else { 1 });
         if self.failures > 1 {
             let text = format!("the archive cannot be used, so compaction is paused: {failure}");
-            self.problems.set(ProblemKind::ArchiveFailing, Some(text));
+            self.problem.report(Some(text));
         }
     }
 
-    /// Clears only what it has set itself: the health check of the process reports the same kind of problem.
     fn clear(&mut self) {
-        if std::mem::take(&mut self.failures) > 1 {
-            self.problems.set(ProblemKind::ArchiveFailing, None);
-        }
-    }
-}
-
-impl Drop for StoreFailure {
-    fn drop(&mut self) {
-        self.clear();
+        self.failures = 0;
+        self.problem.clear();
     }
 }
 
@@ -88,13 +80,24 @@ mod tests {
     async fn fail(watcher: &mut StoreFailure, id: &'static str) -> bool {
         let failure = Failure::new(FailureKind::Unavailable, id, "no");
         watcher.watch(ready(Err(failure))).await.unwrap_err();
-        watcher.problems.has(ProblemKind::ArchiveFailing)
+        watcher.problem.is_set()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_recovery_of_the_compactor_leaves_the_problem_of_the_health_check() {
+        let problems = Problems::default();
+        let health_check = problems.handle(ProblemKind::ArchiveFailing);
+        health_check.report(Some("uploads fail".to_owned()));
+        let mut watcher = StoreFailure::new(&problems);
+        assert!(fail(&mut watcher, FailureCause::ArchiveGone.id()).await);
+        watcher.watch(ready(Ok(true))).await.unwrap();
+        assert_eq!(problems.current()[&ProblemKind::ArchiveFailing], "uploads fail");
     }
 
     #[tokio::test(start_paused = true)]
     async fn repeated_failures_of_the_store_are_a_problem_until_it_works() {
         let problems = Problems::default();
-        let mut watcher = StoreFailure::new(problems.clone());
+        let mut watcher = StoreFailure::new(&problems);
         for ending in ["success", "a long merge", "another store"] {
             assert!(!fail(&mut watcher, "err-varve-archive-conflict").await);
             assert!(!fail(&mut watcher, CAUSES[0].id()).await);
@@ -105,7 +108,7 @@ mod tests {
                     let merge = tokio::time::timeout(2 * RECOVERY_TIME, watcher.watch(pending()));
                     merge.await.unwrap_err();
                 }
-                _ => watcher = StoreFailure::new(problems.clone()),
+                _ => watcher = StoreFailure::new(&problems),
             }
             assert!(!problems.has(ProblemKind::ArchiveFailing), "{ending}");
         }

@@ -165,6 +165,7 @@ impl Shared {
 
     /// Reports a job whose targets are missing because its service discovery has never succeeded. Never completes.
     async fn report_discovery(&self) {
+        let problem = self.context.problems.handle(ProblemKind::DiscoveryFailing);
         loop {
             self.context.tasks.ticker().next(DISCOVERY_CHECK_INTERVAL).await;
             let settings = Arc::clone(&self.settings.borrow());
@@ -174,7 +175,7 @@ impl Shared {
                     "the service discovery of job {name} has failed since it started, so targets are not scraped: {reason}"
                 ))
             });
-            self.context.problems.set(ProblemKind::DiscoveryFailing, message);
+            problem.report(message);
         }
     }
 

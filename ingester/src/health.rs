@@ -159,6 +159,8 @@ impl HealthMonitor {
                 Source::Observer(_) => jitter::sleep(interval).await,
             }
         }
+        // Returning would clear the problems, and the ruler would resolve their alerts while the process stops.
+        std::future::pending::<()>().await;
     }
 
     /// Returns what the node waits for, if it is not ready yet.

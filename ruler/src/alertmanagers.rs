@@ -21,6 +21,7 @@ use alerting::annotations::Annotations;
 use alerting::posted_alert::PostedAlert;
 use chassis::problems::ProblemKind;
 use chassis::{Context, jitter};
+use cluster::TopologyWatch;
 use cluster::records::RulerLease;
 use model::calendar::rfc3339;
 use model::relabel::{LabelMap, LabelRule, relabel};
@@ -32,6 +33,7 @@ use tokio::sync::watch;
 pub use self::client::AlertmanagerClient;
 use self::outbox::{Outbox, RelayedAlert};
 use self::queue::AlertQueue;
+use crate::cluster_view::ClusterView;
 use crate::config::Config;
 use crate::copies::is_sent_by_copy;
 use crate::metrics::RulerMetrics;
@@ -91,6 +93,7 @@ pub(crate) struct AlertmanagerQueues {
     config: Arc<Config>,
     context: Context,
     lease: Arc<dyn RulerLease>,
+    topology: TopologyWatch,
     settings: watch::Receiver<Arc<RulerSettings>>,
     metrics: Arc<RulerMetrics>,
     found: watch::Receiver<Arc<Alertmanagers>>,
@@ -102,7 +105,7 @@ impl AlertmanagerQueues {
     pub(crate) fn new(
         config: Arc<Config>,
         context: Context,
-        lease: Arc<dyn RulerLease>,
+        cluster: ClusterView,
         settings: watch::Receiver<Arc<RulerSettings>>,
         found: watch::Receiver<Arc<Alertmanagers>>,
         metrics: &Arc<RulerMetrics>,
@@ -110,7 +113,8 @@ impl AlertmanagerQueues {
         Arc::new(Self {
             config,
             context,
-            lease,
+            lease: cluster.lease,
+            topology: cluster.topology,
             settings,
             metrics: Arc::clone(metrics),
             found,
@@ -207,7 +211,7 @@ impl AlertmanagerQueues {
         if self.context.problems.has(ProblemKind::ClusterCopied) {
             alerts.retain(|alert| is_sent_by_copy(&alert.labels));
         }
-        if alerts.is_empty() || self.context.problems.has(ProblemKind::Drill) {
+        if alerts.is_empty() || self.topology.current().archive.is_drill {
             return;
         }
         if !self.has_own() {

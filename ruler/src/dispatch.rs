@@ -36,6 +36,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::Context;
+use cluster::TopologyWatch;
 use cluster::records::{
     Condition, Fence, RecordRefusal, RecordWrite, RecordWriteError, Records, RulerLease,
 };
@@ -52,6 +53,7 @@ use self::renewals::Renewals;
 use self::stand_in::StandIn;
 use self::store::{AlertStore, RecordKind, Tenant};
 use self::tenant_dispatcher::TenantDispatcher;
+use crate::cluster_view::ClusterView;
 use crate::config::Config;
 use crate::node_files::RulerSettings;
 use crate::outages::Outages;
@@ -77,6 +79,7 @@ pub(crate) struct Dispatcher {
     pub(crate) name: Arc<str>,
     records: Arc<dyn Records>,
     pub(crate) lease: Arc<dyn RulerLease>,
+    topology: TopologyWatch,
     settings: watch::Receiver<Arc<RulerSettings>>,
     /// `None` for a dispatcher that gets no alerts from rules.
     outages: Option<Arc<Outages>>,
@@ -101,7 +104,7 @@ impl Dispatcher {
         store: AlertStore,
         context: &Context,
         name: Arc<str>,
-        lease: Arc<dyn RulerLease>,
+        cluster: ClusterView,
         settings: watch::Receiver<Arc<RulerSettings>>,
         outages: Option<Arc<Outages>>,
     ) -> Arc<Self> {
@@ -110,8 +113,9 @@ impl Dispatcher {
             context: context.clone(),
             name,
             records: Arc::clone(&store.records),
-            stand_in: Arc::new(StandIn::new(Arc::clone(&lease), context.problems.clone())),
-            lease,
+            stand_in: Arc::new(StandIn::new(Arc::clone(&cluster.lease), context.problems.clone())),
+            lease: cluster.lease,
+            topology: cluster.topology,
             settings,
             outages,
             store: Arc::new(store),
@@ -205,6 +209,7 @@ impl Dispatcher {
         Notifier {
             context: self.context.clone(),
             lease: Arc::clone(&self.lease),
+            topology: self.topology.clone(),
             outages: self.outages.clone(),
             store: Arc::clone(&self.store),
             tenant: self.store.tenant(tenant),

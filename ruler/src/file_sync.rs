@@ -8,12 +8,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alerting::record_key::{key, prefix};
-use chassis::problems::{ProblemKind, Problems};
+use chassis::problems::ProblemHandle;
 use cluster::records::RulerLease;
 use model::{Failure, TenantId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use tracing::warn;
 
 use crate::config::Config;
 use crate::node_files::RulerSettings;
@@ -86,18 +85,13 @@ impl LoadedFiles {
 
 /// Sets a problem with a message that lists the first few `names`, or clears it if there are none.
 pub(crate) fn report_missing(
-    problems: &Problems,
-    kind: ProblemKind,
+    problem: &ProblemHandle,
     names: &[&str],
     message: impl FnOnce(String) -> String,
 ) {
     let (named, rest) = names.split_at(names.len().min(NAMED_MAX));
     let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-    let message = (!names.is_empty()).then(|| message(named.join(", ") + &more));
-    if let Some(message) = message.as_ref().filter(|_| !problems.has(kind)) {
-        warn!("{message}");
-    }
-    problems.set(kind, message);
+    problem.report((!names.is_empty()).then(|| message(named.join(", ") + &more)));
 }
 
 /// The key of a job's record.

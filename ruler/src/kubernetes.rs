@@ -22,7 +22,7 @@ use alerting::kubernetes::{KubernetesRules, RejectedObject, RejectedObjects};
 use alerting::record_key::prefix;
 use alerting::rule_file::RuleFileOptions;
 use chassis::Backoff;
-use chassis::problems::{ProblemKind, Problems};
+use chassis::problems::{ProblemHandle, ProblemKind, Problems};
 use cluster::records::{RecordWriteError, Records};
 use model::failure::FailureCause;
 use tokio::time::{Instant, sleep};
@@ -58,7 +58,7 @@ const REPORTED_AFTER: Duration = Duration::from_secs(60);
 pub(crate) struct ObjectSync {
     objects: ObjectInventory,
     records: Arc<dyn Records>,
-    problems: Problems,
+    problem: ProblemHandle,
     book: RuleBook,
     options: RuleFileOptions,
     /// Whether this process has had `kubernetes_resources` since it last saw no such groups.
@@ -82,13 +82,14 @@ impl ObjectSync {
     pub(crate) fn new(
         objects: ObjectInventory,
         records: Arc<dyn Records>,
-        problems: Problems,
+        problems: &Problems,
         book: &RuleBook,
         options: RuleFileOptions,
     ) -> Self {
         let had_section = *objects.settings.borrow().kubernetes_rules != KubernetesRules::Disabled;
         let (book, unopposed) = (book.clone(), BTreeMap::new());
-        Self { objects, records, problems, book, options, had_section, unopposed }
+        let problem = problems.handle(ProblemKind::KubernetesRulesOutdated).logged();
+        Self { objects, records, problem, book, options, had_section, unopposed }
     }
 
     /// Runs until the process stops.
@@ -219,16 +220,14 @@ impl ObjectSync {
         let objects: Vec<&str> = outdated.iter().map(String::as_str).collect();
         let is_disabled =
             *self.objects.settings.borrow().kubernetes_rules == KubernetesRules::Disabled;
-        report_missing(&self.problems, ProblemKind::KubernetesRulesOutdated, &objects, |objects| {
-            match is_disabled {
-                true => format!(
-                    "the rules of PrometheusRule objects stay active although no running ruler has kubernetes_resources: \
+        report_missing(&self.problem, &objects, |objects| match is_disabled {
+            true => format!(
+                "the rules of PrometheusRule objects stay active although no running ruler has kubernetes_resources: \
                      {objects}; restore the section, or delete them with DELETE /config/v1/rules/kubernetes%2FNAMESPACE%2FNAME"
-                ),
-                false => format!(
-                    "PrometheusRule objects cannot be stored, so their current rules are not evaluated: {objects}"
-                ),
-            }
+            ),
+            false => format!(
+                "PrometheusRule objects cannot be stored, so their current rules are not evaluated: {objects}"
+            ),
         });
     }
 }

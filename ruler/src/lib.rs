@@ -30,6 +30,7 @@
 mod alertmanagers;
 mod book;
 mod builtin;
+mod cluster_view;
 mod config;
 mod copies;
 mod dispatch;

@@ -9,7 +9,7 @@ use alerting::rule_file::RuleFileOptions;
 use bytes::Bytes;
 use chassis::{Context, Routes};
 use cluster::records::{Records, RulerLease};
-use cluster::{Append, Evaluate, RoutingTableWatch};
+use cluster::{Append, Evaluate, RoutingTableWatch, TopologyWatch};
 use config::RangeError;
 use model::{Failure, TenantId};
 use tokio::sync::watch;
@@ -18,6 +18,7 @@ use tracing::warn;
 use crate::alertmanagers::{AlertmanagerQueues, Alertmanagers};
 use crate::book::{RuleBook, read_groups};
 use crate::builtin::BuiltinAlerts;
+use crate::cluster_view::ClusterView;
 use crate::config::Config;
 use crate::dispatch::store::AlertStore;
 use crate::dispatch::{Dispatcher, is_configured};
@@ -57,6 +58,8 @@ pub struct RulerParts {
     pub lease: Arc<dyn RulerLease>,
     /// Which tenants each partition can have.
     pub routes: RoutingTableWatch,
+    /// Says whether the cluster is a drill.
+    pub topology: TopologyWatch,
     /// What the node's configuration says, always current.
     pub settings: watch::Receiver<Arc<RulerSettings>>,
     /// Receives the PrometheusRule objects that this ruler cannot store.
@@ -220,15 +223,20 @@ impl Ruler {
 
 /// Starts the parts, each with what it uses.
 impl RulerParts {
+    pub(crate) fn cluster_view(&self) -> ClusterView {
+        ClusterView { lease: Arc::clone(&self.lease), topology: self.topology.clone() }
+    }
+
     fn start_alertmanagers(
         &self,
         found: watch::Receiver<Arc<Alertmanagers>>,
         metrics: &Arc<RulerMetrics>,
     ) -> Arc<AlertmanagerQueues> {
-        let (Self { config, context, lease, settings, .. }, tasks) =
-            (self.clone(), &self.context.tasks);
+        let Self { config, context, settings, .. } = self.clone();
+        let tasks = &self.context.tasks;
         metrics.notifications.show_capacity(config.queue.alerts_max);
-        let queues = AlertmanagerQueues::new(config, context, lease, settings, found, metrics);
+        let queues =
+            AlertmanagerQueues::new(config, context, self.cluster_view(), settings, found, metrics);
         tasks.spawn_until_stopping("alertmanagers", Arc::clone(&queues).follow());
         tasks.spawn_until_stopping("alertmanagers-collect", Arc::clone(&queues).collect());
         queues
@@ -240,7 +248,7 @@ impl RulerParts {
         outages: &Arc<Outages>,
         alertmanagers: &Arc<AlertmanagerQueues>,
     ) -> Arc<Dispatcher> {
-        let Self { config, context, name, records, lease, settings, .. } = self.clone();
+        let Self { config, context, name, records, settings, .. } = self.clone();
         let services = Services {
             context: context.clone(),
             external_url: settings.borrow().external_url.clone(),
@@ -251,7 +259,8 @@ impl RulerParts {
         let store =
             AlertStore::new(config, records, Arc::clone(&context.clock), Arc::new(services));
         let outages = Some(Arc::clone(outages));
-        let dispatcher = Dispatcher::start(store, &context, name, lease, settings, outages);
+        let dispatcher =
+            Dispatcher::start(store, &context, name, self.cluster_view(), settings, outages);
         let tasks = &self.context.tasks;
         tasks.spawn_until_stopping("notify-nobody", Arc::clone(&dispatcher).warn_of_silence());
         let undelivered = Arc::clone(&dispatcher).report_undelivered(Arc::clone(alertmanagers));
@@ -284,9 +293,9 @@ impl RulerParts {
         let holdings = holder.clone().record_holdings(settings.clone(), book.clone());
         tasks.spawn_until_stopping("rule-files-held", holdings);
         let files = FileInventory { config, lease, settings };
-        let removal = FileRemoval::new(files.clone(), holder, problems.clone(), book);
+        let removal = FileRemoval::new(files.clone(), holder, &problems, book);
         tasks.spawn_until_stopping("rule-files-removed", removal.run());
-        let lost_jobs = LostJobs::new(files.clone(), records, problems, book);
+        let lost_jobs = LostJobs::new(files.clone(), records, &problems, book);
         tasks.spawn_until_stopping("scrape-jobs-lost", lost_jobs.run());
         files
     }
@@ -296,7 +305,7 @@ impl RulerParts {
         let Self { config, context, name, records, lease, settings, .. } = self.clone();
         let rejected = self.rejected_objects.clone();
         let objects = ObjectInventory { name, config, lease, settings, rejected };
-        let sync = ObjectSync::new(objects.clone(), records, context.problems, book, options);
+        let sync = ObjectSync::new(objects.clone(), records, &context.problems, book, options);
         self.context.tasks.spawn_until_stopping("kubernetes-rules", sync.run());
         objects
     }

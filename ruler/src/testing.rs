@@ -13,10 +13,11 @@ use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use chassis::Context;
 use chassis::limits::LimitsWatch;
-use chassis::problems::ProblemKind;
+use chassis::problems::{ProblemHandle, ProblemKind};
 use cluster::records::{MemoryRecords, Records};
 use cluster::{
     Append, Appended, Evaluate, Evaluated, Evaluation, RoutingTable, RoutingTableWatch, TimeSeries,
+    Topology, TopologyWatch,
 };
 use config::ConfigFile;
 use model::{Clock, Failure, FailureKind, Labels, RegionMap, Sample, TenantId, TimestampMs};
@@ -86,6 +87,7 @@ pub(crate) struct RulerSite {
     settings: watch::Sender<Arc<RulerSettings>>,
     flaws: Vec<Flaw>,
     flawed: Arc<FlawedRecords>,
+    problems: Mutex<BTreeMap<ProblemKind, ProblemHandle>>,
 }
 
 /// Queries of tests may use whatever they want.
@@ -323,6 +325,7 @@ impl RulerSite {
             records: Arc::<FlawedRecords>::clone(&flawed),
             lease: Arc::<FlawedRecords>::clone(&flawed),
             routes: RoutingTableWatch::new(routes),
+            topology: TopologyWatch::new(Topology::default()),
             settings: settings.subscribe(),
             rejected_objects: watch::Sender::default(),
         };
@@ -330,7 +333,17 @@ impl RulerSite {
         let shared = || Arc::<MemorySamples>::clone(&samples);
         let ruler = Ruler::start(&parts, shared(), shared(), found)
             .expect("the settings are the usual ones");
-        Self { ruler, samples, records, clock, parts, settings, flaws: flaws.to_vec(), flawed }
+        Self {
+            ruler,
+            samples,
+            records,
+            clock,
+            parts,
+            settings,
+            flaws: flaws.to_vec(),
+            flawed,
+            problems: Mutex::default(),
+        }
     }
 
     /// Has the node read other rules.
@@ -346,7 +359,9 @@ impl RulerSite {
 
     /// Sets or clears a problem of the process.
     pub(crate) fn set_problem(&self, kind: ProblemKind, is_set: bool) {
-        self.parts.context.problems.set(kind, is_set.then(|| "cause and remedy".to_owned()));
+        let problem = self.parts.context.problems.handle(kind);
+        problem.report(is_set.then(|| "cause and remedy".to_owned()));
+        self.problems.lock().insert(kind, problem);
     }
 
     /// Waits until so many seconds after the start.

@@ -4,12 +4,11 @@
 //! ([`super::change`]), if it may write to the archive.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use archive::retention::{RetentionPolicy, RetentionRecord};
 use archive::store::{ArchiveStore, IDLE_PAUSE_MAX};
-use chassis::problems::{ProblemKind, Problems};
+use chassis::problems::{ProblemHandle, ProblemKind, Problems};
 use chassis::{Context, jitter};
 use model::{Clock, Failure, FailureKind};
 use parking_lot::Mutex;
@@ -54,8 +53,7 @@ struct Shared {
     clock: Arc<dyn Clock>,
     metrics: RetentionMetrics,
     problems: Problems,
-    /// Whether this has set the problem, which the ingesters' retention sets too.
-    has_problem: AtomicBool,
+    shortened: ProblemHandle,
     inputs: watch::Sender<Inputs>,
     in_effect: watch::Sender<RetentionInEffect>,
     /// The last record that was read, and from which store.
@@ -94,7 +92,7 @@ impl StoredRetention {
             clock: Arc::clone(&context.clock),
             metrics,
             problems: context.problems.clone(),
-            has_problem: AtomicBool::new(false),
+            shortened: context.problems.handle(ProblemKind::RetentionShortened),
             inputs: watch::Sender::new(Inputs {
                 settings,
                 earlier: None,
@@ -169,12 +167,6 @@ impl StoredRetention {
         Ok(())
     }
 
-    fn set_problem(&self, problem: Option<String>) {
-        if self.0.has_problem.swap(problem.is_some(), Ordering::Relaxed) || problem.is_some() {
-            self.0.problems.set(ProblemKind::RetentionShortened, problem);
-        }
-    }
-
     /// Reads the retention from `store` from now on.
     pub fn read_from(&self, store: ArchiveStore) {
         self.0.inputs.send_modify(|inputs| (inputs.store, inputs.may_write) = (Some(store), false));
@@ -185,14 +177,14 @@ impl StoredRetention {
         self.0.inputs.send_modify(|inputs| inputs.store = None);
         *self.0.last.lock() = None;
         self.0.metrics.set(None);
-        self.set_problem(None);
+        self.0.shortened.clear();
         self.publish();
     }
 
     /// Whether this process may write to that store.
     pub fn allow_writes(&self, may_write: bool) {
         if !may_write {
-            self.set_problem(None);
+            self.0.shortened.clear();
         }
         self.0.inputs.send_modify(|inputs| inputs.may_write = may_write);
     }
@@ -219,7 +211,7 @@ impl StoredRetention {
         let Some(store) = &inputs.store else { return std::future::pending().await };
         let mut has_failed = false;
         // Between two shipments, this is the most frequent reader of the archive.
-        let mut store_failure = StoreFailure::new(self.0.problems.clone());
+        let mut store_failure = StoreFailure::new(&self.0.problems);
         loop {
             let followed = match self.refresh(store, inputs.may_write).await {
                 Ok(Some(record)) => self.report(store, record, reported).await,
@@ -280,7 +272,8 @@ impl StoredRetention {
                 None => Some(first::record(&self.archive(store), &settings, earlier).await?),
             };
             let Some(next) = next else {
-                self.set_problem(record.as_ref().and_then(|record| problem::of(record, &settings)));
+                let message = record.as_ref().and_then(|record| problem::of(record, &settings));
+                self.0.shortened.report(message);
                 requests.settings = Some(settings);
                 return Ok(record);
             };

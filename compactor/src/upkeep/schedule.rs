@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use archive::Path;
-use chassis::problems::{ProblemKind, Problems};
+use chassis::problems::{ProblemHandle, ProblemKind, Problems};
 use chassis::{Backoff, jitter};
 use model::failure::FailureCause;
 use model::{Day, Failure};
@@ -27,7 +27,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_sec
 pub(crate) struct Schedule {
     archive: Archive,
     metrics: CompactorMetrics,
-    problems: Problems,
+    stuck: ProblemHandle,
     /// Replaces `config`, except in tests and simulations.
     stored: Option<StoredRetention>,
     config: Config,
@@ -40,15 +40,24 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         config: Config,
         stored: Option<StoredRetention>,
         archive: Archive,
         metrics: CompactorMetrics,
-        problems: Problems,
+        problems: &Problems,
     ) -> Self {
-        let (done_hour, is_claimed, failures) = (None, false, 0);
-        Self { archive, metrics, problems, stored, config, done_hour, is_claimed, failures }
+        let stuck = problems.handle(ProblemKind::RetentionStuck);
+        Self {
+            archive,
+            metrics,
+            stuck,
+            stored,
+            config,
+            done_hour: None,
+            is_claimed: false,
+            failures: 0,
+        }
     }
 
     pub(crate) async fn run(mut self) {
@@ -82,7 +91,7 @@ impl Schedule {
             if std::mem::take(&mut self.failures) > 1 {
                 info!("deletion of expired data from the archive resumed");
             }
-            self.problems.set(ProblemKind::RetentionStuck, None);
+            self.stuck.clear();
             self.done_hour = Some(hour);
             backoff.reset();
         }
@@ -131,6 +140,6 @@ impl Schedule {
         }
         let text = format!("expired data cannot be deleted, so the archive keeps growing: {error}");
         warn!(error_id = error.id, "{text}");
-        self.problems.set(ProblemKind::RetentionStuck, Some(text));
+        self.stuck.report(Some(text));
     }
 }

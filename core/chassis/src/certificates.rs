@@ -15,7 +15,7 @@ use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tracing::error;
 
 use crate::context::Context;
-use crate::problems::ProblemKind;
+use crate::problems::{ProblemHandle, ProblemKind, Slots};
 
 /// A certificate file, and when it is valid.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,8 +34,12 @@ pub(crate) enum CertificateSource {
 }
 
 /// The last report of each source. Clones are the same.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct CertificateReports(Arc<Mutex<BTreeMap<CertificateSource, Report>>>);
+#[derive(Debug, Clone)]
+pub(crate) struct CertificateReports {
+    reports: Arc<Mutex<BTreeMap<CertificateSource, Report>>>,
+    expired: ProblemHandle,
+    rejected: ProblemHandle,
+}
 
 #[derive(Debug)]
 struct Report {
@@ -69,8 +73,9 @@ impl CertificateSource {
         rejected: Option<String>,
         context: &Context,
     ) {
-        let (problems, now_s) = (&context.problems, context.clock.now_ms().div_euclid(1_000));
-        let mut reports = problems.certificates().0.lock();
+        let certificates = context.problems.certificates();
+        let now_s = context.clock.now_ms().div_euclid(1_000);
+        let mut reports = certificates.reports.lock();
         reports.insert(self, Report { in_use: in_use.to_vec(), rejected });
         let all = reports.values().flat_map(|report| &report.in_use);
         let expired = all.filter(|it| *it.validity.end() < now_s).map(|it| {
@@ -78,14 +83,14 @@ impl CertificateSource {
         });
         let expired = message(expired, "renew it; the files are reloaded without a restart");
         if let Some(expired) = &expired
-            && !problems.has(ProblemKind::CertificateExpired)
+            && !certificates.expired.is_set()
         {
             error!("{expired}");
         }
-        problems.set(ProblemKind::CertificateExpired, expired);
+        certificates.expired.report(expired);
         let rejected = reports.values().filter_map(|report| report.rejected.clone());
         let rejected = message(rejected, "the previous settings apply until it is corrected");
-        problems.set(ProblemKind::AccessFilesInvalid, rejected);
+        certificates.rejected.report(rejected);
     }
 }
 
@@ -96,6 +101,14 @@ fn message(causes: impl Iterator<Item = String>, remedy: &str) -> Option<String>
 }
 
 impl CertificateReports {
+    pub(crate) fn new(slots: &Slots) -> Self {
+        Self {
+            reports: Arc::default(),
+            expired: slots.add(ProblemKind::CertificateExpired),
+            rejected: slots.add(ProblemKind::AccessFilesInvalid),
+        }
+    }
+
     fn encode_gauge(
         &self,
         encoder: &mut DescriptorEncoder<'_>,
@@ -104,7 +117,7 @@ impl CertificateReports {
         value: fn(&RangeInclusive<i64>) -> i64,
     ) -> Result<(), fmt::Error> {
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for certificate in self.0.lock().values().flat_map(|report| &report.in_use) {
+        for certificate in self.reports.lock().values().flat_map(|report| &report.in_use) {
             let labels = [("certificate", certificate.name)];
             ConstGauge::new(value(&certificate.validity)).encode(family.encode_family(&labels)?)?;
         }

@@ -1,11 +1,12 @@
-//! What is wrong with this process right now.
+//! The current problems of this process.
 //!
-//! The role that notices a problem sets it, and clears it when it has evidence that it is over. The cluster status and the
-//! built-in alerts read the list, so they need no stored sample and know no role.
+//! The code that notices a problem owns a [`ProblemHandle`] for it, and a kind is set while any of its handles is. The cluster
+//! status and the built-in alerts read the list, so they need no stored sample and know no role.
 
+mod handle;
 mod refused_series;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -17,6 +18,8 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
+pub use self::handle::ProblemHandle;
+pub(crate) use self::handle::Slots;
 pub use self::refused_series::RefusedSeries;
 use crate::certificates::CertificateReports;
 
@@ -92,12 +95,10 @@ pub enum ProblemKind {
 }
 
 /// The current problems of one node, shared by its clones.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Problems {
-    own: Arc<Mutex<BTreeMap<ProblemKind, String>>>,
-    /// The partitions that each of them concerns. Locked while `own` is.
-    partitions: Arc<Mutex<BTreeMap<ProblemKind, Vec<PartitionId>>>>,
-    /// What the processes of the cluster have reported, one message for each kind.
+    slots: Slots,
+    /// The problems that the processes of the cluster have reported, with one message for each kind.
     reported: Arc<Mutex<BTreeMap<ProblemKind, String>>>,
     refused_series: RefusedSeries,
     certificates: CertificateReports,
@@ -182,6 +183,19 @@ impl ProblemKind {
     }
 }
 
+impl Default for Problems {
+    fn default() -> Self {
+        let slots = Slots::default();
+        let certificates = CertificateReports::new(&slots);
+        Self {
+            slots,
+            reported: Arc::default(),
+            refused_series: RefusedSeries::default(),
+            certificates,
+        }
+    }
+}
+
 impl Problems {
     /// Exports `varve_problem`, with a series for each kind, and the expiry of certificates.
     pub fn register(&self, registry: &mut Registry) {
@@ -189,32 +203,27 @@ impl Problems {
         registry.register_collector(Box::new(self.certificates.clone()));
     }
 
-    /// Sets a problem, with a message that names the cause and the remedy, or clears it with `None`.
-    pub fn set(&self, kind: ProblemKind, message: Option<String>) {
-        self.set_in(kind, message, Vec::new());
-    }
-
-    /// As [`Self::set`], for a problem of only some `partitions`. An empty list stands for all.
-    pub fn set_in(&self, kind: ProblemKind, message: Option<String>, partitions: Vec<PartitionId>) {
-        let mut problems = self.own.lock();
-        self.partitions.lock().insert(kind, partitions);
-        match message {
-            Some(message) => problems.insert(kind, message),
-            None => problems.remove(&kind),
-        };
+    /// Creates a handle with its own slot.
+    pub fn handle(&self, kind: ProblemKind) -> ProblemHandle {
+        self.slots.add(kind)
     }
 
     /// The partitions that a problem concerns, if it is set. An empty list stands for all.
     #[must_use]
     pub fn partitions(&self, kind: ProblemKind) -> Option<Vec<PartitionId>> {
-        let problems = self.own.lock();
-        self.partitions.lock().get(&kind).filter(|_| problems.contains_key(&kind)).cloned()
+        let lists =
+            self.slots.filter_map(|it, cause| (it == kind).then(|| cause.partitions.clone()));
+        if lists.iter().any(Vec::is_empty) {
+            return Some(Vec::new());
+        }
+        let all: BTreeSet<PartitionId> = lists.into_iter().flatten().collect();
+        (!all.is_empty()).then(|| all.into_iter().collect())
     }
 
     /// Whether a problem of this kind is set.
     #[must_use]
     pub fn has(&self, kind: ProblemKind) -> bool {
-        self.own.lock().contains_key(&kind)
+        !self.slots.filter_map(|it, _| (it == kind).then_some(())).is_empty()
     }
 
     /// The tenants that [`ProblemKind::SeriesRefused`] concerns.
@@ -227,10 +236,11 @@ impl Problems {
         &self.certificates
     }
 
-    /// Each problem that is set, with its message.
+    /// Each kind that is set, with the message of the newest handle that sets it.
     #[must_use]
     pub fn current(&self) -> BTreeMap<ProblemKind, String> {
-        self.own.lock().clone()
+        let messages = self.slots.filter_map(|kind, cause| Some((kind, cause.message.clone())));
+        messages.into_iter().collect()
     }
 
     /// Replaces what the processes of the cluster have reported. It does not count as a problem of this process.
@@ -275,9 +285,10 @@ mod tests {
             prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
             text.lines().filter(|line| line.ends_with(value)).map(str::to_owned).collect::<Vec<_>>()
         };
-        problems.set(ProblemKind::QuorumLost, Some("partition 0 has no quorum".to_owned()));
+        let problem = problems.handle(ProblemKind::QuorumLost);
+        problem.report(Some("partition 0 has no quorum".to_owned()));
         assert_eq!(series("} 1"), [r#"varve_problem{kind="quorum_lost"} 1"#]);
-        problems.set(ProblemKind::QuorumLost, None);
+        problem.clear();
         assert_eq!(series("} 0").len(), ProblemKind::ALL.len());
     }
 }

@@ -59,6 +59,7 @@ pub(crate) async fn run(
     let gaps = ArchiveGaps::new(store.clone(), Arc::clone(&context.clock));
     let (recorded, tables_due) = (BTreeSet::new(), Instant::now());
     let mut audit = Audit { ingester, store, gaps, recorded, of_tables: None, tables_due };
+    let incomplete = context.problems.handle(ProblemKind::ArchiveIncomplete);
     loop {
         if records_gaps() {
             let handed_over = ingester.writer.handed_over();
@@ -68,13 +69,13 @@ pub(crate) async fn run(
         }
         match audit.check().await {
             Ok(problem) => {
-                let before = context.problems.current().remove(&ProblemKind::ArchiveIncomplete);
+                let before = incomplete.message();
                 match &problem {
                     _ if problem == before => {}
                     Some(text) => error!("{text}"),
                     None => info!("the archive is complete again"),
                 }
-                context.problems.set(ProblemKind::ArchiveIncomplete, problem);
+                incomplete.report(problem);
             }
             // A store that does not answer is no evidence either way, and hand-over reports it.
             Err(error) => debug!(%error, "failed to check the archive for missing days"),
@@ -86,7 +87,7 @@ pub(crate) async fn run(
         }
         let (pause, longest) = if ingester.awaits_restore() {
             (RESTORE_INTERVAL, Duration::ZERO)
-        } else if context.problems.has(ProblemKind::ArchiveIncomplete) {
+        } else if incomplete.is_set() {
             // A repair with other tools writes no notice.
             (LIST_INTERVAL, Duration::ZERO)
         } else if ingester.meta.leads() {

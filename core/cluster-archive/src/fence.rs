@@ -3,7 +3,6 @@
 //! The node notices that within one poll of its lease. What it writes until then is in its own lineage, or a merge that
 //! follows the same rules as those of the new cluster.
 
-use chassis::problems::ProblemKind;
 use cluster::overview::LeaseState;
 use model::{Failure, FailureKind};
 use uuid::Uuid;
@@ -25,7 +24,7 @@ impl Follower {
             "`varve archive restore` has transferred the archive {archive} to cluster {owner}, so this cluster no longer \
              uses it; send samples to the new cluster, and stop this one"
         );
-        self.archive.problems.set(ProblemKind::ArchiveContested, Some(text.clone()));
+        self.archive.contested.report(Some(text.clone()));
         Failure::new(FailureKind::Unavailable, "err-varve-archive-other-owner", text)
     }
 }

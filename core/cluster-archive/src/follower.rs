@@ -9,7 +9,6 @@ use std::time::Duration;
 use archive::incomplete::IncompleteReason;
 use archive::leases::POLL_INTERVAL;
 use archive::store::{self, ArchiveStore, Member, is_same_place};
-use chassis::problems::ProblemKind;
 use chassis::{Tasks, jitter};
 use cluster::overview::LeaseState;
 use cluster::{ArchiveLocation, ClusterArchive, Topology};
@@ -92,7 +91,7 @@ impl Follower {
         if now.location.is_some() {
             self.end_founding();
         }
-        self.archive.problems.set(ProblemKind::ArchiveContested, None);
+        self.archive.contested.clear();
         self.report_lease(LeaseState::Undecided);
         self.report_awaited(match &now.location {
             Some(location) => matches!(location, ArchiveLocation::Url(_)),
@@ -340,7 +339,7 @@ impl Follower {
             warn!(error_id = failure.id, "{failure}");
         }
         let text = problem.as_ref().map(|failure| failure.message.to_string());
-        self.archive.problems.set(ProblemKind::ArchiveContested, text);
+        self.archive.contested.report(text);
         let state = match standing {
             Standing::Holds { .. } if now.has_one_copy => return,
             Standing::Holds { .. } => ArchiveState::Used,

@@ -5,13 +5,11 @@
 //! While the store is unreachable, that is unknown: the node works, and its queries warn.
 
 use std::path::Path;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use archive::incomplete::IncompleteReason;
 use archive::store::{self, ArchiveStore};
 use chassis::blocking;
-use chassis::problems::ProblemKind;
 use cluster::ArchiveLocation;
 use model::{Failure, FailureKind, TimestampMs};
 use tokio::time::timeout;
@@ -44,8 +42,7 @@ impl ProcessArchive {
         };
         // Otherwise the status would be healthy until the failure has lasted for a while.
         let problem = format!("the archive cannot be used: {error}");
-        self.problems.set(ProblemKind::ArchiveFailing, Some(problem));
-        self.has_failed_at_start.store(true, Ordering::Relaxed);
+        self.failed_at_start.report(Some(problem));
         suspend_if_foreign(ingester, &error);
         known.version == 0 && may_hide_history(&error)
     }
@@ -123,9 +120,7 @@ impl Follower {
     /// The cluster has an archive, so what was wrong with this node's proposal no longer matters.
     pub(crate) fn end_founding(&self) {
         self.ingester.iter().for_each(|ingester| ingester.writer.suspend(None));
-        if self.archive.has_failed_at_start.swap(false, Ordering::Relaxed) {
-            self.archive.problems.set(ProblemKind::ArchiveFailing, None);
-        }
+        self.archive.failed_at_start.clear();
     }
 }
 

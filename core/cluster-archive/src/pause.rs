@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use chassis::problems::ProblemKind;
 use model::Day;
-use tokio::time::Instant;
 
 use crate::ArchiveNode;
 use crate::follower::Follower;
@@ -17,14 +16,14 @@ impl Follower {
     /// Keeps the problem up to date. It never ends.
     pub(crate) async fn report_pause(&self) {
         let Some(ingester) = &self.ingester else { return std::future::pending().await };
-        let (mut since, mut archived) = (Instant::now(), Day::NONE);
+        let paused = ingester.context.problems.handle(ProblemKind::ArchivePaused).with_grace(GRACE);
+        let mut archived = Day::NONE;
         loop {
-            let (reason, newest) = (ingester.pause_reason(), ingester.writer.archived());
-            if std::mem::replace(&mut archived, newest) != newest || reason.is_none() {
-                since = Instant::now();
+            let newest = ingester.writer.archived();
+            if std::mem::replace(&mut archived, newest) != newest {
+                paused.clear();
             }
-            let problem = reason.filter(|_| since.elapsed() >= GRACE);
-            self.archive.problems.set(ProblemKind::ArchivePaused, problem);
+            paused.report(ingester.pause_reason());
             ingester.context.tasks.ticker().next(CHECK_INTERVAL).await;
         }
     }

@@ -22,7 +22,7 @@ use std::sync::atomic::AtomicBool;
 
 use archive::incomplete::IncompleteReason;
 use archive::store::{self, ArchiveStore, Stores};
-use chassis::problems::Problems;
+use chassis::problems::{ProblemHandle, ProblemKind};
 use chassis::{Context, Routes};
 use futures::future::BoxFuture;
 use model::Failure;
@@ -62,9 +62,9 @@ pub struct ProcessArchive {
     pub(crate) has_own_folder: bool,
     /// False while this process may be a copy of another one.
     pub(crate) may_move: Arc<AtomicBool>,
-    /// Whether [`Self::check_owner`] has set a problem that is not cleared yet.
-    pub(crate) has_failed_at_start: AtomicBool,
-    pub(crate) problems: Problems,
+    /// The failure of [`Self::check_owner`], until the cluster has an archive.
+    pub(crate) failed_at_start: ProblemHandle,
+    pub(crate) contested: ProblemHandle,
     /// Whether the archive is in use, or why not.
     pub status: ArchiveStatus,
 }
@@ -87,13 +87,12 @@ impl ProcessArchive {
         if let Some(known) = stores.configured() {
             status.note(&known.store.to_string(), ArchiveState::Joining, None);
         }
-        let (may_move, problems) = (Arc::default(), context.problems.clone());
         Ok(Self {
             stores,
             has_own_folder,
-            may_move,
-            has_failed_at_start: AtomicBool::new(false),
-            problems,
+            may_move: Arc::default(),
+            failed_at_start: context.problems.handle(ProblemKind::ArchiveFailing),
+            contested: context.problems.handle(ProblemKind::ArchiveContested),
             status,
         })
     }

@@ -6,7 +6,6 @@ use chassis::Context;
 use chassis::problems::ProblemKind;
 use cluster::{ClusterArchive, TopologyWatch};
 use model::Failure;
-use tracing::{info, warn};
 
 use crate::{ArchiveCommand, ArchiveNode};
 
@@ -18,15 +17,12 @@ const DRILL: &str = "this cluster was restored as a drill, so it sends no notifi
 
 /// Keeps [`ProblemKind::RestoreInProgress`] and [`ProblemKind::Drill`] equal to the table, from this call on.
 pub fn report_restore(topology: &TopologyWatch, context: &Context) {
-    let (mut topology, problems) = (topology.subscribe(), context.problems.clone());
+    let mut topology = topology.subscribe();
+    let drill = context.problems.handle(ProblemKind::Drill).logged();
+    let restore = context.problems.handle(ProblemKind::RestoreInProgress);
     let set = move |&ClusterArchive { is_restoring, is_drill, .. }: &ClusterArchive| {
-        match (problems.has(ProblemKind::Drill), is_drill) {
-            (false, true) => warn!("{DRILL}"),
-            (true, false) => info!("the drill has ended"),
-            _ => {}
-        }
-        problems.set(ProblemKind::Drill, is_drill.then(|| DRILL.to_owned()));
-        problems.set(ProblemKind::RestoreInProgress, is_restoring.then(|| IN_PROGRESS.to_owned()));
+        drill.report(is_drill.then(|| DRILL.to_owned()));
+        restore.report(is_restoring.then(|| IN_PROGRESS.to_owned()));
     };
     set(&topology.borrow_and_update().archive);
     let following = async move {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::kubernetes::{KubernetesRules, RejectedObjects};
-use chassis::problems::ProblemKind;
+use chassis::problems::{ProblemHandle, ProblemKind};
 use chassis::{Context, blocking};
 use config::ConfigFile;
 use config::scrape_job::{KubernetesJobs, ScrapeJob};
@@ -83,6 +83,8 @@ pub struct KubernetesReader {
     context: Context,
     metrics: StatusMetrics,
     started: Instant,
+    object_failing: ProblemHandle,
+    kind_failing: ProblemHandle,
 }
 
 /// What outlasts a reload, as long as the section is there.
@@ -97,8 +99,6 @@ struct State {
     /// Whether all jobs and their targets have been known once.
     was_complete: bool,
     kinds: Vec<KindStatus>,
-    kind_failing_since: Option<Instant>,
-    object_failing_since: Option<Instant>,
 }
 
 impl ReaderRoles {
@@ -142,8 +142,18 @@ impl KubernetesReader {
     ) -> Self {
         let metrics = StatusMetrics::default();
         context.metrics.lock().register_collector(Box::new(metrics.clone()));
-        let (discovery, context) = (discovery.clone(), context.clone());
-        Self { roles, rejected_rules, discovery, context, metrics, started: Instant::now() }
+        let handle = || context.problems.handle(ProblemKind::KubernetesResourcesFailing);
+        Self {
+            roles,
+            rejected_rules,
+            discovery: discovery.clone(),
+            context: context.clone(),
+            metrics,
+            started: Instant::now(),
+            object_failing: handle().with_grace(OBJECT_GRACE),
+            // Created last, so that its message takes precedence.
+            kind_failing: handle().with_grace(KIND_GRACE),
+        }
     }
 
     /// Follows `files` until their sender is dropped. `publish` is also called when nothing has changed.
@@ -159,7 +169,8 @@ impl KubernetesReader {
                 // A gateway that already scrapes does not wait when a reload adds the section.
                 state = State { was_complete: true, ..State::default() };
                 self.metrics.set(&Arc::default());
-                self.context.problems.set(ProblemKind::KubernetesResourcesFailing, None);
+                self.object_failing.clear();
+                self.kind_failing.clear();
                 publish(KubernetesSnapshot::starting(&file));
             } else {
                 self.follow(&file, &files, &mut state, publish).await;
@@ -304,10 +315,8 @@ impl KubernetesReader {
             warn!(reason = new.error.as_str(), "this process has selected no Kubernetes object");
         }
         state.kinds.clone_from(&status.kinds);
-        let of_kind = lasting(status.kind_problem(), &mut state.kind_failing_since, KIND_GRACE);
-        let of_object =
-            lasting(status.object_problem(), &mut state.object_failing_since, OBJECT_GRACE);
-        self.context.problems.set(ProblemKind::KubernetesResourcesFailing, of_kind.or(of_object));
+        self.object_failing.report(status.object_problem());
+        self.kind_failing.report(status.kind_problem());
     }
 }
 
@@ -323,16 +332,6 @@ async fn update(state: &mut State, view: View, configuration: &Arc<Configuration
     let (catalog, view) = updated.await.ok()?;
     state.catalog = catalog;
     Some(view)
-}
-
-/// `message`, once there has been one for `grace`.
-fn lasting(
-    message: Option<String>,
-    since: &mut Option<Instant>,
-    grace: Duration,
-) -> Option<String> {
-    *since = message.as_ref().map(|_| since.unwrap_or_else(Instant::now));
-    message.filter(|_| since.is_some_and(|since| since.elapsed() >= grace))
 }
 
 #[cfg(test)]
@@ -378,8 +377,9 @@ mod tests {
         let (sender, mut snapshots) = watch::channel(KubernetesSnapshot::starting(&file));
         let (files, started) = (watch::Sender::new(file), Instant::now());
         let publish = |snapshot| drop(sender.send_replace(snapshot));
+        let mut running = Box::pin(reader.run(files.subscribe(), &publish));
         let snapshot = tokio::select! {
-            () = reader.run(files.subscribe(), &publish) => panic!("the reader has ended"),
+            () = &mut running => panic!("the reader has ended"),
             snapshot = snapshots.wait_for(|it| it.progress != KubernetesJobs::Awaited) => {
                 snapshot.unwrap().clone()
             }

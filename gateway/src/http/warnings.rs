@@ -8,14 +8,13 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::http::HeaderMap;
 use chassis::form::Form;
-use chassis::problems::ProblemKind;
+use chassis::problems::{ProblemHandle, ProblemKind, Problems};
 use chassis::status::{WARNING, printable};
 use chassis::{Context, tenant};
 use cluster::client::HaPairsClient;
 use cluster::origins::OriginSample;
 use model::{Clock, TenantId};
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout_at};
 
 use super::WriteApi;
 use super::rejection_log::Sender;
@@ -35,8 +34,8 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_mins(1);
 /// Shows the latest warning of each kind as a problem of this process. Clones share their state.
 #[derive(Debug, Clone)]
 pub(super) struct WarningStatus {
-    context: Context,
-    shown_until: Arc<Mutex<BTreeMap<ProblemKind, Instant>>>,
+    problems: Problems,
+    handles: Arc<Mutex<BTreeMap<ProblemKind, ProblemHandle>>>,
 }
 
 impl WriteApi {
@@ -102,35 +101,12 @@ impl WriteApi {
 
 impl WarningStatus {
     pub(super) fn new(context: &Context) -> Self {
-        Self { context: context.clone(), shown_until: Arc::default() }
+        Self { problems: context.problems.clone(), handles: Arc::default() }
     }
 
     fn show(&self, kind: ProblemKind, message: String) {
-        let mut shown_until = self.shown_until.lock();
-        self.context.problems.set(kind, Some(message));
-        if shown_until.insert(kind, Instant::now() + SHOWN_FOR).is_none() {
-            self.context.tasks.spawn("expire-warning", self.clone().expire(kind));
-        }
-    }
-
-    async fn expire(self, kind: ProblemKind) {
-        let mut stopping = std::pin::pin!(self.context.tasks.stopping());
-        while let Some(end) = self.end_or_clear(kind) {
-            if timeout_at(end, &mut stopping).await.is_ok() {
-                return;
-            }
-        }
-    }
-
-    /// When the problem ends. Clears it if that time has come.
-    fn end_or_clear(&self, kind: ProblemKind) -> Option<Instant> {
-        let mut shown_until = self.shown_until.lock();
-        let end = shown_until.get(&kind).copied().filter(|end| *end > Instant::now());
-        if end.is_none() {
-            shown_until.remove(&kind);
-            self.context.problems.set(kind, None);
-        }
-        end
+        let create = || self.problems.handle(kind).with_expiry(SHOWN_FOR);
+        self.handles.lock().entry(kind).or_insert_with(create).report(Some(message));
     }
 }
 

@@ -25,6 +25,7 @@ use archive::copies::{RecoveryCopies, SecretsKey};
 use archive::hand_over::Shipment;
 use archive::inbox::Inbox;
 use archive::store::ArchiveStore;
+use chassis::problems::{ProblemHandle, ProblemKind};
 use chassis::{Backoff, Context};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -60,6 +61,8 @@ pub(crate) struct NodeCopies {
     opened: OnceLock<OpenedLogs>,
     /// Whether the stored state may have edits that the log of partition 0 has lost.
     may_lack_edits: AtomicBool,
+    /// Set until the orphans are merged.
+    recovery: ProblemHandle,
     /// Whether the node is still trying to get a shared archive, and the lease to write to it.
     pub(super) awaits_archive: AtomicBool,
     pub(super) running: Mutex<Option<Arc<Copier>>>,
@@ -111,6 +114,7 @@ impl NodeCopies {
             previous_start_ms: AtomicI64::new(i64::MIN),
             opened: OnceLock::new(),
             may_lack_edits: AtomicBool::new(false),
+            recovery: context.problems.handle(ProblemKind::RecoveryInProgress).logged(),
             awaits_archive: AtomicBool::new(false),
             running: Mutex::default(),
             recovering: Mutex::default(),

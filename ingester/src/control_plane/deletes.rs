@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use archive::deletes::ArchiveDeletes;
 use archive::store::ArchiveStore;
-use chassis::problems::ProblemKind;
+use chassis::problems::{ProblemHandle, ProblemKind};
 use chassis::{Tasks, Ticker};
 use cluster::ArchiveLocation;
 use model::deletes::DeleteList;
@@ -34,7 +34,6 @@ use model::{Failure, FailureKind};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tracing::warn;
 
 use self::metrics::DeleteMetrics;
 use self::steps::{DeleteCluster, Driver};
@@ -62,6 +61,7 @@ pub(crate) struct DeleteControl {
     /// The version of that store's list when it was opened.
     archive_version: AtomicU64,
     driver: Driver,
+    held: ProblemHandle,
     /// The result of the last pass.
     waiting_for: Mutex<BTreeMap<u64, String>>,
 }
@@ -75,6 +75,7 @@ impl DeleteControl {
             has_new_archive: AtomicBool::default(),
             archive_version: AtomicU64::default(),
             driver: Driver::default(),
+            held: service.node.context.problems.handle(ProblemKind::DeleteHeld).logged(),
             waiting_for: Mutex::default(),
         }
     }
@@ -137,7 +138,7 @@ async fn run(
             control.now_ms(),
             erase_delay,
         );
-        report_held(&control, held_problem(&list).filter(|_| leads));
+        control.held.report(held_problem(&list).filter(|_| leads));
         if leads && list.version > 0 && now >= republished + REPUBLISH_INTERVAL {
             republished = now;
             // The hand-over reports a store that fails.
@@ -164,14 +165,6 @@ fn held_problem(list: &DeleteList) -> Option<String> {
          may hide samples that were written after it; run `varve delete purge` or `varve delete undo`",
         first.id, first.tenant
     ))
-}
-
-fn report_held(control: &DeleteControl, message: Option<String>) {
-    let problems = &control.node.context.problems;
-    if let Some(message) = message.as_ref().filter(|_| !problems.has(ProblemKind::DeleteHeld)) {
-        warn!("{message}");
-    }
-    problems.set(ProblemKind::DeleteHeld, message);
 }
 
 fn has_work(control: &DeleteControl) -> bool {

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use chassis::problems::{ProblemKind, Problems};
+use chassis::problems::ProblemHandle;
 use cluster::{Leader, TopologyWatch};
 use consensus::{Environment, GroupId};
 use model::PartitionId;
@@ -22,7 +22,7 @@ pub(crate) struct NodeEnvironment {
     topology: TopologyWatch,
     gate: Gate,
     metrics: MessageMetrics,
-    problems: Problems,
+    writes_lost: ProblemHandle,
     /// Lists the replicas of the cluster, once it runs.
     meta: OnceLock<Weak<Meta>>,
     /// This node, if it has no cluster address.
@@ -35,9 +35,9 @@ impl NodeEnvironment {
         topology: TopologyWatch,
         gate: Gate,
         metrics: MessageMetrics,
-        problems: Problems,
+        writes_lost: ProblemHandle,
     ) -> Self {
-        Self { topology, gate, metrics, problems, meta: OnceLock::new(), alone: None }
+        Self { topology, gate, metrics, writes_lost, meta: OnceLock::new(), alone: None }
     }
 
     /// The same, for a `node` that reaches itself within its process, if there is one.
@@ -96,7 +96,7 @@ impl Environment for NodeEnvironment {
 
     fn commits_conflict(&self, group: GroupId) {
         error!(%group, "{}", lost_writes::MESSAGE);
-        self.problems.set(ProblemKind::WritesLost, Some(lost_writes::MESSAGE.to_owned()));
+        self.writes_lost.report(Some(lost_writes::MESSAGE.to_owned()));
     }
 
     fn message_refused(&self, reason: &'static str) {

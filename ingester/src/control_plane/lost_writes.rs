@@ -6,7 +6,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chassis::problems::{ProblemKind, Problems};
+use chassis::problems::{ProblemHandle, ProblemKind};
 use chassis::{Context, blocking};
 use tracing::{info, warn};
 
@@ -23,34 +23,38 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug, Clone)]
 struct Marker {
     path: PathBuf,
-    problems: Problems,
+    problem: ProblemHandle,
     is_stored: bool,
 }
 
-/// Sets the problem if `folder` has the file, and keeps both in step until the node stops.
-pub(crate) fn start(folder: &Path, context: &Context) {
-    let (mut marker, stop) = (Marker::open(folder, &context.problems), context.tasks.stop_token());
+/// Returns the problem, which is set if `folder` has the file. Keeps both in step until the node stops.
+pub(crate) fn start(folder: Option<&Path>, context: &Context) -> ProblemHandle {
+    let problem = context.problems.handle(ProblemKind::WritesLost);
+    let Some(folder) = folder else { return problem };
+    let mut marker = Marker::open(folder, problem.clone());
+    let stop = context.tasks.stop_token();
     let ticker = context.tasks.ticker();
     context.tasks.spawn("lost-writes", async move {
         while !stop.is_cancelled() {
             stop.run_until_cancelled(ticker.next(POLL_INTERVAL)).await;
-            if marker.problems.has(ProblemKind::WritesLost) {
+            if marker.problem.is_set() {
                 let Ok(followed) = blocking::run(move || marker.follow()).await else { return };
                 marker = followed;
             }
         }
     });
+    problem
 }
 
 impl Marker {
-    fn open(folder: &Path, problems: &Problems) -> Self {
+    fn open(folder: &Path, problem: ProblemHandle) -> Self {
         let path = folder.join("writes-lost");
         let is_stored = path.exists();
         if is_stored {
             warn!("{MESSAGE}");
-            problems.set(ProblemKind::WritesLost, Some(MESSAGE.to_owned()));
+            problem.report(Some(MESSAGE.to_owned()));
         }
-        Self { path, problems: problems.clone(), is_stored }
+        Self { path, problem, is_stored }
     }
 
     /// Stores a problem that is new, or clears one whose file was deleted. On a full disk, the next call tries again.
@@ -59,7 +63,7 @@ impl Marker {
             self.is_stored = File::create(&self.path).and_then(|file| file.sync_all()).is_ok();
         } else if matches!(self.path.try_exists(), Ok(false)) {
             info!("the loss of writes was acknowledged");
-            self.problems.set(ProblemKind::WritesLost, None);
+            self.problem.clear();
             self.is_stored = false;
         }
         self
@@ -68,16 +72,19 @@ impl Marker {
 
 #[cfg(test)]
 mod tests {
+    use chassis::problems::Problems;
+
     use super::*;
 
     #[test]
     fn the_problem_lasts_across_restarts_until_its_file_is_deleted() {
         let folder = tempfile::tempdir().unwrap();
-        let restart = || Marker::open(folder.path(), &Problems::default());
-        let is_set = |marker: &Marker| marker.problems.has(ProblemKind::WritesLost);
+        let restart =
+            || Marker::open(folder.path(), Problems::default().handle(ProblemKind::WritesLost));
+        let is_set = |marker: &Marker| marker.problem.is_set();
         let first = restart();
         assert!(!is_set(&first));
-        first.problems.set(ProblemKind::WritesLost, Some(MESSAGE.to_owned()));
+        first.problem.report(Some(MESSAGE.to_owned()));
         first.follow();
         let second = restart().follow();
         assert!(is_set(&second));

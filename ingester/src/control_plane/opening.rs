@@ -24,6 +24,7 @@ use tracing::{error, info};
 use crate::config::Config;
 use crate::control_plane::environment::NodeEnvironment;
 use crate::control_plane::founders;
+use crate::control_plane::lost_writes;
 use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::quarantine::{RepairPlan, repair_plan};
 use crate::control_plane::restore::PreparedRestore;
@@ -113,8 +114,8 @@ async fn open_groups(
     dialer.register(&mut context.metrics.lock());
     let cluster = *identity.cluster.as_bytes();
     let topology = TopologyWatch::new(Topology { cluster, ..Topology::default() });
-    let environment =
-        NodeEnvironment::new(topology.clone(), gate.clone(), metrics, context.problems.clone());
+    let writes_lost = lost_writes::start(config.storage_path.as_deref(), context);
+    let environment = NodeEnvironment::new(topology.clone(), gate.clone(), metrics, writes_lost);
     let environment = Arc::new(environment.with_alone(loopback.is_some().then_some(identity.node)));
     let known_to_raft = Arc::<NodeEnvironment>::clone(&environment);
     let raft = RaftNode::new(identity, storage, known_to_raft, dialer);

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::Context;
-use chassis::problems::ProblemKind;
+use chassis::problems::{ProblemHandle, ProblemKind};
 use cluster_archive::ArchiveUse;
 use config::RequestedRetention;
 use model::calendar::rfc3339;
@@ -67,6 +67,7 @@ pub(crate) struct RetentionAgreement {
     archive: ArchiveUse,
     partitions: LocalPartitionsView,
     context: Context,
+    shortened: ProblemHandle,
     folder: Option<PathBuf>,
     state: Mutex<State>,
     published: watch::Sender<ClusterRetention>,
@@ -87,7 +88,6 @@ struct State {
     settled_with: Option<Vec<u64>>,
     is_from_file: bool,
     stored: Option<Remembered>,
-    problem: Option<String>,
 }
 
 impl RetentionAgreement {
@@ -119,16 +119,14 @@ impl RetentionAgreement {
         let is_inferred = record.number == 0 && (has_location || !record.honors_config_file);
         node.retention.update_nodes(|nodes| NodesRetention { is_inferred, ..nodes });
         let is_from_file = stored.is_some_and(|stored| stored.is_from_file);
-        let (others, agreed, settled_with, problem) = (BTreeMap::new(), None, None, None);
         let state = State {
             requested,
             record,
-            others,
-            agreed,
-            settled_with,
+            others: BTreeMap::new(),
+            agreed: None,
+            settled_with: None,
             is_from_file,
             stored,
-            problem,
         };
         // Other nodes may have all samples.
         let may_be_quiet = partitions.is_empty() || node.routes.current().regions.has_key_ranges();
@@ -142,6 +140,7 @@ impl RetentionAgreement {
             current: node.retention.clone(),
             archive,
             partitions: node.partitions.view(),
+            shortened: context.problems.handle(ProblemKind::RetentionShortened),
             context,
             folder,
             state: Mutex::new(state),
@@ -149,7 +148,7 @@ impl RetentionAgreement {
             changed: Notify::new(),
             turn: tokio::sync::Mutex::default(),
         };
-        agreement.publish(&mut agreement.state.lock());
+        agreement.publish(&agreement.state.lock());
         agreement
     }
 
@@ -161,7 +160,7 @@ impl RetentionAgreement {
             if is_due || self.is_outdated(&status) {
                 self.round(&status).await;
             }
-            self.publish(&mut self.state.lock());
+            self.publish(&self.state.lock());
             self.store();
             drop(turn);
             is_due = tokio::select! {
@@ -207,7 +206,7 @@ impl RetentionAgreement {
         state.agreed = Some((Instant::now(), own));
         let others = state.others.keys().copied().collect();
         state.settled_with = round.is_settled(&own).then_some(others);
-        self.publish(&mut state);
+        self.publish(&state);
         true
     }
 
@@ -258,7 +257,7 @@ impl RetentionAgreement {
     pub(crate) fn request(&self, requested: RequestedRetention) {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.requested, requested) != requested {
-            self.publish(&mut state);
+            self.publish(&state);
             self.changed.notify_one();
         }
     }
@@ -274,7 +273,7 @@ impl RetentionAgreement {
             return false;
         }
         state.record = state.record.raised(age_ms);
-        self.publish(&mut state);
+        self.publish(&state);
         true
     }
 
@@ -304,7 +303,7 @@ impl RetentionAgreement {
     }
 
     /// Passes the state on to writes, maintenance, the node and the cluster status.
-    fn publish(&self, state: &mut State) {
+    fn publish(&self, state: &State) {
         let (round, record) = (self.known_round(state), state.record);
         let requested = round.reports.iter().filter_map(|report| report.requested.age_ms).max();
         // Until the next round, a longer setting or a newer record only extends what is kept.
@@ -338,18 +337,10 @@ impl RetentionAgreement {
             None if state.agreed.is_none() || self.archive.is_on() => None,
             None => overruled(&state.requested, &round, record.current),
         };
-        self.set_problem(state, problem);
-    }
-
-    /// The archive's retention sets the same problem, so this clears only its own.
-    fn set_problem(&self, state: &mut State, problem: Option<String>) {
-        if let Some(text) = problem.as_ref().filter(|_| problem != state.problem) {
+        if let Some(text) = problem.as_ref().filter(|_| problem != self.shortened.message()) {
             warn!("{text}");
         }
-        if problem.is_some() || state.problem.is_some() {
-            self.context.problems.set(ProblemKind::RetentionShortened, problem.clone());
-        }
-        state.problem = problem;
+        self.shortened.report(problem);
     }
 
     /// On a full disk the record applies all the same, and is stored when there is room.
@@ -382,7 +373,7 @@ impl ReportSource for RetentionAgreement {
         let Ok(report) = serde_json::from_slice(report) else { return };
         let mut state = self.state.lock();
         if state.others.insert(node, report) != Some(report) {
-            self.publish(&mut state);
+            self.publish(&state);
             self.changed.notify_one();
         }
     }

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chassis::problems::{ProblemKind, Problems};
+use chassis::problems::{ProblemHandle, ProblemKind, Problems};
 use cluster::overview::{LeaseState, Overview, PartitionOverview, ProblemOverview, ReplicaState};
 use model::failure::FailureCause;
 use model::{Failure, PartitionId};
 use tokio::time::Instant;
-use tracing::{info, warn};
+use tracing::warn;
 
 /// How long a quorum may be missing before that is a problem. An election takes a second or two.
 const QUORUM_GRACE: Duration = Duration::from_secs(5);
@@ -35,40 +35,32 @@ pub(super) struct Verdict {
     catch_up_started: Option<Instant>,
     /// Whether the log says that this wait has expired.
     has_warned_of_catch_up: bool,
-    writes: Condition,
-    quorum: Condition,
-    archive: Condition,
-    series: Condition,
-    rulers: Condition,
-    copy: Condition,
+    writes: ProblemHandle,
+    quorum: ProblemHandle,
+    archive: ProblemHandle,
+    series: ProblemHandle,
+    rulers: ProblemHandle,
+    copy: ProblemHandle,
     /// The problems of all processes. Those of a silent node are the last that it reported.
     reported: Vec<ProblemOverview>,
 }
 
-/// Something that is a problem once it has lasted for a while.
-#[derive(Debug)]
-struct Condition {
-    kind: ProblemKind,
-    grace: Duration,
-    since: Option<Instant>,
-    is_set: bool,
-}
-
 impl Verdict {
     /// Sets and clears `problems`.
-    pub(super) const fn new(problems: Problems) -> Self {
+    pub(super) fn new(problems: Problems) -> Self {
+        let handle = |kind| problems.handle(kind).logged();
         Self {
-            problems,
             seen: BTreeSet::new(),
             catch_up_started: None,
             has_warned_of_catch_up: false,
-            writes: Condition::new(ProblemKind::WritesRefused, Duration::ZERO),
-            quorum: Condition::new(ProblemKind::QuorumLost, QUORUM_GRACE),
-            archive: Condition::new(ProblemKind::ArchiveFailing, ARCHIVE_GRACE),
-            series: Condition::new(ProblemKind::SeriesRefused, Duration::ZERO),
-            rulers: Condition::new(ProblemKind::RulesUnevaluated, RULER_GRACE),
-            copy: Condition::new(ProblemKind::ClusterCopied, Duration::ZERO),
+            writes: handle(ProblemKind::WritesRefused),
+            quorum: handle(ProblemKind::QuorumLost).with_grace(QUORUM_GRACE),
+            archive: handle(ProblemKind::ArchiveFailing),
+            series: handle(ProblemKind::SeriesRefused),
+            rulers: handle(ProblemKind::RulesUnevaluated).with_grace(RULER_GRACE),
+            copy: handle(ProblemKind::ClusterCopied),
             reported: Vec::new(),
+            problems,
         }
     }
 
@@ -76,8 +68,8 @@ impl Verdict {
     pub(super) fn note_cluster(&mut self, overview: &Overview) {
         let refused = overview.partitions.iter().filter(|it| it.writes_refused_by.is_some());
         let refused: Vec<u32> = refused.map(|partition| partition.partition).collect();
-        self.writes.note_in(refused_writes(overview, &refused), &refused, &self.problems);
-        self.series.note(self.problems.refused_series().message(), &self.problems);
+        self.writes.report_in(refused_writes(overview, &refused), partition_ids(&refused));
+        self.series.report(self.problems.refused_series().message());
         self.note_reported(overview);
         let lacking = without_quorum(overview);
         let all = overview.partitions.iter().map(|partition| partition.partition);
@@ -90,7 +82,7 @@ impl Verdict {
             Some(format!("no quorum for {partitions}, so writes and queries fail; {remedy}"))
         };
         let concerned: &[u32] = if overview.lacks_meta_quorum { &[] } else { &lacking };
-        self.quorum.note_in(lost, concerned, &self.problems);
+        self.quorum.report_in(lost, partition_ids(concerned));
     }
 
     /// What the process waits for, unless its own partitions have had a quorum. While no partition has, it waits for any.
@@ -128,7 +120,7 @@ impl Verdict {
         self.reported.extend(overview.problems.iter().cloned());
         self.reported.sort_by(|a, b| (&a.kind, &a.process).cmp(&(&b.kind, &b.process)));
         self.reported.dedup_by(|a, b| a.kind == b.kind && a.process == b.process);
-        let judged_here = [self.writes.kind, self.quorum.kind];
+        let judged_here = [ProblemKind::WritesRefused, ProblemKind::QuorumLost];
         let kinds = ProblemKind::ALL.iter().filter(|kind| !judged_here.contains(kind));
         let reported = kinds.filter_map(|kind| {
             let problem = self.reported.iter().find(|problem| problem.is(*kind))?;
@@ -140,14 +132,14 @@ impl Verdict {
     /// No node answers, for this `reason`. Returns what a process waits for that is not ready yet.
     pub(super) fn note_silence(&mut self, reason: &str) -> String {
         let lost = format!("no quorum is reachable, so writes and queries fail: {reason}");
-        self.quorum.note(Some(lost), &self.problems);
+        self.quorum.report(Some(lost));
         format!("waiting for a quorum: {reason}")
     }
 
     /// The node was forgotten. Its table is out of date, so its view says nothing about the cluster.
     pub(super) fn note_forgotten(&mut self) {
-        self.writes.note(None, &self.problems);
-        self.quorum.note(None, &self.problems);
+        self.writes.clear();
+        self.quorum.clear();
     }
 
     /// Takes why this process cannot use the archive, if so. The problem `of_node` has outlasted that node's grace period.
@@ -155,10 +147,10 @@ impl Verdict {
         // No retry brings back an archive that is gone.
         let is_gone = own.as_ref().is_some_and(|failure| failure.is(FailureCause::ArchiveGone));
         let is_urgent = is_gone || of_node.is_some();
-        self.archive.grace = if is_urgent { Duration::ZERO } else { ARCHIVE_GRACE };
         let effect = "the archive cannot be used, so samples stay in the ingesters and queries of archived days may fail";
         let own = own.map(|failure| format!("{effect}: {failure}"));
-        self.archive.note(own.or(of_node), &self.problems);
+        let grace = if is_urgent { Duration::ZERO } else { ARCHIVE_GRACE };
+        self.archive.clone().with_grace(grace).report(own.or(of_node));
     }
 
     /// Takes whether the cluster has rule groups and no ruler. Without a quorum, running rulers lose their leases, too.
@@ -166,7 +158,7 @@ impl Verdict {
         let lacks_ruler = lacks_ruler && !self.lacks_quorum();
         let message = "the cluster has rule groups, but no ruler runs, so no rules are evaluated and no notifications are \
                        sent; start a process whose --target includes ruler";
-        self.rulers.note(lacks_ruler.then(|| message.to_owned()), &self.problems);
+        self.rulers.report(lacks_ruler.then(|| message.to_owned()));
     }
 
     /// Takes what the leases in the archive say about the cluster. Without a quorum, they may be those of one restored node.
@@ -175,44 +167,23 @@ impl Verdict {
                        VarveArchiveContested while the original is running; to replace the original, stop it and run varve \
                        archive take-over";
         match leases {
-            LeaseState::Refused if overview.is_restored() => self.copy.note(None, &self.problems),
-            LeaseState::Held => self.copy.note(None, &self.problems),
+            LeaseState::Refused if overview.is_restored() => self.copy.clear(),
+            LeaseState::Held => self.copy.clear(),
             LeaseState::Refused if without_quorum(overview).is_empty() => {
-                self.copy.note(Some(message.to_owned()), &self.problems);
+                self.copy.report(Some(message.to_owned()));
             }
             LeaseState::Refused | LeaseState::Undecided => {}
         }
     }
 
     /// Whether a quorum is missing, however briefly.
-    pub(super) const fn lacks_quorum(&self) -> bool {
-        self.quorum.since.is_some()
+    pub(super) fn lacks_quorum(&self) -> bool {
+        self.quorum.has_cause()
     }
 }
 
-impl Condition {
-    const fn new(kind: ProblemKind, grace: Duration) -> Self {
-        Self { kind, grace, since: None, is_set: false }
-    }
-
-    fn note(&mut self, message: Option<String>, problems: &Problems) {
-        self.note_in(message, &[], problems);
-    }
-
-    /// Clears only what it has set itself: other roles may notice the same kind of problem.
-    fn note_in(&mut self, message: Option<String>, partitions: &[u32], problems: &Problems) {
-        self.since = message.as_ref().map(|_| self.since.unwrap_or_else(Instant::now));
-        let has_lasted = self.since.is_some_and(|since| since.elapsed() >= self.grace);
-        let message = message.filter(|_| has_lasted);
-        let problem = self.kind.name();
-        match (&message, std::mem::replace(&mut self.is_set, has_lasted)) {
-            (None, false) => return,
-            (None, true) => info!(problem, "problem resolved"),
-            (Some(message), false) => warn!(problem, "{message}"),
-            (Some(_), true) => {}
-        }
-        problems.set_in(self.kind, message, partitions.iter().copied().map(PartitionId).collect());
-    }
+fn partition_ids(ids: &[u32]) -> Vec<PartitionId> {
+    ids.iter().copied().map(PartitionId).collect()
 }
 
 /// The partitions that should serve, and have no quorum.

@@ -21,7 +21,6 @@ use crate::archiving::meta_group::LocalMetaGroup;
 use crate::config::Config;
 use crate::control_plane::deletes::{self, DeleteControl};
 use crate::control_plane::host::Host;
-use crate::control_plane::lost_writes;
 use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::opening::{self, Opened};
 use crate::control_plane::reconciler::Reconciler;
@@ -93,7 +92,6 @@ impl Ingester {
                 "--ingester.partitions has no effect on an existing cluster; use `varve cluster split --to={configured}`"
             );
         }
-        lost_writes::start(storage_path, context);
         let state = Arc::downgrade(ingester.node.raft.storage().state());
         ballast.keep(ingester.node.gate.clone(), state, &context.tasks);
         Ok(ingester)

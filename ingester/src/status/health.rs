@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use chassis::Context;
 use chassis::grpc::Dialer;
-use chassis::problems::{ProblemKind, Problems};
+use chassis::problems::{ProblemHandle, ProblemKind, Problems};
 use cluster::TopologyWatch;
 use cluster::overview::{LeaseState, ProblemOverview};
 use cluster_archive::ArchiveReport;
@@ -42,6 +42,7 @@ pub(crate) struct NodeHealth {
     cores: u32,
     topology: TopologyWatch,
     problems: Problems,
+    forgotten: ProblemHandle,
     /// This node with its address, once that is known.
     pub(crate) location: Arc<OnceLock<CallingNode>>,
     /// The problems of processes that are not among the nodes.
@@ -61,6 +62,7 @@ impl NodeHealth {
             cores: u32::try_from(cores).unwrap_or(u32::MAX),
             topology,
             problems,
+            forgotten: context.problems.handle(ProblemKind::NodeForgotten),
             location: Arc::default(),
             others,
             archive: ArchiveReport::default(),
@@ -143,9 +145,9 @@ impl NodeHealth {
         let mut reports = answers.filter_map(|answer| answer.health.as_ref());
         let is_forgotten = table.node(self.node).is_some_and(|own| own.duty == Duty::Gone)
             || reports.any(|health| health.has_forgotten_caller);
-        if is_forgotten && !self.problems.current().contains_key(&ProblemKind::NodeForgotten) {
+        if is_forgotten && !self.forgotten.is_set() {
             error!(node = self.node, "{}", forgotten());
-            self.problems.set(ProblemKind::NodeForgotten, Some(forgotten()));
+            self.forgotten.report(Some(forgotten()));
         }
     }
 }

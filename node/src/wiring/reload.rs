@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use chassis::audit::{self, AuditRecord};
 use chassis::limits::LimitsWatch;
-use chassis::problems::ProblemKind;
+use chassis::problems::{ProblemHandle, ProblemKind};
 use chassis::{Context, blocking};
 use config::ConfigFile;
 use config::scrape_job::ScrapeSettings;
@@ -104,6 +104,7 @@ struct ReloadTask {
     digest: Option<u64>,
     /// What was wrong with the files when they were last read, except for the limits.
     error: Option<String>,
+    invalid: ProblemHandle,
 }
 
 /// What the files say that are read again.
@@ -175,6 +176,7 @@ impl Reloader {
             metrics,
             digest: None,
             error,
+            invalid: context.problems.handle(ProblemKind::ConfigInvalid),
         };
         task.report();
         let (loaded, scraping) = (task.loaded.subscribe(), combined.scraping.subscribe());
@@ -241,7 +243,7 @@ impl ReloadTask {
 
     fn report(&self) {
         let message = problem::message([self.error.as_deref(), self.limits.error()]);
-        self.context.problems.set(ProblemKind::ConfigInvalid, message);
+        self.invalid.report(message);
     }
 
     /// Reads the configuration and the limits. Each holds if it is valid, whatever is wrong with the other.

@@ -68,9 +68,11 @@ fn queues(site: &RulerSite, entries: Vec<(String, Vec<LabelRule>)>) -> Arc<Alert
     let labels = Labels::from_pairs([("cluster", "external"), ("region", "eu")]);
     let settings = RulerSettings { external_labels: labels, ..settings_of("groups: []", 0) };
     let settings = watch::Sender::new(Arc::new(settings)).subscribe();
-    let RulerParts { config, context, lease, .. } = site.parts.clone();
+    let RulerParts { config, context, .. } = site.parts.clone();
+    let cluster = site.parts.cluster_view();
     let found = watch::Sender::new(Arc::new(found)).subscribe();
-    let queues = AlertmanagerQueues::new(config, context, lease, settings, found, &Arc::default());
+    let queues =
+        AlertmanagerQueues::new(config, context, cluster, settings, found, &Arc::default());
     let found = queues.found();
     queues.set(&found);
     queues
@@ -111,4 +113,16 @@ async fn a_request_that_fails_is_not_repeated_and_holds_nobody_up() {
         assert_eq!(received.recv().await.unwrap()[0]["labels"]["alertname"], name);
     }
     assert!(received.try_recv().is_err());
+}
+
+#[tokio::test]
+async fn alertmanagers_get_no_alerts_while_the_topology_shows_a_drill() {
+    let site = RulerSite::start("groups: []");
+    let (url, mut received) = alertmanager(&site.parts.context, StatusCode::OK).await;
+    let queues = queues(&site, vec![(url, vec![])]);
+    for (is_drill, name) in [(true, "A"), (false, "B")] {
+        site.parts.topology.update(|topology| topology.archive.is_drill = is_drill);
+        queues.send(&TenantId::anonymous(), vec![alert(name)]);
+    }
+    assert_eq!(received.recv().await.unwrap()[0]["labels"]["alertname"], "B");
 }

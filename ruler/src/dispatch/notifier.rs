@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use alerting::notice::NotificationLogEntry;
 use chassis::Context;
+use cluster::TopologyWatch;
 use cluster::records::{Fence, RecordWrite, RecordWriteError, RulerLease};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
@@ -55,6 +56,7 @@ enum Told {
 pub(super) struct Notifier {
     pub(super) context: Context,
     pub(super) lease: Arc<dyn RulerLease>,
+    pub(super) topology: TopologyWatch,
     pub(super) outages: Option<Arc<Outages>>,
     pub(super) store: Arc<AlertStore>,
     pub(super) tenant: Arc<Tenant>,

@@ -234,7 +234,7 @@ impl TenantDispatcher {
         let outage = outage.or_else(|| outages.map(|it| it.last(&self.notifier.tenant.id)));
         let is_copy = problems.has(ProblemKind::ClusterCopied);
         let withheld = match is_alone || is_ongoing {
-            _ if problems.has(ProblemKind::Drill) => Withheld::All,
+            _ if self.notifier.topology.current().archive.is_drill => Withheld::All,
             _ if is_copy => Withheld::AllOfCopy,
             true => Withheld::Watchdog,
             false => Withheld::Nothing,

@@ -14,6 +14,7 @@ use alerting::zone::TimeZone;
 use async_trait::async_trait;
 use chassis::Context;
 use cluster::records::{MemoryRecords, RecordWrite, Records};
+use cluster::{Topology, TopologyWatch};
 use model::{Clock, TenantId, TimestampMs};
 use parking_lot::{Condvar, Mutex};
 use serde_json::json;
@@ -23,6 +24,7 @@ use tokio::time::Instant;
 use super::Dispatcher;
 use super::posted::PostedRecord;
 use super::store::{AlertStore, RecordKind};
+use crate::cluster_view::ClusterView;
 use crate::records::packed::pack;
 use crate::routing::delivery::{Connect, Deliver, Kept};
 use crate::send::ConfigSource;
@@ -117,8 +119,10 @@ impl Site {
             (Context::new(Arc::new(clock)), Arc::<FlawedRecords>::clone(&flawed));
         let store = AlertStore::new(Arc::default(), stored, Arc::new(clock), Arc::new(services));
         let settings = watch::channel(Arc::new(settings_of("groups: []", 0))).1;
+        let cluster =
+            ClusterView { lease: flawed, topology: TopologyWatch::new(Topology::default()) };
         let dispatcher =
-            Dispatcher::start(store, &context, "ruler:9009".into(), flawed, settings, None);
+            Dispatcher::start(store, &context, "ruler:9009".into(), cluster, settings, None);
         Self { dispatcher, records, receivers, clock, flaws: flaws.to_vec() }
     }
 

@@ -46,10 +46,10 @@ impl Dispatcher {
         self: Arc<Self>,
         alertmanagers: Arc<AlertmanagerQueues>,
     ) {
+        let problem = self.context.problems.handle(ProblemKind::NotificationsUndelivered);
         loop {
             self.context.tasks.ticker().next(INTERVAL).await;
-            let message = self.undelivered(&alertmanagers);
-            self.context.problems.set(ProblemKind::NotificationsUndelivered, message);
+            problem.report(self.undelivered(&alertmanagers));
         }
     }
 

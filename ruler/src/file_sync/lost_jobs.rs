@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use alerting::record_key::{parts, prefix};
 use bytes::Bytes;
-use chassis::problems::{ProblemKind, Problems};
+use chassis::problems::{ProblemHandle, ProblemKind, Problems};
 use cluster::records::{RecordWrite, RecordWriteError, Records};
 use tracing::debug;
 
@@ -28,7 +28,7 @@ const SURVEYS_MIN: u32 = 3;
 pub(crate) struct LostJobs {
     files: FileInventory,
     records: Arc<dyn Records>,
-    problems: Problems,
+    problem: ProblemHandle,
     book: RuleBook,
     /// The recorded jobs that this process has had. It has dropped them by a reload, which accepts only a valid file.
     seen: BTreeSet<String>,
@@ -40,10 +40,11 @@ impl LostJobs {
     pub(crate) fn new(
         files: FileInventory,
         records: Arc<dyn Records>,
-        problems: Problems,
+        problems: &Problems,
         book: &RuleBook,
     ) -> Self {
-        Self { files, records, problems, book: book.clone(), seen: BTreeSet::new(), surveys: 0 }
+        let problem = problems.handle(ProblemKind::ScrapeJobsLost).logged();
+        Self { files, records, problem, book: book.clone(), seen: BTreeSet::new(), surveys: 0 }
     }
 
     /// Never completes.
@@ -97,7 +98,7 @@ impl LostJobs {
     }
 
     fn report(&self, lost: &[&str]) {
-        report_missing(&self.problems, ProblemKind::ScrapeJobsLost, lost, |jobs| {
+        report_missing(&self.problem, lost, |jobs| {
             format!(
                 "scrape jobs have stopped because --config.file is missing or invalid: {jobs}; correct the \
                  configuration, or remove all jobs with scrape_configs: []"

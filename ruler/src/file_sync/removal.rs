@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::record_key::{key, prefix};
-use chassis::problems::{ProblemKind, Problems};
+use chassis::problems::{ProblemHandle, ProblemKind, Problems};
 use cluster::records::{Condition, RecordWrite, RecordWriteError};
 use model::TenantId;
 use tracing::{debug, info};
@@ -43,7 +43,7 @@ type TenantFile = (TenantId, String);
 pub(crate) struct FileRemoval {
     files: FileInventory,
     holder: Holder,
-    problems: Problems,
+    problem: ProblemHandle,
     book: RuleBook,
     tenant: TenantId,
     /// The active files that this process has had since its start.
@@ -59,14 +59,15 @@ impl FileRemoval {
     pub(crate) fn new(
         files: FileInventory,
         holder: Holder,
-        problems: Problems,
+        problems: &Problems,
         book: &RuleBook,
     ) -> Self {
         let (tenant, seen) = (holder.tenant.clone(), names(&files.settings.borrow()));
+        let problem = problems.handle(ProblemKind::RulesWithoutFile).logged();
         Self {
             files,
             holder,
-            problems,
+            problem,
             book: book.clone(),
             tenant,
             seen,
@@ -138,7 +139,7 @@ impl FileRemoval {
 
     fn report(&self) {
         let files: Vec<&str> = self.reported.iter().map(|(_, name)| name.as_str()).collect();
-        report_missing(&self.problems, ProblemKind::RulesWithoutFile, &files, |files| {
+        report_missing(&self.problem, &files, |files| {
             format!(
                 "rules stay active although no running node has their file: {files}; restore the file, start a node that \
                  has it, or delete its rules with DELETE /config/v1/rules/FILE"

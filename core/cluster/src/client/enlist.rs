@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::grpc::describe;
+use chassis::problems::ProblemHandle;
 use chassis::{Context, jitter};
 use config::scrape_job::{KubernetesJobs, ScrapeSettings};
 use futures::future::BoxFuture;
@@ -22,7 +23,7 @@ use tracing::{debug, info, warn};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::meta_leader::RETRY_INTERVAL;
-use super::name_clash::NameClash;
+use super::name_clash;
 use super::scraper_registry::ScrapersClient;
 use super::session::{self, Connection, Event, RoleEnd, TaskEnd, silent};
 use crate::scrapers::ScraperSchedule;
@@ -55,7 +56,7 @@ struct Member {
     schedule: watch::Receiver<Arc<ScraperSchedule>>,
     known_since: watch::Sender<KnownSince>,
     end: TaskEnd,
-    clash: NameClash,
+    clash: ProblemHandle,
     /// Why nobody scrapes, as it was last logged.
     obstacle: String,
 }
@@ -88,7 +89,7 @@ impl Registration {
             schedule: registration.schedule.clone(),
             known_since,
             end: task_end,
-            clash: NameClash::new(&context.problems),
+            clash: name_clash::handle(&context.problems),
             obstacle: String::new(),
         };
         let stopping = context.tasks.stopping();
@@ -142,7 +143,7 @@ impl Member {
                     "failed to register this gateway with the meta group's leader"
                 );
                 if status.code() == Code::AlreadyExists {
-                    self.clash.note_refusal(&self.name);
+                    name_clash::report(&self.clash, &self.name);
                 }
                 obstacle(&status).into_iter().for_each(|obstacle| self.log_obstacle(obstacle));
             }
@@ -153,7 +154,7 @@ impl Member {
                 jitter::sleep(RETRY_INTERVAL).await;
                 continue;
             }
-            self.clash.end();
+            self.clash.clear();
             tokio::select! {
                 Ok(()) = self.settings.changed() => {}
                 Ok(()) = self.end.leaving.changed() => {}
@@ -224,7 +225,7 @@ impl Member {
             }
             *known_since != before
         });
-        self.clash.end();
+        self.clash.clear();
         self.log_obstacle(reply.obstacle);
     }
 

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use chassis::problems::ProblemHandle;
 use chassis::{Context, jitter};
 use futures::future::BoxFuture;
 use model::Failure;
@@ -26,7 +27,7 @@ use tokio::time::Instant;
 use tonic::Status;
 use tracing::{debug, warn};
 
-use super::name_clash::NameClash;
+use super::name_clash;
 use super::records::{FRESH_TIME, RETRY_INTERVAL, RecordsClient, RecordsNode, SILENCE_MAX, lost};
 use super::session::{self, Connection, Event, RoleEnd, TaskEnd, silent};
 use crate::records::RulerLease;
@@ -61,7 +62,7 @@ struct Member {
     units: watch::Sender<Arc<Units>>,
     fresh_until: Arc<Mutex<Option<Instant>>>,
     end: TaskEnd,
-    clash: NameClash,
+    clash: ProblemHandle,
     /// It was said that another process has the name.
     is_warned: bool,
 }
@@ -97,7 +98,7 @@ impl RulerMembership {
             units,
             fresh_until,
             end: task_end,
-            clash: NameClash::new(&context.problems),
+            clash: name_clash::handle(&context.problems),
             is_warned: false,
         };
         context.tasks.spawn_until_stopping("ruler-lease", member.run());
@@ -149,8 +150,8 @@ impl Member {
             }
             if let Err(failure) = released {
                 debug!(%failure, "failed to renew this ruler's lease");
-                let is_clash =
-                    failure.is(FailureCause::RulerNameTaken) && self.clash.note_refusal(&self.name);
+                let is_clash = failure.is(FailureCause::RulerNameTaken)
+                    && name_clash::report(&self.clash, &self.name);
                 if is_clash && !std::mem::replace(&mut self.is_warned, true) {
                     warn!(reason = %failure, "this process evaluates no rules");
                 }
@@ -164,7 +165,7 @@ impl Member {
         let failed = |status: Status| lost(status.message());
         let beginning = tokio::time::timeout(SILENCE_MAX, self.begin()).await;
         let (connection, mut renewals) = beginning.map_err(|_| failed(silent()))??;
-        self.clash.end();
+        self.clash.clear();
         let mut session = self.end.session(connection, SILENCE_MAX);
         loop {
             let is_idle = self.units.borrow().is_empty();

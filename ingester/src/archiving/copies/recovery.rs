@@ -7,7 +7,7 @@
 //! | `varve recover`, or the snapshot of a volume that still has its lease | a node whose log was shorter than the copies at its start, or is so at a copy |
 //! | a majority of the nodes on older data | a node that finds a later election at or before a copy's entry ([`Archiver::has_rewritten`]) |
 //!
-//! [`ProblemKind::RecoveryInProgress`] is set until the orphans are merged and all partitions have the receipt.
+//! The problem `recovery_in_progress` is set until the orphans are merged and all partitions have the receipt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -17,12 +17,11 @@ use std::time::Duration;
 use archive::ArchiveError;
 use archive::copies::{CopyManifest, RecoveryCopies, lineage};
 use archive::store::ArchiveStore;
-use chassis::problems::ProblemKind;
 use futures::FutureExt as _;
 use model::{Failure, PartitionId, TimestampMs};
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
-use tracing::{debug, info, warn};
+use tracing::debug;
 
 use super::newer_state::edited_records;
 use super::next_check;
@@ -127,11 +126,7 @@ impl Archiver {
 
     /// Call it when the archive has orphans.
     pub(super) fn begin_recovery(&self) {
-        let problems = &self.node.context.problems;
-        if !problems.has(ProblemKind::RecoveryInProgress) {
-            warn!("{IN_PROGRESS}");
-            problems.set(ProblemKind::RecoveryInProgress, Some(IN_PROGRESS.to_owned()));
-        }
+        self.copies.recovery.report(Some(IN_PROGRESS.to_owned()));
     }
 
     /// Returns whether queries find the samples of all orphans.
@@ -156,7 +151,7 @@ async fn run(weak: Weak<Archiver>, store: ArchiveStore) {
     let (copies, mut began, mut due) = (RecoveryCopies::new(store), Instant::now(), Instant::now());
     while let Some(archiver) = next_check(&weak).await {
         let now = Instant::now();
-        if !archiver.node.context.problems.has(ProblemKind::RecoveryInProgress) {
+        if !archiver.copies.recovery.is_set() {
             (began, due) = (now, now);
             continue;
         }
@@ -171,8 +166,7 @@ async fn run(weak: Weak<Archiver>, store: ArchiveStore) {
                     // The leader has done that.
                     archiver.copies.may_lack_edits.store(false, Ordering::Relaxed);
                 }
-                archiver.node.context.problems.set(ProblemKind::RecoveryInProgress, None);
-                info!("the recovery copies are merged");
+                archiver.copies.recovery.clear();
             }
             Err(error) => debug!(%error, "failed to advance the recovery; will retry"),
         }

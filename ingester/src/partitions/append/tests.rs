@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use chassis::grpc::Dialer;
 use chassis::limits::TenantLimits;
-use chassis::problems::Problems;
+use chassis::problems::{ProblemKind, Problems};
 use cluster::{
     FrameBuilder, FrameRef, PartitionRoute, RejectReason, RoutingTable, Topology, TopologyWatch,
 };
@@ -143,7 +143,7 @@ async fn start_group(sync_delay: Duration, gate: &Gate, tasks: &Tasks) -> Arc<Gr
         topology,
         gate.clone(),
         MessageMetrics::default(),
-        Problems::default(),
+        Problems::default().handle(ProblemKind::WritesLost),
     );
     let dialer = Dialer::new(tasks.clone(), None);
     let raft = RaftNode::new(NodeIdentity::founder(), storage, Arc::new(environment), dialer);

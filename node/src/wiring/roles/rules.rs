@@ -69,6 +69,7 @@ impl RulerPlan {
             records: Arc::new(client),
             lease: Arc::<RulerMembership>::clone(&membership),
             routes: self.ingesters.client().routes(),
+            topology: self.ingesters.topology(),
             settings: self.reloader.rules.clone(),
             rejected_objects: self.reloader.combined.rejected_rules.clone(),
         };

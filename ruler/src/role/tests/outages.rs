@@ -105,11 +105,11 @@ async fn the_outage_of_a_partition_keeps_only_the_alerts_of_its_tenants() {
     for (lost, expected) in [(0, &["Absent"][..]), (1, &["Absent", "Down a kept"])] {
         let site = before_the_outage().await;
         site.parts.routes.publish(routes.clone());
-        let (problems, kind) = (&site.parts.context.problems, ProblemKind::QuorumLost);
-        problems.set_in(kind, Some("no quorum".to_owned()), vec![PartitionId(lost)]);
+        let problem = site.parts.context.problems.handle(ProblemKind::QuorumLost);
+        problem.report_in(Some("no quorum".to_owned()), vec![PartitionId(lost)]);
         site.at(635).await;
         assert_eq!(active(&site).await, expected);
-        problems.set(kind, None);
+        problem.clear();
         site.at(900).await;
         assert_eq!(active(&site).await, expected);
         site.at(975).await;

@@ -101,8 +101,10 @@ impl AccessFiles {
         is_successful: Gauge,
         context: Context,
     ) {
+        let issuer_failing = context.problems.handle(ProblemKind::IssuerFailing);
         loop {
             self.report_status(&context);
+            issuer_failing.report(self.issuers.problem());
             tokio::time::sleep(LOOK_INTERVAL).await;
             let look = move || {
                 let has_changed = self.look();
@@ -127,7 +129,6 @@ impl AccessFiles {
         let tls = self.web.as_ref().and_then(|file| file.value().tls.as_deref());
         let in_use = tls.map_or(&[][..], |tls| &tls.certificates);
         CertificateSource::Web.report(in_use, rejected, context);
-        context.problems.set(ProblemKind::IssuerFailing, self.issuers.problem());
     }
 
     /// Whether the newest version of each file can be read.
