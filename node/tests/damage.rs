@@ -5,6 +5,8 @@
 
 #[path = "damage/blocks.rs"]
 mod blocks;
+#[path = "damage/classification.rs"]
+mod classification;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
