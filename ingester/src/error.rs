@@ -144,15 +144,13 @@ impl From<StorageError> for Error {
             StorageError::Damaged { what, reason } => {
                 Self::Damaged { what: format!("{what} is damaged: {reason}") }
             }
-            StorageError::Unreadable { .. } | StorageError::Open { is_corrupt: true, .. } => {
-                Self::Unreadable(error.to_string())
-            }
+            StorageError::Unreadable { .. } => Self::Unreadable(error.to_string()),
             other => Self::Failed(other.to_string()),
         }
     }
 }
 
-/// Rejects a data directory that cannot be written, which RocksDB would report like damage. It need not exist yet.
+/// Rejects a data directory that cannot be written, with a remedy that RocksDB's error lacks. It need not exist yet.
 pub(crate) fn check_writable(path: &Path) -> Result<(), Error> {
     let absolute = std::path::absolute(path).unwrap_or_default();
     let mount = absolute.ancestors().find_map(|it| statvfs(it).ok());

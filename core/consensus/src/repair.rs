@@ -106,7 +106,7 @@ impl OfflineStorage {
     /// When it is in use or cannot be read at all, or there is no room for a copy.
     pub fn open_log(&self, is_permanent: bool) -> Result<OfflineLog, StorageError> {
         let reason = match RocksLog::open(&self.log_folder(), &self.cache, Tolerance::TornTail) {
-            Err(StorageError::Open { reason, .. }) => reason,
+            Err(StorageError::Unreadable { reason, .. }) => reason,
             opened => {
                 let log = opened?;
                 let dropped = log.dropped_tail().map(ToString::to_string);

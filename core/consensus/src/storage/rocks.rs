@@ -14,6 +14,7 @@ mod tail;
 use std::path::Path;
 
 use chassis::open_files::OpenFileLimit;
+use model::machine::GroupId;
 use model::storage::StorageError;
 use rocksdb::properties::PropName;
 use rocksdb::{
@@ -45,8 +46,8 @@ const MANIFEST_BYTES: usize = 1 << 20;
 const INFO_LOG_BYTES: usize = 4 << 20;
 /// How many of them are kept.
 const INFO_LOG_FILES: usize = 4;
-/// RocksDB's words for a full volume (`status.cc`). Its C interface tells no more than them.
-const NO_ROOM: &str = "No space left on device";
+/// The operation in errors that prevent opening a database.
+const OPENING: &str = "opening the database";
 
 /// The block cache of a node's two databases.
 #[derive(Clone)]
@@ -109,28 +110,66 @@ fn open(
 }
 
 fn open_error(path: &Path, error: &Error) -> StorageError {
-    let reason = error.to_string();
-    // RocksDB has no error code of its own for a lock; both texts come from its env_posix.cc.
-    if reason.contains("lock hold by current process") || reason.contains("While lock file") {
-        return StorageError::InUse { path: path.to_owned() };
-    }
-    if reason.contains(NO_ROOM) {
-        return StorageError::Full { operation: "a start", path: path.to_owned(), reason };
-    }
-    StorageError::Open {
-        path: path.to_owned(),
-        reason,
-        is_corrupt: error.kind() == ErrorKind::Corruption,
-    }
+    classify(OPENING, path, &error.kind(), error.to_string())
 }
 
 fn io_error(operation: &'static str, database: &DB, error: &Error) -> StorageError {
-    let (path, reason) = (database.path().to_owned(), error.to_string());
-    match error.kind() {
-        ErrorKind::Corruption => StorageError::Unreadable { operation, path, reason },
-        _ if reason.contains(NO_ROOM) => StorageError::Full { operation, path, reason },
-        _ => StorageError::Io { operation, path, reason },
+    classify(operation, database.path(), &error.kind(), error.to_string())
+}
+
+/// Classifies an error of RocksDB. Only corruption and missing files are damage, since the remedies for damage discard data.
+///
+/// RocksDB's C interface returns only text, so this and the next two functions match phrases of `status.cc` and `fs_posix.cc`.
+fn classify(
+    operation: &'static str,
+    path: &Path,
+    kind: &ErrorKind,
+    reason: String,
+) -> StorageError {
+    const LOCKED: [&str; 2] = ["lock hold by current process", "While lock file"];
+    // Only reads count: creating a file also fails this way if its volume was unmounted.
+    const MISSING: [&str; 3] = [
+        "No such file or directory: While open a file for random read",
+        "No such file or directory: While opening a file for sequentially reading",
+        "No such file or directory: while stat a file for size",
+    ];
+    let path = path.to_owned();
+    let has_any = |phrases: &[&str]| phrases.iter().any(|phrase| reason.contains(*phrase));
+    if *kind == ErrorKind::Corruption || has_any(&MISSING) {
+        StorageError::Unreadable { operation, path, reason }
+    } else if has_any(&LOCKED) {
+        StorageError::InUse { path }
+    } else if reason.contains("No space left on device") {
+        StorageError::Full { operation, path, reason }
+    } else {
+        StorageError::Io { operation, path, reason }
     }
+}
+
+/// Classifies an error of an open that skips corrupted WAL records. RocksDB may decode their remains as invalid operations.
+/// It also wraps some I/O errors in the same kinds.
+fn replay_error(path: &Path, error: &Error) -> StorageError {
+    let reason = error.to_string();
+    let kind = match error.kind() {
+        ErrorKind::InvalidArgument | ErrorKind::NotSupported if !reason.contains("IO error") => {
+            ErrorKind::Corruption
+        }
+        kind => kind,
+    };
+    classify(OPENING, path, &kind, reason)
+}
+
+/// Classifies an error of reading log entries of `group`. A blob is the payload of one entry, while a table has the keys of
+/// many. RocksDB names no file for a corrupted blob.
+fn entry_error(group: GroupId, database: &DB, error: &Error) -> StorageError {
+    let reason = error.to_string();
+    let is_in_blob = error.kind() == ErrorKind::Corruption
+        && !reason.contains('/')
+        && reason.to_ascii_lowercase().contains("blob");
+    if is_in_blob {
+        return StorageError::Damaged { what: format!("an entry of {group}"), reason };
+    }
+    io_error("a read", database, error)
 }
 
 fn column<'a>(database: &'a DB, name: &str) -> &'a ColumnFamily {

@@ -18,13 +18,15 @@ use model::storage::StorageError;
 use parking_lot::Mutex;
 use rocksdb::properties::MIN_LOG_NUMBER_TO_KEEP;
 use rocksdb::{
-    ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Error, ErrorKind, FlushOptions,
-    Options, ReadOptions, WriteBatch, WriteOptions,
+    ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, FlushOptions, Options,
+    ReadOptions, WriteBatch, WriteOptions,
 };
 
 use super::repair::{CopiedLog, gone_on, leave_out_damaged};
 use super::tail::{DamagedWal, TornTail};
-use super::{BlockCache, column, column_options, database_options, io_error, open, open_error};
+use super::{
+    BlockCache, column, column_options, database_options, entry_error, io_error, open, replay_error,
+};
 use crate::storage::keys;
 use crate::storage::log::{EntryVisitor, LogOp, LogRead, LogStore, Mark};
 use reclaim::LogUsage;
@@ -88,7 +90,7 @@ impl RocksLog {
         let database = match (attempt(), &torn) {
             // No other process has the folder, or this one would not have come so far. If another opens it now, it
             // writes to a WAL of its own.
-            (Err(StorageError::Open { is_corrupt: true, .. }), Some(torn)) => {
+            (Err(StorageError::Unreadable { .. }), Some(torn)) => {
                 torn.cut()?;
                 attempt()?
             }
@@ -107,7 +109,7 @@ impl RocksLog {
         // One that was deleted may be back after a power cut, and may have been torn by an earlier one.
         let first = match Self::peek(path, cache) {
             // RocksDB cannot even skip the damage, so the file is needed.
-            Err(StorageError::Open { .. }) => 0,
+            Err(StorageError::Unreadable { .. }) => 0,
             log => {
                 let database = log?.database;
                 let first = database.property_int_value(MIN_LOG_NUMBER_TO_KEEP);
@@ -127,7 +129,7 @@ impl RocksLog {
         // Without it RocksDB would have its manifest forget the WALs, which it may not write: it crashes.
         options.set_track_and_verify_wals_in_manifest(true);
         let database = DB::open_cf_descriptors_read_only(&options, path, columns, false)
-            .map_err(|error| open_error(path, &error))?;
+            .map_err(|error| replay_error(path, &error))?;
         Ok(Self { database, torn: None, usage: Mutex::default(), _copy: None })
     }
 
@@ -153,19 +155,6 @@ impl RocksLog {
     /// What was dropped of the WAL's end when it was opened; usually nothing.
     pub(crate) const fn dropped_tail(&self) -> Option<&TornTail> {
         self.torn.as_ref()
-    }
-
-    /// Why entries of `group` cannot be read. Each blob is the payload of one entry, while a table has the keys of many;
-    /// RocksDB tells the two apart in words only, and names no file if it is a blob.
-    fn read_error(&self, group: GroupId, error: &Error) -> StorageError {
-        let reason = error.to_string();
-        let is_in_blob = error.kind() == ErrorKind::Corruption
-            && !reason.contains('/')
-            && reason.to_ascii_lowercase().contains("blob");
-        if is_in_blob {
-            return StorageError::Damaged { what: format!("an entry of {group}"), reason };
-        }
-        io_error("a read", &self.database, error)
     }
 
     fn flush_memtables(&self) -> Result<(), StorageError> {
@@ -224,7 +213,7 @@ impl LogRead for RocksLog {
             }
             cursor.next();
         }
-        cursor.status().map_err(|error| self.read_error(group, &error))
+        cursor.status().map_err(|error| entry_error(group, &self.database, &error))
     }
 
     fn last_index(&self, group: GroupId) -> Result<Option<u64>, StorageError> {
@@ -234,7 +223,7 @@ impl LogRead for RocksLog {
         let mut cursor = self.database.raw_iterator_cf_opt(entries, options);
         cursor.seek_for_prev(keys::entry_key(group, u64::MAX));
         let last = cursor.key().and_then(keys::entry_index);
-        cursor.status().map_err(|error| self.read_error(group, &error))?;
+        cursor.status().map_err(|error| entry_error(group, &self.database, &error))?;
         Ok(last)
     }
 

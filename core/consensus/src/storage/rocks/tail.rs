@@ -151,10 +151,10 @@ pub(super) fn read(folder: &Path, file: &Path) -> Result<Vec<u8>, StorageError> 
 fn or_nothing<T: Default>(folder: &Path, found: io::Result<T>) -> Result<T, StorageError> {
     match found {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
-        found => found.map_err(|error| StorageError::Open {
+        found => found.map_err(|error| StorageError::Io {
+            operation: super::OPENING,
             path: folder.to_owned(),
             reason: format!("IO error: {error}"),
-            is_corrupt: false,
         }),
     }
 }
@@ -162,7 +162,7 @@ fn or_nothing<T: Default>(folder: &Path, found: io::Result<T>) -> Result<T, Stor
 fn changed(folder: &Path, file: &Path, at: usize) -> StorageError {
     let reason =
         format!("Corruption: {} has changed at byte {at} since it was written", file.display());
-    StorageError::Open { path: folder.to_owned(), reason, is_corrupt: true }
+    StorageError::Unreadable { operation: super::OPENING, path: folder.to_owned(), reason }
 }
 
 /// Where the torn batch begins with which a WAL ends, if it does. Fails with the place of a damage.

@@ -25,6 +25,33 @@ fn a_file_in_the_way_is_an_error_with_its_remedy() {
 }
 
 #[test]
+fn only_corruption_and_missing_files_are_damage() {
+    for (reason, is_damage) in [
+        ("No such file or directory: While open a file for random read: 8.sst", true),
+        ("No such file or directory: while stat a file for size: 8.blob", true),
+        ("No such file or directory: While open a file for appending: 9.sst", false),
+        ("While open a file for random read: 8.sst: Too many open files", false),
+        ("While open a file for random read: 8.sst: Permission denied", false),
+        ("While pread offset 0 len 53: 8.sst: Input/output error", false),
+        ("No space left on device: While appending to file: 9.sst", false),
+    ] {
+        let error = classify(
+            "a read",
+            Path::new("state"),
+            &ErrorKind::IOError,
+            format!("IO error: {reason}"),
+        );
+        assert_eq!(error.is_damage(), is_damage, "{reason}");
+    }
+    for current in ["nonsense", "MANIFEST-000099\n"] {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("CURRENT"), current).unwrap();
+        let error = RocksState::open(directory.path(), &BlockCache::new()).unwrap_err();
+        assert!(error.is_damage(), "{error}");
+    }
+}
+
+#[test]
 fn state_survives_only_whole_flushes() {
     let folder = tempfile::tempdir().unwrap();
     let cache = BlockCache::new();
