@@ -2,8 +2,12 @@
 
 #[path = "health/guards.rs"]
 mod guards;
+#[path = "health/request_ids.rs"]
+mod request_ids;
 #[path = "health/startup.rs"]
 mod startup;
+#[path = "health/versions.rs"]
+mod versions;
 
 use std::fs;
 use std::path::Path;
@@ -28,6 +32,16 @@ fn await_problem(node: &Varve, kind: &str, is_set: bool) {
         let metrics = node.get("/metrics").1;
         metrics.lines().filter(|line| line.starts_with("varve_problem")).collect()
     });
+}
+
+/// The only ingester of a cluster that other processes can use. It is not started.
+fn only_ingester(folder: &Path) -> Varve {
+    let address = free_address();
+    Varve::new(folder)
+        .with_variable(PARTITIONS.0, PARTITIONS.1)
+        .listening(&address)
+        .with_variable("VARVE_CLUSTER_PEERS", &address)
+        .with_variable("VARVE_CLUSTER_REPLICATION_FACTOR", "1")
 }
 
 /// A process with the settings of `node` that plays only the role `target`, running.
