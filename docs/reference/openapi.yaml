@@ -2435,6 +2435,7 @@ components:
         address: { type: string, description: The address for other nodes. Empty for a single node. }
         zone: { type: string }
         level: { type: integer, description: The feature level of the node. }
+        version: { type: string, description: "The version of Varve. Absent if the node does not respond, or is too old to report it." }
         answers: { type: boolean, description: Whether the node is reachable. }
         drains: { type: boolean, description: Whether the node is draining. }
         replicas: { type: integer, description: The number of replicas assigned to the node. }

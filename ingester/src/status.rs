@@ -114,6 +114,7 @@ impl NodeStatus {
         ReportAnswer {
             replicas: overview::report_all(&self.partitions.all(), is_brief),
             level: level::NEWEST,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
             resources: Some(self.health.resources()),
             clock_ahead_ms: self.meta.clock.ahead_ms(),
             archive_copy: self.health.archive.move_progress.lock().clone(),

@@ -1,5 +1,7 @@
 //! `varve version`, and how this program was built.
 
+use prometheus_client::metrics::info::Info;
+use prometheus_client::registry::Registry;
 use serde::Serialize;
 
 /// The version of this build.
@@ -62,6 +64,15 @@ impl Build {
             ),
         }
     }
+}
+
+/// Registers `varve_build_info`.
+pub(crate) fn register(registry: &mut Registry) {
+    let labels =
+        [("version", VERSION), ("os", std::env::consts::OS), ("arch", std::env::consts::ARCH)];
+    let help =
+        "Always 1, labeled with the version, operating system and architecture of the program";
+    registry.register("varve_build", help, Info::new(labels));
 }
 
 /// One line for a person, or one JSON object.

@@ -94,6 +94,9 @@ pub struct NodeOverview {
     /// What it refuses for lack of disk space or memory, and why.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shortage: Option<String>,
+    /// The version of Varve that it runs. `None` if it does not answer, or is too old to report one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 /// One partition.

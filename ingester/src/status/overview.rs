@@ -68,6 +68,7 @@ fn assemble(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> 
         address: address.to_owned(),
         zone: zone.to_owned(),
         level: reports.get(&id).map_or(table.level, |told| told.level.max(level::FIRST)),
+        version: reports.get(&id).map(|it| it.version.clone()).filter(|it| !it.is_empty()),
         answers: reports.contains_key(&id),
         drains,
         replicas: count(id, &|state| state != ReplicaState::Leaves),

@@ -308,6 +308,7 @@ async fn bind_server(
 fn register_metrics(context: &Context) {
     let mut registry = context.metrics.lock();
     process::register(&mut registry);
+    crate::version::register(&mut registry);
     context.problems.register(&mut registry);
 }
 

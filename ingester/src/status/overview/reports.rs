@@ -99,7 +99,7 @@ pub(crate) fn digest(report: &ReportAnswer) -> u64 {
     let led = report.replicas.iter().filter(|it| it.leads);
     let led: Vec<_> = led.map(|it| (it.partition, it.lacks_quorum, &it.unreachable)).collect();
     // Messages with a list of messages do not implement `Hash`.
-    hash(&(report.level, format!("{:?}", report.health), led))
+    hash(&(report.level, &report.version, format!("{:?}", report.health), led))
 }
 
 pub(super) fn hash(value: &impl Hash) -> u64 {

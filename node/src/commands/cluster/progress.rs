@@ -192,6 +192,7 @@ mod tests {
                 leads: 0,
                 clock_ahead_s: None,
                 shortage: None,
+                version: None,
             };
             Overview { nodes: vec![node], ..now(3, partitions) }
         };

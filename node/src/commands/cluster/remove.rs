@@ -150,6 +150,7 @@ mod tests {
             leads: 0,
             clock_ahead_s: None,
             shortage: None,
+            version: None,
         };
         let partitions = vec![partition(0, &[(1, Leads), (5, Leaves)])];
         Overview { level: LEVEL_MIN, nodes: (1..=5).map(node).collect(), ..cluster(partitions) }

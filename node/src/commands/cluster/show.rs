@@ -303,9 +303,10 @@ pub(super) fn nodes(nodes: &[NodeOverview]) -> String {
             state.to_owned(),
             node.replicas.to_string(),
             node.leads.to_string(),
+            or_dash(node.version.as_deref().unwrap_or_default()),
         ]
     };
-    let heads = ["NODE", "ADDRESS", "ZONE", "LEVEL", "STATE", "REPLICAS", "LEADS"];
+    let heads = ["NODE", "ADDRESS", "ZONE", "LEVEL", "STATE", "REPLICAS", "LEADS", "VERSION"];
     table(&heads, nodes.iter().map(row))
 }
 

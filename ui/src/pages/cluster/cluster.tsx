@@ -123,6 +123,7 @@ function Nodes({ overview, ask }: PartProps) {
     { title: "Actions", cell: action },
     { title: "Address", kind: "tight", cell: ({ address }) => <code>{address || "–"}</code> },
     { title: "Zone", cell: ({ zone }) => zone || "–" },
+    { title: "Version", kind: "tight", cell: ({ version }) => version ?? "–" },
     { title: "Feature level", kind: "number", cell: ({ answers, level }) => (answers ? level : "–") },
     { title: "Replicas", kind: "number", cell: ({ replicas }) => replicas },
     { title: "Leaders", kind: "number", cell: ({ leads }) => leads },

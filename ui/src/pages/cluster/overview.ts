@@ -7,6 +7,7 @@ export interface ClusterNode {
   node: number;
   address: string;
   zone: string;
+  version?: string;
   level: number;
   answers: boolean;
   drains: boolean;

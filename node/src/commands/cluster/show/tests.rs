@@ -8,7 +8,7 @@ use super::*;
 use crate::commands::cluster::tests::{cluster, partition};
 
 fn overview() -> Overview {
-    let node = |node, answers| NodeOverview {
+    let node = |node, answers: bool| NodeOverview {
         node,
         address: format!("n{node}:9095"),
         zone: String::new(),
@@ -19,6 +19,7 @@ fn overview() -> Overview {
         leads: usize::from(answers),
         clock_ahead_s: None,
         shortage: None,
+        version: answers.then(|| "1.2.3".to_owned()),
     };
     let replicas = [(1, ReplicaState::Leads), (12, ReplicaState::Silent)];
     Overview {
@@ -100,9 +101,9 @@ fn a_cluster_is_shown_with_what_is_amiss() {
     expect![[r#"
         cluster 7e0c, feature level 2: 2 nodes, 1 partitions, 2 replicas each; see below
 
-        NODE  ADDRESS   ZONE  LEVEL  STATE  REPLICAS  LEADS
-        1     n1:9095   -     2      up     1         1
-        12    n12:9095  -     -      down   1         0
+        NODE  ADDRESS   ZONE  LEVEL  STATE  REPLICAS  LEADS  VERSION
+        1     n1:9095   -     2      up     1         1      1.2.3
+        12    n12:9095  -     -      down   1         0      -
         node 12 is not responding"#]]
     .assert_eq(&status(&overview()));
 }
