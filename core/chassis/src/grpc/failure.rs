@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn failures_come_back_as_they_went() {
-        for (kind, _) in CODES {
+        for kind in FailureKind::ALL {
             let sent = Failure::new(kind, "err-varve-test", "100 % of é\nis there");
             let back = failure(&status(&sent)).unwrap();
             assert_eq!(back, sent);
