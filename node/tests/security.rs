@@ -221,7 +221,9 @@ fn tools_log_in_and_the_audit_log_says_who_has_changed_what() {
     ] {
         let (first, rest) = line.split_once('…').expect("ports differ");
         let is_it = |it: &str| {
-            it.contains("target=varve::audit") && it.contains(first) && it.ends_with(rest)
+            it.contains("target=varve::audit")
+                && it.contains(first)
+                && it.contains(&format!("{rest} request_id="))
         };
         assert!(log.lines().any(is_it), "{line} is not in\n{log}");
     }

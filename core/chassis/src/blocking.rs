@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tracing::Span;
 
 /// Threads on which work may block at a time, beside one for each query. They are made when they are
 /// needed; who blocks on them for long has a bound of his own that leaves some to others.
@@ -57,7 +58,8 @@ pub fn start(work: impl FnOnce() + Send + 'static) {
 
 /// Not generic, so that the runtime's code for a task is compiled once.
 fn spawn(work: Box<dyn FnOnce() + Send>) {
-    drop(tokio::task::spawn_blocking(work));
+    let span = Span::current();
+    drop(tokio::task::spawn_blocking(move || span.in_scope(work)));
 }
 
 /// Has also what is only [started](start) from this thread be done in turn. Such work must never wait for its taker.

@@ -22,6 +22,7 @@ use arc_swap::ArcSwap;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
+use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use hyper::body::Incoming;
 use hyper::rt::Executor;
@@ -33,12 +34,15 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use tonic::Status;
+use tonic::metadata::MetadataMap;
 use tonic::server::NamedService;
 use tower::{Service, ServiceExt};
+use tracing::Instrument;
 
 use crate::context::Context;
 use crate::listener::{Accepting, ConnectionLimit, ConnectionSlot, Listener, Socket, bind_tcp};
 use crate::open_files::OpenFileLimit;
+use crate::request::{FailureLog, RequestId, RequestTrace, propagate};
 use crate::task::Tasks;
 
 pub mod authority;
@@ -159,13 +163,17 @@ impl GrpcServer {
         let (current, calls) = (Arc::clone(&routes), Calls(tasks.clone()));
         let draining = Draining::default();
         let draining_of_calls = draining.clone();
+        let failures = FailureLog::default();
         let serve = move |stream: TokioIo<Greeted<L::Stream>>, _: Arc<ConnectionSlot>| {
             let (current, caller) = (Arc::clone(&current), caller(tls.as_deref(), &stream));
             let draining = draining_of_calls.clone();
+            let failures = failures.clone();
             let service = service_fn(move |mut request: Request<Incoming>| {
                 request.extensions_mut().insert(caller.clone());
                 request.extensions_mut().insert(draining.clone());
-                Router::clone(&current.load()).oneshot(request.map(Body::new))
+                let trace = RequestId::received(request.headers())
+                    .map(|id| RequestTrace::start(id, request.uri().path(), Some(&failures)));
+                route(Router::clone(&current.load()), request.map(Body::new), trace)
             });
             http2::Builder::new(calls.clone())
                 .timer(TokioTimer::new())
@@ -220,6 +228,28 @@ where
     S::Future: Send + 'static,
 {
     routes.route_service(&format!("/{}/{{*method}}", S::NAME), service)
+}
+
+/// A call with `message` that passes the current request's ID, if there is one, to the other node.
+#[must_use]
+pub fn traced<T>(message: T) -> tonic::Request<T> {
+    let mut headers = HeaderMap::new();
+    propagate(&mut headers);
+    let mut request = tonic::Request::new(message);
+    *request.metadata_mut() = MetadataMap::from_headers(headers);
+    request
+}
+
+/// Serves a call. Only calls on behalf of a client's request have a `trace`.
+async fn route(
+    routes: Router,
+    request: Request,
+    trace: Option<RequestTrace>,
+) -> Result<Response, Infallible> {
+    let call = routes.oneshot(request);
+    let Some(trace) = trace else { return call.await };
+    let response = call.instrument(trace.span()).await?;
+    Ok(trace.finish(response))
 }
 
 /// Lets a caller prove itself, if there is something to prove it with.

@@ -13,11 +13,14 @@ const SPREAD: f64 = 0.25;
 thread_local! {
     /// What this thread draws next follows from it. A simulation has one thread, and sets it to its seed.
     static STATE: Cell<u64> = Cell::new(RandomState::new().hash_one(0));
+    /// The state for request IDs. It is separate, so that an ID neither reveals nor changes other numbers.
+    static ID_STATE: Cell<u64> = Cell::new(RandomState::new().hash_one(0));
 }
 
-/// Has all pauses on this thread follow from `seed`.
+/// Makes all pauses and request IDs on this thread follow from `seed`.
 pub fn seed(seed: u64) {
     STATE.set(seed);
+    ID_STATE.set(!seed);
 }
 
 /// Sleeps for about `pause`: as long on average, and at most a quarter less or more.
@@ -39,8 +42,20 @@ fn draw() -> f64 {
 /// A random number, which follows from the seed as pauses do: the next one by `SplitMix64`.
 #[must_use]
 pub fn number() -> u64 {
-    let state = STATE.get().wrapping_add(0x9e37_79b9_7f4a_7c15);
-    STATE.set(state);
+    STATE.with(advance)
+}
+
+/// Random bits for a request ID. They are not secret.
+pub(crate) fn id_bits() -> u128 {
+    ID_STATE.with(|state| {
+        let high = u128::from(advance(state));
+        (high << 64) | u128::from(advance(state))
+    })
+}
+
+fn advance(cell: &Cell<u64>) -> u64 {
+    let state = cell.get().wrapping_add(0x9e37_79b9_7f4a_7c15);
+    cell.set(state);
     let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^ (mixed >> 31)

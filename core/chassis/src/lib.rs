@@ -8,6 +8,7 @@
 //!    │               each route says which right it needs; audit: who has changed what
 //!    │               web_config and logins: the files for TLS and authentication
 //!    ├── grpc        a second listener, for other nodes, and channels to theirs
+//!    ├── request     the ID of a request, in its response and in the logs of all nodes
 //!    ├── limits      what each tenant may do
 //!    ├── memory      large allocations are charged first; open_files: connections leave a reserve
 //!    ├── readiness   starting (what, how far) → ready → stopping
@@ -45,6 +46,7 @@ pub mod problems;
 pub mod process;
 mod profile;
 pub mod readiness;
+pub mod request;
 pub mod routes;
 pub mod server;
 pub mod status;

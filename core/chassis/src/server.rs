@@ -41,6 +41,7 @@ use crate::context::Context;
 use crate::listener::{Accepting, ConnectionLimit, ConnectionSlot, Listener, Socket, bind_tcp};
 use crate::open_files::OpenFileLimit;
 use crate::readiness::Readiness;
+use crate::request::FailureLog;
 use crate::routes::{RouteAccess, RouteTable, Routes};
 use authentication::Authenticator;
 use authentication::files::AccessFiles;
@@ -227,6 +228,7 @@ struct Shared {
     context: Context,
     readiness: Readiness,
     metrics: HttpMetrics,
+    failures: FailureLog,
     reach: Reach,
     permissions: Permissions,
     /// `None` if nobody is asked for anything.
@@ -300,6 +302,7 @@ impl Server {
             context: context.clone(),
             readiness: readiness.clone(),
             metrics,
+            failures: FailureLog::default(),
             reach,
             permissions,
             authenticator,

@@ -165,6 +165,8 @@ fn answer(failure: &Failure, content_type: &'static str, body: Body) -> Response
     let mut response = Response::new(body);
     *response.status_mut() =
         if failure.is(CONFLICT) { StatusCode::CONFLICT } else { http_status(failure.kind) };
+    // The server logs it with the request's ID.
+    response.extensions_mut().insert(failure.clone());
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     headers.insert(ERROR_ID, HeaderValue::from_static(failure.id));

@@ -8,10 +8,14 @@ use tracing_subscriber::fmt;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
+mod json;
 mod level;
 mod logfmt;
 
 pub use level::{LevelError, LogLevel};
+
+/// The target of spans whose fields logfmt adds to each line. Those of libraries are not valid logfmt.
+pub const SPAN_TARGET: &str = "varve::span";
 
 /// How a node logs.
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
@@ -71,7 +75,7 @@ pub fn init(config: &Config, quiet: &'static [&'static str]) -> Result<LogLevel,
     let lines = lines.log_internal_errors(false);
     let lines = match config.log_format {
         Format::Logfmt => lines.event_format(logfmt::Logfmt).boxed(),
-        Format::Json => lines.json().flatten_event(true).boxed(),
+        Format::Json => lines.json().event_format(json::JsonLines).boxed(),
     };
     let log = tracing_subscriber::registry().with(filter).with(lines);
     log.try_init().map_err(|error| Error::Twice(error.into()))?;

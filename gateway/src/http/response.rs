@@ -58,11 +58,9 @@ impl RequestError {
                 (StatusCode::METHOD_NOT_ALLOWED, headers, "Method not allowed\n").into_response()
             }
             Self::TooFast(too_fast) => {
-                let headers = [
-                    (header::RETRY_AFTER, HeaderValue::from(too_fast.wait_s)),
-                    (ERROR_ID, HeaderValue::from_static(TOO_FAST)),
-                ];
-                (StatusCode::TOO_MANY_REQUESTS, headers, format!("{too_fast}\n")).into_response()
+                let failure = Failure::new(FailureKind::TooMany, TOO_FAST, too_fast.to_string());
+                let headers = [(header::RETRY_AFTER, HeaderValue::from(too_fast.wait_s))];
+                (headers, text(&failure)).into_response()
             }
             Self::Failure(failure) => of_failure(failure),
         }

@@ -40,7 +40,7 @@ impl CorsOrigin {
         for (name, value) in [
             (header::ACCESS_CONTROL_ALLOW_HEADERS, "Accept, Authorization, Content-Type, Origin"),
             (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, POST, OPTIONS"),
-            (header::ACCESS_CONTROL_EXPOSE_HEADERS, "Date"),
+            (header::ACCESS_CONTROL_EXPOSE_HEADERS, "Date, X-Varve-Request-Id"),
         ] {
             headers.insert(name, HeaderValue::from_static(value));
         }

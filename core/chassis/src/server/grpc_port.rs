@@ -31,6 +31,7 @@ use hyper_util::rt::TokioIo;
 use model::{Failure, FailureKind};
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
+use tracing::Instrument;
 
 use self::idle::{RunningCall, UntilIdle};
 use super::authorize::ServedRoutes;
@@ -40,6 +41,7 @@ use super::tls::Protocol;
 use super::{Config, Shared, connection, connection_limits, routes};
 use crate::grpc::Calls;
 use crate::listener::{Accepting, ConnectionSlot, Listener, Socket, bind_tcp};
+use crate::request::{RequestId, RequestTrace};
 use crate::routes::Routes;
 use crate::status;
 
@@ -135,7 +137,11 @@ impl GrpcPort {
                 let (call, slot) = (activity.begin_call(), Arc::clone(&slot));
                 async move {
                     slot.admit().await;
-                    let response = route(&shared, methods, request).await;
+                    let id = RequestId::assign(request.headers());
+                    let trace =
+                        RequestTrace::start(id, request.uri().path(), Some(&shared.failures));
+                    let response = route(&shared, methods, request).instrument(trace.span()).await;
+                    let response = trace.finish(response);
                     slot.must_close().then(|| slot.finish());
                     let calls = Calls(shared.context.tasks.clone());
                     Ok::<_, Infallible>(api.respond(response, call, calls).await)

@@ -11,6 +11,7 @@ use axum::response::Response;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body as _, Incoming};
 use tower::ServiceExt;
+use tracing::Instrument;
 
 use super::Shared;
 use super::authentication::is_probe;
@@ -20,6 +21,7 @@ use super::head::HeadError;
 use super::measure::HttpMetrics;
 use crate::form::LongQuery;
 use crate::listener::ConnectionSlot;
+use crate::request::{RequestId, RequestTrace};
 use crate::status;
 
 /// The longest rest of an unread body that is read and dropped so that the connection can stay open, as in Go.
@@ -36,6 +38,11 @@ pub(super) async fn answer(
     next: Option<NextRequest>,
     mut request: Request<Incoming>,
 ) -> Response<AnswerBody> {
+    let is_probe = is_probe(request.uri().path(), &shared.reach.prefix);
+    // Probes fail during every start.
+    let log = (!is_probe).then_some(&shared.failures);
+    let trace =
+        RequestTrace::start(RequestId::assign(request.headers()), request.uri().path(), log);
     let mut response = match next {
         // If hyper saw another end of the body than we did, a client could smuggle a second request in the first.
         Some(NextRequest::Accepted { long_query, body_length })
@@ -44,10 +51,10 @@ pub(super) async fn answer(
             if let Some(query) = long_query {
                 request.extensions_mut().insert(LongQuery(query));
             }
-            if !is_probe(request.uri().path(), &shared.reach.prefix) {
+            if !is_probe {
                 slot.admit().await;
             }
-            route(&shared, &exchange, request).await
+            route(&shared, &exchange, request).instrument(trace.span()).await
         }
         Some(NextRequest::Refused { error, is_api }) => refuse(&shared.metrics, &error, is_api),
         Some(NextRequest::Accepted { .. }) | None => {
@@ -57,7 +64,7 @@ pub(super) async fn answer(
     if slot.must_close() {
         close(&mut response);
     }
-    response.map(|body| AnswerBody::new(body, exchange))
+    trace.finish(response).map(|body| AnswerBody::new(body, exchange))
 }
 
 async fn route(shared: &Shared, exchange: &Arc<Exchange>, request: Request<Incoming>) -> Response {

@@ -71,8 +71,10 @@ impl Bench {
     async fn check(&self, request: &str, expected: Expect) {
         let request = format!("{request} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
         let response = self.exchange(&request).await.replace("\r\n", "\n");
-        let shown: Vec<&str> =
-            response.lines().filter(|line| !line.starts_with("date: ")).collect();
+        assert!(response.contains("\nx-varve-request-id: "), "{response}");
+        let varies =
+            |line: &str| line.starts_with("date: ") || line.starts_with("x-varve-request-id: ");
+        let shown: Vec<&str> = response.lines().filter(|line| !varies(line)).collect();
         expected.assert_eq(&shown.join("\n"));
     }
 }
@@ -550,7 +552,7 @@ async fn pages_of_allowed_origins_may_read_the_api() {
             "access-control-allow-origin: *",
             "access-control-allow-headers: Accept, Authorization, Content-Type, Origin",
             "access-control-allow-methods: GET, POST, OPTIONS",
-            "access-control-expose-headers: Date",
+            "access-control-expose-headers: Date, X-Varve-Request-Id",
         ] {
             assert!(answer.contains(&format!("{line}\r\n")), "{line} is not in\n{answer}");
         }

@@ -13,6 +13,7 @@ use hyper::body::Frame;
 use prost::encoding::{bytes as bytes_field, int32, int64, string};
 use tonic::{Code, Status};
 
+use crate::request::REQUEST_ID;
 use crate::status::ERROR_ID;
 
 /// The largest message that clients accept by default.
@@ -31,8 +32,10 @@ pub(super) async fn from_http(response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     headers.insert("grpc-accept-encoding", HeaderValue::from_static("gzip,zstd,identity"));
-    if let Some(id) = head.headers.get(ERROR_ID) {
-        headers.insert(ERROR_ID, id.clone());
+    for name in [ERROR_ID, REQUEST_ID] {
+        if let Some(id) = head.headers.get(&name) {
+            headers.insert(name, id.clone());
+        }
     }
     response
 }

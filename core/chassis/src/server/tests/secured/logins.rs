@@ -194,6 +194,7 @@ async fn failed_logins_are_logged_once_a_second_and_secrets_never() {
         let request = format!("GET {path} HTTP/1.0\r\n{headers}\r\n");
         let answer = bench.exchange(&request).await;
         failed.fetch_add(usize::from(answer.starts_with("HTTP/1.0 401")), Ordering::SeqCst);
+        assert!(answer.contains("\nx-varve-request-id: "), "{answer}");
     };
     ask("/hello?access_token=canary", "").await;
     for _ in 0..3 {
