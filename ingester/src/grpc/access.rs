@@ -113,7 +113,7 @@ async fn check(State(metrics): State<MessageMetrics>, request: Request, next: Ne
     let denied = denial(method, wanted, caller.map_or(&[], Caller::roles));
     debug!(%denied, "rejected a call");
     metrics.refused("role");
-    grpc::denied("err-varve-role-not-allowed", denied).into_http::<Body>()
+    grpc::denied(denied).into_http::<Body>()
 }
 
 /// Counts the refused frames of a stream like refused calls.

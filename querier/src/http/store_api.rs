@@ -18,7 +18,7 @@ use chassis::Routes;
 use chassis::access::Right;
 use chassis::routes::RouteAccess;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use model::{Failure, FailureKind, Labels, TimestampMs};
+use model::{Failure, Labels, TimestampMs};
 use proto::thanos as pb;
 use proto::thanos::exemplars_server::ExemplarsServer;
 use proto::thanos::info::info_server::{Info, InfoServer};
@@ -154,8 +154,5 @@ fn entries_max(limit: i64) -> usize {
 }
 
 fn status(failure: Failure) -> Status {
-    match failure.kind {
-        FailureKind::Forbidden => chassis::grpc::denied(failure.id, failure.message.into_owned()),
-        _ => chassis::grpc::status(&failure),
-    }
+    chassis::grpc::status(&failure)
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::error::Error as _;
 use std::iter::successors;
 
+use model::failure::FailureCause;
 use model::{Failure, FailureKind};
 use parking_lot::Mutex;
 use tonic::{Code, Status};
@@ -13,21 +14,6 @@ pub const ERROR_ID: &str = "x-varve-error";
 
 /// The longest text: statuses travel in headers, whose size is bounded.
 const TEXT_BYTES_MAX: usize = 4 << 10;
-
-/// A kind of failure and its code, each once.
-const CODES: [(FailureKind, Code); 11] = [
-    (FailureKind::Invalid, Code::InvalidArgument),
-    (FailureKind::NotFound, Code::NotFound),
-    (FailureKind::TooMany, Code::Aborted),
-    (FailureKind::TooLarge, Code::ResourceExhausted),
-    (FailureKind::Unsupported, Code::Unimplemented),
-    (FailureKind::Execution, Code::FailedPrecondition),
-    (FailureKind::Unavailable, Code::Unavailable),
-    (FailureKind::Timeout, Code::DeadlineExceeded),
-    (FailureKind::Canceled, Code::Cancelled),
-    (FailureKind::Corrupt, Code::DataLoss),
-    (FailureKind::Internal, Code::Internal),
-];
 
 /// Ids that other nodes have sent. Each is kept for as long as the process lives, since ids never change;
 /// there are some dozens.
@@ -39,15 +25,35 @@ const IDS_MAX: usize = 512;
 /// A failure as the answer to a call; its id travels beside the text.
 #[must_use]
 pub fn status(failure: &Failure) -> Status {
-    let code = CODES.iter().find(|(kind, _)| *kind == failure.kind);
-    with_id(code.map_or(Code::Internal, |(_, code)| *code), failure)
+    with_id(code(failure.kind), failure)
 }
 
-/// As [`status`], when the caller is not trusted with what it asks for. It comes back as unavailable: a
-/// certificate can be replaced, and until then whoever sends samples should keep them.
+/// The status for a caller whose certificate lacks a role. It is decoded as unavailable, so that senders keep their samples
+/// until the certificate is replaced.
 #[must_use]
-pub fn denied(id: &'static str, text: String) -> Status {
+pub fn denied(text: String) -> Status {
+    let id = FailureCause::RoleNotAllowed.id();
     with_id(Code::PermissionDenied, &Failure::new(FailureKind::Unavailable, id, text))
+}
+
+/// The code of a kind. No two kinds have the same.
+const fn code(kind: FailureKind) -> Code {
+    match kind {
+        FailureKind::Invalid => Code::InvalidArgument,
+        FailureKind::NotFound => Code::NotFound,
+        FailureKind::TooMany => Code::Aborted,
+        FailureKind::TooLarge => Code::ResourceExhausted,
+        FailureKind::Unsupported => Code::Unimplemented,
+        FailureKind::Execution => Code::FailedPrecondition,
+        FailureKind::Unavailable => Code::Unavailable,
+        FailureKind::Timeout => Code::DeadlineExceeded,
+        FailureKind::Canceled => Code::Cancelled,
+        FailureKind::Corrupt => Code::DataLoss,
+        FailureKind::Internal => Code::Internal,
+        FailureKind::Forbidden => Code::PermissionDenied,
+        // gRPC has no closer code that is unused. Clients do not retry it, and older nodes decode it as internal.
+        FailureKind::Disabled => Code::Unknown,
+    }
 }
 
 fn with_id(code: Code, failure: &Failure) -> Status {
@@ -64,11 +70,13 @@ fn with_id(code: Code, failure: &Failure) -> Status {
 pub fn failure(status: &Status) -> Option<Failure> {
     let id = status.metadata().get(ERROR_ID)?.to_str().ok()?;
     let kind = match status.code() {
-        Code::PermissionDenied => FailureKind::Unavailable,
-        code => {
-            let kind = CODES.iter().find(|(_, each)| *each == code);
-            kind.map_or(FailureKind::Internal, |(kind, _)| *kind)
+        Code::PermissionDenied if id == FailureCause::RoleNotAllowed.id() => {
+            FailureKind::Unavailable
         }
+        received => FailureKind::ALL
+            .into_iter()
+            .find(|kind| code(*kind) == received)
+            .unwrap_or(FailureKind::Internal),
     };
     Some(Failure::new(kind, keep(id), status.message().to_owned()))
 }
@@ -113,8 +121,11 @@ mod tests {
             assert_eq!(back, sent);
             assert!(std::ptr::eq(back.id, failure(&status(&sent)).unwrap().id), "kept once");
         }
-        let back = failure(&denied("err-varve-test", "not you".to_owned())).unwrap();
-        assert_eq!(back, Failure::new(FailureKind::Unavailable, "err-varve-test", "not you"));
+        let back = failure(&denied("not you".to_owned())).unwrap();
+        assert_eq!(
+            back,
+            Failure::new(FailureKind::Unavailable, "err-varve-role-not-allowed", "not you")
+        );
         assert_eq!(failure(&Status::unavailable("tcp connect error")), None);
     }
 
