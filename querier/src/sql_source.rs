@@ -24,6 +24,7 @@ use sql::source::{ALL_TIME, PromqlCall, SqlNotes, SqlSource, TileSource, UsageRo
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tokio_util::task::AbortOnDropHandle;
+use tracing::{Instrument, Span};
 
 use crate::engine::usage_report::UsageRequest;
 use crate::engine::{QueryEngine, QueryRequest};
@@ -52,6 +53,8 @@ struct Reads {
     limiter: Arc<QueryLimiter>,
     account: Account,
     runtime: Handle,
+    /// The request's span, for tasks that the query's own thread starts.
+    span: Span,
     notes: SqlNotes,
     /// Held during `promql()`, because the limiter collects the annotations of one expression at a time.
     evaluation: Mutex<()>,
@@ -70,6 +73,7 @@ impl QuerierSource {
             stored_matchers: engine.stored_filter(SeriesFilter::of(login_matchers)).required(),
             account: limiter.account(),
             runtime: Handle::current(),
+            span: Span::current(),
             notes: SqlNotes::default(),
             evaluation: Mutex::default(),
             engine,
@@ -84,7 +88,8 @@ impl QuerierSource {
         T: Send + 'static,
         F: Future<Output = Result<T, Failure>> + Send + 'static,
     {
-        let task = AbortOnDropHandle::new(self.0.runtime.spawn(work(Arc::clone(&self.0))));
+        let work = work(Arc::clone(&self.0)).instrument(self.0.span.clone());
+        let task = AbortOnDropHandle::new(self.0.runtime.spawn(work));
         task.await.map_err(|_| canceled().failure)?
     }
 }

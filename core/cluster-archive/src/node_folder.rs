@@ -56,8 +56,8 @@ impl NodeFolder {
     /// Has the node write the recovery copies of the backup, or delete them.
     pub(crate) async fn stage(&self, is_release: bool) -> Result<StageReply, Failure> {
         let (cluster, mut client) = self.client()?;
-        self.answer(client.stage(StageRequest { cluster, backup: self.backup.clone(), is_release }))
-            .await
+        let request = StageRequest { cluster, backup: self.backup.clone(), is_release };
+        self.answer(client.stage(grpc::traced(request))).await
     }
 
     /// The cluster's id, and a client of the node.
@@ -109,7 +109,7 @@ impl RemoteFolder for NodeFolder {
         let Range { start, end } = range;
         let request =
             ReadRequest { cluster, path: path.to_owned(), start, end, backup: self.backup.clone() };
-        let ReadReply { object, bytes } = self.answer(client.read(request)).await?;
+        let ReadReply { object, bytes } = self.answer(client.read(grpc::traced(request))).await?;
         Ok(object.map(|object| ObjectPart { object: decode(object), bytes }))
     }
 
@@ -117,7 +117,8 @@ impl RemoteFolder for NodeFolder {
         let (cluster, mut client) = self.client()?;
         let ListQuery { prefix, after, is_flat } = query;
         let request = ListRequest { cluster, prefix, after, is_flat, backup: self.backup.clone() };
-        let ListReply { objects, folders, has_more } = self.answer(client.list(request)).await?;
+        let ListReply { objects, folders, has_more } =
+            self.answer(client.list(grpc::traced(request))).await?;
         Ok(ObjectList { objects: objects.into_iter().map(decode).collect(), folders, has_more })
     }
 }

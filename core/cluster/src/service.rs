@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use chassis::grpc;
+use chassis::request::FailureLog;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use model::{Failure, FailureKind, PartitionId, TimestampMs};
 use proto::ingester as pb;
@@ -56,6 +57,8 @@ pub struct IngesterService {
     topology: TopologyWatch,
     /// Room for callers that watch.
     watchers: Arc<Semaphore>,
+    /// Logs the refusals inside streams of writes, which the server cannot see.
+    failures: FailureLog,
 }
 
 impl IngesterService {
@@ -68,9 +71,15 @@ impl IngesterService {
         topology: TopologyWatch,
     ) -> IngesterServer<Self> {
         let watchers = Arc::new(Semaphore::new(WATCHERS_MAX));
-        IngesterServer::new(Self { node, routes, topology, watchers })
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX)
+        IngesterServer::new(Self {
+            node,
+            routes,
+            topology,
+            watchers,
+            failures: FailureLog::default(),
+        })
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     fn check_cluster(&self, cluster: &[u8]) -> Result<(), Status> {

@@ -118,6 +118,7 @@ async fn post(
 ) -> Result<(), SourceError> {
     let mut request = endpoint.request(Method::POST, path, body.clone());
     request.headers.insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+    chassis::request::propagate(&mut request.headers);
     let response = Response::send_unchecked(endpoint, request).await?;
     let id_header = ERROR_ID;
     let id = EVALUATION_ERRORS

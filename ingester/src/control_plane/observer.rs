@@ -195,7 +195,8 @@ impl Observer {
         let (process, problems) = own.unwrap_or_default();
         let cluster = Bytes::copy_from_slice(&cluster);
         let request = OverviewRequest { cluster, process, problems, accepts_recent };
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.overview(request)).await;
+        let answer =
+            tokio::time::timeout(ANSWER_TIMEOUT, client.overview(grpc::traced(request))).await;
         let answer = answer.map_err(|_| format!("no response within {ANSWER_TIMEOUT:?}"))?;
         let answer = answer.map_err(|status| status.message().to_owned())?.into_inner();
         serde_json::from_slice(&answer.json).map_err(|error| error.to_string())

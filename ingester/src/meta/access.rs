@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chassis::grpc;
 use consensus::{Group, GroupError, Transport, TransportError};
 use model::{Failure, FailureKind};
 use proto::ingester::LocateRequest;
@@ -95,7 +96,8 @@ impl MetaAccess {
         let request =
             ExecuteRequest { cluster: self.transport.cluster().clone(), command: command.encode() };
         let mut client = MetaClient::new(channel);
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.execute(request)).await;
+        let answer =
+            tokio::time::timeout(ANSWER_TIMEOUT, client.execute(grpc::traced(request))).await;
         let failed = |reason: String| AccessError::Leader { node, reason };
         let answer = answer.map_err(|_| failed("timed out".to_owned()))?;
         let answer = answer.map_err(|status| failed(status.message().to_owned()))?;

@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use model::{Failure, FailureKind};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
+use tracing::Span;
 
 use crate::query::limiter::canceled;
 
@@ -70,7 +71,9 @@ async fn run_boxed<T: Send + 'static>(
         return result;
     }
     let runtime = Handle::current();
+    let span = Span::current();
     let thread = tokio::task::spawn_blocking(move || {
+        let _entered = span.enter();
         runtime.block_on(async {
             tokio::select! {
                 result = work => result,

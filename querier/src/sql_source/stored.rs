@@ -13,6 +13,7 @@ use promql::tile::series_column;
 use sql::source::{LabeledTile, TileSource};
 use tokio::sync::mpsc::{Sender, channel};
 use tokio_util::task::AbortOnDropHandle;
+use tracing::Instrument;
 
 use super::Reads;
 use super::raw_days::RawDays;
@@ -42,8 +43,9 @@ impl StoredRead {
     fn start(self: Arc<Self>) -> BoxStream<'static, Result<LabeledTile, Failure>> {
         let (sender, mut tiles) = channel(TILES_AHEAD);
         let runtime = self.reads.runtime.clone();
-        let task =
-            AbortOnDropHandle::new(runtime.spawn(async move { self.send_all(&sender).await }));
+        let span = self.reads.span.clone();
+        let sending = async move { self.send_all(&sender).await };
+        let task = AbortOnDropHandle::new(runtime.spawn(sending.instrument(span)));
         // Only the result of the task shows that the tiles are complete.
         let end = stream::once(task).filter_map(|result| async move {
             result.unwrap_or_else(|_| Err(canceled().failure)).err().map(Err)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use chassis::grpc::Dialer;
+use chassis::grpc::{self, Dialer};
 use chassis::jitter;
 use model::{Failure, FailureKind};
 use proto::ha_pairs as pb;
@@ -180,7 +180,7 @@ impl HaPairsNode for RemoteHaPairs {
 
     async fn list(&self) -> Result<Vec<(HaPair, HaPairStatus)>, Status> {
         let request = pb::ListRequest { cluster: Bytes::copy_from_slice(&self.cluster) };
-        let reply = self.calls.clone().list(request).await?.into_inner();
+        let reply = self.calls.clone().list(grpc::traced(request)).await?.into_inner();
         decode_pairs(reply).map_err(|error| chassis::grpc::status(&error.of_answer(self.node)))
     }
 

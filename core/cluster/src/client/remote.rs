@@ -98,7 +98,7 @@ impl IngesterNode for RemoteNode {
             reads_archive: true,
         };
         check_size(self.id, &request)?;
-        let replies = self.calls.clone().run(request).await;
+        let replies = self.calls.clone().run(grpc::traced(request)).await;
         let replies = replies.map_err(|status| refusal(self.id, &status))?.into_inner();
         let replies = RunReplies { node: self.id, decoder, replies, proof: scope.proof };
         let messages = futures::stream::try_unfold(replies, |mut replies| async {
@@ -109,7 +109,7 @@ impl IngesterNode for RemoteNode {
 
     async fn ask(&self, question: IndexQuery, scope: ReadScope) -> Result<IndexAnswer, NodeError> {
         let request = encode_question(self.cluster, &question, &scope);
-        let replies = self.calls.clone().ask(request).await;
+        let replies = self.calls.clone().ask(grpc::traced(request)).await;
         let mut replies = replies.map_err(|status| refusal(self.id, &status))?.into_inner();
         let mut answer = IndexAnswer::default();
         let odd = |error: MessageError| NodeError::Lost(error.of_answer(self.id));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chassis::Tasks;
+use chassis::request::RequestId;
 use futures::future::join_all;
 use proto::ingester as pb;
 use proto::ingester::frame_reply::Outcome;
@@ -51,7 +52,11 @@ impl RemoteAppender {
     async fn send(&self, frames: Vec<(Destination, Bytes)>) -> Vec<AppendOutcome> {
         let count = frames.len();
         let encoded = frames.iter().map(|(to, frame)| encode_frame(*to, frame.clone())).collect();
-        let batch = pb::AppendBatch { cluster: self.cluster.clone(), id: 0, frames: encoded };
+        let request_id = RequestId::current()
+            .map(|id| Bytes::copy_from_slice(id.as_bytes()))
+            .unwrap_or_default();
+        let batch =
+            pb::AppendBatch { cluster: self.cluster.clone(), id: 0, frames: encoded, request_id };
         if let Err(error) = check_size(self.id, &batch) {
             return vec![Err(error); count];
         }

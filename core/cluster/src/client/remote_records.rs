@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use chassis::grpc;
 use futures::stream::{self, BoxStream, StreamExt};
 use model::records::{RecordRefusal, USAGE_PREFIX};
 use model::{Failure, FailureKind};
@@ -71,9 +72,17 @@ impl RecordsNode for RemoteRecords {
     async fn read(&self, prefix: &str) -> Result<RecordSet, NodeError> {
         let request = pb::ReadRequest { cluster: self.cluster.clone(), prefix: prefix.to_owned() };
         let pages = if prefix.starts_with(USAGE_PREFIX) {
-            self.calls.clone().read_usage(request).await.map_err(|it| self.usage_refusal(&it))
+            self.calls
+                .clone()
+                .read_usage(grpc::traced(request))
+                .await
+                .map_err(|it| self.usage_refusal(&it))
         } else {
-            self.calls.clone().read(request).await.map_err(|it| refusal(self.node, &it))
+            self.calls
+                .clone()
+                .read(grpc::traced(request))
+                .await
+                .map_err(|it| refusal(self.node, &it))
         };
         let pages = pages?.into_inner();
         match self.events(pages).next().await.transpose()? {
@@ -89,7 +98,11 @@ impl RecordsNode for RemoteRecords {
         let reply = if write.is_usage() {
             self.calls.clone().write_usage(request).await.map_err(|it| self.usage_refusal(&it))?
         } else {
-            self.calls.clone().write(request).await.map_err(|it| refusal(self.node, &it))?
+            self.calls
+                .clone()
+                .write(grpc::traced(request))
+                .await
+                .map_err(|it| refusal(self.node, &it))?
         };
         let written = decode_written(reply.into_inner());
         written.map_err(|error| NodeError::Lost(error.of_answer(self.node)))
@@ -120,7 +133,7 @@ impl RecordsNode for RemoteRecords {
         request: AskRequest,
     ) -> Result<BoxStream<'static, Result<AskReply, Status>>, NodeError> {
         let request = AskRequest { cluster: self.cluster.clone(), ..request };
-        let replies = self.calls.clone().ask(request).await;
+        let replies = self.calls.clone().ask(grpc::traced(request)).await;
         Ok(replies.map_err(|status| refusal(self.node, &status))?.into_inner().boxed())
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use chassis::grpc::Dialer;
+use chassis::grpc::{self, Dialer};
 use chassis::jitter;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use model::{Failure, FailureKind};
@@ -177,7 +177,7 @@ impl ScraperRegistry for RemoteRegistry {
         &self,
         request: AskRequest,
     ) -> Result<BoxStream<'static, Result<AskReply, Status>>, Status> {
-        Ok(self.0.clone().ask(request).await?.into_inner().boxed())
+        Ok(self.0.clone().ask(grpc::traced(request)).await?.into_inner().boxed())
     }
 }
 

@@ -159,7 +159,7 @@ impl QuerierPeer {
     ) -> Result<FragmentStream, Failure> {
         let mut decoder = ShardReplyDecoder::new(&request.fragment)?;
         let request = encode_request(self.cluster, request, limits)?;
-        let replies = self.calls.clone().run_shard(request).await;
+        let replies = self.calls.clone().run_shard(grpc::traced(request)).await;
         let replies = replies.map_err(|status| self.failed(&status))?.into_inner();
         let peer = self.clone();
         let messages = replies.filter_map(move |reply| {

@@ -102,7 +102,9 @@ fn request_of(cluster: Bytes, tenant: &TenantId, action: &DeleteAction) -> Delet
 
 async fn call(channel: Channel, request: DeletesRequest) -> Result<DeleteReceipts, Failure> {
     let mut client = MetaClient::new(channel);
-    let response = timeout(CALL_TIMEOUT, client.deletes(request)).await.map_err(|_| no_leader())?;
+    let response = timeout(CALL_TIMEOUT, client.deletes(grpc::traced(request)))
+        .await
+        .map_err(|_| no_leader())?;
     let response = response.map_err(|status| match grpc::failure(&status) {
         Some(failure) => failure,
         None if status.code() == tonic::Code::Unimplemented => {

@@ -12,6 +12,7 @@ use model::labels::METRIC_NAME;
 use model::{Failure, Labels, Matcher, TenantId, TimeRange};
 use promql::op::OperatorRuntime;
 use promql::roster::labels_bytes;
+use tracing::Instrument;
 
 use crate::federation::global::lists::text_bytes;
 use crate::query::limiter::{QueryLimiter, canceled};
@@ -166,7 +167,8 @@ impl SeriesScope {
         let lists = stream::iter(batches).map(move |(sets, _)| {
             let (client, request) = (Arc::clone(&self.client), self.request(sets));
             // A task makes progress while the caller visits an earlier batch.
-            let task = SpawnedTask::spawn(async move { client.series(request).await });
+            let task =
+                SpawnedTask::spawn(async move { client.series(request).await }.in_current_span());
             task.join_unwind().map(|list| list.unwrap_or_else(|_| Err(canceled().failure)))
         });
         lists.buffer_unordered(BATCHES_IN_FLIGHT).boxed()

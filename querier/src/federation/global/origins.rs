@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use promql::fragment::Fragment;
 use sources::Source;
 use sources::varve::{ServedBy, check_distinct};
+use tracing::Instrument;
 
 use super::member::{add_advertised, disjoint_groups, overlap_warning};
 use super::readers::MemberReader;
@@ -150,5 +151,7 @@ impl SeriesOrigin {
 pub(super) fn spawn<T: Send + 'static>(
     work: BoxFuture<'static, T>,
 ) -> impl Future<Output = Result<T, Failure>> + Send {
-    SpawnedTask::spawn(work).join_unwind().map(|joined| joined.map_err(|_| canceled().failure))
+    SpawnedTask::spawn(work.in_current_span())
+        .join_unwind()
+        .map(|joined| joined.map_err(|_| canceled().failure))
 }

@@ -9,6 +9,7 @@ use model::Failure;
 use promql::grid::Grid;
 use sql::SqlRows;
 use tokio::time::Instant;
+use tracing::Instrument;
 
 use crate::engine::sql::SqlRequest;
 use crate::http::QueryApi;
@@ -29,7 +30,7 @@ where
     F: Future<Output = Result<(), Failure>> + Send + 'static,
 {
     let api = Arc::clone(api);
-    let task = SpawnedTask::spawn(async move {
+    let query = async move {
         let (started, now_ms) = (Instant::now(), api.clock.now_ms());
         let (grid, origin) = (Grid::instant(now_ms), request.origin.clone());
         let active = api.activity.begin(&request.text, &request.tenants, grid, origin, now_ms);
@@ -41,6 +42,7 @@ where
             Err(failure) => metrics.count_failure(failure.id),
         }
         outcome
-    });
+    };
+    let task = SpawnedTask::spawn(query.in_current_span());
     task.join_unwind().map(|joined| joined.unwrap_or_else(|_| Err(canceled().failure))).boxed()
 }

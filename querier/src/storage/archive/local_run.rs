@@ -29,6 +29,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
+use tracing::Instrument;
 
 use super::partition_answers::PartitionAnswers;
 use super::read_ahead::{ArchivePages, BULK_PAGE_BYTES, PageReader, pages, usual_bytes};
@@ -150,7 +151,7 @@ pub(super) fn spawn(
     let messages = stream::poll_fn(move |context| messages.poll_recv(context));
     // While it reads a page, it holds cache entries and decoders that others wait for. So it must not depend on being polled
     // by the query, which may be reading another fragment.
-    let reading = SpawnedTask::spawn(reading).join_unwind();
+    let reading = SpawnedTask::spawn(reading.in_current_span()).join_unwind();
     let reading = stream::once(reading).filter_map(|_| async { None });
     stream::select(pass_on(messages, rt), reading).boxed()
 }
