@@ -16,12 +16,13 @@ pub(super) fn check_web_config(files: &[PathBuf]) -> anyhow::Result<()> {
     let mut is_valid = true;
     for path in files {
         let name = path.display();
-        let line = match server::check_web_config(path) {
+        let result = server::check_web_config(path);
+        is_valid &= result.is_ok();
+        let line = match result {
             Ok(None) => format!("{name} SUCCESS"),
             Ok(Some(warning)) => format!("{name} WARNING: {warning}\n{name} SUCCESS"),
             Err(error) => format!("{name} FAILED: {error}"),
         };
-        is_valid &= line.ends_with(" SUCCESS");
         writeln!(io::stderr(), "{line}").context("cannot write to standard error")?;
     }
     if is_valid { Ok(()) } else { Err(ExitWith(1).into()) }

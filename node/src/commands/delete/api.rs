@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, bail};
 use axum::http::{Method, StatusCode, header};
+use model::failure::FailureCause;
 use model::{Labels, TimestampMs};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -172,9 +173,15 @@ impl DeleteApi {
 fn rejection(response: &ApiResponse, route: &str, is_change: bool) -> String {
     let message = response.message();
     let reason = match response.status {
-        _ if message == "admin APIs disabled" => "start the node with --web.enable-admin-api",
-        _ if message.contains("needs one X-Scope-OrgID") => {
-            "tenancy is enabled: name the tenant with --tenant"
+        // With 403, the message has its own remedy.
+        StatusCode::INTERNAL_SERVER_ERROR if response.has_cause(FailureCause::AdminDisabled) => {
+            "--url must be a node that has the querier role and --web.enable-admin-api"
+        }
+        _ if response.has_cause(FailureCause::InvalidTenant) => {
+            return format!(
+                "{} returned {}: {message:.1000}; name the tenant with --tenant",
+                response.url, response.status
+            );
         }
         StatusCode::UNAUTHORIZED if response.error().is_none() => {
             "check --http.config.file and --tenant"
@@ -195,9 +202,30 @@ fn rejection(response: &ApiResponse, route: &str, is_change: bool) -> String {
 
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderMap;
+    use axum::http::{HeaderMap, HeaderValue};
+    use chassis::status::ERROR_ID;
 
     use super::*;
+
+    #[test]
+    fn the_remedy_depends_on_the_error_id_and_not_on_the_message() {
+        for (status, cause, end) in [
+            (
+                StatusCode::INTERNAL_SERVER_ERROR,
+                FailureCause::AdminDisabled,
+                "--web.enable-admin-api",
+            ),
+            (StatusCode::FORBIDDEN, FailureCause::AdminDisabled, "any text"),
+            (StatusCode::BAD_REQUEST, FailureCause::InvalidTenant, "--tenant"),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert(ERROR_ID, HeaderValue::from_static(cause.id()));
+            let response =
+                ApiResponse { url: String::new(), status, headers, body: "any text".into() };
+            let text = rejection(&response, "delete_series", true);
+            assert!(text.ends_with(end), "{text}");
+        }
+    }
 
     #[test]
     fn only_a_server_error_leaves_the_outcome_of_a_change_unknown() {
@@ -205,7 +233,6 @@ mod tests {
             (StatusCode::BAD_GATEWAY, "down", true, true),
             (StatusCode::BAD_GATEWAY, "down", false, false),
             (StatusCode::BAD_REQUEST, "invalid", true, false),
-            (StatusCode::INTERNAL_SERVER_ERROR, "admin APIs disabled", true, false),
         ] {
             let response = ApiResponse {
                 url: String::new(),
