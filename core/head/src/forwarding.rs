@@ -26,7 +26,7 @@ use bytes::Bytes;
 use model::machine::CommandLog;
 use model::shard::position_of;
 use model::storage::StorageError;
-use model::{Labels, TenantId};
+use model::{Labels, TenantId, TimestampMs};
 
 use crate::applied_frame::AppliedFrame;
 use crate::head::Head;
@@ -136,6 +136,12 @@ impl Head {
         kept_commands::read(&*self.store, state_id, covered, from, bytes)
     }
 
+    /// Whether the kept commands include the last one that a checkpoint covers. The limit drops the oldest ones first.
+    #[must_use]
+    pub fn has_kept_commands(&self) -> bool {
+        self.read().forwarding.kept.covered().is_some()
+    }
+
     /// A command from the log; `None` if it has no samples.
     #[must_use]
     pub fn forwarded_command(&self, entry: u64, command: Bytes) -> Option<ForwardedCommand> {
@@ -152,10 +158,28 @@ impl Head {
             ForwardedSeries::New(labels) => labels.clone(),
         };
         let state = self.read();
-        // Its own partition has the same commands, and forwards them.
-        let region = state.region_among_foreign();
+        // Both halves of a split have the earlier commands, also after they have forgotten each other's series.
+        let region = state.ownership.region.as_ref();
         let is_own = region.is_none_or(|region| region.contains(position_of(tenant, &labels)));
         is_own.then_some(labels)
+    }
+
+    /// Whether a split explains why a series with a sample at `timestamp_ms` has no [`Head::forwarded_labels`]. The other
+    /// half forwards that sample, so it is not lost.
+    #[must_use]
+    pub fn is_forwarded_elsewhere(
+        &self,
+        series: &ForwardedSeries,
+        timestamp_ms: TimestampMs,
+    ) -> bool {
+        let ForwardedSeries::Known(series) = series else { return true };
+        let state = self.read();
+        if state.has_series(series.0) {
+            return state.region_among_foreign().is_some();
+        }
+        // The position of a forgotten series is unknown, but it cannot have expired before its samples.
+        let expired_ms = state.counters.dropped_before_ms.max(state.closed.ever_left().end_ms());
+        state.ownership.epoch > 0 && timestamp_ms >= expired_ms
     }
 
     /// Whose samples there are, or were.

@@ -2,11 +2,13 @@
 
 use std::ops::ControlFlow;
 
+use model::Key;
 use model::frame::ExemplarRecord;
 
 use super::*;
 use crate::command::encode_forwarded;
 use crate::forwarding::{ForwardPositions, ForwardedCommand, ForwardedSeries};
+use crate::split::SplitEnd;
 
 /// A remote storage.
 const COPY: u64 = 7;
@@ -160,6 +162,27 @@ fn samples_that_another_partition_has_had_were_forwarded_there() {
     builder.push(series, BASE_MS, 1.0);
     rig.apply(frames(&[&builder.finish()]));
     assert_eq!(logged(&rig, 0), []);
+}
+
+#[test]
+fn samples_of_series_that_left_in_a_split_are_neither_forwarded_nor_lost() {
+    let mut rig = TestHead::new();
+    rig.apply(upto(0));
+    // The first sample carries its labels, and the second only a ref.
+    write(&mut rig, "up", 1);
+    write(&mut rig, "up", 2);
+    let (entry, command) = rig.log.last().cloned().unwrap();
+    let command = rig.head.forwarded_command(entry, command.into()).unwrap();
+    let sample = command.frames().remove(0).samples.remove(0);
+    let region = Region::all().split(Cut::Key(Key(1))).unwrap().0;
+    let end = encode_split_end(&SplitEnd { split_entry: 0, epoch: 1, region });
+    for command in [end, encode_forget_foreign(u32::MAX)] {
+        rig.apply(command);
+        assert_eq!(logged(&rig, 0), seconds("gone", 1..=2));
+        assert!(rig.head.is_forwarded_elsewhere(&sample.series, sample.timestamp_ms));
+    }
+    rig.apply(encode_retention(BASE_MS + 86_400_000));
+    assert!(!rig.head.is_forwarded_elsewhere(&sample.series, sample.timestamp_ms), "it expired");
 }
 
 #[test]
