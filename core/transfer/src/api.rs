@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 
+pub(crate) use self::response::reports_limit;
 pub use self::response::{ApiError, ApiResponse};
 use self::retries::RetryEnd;
 pub use self::retries::{Retries, RetryLimit};

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use archive::raw::DaySamples;
-use http::Method;
 use http::header::CONTENT_TYPE;
+use http::{Method, StatusCode};
 use model::labels::METRIC_NAME;
 use model::matcher::satisfies_any;
 use model::{Day, Labels, MatchOp, Matcher, Tier, TimeRange};
@@ -16,7 +16,7 @@ use remote_read::{
     REQUEST_HEADERS, ReadResponseDecoder, ReadResponseError, RemoteSeries, request_body,
 };
 
-use crate::api::{ApiClient, ApiError, ApiRequest, Retries, RetryLimit};
+use crate::api::{ApiClient, ApiError, ApiRequest, Retries, RetryLimit, reports_limit};
 use crate::fetch::{HINT, TIMEOUT};
 use crate::source::{
     ImportSource, InputError, SeriesSink, SourceFilter, SourceListing, SourceUnit,
@@ -93,8 +93,7 @@ impl ImportSource for RemoteReadSource {
             &mut |_| Ok(()),
         ) {
             Ok(()) | Err(FetchError::TooLarge(_)) => {}
-            // An error has the URL, and may have this hint already.
-            Err(error) if !error.to_string().contains(USUAL_PATH) => {
+            Err(error) if !url.contains(USUAL_PATH) => {
                 let text = format!("{error}; a remote read URL usually ends in {USUAL_PATH}");
                 return Err(InputError::Failed(text));
             }
@@ -282,12 +281,18 @@ fn read_once(
         let text = format!("{place}: {error}");
         match error {
             ReadResponseError::TooLarge(_) => FetchError::TooLarge(text),
-            ReadResponseError::Server(why) if why.contains("exceed") => FetchError::TooLarge(text),
+            ReadResponseError::Server(why) if reports_limit(StatusCode::OK, &why) => {
+                FetchError::TooLarge(text)
+            }
             ReadResponseError::Server(_) | ReadResponseError::Frame(_) => {
                 FetchError::Interrupted(text)
             }
             ReadResponseError::Invalid(_) => InputError::Damaged(text).into(),
-            ReadResponseError::ContentType(_) => InputError::Failed(text).into(),
+            // The first request of an import adds the hint about the path.
+            ReadResponseError::ContentType(found) => {
+                let text = format!("{url} is not a remote read endpoint: it returned {found:?}");
+                InputError::Failed(text).into()
+            }
         }
     };
     let content_type = response.headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok());

@@ -10,6 +10,16 @@ use archive::raw::DaySamples;
 use model::rollup::{DetailedRollup, HistogramRollup};
 use model::{Day, Histogram, Labels, Matcher, Rollup, Tier, TimeRange};
 
+pub(crate) const INVALID_LABELS: &str = "series with invalid labels";
+pub(crate) const UNSUPPORTED_ROLLUPS: &str = "series with rollups";
+pub(crate) const INVALID_HISTOGRAMS: &str = "invalid native histograms";
+pub(crate) const HISTOGRAM_ROLLUPS: &str = "rollups of native histograms";
+pub(crate) const HISTOGRAM_WINDOWS: &str = "incomplete windows of native histograms";
+
+/// The kinds of skipped data that leave series missing, wholly or in part.
+pub(crate) const MISSING_SERIES: [&str; 5] =
+    [INVALID_LABELS, UNSUPPORTED_ROLLUPS, INVALID_HISTOGRAMS, HISTOGRAM_ROLLUPS, HISTOGRAM_WINDOWS];
+
 /// A source of history. Its methods block, and are called from several threads, none of which belongs to a runtime.
 pub trait ImportSource: Send + Sync {
     /// Lists the units without reading samples. It is called again after [`InputError::Vanished`].
@@ -116,11 +126,11 @@ pub trait SeriesSink {
 
     /// Adds exact rollups at the unit's resolution, each window once. A sink without support counts them as skipped.
     fn stored_rollups(&mut self, _rollups: StoredRollups<'_>) -> Result<(), InputError> {
-        self.skipped("series with rollups", 1, "a series of a backup");
+        self.skipped(UNSUPPORTED_ROLLUPS, 1, "a series of a backup");
         Ok(())
     }
 
-    /// Counts what cannot be imported. `what` is a plural, such as `exemplars`. If it has the word `series` or `histograms`,
+    /// Counts what cannot be imported. `what` is a plural, such as `exemplars`. If it is in `MISSING_SERIES`,
     /// the import is incomplete.
     fn skipped(&mut self, what: &'static str, count: u64, example: &str);
 }

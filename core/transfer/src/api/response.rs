@@ -83,6 +83,7 @@ impl ApiResponse {
             ))
         })?;
         let response = Self { url, status, headers, body };
+        // Go's HTTP server identifies this mistake only by its text.
         if status == StatusCode::BAD_REQUEST
             && response.text().contains("Client sent an HTTP request to an HTTPS")
         {
@@ -152,14 +153,26 @@ impl ApiResponse {
         self.headers.get(ERROR_ID).is_some_and(|own| own == cause.id())
     }
 
-    /// Prometheus, Mimir, Cortex and Varve have no common status for their query limits.
+    /// Whether a query has exceeded a limit, so that a shorter time range may succeed.
     pub(crate) fn exceeds_limit(&self) -> bool {
-        let text = self.text();
         match self.status {
-            StatusCode::BAD_REQUEST => text.contains("exceed"),
-            StatusCode::INTERNAL_SERVER_ERROR => text.contains("exceed") && text.contains("limit"),
-            status => status == StatusCode::UNPROCESSABLE_ENTITY,
+            StatusCode::UNPROCESSABLE_ENTITY => true,
+            _ if self.headers.contains_key(ERROR_ID) => {
+                self.has_cause(FailureCause::ReadSamples)
+                    || self.has_cause(FailureCause::QueryLength)
+            }
+            status => reports_limit(status, &self.text()),
         }
+    }
+}
+
+/// Whether an error without an ID reports a query limit. Prometheus, Mimir and Cortex have no common status for it, and an error
+/// within a streamed response, whose status is 200, has only its text.
+pub(crate) fn reports_limit(status: StatusCode, text: &str) -> bool {
+    match status {
+        StatusCode::OK | StatusCode::BAD_REQUEST => text.contains("exceed"),
+        StatusCode::INTERNAL_SERVER_ERROR => text.contains("exceed") && text.contains("limit"),
+        _ => false,
     }
 }
 

@@ -11,7 +11,7 @@ use archive::store::ArchiveStore;
 use head::ShippedChunks;
 use model::deletes::DeleteFilter;
 use model::matcher::satisfies_any;
-use model::{Failure, Labels, Rollup, Tier, TimeRange};
+use model::{Failure, FailureKind, Labels, Rollup, Tier, TimeRange};
 use promql::source::SampleBlock;
 
 use super::GenerationSource;
@@ -149,10 +149,10 @@ fn pass_block(block: &SampleBlock, sink: &mut dyn SeriesSink) -> Result<(), Inpu
 fn failed(error: impl Into<Failure>) -> InputError {
     let failure: Failure = error.into();
     let text = failure.message.replace("of the archive", "of the backup");
-    match failure.is_retryable() {
-        true => InputError::Failed(text),
+    match failure.kind == FailureKind::Corrupt {
+        false => InputError::Failed(text),
         // The remedy that follows is for the files of a running cluster.
-        false => InputError::Damaged(format!(
+        true => InputError::Damaged(format!(
             "{}; try another --generation",
             text.split("; ").next().unwrap_or_default()
         )),

@@ -11,7 +11,7 @@ use tsdb::{
 };
 
 use super::listing::ListedBlock;
-use crate::source::{InputError, SeriesSink};
+use crate::source::{HISTOGRAM_WINDOWS, INVALID_LABELS, InputError, SeriesSink};
 
 /// The floats after which the sink is called. They fit into the processor's cache.
 const BATCH_SAMPLES: usize = 8192;
@@ -73,7 +73,7 @@ pub(super) fn read(
                 Series { labels, chunks: indexed.chunks, deleted: tombstones.of(indexed.id) }
             }
             Err(example) => {
-                reading.sink.skipped("series with invalid labels", 1, &example);
+                reading.sink.skipped(INVALID_LABELS, 1, &example);
                 continue;
             }
         };
@@ -140,7 +140,7 @@ impl Reading<'_> {
         let DownsampledSeries { rolled, histograms, skipped, .. } = &mut self.downsampled;
         if *skipped > 0 {
             let example = series.labels.to_string();
-            self.sink.skipped("incomplete windows of native histograms", *skipped, &example);
+            self.sink.skipped(HISTOGRAM_WINDOWS, *skipped, &example);
         }
         let is_kept = |end_ms: &i64| {
             let window = TimeRange::new(end_ms.saturating_sub(width_ms), end_ms - 1);

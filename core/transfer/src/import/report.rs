@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use crate::source::MISSING_SERIES;
+
 /// What an import loses on [`ImportReport::thinned_days`].
 pub const THINNED_LOSS: &str = "their counts, sums, averages, quantiles, changes and the times of extremes are wrong. Minimums, maximums and \
                                 the increase of counters are kept if the source runs Varve 0.4.0 or later";
@@ -76,8 +78,7 @@ impl ImportReport {
     /// Says which series of the source were skipped, wholly or in part. `None` if there are none.
     #[must_use]
     pub fn missing_series(&self) -> Option<String> {
-        let is_series = |what: &str| what.contains("series") || what.contains("histograms");
-        let skipped = self.skipped.iter().filter(|(what, _)| is_series(what));
+        let skipped = self.skipped.iter().filter(|(what, _)| MISSING_SERIES.contains(*what));
         let parts: Vec<_> = skipped.map(|(what, it)| format!("{} {what}", it.count)).collect();
         let parts = (!parts.is_empty()).then(|| parts.join(" and "))?;
         Some(format!(

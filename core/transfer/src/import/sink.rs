@@ -20,7 +20,10 @@ use super::record::{LIVE, RecordKind, SpillValue, put_record};
 use super::report::SkippedSamples;
 use super::spill::{RunWriter, SpilledDay};
 use super::work_directory::WorkDirectory;
-use crate::source::{InputError, SeriesSink, SourceUnit, StoredRollups};
+use crate::source::{
+    HISTOGRAM_ROLLUPS, INVALID_HISTOGRAMS, INVALID_LABELS, InputError, SeriesSink, SourceUnit,
+    StoredRollups,
+};
 
 /// The most samples of a series that are buffered, and that a record has.
 const SAMPLES_MAX: usize = 1 << 14;
@@ -159,7 +162,7 @@ impl<'a> UnitSink<'a> {
             .flat_map(|it| [&it.first, &it.last].into_iter().chain(&it.sum).chain(&it.corrections));
         if all.any(|histogram| has_too_many_buckets(histogram)) {
             let why = "a sum has too many buckets";
-            self.days.skip("rollups of native histograms", rollups.values.len(), why);
+            self.days.skip(HISTOGRAM_ROLLUPS, rollups.values.len(), why);
             return Ok(());
         }
         self.write_now(kind, rollups)
@@ -184,7 +187,7 @@ impl SeriesSink for UnitSink<'_> {
             None => Some(ReplicaSeries { labels: labels.clone(), replica: Labels::empty() }),
         };
         if let Some(Err(why)) = self.days.series.as_ref().map(|it| check_labels(&it.labels)) {
-            self.days.skip("series with invalid labels", 1, why);
+            self.days.skip(INVALID_LABELS, 1, why);
             self.days.series = None;
         }
         Ok(self.days.series.is_some())
@@ -199,7 +202,7 @@ impl SeriesSink for UnitSink<'_> {
         for (at, histogram) in samples.values.iter().enumerate() {
             match check_histogram(histogram) {
                 Ok(()) => self.histograms.append(samples.slice(at, at + 1)),
-                Err(why) => self.days.skip("invalid native histograms", 1, &why),
+                Err(why) => self.days.skip(INVALID_HISTOGRAMS, 1, &why),
             }
         }
         self.flush_if_full()

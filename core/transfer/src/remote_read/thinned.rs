@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use model::failure::FailureCause;
 use model::{Day, Matcher};
+use promql::annotation::Downsampling;
 use promql::quote;
 use serde_json::Value;
 
@@ -12,9 +13,6 @@ use super::or_all;
 use crate::api::{ApiClient, ApiError};
 use crate::fetch::{fetch, request};
 use crate::source::InputError;
-
-/// Part of the info that all versions of Varve attach to such samples.
-const THINNED: &str = "only the first and the last sample of each";
 
 /// Restricts a query to the cluster's own series, which are all that remote read returns.
 pub(crate) const WITHOUT_SOURCES: &str = "x-varve-source-of";
@@ -66,6 +64,7 @@ fn is_thinned(varve: &ApiClient, selector: &[Matcher], day: Day) -> Result<bool,
     let time = (day.end_ms() / 1000 - 1).to_string();
     let probe = request(varve, "/api/v1/query", &[("query", &*query), ("time", &*time)]);
     let response: Value = varve.call(&probe.with_header(WITHOUT_SOURCES, "command"))?.json()?;
-    let mut infos = response["infos"].as_array().into_iter().flatten();
-    Ok(infos.any(|info| info.as_str().is_some_and(|text| text.contains(THINNED))))
+    let infos = response["infos"].as_array().into_iter().flatten();
+    let texts = infos.filter_map(|info| info.as_str()?.strip_prefix("PromQL info: "));
+    Ok(texts.filter_map(Downsampling::decode).any(|it| it.is_thinned))
 }
