@@ -169,6 +169,7 @@ fn read(
     (objects, (state, reason))
 }
 
+/// Describes a failed watch. The API server distinguishes an invalid selector from other bad requests only by its text.
 fn watch_failure(resource: &str, error: &str) -> String {
     if !error.contains("unable to parse requirement") {
         return format!("cannot watch {resource}: {error}");

@@ -55,7 +55,7 @@ pub(crate) fn caused_by_query(error: DataFusionError) -> DataFusionError {
     }
 }
 
-/// Shortens the planner's messages about the most common mistakes.
+/// Shortens the planner's messages about the most common mistakes. It distinguishes them only by their text.
 fn reworded(text: &str) -> String {
     let between = |start: &str, end: &str| Some(text.split_once(start)?.1.split_once(end)?.0);
     let is_coercion = text.starts_with("Failed to coerce types");

@@ -195,6 +195,7 @@ fn syntax_error(error: ParserError) -> Failure {
     let (ParserError::TokenizerError(text) | ParserError::ParserError(text)) = error else {
         return too_deep();
     };
+    // The parser has the position only in its message.
     let located = text.rsplit_once(" at Line: ").and_then(|(text, place)| {
         let (line, column) = place.split_once(", Column: ")?;
         Some((position(line.parse().ok()?, column.parse().ok()?), text))

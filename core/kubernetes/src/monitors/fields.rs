@@ -57,6 +57,7 @@ impl Fields {
         let value = self.unread.remove(key).map(serde_json::from_value::<T>).transpose();
         value.map_err(|error| {
             let error = error.to_string();
+            // serde has the expected type only in its message.
             let expected = match error.rsplit_once(", expected ") {
                 Some((_, "u64")) => "a non-negative integer",
                 Some((_, expected)) => expected,

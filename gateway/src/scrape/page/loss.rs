@@ -16,7 +16,8 @@ use crate::append::checked;
 use crate::distribute::Distributor;
 use crate::rejections::{InvalidHistogram, Reason, Rejections};
 
-/// In the text of an ingester, what follows this names a series, which may be another target's.
+/// Separates the limit in an ingester's message from an example series, which may belong to another target. Released ingesters
+/// send both in one text.
 const EXAMPLE_MARK: &str = ", and there is no room for series";
 
 /// Series that are looked up while the cache is locked.

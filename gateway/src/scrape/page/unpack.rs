@@ -59,6 +59,7 @@ pub(super) fn unpack(page: &Page, room: usize, out: &mut Vec<u8>) -> Result<(), 
     }
 }
 
+/// Go's message for a decompression error. `flate2` distinguishes the causes only by their text.
 fn describe(error: &DecompressError) -> &'static str {
     let text = error.message().unwrap_or_default();
     if text.contains("header") || text.contains("method") {
