@@ -12,6 +12,8 @@ info:
     `write`, `rules`, `cluster` or `admin`. `any` means any login, and `none` means no login. Unauthenticated requests get
     401, and requests without the permission get 403. `admin` operations on a node or the cluster also require a login
     that is not restricted to tenants.
+
+    Every response has an `x-varve-request-id` header: the trace ID of a valid `traceparent` header, or a generated ID.
 externalDocs: { description: The manual, url: ../../docs/api.md }
 servers:
   - { url: ../.., description: The node that serves this description. }
@@ -2364,6 +2366,7 @@ components:
     Error:
       description: "An error. The Prometheus API uses the `Error` schema; other routes return text, or the error format of Alertmanager."
       headers:
+        x-varve-request-id: { description: "The `request_id` in the logs.", schema: { type: string } }
         x-varve-error: { description: "The error ID, explained at `/docs/errors.md`.", schema: { type: string } }
       content:
         application/json:

@@ -95,7 +95,7 @@ pub(crate) fn explain(error: ApiError) -> anyhow::Error {
     let ApiError::Rejected(response) = &error else { return error.into() };
     let ApiResponse { url, status, .. } = &**response;
     match response.error() {
-        Some(message) => anyhow!(message),
+        Some(message) => anyhow!("{message}{}", response.id_suffix()),
         None if *status == StatusCode::UNAUTHORIZED => {
             anyhow!("{url} returned {status}: provide valid credentials with --http.config.file")
         }

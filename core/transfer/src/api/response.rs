@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use chassis::SystemClock;
+use chassis::request::REQUEST_ID;
 use chassis::status::{ERROR_ID, marked_error};
 use client::{ClientResponse, retry_after};
 use http::header::CONTENT_TYPE;
@@ -36,7 +37,7 @@ pub enum ApiError {
     #[error("{0}")]
     Connection(String),
     /// The status is not 2xx.
-    #[error("{} returned {}: {}", .0.url, .0.status, .0.message())]
+    #[error("{} returned {}: {}{}", .0.url, .0.status, .0.message(), .0.id_suffix())]
     Rejected(Box<ApiResponse>),
     /// The response cannot be used.
     #[error("{0}")]
@@ -145,6 +146,15 @@ impl ApiResponse {
                 .take(MESSAGE_CHARS_MAX)
                 .collect()
         })
+    }
+
+    /// The request ID of a server error, to be appended to its message. Empty for other responses.
+    #[must_use]
+    pub fn id_suffix(&self) -> String {
+        let is_logged =
+            self.status.is_server_error() && !self.has_error_id("err-varve-admin-disabled");
+        let id = self.headers.get(REQUEST_ID).and_then(|id| id.to_str().ok());
+        id.filter(|_| is_logged).map(|id| format!(" (request ID {id:.32})")).unwrap_or_default()
     }
 
     /// Whether Varve has sent it for a failure with this `cause`.

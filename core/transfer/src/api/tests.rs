@@ -68,6 +68,17 @@ fn request(method: Method) -> ApiRequest {
 }
 
 #[test]
+fn only_a_server_error_shows_the_request_id() {
+    for (status, suffix) in
+        [("503 Service Unavailable", " (request ID 12ab)"), ("400 Bad Request", "")]
+    {
+        let response = format!("{status}\r\nx-varve-request-id: 12ab\r\n\r\nfailed");
+        let (_, error) = send(&request(Method::POST), &[response.as_str()]);
+        assert!(error.ends_with(&format!("{status}: failed{suffix}")), "{error}");
+    }
+}
+
+#[test]
 fn an_idempotent_request_is_repeated_after_temporary_errors() {
     let get = request(Method::GET);
     for script in [[BUSY, UNAVAILABLE, OK], [TRUNCATED, SILENT, OK]] {

@@ -112,7 +112,7 @@ fn reason(response: &ApiResponse) -> String {
         StatusCode::NOT_FOUND => {
             "check --url, and upgrade the node if it is older than this program"
         }
-        _ => return message,
+        _ => return message + response.id_suffix().as_str(),
     };
     remedy.to_owned()
 }

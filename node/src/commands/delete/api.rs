@@ -172,6 +172,7 @@ impl DeleteApi {
 
 fn rejection(response: &ApiResponse, route: &str, is_change: bool) -> String {
     let message = response.message();
+    let id = response.id_suffix();
     let reason = match response.status {
         // With 403, the message has its own remedy.
         StatusCode::INTERNAL_SERVER_ERROR if response.has_cause(FailureCause::AdminDisabled) => {
@@ -179,7 +180,7 @@ fn rejection(response: &ApiResponse, route: &str, is_change: bool) -> String {
         }
         _ if response.has_cause(FailureCause::InvalidTenant) => {
             return format!(
-                "{} returned {}: {message:.1000}; name the tenant with --tenant",
+                "{} returned {}: {message:.1000}{id}; name the tenant with --tenant",
                 response.url, response.status
             );
         }
@@ -197,7 +198,7 @@ fn rejection(response: &ApiResponse, route: &str, is_change: bool) -> String {
         }
         _ => message.as_str(),
     };
-    format!("{} returned {}: {reason:.1000}", response.url, response.status)
+    format!("{} returned {}: {reason:.1000}{id}", response.url, response.status)
 }
 
 #[cfg(test)]

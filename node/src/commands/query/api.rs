@@ -186,7 +186,7 @@ impl<'a> QueryApi<'a> {
             (_, Some(error)) => error,
             (_, None) => reason_outside_envelope(*status, response.message()),
         };
-        QueryError::Failed(format!("{url} returned {status}: {reason}"))
+        QueryError::Failed(format!("{url} returned {status}: {reason}{}", response.id_suffix()))
     }
 }
 
