@@ -7,6 +7,8 @@ export interface Readiness {
   phase: "ready" | "starting" | "stopping" | "silent";
   /** The node's own words. */
   text: string;
+  /** Whether the text of a ready node reports a problem. */
+  hasWarning?: boolean;
 }
 
 const READY_EVERY_MS = 5000;
@@ -32,8 +34,9 @@ async function probe(): Promise<Readiness> {
     const text = (await response.text()).trim();
     const stopping = response.headers.get("x-prometheus-stopping");
     if (stopping) return { phase: stopping === "true" ? "stopping" : "starting", text };
+    const hasWarning = response.headers.has("x-varve-warning");
     // A proxy answers 502 for a node that is gone, and may hide the probes of one that is there.
-    return { phase: response.status >= 500 ? "silent" : "ready", text: response.ok ? text : "" };
+    return { phase: response.status >= 500 ? "silent" : "ready", text: response.ok ? text : "", hasWarning };
   } catch {
     return { phase: "silent", text: "" };
   }

@@ -9,7 +9,7 @@ import { address } from "./address";
 import { ProblemBanner } from "./problems";
 
 export function NodeNotices() {
-  const { phase, text } = useStore(readiness);
+  const { phase, text, hasWarning } = useStore(readiness);
   const { page } = useStore(address);
   return (
     <>
@@ -29,7 +29,7 @@ export function NodeNotices() {
           It is finishing requests in progress.
         </Notice>
       )}
-      {phase === "ready" && text.includes(", but ") && <Notice tone="warn" title={text} />}
+      {phase === "ready" && hasWarning && <Notice tone="warn" title={text} />}
       {phase === "ready" && <ProblemBanner page={page} />}
     </>
   );

@@ -175,10 +175,14 @@ async fn replay(State(readiness): State<Readiness>) -> Response {
 }
 
 async fn is_ready(State(readiness): State<Readiness>) -> Response {
+    const WARNING_BYTES_MAX: usize = 256;
     match (readiness.phase(), readiness.withheld()) {
         (Phase::Ready, None) => match readiness.worries() {
             None => "Varve is ready.\n".into_response(),
-            Some(worry) => format!("Varve is ready, but {worry}.\n").into_response(),
+            Some(worry) => {
+                let warning = [(status::WARNING, status::printable(&worry, WARNING_BYTES_MAX))];
+                (warning, format!("Varve is ready, but {worry}.\n")).into_response()
+            }
         },
         (Phase::Ready, Some(reason)) => unready(&Phase::Ready, format!("not ready: {reason}")),
         (phase @ (Phase::Starting { .. } | Phase::Stopping), _) => unready(&phase, phase.text()),

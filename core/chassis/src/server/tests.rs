@@ -185,6 +185,7 @@ async fn a_ready_node_serves_until_it_stops() {
             expect![[r#"
         HTTP/1.1 200 OK
         content-type: text/plain; charset=utf-8
+        x-varve-warning: something is wrong
         content-length: 40
         connection: close
 

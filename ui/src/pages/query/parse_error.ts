@@ -11,6 +11,7 @@ export interface ErrorPlace {
 const CONTEXT_CHARS = 80;
 
 export function errorPlace(expr: string, message: string): ErrorPlace | undefined {
+  // Prometheus' error envelope has the position only in the message.
   const [, line, column] = /(\d+):(\d+): parse error/.exec(message) ?? [];
   const text = expr.split("\n")[Number(line) - 1];
   if (text === undefined) return undefined;

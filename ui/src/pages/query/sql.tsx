@@ -71,6 +71,7 @@ export function SqlOutcome({ sql, round }: { sql: string; round: number }) {
 
 function Result({ answer }: { answer: Answer<SqlResult> }) {
   const { columns, rows } = answer.value;
+  // Warnings in Prometheus' envelope have only text.
   const isTruncated = answer.warnings.includes("results truncated due to limit");
   const shown = columns.map(({ name, type }, i): Column<Row> => ({
     title: name,
