@@ -4,6 +4,8 @@
 mod guards;
 #[path = "health/request_ids.rs"]
 mod request_ids;
+#[path = "health/silent_faults.rs"]
+mod silent_faults;
 #[path = "health/startup.rs"]
 mod startup;
 #[path = "health/versions.rs"]
