@@ -14,9 +14,6 @@ mod logfmt;
 
 pub use level::{LevelError, LogLevel};
 
-/// The target of spans whose fields logfmt adds to each line. Those of libraries are not valid logfmt.
-pub const SPAN_TARGET: &str = "varve::span";
-
 /// How a node logs.
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "log")]

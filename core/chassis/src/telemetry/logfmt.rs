@@ -6,13 +6,12 @@ use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
-use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-use super::SPAN_TARGET;
 use crate::request::RequestId;
 
-/// Writes `ts`, `level`, `target`, `msg`, the event's fields in their order, those of its spans, and `request_id`.
+/// Writes `ts`, `level`, `target`, `msg`, the event's fields in their order, and `request_id`.
 #[derive(Debug)]
 pub(super) struct Logfmt;
 
@@ -44,13 +43,6 @@ where
             let mut pairs = Pairs { writer: &mut writer, result: Ok(()), is_message };
             event.record(&mut pairs);
             pairs.result?;
-        }
-        for span in context.event_scope().into_iter().flatten() {
-            if span.metadata().target() == SPAN_TARGET
-                && let Some(fields) = span.extensions().get::<FormattedFields<N>>()
-            {
-                write!(writer, " {fields}")?;
-            }
         }
         if let Some(id) = context.event_scope().and_then(RequestId::in_scope) {
             write!(writer, " request_id={id}")?;

@@ -175,13 +175,13 @@ impl HaPairsNode for RemoteHaPairs {
         let request = encode_report(self.cluster, &report);
         let reply = self.calls.clone().report(request).await?.into_inner();
         let elections = decode_elections(reply, report.sightings.len());
-        elections.map_err(|error| chassis::grpc::status(&error.of_answer(self.node)))
+        elections.map_err(|error| grpc::status(&error.of_answer(self.node)))
     }
 
     async fn list(&self) -> Result<Vec<(HaPair, HaPairStatus)>, Status> {
         let request = pb::ListRequest { cluster: Bytes::copy_from_slice(&self.cluster) };
         let reply = self.calls.clone().list(grpc::traced(request)).await?.into_inner();
-        decode_pairs(reply).map_err(|error| chassis::grpc::status(&error.of_answer(self.node)))
+        decode_pairs(reply).map_err(|error| grpc::status(&error.of_answer(self.node)))
     }
 
     async fn compare(&self, gateway: u64, samples: &[OriginSample]) -> Result<Vec<u64>, Status> {
