@@ -16,6 +16,7 @@
 //! Otherwise, the response reports the rejected samples, and all others are stored.
 
 pub(crate) mod cache_size;
+mod failing_writes;
 mod partition_buffer;
 mod series_writer;
 pub(crate) mod sharder;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 
 use chassis::limits::LimitsWatch;
 use chassis::limits::drop_rules::DropRules;
+use chassis::problems::Problems;
 use cluster::{
     AppendAck, Appended, Destination, IngesterClient, RejectReason, RoutingTable, Written,
 };
@@ -39,6 +41,7 @@ use crate::rejections::{Reason, Rejections};
 use crate::remote_write::Reserve;
 use crate::series_cache::{Fingerprint, SeriesCache, SeriesLocation};
 use crate::warnings::Warning;
+use failing_writes::FailingWrites;
 use partition_buffer::Frame;
 use sharder::{PartitionBuffers, Sharder};
 
@@ -52,6 +55,7 @@ pub(crate) struct Distributor {
     cache: SeriesCache,
     limits: LimitsWatch,
     metrics: Arc<GatewayMetrics>,
+    failing: FailingWrites,
 }
 
 /// What became of a write that could be read.
@@ -112,7 +116,12 @@ impl Distributor {
         metrics: Arc<GatewayMetrics>,
     ) -> Self {
         let cache = SeriesCache::new(cache_entries_max, client.routes().current());
-        Self { client, cache, limits, metrics }
+        Self { client, cache, limits, metrics, failing: FailingWrites::new(&Problems::default()) }
+    }
+
+    /// Reports failing partitions to the `problems` of the process.
+    pub(crate) fn reporting(self, problems: &Problems) -> Self {
+        Self { failing: FailingWrites::new(problems), ..self }
     }
 
     /// Stores what `source` has; `reserve` sets memory aside for its frames.
@@ -327,12 +336,18 @@ impl Distributor {
         for ((write, new, is_deltas, is_generated), outcome) in sent.into_iter().zip(outcomes) {
             match outcome {
                 Ok(AppendAck { new_refs, rejected, first_rejection, written, .. }) => {
+                    self.failing.note_success(write.to.partition);
                     self.learn_refs(routes, write, new, &new_refs);
                     let counts = rejected.iter().map(|(_, count)| u64::from(*count));
                     let generated = if is_generated { counts.sum() } else { 0 };
                     write.ack.merge(PartitionAck { rejected, generated, first_rejection, written });
                 }
                 Err(error) => {
+                    let is_rerouted = error.is(FailureCause::StaleRoutes)
+                        && !Arc::ptr_eq(&self.client.routes().current(), routes);
+                    if !is_rerouted {
+                        self.failing.note_failure(write.to.partition, &error, start.elapsed());
+                    }
                     // To an older leader, the frame's mode is unknown.
                     let is_too_old = is_deltas && error.is(FailureCause::BadFrame);
                     let error = if is_too_old { deltas_unsupported() } else { error };

@@ -47,12 +47,13 @@ impl Gateway {
     ) -> Result<Self, Error> {
         config.validate()?;
         let metrics = Arc::new(GatewayMetrics::default());
-        let distributor = Arc::new(Distributor::new(
+        let distributor = Distributor::new(
             client,
             config.series_cache_entries(),
             config.limits(),
             Arc::clone(&metrics),
-        ));
+        );
+        let distributor = Arc::new(distributor.reporting(&context.problems));
         let cache_size = CacheSizeCollector(Arc::downgrade(&distributor));
         metrics.register(&mut context.metrics.lock(), Box::new(cache_size));
         let in_flight = Arc::new(Semaphore::new(config.in_flight_bytes_max));

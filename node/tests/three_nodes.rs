@@ -56,8 +56,8 @@ fn a_killed_node_costs_no_acked_sample() {
     nodes[1].start();
     assert_all_there(&nodes[1].url(), &ledger);
     let url = nodes[0].url();
-    let status = varve(&["cluster", "status", "--wait=1m", "--url", &url]);
-    assert!(status.contains("3 replicas each; all is well"), "{status}");
+    varve(&["cluster", "status", "--wait=1m", "--url", &url]);
+    nodes[0].await_status("3 replicas each; all is well");
     // A gateway and a querier without samples of their own serve the same ones, and are trusted with no more.
     let front = folder.path().join("front");
     std::fs::create_dir(&front).expect("there is room");

@@ -92,6 +92,12 @@ pub enum ProblemKind {
     ExtraLabelIgnored,
     /// Both replicas of an HA pair are stored.
     HaPairDuplicated,
+    /// The writes of this process to a partition fail, for another reason than [`Self::WritesRefused`].
+    WritesFailing,
+    /// Samples were recently dropped instead of being forwarded to a remote storage.
+    ForwardingDropsSamples,
+    /// A source that queries require is down.
+    SourceDown,
 }
 
 /// The current problems of one node, shared by its clones.
@@ -140,6 +146,9 @@ impl ProblemKind {
         Self::TenantHeaderIgnored,
         Self::ExtraLabelIgnored,
         Self::HaPairDuplicated,
+        Self::WritesFailing,
+        Self::ForwardingDropsSamples,
+        Self::SourceDown,
     ];
 
     /// Its name in the metric and in the cluster status.
@@ -179,6 +188,9 @@ impl ProblemKind {
             Self::TenantHeaderIgnored => "tenant_header_ignored",
             Self::ExtraLabelIgnored => "extra_label_ignored",
             Self::HaPairDuplicated => "ha_pair_duplicated",
+            Self::WritesFailing => "writes_failing",
+            Self::ForwardingDropsSamples => "forwarding_drops_samples",
+            Self::SourceDown => "source_down",
         }
     }
 }

@@ -1,12 +1,13 @@
 //! Background probes, so that health is known without queries, and a store's labels and times before it fails.
 //!
-//! One task probes all endpoints in rounds. Without sources it has no timer. No probe reads samples.
+//! One task probes all endpoints in rounds. No probe reads samples. Another task reports required sources that are down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chassis::problems::ProblemKind;
 use chassis::{Context, jitter};
 use futures::{StreamExt, stream};
 use http::{HeaderValue, Method};
@@ -30,6 +31,12 @@ const PAUSE: Duration = Duration::from_secs(25);
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Between two checks for required sources that are down. Queries change the health between two rounds.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A new source is down until its discovery has responded.
+const DOWN_GRACE: Duration = Duration::from_secs(2);
+
 /// Concurrent probes of a process.
 const PROBES_MAX: usize = 32;
 
@@ -50,6 +57,15 @@ impl Sources {
     pub fn start_probes(&self, context: &Context) {
         let sources = self.clone();
         context.tasks.spawn_until_stopping("probe-sources", async move { sources.probe().await });
+        context.tasks.spawn_until_stopping("report-sources", self.clone().report(context.clone()));
+    }
+
+    async fn report(self, context: Context) {
+        let problem = context.problems.handle(ProblemKind::SourceDown).with_grace(DOWN_GRACE);
+        loop {
+            context.tasks.ticker().next(REPORT_INTERVAL).await;
+            problem.report(self.problem());
+        }
     }
 
     async fn probe(&self) {

@@ -81,6 +81,24 @@ impl SourcesStatus {
     }
 }
 
+impl Sources {
+    /// The message of the problem, if a required source is down.
+    pub(crate) fn problem(&self) -> Option<String> {
+        let set = self.current()?;
+        let mut down =
+            set.sources.iter().filter(|it| !it.is_optional && Health::of(it) == Health::Down);
+        let SourceStatus { name, last_error, .. } = SourceStatus::new(down.next()?);
+        let more = match down.count() {
+            0 => String::new(),
+            count => format!(" (and {count} more)"),
+        };
+        Some(format!(
+            "the required source {name} is down{more}, so queries that read it fail: {last_error}; bring it back, or \
+             correct it, remove it or set optional: true in query.sources"
+        ))
+    }
+}
+
 impl SourceStatus {
     fn new(source: &Source) -> Self {
         let is_shared =

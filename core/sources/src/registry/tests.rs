@@ -376,3 +376,22 @@ async fn a_source_needs_tenancy_unless_the_anonymous_tenant_may_read_it() {
         assert_eq!(settings.needing_tenancy().collect::<String>(), expected);
     }
 }
+
+#[tokio::test]
+async fn only_a_required_source_without_a_working_endpoint_is_a_problem() {
+    for is_optional in [false, true] {
+        let sources = start(&[&format!(
+            "name: s, type: varve, labels: {{r: s}}, urls: ['http://a', 'http://b'], optional: {is_optional}"
+        )]);
+        let source = all(&sources).remove(0);
+        let endpoints = source.endpoints().unwrap();
+        let refused = || SourceError::Unavailable("connection refused".to_owned());
+        assert_eq!(sources.problem(), None);
+        for endpoint in endpoints {
+            endpoint.record_probe(Duration::ZERO, Err(refused()));
+        }
+        assert_eq!(sources.problem().is_none(), is_optional);
+        endpoints[1].record_probe(Duration::ZERO, Ok(()));
+        assert_eq!(sources.problem(), None);
+    }
+}
