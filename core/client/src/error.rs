@@ -15,6 +15,7 @@ pub(super) const DEADLINE_EXCEEDED: &str = "context deadline exceeded";
 #[error("{text}")]
 pub struct ClientError {
     text: String,
+    is_unanswered: bool,
 }
 
 /// The two ends of a TCP connection: ours, and the server's.
@@ -46,10 +47,23 @@ impl From<SendFailure> for String {
 
 impl ClientError {
     pub(super) fn new(text: impl Into<String>) -> Self {
-        Self { text: text.into() }
+        Self { text: text.into(), is_unanswered: false }
     }
 
-    /// Whether TLS failed for a request. As in Go, all those causes have the same prefix.
+    /// Records how far the request got before this `failure`.
+    pub(super) fn caused_by(self, failure: &SendFailure) -> Self {
+        let is_unanswered = matches!(failure, SendFailure::Disconnected(_) | SendFailure::Final(_));
+        Self { is_unanswered, ..self }
+    }
+
+    /// Whether the server accepted the connection, and then closed it or sent invalid response headers.
+    #[must_use]
+    pub const fn is_unanswered(&self) -> bool {
+        self.is_unanswered
+    }
+
+    /// Whether TLS failed for a request. `h2` keeps only the kind and text of an I/O error, so this matches the prefix that all
+    /// TLS errors have, as in Go.
     #[must_use]
     pub fn is_tls(&self) -> bool {
         self.text.contains(": tls: ")
@@ -59,7 +73,7 @@ impl ClientError {
     pub(super) fn of_request(method: &Method, url: &str, why: impl Display) -> Self {
         let (first, rest) = method.as_str().split_at(1);
         let url = cover_password(url, "***");
-        Self { text: format!("{first}{} {url:?}: {why}", rest.to_ascii_lowercase()) }
+        Self::new(format!("{first}{} {url:?}: {why}", rest.to_ascii_lowercase()))
     }
 }
 

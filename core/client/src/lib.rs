@@ -208,7 +208,7 @@ impl HttpClient {
             let failure = |why| redirects.failure(&request.url, why);
             let address = Address::read(&request.url).map_err(failure)?;
             let sent = self.send_once(&request, &address, redirects.is_elsewhere()).await;
-            let response = sent.map_err(String::from).map_err(failure)?;
+            let response = sent.map_err(|why| failure(why.to_string()).caused_by(&why))?;
             if !self.inner.follows_redirects || !redirects.follow(&mut request, &response)? {
                 return Ok(response);
             }

@@ -236,7 +236,7 @@ impl History<'_> {
 
     fn note(&mut self, fetched: &FetchedSeries) {
         self.response_bytes += fetched.response_bytes;
-        // Annotations are about these queries, which the user has not written.
+        // Annotations are about these queries, which the user has not written. The API marks them only by this prefix.
         let warnings = fetched.warnings.iter().filter(|it| !it.starts_with("PromQL "));
         warnings.for_each(|warning| self.builder.warn(warning));
     }

@@ -91,7 +91,7 @@ fn position(request: InventoryRequest<'_>) -> ListPosition {
     }
 }
 
-/// Whether the server has no such route. VictoriaMetrics says so with status 400.
+/// Whether the server has no such route. VictoriaMetrics reports that only in the text of a 400 response.
 fn is_unsupported(error: &SourceError) -> bool {
     let SourceError::Status { status, message } = error else { return false };
     matches!(status, 404 | 501) || (*status == 400 && message.contains("unsupported path"))

@@ -4,6 +4,7 @@ use std::fmt;
 
 use model::sample::NORMAL_NAN_BITS;
 use model::{Labels, TimestampMs};
+use promql::annotation::Downsampling;
 use serde::de::{DeserializeOwned, Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
@@ -71,7 +72,11 @@ impl Envelope {
     /// The infos in which a Varve cluster says that it has taken samples from rollups, and so has omitted most of them.
     pub(super) fn downsampling(&self) -> impl Iterator<Item = &str> {
         let infos = self.infos.iter().flatten().map(String::as_str);
-        infos.filter(|info| info.contains("only the first and the last sample of each"))
+        infos.filter(|info| {
+            info.strip_prefix("PromQL info: ")
+                .and_then(Downsampling::decode)
+                .is_some_and(|it| it.is_thinned)
+        })
     }
 
     pub(super) fn warnings(self) -> Vec<String> {

@@ -103,7 +103,7 @@ impl Api<'_> {
             }
         }
         let mut warnings = parse::<Envelope>(&splitter.finish()?)?.checked()?.warnings();
-        // The caller knows about its own limit, but not about a lower one of the server.
+        // The caller knows about its own limit, but not about a lower one of the server. Prometheus' warnings have only text.
         if limit > 0 && answer.series.len() + answer.texts.len() >= limit {
             warnings.retain(|warning| warning != "results truncated due to limit");
         }
@@ -140,7 +140,7 @@ fn parameters(query: &IndexQuery, selectors: Vec<String>) -> Parameters {
     parameters
 }
 
-/// Whether `error` means that the server has no such list.
+/// Whether `error` means that the server has no such list. Prometheus identifies an invalid label name only by its text.
 fn is_unsupported(subject: &IndexQueryKind, error: &SourceError) -> bool {
     let SourceError::Status { status, message } = error else { return false };
     match subject {

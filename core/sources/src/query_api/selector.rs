@@ -19,7 +19,7 @@ pub(crate) enum NameSyntax {
 }
 
 impl NameSyntax {
-    /// The syntax to retry with, if `error` is a parser's rejection of a quoted name.
+    /// The syntax to retry with, if `error` is a parser's rejection of a quoted name. Only the text identifies the parser.
     pub(super) fn after(error: &SourceError) -> Option<Self> {
         let SourceError::Status { status: 400 | 422, message } = error else { return None };
         if message.contains("unexpected string") && message.contains("in label matching") {

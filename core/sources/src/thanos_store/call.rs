@@ -162,6 +162,7 @@ impl Decoder for Undecoded {
 }
 
 fn error(status: &Status) -> SourceError {
+    // Thanos has no status code of its own for this error.
     if status.message().contains("aggregate min does not exist") {
         return SourceError::Rejected(NO_EXTREMES.to_owned());
     }

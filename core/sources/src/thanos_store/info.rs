@@ -16,7 +16,6 @@ use super::call::Call;
 use super::{label_matcher, label_set};
 use crate::error::excerpt;
 use crate::protocol::non_empty_matchers;
-use crate::response::Response;
 use crate::{Advertised, Endpoint, SourceApi, SourceError};
 
 /// How long a description is used.
@@ -112,15 +111,12 @@ async fn explain(endpoint: &Endpoint, error: SourceError) -> SourceError {
         return error;
     }
     let request = endpoint.preliminary_request(Method::GET, "/-/healthy", Bytes::new());
-    match timeout(HTTP_CHECK_TIMEOUT, Response::send(endpoint, request)).await {
-        Ok(Ok(_)) => SourceError::Unavailable(format!(
+    match timeout(HTTP_CHECK_TIMEOUT, endpoint.http().send(request)).await {
+        Ok(Ok(response)) if response.status.is_success() => SourceError::Unavailable(format!(
             "{endpoint} is an HTTP port, but thanos_store needs the gRPC port, which is set by \
              --grpc-address and usually 10901: {error}"
         )),
-        Ok(Err(second))
-            if endpoint.url.starts_with("http://")
-                && format!("{error} {second}").contains("EOF") =>
-        {
+        Ok(Err(second)) if endpoint.url.starts_with("http://") && second.is_unanswered() => {
             SourceError::Unavailable(format!(
                 "{error}; if the store uses TLS, start its URL with https://"
             ))
