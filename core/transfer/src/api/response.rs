@@ -152,7 +152,7 @@ impl ApiResponse {
     #[must_use]
     pub fn id_suffix(&self) -> String {
         let is_logged =
-            self.status.is_server_error() && !self.has_error_id("err-varve-admin-disabled");
+            self.status.is_server_error() && !self.has_cause(FailureCause::AdminDisabled);
         let id = self.headers.get(REQUEST_ID).and_then(|id| id.to_str().ok());
         id.filter(|_| is_logged).map(|id| format!(" (request ID {id:.32})")).unwrap_or_default()
     }

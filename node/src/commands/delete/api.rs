@@ -180,7 +180,7 @@ fn rejection(response: &ApiResponse, route: &str, is_change: bool) -> String {
         }
         _ if response.has_cause(FailureCause::InvalidTenant) => {
             return format!(
-                "{} returned {}: {message:.1000}{id}; name the tenant with --tenant",
+                "{} returned {}: {message:.1000}; name the tenant with --tenant",
                 response.url, response.status
             );
         }
@@ -192,7 +192,7 @@ fn rejection(response: &ApiResponse, route: &str, is_change: bool) -> String {
         }
         status if is_change && status.is_server_error() => {
             return format!(
-                "{} returned {status}: {message:.1000}; {UNKNOWN_OUTCOME}",
+                "{} returned {status}: {message:.1000}{id}; {UNKNOWN_OUTCOME}",
                 response.url
             );
         }
