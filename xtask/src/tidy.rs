@@ -11,6 +11,7 @@ mod ignored;
 mod names;
 mod oracle;
 mod sources;
+mod string_errors;
 mod tree;
 
 use std::fs;
@@ -52,6 +53,7 @@ fn check(root: &Path) -> Result<Vec<String>> {
     breaches.extend(cycles::check(&files));
     breaches.extend(docs::check(&files));
     breaches.extend(errors::check(&files));
+    breaches.extend(string_errors::check(&files));
     breaches.extend(ignored::check(&files));
     breaches.extend(names::check(&files));
     breaches.extend(oracle::check(&files));

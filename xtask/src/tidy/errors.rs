@@ -51,7 +51,7 @@ fn used_ids(files: &[TextFile]) -> BTreeMap<&str, String> {
     ids
 }
 
-fn is_product(path: &str) -> bool {
+pub(super) fn is_product(path: &str) -> bool {
     const TOOLS: [&str; 4] = ["xtask/", "loadtest/", "node/testkit/", "core/promql/oracle/"];
     path.ends_with(".rs") && !TOOLS.iter().any(|tool| path.starts_with(tool))
 }
