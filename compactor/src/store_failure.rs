@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use chassis::problems::{ProblemHandle, ProblemKind, Problems};
+use chassis::problems::{ProblemHandle, ProblemKind, Problems, archive_message};
 use model::Failure;
 use model::failure::FailureCause;
 
@@ -58,7 +58,8 @@ impl StoreFailure {
         self.failures =
             self.failures.saturating_add(if failure.is(FailureCause::ArchiveGone) { 2 } else { 1 });
         if self.failures > 1 {
-            let text = format!("the archive cannot be used, so compaction is paused: {failure}");
+            let text =
+                archive_message("the archive cannot be used, so compaction is paused", failure);
             self.problem.report(Some(text));
         }
     }

@@ -172,7 +172,8 @@ impl Shared {
             let message = settings.jobs.iter().find_map(|job| {
                 let (name, reason) = (&job.name, self.discovery.initial_failure(&job.targets)?);
                 Some(format!(
-                    "the service discovery of job {name} has failed since it started, so targets are not scraped: {reason}"
+                    "the service discovery of job {name} has failed since it started, so targets are not scraped: {reason}; \
+                     check that service, and the job's discovery settings"
                 ))
             });
             problem.report(message);

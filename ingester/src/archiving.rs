@@ -157,7 +157,10 @@ impl ArchiveWriter for Archiver {
             return None;
         }
         if let Some(failure) = self.hand_over.failure() {
-            return Some(format!("archiving is paused, and samples stay on the nodes: {failure}"));
+            return Some(format!(
+                "archiving is paused, and samples stay on the nodes: {failure}; if this persists, check the logs of this \
+                 node and of the compactors"
+            ));
         }
         let (archived, late_ms) = (self.hand_over.archived(), self.node.config.archive_late_ms());
         let mut lag = ArchiveLag::of(&self.node.partitions.view(), archived, late_ms);

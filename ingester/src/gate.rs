@@ -92,7 +92,7 @@ struct Shared {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the process uses {used_bytes} bytes of memory, {what} are accepted up to {limit_bytes} \
-     (--ingester.memory-limit; reduce the number of series or add memory)"
+     (--ingester.memory-limit; reduce the number of series, add memory, or add nodes)"
 )]
 pub(crate) struct Shortage {
     /// What is refused.

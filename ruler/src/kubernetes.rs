@@ -226,7 +226,8 @@ impl ObjectSync {
                      {objects}; restore the section, or delete them with DELETE /config/v1/rules/kubernetes%2FNAMESPACE%2FNAME"
             ),
             false => format!(
-                "PrometheusRule objects cannot be stored, so their current rules are not evaluated: {objects}"
+                "PrometheusRule objects cannot be stored, so their current rules are not evaluated: {objects}; correct \
+                     them, or raise the limit that they exceed"
             ),
         });
     }

@@ -138,7 +138,10 @@ impl Schedule {
             debug!(%error, "failed to clean up the archive");
             return;
         }
-        let text = format!("expired data cannot be deleted, so the archive keeps growing: {error}");
+        let text = format!(
+            "expired data cannot be deleted, so the archive keeps growing: {error}; check that the store allows \
+             deletes, and run varve archive verify"
+        );
         warn!(error_id = error.id, "{text}");
         self.stuck.report(Some(text));
     }

@@ -89,7 +89,7 @@ impl CertificateSource {
         }
         certificates.expired.report(expired);
         let rejected = reports.values().filter_map(|report| report.rejected.clone());
-        let rejected = message(rejected, "the previous settings apply until it is corrected");
+        let rejected = message(rejected, "the previous settings still apply; correct the file");
         certificates.rejected.report(rejected);
     }
 }

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use model::PartitionId;
+use model::failure::FailureCause;
+use model::{Failure, PartitionId};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -267,6 +268,15 @@ impl Problems {
         all.extend(self.reported.lock().clone());
         all
     }
+}
+
+/// The message of [`ProblemKind::ArchiveFailing`]. Only the failures of an unreachable store do not name the next step themselves.
+#[must_use]
+pub fn archive_message(effect: &str, failure: &Failure) -> String {
+    if failure.is(FailureCause::ArchiveAway) || failure.is(FailureCause::NodeUnreachable) {
+        return format!("{effect}: {failure}; check the store, and the network connection to it");
+    }
+    format!("{effect}: {failure}")
 }
 
 impl Collector for Problems {

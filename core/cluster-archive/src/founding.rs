@@ -10,6 +10,7 @@ use std::time::Duration;
 use archive::incomplete::IncompleteReason;
 use archive::store::{self, ArchiveStore};
 use chassis::blocking;
+use chassis::problems::archive_message;
 use cluster::ArchiveLocation;
 use model::{Failure, FailureKind, TimestampMs};
 use tokio::time::timeout;
@@ -40,11 +41,12 @@ impl ProcessArchive {
             Ok(_) => return false,
             Err(error) => error,
         };
-        // Otherwise the status would be healthy until the failure has lasted for a while.
-        let problem = format!("the archive cannot be used: {error}");
-        self.failed_at_start.report(Some(problem));
         suspend_if_foreign(ingester, &error);
-        known.version == 0 && may_hide_history(&error)
+        let may_have_history = known.version == 0 && may_hide_history(&error);
+        // Otherwise the status would be healthy until the failure has lasted for a while.
+        let problem = archive_message("the archive cannot be used", &Failure::from(error));
+        self.failed_at_start.report(Some(problem));
+        may_have_history
     }
 
     /// When this node first started on its data folder, if the file system records that. An earlier cluster has no later

@@ -10,7 +10,8 @@ use model::Failure;
 use crate::{ArchiveCommand, ArchiveNode};
 
 const IN_PROGRESS: &str = "a restore is in progress: until a compactor has merged the lost cluster's recent samples, \
-                           queries may lack them, and firing alerts are kept for up to an hour";
+                           queries may lack them, and firing alerts are kept for up to an hour; check that a compactor runs, \
+                           and wait";
 
 const DRILL: &str = "this cluster was restored as a drill, so it sends no notifications and forwards no samples; if it \
                      replaces the original cluster, run `varve cluster end-drill`";

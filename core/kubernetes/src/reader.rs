@@ -315,8 +315,11 @@ impl KubernetesReader {
             warn!(reason = new.error.as_str(), "this process has selected no Kubernetes object");
         }
         state.kinds.clone_from(&status.kinds);
-        self.object_failing.report(status.object_problem());
-        self.kind_failing.report(status.kind_problem());
+        let of_object = status.object_problem();
+        self.object_failing
+            .report(of_object.map(|it| format!("{it}; correct or delete the object")));
+        let step = "check the API server, and the permissions of the service account";
+        self.kind_failing.report(status.kind_problem().map(|it| format!("{it}; {step}")));
     }
 }
 

@@ -93,6 +93,8 @@ impl WriteApi {
             let text = format!("{text} (sent by {sender})");
             self.rejections.warn(sender, kind.name(), &text);
             if let Some(problem) = kind.problem() {
+                let minutes = SHOWN_FOR.as_secs() / 60;
+                let text = format!("{text}; after that, wait {minutes} minutes for this to clear");
                 self.warning_status.show(problem, text);
             }
         }

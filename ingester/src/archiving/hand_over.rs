@@ -245,7 +245,7 @@ impl HandOver {
         *self.status.store_failure.write() = failure.and_then(HandOverError::into_store_failure);
         archiver.node.gate.set_relief(match reason {
             Some(reason) => {
-                format!("samples are kept until they are in the archive {archive}: {reason}")
+                format!("samples are kept until they are in the archive {archive}: {reason}; resolve that, or enlarge the volume")
             }
             None => {
                 format!("free disk space: samples are kept until they are in the archive {archive}")

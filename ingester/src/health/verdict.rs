@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chassis::problems::{ProblemHandle, ProblemKind, Problems};
+use chassis::problems::{ProblemHandle, ProblemKind, Problems, archive_message};
 use cluster::overview::{LeaseState, Overview, PartitionOverview, ProblemOverview, ReplicaState};
 use model::failure::FailureCause;
 use model::{Failure, PartitionId};
@@ -131,7 +131,9 @@ impl Verdict {
 
     /// No node answers, for this `reason`. Returns what a process waits for that is not ready yet.
     pub(super) fn note_silence(&mut self, reason: &str) -> String {
-        let lost = format!("no quorum is reachable, so writes and queries fail: {reason}");
+        let lost = format!(
+            "no quorum is reachable, so writes and queries fail: {reason}; start the nodes, or check the network and --cluster.peers"
+        );
         self.quorum.report(Some(lost));
         format!("waiting for a quorum: {reason}")
     }
@@ -140,6 +142,8 @@ impl Verdict {
     pub(super) fn note_forgotten(&mut self) {
         self.writes.clear();
         self.quorum.clear();
+        self.series.clear();
+        self.rulers.clear();
     }
 
     /// Takes why this process cannot use the archive, if so. The problem `of_node` has outlasted that node's grace period.
@@ -148,7 +152,7 @@ impl Verdict {
         let is_gone = own.as_ref().is_some_and(|failure| failure.is(FailureCause::ArchiveGone));
         let is_urgent = is_gone || of_node.is_some();
         let effect = "the archive cannot be used, so samples stay in the ingesters and queries of archived days may fail";
-        let own = own.map(|failure| format!("{effect}: {failure}"));
+        let own = own.map(|failure| archive_message(effect, &failure));
         let grace = if is_urgent { Duration::ZERO } else { ARCHIVE_GRACE };
         self.archive.clone().with_grace(grace).report(own.or(of_node));
     }
@@ -218,7 +222,7 @@ fn refused_writes(overview: &Overview, ids: &[u32]) -> Option<String> {
     let node = overview.partitions.iter().find_map(|partition| partition.writes_refused_by)?;
     let known = overview.nodes.iter().find(|known| known.node == node);
     let shortage = known.and_then(|known| known.shortage.as_deref());
-    let shortage = shortage.unwrap_or("disk space or memory is low");
+    let shortage = shortage.unwrap_or("disk space or memory is low; add more of it, or add nodes");
     Some(format!("writes to {} are rejected: on node {node}, {shortage}", partitions(ids)))
 }
 
@@ -306,7 +310,7 @@ mod tests {
         let mut verdict = Verdict::new(problems.clone());
         problems.refused_series().note("a", "the limit".to_owned());
         verdict.note_cluster(&moving());
-        assert!(problems.current()[&ProblemKind::SeriesRefused].ends_with("tenant a: the limit"));
+        assert!(problems.current()[&ProblemKind::SeriesRefused].contains("tenant a: the limit;"));
         tokio::time::advance(Duration::from_secs(150)).await;
         verdict.note_cluster(&moving());
         assert_eq!(problems.current().len(), 0);

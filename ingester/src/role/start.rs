@@ -221,7 +221,7 @@ impl Ingester {
 fn open_gate(measure: Box<dyn Measure>, config: &Config, context: &Context) -> Gate {
     let gate = Gate::new(measure, config.memory_limit_bytes());
     if config.has_archive {
-        let relief = "samples are kept until they are in the archive, which is not open yet";
+        let relief = "samples are kept until they are in the archive, which is not open yet; check --archive.url, or enlarge the volume";
         gate.set_relief(relief.to_owned());
     }
     gate.watch(&context.tasks);

@@ -20,6 +20,8 @@ const PROCESSES_MAX: usize = 128;
 const PROBLEMS_MAX: usize = 16;
 /// Bytes of a message.
 const MESSAGE_BYTES_MAX: usize = 1_024;
+/// Bytes at the end of a longer message that are kept, because they have the next step.
+const ENDING_BYTES: usize = 256;
 /// Bytes of the name of a process or of a kind.
 const NAME_BYTES_MAX: usize = 320;
 
@@ -71,8 +73,18 @@ fn bounded(process: &str, kind: &str, message: &str) -> Problem {
     Problem {
         process: one_line(process, NAME_BYTES_MAX),
         kind: one_line(kind, NAME_BYTES_MAX),
-        message: one_line(message, MESSAGE_BYTES_MAX),
+        message: abridged(message),
     }
+}
+
+/// `message` in one line, without its middle if it is too long.
+fn abridged(message: &str) -> String {
+    if message.len() <= MESSAGE_BYTES_MAX {
+        return one_line(message, MESSAGE_BYTES_MAX);
+    }
+    let ending = (message.len() - ENDING_BYTES..message.len()).find_map(|at| message.get(at..));
+    let ending = format!("… {}", one_line(ending.unwrap_or_default(), ENDING_BYTES));
+    one_line(message, MESSAGE_BYTES_MAX - ending.len()) + &ending
 }
 
 /// The text ends up on a terminal, and may quote a store's or a receiver's answer.
@@ -84,6 +96,16 @@ fn one_line(text: &str, bytes_max: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_message_keeps_its_cause_and_its_next_step() {
+        let message = abridged(&format!("it fails: {}; repair it", "é".repeat(MESSAGE_BYTES_MAX)));
+        assert!(
+            message.starts_with("it fails: é") && message.ends_with("é; repair it"),
+            "{message}"
+        );
+        assert!(message.len() <= MESSAGE_BYTES_MAX);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_report_counts_until_it_is_replaced_or_old() {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alerting::config::AlertmanagerConfig;
 use chassis::problems::ProblemKind;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -34,10 +35,19 @@ impl FailedIntegrations {
         self.0.lock().remove(integration);
     }
 
-    fn first(&self) -> Option<String> {
+    /// The first failed integration that `config` still has.
+    fn first(&self, config: &AlertmanagerConfig) -> Option<String> {
         let now = Instant::now();
-        self.0.lock().iter().find(|(_, until)| **until > now).map(|(name, _)| name.clone())
+        let mut failed = self.0.lock();
+        failed.retain(|name, until| *until > now && has_integration(config, name));
+        failed.keys().next().cloned()
     }
+}
+
+fn has_integration(config: &AlertmanagerConfig, name: &str) -> bool {
+    let Some((receiver, key)) = name.rsplit_once('/') else { return false };
+    let receiver = config.receivers.iter().find(|it| it.name == receiver);
+    receiver.is_some_and(|it| (0..it.integrations.len()).any(|at| it.integration_key(at) == key))
 }
 
 impl Dispatcher {
@@ -57,12 +67,14 @@ impl Dispatcher {
         let settings = Arc::clone(&self.settings.borrow());
         let id = self.config.tenant_of_files();
         let tenant = self.store.tenant(&id);
-        if let Some(integration) = self.fence(&id).and_then(|_| tenant.failed.first()) {
+        let fence = self.fence(&id);
+        let alerts = tenant.alerts.read();
+        if let Some(integration) = fence.and_then(|_| tenant.failed.first(&alerts.routing.config)) {
             return Some(format!(
-                "notifications to {integration} fail; the log of this node has the receiver's error"
+                "notifications to {integration} fail; correct the receiver's error, which is in the log of this node"
             ));
         }
-        let (alerts, now_ms) = (tenant.alerts.read(), self.now_ms());
+        let now_ms = self.now_ms();
         let is_configured = !alerts.routing.record.is_unconfigured();
         let has_receivers = match is_configured {
             true => alerts.routing.config.receivers.iter().any(|it| !it.integrations.is_empty()),

@@ -57,14 +57,14 @@ async function assertAccessibleEverywhere(page: Page): Promise<void> {
 visit("every page works, and shows the cause and the remedy of each problem", as("anna"), async (page) => {
   await page.goto(`${querier.pages}/kubernetes`);
   await shows(page, "set kubernetes_resources in the configuration file");
-  await shows(banner(page), /correct and reload it: .*static_config/);
+  await shows(banner(page), /static_config.*; correct and reload it/);
   await page.goto(`${querier.pages}/alerts`);
   await shows(page.locator(".card"), "VarveDiscoveryFailing");
   await shows(banner(page), "the service discovery of job registry has failed");
   await assertAccessibleEverywhere(page);
   for (const name of PAGES.split(" ")) {
     await page.locator(`nav a[href=${name}]`).click();
-    await shows(page, /correct and reload it: .*static_config/);
+    await shows(page, /static_config.*; correct and reload it/);
     await hasLoaded(page);
     await haveTexts(page.locator(".error-id"), []);
   }

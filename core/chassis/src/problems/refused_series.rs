@@ -65,7 +65,7 @@ impl RefusedSeries {
         let exhausted = self.0.lock().exhausted.clone().filter(|(at, _)| at.elapsed() < KEPT_FOR);
         let exhausted = exhausted.map(|(_, text)| text).unwrap_or_default();
         Some(format!(
-            "new series are rejected for tenant {}{more}: {reason}{exhausted}",
+            "new series are rejected for tenant {}{more}: {reason}{exhausted}; send fewer series, or raise the limit",
             named.join(", ")
         ))
     }

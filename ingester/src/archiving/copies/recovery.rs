@@ -30,7 +30,8 @@ use crate::archiving::Archiver;
 use crate::partitions::LocalPartition;
 
 const IN_PROGRESS: &str = "the cluster was started from older data: until a compactor has merged the recovery copies in \
-                           the archive, queries may lack the samples that only these have";
+                           the archive, queries may lack the samples that only these have; check that a compactor runs, \
+                           and wait";
 
 /// The pause between two checks of a recovery grows with its duration, up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);

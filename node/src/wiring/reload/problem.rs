@@ -11,13 +11,13 @@ pub(super) fn mistakes<'a>(
     first.or_else(|| others.into_iter().next().cloned())
 }
 
-/// The message of the problem, with the remedy first, because the status truncates long messages.
+/// The message of the problem, if there are `errors`.
 pub(super) fn message(errors: [Option<&str>; 2]) -> Option<String> {
     let errors: Vec<String> = errors.into_iter().flatten().map(without_excerpts).collect();
     let errors = errors.join("; ");
     (!errors.is_empty()).then(|| {
         format!(
-            "the configuration is invalid and not fully in effect; correct and reload it: {errors}"
+            "the configuration is invalid and not fully in effect ({errors}); correct and reload it"
         )
     })
 }

@@ -80,7 +80,7 @@ async fn a_file_that_is_not_valid_changes_nothing() {
     assert!(site.jobs() == ["a"] && !site.is_successful());
     assert!(site.reloader.loaded.borrow().failed_ms.is_some());
     let problem = site.problem().unwrap();
-    let end = "prometheus.yml:1:32: unknown key `honor_label`; did you mean `honor_labels`?";
+    let end = "prometheus.yml:1:32: unknown key `honor_label`; did you mean `honor_labels`?); correct and reload it";
     assert!(problem.ends_with(end) && !problem.contains(['\n', '|']), "{problem}");
 
     site.write("scrape_configs: [{job_name: b}, {job_name: c}]\n");
