@@ -1751,7 +1751,7 @@ paths:
     get:
       tags: [Node]
       summary: Readiness probe
-      description: Returns 503 with the reason while the node is not ready.
+      description: Returns 503 with the reason while the node is not ready. If a 200 response reports a problem, it has the header `X-Varve-Warning`.
       x-permission: none
       security: []
       responses:
