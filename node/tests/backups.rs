@@ -1,5 +1,7 @@
 //! Generations of backups, their destinations, and imports from them, with real processes.
 
+#[path = "backups/bucket_faults.rs"]
+mod bucket_faults;
 #[path = "backups/destinations.rs"]
 mod destinations;
 #[path = "backups/fixture.rs"]

@@ -12,6 +12,8 @@ mod polling;
 mod slots;
 #[path = "resources/stores.rs"]
 mod stores;
+#[path = "resources/tokens.rs"]
+mod tokens;
 
 use std::fs;
 use std::net::TcpStream;

@@ -4,15 +4,17 @@
 //! Tests get the URL and the key from here, so that neither Google nor a metadata server can be contacted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
+use std::time::Duration;
 
 use model::Day;
 use parking_lot::Mutex;
 use url::form_urlencoded;
 
-use crate::clock::now_ms;
+use crate::clock::{now_ms, pause};
 use crate::listener::serve_forever;
 
 const BUCKET: &str = "my-metrics";
@@ -24,15 +26,30 @@ const PAGE_ENTRIES: usize = 3;
 const PART_BYTES_MIN: usize = 5 << 20;
 
 /// It runs until the test ends.
-#[derive(Debug)]
 pub struct GcsServer {
     /// Where it listens.
     pub address: SocketAddr,
     bucket: Arc<Mutex<Bucket>>,
 }
 
-#[derive(Debug, Default)]
+/// A failure of one request.
+#[derive(Debug, Clone, Copy)]
+pub enum GcsFault {
+    /// The response has this status and this error code.
+    Refuse(u16, &'static str),
+    /// The connection is closed without a response.
+    Close,
+    /// The connection stays open without a response.
+    Hang,
+    /// The request's body is read at this many bytes per second.
+    Slow(usize),
+}
+
+type FaultRule = Box<dyn FnMut(&str) -> Option<GcsFault> + Send>;
+
+#[derive(Default)]
 struct Bucket {
+    faults: Option<FaultRule>,
     objects: BTreeMap<String, Object>,
     /// The parts of each upload, by their numbers.
     uploads: BTreeMap<String, BTreeMap<u32, Vec<u8>>>,
@@ -93,14 +110,33 @@ impl GcsServer {
     pub fn deny(&self, ids: &[&str]) {
         self.bucket.lock().denied = ids.iter().map(ToString::to_string).collect();
     }
+
+    /// From now on, `rule` chooses the fault of each request from its method and path, such as `PUT /my-metrics/a`.
+    pub fn set_faults(&self, rule: impl FnMut(&str) -> Option<GcsFault> + Send + 'static) {
+        self.bucket.lock().faults = Some(Box::new(rule));
+    }
+}
+
+impl fmt::Debug for GcsServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GcsServer").field("address", &self.address).finish_non_exhaustive()
+    }
 }
 
 fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> io::Result<()> {
     let mut reader = BufReader::new(stream);
-    while let Some(request) = Request::read(&mut reader)? {
+    while let Some(mut request) = Request::read_head(&mut reader) {
+        let line = format!("{} {}", request.method, request.path);
+        let fault = bucket.lock().faults.as_mut().and_then(|rule| rule(&line));
+        request.read_body(&mut reader, fault)?;
         let is_head = request.method == "HEAD";
         let is_last = request.headers.get("connection").is_some_and(|value| value == "close");
-        let Response { status, mut headers, body } = bucket.lock().answer(request);
+        let Response { status, mut headers, body } = match fault {
+            Some(GcsFault::Refuse(status, code)) => error(status, code, ""),
+            Some(GcsFault::Close) => break,
+            Some(GcsFault::Hang) => return reader.read_to_end(&mut Vec::new()).map(drop),
+            Some(GcsFault::Slow(_)) | None => bucket.lock().answer(request),
+        };
         headers += if is_last { "connection: close\r\n" } else { "" };
         let head = format!("HTTP/1.1 {status} \r\ncontent-length: {}\r\n{headers}\r\n", body.len());
         let body: &[u8] = if is_head { &[] } else { &body };
@@ -114,20 +150,31 @@ fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> io::Result<()> {
 
 impl Request {
     /// `None` when the client has closed the connection.
-    fn read(reader: &mut BufReader<&TcpStream>) -> io::Result<Option<Self>> {
+    fn read_head(reader: &mut BufReader<&TcpStream>) -> Option<Self> {
         let lines = reader.by_ref().lines().map_while(Result::ok);
         let lines: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
         let mut words = lines.first().map_or("", String::as_str).split(' ');
-        let (Some(method), Some(target)) = (words.next(), words.next()) else { return Ok(None) };
+        let method = words.next()?;
+        let target = words.next()?;
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let headers = lines.iter().filter_map(|line| line.split_once(": "));
         let headers: BTreeMap<String, String> =
             headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
         let length = headers.get("content-length").and_then(|length| length.parse().ok());
-        let mut body = vec![0; length.unwrap_or(0)];
-        reader.read_exact(&mut body)?;
+        let body = vec![0; length.unwrap_or(0)];
         let query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
-        Ok(Some(Self { method: method.to_owned(), path: decoded(path), query, headers, body }))
+        Some(Self { method: method.to_owned(), path: decoded(path), query, headers, body })
+    }
+
+    fn read_body(&mut self, reader: &mut impl Read, fault: Option<GcsFault>) -> io::Result<()> {
+        let Some(GcsFault::Slow(bytes_per_second)) = fault else {
+            return reader.read_exact(&mut self.body);
+        };
+        for piece in self.body.chunks_mut(bytes_per_second / 10) {
+            reader.read_exact(piece)?;
+            pause(Duration::from_millis(100));
+        }
+        Ok(())
     }
 
     fn parameter(&self, name: &str) -> &str {

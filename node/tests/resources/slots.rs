@@ -61,6 +61,13 @@ fn a_store_that_hangs_does_not_block_queries_of_recent_samples() {
     });
     write(&agent, &node, up(now_ms()));
 
+    front.allow(Access::By(|_| Verdict::Refuse(503, "SlowDown", "Reduce your request rate.")));
+    let params = [("query", "count_over_time(up[5d])"), ("timeout", "2s")];
+    let late = node.client().get("/api/v1/query", &params).expect("the node responds").1;
+    for expected in ["query timed out", "s3://hanging", "SlowDown"] {
+        assert!(late.contains(expected), "{late}");
+    }
+
     front.allow(Access::By(|_| Verdict::Hang));
     let range = || vec![("start", seconds(start_ms - HOUR_MS)), ("end", seconds(end_ms))];
     let panels = (0..25).map(|panel| {
