@@ -300,9 +300,6 @@ const fn will_cut(apply: bool) -> &'static str {
 /// An error's text without the advice to do what is being done.
 fn what_is_wrong(error: &StorageError) -> String {
     match error {
-        StorageError::Open { path, reason, .. } => {
-            format!("{} cannot be opened: {reason}", path.display())
-        }
         StorageError::Unreadable { path, reason, .. } => {
             format!("{} has a damaged file: {reason}", path.display())
         }
