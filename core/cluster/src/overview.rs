@@ -4,6 +4,7 @@
 mod archive;
 mod forwarding;
 pub mod health;
+mod recovery;
 mod rules;
 mod scraping;
 mod tasks;
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use archive::{ArchiveOverview, LeaseState};
 pub use forwarding::ForwardingOverview;
 pub use health::ProblemOverview;
+pub use recovery::RecoveryOverview;
 pub use rules::{RulerOverview, RulesOverview};
 pub use scraping::{GatewayOverview, ScrapingOverview};
 pub use tasks::{Task, Unit};
@@ -56,6 +58,9 @@ pub struct Overview {
     /// Whether no node leads the meta group with a quorum.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_meta_quorum: bool,
+    /// The nodes that vote in the meta group. Empty if an older node was asked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub meta_voters: Vec<u64>,
     /// Nodes that were forgotten, and still vote in the meta group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub forgotten_voters: Vec<u64>,
@@ -130,6 +135,9 @@ pub struct PartitionOverview {
     /// The node whose shortage of disk space or memory keeps it from accepting writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writes_refused_by: Option<u64>,
+    /// The last recovery from a lost quorum, if there was one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<RecoveryOverview>,
     /// Where it lives: first the node that should lead it, last those that it is leaving.
     pub replicas: Vec<ReplicaOverview>,
 }
@@ -143,6 +151,9 @@ pub struct ReplicaOverview {
     pub state: ReplicaState,
     /// The newest entry of the partition's log that it has applied; `None` while it has none, or is silent.
     pub applied: Option<u64>,
+    /// The time of its newest sample. `None` without samples, and if its node does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newest_ms: Option<TimestampMs>,
     /// How much has come of a checkpoint, while it gets one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copied_percent: Option<u8>,

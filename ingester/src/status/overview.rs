@@ -40,11 +40,12 @@ impl NodeStatus {
         let table = self.meta.group.machine().table();
         let awaits_archive = table.archive.location.is_none()
             && self.health.archive.awaits_archive.load(Ordering::Relaxed);
-        let mut forgotten_voters: Vec<u64> =
-            self.meta.group.members().voters.into_values().collect();
+        let meta_voters: Vec<u64> = self.meta.group.members().voters.into_values().collect();
+        let mut forgotten_voters = meta_voters.clone();
         forgotten_voters.retain(|node| table.node(*node).is_some_and(|it| it.duty == Duty::Gone));
         Overview {
             awaits_archive,
+            meta_voters,
             forgotten_voters,
             ..assemble(self.health.node, &table, &ask_all(self, false).await)
         }
@@ -107,6 +108,7 @@ fn assemble(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> 
         rules: RulesOverview::new(table.enabled.contains(&ClusterFeature::Rules), reports),
         forwarding: ForwardingOverview::all(reports),
         lacks_meta_quorum: health::lacks_meta_quorum(reports),
+        meta_voters: Vec::new(),
         forgotten_voters: Vec::new(),
         refused_tenants: health::refused_tenants(reports),
         problems,
@@ -166,6 +168,7 @@ fn assemble_partition(
             node: replica.node,
             state,
             applied,
+            newest_ms: None,
             copied_percent,
             is_straggler: straggles(replica.id),
             has_reverted: leaders.iter().any(|leader| leader.reverted.contains(&replica.id)),
@@ -193,6 +196,7 @@ fn assemble_partition(
         left_ms: leaders.iter().filter_map(|leader| leader.left_ms).max(),
         is_leader_isolated: needs_quorum && leaders.iter().all(|it| it.lacks_quorum),
         writes_refused_by: health::refusing_node(&replicas, reports),
+        recovery: None,
         replicas,
     }
 }

@@ -236,6 +236,7 @@ mod tests {
             rules: None,
             forwarding: Vec::new(),
             lacks_meta_quorum: false,
+            meta_voters: Vec::new(),
             forgotten_voters: Vec::new(),
             refused_tenants: Vec::new(),
             problems: Vec::new(),
@@ -248,6 +249,7 @@ mod tests {
             node: *node,
             state: *state,
             applied: None,
+            newest_ms: None,
             copied_percent: (*state == ReplicaState::Joins).then_some(38),
             is_straggler: false,
             has_reverted: false,
@@ -265,6 +267,7 @@ mod tests {
             left_ms,
             is_leader_isolated: false,
             writes_refused_by: None,
+            recovery: None,
             replicas,
         }
     }

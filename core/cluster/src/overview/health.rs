@@ -114,6 +114,7 @@ mod tests {
                 node,
                 state,
                 applied: None,
+                newest_ms: None,
                 copied_percent: None,
                 is_straggler: false,
                 has_reverted: false,
