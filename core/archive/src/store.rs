@@ -17,8 +17,8 @@
 //! - **An answer can get lost after an object was stored.** Then whoever created it gets an error, or, if the request
 //!   was repeated, `AlreadyExists` for an object of its own. After any failure to create, read what is there and
 //!   compare.
-//! - Requests are repeated for half a minute when the store does not answer, is busy, or reports a conflict
-//!   with a concurrent write. If an answer breaks off, what is missing is asked for.
+//! - A request to a bucket is [retried](retry) for half a minute after a temporary failure, even if it may have taken effect.
+//!   A caller that must not wait so long sets a deadline, or uses [`with_brief_retries`].
 //! - Deleting what is gone succeeds in folders and S3, and may be `NotFound` in others, such as Azure and Google Cloud Storage.
 //! - A listing has no order: `SeaweedFS` lists `a/1` before `a-b/1`, S3 after it. Use an offset only among the objects of
 //!   one directory, and never an empty one, after which `SeaweedFS` lists nothing.
@@ -35,12 +35,14 @@ use std::sync::Arc;
 
 use object_store::ObjectStore;
 use object_store::memory::InMemory;
+use parking_lot::Mutex;
 use serde::Deserialize;
 
 use self::bucket::Access;
 use self::folder::Folder;
 use self::hedge::HedgedStore;
 use self::location::Location;
+use self::retry::BucketFailures;
 
 mod activity;
 mod block_cache;
@@ -55,11 +57,13 @@ mod http;
 mod location;
 mod members;
 mod metrics;
+mod multipart;
 mod objects;
 mod owner;
 mod probe;
 mod reader;
 pub mod remote;
+mod retry;
 mod stores;
 mod variables;
 
@@ -74,6 +78,7 @@ pub use metrics::ReadMetrics;
 pub use owner::FORMAT;
 pub use reader::ObjectReader;
 pub(crate) use reader::Requests;
+pub use retry::with_brief_retries;
 pub use stores::{ConfiguredStore, Stores, open_for_reading, open_store};
 
 /// Settings of the archive's store.
@@ -160,6 +165,7 @@ pub struct ArchiveStore {
     objects: Arc<dyn ObjectStore>,
     kind: StoreKind,
     activity: Activity,
+    failures: Arc<Mutex<BucketFailures>>,
 }
 
 /// What there is to know of the place.
@@ -188,7 +194,8 @@ impl ArchiveStore {
     ) -> Result<Self, Error> {
         let location = Location::parse(url)?;
         let name = location.to_string();
-        let access = || Access::new(&name, config, &value_of);
+        let failures = Arc::<Mutex<BucketFailures>>::default();
+        let access = || Access::new(&name, config, &value_of).map(|it| it.reporting_to(&failures));
         let objects: Arc<dyn ObjectStore> = match &location {
             Location::Folder(path) => {
                 let folder = Folder::open(path);
@@ -202,7 +209,7 @@ impl ArchiveStore {
             Location::Folder(_) => StoreKind::Folder,
             Location::S3(_) | Location::Azure(_) | Location::Gcs(_) => StoreKind::Remote,
         };
-        Ok(Self { kind, ..Self::new(&name, objects) })
+        Ok(Self { kind, failures, ..Self::new(&name, objects) })
     }
 
     /// An empty store in the memory of this process, for tests. No URL names it, so it is never a cluster's archive.
@@ -214,7 +221,13 @@ impl ArchiveStore {
     /// A store that is reached in another way, such as through the node that has the folder. Errors call it `name`.
     #[must_use]
     pub fn new(name: &str, objects: Arc<dyn ObjectStore>) -> Self {
-        Self { name: name.into(), objects, kind: StoreKind::Remote, activity: Activity::default() }
+        Self {
+            name: name.into(),
+            objects,
+            kind: StoreKind::Remote,
+            activity: Activity::default(),
+            failures: Arc::default(),
+        }
     }
 
     /// The same folder, in which nobody else writes. It needs no probe.
@@ -255,6 +268,12 @@ impl ArchiveStore {
     #[must_use]
     pub const fn is_remote(&self) -> bool {
         matches!(self.kind, StoreKind::Remote)
+    }
+
+    /// The reason if the latest request to a bucket has failed temporarily. That request may still be retried.
+    #[must_use]
+    pub fn last_failure(&self) -> Option<String> {
+        self.failures.lock().last.clone()
     }
 
     /// The same for queries, which wait: a read that takes unusually long is sent twice.

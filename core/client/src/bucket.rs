@@ -3,12 +3,14 @@
 //! It uses HTTP/1.1, since stores spread load over connections.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::Context;
 use config::sections::client::HttpClient as Settings;
 use http::Request;
+use tokio::sync::Notify;
 
 use super::address::Address;
 use super::connect::Connector;
@@ -19,7 +21,7 @@ use super::proxy::Proxies;
 use super::tls::Tls;
 use super::{ClientRequest, ClientResponse, HttpClient};
 
-/// Stores close idle connections after 20 s or more. Closing them first keeps that from interrupting a request.
+/// A store may close an idle connection earlier, even as a request is sent. The caller then retries.
 const IDLE_LIMITS: IdleLimits = IdleLimits { per_server_max: 32, timeout: Duration::from_secs(15) };
 
 impl HttpClient {
@@ -47,13 +49,15 @@ impl HttpClient {
         Ok(Self::from_parts(credentials, connector, context, &settings, IDLE_LIMITS))
     }
 
-    /// Sends a signed request, and returns when the headers of the response have arrived.
+    /// Sends a signed request, and returns when the headers of the response have arrived. `progress` is notified
+    /// whenever a part of the request has been written.
     ///
     /// # Errors
     /// When there is no response. The variant says whether the request may be repeated.
     pub async fn send_signed(
         &self,
         request: Request<Bytes>,
+        progress: Arc<Notify>,
     ) -> Result<ClientResponse, SendFailure> {
         let (head, body) = request.into_parts();
         let url = head.uri.to_string();
@@ -63,7 +67,7 @@ impl HttpClient {
         }
         let (method, headers) = (head.method, head.headers);
         let request = ClientRequest { method, url, unix_socket: None, headers, body };
-        self.send_once(&request, &address, false).await
+        self.send_once(&request, &address, false, Some(progress)).await
     }
 }
 
@@ -92,7 +96,7 @@ mod tests {
         let value_of = |name: &str| (name == "HTTP_PROXY").then(|| "127.0.0.1:1".to_owned());
         let client = HttpClient::for_buckets(None, &value_of, &Context::system()).unwrap();
         let request = Request::get("http://127.0.0.1:2/").body(Bytes::new()).unwrap();
-        let why = client.send_signed(request).await.unwrap_err().to_string();
+        let why = client.send_signed(request, Arc::default()).await.unwrap_err().to_string();
         assert!(why.starts_with("proxy 127.0.0.1:1: "), "{why}");
     }
 
@@ -103,7 +107,7 @@ mod tests {
         let value_of = |name: &str| (name == "HTTP_PROXY").then(|| format!("socks5://{proxy}"));
         let client = HttpClient::for_buckets(None, &value_of, &Context::system()).unwrap();
         let request = Request::get("http://127.0.0.1:2/").body(Bytes::new()).unwrap();
-        let why = client.send_signed(request).await.unwrap_err().to_string();
+        let why = client.send_signed(request, Arc::default()).await.unwrap_err().to_string();
         assert_eq!(why, format!("proxy {proxy}: connect to 127.0.0.1:2: i/o timeout"));
     }
 }

@@ -14,6 +14,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures::future::poll_fn;
 use http::{Method, Request, StatusCode};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::Notify;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_util::io::{poll_read_buf, poll_write_buf};
 
@@ -37,6 +38,8 @@ pub(super) struct Connection {
     read_bytes: usize,
     /// The rest of the request. A server may respond before it has read everything.
     unsent: Option<bytes::buf::Chain<Bytes, Bytes>>,
+    /// Notified whenever a part of the request has been written.
+    pub(super) progress: Option<Arc<Notify>>,
     body: Framing,
     is_reusable: bool,
     /// `None` if it is not a TCP connection.
@@ -59,7 +62,17 @@ enum Framing {
 impl Connection {
     pub(super) fn new(stream: Stream, ends: Option<Ends>, tls: Option<Arc<ClientConfig>>) -> Self {
         let (buffer, read_bytes, body) = (BytesMut::new(), READ_BYTES_MIN, Framing::Length(0));
-        Self { stream, buffer, read_bytes, unsent: None, body, is_reusable: true, ends, tls }
+        Self {
+            stream,
+            buffer,
+            read_bytes,
+            unsent: None,
+            progress: None,
+            body,
+            is_reusable: true,
+            ends,
+            tls,
+        }
     }
 
     /// Sends a request, and returns when the headers of the final response have arrived.
@@ -204,6 +217,9 @@ impl Connection {
         while unsent.has_remaining() {
             if ready!(poll_write_buf(Pin::new(&mut self.stream), cx, unsent))? == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            if let Some(progress) = &self.progress {
+                progress.notify_one();
             }
         }
         Pin::new(&mut self.stream).poll_flush(cx)

@@ -50,6 +50,7 @@ use futures::future::poll_fn;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use tokio::runtime::Handle;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use self::address::{Address, basic};
@@ -207,7 +208,7 @@ impl HttpClient {
         loop {
             let failure = |why| redirects.failure(&request.url, why);
             let address = Address::read(&request.url).map_err(failure)?;
-            let sent = self.send_once(&request, &address, redirects.is_elsewhere()).await;
+            let sent = self.send_once(&request, &address, redirects.is_elsewhere(), None).await;
             let response = sent.map_err(|why| failure(why.to_string()).caused_by(&why))?;
             if !self.inner.follows_redirects || !redirects.follow(&mut request, &response)? {
                 return Ok(response);
@@ -239,6 +240,7 @@ impl HttpClient {
         request: &ClientRequest,
         address: &Address,
         is_elsewhere: bool,
+        progress: Option<Arc<Notify>>,
     ) -> Result<ClientResponse, SendFailure> {
         let route = self.inner.route(request, address).map_err(SendFailure::Invalid)?;
         let sent = self.inner.request(request, &route, is_elsewhere).await;
@@ -249,7 +251,10 @@ impl HttpClient {
         };
         let (mut retries, mut backoff) = (0, BACKOFF);
         loop {
-            let (channel, is_reused) = self.inner.channel(&server, &route).await?;
+            let (mut channel, is_reused) = self.inner.channel(&server, &route).await?;
+            if let Channel::Http1(connection) = &mut channel {
+                connection.progress.clone_from(&progress);
+            }
             let failure = match channel {
                 Channel::Http1(mut connection) => match connection.send(&sent).await {
                     Ok(head) => {

@@ -13,24 +13,20 @@ mod s3;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use object_store::path::Path as ObjectPath;
 use object_store::prefix::PrefixStore;
-use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
+use object_store::{ClientOptions, ObjectStore};
+use parking_lot::Mutex;
 use tracing::info;
 use url::Url;
 
 use super::http::Connections;
 use super::location::parse_endpoint;
+use super::multipart::ConfirmingStore;
+use super::retry::{BucketFailures, RetryingConnections};
 use super::variables::{self, ValueOf};
 use super::{Config, Error};
-
-/// How a request is repeated that a store did not answer, or with 5xx, 429 or 408. This bridges what passes by itself;
-/// whoever works in the background tries again later, and a query does not wait for longer.
-const RETRIES_MAX: usize = 6;
-const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
 const PROXY_VARIABLES: [&str; 4] = ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"];
 
@@ -43,6 +39,7 @@ pub(super) struct Access<'a> {
     connections: Connections,
     /// Without a proxy, for services of this machine: a proxy would get its own credentials from them.
     direct: Connections,
+    failures: Arc<Mutex<BucketFailures>>,
 }
 
 impl<'a> Access<'a> {
@@ -64,7 +61,20 @@ impl<'a> Access<'a> {
                 "the archive ignores HTTPS_PROXY and HTTP_PROXY without --archive.proxy-from-environment"
             );
         }
-        Ok(Self { archive, config, value_of, connections, direct })
+        Ok(Self { archive, config, value_of, connections, direct, failures: Arc::default() })
+    }
+
+    /// Records the failures of the bucket's requests in `failures`.
+    pub(super) fn reporting_to(self, failures: &Arc<Mutex<BucketFailures>>) -> Self {
+        Self { failures: Arc::clone(failures), ..self }
+    }
+
+    /// Adds retries to `connections`.
+    fn retrying(&self, connections: &Connections) -> RetryingConnections {
+        RetryingConnections {
+            connections: connections.clone(),
+            failures: Arc::clone(&self.failures),
+        }
     }
 
     /// The value of the first of these variables that is set.
@@ -109,13 +119,8 @@ fn options(endpoint: &Url) -> ClientOptions {
     ClientOptions::new().with_allow_http(endpoint.scheme() == "http")
 }
 
-fn retries() -> RetryConfig {
-    let (init_backoff, max_backoff) = PAUSES;
-    let backoff = BackoffConfig { init_backoff, max_backoff, base: 2.0 };
-    RetryConfig { backoff, max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT }
-}
-
 fn below(prefix: &ObjectPath, store: impl ObjectStore) -> Arc<dyn ObjectStore> {
+    let store = ConfirmingStore { objects: Arc::new(store) };
     if prefix.is_root() {
         Arc::new(store)
     } else {

@@ -386,7 +386,7 @@ fn quoted(message: Option<&str>) -> String {
 }
 
 /// One line that has the store's code and message, however long the description of the request is.
-fn condense(said: &str) -> String {
+pub(super) fn condense(said: &str) -> String {
     // `object_store` repeats its prefix when it fails to resume a download.
     let repeated = said.split_once(": ").filter(|(prefix, rest)| rest.starts_with(*prefix));
     let said = repeated.map_or(said, |(_, rest)| rest);
@@ -405,11 +405,16 @@ fn condense(said: &str) -> String {
 }
 
 /// The code in an answer of a store, which is XML: `<Error><Code>NoSuchBucket</Code>…`.
-fn code(said: &str) -> Option<&str> {
+pub(super) fn code(said: &str) -> Option<&str> {
     let Some((_, behind)) = said.split_once("<Code>") else {
         return said.contains(BARE_REDIRECT).then_some(WRONG_REGION);
     };
     Some(behind.split_once("</Code>")?.0)
+}
+
+/// Whether the store responded with one of `codes`. `object_store` exposes a response only in the text of its error.
+pub(super) fn has_code(error: &object_store::Error, codes: &[&str]) -> bool {
+    code(&error.to_string()).is_some_and(|code| codes.contains(&code))
 }
 
 /// `2, 3 and 5`.

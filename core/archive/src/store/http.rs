@@ -1,38 +1,37 @@
-//! Gives `object_store` Varve's HTTP client, with a time limit for each request and each piece of a response.
+//! Gives `object_store` Varve's HTTP client. A request may take any time as long as it makes progress.
 //!
-//! Retries are left to `object_store`, which knows what may be repeated.
+//! Each request is sent once here; [`super::retry`] repeats it.
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use chassis::Context;
 use client::{ClientResponse, SendFailure};
 use futures::stream::{self, StreamExt as _};
-use http::StatusCode;
 use http_body::Frame;
-use http_body_util::{BodyExt, Limited, StreamBody};
+use http_body_util::{BodyExt, StreamBody};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
     HttpResponseBody, HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::Error;
 use super::variables::{ValueOf, trimmed};
 
-/// How long a response may take to begin, and to continue.
+/// The longest time without progress of a request or its response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The slowest upload that is waited for in addition: a request of 60 MiB may take a minute more.
-const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 1 << 20;
-
-/// S3's code for a conditional write that has met another request for the same object, and has to be sent again.
-const CONFLICT_CODE: &str = "<Code>ConditionalRequestConflict</Code>";
-/// The longest body of a 409 response.
-const CONFLICT_BYTES_MAX: usize = 1 << 20;
+/// The part of an upload that may be in the buffers of sockets and proxies, where its progress is not visible.
+const BUFFERED_BYTES_MAX: usize = 8 << 20;
+/// The rate at which that part is assumed to drain, which adds up to 64 seconds to the timeout.
+const DRAINED_BYTES_PER_SECOND: u64 = 128 << 10;
 
 /// A client with its pool of connections. Clones share the pool.
 #[derive(Debug, Clone)]
@@ -76,11 +75,24 @@ impl HttpService for Requests {
         }
         let (head, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
-        let upload = Duration::from_secs(body.len() as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
-        let limit = RESPONSE_TIMEOUT + upload;
-        let sending = self.client.send_signed(http::Request::from_parts(head, body));
-        let received = timeout(limit, sending).await.map_err(|_| silent(limit))?;
-        retry_conflict(streamed(received.map_err(failed)?)).await
+        let drain_seconds = body.len().min(BUFFERED_BYTES_MAX) as u64 / DRAINED_BYTES_PER_SECOND;
+        let limit = RESPONSE_TIMEOUT + Duration::from_secs(drain_seconds);
+        send(&self.client, http::Request::from_parts(head, body), limit).await.map(streamed)
+    }
+}
+
+/// Sends a request, and gives up once it has made no progress for `limit`.
+async fn send(
+    client: &client::HttpClient,
+    request: http::Request<Bytes>,
+    limit: Duration,
+) -> Result<ClientResponse, HttpError> {
+    let progress = Arc::new(Notify::new());
+    let stalled = async { while timeout(limit, progress.notified()).await.is_ok() {} };
+    tokio::select! {
+        biased;
+        sent = client.send_signed(request, Arc::clone(&progress)) => sent.map_err(failed),
+        () = stalled => Err(silent(limit)),
     }
 }
 
@@ -100,24 +112,7 @@ fn streamed(mut received: ClientResponse) -> HttpResponse {
     response
 }
 
-/// `object_store` reports every 409 as "already exists". It repeats the request instead if the status says that the store is
-/// busy, so all conditional writes share its backoff and its bounds.
-async fn retry_conflict(response: HttpResponse) -> Result<HttpResponse, HttpError> {
-    if response.status() != StatusCode::CONFLICT {
-        return Ok(response);
-    }
-    let (mut head, body) = response.into_parts();
-    let body = Limited::new(body, CONFLICT_BYTES_MAX).collect().await;
-    let body = body.map_err(|it| HttpError::new(HttpErrorKind::Interrupted, io::Error::other(it)));
-    let body = body?.to_bytes();
-    if String::from_utf8_lossy(&body).contains(CONFLICT_CODE) {
-        head.status = StatusCode::SERVICE_UNAVAILABLE;
-    }
-    Ok(HttpResponse::from_parts(head, body.into()))
-}
-
-/// `object_store` always repeats a request that was never sent, and one that may have arrived only if it is idempotent.
-/// Creating an object is not, so its caller has to check the result.
+/// Errors of the kind `Unknown` are not retried.
 fn failed(failure: SendFailure) -> HttpError {
     let kind = match failure {
         SendFailure::Invalid(_) => HttpErrorKind::Unknown,
@@ -135,11 +130,24 @@ fn silent(limit: Duration) -> HttpError {
 #[cfg(test)]
 mod tests {
     use object_store::client::HttpRequestBody;
+    use testkit::gcs::{GcsFault, GcsServer};
 
     use super::*;
 
     #[tokio::test]
-    async fn only_a_request_that_was_never_sent_is_always_repeated() {
+    #[ignore = "slow"]
+    async fn an_upload_that_makes_progress_outlasts_the_timeout() {
+        let server = GcsServer::start();
+        server.set_faults(|_| Some(GcsFault::Slow(24 << 20)));
+        let client = Connections::new(None, &|_| None).unwrap().0;
+        let request = http::Request::put(format!("http://{}/", server.address));
+        let request = request.body(Bytes::from(vec![0_u8; 120 << 20])).unwrap();
+        let response = send(&client, request, Duration::from_secs(4)).await.unwrap();
+        assert_eq!(response.status, http::StatusCode::UNAUTHORIZED);
+    }
+
+    #[tokio::test]
+    async fn failures_of_connections_differ_from_invalid_requests() {
         let closing = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = closing.local_addr().unwrap();
         let kind = async |url: &str, allows_plain_http: bool| {

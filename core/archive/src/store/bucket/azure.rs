@@ -6,10 +6,11 @@ use object_store::ObjectStore;
 use object_store::azure::{AzureConfigKey as Key, AzureCredential, MicrosoftAzureBuilder};
 use url::Url;
 
-use super::{Access, below, invalid, options, retries, without_slash};
+use super::{Access, below, invalid, options, without_slash};
 use crate::store::Error;
 use crate::store::credentials::{self, Provider};
 use crate::store::location::{AZURE_PUBLIC_DOMAIN, Container, parse_endpoint, wrong};
+use crate::store::retry::RESUMPTIONS;
 use crate::store::variables::check_characters;
 
 /// The storage domains of sovereign clouds, and where their identities log in.
@@ -49,8 +50,8 @@ impl Access<'_> {
             .with_container_name(&container.name)
             .with_endpoint(without_slash(&endpoint).to_owned())
             .with_client_options(options(&endpoint))
-            .with_retry(retries())
-            .with_http_connector(self.connections.clone());
+            .with_retry(RESUMPTIONS)
+            .with_http_connector(self.retrying(&self.connections));
         let credentials = self.azure_credentials(builder.clone(), &endpoint)?;
         let store = builder.with_credentials(credentials::guarded(&credentials)).build();
         Ok(below(&container.prefix, store.map_err(|error| self.unusable(&error))?))
@@ -81,7 +82,7 @@ impl Access<'_> {
                 // The library reads this variable itself, untrimmed.
                 let header = (self.value_of)("IDENTITY_HEADER").unwrap_or_default();
                 check_characters("IDENTITY_HEADER", &header).map_err(invalid)?;
-                builder.with_http_connector(self.direct.clone())
+                builder.with_http_connector(self.retrying(&self.direct))
             }
             _ => return Err(self.lacking("AZURE_STORAGE_ACCOUNT_KEY is not set")),
         };

@@ -11,16 +11,18 @@ use async_trait::async_trait;
 use chassis::clock::SystemClock;
 use client::google::{CredentialsFile, PLATFORM_SCOPE};
 use client::token::TokenCache;
+use object_store::client::HttpConnector;
 use object_store::gcp::{GcpCredential, GcpSigningCredential, GoogleCloudStorageBuilder};
-use object_store::{CredentialProvider, ObjectStore};
+use object_store::{CredentialProvider, ObjectStore, RetryConfig};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
-use super::{Access, below, options, retries, without_slash};
+use super::{Access, below, options, without_slash};
 use crate::store::Error;
 use crate::store::credentials::{self, GOOGLE_KEY, Provider};
 use crate::store::http::Connections;
 use crate::store::location::Bucket;
+use crate::store::retry::RESUMPTIONS;
 use crate::store::variables::{ValueOf, trimmed};
 
 const ENDPOINT: &str = "https://storage.googleapis.com";
@@ -28,8 +30,9 @@ const ENDPOINT: &str = "https://storage.googleapis.com";
 /// The variable that names a key file, as in Google's own libraries.
 const KEY_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
 
-/// The shortest pause before a retry. Google allows one write per second to an object, and processes share some objects.
-const PAUSE_MIN: Duration = Duration::from_millis(500);
+/// The retries of a request to the metadata server. `object_store` tries its address only after these have failed for its name.
+const METADATA_RETRIES: RetryConfig =
+    RetryConfig { max_retries: 6, retry_timeout: Duration::from_secs(30), ..RESUMPTIONS };
 
 /// Where credentials come from.
 #[derive(Debug, PartialEq, Eq)]
@@ -72,12 +75,10 @@ impl Access<'_> {
     pub(in crate::store) fn gcs(&self, bucket: &Bucket) -> Result<Arc<dyn ObjectStore>, Error> {
         let google = || Url::parse(ENDPOINT).expect("it is a URL");
         let endpoint = bucket.endpoint.clone().unwrap_or_else(google);
-        let mut retries = retries();
-        retries.backoff.init_backoff = PAUSE_MIN;
-        let store = builder(&bucket.name, self.connections.clone())
+        let store = builder(&bucket.name, self.retrying(&self.connections))
             .with_base_url(without_slash(&endpoint))
             .with_client_options(options(&endpoint))
-            .with_retry(retries)
+            .with_retry(RESUMPTIONS)
             .with_credentials(credentials::guarded(&self.gcs_credentials(bucket)?))
             .build();
         Ok(below(&bucket.prefix, store.map_err(|error| self.unusable(&error))?))
@@ -92,7 +93,7 @@ impl Access<'_> {
             Some(KeySource::File(path)) => credentials::from_file(&path, read_identity),
             Some(KeySource::Instance) => {
                 let store =
-                    builder(&bucket.name, self.direct.clone()).with_retry(retries()).build();
+                    builder(&bucket.name, self.direct.clone()).with_retry(METADATA_RETRIES).build();
                 let store = store.map_err(|error| self.lacking(error.to_string()))?;
                 return Ok(Arc::clone(store.credentials()));
             }
@@ -132,7 +133,7 @@ impl CredentialProvider for Tokens {
     }
 }
 
-fn builder(bucket: &str, connections: Connections) -> GoogleCloudStorageBuilder {
+fn builder(bucket: &str, connections: impl HttpConnector) -> GoogleCloudStorageBuilder {
     // No URL is ever signed. By default, the library would ask the metadata server for the signer.
     let signer = GcpSigningCredential { email: String::new(), private_key: None };
     GoogleCloudStorageBuilder::new()

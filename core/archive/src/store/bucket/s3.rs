@@ -11,10 +11,11 @@ use object_store::aws::{AmazonS3Builder, AwsCredential, Checksum};
 use url::Url;
 
 use self::chain::ChainProvider;
-use super::{Access, below, invalid, options, retries, without_slash};
+use super::{Access, below, invalid, options, without_slash};
 use crate::store::Error;
 use crate::store::credentials::{self, Provider};
 use crate::store::location::{Bucket, wrong};
+use crate::store::retry::RESUMPTIONS;
 use crate::store::variables::check_characters;
 
 /// What Amazon takes for a request without a region, and other servers ignore.
@@ -64,8 +65,8 @@ impl Access<'_> {
             // Not every server has `POST ?delete`, and nearly all deletes here are of one object.
             .with_disable_bulk_delete(true)
             .with_client_options(options(&endpoint))
-            .with_retry(retries())
-            .with_http_connector(self.connections.clone());
+            .with_retry(RESUMPTIONS)
+            .with_http_connector(self.retrying(&self.connections));
         if has_checksum {
             builder = builder.with_checksum_algorithm(Checksum::SHA256);
         }

@@ -63,6 +63,36 @@ async fn a_throttled_write_is_retried() {
 }
 
 #[tokio::test]
+async fn each_kind_of_request_outlasts_a_lost_or_cut_response() {
+    let server = GcsServer::start();
+    let proxy = Proxy::start(server.address, None, None);
+    let store = open_behind(&server, &proxy);
+    let path = ObjectPath::from("a/b");
+    // Large enough for its download to be resumed.
+    let contents: Vec<u8> = (0..=250).cycle().take(200_000).collect();
+    for fault in [Fault::Lost, Fault::Cut] {
+        proxy.next(&[fault, Fault::Nothing].repeat(3));
+        let mut upload = store.objects().put_multipart(&path).await.unwrap();
+        upload.put_part(contents.clone().into()).await.unwrap();
+        upload.complete().await.unwrap();
+        proxy.next(&[fault, Fault::Nothing].repeat(3));
+        assert!(store.get(&path).await.unwrap() == contents, "{fault:?}");
+        assert_eq!(store.list(&ObjectPath::from("a")).await.unwrap().len(), 1);
+        store.delete(&path).await.unwrap();
+        assert!(proxy.is_spent(), "{fault:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_upload_that_the_store_has_discarded_is_not_complete() {
+    let store = open(&GcsServer::start().url(""));
+    let mut upload = store.objects().put_multipart(&ObjectPath::from("a")).await.unwrap();
+    upload.put_part("part".into()).await.unwrap();
+    upload.abort().await.unwrap();
+    assert!(upload.complete().await.unwrap_err().to_string().contains("NoSuchUpload"));
+}
+
+#[tokio::test]
 async fn a_large_object_is_uploaded_in_parts() {
     let (store, path) = (open(&GcsServer::start().url("")), ObjectPath::from("large"));
     let mut upload = store.objects().put_multipart(&path).await.unwrap();

@@ -120,7 +120,7 @@ async fn who_creates_an_object_and_hears_nothing_finds_it_there() {
     proxy.next(&[Fault::Lost]);
     let created = store.objects().put_opts(&path, "mine".into(), PutMode::Create.into()).await;
     let error = created.unwrap_err();
-    assert!(!matches!(error, ObjectError::AlreadyExists { .. }), "it was not sent again: {error}");
+    assert!(matches!(error, ObjectError::AlreadyExists { .. }), "it was sent again: {error}");
     assert_eq!(store.objects().get(&path).await.unwrap().bytes().await.unwrap(), "mine");
 
     // The owner is looked for first, and then written.
