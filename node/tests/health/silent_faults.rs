@@ -1,7 +1,6 @@
 //! Faults that leave all nodes and replicas healthy appear in the status, without holding up readiness or `--wait`.
 
 use std::fs;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -49,7 +48,8 @@ fn dropped_samples_are_a_problem_although_later_ones_are_forwarded() {
     let has_accepted = Arc::new(AtomicBool::new(false));
     let accepts = Arc::clone(&is_accepting);
     let accepted = Arc::clone(&has_accepted);
-    let receiver = PageListener::start(vec![SocketAddr::from(([127, 0, 0, 1], 0))], move |_, _| {
+    let address = free_address().parse().expect("it is an address");
+    let receiver = PageListener::start(vec![address], move |_, _| {
         if !accepts.load(Ordering::Relaxed) {
             return ServedPage::new("400 Bad Request", "text/plain", "too many labels");
         }

@@ -6,6 +6,9 @@ use cluster::overview::{Overview, ProblemOverview, ReplicaState};
 /// The most processes that a line names.
 const NAMED_MAX: usize = 3;
 
+/// The next step for a group without a leader or a quorum. If that lasts, the problem `quorum_lost` has the details.
+pub(super) const REGAIN_QUORUM: &str = "if this persists, start or reconnect its nodes";
+
 /// What makes it unsafe to restart another node, or keeps samples unavailable for a while, so that `--wait` waits for it.
 pub(super) fn of_availability(overview: &Overview) -> Vec<String> {
     let mut lines = lines(overview.problems.iter().filter(|it| is_of_availability(it, overview)));
@@ -27,9 +30,13 @@ pub(super) fn of_availability(overview: &Overview) -> Vec<String> {
         }
     }
     let isolated = overview.partitions.iter().filter(|partition| partition.is_leader_isolated);
-    lines.extend(isolated.map(|it| format!("partition {} has no quorum", it.partition)));
+    lines.extend(isolated.map(|it| {
+        format!("partition {} has no quorum, so its writes fail; {REGAIN_QUORUM}", it.partition)
+    }));
     if overview.lacks_meta_quorum {
-        lines.push("the meta group has no quorum".to_owned());
+        lines.push(format!(
+            "the meta group has no quorum, so backups and HA failovers fail; {REGAIN_QUORUM}"
+        ));
     }
     lines
 }
@@ -38,13 +45,14 @@ pub(super) fn of_availability(overview: &Overview) -> Vec<String> {
 pub(super) fn of_archiving(overview: &Overview) -> Vec<String> {
     let mut lines = lines(overview.problems.iter().filter(|it| stops_archiving(it)));
     if overview.awaits_archive {
-        lines.push("the cluster is not archiving yet: it is checking --archive.url".to_owned());
+        lines.push("the cluster is not archiving yet: it is checking --archive.url; if this persists, check the store".to_owned());
     }
     let Some(archive) = &overview.archive else { return lines };
     lines.extend(super::show::one_copy(overview).filter(|_| !archive.is_released));
     let waiting = archive.waiting_nodes.iter();
     lines.extend(waiting.map(|id| {
-        format!("node {id} is not archiving yet: it is opening the archive, or waits for its lease")
+        format!("node {id} is not archiving yet: it is opening the archive, or waits for its lease; if this persists, \
+             check its log")
     }));
     let copied = archive.copied_nodes.iter();
     lines.extend(copied.map(|id| {
@@ -128,6 +136,17 @@ mod tests {
         for kind in ProblemKind::ALL {
             let text = show::status(&with(&[(2, *kind, "the cause")]));
             assert!(text.contains("see below") && text.ends_with("\nnode 2: the cause"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_restart_waits_neither_for_failing_writes_nor_for_other_systems() {
+        for kind in [
+            ProblemKind::WritesFailing,
+            ProblemKind::ForwardingDropsSamples,
+            ProblemKind::SourceDown,
+        ] {
+            assert!(show::amiss(&with(&[(1, kind, "the cause")])).is_empty(), "{kind:?}");
         }
     }
 

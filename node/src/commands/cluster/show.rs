@@ -14,6 +14,9 @@ use crate::commands::output::table;
 /// A remote storage may be this far behind without anything being amiss: requests wait to be filled, and are tried again.
 const BEHIND_MAX_MS: u64 = 60_000;
 
+/// The next step for a state that ends by itself.
+const WAIT: &str = "wait for it to finish";
+
 /// One line about all, then the nodes, then what is amiss.
 pub(super) fn status(overview: &Overview) -> String {
     let Overview { cluster, replication_factor, nodes, partitions, .. } = overview;
@@ -78,7 +81,7 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
             let side = if ahead_s < 0 { "behind" } else { "ahead of" };
             lines.push(format!(
                 "the clock of node {id} is {seconds} s {side} most others; the node leads no partitions until \
-                 the clock is corrected"
+                 the clock is corrected; synchronize it with NTP"
             ));
         }
     }
@@ -88,19 +91,24 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
             let last = partition.replicas.iter().min_by_key(|it| (it.applied, it.copied_percent));
             let last = last.map(|it| format!("; the copy on node {} is furthest behind", it.node));
             let last = last.unwrap_or_default();
-            lines.push(format!("half of partition {origin} is moving to partition {id}{last}"));
+            lines.push(format!(
+                "half of partition {origin} is moving to partition {id}{last}; {WAIT}"
+            ));
             continue;
         }
         if partition.replicas.iter().all(|replica| replica.state != ReplicaState::Leads) {
-            lines.push(format!("partition {id} has no leader"));
+            lines.push(format!(
+                "partition {id} has no leader, so its writes fail; {}",
+                problems::REGAIN_QUORUM
+            ));
         }
         if partition.is_moving() {
-            lines.push(format!("partition {id} is being copied"));
+            lines.push(format!("partition {id} is being copied; {WAIT}"));
         }
         for ReplicaOverview { node, .. } in partition.replicas.iter().filter(|it| it.has_reverted) {
             lines.push(format!(
                 "node {node} has lost entries of partition {id} that it had acknowledged; its \
-                 replica is replaced by a new copy"
+                 replica is replaced by a new copy; {WAIT}"
             ));
         }
         let lags = |replica: &&ReplicaOverview| replica.state == ReplicaState::Lags;
@@ -111,7 +119,7 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
                      node that can host it"
                 )
             } else {
-                format!("node {node} is catching up on partition {id}")
+                format!("node {node} is catching up on partition {id}; {WAIT}")
             });
         }
     }
@@ -151,14 +159,17 @@ pub(super) fn one_copy(overview: &Overview) -> Option<String> {
 fn released(overview: &Overview) -> Option<String> {
     let text = one_copy(overview)
         .filter(|_| overview.archive.as_ref().is_some_and(|it| it.is_released))?;
-    Some(format!("{text}; until then, newer samples are deleted without rollups when they expire"))
+    Some(format!("newer samples are deleted without rollups when they expire, because {text}"))
 }
 
 /// A rolling restart may be its remedy, so nothing waits for it.
 fn blocked_move(overview: &Overview) -> Option<String> {
     let archive = overview.archive.as_ref()?;
     let to = archive.moves_to.as_deref().unwrap_or("--archive.url");
-    Some(format!("the archive cannot move to {to}: {}", archive.failure.as_ref()?))
+    Some(format!(
+        "the archive cannot move to {to}: {}; correct that, and the move continues",
+        archive.failure.as_ref()?
+    ))
 }
 
 /// What there is to say when gateways have scrape jobs that are not executed, or not by all.
@@ -245,7 +256,9 @@ fn forwarded(overview: &Overview) -> impl Iterator<Item = String> {
     overview.forwarding.iter().map(|ForwardingOverview { storage, behind_ms, trouble }| {
         match (behind_ms / 1_000, trouble) {
             (0, None) => format!("the remote storage {storage} is up to date"),
-            (seconds, None) => format!("the remote storage {storage} is {seconds} s behind"),
+(seconds, None) if *behind_ms > BEHIND_MAX_MS => format!(
+"the remote storage {storage} is {seconds} s behind; if that grows, check its load, or raise max_shards"),
+(seconds, None) => format!("the remote storage {storage} is {seconds} s behind"),
             (seconds, Some(trouble)) => {
                 format!("the remote storage {storage} is {seconds} s behind: {trouble}")
             }

@@ -137,7 +137,7 @@ fn a_split_names_the_node_that_it_waits_for() {
     new.replicas[0].applied = Some(7);
     let line =
         "half of partition 0 is moving to partition 1; the copy on node 2 is furthest behind";
-    assert_eq!(amiss(&cluster(vec![new])), [line]);
+    assert_eq!(amiss(&cluster(vec![new])), [format!("{line}; {WAIT}")]);
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn a_clock_that_is_wrong_is_named() {
     overview.nodes.truncate(1);
     overview.nodes[0].clock_ahead_s = Some(-540);
     let text = "the clock of node 1 is 540 s behind most others; the node leads no partitions until \
-         the clock is corrected";
+         the clock is corrected; synchronize it with NTP";
     assert_eq!(amiss(&overview)[0], text);
 }
 
@@ -219,7 +219,7 @@ fn nothing_is_well_before_all_replicas_are_there_and_have_everything() {
     let mut overview = overview();
     overview.nodes[1].answers = true;
     overview.partitions[0].replicas[1].state = ReplicaState::Lags;
-    assert_eq!(amiss(&overview), ["node 12 is catching up on partition 0"]);
+    assert_eq!(amiss(&overview), [format!("node 12 is catching up on partition 0; {WAIT}")]);
     overview.partitions[0].replicas[1].is_straggler = true;
     let text = "node 12 has been lagging on partition 0 for a long time; if this persists, add a node that \
          can host it";
@@ -229,7 +229,7 @@ fn nothing_is_well_before_all_replicas_are_there_and_have_everything() {
     overview.partitions[0].replicas[1].has_reverted = true;
     let text = "node 12 has lost entries of partition 0 that it had acknowledged; its replica \
          is replaced by a new copy";
-    assert_eq!(amiss(&overview), [text]);
+    assert_eq!(amiss(&overview), [format!("{text}; {WAIT}")]);
     overview.partitions[0].replicas[1].has_reverted = false;
     // As after `varve cluster forget 12`: first it is off the list, then the partition gives it up.
     overview.nodes.pop();
