@@ -12,8 +12,9 @@ use model::failure::FailureCause;
 const CAUSES: [FailureCause; 3] =
     [FailureCause::ArchiveRefused, FailureCause::ArchiveAway, FailureCause::ArchiveGone];
 
-/// An attempt that has not failed after this time shows that the store works. A merge may take hours.
-const RECOVERY_TIME: Duration = Duration::from_secs(60);
+/// An attempt that has not failed after this time shows that the store works. A merge may take hours, and a request
+/// without a response takes a minute to fail.
+const RECOVERY_TIME: Duration = Duration::from_secs(120);
 
 /// Sets the problem from the second failure in a row, or at once if the archive is gone.
 #[derive(Debug)]

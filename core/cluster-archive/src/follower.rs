@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use archive::incomplete::IncompleteReason;
 use archive::leases::POLL_INTERVAL;
-use archive::store::{self, ArchiveStore, Member, is_same_place};
+use archive::store::{self, ArchiveStore, Member, is_same_place, with_brief_retries};
 use chassis::{Tasks, jitter};
 use cluster::overview::LeaseState;
 use cluster::{ArchiveLocation, ClusterArchive, Topology};
@@ -165,7 +165,7 @@ impl Follower {
         let store = self.store(location)?;
         let mut member = self.member();
         let is_recovered = matches!(location, ArchiveLocation::Url(_))
-            && older_data::is_recovered(&store, &member).await?;
+            && with_brief_retries(older_data::is_recovered(&store, &member)).await?;
         if is_recovered && own.is_some() {
             self.users.warn_queries(Some(IncompleteReason::Restoring));
         }
@@ -236,7 +236,8 @@ impl Follower {
         let mut keeper = self.archive.lease_keeper(ingester, store).await;
         let mut last: Option<Standing> = None;
         loop {
-            if let Ok(Some(owner)) = store.restored_after(ingester.writer.lineage()).await {
+            let restored = with_brief_retries(store.restored_after(ingester.writer.lineage()));
+            if let Ok(Some(owner)) = restored.await {
                 return Err(Refusal {
                     failure: self.fence(ingester, &archive, owner),
                     is_final: true,
@@ -244,7 +245,9 @@ impl Follower {
             }
             let holds = matches!(last, Some(Standing::Holds { .. }));
             keeper.is_accepted = !holds && ingester.is_accepted().boxed().await;
-            let polled = keeper.poll(self.cluster_leases(ingester).boxed()).await;
+            // A poll must not act on a lease that it read half a minute ago.
+            let polled =
+                with_brief_retries(keeper.poll(self.cluster_leases(ingester).boxed())).await;
             *ingester.report.original_alive_until.lock() = keeper.holder_alive_until;
             match polled {
                 Ok(standing) if last.as_ref() == Some(&standing) => {}

@@ -128,7 +128,7 @@ impl Follower {
 
 /// The cluster whose archive `store` has.
 async fn owner(store: &ArchiveStore) -> Result<Option<Uuid>, store::Error> {
-    timeout(OWNER_TIMEOUT, store.owner()).await.unwrap_or_else(|_| {
+    timeout(OWNER_TIMEOUT, store::with_brief_retries(store.owner())).await.unwrap_or_else(|_| {
         let said = "it does not respond".to_owned();
         Err(store::Error::Away { archive: store.to_string(), said })
     })

@@ -151,7 +151,7 @@ impl Mover {
             self.check_return(url).await?;
         }
         let store = if is_own { self.stores.own_folder()? } else { self.stores.at(url)? };
-        if Backup::open(&store).await?.is_some() {
+        if store::with_brief_retries(Backup::open(&store)).await?.is_some() {
             return Err(refusal(format!(
                 "{store} is a backup, which the archive would overwrite; specify another location with varve archive move"
             )));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::store::ArchiveStore;
+use archive::store::{ArchiveStore, with_brief_retries};
 use axum::response::Response;
 use axum::routing::get;
 use chassis::access::Right;
@@ -119,7 +119,8 @@ impl ArchiveStatus {
     /// request for days.
     pub(crate) async fn watch(&self, store: &ArchiveStore) {
         loop {
-            let failure = match timeout(CHECK_TIMEOUT, store.check_is_there()).await {
+            let check = with_brief_retries(store.check_is_there());
+            let failure = match timeout(CHECK_TIMEOUT, check).await {
                 Ok(checked) => checked.err().map(Failure::from),
                 Err(_) => Some(Failure::new(
                     FailureKind::Unavailable,

@@ -36,7 +36,7 @@ use archive::gaps::{ArchiveGap, ArchiveGaps};
 use archive::hand_over::{PartitionLog, Shipment, closed_before, shipments_due};
 use archive::inbox::Inbox;
 use archive::merges::Merges;
-use archive::store::ArchiveStore;
+use archive::store::{ArchiveStore, with_brief_retries};
 use chassis::{Backoff, jitter};
 use cluster_archive::ArchiveWriter as _;
 use head::command::{encode_close, encode_receipt};
@@ -288,7 +288,7 @@ impl HandOver {
         let led = archiver.node.partitions.led();
         let known = led.iter().filter_map(|local| known_merge(archiver, local)).min();
         let handed_over = archiver.handed_over();
-        self.state.read(&self.inbox, &self.merges, known).await?;
+        with_brief_retries(self.state.read(&self.inbox, &self.merges, known)).await?;
         if handed_over.is_ahead_of(self.state.newest()) {
             // Nothing is shipped before the loss is recorded: later merges would hide it.
             let gaps = Box::pin(self.gaps.catch_up(&handed_over)).await?;

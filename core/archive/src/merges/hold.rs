@@ -7,6 +7,7 @@ use super::record::{Hold, Record};
 use super::{MergePlan, Merges, path_of};
 use crate::error::ArchiveError;
 use crate::hand_over::FinishedMerge;
+use crate::store::with_brief_retries;
 
 /// Whether an object is no record of a merge, but holds the place of one.
 pub(crate) fn is_hold(object: &[u8]) -> bool {
@@ -67,10 +68,10 @@ impl Merges {
             let is_old = |hold: Option<Hold>| hold.is_some_and(|it| Some(it.version) != current);
             // Readers first: they would wait for a place that the archive never gets to.
             if number > 0 && is_old(self.read_hold::<FinishedMerge>(number).await?) {
-                self.store.delete(&path_of::<FinishedMerge>(number)).await?;
+                self.delete_hold::<FinishedMerge>(number).await?;
             }
             if number > 0 && is_old(self.read_hold::<MergePlan>(number).await?) {
-                self.store.delete(&path_of::<MergePlan>(number)).await?;
+                self.delete_hold::<MergePlan>(number).await?;
             }
         }
         Ok(())
@@ -86,6 +87,12 @@ impl Merges {
         let hold = self.read_hold::<FinishedMerge>(newest).await?;
         let last = self.finished(newest.saturating_sub(u64::from(hold.is_some()))).await?;
         Ok((last, hold.map(|hold| hold.moves_to)))
+    }
+
+    /// A late retry could delete the record that a merge has created under the same name since.
+    async fn delete_hold<R: Record>(&self, number: u64) -> Result<(), ArchiveError> {
+        let path = path_of::<R>(number);
+        with_brief_retries(self.store.delete(&path)).await
     }
 
     async fn create_hold<R: Record>(&self, number: u64, hold: &Hold) -> Result<(), ArchiveError> {

@@ -15,7 +15,7 @@ use object_store::ObjectStoreExt;
 use object_store::path::Path as ObjectPath;
 use uuid::Uuid;
 
-use super::{ArchiveStore, Error};
+use super::{ArchiveStore, Error, with_brief_retries};
 use crate::leases::NodeLease;
 
 const FOLDER: &str = "nodes";
@@ -64,10 +64,11 @@ impl ArchiveStore {
     /// When the store is another's, or not safe, or does not answer.
     #[chassis::boxed]
     pub async fn visit(&self, member: &Member) -> Result<bool, Error> {
-        if member.has_handed_over && self.owner().await?.is_none() {
+        // Callers report an unreachable store in their status, and try again.
+        if member.has_handed_over && with_brief_retries(self.owner()).await?.is_none() {
             return Err(Error::Gone { archive: self.to_string() });
         }
-        self.claim_after(&member.former_clusters, member.cluster).await?;
+        with_brief_retries(self.claim_after(&member.former_clusters, member.cluster)).await?;
         let name = |name: &str| ObjectPath::from_iter([FOLDER, name]);
         if self.read_if_there(&name(ALL)).await?.is_some() {
             return Ok(true);

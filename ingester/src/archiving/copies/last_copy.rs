@@ -148,11 +148,14 @@ impl Archiver {
         if samples.is_empty() && state.is_none() {
             return;
         }
-        let copying = copier.copy_last(self, samples, state).boxed();
+        let copying = copier.copy_last_persistently(self, samples, state).boxed();
         let reason = match tokio::time::timeout(timeout, copying).await {
             Ok(Ok(())) => return info!("wrote a last recovery copy"),
             Ok(Err(failure)) => failure.to_string(),
-            Err(_) => format!("it did not finish within {TIMEOUT:?}"),
+            Err(_) => match copier.store.last_failure() {
+                Some(cause) => format!("it did not finish within {TIMEOUT:?}: {cause}"),
+                None => format!("it did not finish within {TIMEOUT:?}"),
+            },
         };
         warn_of_no_copy(&reason);
     }
@@ -170,6 +173,22 @@ impl Copier {
         let last = self.last.lock().get(&local.id).cloned();
         let entry = last.and_then(|last| last.try_lock().ok()?.as_ref().map(|it| it.entry));
         entry.is_none_or(|entry| !local.group.machine().changed_samples(entry).range().is_empty())
+    }
+
+    /// Repeats the copy while the bucket fails. Requests are retried only briefly during an outage, which may still end in time.
+    async fn copy_last_persistently(
+        &self,
+        archiver: &Archiver,
+        samples: Vec<(LocalPartition, CopyRole)>,
+        state: Option<(LocalPartition, CopyRole)>,
+    ) -> Result<(), Failure> {
+        loop {
+            let copied = self.copy_last(archiver, samples.clone(), state.clone()).boxed().await;
+            if copied.is_ok() || self.store.last_failure().is_none() {
+                return copied;
+            }
+            jitter::sleep(RETRY_PAUSE).await;
+        }
     }
 
     /// A failure does not keep the rest from being copied.

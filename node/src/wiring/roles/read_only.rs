@@ -44,7 +44,7 @@ pub(super) async fn start(
     register_metrics(&context);
     let server = bind_server(&config, &context, &readiness).await?;
     let store = loop {
-        match contents(&store, config.archive_generation).await {
+        match store::with_brief_retries(contents(&store, config.archive_generation)).await {
             Ok(Some(store)) => break store,
             Ok(None) => {
                 return Err(StartError::ReadOnly(format!(
