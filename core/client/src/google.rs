@@ -103,7 +103,7 @@ impl CredentialsFile {
             request.headers.insert(AUTHORIZATION, token.header);
             token = Token::request(client, request).await?;
         }
-        Ok(token)
+        Ok(token.received_at(clock.now_ms()))
     }
 
     async fn token_request(

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use chassis::{Backoff, jitter};
+use chrono::DateTime;
 use futures::future::BoxFuture;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Method};
+use model::TimestampMs;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -36,7 +38,10 @@ pub struct Token {
     /// The value of `Authorization`.
     pub header: HeaderValue,
     issued_at: Instant,
-    lifetime: Duration,
+    /// The time for which it is valid after its arrival.
+    pub lifetime: Duration,
+    /// The end of its lifetime, if the response has that instead of a duration.
+    expires_ms: Option<TimestampMs>,
     renewal_age: Duration,
 }
 
@@ -48,6 +53,9 @@ struct TokenResponse {
     access_token: String,
     /// Seconds, as a number or a string.
     expires_in: Value,
+    /// A time in RFC 3339, from the impersonation of a Google service account.
+    #[serde(alias = "expireTime")]
+    expire_time: Value,
 }
 
 /// Renews a token after half of its lifetime, and keeps it for the other half while that fails.
@@ -63,19 +71,28 @@ impl Token {
     /// Decodes a response with a token.
     pub fn read(json: &[u8]) -> Result<Self, String> {
         // The decoder's error could quote the token.
-        let TokenResponse { access_token, expires_in } =
+        let TokenResponse { access_token, expires_in, expire_time } =
             config::json::read(json).unwrap_or_default();
         if access_token.is_empty() {
             return Err("the response is not JSON with an access token".to_owned());
         }
         let seconds = expires_in.as_u64().or_else(|| expires_in.as_str()?.parse().ok());
         let lifetime = Duration::from_secs(seconds.unwrap_or(TOKEN_LIFETIME_SECONDS));
+        let expiry = expire_time.as_str().and_then(|text| DateTime::parse_from_rfc3339(text).ok());
         Ok(Self {
             header: secret_header(&format!("Bearer {access_token}"))?,
             issued_at: Instant::now(),
             lifetime,
+            expires_ms: expiry.map(|time| time.timestamp_millis()),
             renewal_age: lifetime / 2,
         })
+    }
+
+    /// Derives the lifetime from the time of expiry. A time in the past shows a wrong clock, and is ignored.
+    pub(crate) fn received_at(self, now_ms: TimestampMs) -> Self {
+        let left_ms = self.expires_ms.and_then(|at_ms| u64::try_from(at_ms - now_ms).ok());
+        let lifetime = left_ms.map_or(self.lifetime, Duration::from_millis);
+        Self { lifetime, renewal_age: lifetime / 2, ..self }
     }
 
     fn age(&self) -> Duration {
@@ -157,6 +174,14 @@ pub async fn read_secret(path: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_of_expiry_sets_the_lifetime() {
+        let response = br#"{"accessToken":"1","expireTime":"1970-01-01T02:00:00Z"}"#;
+        let seconds =
+            |now_ms| Token::read(response).unwrap().received_at(now_ms).lifetime.as_secs();
+        assert_eq!([3_600_000, 9_000_000].map(seconds), [3_600, TOKEN_LIFETIME_SECONDS]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_valid_token_outlasts_failed_renewals() {

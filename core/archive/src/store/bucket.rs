@@ -9,6 +9,7 @@
 
 mod azure;
 mod gcs;
+mod renewal;
 mod s3;
 
 use std::path::PathBuf;

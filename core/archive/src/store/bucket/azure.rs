@@ -6,7 +6,7 @@ use object_store::ObjectStore;
 use object_store::azure::{AzureConfigKey as Key, AzureCredential, MicrosoftAzureBuilder};
 use url::Url;
 
-use super::{Access, below, invalid, options, without_slash};
+use super::{Access, below, invalid, options, renewal, without_slash};
 use crate::store::Error;
 use crate::store::credentials::{self, Provider};
 use crate::store::location::{AZURE_PUBLIC_DOMAIN, Container, parse_endpoint, wrong};
@@ -87,7 +87,7 @@ impl Access<'_> {
             _ => return Err(self.lacking("AZURE_STORAGE_ACCOUNT_KEY is not set")),
         };
         let store = builder.build().map_err(|error| self.unusable(&error))?;
-        Ok(Arc::clone(store.credentials()))
+        Ok(renewal::in_background(store.credentials()))
     }
 
     fn service_identity(

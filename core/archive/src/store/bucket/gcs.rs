@@ -10,13 +10,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use chassis::clock::SystemClock;
 use client::google::{CredentialsFile, PLATFORM_SCOPE};
-use client::token::TokenCache;
 use object_store::client::HttpConnector;
 use object_store::gcp::{GcpCredential, GcpSigningCredential, GoogleCloudStorageBuilder};
 use object_store::{CredentialProvider, ObjectStore, RetryConfig};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
+use super::renewal::{self, IssuedToken, RenewedToken};
 use super::{Access, below, options, without_slash};
 use crate::store::Error;
 use crate::store::credentials::{self, GOOGLE_KEY, Provider};
@@ -59,7 +59,7 @@ enum Identity {
     /// A service account's key.
     Key(Provider<GcpCredential>),
     /// For example, Workload Identity Federation.
-    Keyless(Box<CredentialsFile>, TokenCache),
+    Keyless(Arc<CredentialsFile>, RenewedToken<GcpCredential>),
 }
 
 /// The tokens of whichever identity is current.
@@ -95,7 +95,7 @@ impl Access<'_> {
                 let store =
                     builder(&bucket.name, self.direct.clone()).with_retry(METADATA_RETRIES).build();
                 let store = store.map_err(|error| self.lacking(error.to_string()))?;
-                return Ok(Arc::clone(store.credentials()));
+                return Ok(renewal::in_background(store.credentials()));
             }
         };
         let identity = identity.map_err(|reason| self.lacking(reason))?;
@@ -119,18 +119,29 @@ impl CredentialProvider for Tokens {
 
     async fn get_credential(&self) -> object_store::Result<Arc<GcpCredential>> {
         let identity = self.identity.get_credential().await?;
-        let (file, cache) = match &*identity {
-            Identity::Key(key) => return key.get_credential().await,
-            Identity::Keyless(file, cache) => (file, cache),
-        };
-        let request =
-            Box::pin(file.token(&self.connections.0, &self.direct.0, &SystemClock, PLATFORM_SCOPE));
-        let header = cache.header(request).await.map_err(|reason| {
-            object_store::Error::Generic { store: "credentials", source: reason.into() }
-        })?;
-        let bearer = String::from_utf8_lossy(header.as_bytes()).replacen("Bearer ", "", 1);
-        Ok(Arc::new(GcpCredential { bearer }))
+        match &*identity {
+            Identity::Key(key) => key.get_credential().await,
+            Identity::Keyless(file, token) => {
+                let request =
+                    request_token(Arc::clone(file), self.connections.clone(), self.direct.clone());
+                token.get(Box::pin(request)).await
+            }
+        }
     }
+}
+
+async fn request_token(
+    file: Arc<CredentialsFile>,
+    connections: Connections,
+    direct: Connections,
+) -> object_store::Result<IssuedToken<GcpCredential>> {
+    let request = Box::pin(file.token(&connections.0, &direct.0, &SystemClock, PLATFORM_SCOPE));
+    let token = request.await.map_err(|reason| object_store::Error::Generic {
+        store: "credentials",
+        source: format!("cannot get an access token: {reason}").into(),
+    })?;
+    let bearer = String::from_utf8_lossy(token.header.as_bytes()).replacen("Bearer ", "", 1);
+    Ok(IssuedToken { credential: Arc::new(GcpCredential { bearer }), lifetime: token.lifetime })
 }
 
 fn builder(bucket: &str, connections: impl HttpConnector) -> GoogleCloudStorageBuilder {
@@ -146,7 +157,7 @@ fn builder(bucket: &str, connections: impl HttpConnector) -> GoogleCloudStorageB
 fn read_identity(value_of: ValueOf<'_>) -> Result<Option<Identity>, String> {
     let Some(text) = trimmed(value_of, GOOGLE_KEY) else { return Ok(None) };
     if let Some(file) = serde_json::from_str(&text).ok().filter(CredentialsFile::is_keyless) {
-        return Ok(Some(Identity::Keyless(Box::new(file), TokenCache::default())));
+        return Ok(Some(Identity::Keyless(Arc::new(file), RenewedToken::new())));
     }
     let key = serde_json::from_str::<KeyFile>(&text).and_then(|key| serde_json::to_string(&key));
     let key = key.map_err(|_| {
