@@ -110,7 +110,7 @@ pub enum FailureCause {
     NodeUnreachable,
     /// A request's body is not valid Snappy.
     NotSnappy,
-    /// The node is not yet a member of the cluster.
+    /// A node cannot join the cluster.
     NotTakenIn,
     /// A write may or may not have been applied.
     OutcomeUnknown,

@@ -48,19 +48,6 @@ pub enum StorageError {
         /// The database's folder.
         path: PathBuf,
     },
-    /// The folder cannot be opened as a database.
-    #[error(
-        "cannot open {}: {reason}; `varve recover --storage.path=…` shows what is damaged",
-        path.display()
-    )]
-    Open {
-        /// The database's folder.
-        path: PathBuf,
-        /// The engine's words.
-        reason: String,
-        /// Whether its files are damaged.
-        is_corrupt: bool,
-    },
     /// The log writer has been stopped.
     #[error("the raft log is closed: the node is stopping")]
     Closed,
