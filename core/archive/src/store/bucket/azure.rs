@@ -78,16 +78,25 @@ impl Access<'_> {
             self.is_set("AZURE_CLIENT_ID") && PROOFS.iter().any(|(name, _)| self.is_set(name));
         let builder = match self.variable(&["AZURE_TENANT_ID"])? {
             Some(tenant) if is_service => self.service_identity(builder, tenant, endpoint)?,
-            _ if self.config.instance_credentials => {
-                // The library reads this variable itself, untrimmed.
-                let header = (self.value_of)("IDENTITY_HEADER").unwrap_or_default();
-                check_characters("IDENTITY_HEADER", &header).map_err(invalid)?;
-                builder.with_http_connector(self.retrying(&self.direct))
-            }
+            _ if self.config.instance_credentials => self.managed_identity(builder)?,
             _ => return Err(self.lacking("AZURE_STORAGE_ACCOUNT_KEY is not set")),
         };
         let store = builder.build().map_err(|error| self.unusable(&error))?;
         Ok(renewal::in_background(store.credentials()))
+    }
+
+    fn managed_identity(
+        &self,
+        mut builder: MicrosoftAzureBuilder,
+    ) -> Result<MicrosoftAzureBuilder, Error> {
+        // The library reads this variable itself, untrimmed.
+        let header = (self.value_of)("IDENTITY_HEADER").unwrap_or_default();
+        check_characters("IDENTITY_HEADER", &header).map_err(invalid)?;
+        // Container Apps and App Service do not have the metadata service of virtual machines.
+        if let Some(endpoint) = self.address(&["IDENTITY_ENDPOINT"])? {
+            builder = builder.with_msi_endpoint(endpoint.as_str());
+        }
+        Ok(builder.with_http_connector(self.retrying(&self.direct)))
     }
 
     fn service_identity(
@@ -127,6 +136,20 @@ fn is_name(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::Config;
+
+    /// Only values are compared; no request is sent.
+    #[test]
+    fn a_managed_identity_uses_the_endpoint_of_its_host() {
+        let config = Config::default();
+        for endpoint in [None, Some("http://127.0.0.1:1/msi/token")] {
+            let value_of =
+                |name: &str| endpoint.filter(|_| name == "IDENTITY_ENDPOINT").map(str::to_owned);
+            let access = Access::new("az://m", &config, &value_of).unwrap();
+            let builder = access.managed_identity(MicrosoftAzureBuilder::new()).unwrap();
+            assert_eq!(builder.get_config_value(&Key::MsiEndpoint).as_deref(), endpoint);
+        }
+    }
 
     #[test]
     fn a_sovereign_cloud_has_its_own_authority() {
