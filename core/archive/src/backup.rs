@@ -17,6 +17,7 @@
 mod census;
 mod completeness;
 mod destination;
+mod frozen;
 mod generations;
 mod listing;
 mod manifest;

@@ -71,7 +71,7 @@ pub use activity::{Activity, ActivityWatch, IDLE_PAUSE_MAX};
 pub use block_cache::ReadCache;
 pub use disk_cache::DiskCache;
 pub use error::Error;
-pub(crate) use error::{class, summary};
+pub(crate) use error::{THAW_REMEDY, class, is_frozen, summary};
 pub use foreign::ForeignBucket;
 pub use members::Member;
 pub use metrics::ReadMetrics;

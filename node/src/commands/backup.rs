@@ -104,7 +104,11 @@ impl BackupArgs {
             print(&serde_json::to_string(&summary)?)?;
         } else {
             let (time, size, copied) = (rfc3339(*taken_ms), short(*bytes), short(*copied_bytes));
-            let state = if missing.is_empty() { "complete" } else { "partial" };
+            let state = match missing.is_empty() {
+                true if summary.is_frozen => "frozen",
+                true => "complete",
+                false => "partial",
+            };
             print(&format!(
                 "backup of {time} at {to} is {state}: generation {generation}, {objects} objects with {size}B, {copied}B copied"
             ))?;

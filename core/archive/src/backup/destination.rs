@@ -22,7 +22,7 @@ use crate::copy::{ArchiveCopy, checksum};
 use crate::error::ArchiveError;
 use crate::random_id::random_id;
 use crate::raw::{self, FileBytes};
-use crate::store::ArchiveStore;
+use crate::store::{ArchiveStore, is_frozen};
 
 /// A location as one run finds it. Between two directories, table files are hard-linked where possible.
 #[derive(Debug)]
@@ -39,6 +39,8 @@ struct DestinationState {
     stored: BTreeMap<Path, Entry>,
     /// Objects of earlier generations that were missing or damaged.
     destroyed: BTreeSet<Path>,
+    /// An object of an earlier generation that could not be verified, because it has to be thawed.
+    frozen: Option<Path>,
     copied_bytes: u64,
 }
 
@@ -73,6 +75,10 @@ impl Destination {
 
     pub(super) fn copied_bytes(&self) -> u64 {
         self.state.lock().copied_bytes
+    }
+
+    pub(super) fn frozen(&self) -> Option<Path> {
+        self.state.lock().frozen.clone()
     }
 
     pub(super) fn destroyed(&self) -> BTreeSet<Path> {
@@ -120,7 +126,7 @@ impl Destination {
     ) -> Result<Option<Entry>, ArchiveError> {
         if let Some((generation, known)) = self.earlier(from, &entry).await? {
             (entry.stored_as, entry.crc32c) = (known.stored_as.clone(), known.crc32c);
-            if self.is_untouched(generation, known) || self.is_intact(&entry).await? {
+            if self.is_untouched(generation, known) || self.can_share(&entry, known).await? {
                 return Ok(Some(entry));
             }
             if !known.is_damaged {
@@ -191,6 +197,19 @@ impl Destination {
             it.bytes == known.bytes && it.modified_ms < manifest.modified_ms
         }) && is_verified
             && !known.is_damaged
+    }
+
+    /// As [`Self::is_intact`], but a frozen object is taken to be as the earlier run recorded it in `known`.
+    async fn can_share(&self, entry: &Entry, known: &Entry) -> Result<bool, ArchiveError> {
+        match self.is_intact(entry).await {
+            Err(ArchiveError::Store { object, source, .. }) if is_frozen(&source) => {
+                if !known.is_damaged {
+                    self.state.lock().frozen = Some(object);
+                }
+                Ok(!known.is_damaged)
+            }
+            checked => checked,
+        }
     }
 
     /// Reads the stored object, and compares its checksums.

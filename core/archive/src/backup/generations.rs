@@ -31,7 +31,8 @@ pub struct GenerationSummary {
     pub generation: u64,
     /// As [`Backup::taken_ms`]; `None` if its manifest is damaged.
     pub taken_ms: Option<TimestampMs>,
-    /// `complete`; `partial` if the cluster could not provide everything; `damaged` if objects have disappeared since.
+    /// `complete`; `partial` if the cluster could not provide everything; `damaged` if objects have disappeared since;
+    /// `frozen` if it is complete, but objects have to be thawed.
     pub state: &'static str,
     /// An estimate, if the run has made one.
     pub samples: Option<u64>,
@@ -69,7 +70,7 @@ impl BackupGenerations {
         numbers
     }
 
-    /// Describes each, oldest first. Compares the sizes of objects, but does not read them.
+    /// Describes each, oldest first. Compares the sizes of objects, and reads one byte of a few.
     ///
     /// # Errors
     /// When there is no generation, or the store fails.
@@ -97,7 +98,14 @@ impl BackupGenerations {
                 own_bytes: objects.iter().filter(is_own).map(|entry| entry.bytes).sum(),
             }
         };
-        let mut all: Vec<_> = self.readable.iter().map(summary).collect();
+        let mut all = Vec::new();
+        for backup in &self.readable {
+            let mut row = summary(backup);
+            if row.state == "complete" && backup.frozen_object().await.is_some() {
+                row.state = "frozen";
+            }
+            all.push(row);
+        }
         all.extend(self.unreadable.iter().map(|number| GenerationSummary {
             generation: *number,
             state: "damaged",

@@ -28,7 +28,7 @@ use crate::copy::{CopyProgress, checksum};
 use crate::deletes::{ArchiveDeletes, LISTS};
 use crate::error::ArchiveError;
 use crate::retention::RetentionRecord;
-use crate::store::ArchiveStore;
+use crate::store::{ArchiveStore, THAW_REMEDY};
 
 /// The default number of generations.
 const GENERATIONS: usize = 7;
@@ -72,6 +72,9 @@ pub struct BackupSummary {
     pub copied_bytes: u64,
     /// What the cluster could not provide. The backup is complete only if this is empty.
     pub missing: Vec<String>,
+    /// Whether objects have to be thawed before it can be restored.
+    #[serde(rename = "frozen", skip_serializing_if = "std::ops::Not::not")]
+    pub is_frozen: bool,
     /// What the cluster has lost since the previous generation, and what is wrong with earlier ones.
     pub warnings: Vec<String>,
 }
@@ -284,6 +287,10 @@ impl BackupRun {
             let error = destination_failure(error);
             warnings.push(format!("objects of earlier backups remain: {error}"));
         }
+        let frozen = Box::pin(backup.frozen_object()).await.or_else(|| self.destination.frozen());
+        if let Some(path) = &frozen {
+            warnings.push(format!("a restore could not read {path}: {THAW_REMEDY}"));
+        }
         let missing = self.state.lock().lost.iter().cloned().collect();
         Ok(BackupSummary {
             generation: backup.generation(),
@@ -293,6 +300,7 @@ impl BackupRun {
             bytes: backup.manifest.objects.iter().map(|entry| entry.bytes).sum(),
             copied_bytes: self.destination.copied_bytes(),
             missing,
+            is_frozen: frozen.is_some(),
             warnings,
         })
     }

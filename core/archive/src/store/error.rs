@@ -57,10 +57,8 @@ const REFUSALS: &[(&[&str], &str)] = &[
         &[WRONG_REGION, "AuthorizationHeaderMalformed", "IllegalLocationConstraintException"],
         "the bucket is probably in another region: set it, as in --archive.url=s3://bucket?region=eu-west-1",
     ),
-    (
-        &["QuotaExceeded", "AccountIsDisabled", "InvalidObjectState"],
-        "contact the store's administrator",
-    ),
+    (FROZEN_CODES, THAW_REMEDY),
+    (&["QuotaExceeded", "AccountIsDisabled"], "contact the store's administrator"),
     (
         &["AccountProblem", "UserProjectAccountProblem", "UserProjectMissing"],
         "check the billing account of the bucket's project, and turn off Requester Pays",
@@ -100,6 +98,10 @@ const CAUSES: &[(&str, &str)] = &[
     ),
 ];
 
+/// The codes of S3 and Azure for an object in a storage class that cannot be read immediately.
+const FROZEN_CODES: &[&str] = &["InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"];
+pub(crate) const THAW_REMEDY: &str = "objects are in a cold storage class such as Glacier, and must be thawed: restore or \
+    rehydrate them in the store, and remove the lifecycle rule that moves them there";
 const CHECKSUM_REMEDY: &str =
     "uploads need a checksum, as with Object Lock: add checksum=true to --archive.url";
 const ROLE_REMEDY: &str = "the role cannot be assumed: check AWS_ROLE_ARN or the profile, the role's trust policy, and the service account";
@@ -415,6 +417,11 @@ pub(super) fn code(said: &str) -> Option<&str> {
 /// Whether the store responded with one of `codes`. `object_store` exposes a response only in the text of its error.
 pub(super) fn has_code(error: &object_store::Error, codes: &[&str]) -> bool {
     code(&error.to_string()).is_some_and(|code| codes.contains(&code))
+}
+
+/// Whether the object has to be thawed before it can be read.
+pub(crate) fn is_frozen(error: &object_store::Error) -> bool {
+    has_code(error, FROZEN_CODES)
 }
 
 /// `2, 3 and 5`.
