@@ -9,6 +9,7 @@ pub(crate) mod delete_preview;
 mod evaluate;
 mod execution;
 mod explain;
+mod failing_bucket;
 pub(crate) mod read;
 mod request;
 mod served_fragments;
@@ -335,7 +336,8 @@ impl QueryEngine {
         // Before the reads, since a recovery may end during them.
         let incomplete = self.shared.cache.origin().incomplete_reason(i64::MIN);
         let work = run_offloadable(execution.run(program), offload, stop);
-        let Executed { value, timings, traces } = finish_by(deadline, work).await?;
+        let Executed { value, timings, traces } =
+            finish_by(deadline, work).await.map_err(|it| self.explain_timeout(it, &limiter))?;
         // The client may take long to read the answer.
         limiter.release_permit();
         let (mut warnings, infos) = render_some(&query.text, &limiter.take_annotations());

@@ -120,7 +120,8 @@ impl QueryEngine {
             let limiter = QueryLimiter::new(&self.pool, tenants.ids(), limits, deadline, permit);
             let limiter = Arc::new(limiter.with(recorder, cache_use));
             let _stop = limiter.stop().clone().drop_guard();
-            finish_by(deadline, work(limiter)).await
+            let outcome = finish_by(deadline, work(Arc::clone(&limiter))).await;
+            outcome.map_err(|failure| self.explain_timeout(failure, &limiter))
         };
         let count = |failure: &Failure| self.shared.metrics.count_failure(failure.id);
         outcome.await.inspect_err(count)

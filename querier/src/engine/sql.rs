@@ -70,7 +70,11 @@ impl QueryEngine {
             let _sql_permit = sql_permit;
             consume(rows, charged).await
         });
-        let outcome = finish_by(deadline, run).await;
+        let outcome = tokio::select! {
+            biased;
+            outcome = finish_by(deadline, run) => outcome,
+            failure = self.await_eviction(sql_admission, &limiter) => Err(failure),
+        };
         limiter.release_permit();
         outcome.map_err(|mut failure| {
             if failure.kind == FailureKind::Timeout && Instant::now() >= deadline {
@@ -79,7 +83,7 @@ impl QueryEngine {
                 );
                 failure.message = text.into();
             }
-            failure
+            self.explain_timeout(failure, &limiter)
         })
     }
 }

@@ -160,6 +160,11 @@ impl Admission {
         }
     }
 
+    /// Whether any query waits for a permit.
+    pub(crate) fn has_waiters(&self) -> bool {
+        self.0.queue.lock().queued > 0
+    }
+
     /// Takes a free permit, which is `None`, or joins the tenants' queue.
     fn enter<'a>(&'a self, tenants: &'a Tenants) -> Result<Option<Waiter<'a>>, Failure> {
         let mut queue = self.0.queue.lock();

@@ -1,7 +1,7 @@
 //! The limits of one query, and what it uses of them: memory of DataFusion's pool, samples, and time.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use datafusion::execution::memory_pool::MemoryReservation;
@@ -50,6 +50,7 @@ pub(crate) struct QueryLimiter {
     permit: Mutex<Option<AdmissionPermit>>,
     /// The result of waiting for one of the archive's slots, which all fragments share.
     archive_entry: OnceCell<Result<(), Failure>>,
+    needs_archive: AtomicBool,
 }
 
 /// A finished answer, which stays charged until it is dropped.
@@ -81,6 +82,7 @@ impl QueryLimiter {
             cache_use: None,
             permit: Mutex::new(Some(permit)),
             archive_entry: OnceCell::new(),
+            needs_archive: AtomicBool::new(false),
         }
     }
 
@@ -94,6 +96,7 @@ impl QueryLimiter {
     /// # Errors
     /// When too many queries wait already, or the deadline passes.
     pub(crate) async fn enter_archive(&self) -> Result<(), Failure> {
+        self.needs_archive.store(true, Ordering::Relaxed);
         let enter = || async {
             let Some(permit) = self.permit.lock().take() else { return Ok(()) };
             let permit = permit.for_archive(self.deadline).await?;
@@ -101,6 +104,11 @@ impl QueryLimiter {
             Ok(())
         };
         self.archive_entry.get_or_init(enter).await.clone()
+    }
+
+    /// Whether the query has entered the archive, or waits to do so.
+    pub(crate) fn needs_archive(&self) -> bool {
+        self.needs_archive.load(Ordering::Relaxed)
     }
 
     /// Admits the next query. What this one has in memory stays charged.

@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use ::archive::incomplete::IncompleteReason;
 use ::archive::select::{ArchiveSnapshot, TierDays};
+use ::archive::store::ArchiveStore;
 use async_trait::async_trait;
 use cluster::client::reads::{Consistency, ReadOptions, SourceResolution};
 use cluster::client::{
@@ -31,7 +32,7 @@ use super::divided::{DividedFragment, without_names};
 use super::local_run::{LocalRuns, LocalRuntime, prefetch};
 use super::partition_answers::PartitionAnswers;
 use super::tiers::{self, ReadOutput};
-use super::{Archive, Sharding};
+use super::{Archive, ArchiveAccess, Sharding};
 use crate::query::failure::cut_off;
 use crate::query::lists::sort_distinct;
 use crate::storage::selection::StoredSelection;
@@ -97,6 +98,12 @@ impl ArchiveClient {
     pub(crate) fn may_read_archive(&self, start_ms: TimestampMs) -> bool {
         start_ms < self.completeness.since_ms()
             || (!self.completeness.is_known() && !self.archive.is_absent())
+    }
+
+    /// The archive's store, if it is open and on another machine.
+    pub(crate) fn bucket(&self) -> Option<ArchiveStore> {
+        let ArchiveAccess::Open(reader) = self.archive.access.borrow().clone() else { return None };
+        Some(reader.store().clone()).filter(ArchiveStore::is_remote)
     }
 
     /// The times of which the partitions have every sample.
