@@ -3,6 +3,8 @@
 
 #[path = "api/call.rs"]
 mod call;
+#[path = "api/series_ranges.rs"]
+mod series_ranges;
 
 use std::fs;
 use std::io::{Read, Write};

@@ -4,6 +4,8 @@
 mod cases;
 #[path = "forwarding/receiver.rs"]
 mod receiver;
+#[path = "forwarding/takeovers.rs"]
+mod takeovers;
 
 use std::fmt::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -20,6 +20,8 @@ use testkit::clock::this_second_ms;
 use testkit::peer::PeerServer;
 use testkit::ports::free_address;
 use testkit::query::{QueryClient, milliseconds};
+use testkit::samples;
+use testkit::trio::{form, start_together};
 use testkit::varve::Varve;
 use testkit::wait::await_for;
 
@@ -135,4 +137,31 @@ fn each_sample_is_stored_once_whichever_server_dies() {
     }
     println!("{} series, {samples} samples, longest gap {longest_ms} ms", series.len());
     assert!(longest_ms <= failover_ms, "{longest_ms} ms are missing");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_standby_is_told_to_retry_until_a_due_failover_is_decided() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let variables = [
+        ("VARVE_INGESTER_PARTITIONS", "3"),
+        ("VARVE_HA_TRACKER_ENABLE", "true"),
+        ("VARVE_HA_TRACKER_UPDATE_TIMEOUT_MS", "1s"),
+        ("VARVE_HA_TRACKER_FAILOVER_TIMEOUT_MS", "4s"),
+    ];
+    let mut others = form(folder.path(), &variables);
+    let node = others.remove(0);
+    let write = |replica: &str| {
+        let labels = [("__name__", "up"), ("__replica__", replica), ("cluster", "a")];
+        node.write(vec![samples::series(&labels, [this_second_ms()])])
+    };
+    node.await_that("an election", || write("r1").0 == 204 && elected(&node.client()).is_some());
+    others.iter_mut().for_each(Varve::kill);
+
+    let refusal = node.await_for("a refusal", || Some(write("r2")).filter(|it| it.0 != 204));
+    assert!(refusal.0 == 503 && refusal.1.contains("cannot fail over"), "{refusal:?}");
+
+    start_together(&mut others);
+    node.await_that("an acknowledgement", || write("r2").0 == 204);
+    assert_eq!(node.await_for("the status", || elected(&node.client())), "r2");
 }

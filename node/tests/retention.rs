@@ -6,6 +6,8 @@
 mod copies;
 #[path = "retention/settings.rs"]
 mod settings;
+#[path = "retention/splits.rs"]
+mod splits;
 
 use std::fs;
 use std::path::{Path, PathBuf};
