@@ -1,8 +1,8 @@
 //! On which nodes the replicas of each partition should live, and who should lead it.
 //!
-//! What is there stays wherever it can: a replica moves only when its node leaves, when it has long been behind,
-//! or when another node carries markedly less ([`tally`]). Replicas of one partition go to different zones as long as there are
-//! enough; among nodes that are as good, the hash ring decides, so that a node that joins takes its share from all.
+//! A replica moves only when its node leaves, when it has long been behind, when its partition depends on one zone
+//! ([`zones`]), or when another node carries markedly less ([`tally`]). Among equally good nodes, the hash ring decides, so
+//! that a node that joins takes its share from all.
 //! Nodes lead about as much each. When one leads too much, those partitions change their leader last for
 //! which a person has chosen it.
 //!
@@ -23,6 +23,7 @@ pub(crate) mod load;
 pub(crate) mod splitting;
 pub(crate) mod survey;
 mod tally;
+pub(crate) mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,6 +62,8 @@ pub(crate) struct Presence {
     pub(crate) chosen: Vec<PartitionId>,
     /// Partitions that are known to be copied in a moment.
     pub(crate) small: BTreeSet<PartitionId>,
+    /// Partitions with the nodes that lack the memory or disk space for them. No replica moves there for its zone.
+    pub(crate) without_room: BTreeSet<(PartitionId, u64)>,
     /// Each partition's share of the cluster's load. Without any, all weigh the same.
     pub(crate) loads: Loads,
     /// Whether a load is unknown, or about to be split. Then nothing is balanced, since the next report or split would undo it.
@@ -138,8 +141,7 @@ pub(crate) fn plan(table: &Table, presence: &Presence) -> Vec<(PartitionId, Vec<
     // other copies, and none while a node is away.
     let may_balance =
         if copies.is_empty() { !nodes.replace_straggler(&mut wanted) } else { nodes.scales };
-    if may_balance && nodes.serving.keys().all(|node| presence.answering.contains(node)) {
-        nodes.spread_isolated(table, &mut wanted, &copies);
+    if may_balance && nodes.all_answer() && !nodes.spread_over_zones(&mut wanted, &copies) {
         nodes.even_out(&mut wanted, copies);
     }
     nodes.choose_leaders(table, &mut wanted);
@@ -267,16 +269,19 @@ impl<'a> Nodes<'a> {
         home.first().is_none_or(|leader| !self.pairs.contains(&(*leader, node)))
     }
 
+    fn all_answer(&self) -> bool {
+        self.serving.keys().all(|node| self.presence.answering.contains(node))
+    }
+
     fn zone(&self, node: u64) -> &str {
         self.serving.get(&node).map_or("", |node| &node.zone)
     }
 
     /// How many nodes of `home` are in the zone of `node`: three of five replicas in one zone would lose their quorum
-    /// with it. Without scaling, it only matters whether there is one.
+    /// with it.
     fn crowding(&self, node: u64, home: &[u64]) -> usize {
         let zone = self.zone(node);
-        let count = home.iter().filter(|other| self.zone(**other) == zone).count();
-        if self.scales { count } else { count.min(1) }
+        home.iter().filter(|other| self.zone(**other) == zone).count()
     }
 
     /// Has a replica that is behind made anew on another node, and tells whether that can be done for one.

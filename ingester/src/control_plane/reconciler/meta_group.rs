@@ -140,7 +140,7 @@ impl MetaLeader {
         if placement::plan(table, &presence).is_empty() {
             return Outcome::Settled;
         }
-        presence.small = sizes::small(&sizes::reports(&presence.answering, host).await);
+        sizes::measure(table, &mut presence, host).await;
         let plan = plan(table, &mut presence, host).await;
         let (ready, expected) = (presence.answering.len(), host.config.cluster.peers.len());
         if placement::is_unplaced(table) {

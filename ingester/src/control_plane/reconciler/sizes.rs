@@ -1,4 +1,4 @@
-//! Which partitions are small, so that many of them can move at once.
+//! The sizes of partitions: many small ones can move at once, and large ones do not fit on every node.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +6,10 @@ use model::PartitionId;
 use proto::meta::ReplicaReport;
 
 use crate::control_plane::host::Host;
+use crate::meta::placement::Presence;
+use crate::meta::placement::load::Usage;
+use crate::meta::placement::survey::Survey;
+use crate::meta::table::Table;
 
 /// With their labels and open chunks, so many series take a few megabytes.
 const SERIES_MAX: u64 = 10_000;
@@ -18,8 +22,16 @@ pub(super) async fn reports(answering: &BTreeSet<u64>, host: &Host) -> Vec<Repli
     loads.into_values().flat_map(|load| load.replicas).collect()
 }
 
+/// Adds the small partitions and the nodes without room to `presence`.
+pub(super) async fn measure(table: &Table, presence: &mut Presence, host: &Host) {
+    let loads = host.status.recent_loads(&presence.answering).await;
+    let reports: Vec<ReplicaReport> = loads.values().flat_map(|it| &it.replicas).cloned().collect();
+    presence.small = small(&reports);
+    presence.without_room = Survey::new(table, &loads, Usage::of_all(&reports)).without_room();
+}
+
 /// The partitions that are small. A replica that does not vote may not have its data yet.
-pub(super) fn small(reports: &[ReplicaReport]) -> BTreeSet<PartitionId> {
+fn small(reports: &[ReplicaReport]) -> BTreeSet<PartitionId> {
     let id = |report: &ReplicaReport| PartitionId(report.partition);
     let mut small: BTreeSet<PartitionId> = reports.iter().filter(|it| it.votes).map(id).collect();
     for report in reports {

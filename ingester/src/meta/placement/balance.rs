@@ -44,9 +44,9 @@ struct SharedPartitions(BTreeMap<(u64, u64), i64>);
 /// What is being copied, for a move, a repair or a split.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
-    partitions: BTreeSet<PartitionId>,
+    pub(super) partitions: BTreeSet<PartitionId>,
     /// All nodes of those that are not small: the table does not tell which of them sends.
-    nodes: BTreeSet<u64>,
+    pub(super) nodes: BTreeSet<u64>,
 }
 
 /// Which moves are considered.
@@ -81,32 +81,6 @@ impl Nodes<'_> {
             }
         }
         copies
-    }
-
-    /// Moves a replica of the isolated partition to a zone that has fewer. When its five replicas become three, those that
-    /// stay may share a zone.
-    pub(super) fn spread_isolated(
-        &self,
-        table: &Table,
-        wanted: &mut [(&Partition, Vec<u64>)],
-        copies: &Copies,
-    ) {
-        let is_due = |id| table.is_isolated(id) && !copies.partitions.contains(&id);
-        let found = wanted.iter_mut().find(|(partition, _)| is_due(partition.id));
-        let Some((partition, home)) = found else { return };
-        let mut order: Vec<u64> = self.serving.keys().copied().collect();
-        order.retain(|node| !self.presence.slow.contains(node));
-        for at in (0..home.len()).rev() {
-            let mut others = home.clone();
-            let from = others.remove(at);
-            if let Some(to) = self.another(&order, &others)
-                && self.crowding(to, &others) < self.crowding(from, &others)
-                && self.are_well(partition, &others)
-            {
-                home[at] = to;
-                return;
-            }
-        }
     }
 
     /// Moves as many replicas of small partitions as help, or else replicas of other partitions that share no node.

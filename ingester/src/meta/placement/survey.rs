@@ -6,7 +6,7 @@ use model::PartitionId;
 use proto::meta::LoadReport;
 
 use super::load::{self, Loads, Usage};
-use super::{current, lasting};
+use super::{current, lasting, zones};
 use crate::meta::table::{Duty, Partition, Table};
 
 /// The memory that the copy of an active series is expected to take.
@@ -114,13 +114,25 @@ impl<'a> Survey<'a> {
         Self { table, rooms, usage, loads, copying, slow: BTreeSet::new() }
     }
 
+    /// Each partition with the nodes on which a replica of it would not fit, or would take the last of the memory.
+    pub(crate) fn without_room(&self) -> BTreeSet<(PartitionId, u64)> {
+        let mut pairs = BTreeSet::new();
+        for (id, usage) in &self.usage {
+            let full = self
+                .rooms
+                .iter()
+                .filter(|(_, room)| !room.fits(usage, false) || room.is_short_for(usage));
+            pairs.extend(full.map(|(node, _)| (*id, *node)));
+        }
+        pairs
+    }
+
     /// The nodes for the part that is split off `partition`, its leader first. They have room and are not copying.
     /// An existing copyset adds no messages, so the least loaded nodes form a new one only if one of them is in none, or if
-    /// none has room. `None` if the nodes are too few or in fewer zones than the partition's own, or all copysets are copying.
+    /// none has room. `None` if the nodes are too few or less spread over zones than the partition's own, or all copysets are copying.
     pub(crate) fn nodes_for(&self, partition: &Partition) -> Option<Vec<u64>> {
         let usage = self.usage.get(&partition.id)?;
         let own: Vec<u64> = current(partition).collect();
-        let zone = |node: &u64| self.table.node(*node).map_or("", |it| it.zone.as_str());
         let fits = |node: &u64| {
             self.rooms.get(node).is_some_and(|room| room.fits(usage, own.contains(node)))
         };
@@ -130,21 +142,17 @@ impl<'a> Survey<'a> {
             let by_speed = self.slow.contains(*left).cmp(&self.slow.contains(*right));
             by_speed.then(one.load.total_cmp(&other.load))
         });
-        let mut zones = BTreeSet::new();
-        let (first, rest): (Vec<u64>, Vec<u64>) =
-            free.into_iter().map(|(node, _)| *node).partition(|node| zones.insert(zone(node)));
-        let mut nodes: Vec<u64> = first.into_iter().chain(rest).take(own.len()).collect();
-        let own_zones: BTreeSet<&str> = own.iter().map(zone).collect();
-        if nodes.len() < own.len() || zones.len() < own_zones.len() {
+        let mut nodes = self.alternate_zones(free.into_iter().map(|(node, _)| *node));
+        nodes.truncate(own.len());
+        if nodes.len() < own.len() || !self.is_as_spread(&nodes, &own) {
             return None;
         }
         let copysets = self.copysets();
         if nodes.iter().all(|node| copysets.iter().any(|copyset| copyset.contains(node))) {
-            let zone_count = |nodes: &[u64]| nodes.iter().map(zone).collect::<BTreeSet<_>>().len();
             let is_suitable = |copyset: &Vec<u64>| {
                 copyset.len() == nodes.len()
                     && copyset.iter().all(|node| fits(node) && !self.slow.contains(node))
-                    && zone_count(copyset) >= zone_count(&nodes)
+                    && self.is_as_spread(copyset, &nodes)
             };
             let found = copysets.into_iter().find(is_suitable);
             if let Some(copyset) = found {
@@ -159,6 +167,31 @@ impl<'a> Survey<'a> {
             nodes.rotate_left(1);
         }
         Some(nodes)
+    }
+
+    fn zone(&self, node: u64) -> &str {
+        self.table.node(node).map_or("", |it| it.zone.as_str())
+    }
+
+    /// The first of `nodes` in each zone, then the second in each, and so on.
+    fn alternate_zones(&self, nodes: impl Iterator<Item = u64>) -> Vec<u64> {
+        let mut counts = BTreeMap::<&str, usize>::new();
+        let mut ranked = Vec::new();
+        for node in nodes {
+            let count = counts.entry(self.zone(node)).or_default();
+            *count += 1;
+            ranked.push((*count, node));
+        }
+        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.into_iter().map(|(_, node)| node).collect()
+    }
+
+    /// Whether `nodes` are in as many zones as `others`, and have a majority in one only if those do.
+    fn is_as_spread(&self, nodes: &[u64], others: &[u64]) -> bool {
+        let zone_count =
+            |nodes: &[u64]| nodes.iter().map(|it| self.zone(*it)).collect::<BTreeSet<_>>().len();
+        let has_majority = |nodes: &[u64]| zones::majority(self.table, nodes).is_some();
+        zone_count(nodes) >= zone_count(others) && (!has_majority(nodes) || has_majority(others))
     }
 
     /// The nodes of each partition that has series: the least loaded first, and those that are copying last.

@@ -2,6 +2,7 @@
 
 mod first;
 mod loads;
+mod spread;
 
 use super::*;
 
