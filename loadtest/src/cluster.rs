@@ -1,9 +1,11 @@
 //! Benchmarks of clusters on one machine: how costs grow with the number of nodes ([`scaling`]), what three nodes
-//! achieve at their maximum rate ([`saturation`]), and how a large query uses cores and queriers ([`archive_query`]).
+//! achieve at their maximum rate ([`saturation`]), how fast added nodes take their share ([`join`]),
+//! and how a large query uses cores and queriers ([`archive_query`]).
 
 mod archive_query;
 pub(crate) mod deployment;
 mod figures;
+mod join;
 mod relocation;
 mod revival;
 mod saturation;
@@ -24,10 +26,11 @@ use testkit::ports::free_socket_address;
 
 use crate::blast::BlastReport;
 use archive_query::ArchiveQueryArgs;
+use join::JoinArgs;
 use saturation::SaturationArgs;
 use scaling::ScalingArgs;
 
-/// Nodes of the clusters that `--saturation` and `--archive-query` start.
+/// Nodes of the clusters that `--saturation`, `--join` and `--archive-query` start.
 const NODES: usize = 3;
 const SERIES_PER_HOST: u32 = 1000;
 
@@ -47,12 +50,17 @@ pub struct ClusterArgs {
     /// Measure a 30-day query of the archive instead: on one core, on two, and with three queriers.
     #[arg(long, conflicts_with_all = ["ScalingArgs", "saturation"])]
     archive_query: bool,
+    /// Measure how long three loaded nodes take to share their series with added nodes instead.
+    #[arg(long, conflicts_with_all = ["ScalingArgs", "saturation", "archive_query"])]
+    join: bool,
     #[command(flatten)]
     scaling: ScalingArgs,
     #[command(flatten)]
     at_saturation: SaturationArgs,
     #[command(flatten)]
     of_archive: ArchiveQueryArgs,
+    #[command(flatten)]
+    of_join: JoinArgs,
 }
 
 impl ClusterArgs {
@@ -66,6 +74,8 @@ impl ClusterArgs {
             self.at_saturation.run(&self.varve, self.tls, out)
         } else if self.archive_query {
             self.of_archive.run(&self.varve, self.tls, out)
+        } else if self.join {
+            self.of_join.run(&self.varve, self.tls, out)
         } else {
             self.scaling.run(&self.varve, self.tls, out)
         }
