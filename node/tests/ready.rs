@@ -6,6 +6,8 @@ mod configuration;
 mod founders;
 #[path = "ready/lost_partition.rs"]
 mod lost_partition;
+#[path = "ready/placement.rs"]
+mod placement;
 #[path = "ready/removal.rs"]
 mod removal;
 #[path = "ready/replacement.rs"]

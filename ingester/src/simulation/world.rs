@@ -8,6 +8,7 @@ mod archived;
 mod counts;
 mod deaf;
 mod faults;
+mod interrupted;
 mod limits;
 mod outage;
 mod probe;

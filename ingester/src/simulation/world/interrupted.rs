@@ -1,0 +1,128 @@
+//! One node stops at each step of a split, while a Prometheus writes through another node.
+//!
+//! A seed stops each node at each step. Six seeds (`VARVE_SIMULATE_SEEDS=6`) combine these with every way to stop, and with a
+//! meta leader that does or does not lead the partition.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use model::PartitionId;
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
+
+use super::{CONVERGENCE_TIMEOUT, World};
+use crate::control_plane::admin::AdminCommand;
+use crate::partitions::LocalPartition;
+use crate::simulation::clients::Shared;
+use crate::simulation::schedule::Fault;
+use crate::simulation::shape::Shape;
+use crate::simulation::site::{Order, gateways, peers};
+use crate::simulation::source::SampleTime;
+use crate::simulation::{number, prometheus, say};
+
+const NODES: usize = Shape::SMALLEST.nodes;
+const OLD: PartitionId = PartitionId(0);
+const NEW: PartitionId = PartitionId(1);
+const WRITER: usize = 1;
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// A pause that a stop causes begins within this time.
+const OBSERVED: Duration = Duration::from_secs(2);
+
+/// The last step of the split before the node stops.
+#[derive(Debug, Clone, Copy)]
+enum Stage {
+    Copying,
+    Begun,
+    Forked,
+    NewGroupFormed,
+    Confirmed,
+    RegionReleased,
+}
+
+impl Stage {
+    const ALL: [Self; 6] = [
+        Self::Copying,
+        Self::Begun,
+        Self::Forked,
+        Self::NewGroupFormed,
+        Self::Confirmed,
+        Self::RegionReleased,
+    ];
+
+    fn is_reached(self, world: &World<'_>) -> bool {
+        let any = |id: PartitionId, is_so: fn(&LocalPartition) -> bool| {
+            world.replicas(id).iter().any(|(_, local)| is_so(local))
+        };
+        match self {
+            Self::Copying => any(OLD, |it| it.group.members().learners.len() == NODES),
+            Self::Begun => any(OLD, |it| it.group.machine().ownership().split.is_some()),
+            Self::Forked => any(NEW, |it| it.group.id().partition == NEW.0),
+            Self::NewGroupFormed => any(NEW, |it| it.group.machine().ownership_epoch() > 0),
+            Self::Confirmed => world.table().ownership_epoch(OLD) > 0,
+            Self::RegionReleased => any(OLD, |it| it.group.machine().ownership_epoch() > 0),
+        }
+    }
+}
+
+impl World<'_> {
+    /// Forms a cluster in which the node at `leader` leads the partition. The first node leads the meta group.
+    fn led_by(leader: usize, seed: u64) -> Self {
+        let mut world = Self::new(seed, Shape::SMALLEST, SmallRng::seed_from_u64(seed));
+        world.form().unwrap();
+        world.tell(world.id(leader).map(|to| AdminCommand::Lead { partition: OLD.0, to }));
+        world.until("transfer leadership", |it| it.leader(None) == Some(leader)).unwrap();
+        world
+    }
+
+    /// Begins `faults` at `stage`, and checks the pause of writes through `gateway`, and that the split completes afterwards.
+    fn interrupt_split(&mut self, stage: Stage, faults: &[Fault], gateway: usize, seed: u64) {
+        let shared = Shared {
+            peers: peers(NODES),
+            gateways: vec![gateways(NODES).swap_remove(gateway)],
+            history: Rc::clone(&self.history),
+            archive: None,
+            scales: false,
+            sample_time: SampleTime::new(false),
+            traffic: Rc::default(),
+            is_over: Rc::default(),
+        };
+        let is_over = Rc::clone(&shared.is_over);
+        self.sim.client("writer", prometheus::write(WRITER, seed, shared));
+        assert!(self.sites[gateway].tell(Order::Admin(AdminCommand::Split(OLD.0))));
+        let deadline = self.after(CONVERGENCE_TIMEOUT);
+        self.until_deadline("reach the step", deadline, |it| stage.is_reached(it)).unwrap();
+        faults.iter().for_each(|fault| self.begin(*fault));
+        let end = self.after(OBSERVED);
+        while self.sim.elapsed() < end {
+            let before = self.history.borrow().acked[WRITER];
+            let has_more = |it: &Self| it.history.borrow().acked[WRITER] > before;
+            self.until_deadline("resume writes", self.after(PAUSE_MAX), has_more).unwrap();
+        }
+        is_over.set(true);
+        faults.iter().for_each(|fault| self.end(*fault));
+        self.until("agree", Self::agrees).unwrap();
+        self.audit();
+        assert_eq!(self.table().partitions.len(), 2);
+        assert_eq!(self.history.borrow().violations, [""; 0]);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_stops_at_any_step_of_a_split_pauses_writes_for_at_most_five_seconds() {
+    for seed in 1..=number("SEEDS").unwrap_or(1) {
+        for (turn, stage) in (usize::try_from(seed).unwrap()..).zip(Stage::ALL) {
+            for node in 0..NODES {
+                let mut world = World::led_by(turn % 2, seed);
+                let faults = match (turn + node) % 3 {
+                    0 => vec![Fault::Kill(node)],
+                    1 => vec![Fault::Stop(node)],
+                    // The others cannot tell this from a frozen process.
+                    _ => world.peers_of(node).map(|other| Fault::Hold(node, other)).collect(),
+                };
+                say(&format!("interrupting\t{seed}\t{stage:?}\t{faults:?}"));
+                world.interrupt_split(stage, &faults, (node + 1) % NODES, seed);
+            }
+        }
+    }
+}
