@@ -46,8 +46,9 @@ fn count_beside(node: &Varve, client: &QueryClient, others: &[JoinHandle<()>]) -
 fn a_store_that_hangs_does_not_block_queries_of_recent_samples() {
     let folder = tempfile::tempdir().expect("there is room");
     let front = MotoBucket::start("hanging", Access::Whole);
-    let mut node =
-        node_with_keys(folder.path(), &front.url()).with_variable("VARVE_INGESTER_PARTITIONS", "1");
+    let mut node = node_with_keys(folder.path(), &front.url())
+        .with_variable("VARVE_INGESTER_PARTITIONS", "1")
+        .with_variable("VARVE_QUERY_SQL_MAX_CONCURRENCY", "1");
     node.start();
     let (agent, end_ms) = (ureq::agent(), now_ms());
     let up = |at_ms| vec![series(&[("__name__", "up")], [at_ms])];
@@ -67,6 +68,16 @@ fn a_store_that_hangs_does_not_block_queries_of_recent_samples() {
     for expected in ["query timed out", "s3://hanging", "SlowDown"] {
         assert!(late.contains(expected), "{late}");
     }
+    let client = node.client();
+    let old =
+        thread::spawn(move || client.get("/api/v1/sql", &[("query", "SELECT sum(value) FROM up")]));
+    node.await_that("the SQL query to give up its slot", || {
+        let other = node.client().get("/api/v1/sql", &[("query", "SELECT 1"), ("timeout", "15s")]);
+        assert_eq!(other.expect("the node responds").0, 200);
+        old.is_finished()
+    });
+    let evicted = old.join().unwrap().expect("the node responds").1;
+    assert!(evicted.contains("s3://hanging is temporarily unavailable"), "{evicted}");
 
     front.allow(Access::By(|_| Verdict::Hang));
     let range = || vec![("start", seconds(start_ms - HOUR_MS)), ("end", seconds(end_ms))];
