@@ -1,8 +1,8 @@
 //! How far a remote storage has got with the log of a partition.
 //!
 //! Samples of one entry leave in several requests, and entries overtake each other. An entry is done when each of its samples
-//! has been taken, refused for good, or left out on purpose. What is given up on the way, because the node stops, never is:
-//! whoever goes on sends it again.
+//! has been taken, refused for good, or left out on purpose. Samples that are abandoned because the node stops or loses
+//! the partition keep their entry open, so the next owner sends it again.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,9 +10,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
+use crate::takeover::{LogOwner, LogOwnership};
+
 /// The entries of one partition that are on their way. Clones are the same.
 #[derive(Debug, Clone, Default)]
-pub struct Deliveries(Arc<Mutex<Open>>);
+pub struct Deliveries {
+    open: Arc<Mutex<Open>>,
+    owner: Arc<LogOwner>,
+    inherited_upto: Option<u64>,
+}
 
 #[derive(Debug, Default)]
 struct Open {
@@ -22,21 +28,45 @@ struct Open {
 
 /// Counts what of an entry is still open. Clones are the same.
 #[derive(Debug, Clone)]
-pub struct Delivery(Arc<AtomicUsize>);
+pub struct Delivery(Arc<OpenEntry>);
+
+#[derive(Debug)]
+struct OpenEntry {
+    unsettled: AtomicUsize,
+    owner: Arc<LogOwner>,
+    is_inherited: bool,
+}
 
 impl Deliveries {
+    /// Begins the deliveries of a new owner. An earlier one may have sent the entries up to `inherited_upto`.
+    #[must_use]
+    pub fn new(ownership: impl LogOwnership, inherited_upto: Option<u64>) -> Self {
+        Self { open: Arc::default(), owner: Arc::new(LogOwner::new(ownership)), inherited_upto }
+    }
+
+    /// Whether the ownership still holds. Otherwise no more samples are sent, and the log needs a new reader.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.owner.check();
+        !self.owner.has_ended()
+    }
+
     /// Begins the next entry. It is open until [`Delivery::settle`] has been called for it, and for each of its samples.
     #[must_use]
     pub fn begin(&self, entry: u64) -> Delivery {
-        let delivery = Delivery(Arc::new(AtomicUsize::new(1)));
-        self.0.lock().entries.push_back((entry, delivery.clone()));
+        let delivery = Delivery(Arc::new(OpenEntry {
+            unsettled: AtomicUsize::new(1),
+            owner: Arc::clone(&self.owner),
+            is_inherited: self.inherited_upto.is_some_and(|last| entry <= last),
+        }));
+        self.open.lock().entries.push_back((entry, delivery.clone()));
         delivery
     }
 
     /// The last entry that is done, with all before it; `None` if there was none yet.
     #[must_use]
     pub fn done_upto(&self) -> Option<u64> {
-        let mut open = self.0.lock();
+        let mut open = self.open.lock();
         while let Some((entry, _)) = open.entries.pop_front_if(|(_, delivery)| delivery.is_done()) {
             open.done_upto = Some(entry);
         }
@@ -46,24 +76,33 @@ impl Deliveries {
     /// Whether everything that was begun is done.
     #[must_use]
     pub fn is_done(&self) -> bool {
-        self.0.lock().entries.iter().all(|(_, delivery)| delivery.is_done())
+        self.open.lock().entries.iter().all(|(_, delivery)| delivery.is_done())
     }
 }
 
 impl Delivery {
+    pub(crate) fn owner(&self) -> &LogOwner {
+        &self.0.owner
+    }
+
+    /// Whether an earlier owner may have sent the entry.
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.0.is_inherited
+    }
+
     /// One more sample is on its way.
     pub(crate) fn hold(&self) -> Self {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        self.0.unsettled.fetch_add(1, Ordering::Relaxed);
         self.clone()
     }
 
     /// One is done, or the whole entry has been read.
     pub fn settle(&self) {
-        self.0.fetch_sub(1, Ordering::Release);
+        self.0.unsettled.fetch_sub(1, Ordering::Release);
     }
 
     fn is_done(&self) -> bool {
-        self.0.load(Ordering::Acquire) == 0
+        self.0.unsettled.load(Ordering::Acquire) == 0
     }
 }
 

@@ -8,7 +8,7 @@
 //!
 //! - Whoever reads a log puts its samples in, and waits while the queue is full: nothing is lost because a storage is slow or
 //!   away. What is not sent is read again later, by this node or another one.
-//! - The samples of a series arrive in their order, one request after the other.
+//! - The samples of a series arrive in their order, one request after the other, also across a [`takeover`].
 //! - Everything that a section says has its meaning in Prometheus: [`ForwardSettings`] names what has none here.
 
 mod deliveries;
@@ -23,6 +23,7 @@ mod settings;
 mod shards;
 mod sizing;
 mod storage;
+mod takeover;
 mod trouble;
 mod write_request;
 
@@ -32,6 +33,7 @@ pub use metrics::{DropReason, ForwardMetrics};
 pub use series::SentSeries;
 pub use settings::{ForwardSettings, RemoteStorageSettings};
 pub use storage::{ForwardParts, RemoteStorage, StorageStopped};
+pub use takeover::LogOwnership;
 pub use write_request::write_request;
 
 #[cfg(test)]

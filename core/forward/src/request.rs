@@ -6,6 +6,7 @@
 //! | none, 5xx, with `retry_on_http_429` also 429 | another try may work |
 //! | 415 to a request of 2.0 | the server knows 1.0 only |
 //! | 2xx to a request of 2.0 that does not say how much is stored | the same: it has read an empty request of 1.0 |
+//! | 400, 409 | rejected, possibly because of [duplicates](crate::takeover) |
 //! | anything else | no other try would work |
 
 use std::sync::Arc;
@@ -52,8 +53,8 @@ pub(crate) enum Outcome {
     Taken,
     /// It may take it later: after this time, if it says one.
     Failed { reason: String, after: Option<Duration> },
-    /// It never will. So much is stored nevertheless.
-    Refused { reason: String, written: Counts },
+    /// It never will. `written` is stored nevertheless. `is_conflict` if out-of-order samples get this status.
+    Refused { reason: String, written: Counts, is_conflict: bool },
     /// It does not know 2.0.
     KnowsV1Only,
 }
@@ -149,7 +150,8 @@ impl Requests {
             let after = retry_after(&response.headers, self.clock.now_ms());
             return Outcome::Failed { reason, after: after.filter(|delay| !delay.is_zero()) };
         }
-        Outcome::Refused { reason, written: written.unwrap_or_default() }
+        let is_conflict = matches!(status, StatusCode::BAD_REQUEST | StatusCode::CONFLICT);
+        Outcome::Refused { reason, written: written.unwrap_or_default(), is_conflict }
     }
 }
 

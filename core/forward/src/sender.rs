@@ -1,5 +1,6 @@
 //! Brings batches of samples to one storage, however long that takes.
 
+use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,6 +10,7 @@ use chassis::{Backoff, jitter};
 use model::Clock;
 use model::forwarded::ForwardedValue;
 use model::time::millis;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -20,6 +22,7 @@ use crate::metrics::{Counts, DropReason, Kind, StorageMetrics};
 use crate::request::{Outcome, Requests};
 use crate::settings::{MessageVersion, RemoteStorageSettings};
 use crate::sizing::Throughput;
+use crate::takeover::LogOwner;
 use crate::trouble::Trouble;
 
 /// How long a request may go on once the storage is stopped.
@@ -44,41 +47,87 @@ pub(crate) struct Sender {
     pub(crate) clock: Arc<dyn Clock>,
     /// Ends all that waits.
     pub(crate) stop: CancellationToken,
+    /// Makes the shards send incomplete batches.
+    pub(crate) flush: Notify,
     /// Whether the server has turned out to know 1.0 only.
     pub(crate) knows_v1_only: AtomicBool,
 }
 
+/// The likely cause of a rejected request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RejectionCause {
+    /// An earlier owner has sent some of the samples.
+    EarlierOwner,
+    /// A new owner has overtaken some of the samples.
+    NewOwner,
+}
+
 impl Sender {
-    /// Sends samples of one tenant, and again until the server has taken or refused them. `Break` if the storage is stopped
-    /// before.
-    pub(crate) async fn deliver(&self, mut batch: Vec<QueuedSample>) -> ControlFlow<()> {
+    /// Sends samples of one tenant until the server has accepted or rejected them. Either none is inherited, or all are, by one
+    /// owner. Returns `Break` if the storage is stopped first.
+    pub(crate) async fn deliver(&self, batch: Vec<QueuedSample>) -> ControlFlow<()> {
+        let mut parts = vec![batch];
+        while let Some(mut part) = parts.pop() {
+            self.send(&mut part).await?;
+            match halve(&mut part, self.settings.queue.shards_max) {
+                Some(later) => parts.extend([later, part]),
+                None => self.deliver_rest(part).await?,
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Sends the samples after the last duplicate in a rejected run, which a binary search finds.
+    async fn deliver_rest(&self, mut run: Vec<QueuedSample>) -> ControlFlow<()> {
+        // Usually the last sample is a duplicate too.
+        let mut cut = run.len().saturating_sub(1);
+        while cut > 0 {
+            let mut later = run.split_off(cut);
+            self.send(&mut later).await?;
+            if !later.is_empty() {
+                self.settle(&mut run);
+                run = later;
+            }
+            cut = run.len() / 2;
+        }
+        self.settle(&mut run);
+        ControlFlow::Continue(())
+    }
+
+    /// Sends one request, with retries. Empties `batch`, unless it was rejected because of an earlier owner.
+    async fn send(&self, batch: &mut Vec<QueuedSample>) -> ControlFlow<()> {
         let queue = &self.settings.queue;
-        let (mut next_pause, mut attempt) = (pauses(queue.backoff_min, queue.backoff_max), 0);
+        let mut next_pause = pauses(queue.backoff_min, queue.backoff_max);
+        let mut attempt = 0;
         while !self.stop.is_cancelled() {
             let version = self.version();
-            self.leave_out(&mut batch, version);
+            self.leave_to_new_owners(batch);
+            self.leave_out(batch, version);
             if batch.is_empty() {
                 return ControlFlow::Continue(());
             }
-            let Some(outcome) = self.attempt(&batch, version, attempt).await else {
+            let Some(outcome) = self.attempt(batch, version, attempt).await else {
                 return ControlFlow::Break(());
             };
             match outcome {
-                Outcome::Taken => {
-                    self.trouble.ends();
-                    let newest = batch.iter().map(|queued| queued.sample.timestamp_ms).max();
-                    self.metrics.sent(newest.unwrap_or_default());
-                    self.settle(&mut batch);
-                }
-                Outcome::Refused { reason, written } => {
-                    let lost = counts(&batch).without(written);
-                    self.metrics.count(|it| &it.failed, lost);
-                    self.trouble.refuses(lost.0.iter().sum(), &reason);
-                    self.settle(&mut batch);
+                Outcome::Taken => self.accepted(batch),
+                Outcome::Refused { reason, written, is_conflict } => {
+                    let cause = if is_conflict { rejection_cause(batch).await } else { None };
+                    match cause {
+                        None => self.rejected(batch, written, &reason),
+                        // The receiver supports partial writes, so it has skipped only the duplicates.
+                        Some(_) if written != Counts::default() => self.accepted(batch),
+                        Some(RejectionCause::EarlierOwner) => {
+                            self.trouble.has_duplicates(&reason);
+                            return ControlFlow::Continue(());
+                        }
+                        // The next attempt has only the samples of the other partitions.
+                        Some(RejectionCause::NewOwner) => {}
+                    }
                 }
                 Outcome::KnowsV1Only => self.fall_back(),
                 Outcome::Failed { reason, after } => {
-                    self.metrics.count(|it| &it.retried, counts(&batch));
+                    self.metrics.count(|it| &it.retried, counts(batch));
                     self.trouble.waits(reason);
                     attempt += 1;
                     tokio::select! {
@@ -115,6 +164,32 @@ impl Sender {
         let outcome = self.unless_stopped(sent).await;
         self.metrics.requests.observe(begun.elapsed().as_secs_f64());
         outcome
+    }
+
+    fn accepted(&self, batch: &mut Vec<QueuedSample>) {
+        self.trouble.ends();
+        let newest = batch.iter().map(|queued| queued.sample.timestamp_ms).max();
+        self.metrics.sent(newest.unwrap_or_default());
+        self.settle(batch);
+    }
+
+    /// Counts the samples of a rejected batch as lost, except for those that were `written`.
+    fn rejected(&self, batch: &mut Vec<QueuedSample>, written: Counts, reason: &str) {
+        let lost = counts(batch).without(written);
+        self.metrics.count(|it| &it.failed, lost);
+        self.trouble.refuses(lost.0.iter().sum(), reason);
+        self.settle(batch);
+    }
+
+    /// Drops the samples whose log has a new owner. Their entries stay open, so that owner sends them.
+    fn leave_to_new_owners(&self, batch: &mut Vec<QueuedSample>) {
+        owners(batch).into_iter().for_each(LogOwner::check);
+        let left: Vec<QueuedSample> =
+            batch.extract_if(.., |queued| queued.delivery.owner().has_ended()).collect();
+        self.metrics.left(counts(&left));
+        if batch.is_empty() && !left.is_empty() {
+            self.trouble.forget_reason();
+        }
     }
 
     /// Leaves out what is too old by now, or cannot be expressed.
@@ -203,11 +278,55 @@ pub(crate) fn counts(batch: &[QueuedSample]) -> Counts {
     Counts::of_all(batch.iter().map(|queued| &queued.sample))
 }
 
+/// The change of owner that explains why `batch` was rejected, if there is one.
+async fn rejection_cause(batch: &[QueuedSample]) -> Option<RejectionCause> {
+    let first = &batch.first()?.delivery;
+    if first.is_inherited() && first.owner().charge_rejection() {
+        return Some(RejectionCause::EarlierOwner);
+    }
+    for owner in owners(batch) {
+        // A node that was paused or cut off does not know of its successor yet.
+        owner.confirm().await;
+        if owner.has_ended() {
+            return Some(RejectionCause::NewOwner);
+        }
+    }
+    None
+}
+
+/// The distinct owners of the samples in `batch`.
+fn owners(batch: &[QueuedSample]) -> Vec<&LogOwner> {
+    let mut owners: Vec<&LogOwner> = batch.iter().map(|queued| queued.delivery.owner()).collect();
+    owners.dedup_by_key(|owner| owner.id());
+    owners.sort_unstable_by_key(|owner| owner.id());
+    owners.dedup_by_key(|owner| owner.id());
+    owners
+}
+
+/// Removes the later half of the [runs](crate::takeover) of `batch`, and returns it; `None` if the batch is a single run.
+fn halve(batch: &mut Vec<QueuedSample>, lanes: usize) -> Option<Vec<QueuedSample>> {
+    let lane = |queued: &QueuedSample| queued.sample.series.lane(lanes);
+    batch.sort_by_key(lane);
+    let mut starts = Vec::new();
+    let mut seen = HashSet::new();
+    for (index, queued) in batch.iter().enumerate() {
+        let series = queued.sample.series.fingerprint();
+        if index > 0 && (lane(&batch[index - 1]) != lane(queued) || seen.contains(&series)) {
+            starts.push(index);
+            seen.clear();
+        }
+        seen.insert(series);
+    }
+    let middle = *starts.get(starts.len() / 2)?;
+    Some(batch.split_off(middle))
+}
+
 /// A message as it is sent.
 fn compress(message: &[u8]) -> Result<Vec<u8>, Outcome> {
     snap::raw::Encoder::new().compress_vec(message).map_err(|error| Outcome::Refused {
         reason: format!("a request of {} bytes cannot be compressed: {error}", message.len()),
         written: Counts::default(),
+        is_conflict: false,
     })
 }
 

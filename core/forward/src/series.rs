@@ -26,9 +26,14 @@ impl SentSeries {
         &self.0.tenant
     }
 
-    /// Which of so many shards has its samples.
-    pub(crate) fn shard(&self, shards: usize) -> usize {
-        usize::try_from(self.0.hash % shards.max(1) as u64).unwrap_or_default()
+    /// The hash of its labels.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        self.0.hash
+    }
+
+    /// The series' lane, out of as many as `max_shards`. Series of one lane share a shard, however many shards there are.
+    pub(crate) fn lane(&self, lanes: usize) -> usize {
+        usize::try_from(self.0.hash % lanes.max(1) as u64).unwrap_or_default()
     }
 }
 

@@ -79,7 +79,8 @@ impl Shards {
             self.sender.metrics.queued(counts(&slice), TimeRange::new(oldest_ms, newest_ms));
         }
         for queued in slice {
-            let queue = &self.shards[queued.sample.series.shard(self.shards.len())].queue;
+            let lane = queued.sample.series.lane(self.sender.settings.queue.shards_max);
+            let queue = &self.shards[lane % self.shards.len()].queue;
             if let Err(TrySendError::Full(queued)) = queue.try_send(queued) {
                 self.sender.metrics.waits.inc();
                 // A shard ends only when the storage is stopped.
@@ -126,7 +127,7 @@ async fn run_shard(sender: Arc<Sender>, mut samples: mpsc::Receiver<QueuedSample
             gathered = gather(&sender, &mut samples) => gathered,
             () = sender.stop.cancelled() => return,
         };
-        for batch in by_tenant(batch) {
+        for batch in into_requests(batch) {
             let (samples, begun) = (batch.len(), Instant::now());
             if sender.deliver(batch).await.is_break() {
                 return;
@@ -137,6 +138,17 @@ async fn run_shard(sender: Arc<Sender>, mut samples: mpsc::Receiver<QueuedSample
             return;
         }
     }
+}
+
+/// Divides a batch into requests. The inherited samples of each owner go first and alone, so that a duplicate among them cannot
+/// get other samples rejected.
+fn into_requests(mut batch: Vec<QueuedSample>) -> Vec<Vec<QueuedSample>> {
+    let mut inherited = BTreeMap::<usize, Vec<QueuedSample>>::new();
+    for queued in batch.extract_if(.., |queued| queued.delivery.is_inherited()) {
+        let owner = queued.delivery.owner().id();
+        inherited.entry(owner).or_default().push(queued);
+    }
+    inherited.into_values().chain([batch]).flat_map(by_tenant).collect()
 }
 
 /// Divides a batch by tenants: a request has the samples of one.
@@ -163,7 +175,11 @@ async fn gather(
     while batch.len() < queue.batch_max {
         let room = queue.batch_max - batch.len();
         let is_first = batch.is_empty();
-        match timeout_at(deadline, samples.recv_many(&mut batch, room)).await {
+        let received = tokio::select! {
+            received = timeout_at(deadline, samples.recv_many(&mut batch, room)) => received,
+            () = sender.flush.notified(), if !is_first => break,
+        };
+        match received {
             Ok(0) => return (batch, true),
             Ok(_) if is_first => deadline = Instant::now() + queue.batch_deadline,
             Ok(_) => {}

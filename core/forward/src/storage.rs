@@ -7,7 +7,7 @@ use std::time::Duration;
 use chassis::{Context, jitter};
 use model::forwarded::{ForwardedSample, ForwardedValue};
 use model::{Labels, TenantId, TimestampMs};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use crate::deliveries::Delivery;
@@ -71,6 +71,7 @@ impl RemoteStorage {
             throughput: Throughput::default(),
             clock: Arc::clone(&context.clock),
             stop: context.tasks.stop_token(),
+            flush: Notify::new(),
             knows_v1_only: AtomicBool::new(false),
         });
         let (slices, queue) = mpsc::channel(SLICES_MAX);
@@ -117,6 +118,11 @@ impl RemoteStorage {
             return Ok(());
         }
         self.slices.send(slice).await.map_err(|_| StorageStopped)
+    }
+
+    /// Sends the batches that are waiting for `batch_send_deadline` now.
+    pub fn flush(&self) {
+        self.sender.flush.notify_waiters();
     }
 
     /// Counts a sample that is not put into the queue.

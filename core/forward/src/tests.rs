@@ -4,6 +4,7 @@ mod answers;
 mod logins;
 mod receiver;
 mod server;
+mod takeovers;
 
 use std::sync::Arc;
 

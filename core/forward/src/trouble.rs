@@ -25,6 +25,7 @@ struct State {
     /// Samples that were refused since then.
     refused: u64,
     metadata_told: Option<Instant>,
+    duplicates_told: Option<Instant>,
 }
 
 impl Trouble {
@@ -65,6 +66,18 @@ impl Trouble {
                 storage = self.name,
                 reason, samples, "remote storage rejected samples with a non-retryable error"
             );
+        }
+    }
+
+    /// The waiting samples were left to a new owner. This node may never send again, which would otherwise clear the reason.
+    pub(crate) fn forget_reason(&self) {
+        self.state.lock().reason = None;
+    }
+
+    /// The storage has rejected samples that an earlier owner may have sent.
+    pub(crate) fn has_duplicates(&self, reason: &str) {
+        if is_due(&mut self.state.lock().duplicates_told) {
+            info!(storage = self.name, reason, "skipping duplicate samples after a takeover");
         }
     }
 

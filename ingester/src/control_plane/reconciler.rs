@@ -258,7 +258,8 @@ impl Reconciler {
                 let of_members =
                     partition::lead(&local, table, meta, replace_after, leadership, forwarding)
                         .await;
-                let is_splitting = steps::lead(&local, table, meta, &mut self.waits).await;
+                let is_splitting =
+                    steps::lead(&local, table, meta, &mut self.waits, forwarding).await;
                 outcome = outcome.max(of_members).max(Outcome::waiting_if(is_splitting));
             }
         }

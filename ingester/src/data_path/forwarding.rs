@@ -6,8 +6,8 @@
 //!        └──── `forwarded`: how far each storage has got ◄──── progress ◄────────────────────┘
 //! ```
 //!
-//! - A partition has one leader, so each sample leaves once. What is under way when another node takes over leaves twice: a few
-//!   seconds of it at most.
+//! - A partition has one leader, which sends its queued samples before it transfers leadership, splits the partition or stops.
+//!   After a failure, the next [`tenure`] repeats the last seconds.
 //! - A storage that is new gets what is stored from then on. One that the configuration does not name any more is forgotten
 //!   after a while; until then, another node may still have it.
 //! - A storage that is slow or away keeps nothing else from going on. The partitions keep what it lacks, up to a limit
@@ -19,6 +19,7 @@ mod known_series;
 mod log_reader;
 pub(crate) mod progress;
 mod shared_logs;
+mod tenure;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,15 +38,17 @@ use tracing::{error, info};
 
 use crate::data_path::node_service::NodeService;
 use crate::meta::scrapers::ClusterFeature;
-use crate::partitions::LocalPartitions;
+use crate::partitions::{LocalPartition, LocalPartitions};
 use crate::status::NodeStatus;
 use families::IngesterFamilies;
 use log_reader::LogReader;
 use progress::{ForwardingProgress, StorageProgress};
 use shared_logs::SharedLogs;
 
-/// Between two looks at how far the storages have got. The partitions hear what is new.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval between two commits of progress. A failure of the leader repeats what was sent since the last one.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+/// The same on a node without storages.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Forwards until it is ended or dropped.
 #[derive(Debug)]
@@ -122,6 +125,15 @@ impl ForwardingTask {
     }
 }
 
+impl RunningStorage {
+    /// Sends the queued samples of the partitions in `led` if that is quick, and stops.
+    async fn end(&self, led: &[LocalPartition]) {
+        join_all(led.iter().map(|local| self.progress.drain(local))).await;
+        self.reader.cancel();
+        self.progress.remote.stop().await;
+    }
+}
+
 impl Forwarding {
     async fn run(mut self, stop: CancellationToken) {
         let mut has_changed = true;
@@ -131,13 +143,14 @@ impl Forwarding {
                 self.follow(&settings).await;
             }
             self.look().await;
+            let interval = if self.running.is_empty() { IDLE_INTERVAL } else { COMMIT_INTERVAL };
             has_changed = tokio::select! {
                 changed = self.settings.changed() => match changed {
                     Ok(()) => true,
                     // Nobody can change them any more.
                     Err(_) => break,
                 },
-                () = jitter::sleep(LOOK_INTERVAL) => false,
+                () = jitter::sleep(interval) => false,
                 () = stop.cancelled() => break,
             };
         }
@@ -195,11 +208,8 @@ impl Forwarding {
     /// Ends the storages of which `is_gone` says so.
     async fn end(&self, is_gone: impl Fn(&RemoteStorageSettings) -> bool) {
         let gone = self.running.iter().filter(|it| is_gone(it.progress.remote.settings()));
-        let ended = gone.map(|running| async {
-            running.reader.cancel();
-            running.progress.remote.stop().await;
-        });
-        join_all(ended).await;
+        let led = self.partitions.led();
+        join_all(gone.map(|running| running.end(&led))).await;
     }
 
     /// Has the partitions know how far the storages have got, and keep what these lack.

@@ -142,7 +142,7 @@ async fn take_step(
             if stays && !(is_time && disk::may_lead(&meta.transport, node).await) {
                 return Outcome::Waiting;
             }
-            forwarding.commit(local).await;
+            forwarding.hand_over(local).await;
             if group.transfer_leadership_to(replica).await {
                 leadership.has_handed_over(Instant::now());
                 info!(partition = id, replica, "transferred leadership to another replica");

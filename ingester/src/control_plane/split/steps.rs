@@ -14,6 +14,7 @@ use model::{PartitionId, Region};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::data_path::forwarding::progress::ForwardingProgress;
 use crate::data_path::misplaced;
 use crate::meta::MetaCommand;
 use crate::meta::access::MetaAccess;
@@ -81,6 +82,7 @@ pub(crate) async fn lead(
     table: &Table,
     meta: &MetaAccess,
     waits: &mut SplitWaits,
+    forwarding: &ForwardingProgress,
 ) -> bool {
     let Some(partition) = table.partition(local.id) else { return false };
     let (group, ownership) = (&local.group, local.group.machine().ownership());
@@ -110,6 +112,7 @@ pub(crate) async fn lead(
             group.add_learner(replica, node).await
         }
         SplitStep::BeginSplit(split) => {
+            forwarding.hand_over(local).await;
             info!(partition = id, new = split.to.0, "splitting a partition");
             group.execute(encode_split(&split).into()).await.map(|_| ())
         }

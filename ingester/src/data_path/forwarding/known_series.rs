@@ -50,6 +50,8 @@ impl KnownSeries {
                     Ok(series) => {
                         sent.extend(own.iter().map(|sample| sample.of_series(series.clone())));
                     }
+                    Err(DropReason::LostSeries)
+                        if head.is_forwarded_elsewhere(&own[0].series, own[0].timestamp_ms) => {}
                     Err(reason) => own.iter().for_each(|sample| remote.drop_sample(sample, reason)),
                 }
             }

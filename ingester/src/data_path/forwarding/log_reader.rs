@@ -16,6 +16,7 @@ use tracing::warn;
 use super::known_series::KnownSeries;
 use super::progress::StorageProgress;
 use super::shared_logs::{LogError, SharedLogs};
+use super::tenure::TenureId;
 use crate::partitions::{LocalPartition, LocalPartitions};
 
 /// Between two looks at logs that have nothing new.
@@ -37,6 +38,7 @@ pub(super) struct LogReader {
 pub(super) struct Cursor {
     /// The next entry to read.
     next: u64,
+    tenure: TenureId,
     deliveries: Deliveries,
     series: KnownSeries,
 }
@@ -66,7 +68,7 @@ impl LogReader {
     pub(super) async fn run(mut self) {
         loop {
             let led = self.led();
-            self.forget_others(&led);
+            self.forget_ended();
             self.logs.forget_old();
             let mut pause = Some(POLL_INTERVAL);
             for partition in led {
@@ -95,14 +97,15 @@ impl LogReader {
         seen.map(|local| local.id).collect()
     }
 
-    fn forget_others(&mut self, led: &[PartitionId]) {
+    /// Forgets the cursors of tenures that have ended.
+    fn forget_ended(&mut self) {
         let storage = &self.storage;
-        self.cursors.retain(|partition, _| {
-            let is_led = led.contains(partition);
-            if !is_led {
+        self.cursors.retain(|partition, cursor| {
+            let is_current = cursor.deliveries.is_current();
+            if !is_current {
                 storage.end(*partition);
             }
-            is_led
+            is_current
         });
     }
 
@@ -122,6 +125,10 @@ impl LogReader {
             warn!(partition, storage, lost, "remote storage lagged for too long; skipping entries");
         }
         for (entry, samples) in entries {
+            if self.storage.is_paused(partition, cursor.tenure) {
+                cursor.next = entry;
+                return Ok(false);
+            }
             let delivery = cursor.deliveries.begin(entry);
             remote.push(samples, &delivery).await?;
             delivery.settle();
@@ -138,6 +145,10 @@ impl LogReader {
         let Some(cursor) = self.cursors.get_mut(&local.id) else { return Ok(None) };
         let from = cursor.next;
         if local.group.applied_index().is_none_or(|applied| applied < from) {
+            return Ok(None);
+        }
+        // The tenure may have ended while the queue was full, and the new owner's progress may have freed these entries.
+        if !cursor.deliveries.is_current() || self.storage.is_paused(local.id, cursor.tenure) {
             return Ok(None);
         }
         let read = self.logs.read(local, from).await?;
@@ -160,15 +171,18 @@ impl LogReader {
 
     /// Begins where the partition's log says that the storage is; `None` if it does not know the storage yet.
     async fn begin(&self, local: &LocalPartition) -> Result<Option<Cursor>, ReadError> {
-        let (head, id) = (local.group.machine(), self.storage.remote.settings().id);
-        if !head.forward_positions().0.contains_key(&id) {
+        let head = local.group.machine();
+        let id = self.storage.remote.settings().id;
+        let tenure = TenureId::of(&local.group);
+        if !local.group.leads() || !head.forward_positions().0.contains_key(&id) {
             return Ok(None);
         }
         local.group.ensure_linearizable().await?;
         let position = head.forward_positions().0.get(&id).copied();
         Ok(position.map(|position| Cursor {
             next: position + 1,
-            deliveries: self.storage.begin(local.id),
+            tenure,
+            deliveries: self.storage.begin(local, tenure),
             series: KnownSeries::default(),
         }))
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use consensus::GroupError;
 use forward::{Deliveries, RemoteStorage};
+use futures::future::join_all;
 use head::command::encode_forwarded;
 use head::forwarding::ForwardPositions;
 use model::PartitionId;
@@ -14,6 +15,7 @@ use proto::meta::{ForwardedStorage, ReportAnswer};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
+use super::tenure::{Tenure, TenureId};
 use crate::partitions::LocalPartition;
 use crate::status::ReportSource;
 
@@ -22,6 +24,14 @@ use crate::status::ReportSource;
 const UNNAMED_MAX: Duration = Duration::from_secs(10 * 60);
 /// How long a partition may take to hear something. One without a majority does not hear it.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a handover waits for queued samples to be sent.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval between two checks of that.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long handovers do not wait for a storage after such a timeout, because they block the reconciler.
+const DRAIN_BACKOFF: Duration = Duration::from_secs(10);
+/// How long a log is not read if its handover does not complete.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// What this node knows of all storages. Clones are the same.
 #[derive(Debug, Clone, Default)]
@@ -41,27 +51,88 @@ struct Known {
 pub(super) struct StorageProgress {
     pub(super) remote: RemoteStorage,
     partitions: Mutex<BTreeMap<PartitionId, Deliveries>>,
+    handovers: Mutex<Handovers>,
+}
+
+/// The state of a storage around changes of owner.
+#[derive(Debug, Default)]
+struct Handovers {
+    /// The tenures that have added the storage to their partition, and so inherit nothing.
+    first_tenures: BTreeMap<PartitionId, TenureId>,
+    pauses: BTreeMap<PartitionId, Pause>,
+    timed_out_at: Option<Instant>,
+}
+
+/// A pause in reading a log that is about to get a new owner.
+#[derive(Debug)]
+struct Pause {
+    tenure: TenureId,
+    since: Instant,
 }
 
 impl StorageProgress {
     pub(super) fn new(remote: RemoteStorage) -> Self {
-        Self { remote, partitions: Mutex::default() }
+        Self { remote, partitions: Mutex::default(), handovers: Mutex::default() }
     }
 
-    /// Somebody reads this partition from now on.
-    pub(super) fn begin(&self, partition: PartitionId) -> Deliveries {
-        let deliveries = Deliveries::default();
-        self.partitions.lock().insert(partition, deliveries.clone());
+    /// Begins the deliveries of a tenure. The replica must have applied the entries of earlier ones.
+    pub(super) fn begin(&self, local: &LocalPartition, id: TenureId) -> Deliveries {
+        let is_first = self.handovers.lock().first_tenures.remove(&local.id) == Some(id);
+        let inherited_upto = (!is_first).then(|| local.group.machine().applied());
+        let tenure = Tenure { id, group: Arc::downgrade(&local.group) };
+        let deliveries = Deliveries::new(tenure, inherited_upto);
+        self.partitions.lock().insert(local.id, deliveries.clone());
         deliveries
     }
 
-    /// Nobody does any more.
+    /// Forgets the deliveries of a tenure that has ended.
     pub(super) fn end(&self, partition: PartitionId) {
         self.partitions.lock().remove(&partition);
     }
 
+    /// Whether the partition's log must not be read, because it is being handed over.
+    pub(super) fn is_paused(&self, partition: PartitionId, tenure: TenureId) -> bool {
+        let handovers = self.handovers.lock();
+        let pause = handovers.pauses.get(&partition);
+        pause.is_some_and(|it| it.tenure.has_same_owner(tenure) && it.since.elapsed() < PAUSE_MAX)
+    }
+
+    /// Pauses the reading of a partition's log, and waits briefly until its queued samples are sent.
+    pub(super) async fn drain(&self, local: &LocalPartition) {
+        let tenure = TenureId::of(&local.group);
+        self.pause(local.id, tenure);
+        let timed_out_at = self.handovers.lock().timed_out_at;
+        if timed_out_at.is_some_and(|at| at.elapsed() < DRAIN_BACKOFF) {
+            return;
+        }
+        let drained = async {
+            while self.deliveries(local.id).is_some_and(|deliveries| !deliveries.is_done()) {
+                self.remote.flush();
+                tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
+            }
+        };
+        if tokio::time::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
+            self.handovers.lock().timed_out_at = Some(Instant::now());
+        }
+    }
+
+    fn pause(&self, partition: PartitionId, tenure: TenureId) {
+        let mut handovers = self.handovers.lock();
+        // A pause is not renewed at once, or a handover that keeps failing would stop forwarding.
+        handovers.pauses.retain(|_, pause| pause.since.elapsed() < 2 * PAUSE_MAX);
+        if handovers.pauses.get(&partition).is_none_or(|it| !it.tenure.has_same_owner(tenure)) {
+            handovers.pauses.insert(partition, Pause { tenure, since: Instant::now() });
+        }
+    }
+
+    /// The deliveries of the current tenure. A reader that waits for room in the queue has not ended older ones yet.
+    fn deliveries(&self, partition: PartitionId) -> Option<Deliveries> {
+        let deliveries = self.partitions.lock().get(&partition).cloned();
+        deliveries.filter(Deliveries::is_current)
+    }
+
     fn done_upto(&self, partition: PartitionId) -> Option<u64> {
-        self.partitions.lock().get(&partition)?.done_upto()
+        self.deliveries(partition)?.done_upto()
     }
 
     fn report(&self) -> ForwardedStorage {
@@ -103,8 +174,15 @@ impl ForwardingProgress {
         known.is_enabled = is_enabled;
     }
 
+    /// Prepares a transfer of leadership or a split, so that the next owner resumes exactly where this one stops.
+    pub(crate) async fn hand_over(&self, local: &LocalPartition) {
+        let storages = self.0.lock().storages.clone();
+        join_all(storages.iter().map(|storage| storage.drain(local))).await;
+        self.commit(local).await;
+    }
+
     /// Records new progress in the log of a partition that this node leads, so that the next leader resumes from there.
-    pub(crate) async fn commit(&self, local: &LocalPartition) {
+    pub(super) async fn commit(&self, local: &LocalPartition) {
         let error = match tokio::time::timeout(COMMAND_TIMEOUT, self.try_commit(local)).await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
@@ -122,14 +200,30 @@ impl ForwardingProgress {
         if !is_concerned || !local.group.leads() || local.is_copy() {
             return Ok(());
         }
-        // One that was elected a moment ago may not have applied the last ones.
+        // A read barrier would wake an idle group.
+        let known = head.forward_positions();
+        if self.positions(local.id, &known, head.applied()) == known {
+            return Ok(());
+        }
+        // A new leader may not have applied the last positions yet.
         local.group.ensure_linearizable().await?;
         let before = head.forward_positions();
         let now = self.positions(local.id, &before, head.applied());
         if now != before {
+            self.note_new_storages(local, &before);
             local.group.execute(encode_forwarded(&now).into()).await?;
         }
         Ok(())
+    }
+
+    /// Records that the current tenure adds the storages that have no position in `before`.
+    fn note_new_storages(&self, local: &LocalPartition, before: &ForwardPositions) {
+        let tenure = TenureId::of(&local.group);
+        for storage in &self.0.lock().storages {
+            if !before.0.contains_key(&storage.remote.settings().id) {
+                storage.handovers.lock().first_tenures.insert(local.id, tenure);
+            }
+        }
     }
 
     /// Whether partitions are to hear of storages that they do not know yet.

@@ -119,8 +119,9 @@ fn read(group: &Group<Head>, from: u64) -> Result<KeptRead, StorageError> {
     if kept.next > from {
         return Ok(kept);
     }
-    // There was no room for any of it.
-    Ok(KeptRead { commands: Vec::new(), lost: logged.first - from, next: logged.first })
+    // Entries between the last kept command and the log are not commands, but for example the membership changes of a move.
+    let lost = if head.has_kept_commands() { 0 } else { logged.first - from };
+    Ok(KeptRead { commands: Vec::new(), lost, next: logged.first })
 }
 
 #[cfg(test)]

@@ -102,9 +102,8 @@ impl Node {
         let (sender, settings) = watch::channel(Arc::new(settings));
         ingester.forward(settings);
         let knows = async {
-            let is_known = |local: &crate::partitions::LocalPartition| {
-                !local.group.machine().forward_positions().0.is_empty()
-            };
+            let is_known =
+                |local: &LocalPartition| !local.group.machine().forward_positions().0.is_empty();
             while !ingester.partitions().iter().all(is_known) {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
