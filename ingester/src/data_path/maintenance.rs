@@ -25,8 +25,13 @@ use crate::data_path::cleanup;
 use crate::data_path::retention_agreement::RetentionAgreement;
 use crate::gate::Gate;
 use crate::local_node::LocalNode;
+use crate::meta::access::MetaAccess;
+use crate::meta::placement;
+use crate::meta::table::Table;
 use crate::partitions::append::FUTURE_MS_MAX;
-use crate::partitions::retention::{self, CurrentRetention, Held, RetentionLimits};
+use crate::partitions::retention::{
+    self, CurrentRetention, Held, ReplicaSizes, RetentionLimits, SizeCounter,
+};
 use crate::partitions::{LocalPartition, LocalPartitions};
 
 /// Between two looks at how much was logged.
@@ -64,7 +69,17 @@ pub(crate) fn start(node: &LocalNode) -> Arc<RetentionAgreement> {
     tasks.spawn_until_stopping("sweep", cleanup::run(partitions.clone(), ticker));
     let (current, clock) = (node.retention.clone(), Arc::clone(&node.context.clock));
     let (agreement, routes, led) = (Arc::clone(&opened), node.routes.clone(), Mutex::default());
-    let retention = Retention { partitions, routes, current, agreement, clock, archive, led };
+    let retention = Retention {
+        partitions,
+        routes,
+        current,
+        agreement,
+        clock,
+        archive,
+        led,
+        meta: node.meta.clone(),
+        sizes: Mutex::default(),
+    };
     tasks.spawn_until_stopping("retention", retention.run(ticker));
     opened
 }
@@ -93,6 +108,8 @@ struct Retention {
     archive: ArchiveUse,
     /// Partitions whose last cut this node has made or checked.
     led: Mutex<BTreeSet<PartitionId>>,
+    meta: MetaAccess,
+    sizes: Mutex<SizeCounter>,
 }
 
 impl Checkpointing {
@@ -169,7 +186,7 @@ impl Retention {
             if std::mem::replace(&mut was_holding, self.archive.is_holding()) && !was_holding {
                 (last, told) = (None, BTreeMap::new());
             }
-            let held = Held::with_recent(&self.partitions);
+            let held = self.held();
             if self.has_key_ranges() {
                 self.partitions.recent().note(&held.times_ms(), self.clock.now_ms());
             }
@@ -197,6 +214,24 @@ impl Retention {
         }
     }
 
+    /// The node's windows, with the bytes that count towards the size limit.
+    fn held(&self) -> Held {
+        let mut replicas = Vec::new();
+        if self.limits().bytes > 0 {
+            // One table for all replicas, so that both halves of a split are judged at the same step.
+            let table = self.meta.group.machine().table();
+            let lasting = self.partitions.all().into_iter().filter(|it| is_lasting(it, &table));
+            replicas.extend(lasting.map(|it| ReplicaSizes::of(&it, table.ownership_epoch(it.id))));
+        }
+        let mut held = Held::with_recent(&self.partitions);
+        let mut sizes = self.sizes.lock();
+        sizes.update(&replicas);
+        for (hour, bytes) in &mut held.windows {
+            *bytes = sizes.bytes(*hour);
+        }
+        held
+    }
+
     /// Whether some partitions may be quiet while others are busy.
     fn has_key_ranges(&self) -> bool {
         self.routes.current().regions.has_key_ranges()
@@ -220,7 +255,8 @@ impl Retention {
         if self.archive.exists() && !self.current.is_final() {
             return i64::MIN;
         }
-        let (mut held, limits) = (Held::with_recent(&self.partitions), self.limits());
+        let limits = self.limits();
+        let mut held = self.held();
         held.newest_ms = held.confirmed_ms(self.clock.now_ms(), limits.gap_ms());
         // While archiving is paused, only the size limit applies.
         let age_ms = if self.archive.is_holding() { 0 } else { limits.age_ms };
@@ -289,6 +325,17 @@ impl Retention {
         }
         Ok(())
     }
+}
+
+/// Whether a replica is complete and stays on this node. The disk space of others is only needed for a split or a move, so no
+/// samples are deleted for it.
+fn is_lasting(local: &LocalPartition, table: &Table) -> bool {
+    let Some(partition) = table.partition(local.id) else { return false };
+    let own = local.group.id().replica;
+    !local.is_copy()
+        && table.copied_by(local.id).is_none()
+        && local.group.is_voter()
+        && placement::lasting(table, partition).iter().any(|replica| replica.id == own)
 }
 
 #[cfg(test)]

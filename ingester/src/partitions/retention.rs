@@ -7,6 +7,7 @@
 //! continued for a while ([`Held::confirmed_ms`]).
 
 mod current;
+mod sizes;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,6 +26,7 @@ use crate::partitions::{LocalPartition, LocalPartitions};
 
 pub use current::RawRetention;
 pub(crate) use current::{CurrentRetention, NodesRetention};
+pub(crate) use sizes::{ReplicaSizes, SizeCounter};
 
 const HOUR_MS: i64 = 3_600_000;
 const WINDOW_MS: i64 = WINDOW_HOURS as i64 * HOUR_MS;
