@@ -46,10 +46,11 @@ use tracing::{info, warn};
 use crate::control_plane::host::Host;
 use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::split::loopback::Loopback;
-use crate::control_plane::split::steps::{self, SplitWaits};
+use crate::control_plane::split::{steps, watchdog};
 use crate::meta::MetaCommand;
 use crate::meta::access::MetaAccess;
 use crate::meta::table::Table;
+use crate::partitions::LocalPartition;
 use pace::{Outcome, POLL_INTERVAL, Pace, STEP_INTERVAL};
 
 pub(crate) use meta_group::meta_voter_count;
@@ -77,7 +78,6 @@ pub(crate) struct Reconciler {
     /// them.
     stored: (u32, BTreeSet<(u64, String)>),
     leadership: leadership::Leadership,
-    waits: SplitWaits,
     meta_leader: meta_group::MetaLeader,
 }
 
@@ -128,6 +128,7 @@ impl Reconciler {
             reconciler_tasks.begin("disk", disk::watch(Arc::clone(&host)), tasks);
             reconciler_tasks.begin("clock", clock::watch(Arc::clone(&host)), tasks);
         }
+        reconciler_tasks.begin("split-watchdog", watchdog::run(Arc::clone(&host)), tasks);
         let meta_leader = meta_group::MetaLeader::new(host.config.cluster.loss_memory);
         let reconciler = Self {
             host,
@@ -138,7 +139,6 @@ impl Reconciler {
             objection: None,
             stored: (0, BTreeSet::new()),
             leadership: leadership::Leadership::default(),
-            waits: SplitWaits::default(),
             meta_leader,
         };
         reconciler_tasks.begin("reconciler", reconciler.run(), tasks);
@@ -258,9 +258,7 @@ impl Reconciler {
                 let of_members =
                     partition::lead(&local, table, meta, replace_after, leadership, forwarding)
                         .await;
-                let is_splitting =
-                    steps::lead(&local, table, meta, &mut self.waits, forwarding).await;
-                outcome = outcome.max(of_members).max(Outcome::waiting_if(is_splitting));
+                outcome = outcome.max(of_members).max(lead_split(&local, table, &self.host).await);
             }
         }
         outcome
@@ -339,6 +337,16 @@ impl Reconciler {
             }
         }
     }
+}
+
+/// Takes one step of a split. Writes still wait for the step after a new ownership epoch, so that one follows at once.
+async fn lead_split(local: &LocalPartition, table: &Table, host: &Host) -> Outcome {
+    let epoch = local.group.machine().ownership_epoch();
+    let is_splitting = steps::lead(local, table, &host.status.meta, &host.forwarding).await;
+    if local.group.machine().ownership_epoch() > epoch {
+        return Outcome::Advanced;
+    }
+    Outcome::waiting_if(is_splitting)
 }
 
 /// What there is to say about a flag that the cluster does not follow.

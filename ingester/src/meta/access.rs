@@ -22,6 +22,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node may take to hear of a change that it has asked for.
 const NEWS_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The interval at which a pending request checks for a new leader.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The meta group, wherever its leader is. Clones are the same.
 #[derive(Debug, Clone)]
 pub(crate) struct MetaAccess {
@@ -96,12 +99,24 @@ impl MetaAccess {
         let request =
             ExecuteRequest { cluster: self.transport.cluster().clone(), command: command.encode() };
         let mut client = MetaClient::new(channel);
-        let answer =
-            tokio::time::timeout(ANSWER_TIMEOUT, client.execute(grpc::traced(request))).await;
         let failed = |reason: String| AccessError::Leader { node, reason };
+        let call = client.execute(grpc::traced(request));
+        let answer = tokio::select! {
+            biased;
+            answer = tokio::time::timeout(ANSWER_TIMEOUT, call) => answer,
+            // A frozen node keeps its connections, and writes may be waiting for a step of a split.
+            () = self.await_successor(node) => return Err(failed("it no longer leads".to_owned())),
+        };
         let answer = answer.map_err(|_| failed("timed out".to_owned()))?;
         let answer = answer.map_err(|status| failed(status.message().to_owned()))?;
         Ok(MetaReply::from(answer.into_inner()))
+    }
+
+    /// Completes when a node other than `node` is known to lead.
+    async fn await_successor(&self, node: u64) {
+        while self.group.leader_node().is_none_or(|leader| leader == node) {
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
+        }
     }
 
     /// Has the meta group change something, and waits a moment until this node has heard of it.

@@ -49,6 +49,9 @@ impl Ingester {
         self.end_forwarding().await;
         // It would open again what is closed here.
         self.reconciler_tasks.end().await;
+        if let Some(membership) = &self.membership {
+            membership.service.set_stopping();
+        }
         self.host.await_revival().await;
         self.host.await_openings(&self.node.meta.group.machine().table()).await;
         let partitions = self.node.partitions.all();

@@ -54,6 +54,7 @@ struct Membership {
     level: AtomicU32,
     /// It takes no writes before others have copies of what it leads.
     lacks_copies: AtomicBool,
+    is_stopping: AtomicBool,
 }
 
 impl MembershipService {
@@ -70,8 +71,14 @@ impl MembershipService {
     /// The node takes others in from now on, and tells what it has.
     pub(crate) fn accept_nodes(&self, status: NodeStatus, disk_latency: DiskLatency) {
         let (level, lacks_copies) = (AtomicU32::new(level::NEWEST), AtomicBool::new(true));
-        let membership =
-            Membership { status, deletes: OnceLock::new(), disk_latency, level, lacks_copies };
+        let membership = Membership {
+            status,
+            deletes: OnceLock::new(),
+            disk_latency,
+            level,
+            lacks_copies,
+            is_stopping: AtomicBool::new(false),
+        };
         self.membership.set(membership).ok();
     }
 
@@ -86,6 +93,13 @@ impl MembershipService {
     pub(crate) fn set_lacks_copies(&self, lacks_copies: bool) {
         if let Some(membership) = self.membership.get() {
             membership.lacks_copies.store(lacks_copies, Ordering::Relaxed);
+        }
+    }
+
+    /// Reports the node as inactive from now on, so that no split waits for it.
+    pub(crate) fn set_stopping(&self) {
+        if let Some(membership) = self.membership.get() {
+            membership.is_stopping.store(true, Ordering::Relaxed);
         }
     }
 
@@ -143,7 +157,9 @@ impl Meta for MembershipService {
         Ok(Response::new(match self.identity.get() {
             Some(NodeIdentity { cluster, node }) => {
                 let cluster = cluster.as_bytes().to_vec().into();
-                HelloAnswer { boot, cluster, node: *node, peers, level }
+                let is_inactive =
+                    self.membership.get().is_none_or(|it| it.is_stopping.load(Ordering::Relaxed));
+                HelloAnswer { boot, cluster, node: *node, peers, level, is_inactive }
             }
             None => HelloAnswer { boot, peers, level, ..HelloAnswer::default() },
         }))

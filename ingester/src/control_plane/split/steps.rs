@@ -3,17 +3,16 @@
 //! Each look compares the table with what the leader's own group has, and takes the next step that is
 //! missing. So it does not matter who leads by now, or where a node stopped.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use consensus::Members;
 use head::command::{encode_deletes, encode_forget_foreign, encode_split, encode_split_end};
 use head::split::{CurrentSplit, Ownership, Split, SplitEnd};
 use model::{PartitionId, Region};
-use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::watchdog;
 use crate::data_path::forwarding::progress::ForwardingProgress;
 use crate::data_path::misplaced;
 use crate::meta::MetaCommand;
@@ -22,18 +21,9 @@ use crate::meta::table::{Partition, Table};
 use crate::partitions::LocalPartition;
 use crate::planted::{self, Bug};
 
-/// How long the region that leaves may be without anybody who takes writes for it. It mostly takes a second, and
-/// some more when millions of series have to be stored first. When a node is lost in that very moment, the
-/// partition takes it back and the split restarts.
-const SPLIT_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Series that a partition looks at in one command to forget what has left. Readers and writers wait for some
 /// ten milliseconds.
 const FORGET_SERIES: u32 = 1 << 16;
-
-/// Since when partitions wait for what is being made from them, as far as this node has led them.
-#[derive(Debug, Default)]
-pub(crate) struct SplitWaits(BTreeMap<PartitionId, Instant>);
 
 /// What is known of a partition that this node leads.
 struct SplitInputs<'a> {
@@ -49,7 +39,7 @@ struct SplitInputs<'a> {
 enum SplitStep {
     /// Nothing is, or others have to do something first.
     None,
-    /// As before, and nobody takes writes for a region meanwhile.
+    /// Wait for the new group, while writes to its region are rejected. The [`watchdog`] limits that time.
     Wait,
     /// Have this replica, on this node, listen.
     AddLearner(u64, u64),
@@ -81,7 +71,6 @@ pub(crate) async fn lead(
     local: &LocalPartition,
     table: &Table,
     meta: &MetaAccess,
-    waits: &mut SplitWaits,
     forwarding: &ForwardingProgress,
 ) -> bool {
     let Some(partition) = table.partition(local.id) else { return false };
@@ -102,7 +91,6 @@ pub(crate) async fn lead(
         }
         _ => after_misplaced(step, local, &ownership, table).await,
     };
-    let step = waits.limit(local.id, step, table);
     let id = local.id.0;
     let done = match step {
         SplitStep::None => return false,
@@ -112,6 +100,10 @@ pub(crate) async fn lead(
             group.add_learner(replica, node).await
         }
         SplitStep::BeginSplit(split) => {
+            // A node that is starting or stopping replicates, but does not start the new group.
+            if !watchdog::are_active(&split.replicas, local, &meta.transport).await {
+                return true;
+            }
             forwarding.hand_over(local).await;
             info!(partition = id, new = split.to.0, "splitting a partition");
             group.execute(encode_split(&split).into()).await.map(|_| ())
@@ -268,35 +260,19 @@ impl SplitInputs<'_> {
     }
 }
 
-impl SplitWaits {
-    /// What to do instead of waiting for too long: have the table give the new partition other replicas,
-    /// after which this one takes its region back.
-    fn limit(&mut self, id: PartitionId, step: SplitStep, table: &Table) -> SplitStep {
-        if step != SplitStep::Wait {
-            self.0.remove(&id);
-            return step;
-        }
-        let since = *self.0.entry(id).or_insert_with(Instant::now);
-        let successor = table.successor(id).filter(|_| since.elapsed() >= SPLIT_TIMEOUT);
-        let Some((new, _)) = successor else { return step };
-        self.0.remove(&id);
-        let nodes = new.replicas.iter().map(|replica| replica.node).collect();
-        SplitStep::ChangeTable(MetaCommand::Place { partition: new.id, nodes })
-    }
-}
-
 const fn described(command: &MetaCommand) -> &'static str {
     match command {
         MetaCommand::ConfirmReplicas { .. } => "replicas have copied the partition",
         MetaCommand::AssignSlots { .. } => "the new partition receives its series",
         MetaCommand::Reclaim { .. } => "the partition takes back the region of a lost split",
-        MetaCommand::Place { .. } => "the new partition is placed on other nodes",
         _ => "the cluster's table has changed",
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use model::{Cut, Key};
 
     use super::*;
@@ -447,19 +423,5 @@ mod tests {
         // This node is behind: the table that it has is older than the split.
         assert_eq!(next(&whole, &during_split(&[31, 32])), SplitStep::None);
         assert_eq!(next(&table_during_split(&[11, 12], false), &ownership(6)), SplitStep::None);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn writes_wait_for_half_a_minute_and_then_the_split_begins_anew() {
-        let (mut waits, table) = (SplitWaits::default(), table_during_split(&[12, 11], false));
-        assert_eq!(waits.limit(OLD, SplitStep::Wait, &table), SplitStep::Wait);
-        tokio::time::advance(SPLIT_TIMEOUT).await;
-        let place = MetaCommand::Place { partition: NEW, nodes: vec![2, 1] };
-        assert_eq!(waits.limit(OLD, SplitStep::Wait, &table), SplitStep::ChangeTable(place));
-        assert_eq!(
-            waits.limit(OLD, SplitStep::Wait, &table),
-            SplitStep::Wait,
-            "from the beginning"
-        );
     }
 }
