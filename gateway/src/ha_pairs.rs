@@ -35,7 +35,7 @@ use tracing::{info, warn};
 
 use self::config::HaTrackerConfig;
 use crate::remote_write::first_series::FirstSeries;
-use known::KnownPairs;
+use known::{ANSWER_TIMEOUT, KnownPairs};
 use metrics::HaPairMetrics;
 
 pub(crate) use held::HeldRequest;
@@ -46,8 +46,6 @@ pub(crate) use metrics::HaOutcome;
 const NAME_BYTES_MAX: usize = 256;
 /// The longest time between two looks at what the leader has to hear.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the leader may take to answer a report, and a request to wait for that.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Samples may be so far ahead of the clock. Others are not stored.
 const AHEAD_MS_MAX: i64 = 10 * 60 * 1_000;
 
@@ -125,6 +123,7 @@ impl HaTracker {
             match decision {
                 Decision::Waits => self.awaited.notify_one(),
                 Decision::Refused => return Err(self.too_many(pair)),
+                Decision::FailoverPending => return Err(no_failover(pair)),
                 decision => return Ok(decision),
             }
             if tokio::time::timeout_at(deadline, news.changed()).await.is_err() {
@@ -132,7 +131,7 @@ impl HaTracker {
             }
         }
         let alone = self.known.lock().decide_alone(pair, replica, *timestamp_ms);
-        alone.ok_or_else(|| no_election(pair))
+        alone.filter(|it| *it != Decision::FailoverPending).ok_or_else(|| no_election(pair))
     }
 
     /// Keeps a duplicate, in case its replica is elected soon.
@@ -237,6 +236,16 @@ impl HaTracker {
 fn no_election(pair: &HaPair) -> Failure {
     let text = format!(
         "cannot determine the elected replica of HA cluster {:?}; please retry",
+        pair.cluster
+    );
+    Failure::new(FailureKind::Unavailable, "err-varve-no-ha-election", text)
+}
+
+/// The response to a standby whose samples may be the only ones.
+fn no_failover(pair: &HaPair) -> Failure {
+    let text = format!(
+        "the elected replica of HA cluster {:?} may have stopped, and the pair cannot fail over until a leader of the \
+         meta group has confirmed that; please retry",
         pair.cluster
     );
     Failure::new(FailureKind::Unavailable, "err-varve-no-ha-election", text)

@@ -5,6 +5,7 @@
 //! | elected, and the leader of the meta group has heard of it lately | stored |
 //! | elected, but the leader may believe that it is silent | stored once the leader has said that it still is elected |
 //! | not elected | acknowledged, and held |
+//! | not elected, while a failover is due and cannot be decided | refused, so that its sender keeps it |
 //! | of a pair that this gateway does not know | kept waiting until the leader says who is elected |
 //!
 //! **Held requests** close the gap of a change-over. The elected replica was silent for half a minute, and what the other one
@@ -22,6 +23,8 @@ use tokio::time::Instant;
 
 use super::held::HeldRequest;
 
+/// How long the leader may take to answer a report, and a request to wait for that.
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most pairs that a gateway knows; twice what the meta group elects for.
 const PAIRS_MAX: usize = 20_000;
 /// Replicas of a pair that are listed in one report.
@@ -69,6 +72,8 @@ pub(crate) enum Decision {
     Stored { covered_ms: Option<TimestampMs> },
     /// Another replica is elected.
     Duplicate,
+    /// Another replica is elected, but may have stopped. The sender has to retry.
+    FailoverPending,
     /// Nobody can say before the next report.
     Waits,
     /// There are too many pairs.
@@ -102,6 +107,7 @@ struct KnownPair {
     held: VecDeque<HeldRequest>,
     /// Held requests are being stored. Later ones wait, so that samples come in order.
     is_recovering: bool,
+    pending_failover: Option<PendingFailover>,
 }
 
 #[derive(Debug)]
@@ -109,6 +115,16 @@ struct Elected {
     election: HaElection,
     /// When some gateway had last heard it, as far as the leader knew. Nobody else is elected before this is long ago.
     heard_at: Instant,
+}
+
+/// The state of a failover that became due without a leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum PendingFailover {
+    /// No leader has answered since.
+    AwaitsLeader,
+    /// A new leader counts silence from its first call, so only a sighting `after` that shows that the elected replica is alive.
+    /// Until then, the backlog of a standby would overflow the held requests.
+    AwaitsSighting { after: Instant },
 }
 
 impl HaTimeouts {
@@ -155,8 +171,15 @@ impl KnownPairs {
             return Decision::Waits;
         };
         if election.replica != *replica {
-            return Decision::Duplicate;
+            // Without the leader, requests through other gateways are unknown. A needless retry loses nothing.
+            let heard_here = known.heard.iter().find(|(name, _)| *name == election.replica);
+            let last_heard = heard_here.map_or(*heard_at, |(_, at)| (*at).max(*heard_at));
+            if self.is_leader_away && now >= last_heard + self.timeouts.failover {
+                known.pending_failover = Some(PendingFailover::AwaitsLeader);
+            }
+            return known.standby_decision();
         }
+        known.pending_failover = None;
         let is_sure = self.is_leader_away || now < *heard_at + self.timeouts.lease();
         known.is_awaited |= !is_sure;
         if known.is_recovering || !is_sure {
@@ -176,7 +199,7 @@ impl KnownPairs {
         let known = self.pairs.get(pair)?;
         let Elected { election, .. } = known.elected.as_ref()?;
         if election.replica != *replica {
-            return Some(Decision::Duplicate);
+            return Some(known.standby_decision());
         }
         let stored = Decision::Stored { covered_ms: covered(election, timestamp_ms) };
         (!known.is_recovering).then_some(stored)
@@ -253,7 +276,13 @@ impl KnownPairs {
     /// Nobody has answered a report.
     pub(super) fn learn_error(&mut self, error: &HaPairsError, now: Instant) {
         match error {
-            HaPairsError::Away(_) => self.is_leader_away = true,
+            HaPairsError::Away(_) => {
+                self.is_leader_away = true;
+                for known in self.pairs.values_mut() {
+                    known.pending_failover =
+                        known.pending_failover.and(Some(PendingFailover::AwaitsLeader));
+                }
+            }
             HaPairsError::Unsupported(_) => self.unsupported_until = Some(now + REFUSAL_TIME),
         }
     }
@@ -283,6 +312,15 @@ impl KnownPair {
             newest_ms: None,
             held: VecDeque::new(),
             is_recovering: false,
+            pending_failover: None,
+        }
+    }
+
+    const fn standby_decision(&self) -> Decision {
+        if self.pending_failover.is_some() {
+            Decision::FailoverPending
+        } else {
+            Decision::Duplicate
         }
     }
 
@@ -309,6 +347,7 @@ impl KnownPair {
             !is_elected(elected) && is_over(elected.heard_at, timeouts.failover)
         };
         self.is_awaited
+            || self.pending_failover.is_some()
             || self.reported_at.is_none_or(|reported_at| is_over(reported_at, timeouts.update))
             || self.elected.as_ref().is_some_and(is_silent)
     }
@@ -332,12 +371,20 @@ impl KnownPair {
     fn follow(&mut self, status: HaPairStatus, sent_at: Instant) -> Option<VecDeque<HeldRequest>> {
         let HaPairStatus { election, silence, .. } = status;
         let heard_at = sent_at.checked_sub(silence).unwrap_or(sent_at);
+        self.pending_failover = match self.pending_failover {
+            Some(PendingFailover::AwaitsLeader) => {
+                Some(PendingFailover::AwaitsSighting { after: sent_at + ANSWER_TIMEOUT })
+            }
+            Some(PendingFailover::AwaitsSighting { after }) if heard_at > after => None,
+            unchanged => unchanged,
+        };
         let before = self.elected.replace(Elected { election, heard_at });
         let Elected { election, .. } = self.elected.as_ref()?;
         let replica = &election.replica;
         if before?.election.replica == *replica {
             return None;
         }
+        self.pending_failover = None;
         let (own, others): (VecDeque<_>, _) =
             self.held.drain(..).partition(|request| request.replica == *replica);
         self.held = others;

@@ -109,7 +109,10 @@ impl WriteApi {
                 tracker.hold(&pair, request);
                 Admission::Duplicate(sent)
             }
-            Decision::StoredUnchanged | Decision::Waits | Decision::Refused => Admission::Unchanged,
+            Decision::StoredUnchanged
+            | Decision::Waits
+            | Decision::Refused
+            | Decision::FailoverPending => Admission::Unchanged,
         })
     }
 

@@ -166,6 +166,40 @@ fn without_the_leader_the_last_election_holds() {
     );
 }
 
+/// A gateway that has refused `r2`, because it has heard neither `r1` nor the leader for the failover timeout.
+fn with_pending_failover() -> Gateway {
+    let mut gateway = Gateway::new();
+    gateway.write(0, "r2");
+    gateway.learn(0, ("r1", 1), 0);
+    gateway.known.learn_error(&HaPairsError::Away(String::new()), gateway.at(15));
+    assert_eq!(gateway.write(29, "r2"), Decision::Duplicate);
+    assert_eq!(gateway.write(30, "r2"), Decision::FailoverPending);
+    gateway
+}
+
+#[test]
+fn a_standby_retries_until_it_is_elected_and_its_acknowledged_requests_are_kept() {
+    let mut gateway = with_pending_failover();
+    for silence in [0, 10, 29] {
+        gateway.learn(400 + silence, ("r1", 1), silence);
+        assert_eq!(gateway.write(400 + silence, "r2"), Decision::FailoverPending);
+    }
+    assert_eq!(gateway.learn(430, ("r2", 2), 0), [29_000]);
+    assert_eq!(gateway.write(431, "r1"), Decision::Duplicate);
+}
+
+#[test]
+fn a_standby_is_acknowledged_again_once_any_gateway_hears_the_elected_replica() {
+    let mut same = with_pending_failover();
+    assert_eq!([same.write(40, "r1"), same.write(69, "r2")], [STORED, Decision::Duplicate]);
+    assert_eq!(same.write(70, "r2"), Decision::FailoverPending);
+
+    let mut other = with_pending_failover();
+    other.learn(100, ("r1", 1), 0);
+    other.learn(115, ("r1", 1), 1);
+    assert_eq!(other.write(116, "r2"), Decision::Duplicate);
+}
+
 #[test]
 fn a_cluster_that_does_not_know_pairs_stores_everything_as_it_is() {
     let mut gateway = Gateway::new();
