@@ -24,6 +24,7 @@ mod leader_preferences;
 mod leadership;
 mod losses;
 mod meta_group;
+mod meta_voters;
 mod pace;
 mod partition;
 mod sizes;
@@ -53,7 +54,7 @@ use crate::meta::table::Table;
 use crate::partitions::LocalPartition;
 use pace::{Outcome, POLL_INTERVAL, Pace, STEP_INTERVAL};
 
-pub(crate) use meta_group::meta_voter_count;
+pub(crate) use meta_voters::meta_voter_count;
 
 /// How long writes to a part of a partition may wait for the next look while it is split.
 const SPLIT_POLL_INTERVAL: Duration = Duration::from_millis(20);

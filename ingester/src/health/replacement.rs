@@ -125,10 +125,9 @@ impl NodeView<'_> {
 
     fn lacks_meta_voter(&self, voters_max: usize) -> bool {
         let voters = &self.meta_members.voters;
-        let nodes = self.table.members().count();
         // A silent node cannot become a voter, and the number of voters has to stay odd.
         let wanted =
-            if self.silent.is_empty() { meta_voter_count(nodes).min(voters_max) } else { 0 };
+            if self.silent.is_empty() { meta_voter_count(self.table).min(voters_max) } else { 0 };
         voters.len() < wanted
             || voters.values().any(|node| self.is_gone(*node))
             || self.meta_members.is_proposed && self.silent.is_empty()

@@ -11,6 +11,7 @@ use proto::ingester::ingester_client::IngesterClient;
 use proto::meta::execute_answer::Outcome;
 use proto::meta::meta_client::MetaClient;
 use proto::meta::{Enrolled, ExecuteAnswer, ExecuteRequest};
+use tokio::time::Instant;
 
 use super::{Meta, MetaCommand, MetaReply};
 use crate::meta::clock::OwnClock;
@@ -24,6 +25,9 @@ const NEWS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The interval at which a pending request checks for a new leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The time for which a change of a node's duty is retried, to outlast a transfer of leadership.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The meta group, wherever its leader is. Clones are the same.
 #[derive(Debug, Clone)]
@@ -125,7 +129,15 @@ impl MetaAccess {
     /// When it has no leader.
     pub(crate) async fn propose(&self, command: &MetaCommand) -> Result<MetaReply, Failure> {
         let mut epoch = self.group.machine().epoch();
-        let reply = self.execute(command).await.map_err(|error| {
+        // A draining leader transfers its leadership, just when the next node is drained or forgotten.
+        let is_retried = matches!(command, MetaCommand::Assign { .. });
+        let deadline = Instant::now() + TRANSFER_TIMEOUT;
+        let mut reply = self.execute(command).await;
+        while is_retried && reply.is_err() && Instant::now() < deadline {
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
+            reply = self.execute(command).await;
+        }
+        let reply = reply.map_err(|error| {
             let text = format!("{error}; please retry");
             Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text)
         })?;

@@ -14,6 +14,7 @@ use super::departures::Departures;
 use super::disk::{self, Unfit};
 use super::leader_preferences::LeaderPreferences;
 use super::losses::{Losses, losses_max};
+use super::meta_voters::Candidates;
 use super::pace::Outcome;
 use super::sizes;
 use super::splits::Splitter;
@@ -32,6 +33,7 @@ enum MetaGroupStep {
     RemoveLearner(u64),
     SetVoters(BTreeSet<u64>),
     TransferLeadership,
+    TransferLeadershipTo(u64),
 }
 
 /// What this node does for the cluster while it leads the meta group, and what it remembers between two looks.
@@ -94,6 +96,10 @@ impl MetaLeader {
             }
             MetaGroupStep::TransferLeadership => {
                 group.transfer_leadership().await;
+                return Outcome::Waiting;
+            }
+            MetaGroupStep::TransferLeadershipTo(replica) => {
+                group.transfer_leadership_to(replica).await;
                 return Outcome::Waiting;
             }
         };
@@ -220,24 +226,6 @@ pub(super) fn absent(table: &Table, is_silent: impl Fn(&Node) -> bool) -> BTreeS
     given_up.into_iter().chain(empty).map(|node| node.id).collect()
 }
 
-/// How many voters the meta group should have in a cluster of so many nodes.
-pub(crate) const fn meta_voter_count(nodes: usize) -> usize {
-    match nodes {
-        0..=2 => 1,
-        3..=4 => 3,
-        _ => 5,
-    }
-}
-
-/// What is known of the replicas of the meta group.
-struct Candidates<'a> {
-    /// The leader, which this is.
-    own: u64,
-    /// Nodes that are not waited for.
-    absent: &'a BTreeSet<u64>,
-    has_caught_up: &'a dyn Fn(u64) -> bool,
-}
-
 fn next(table: &Table, members: &Members, candidates: &Candidates<'_>) -> MetaGroupStep {
     let present: Vec<&Node> = table.members().collect();
     // A founder is not in the table before it has said where it is.
@@ -246,7 +234,18 @@ fn next(table: &Table, members: &Members, candidates: &Candidates<'_>) -> MetaGr
     if let Some(node) = present.iter().find(|node| members.node(node.meta_replica).is_none()) {
         return MetaGroupStep::AddLearner(node.meta_replica, node.id);
     }
-    let mut wanted = candidates.voters(&present, members);
+    let mut wanted = candidates.voters(table, members);
+    // A draining leader transfers first if it can, so that no intermediate quorum depends on it.
+    if own.duty == Duty::Drains && !wanted.contains(&own.meta_replica) {
+        let can_lead =
+            |it: &u64| members.voters.contains_key(it) && (candidates.has_caught_up)(*it);
+        if let Some(successor) = wanted.iter().copied().find(can_lead)
+            && !members.is_changing
+        {
+            return MetaGroupStep::TransferLeadershipTo(successor);
+        }
+        wanted.insert(own.meta_replica);
+    }
     // A leader that was given up although it lives stays until another one has taken over.
     let has_to_go = own.duty == Duty::Gone;
     if has_to_go {
@@ -270,30 +269,6 @@ fn next(table: &Table, members: &Members, candidates: &Candidates<'_>) -> MetaGr
     };
     let stray = members.learners.iter().find(is_stray);
     stray.map_or(MetaGroupStep::Done, |(replica, _)| MetaGroupStep::RemoveLearner(*replica))
-}
-
-impl Candidates<'_> {
-    /// An odd number of replicas: this one, then those that vote already, then whoever has caught up, from
-    /// as many zones as there are. A voter that is absent stays until another can take its place.
-    fn voters(&self, nodes: &[&Node], members: &Members) -> BTreeSet<u64> {
-        let count = meta_voter_count(nodes.len());
-        let votes = |replica: u64| members.voters.contains_key(&replica);
-        let can_vote =
-            |node: &&&Node| votes(node.meta_replica) || (self.has_caught_up)(node.meta_replica);
-        let mut order: Vec<&Node> = nodes.iter().filter(can_vote).copied().collect();
-        order.sort_by_key(|node| {
-            let replica = node.meta_replica;
-            (self.absent.contains(&node.id), replica != self.own, !votes(replica), replica)
-        });
-        let mut zones = BTreeSet::new();
-        let (first, rest): (Vec<&Node>, Vec<&Node>) =
-            order.into_iter().partition(|node| zones.insert(node.zone.as_str()));
-        let chosen: Vec<u64> =
-            first.into_iter().chain(rest).map(|node| node.meta_replica).take(count).collect();
-        // An even number needs as many for a majority as one more, and has one more to lose.
-        let odd = chosen.len().saturating_sub(usize::from(chosen.len().is_multiple_of(2)));
-        chosen.into_iter().take(odd).collect()
-    }
 }
 
 #[cfg(test)]
@@ -382,6 +357,18 @@ mod tests {
         assert_eq!(next(&table(&["", "", ""]), &voters, &[3]), MetaGroupStep::Done);
         let voters = members(&[1, 2, 3], &[4]);
         assert_eq!(next(&table(&["", "", "", ""]), &voters, &[3]), set(&[1, 2, 4]));
+    }
+
+    #[test]
+    fn a_draining_leader_transfers_to_the_node_that_stays() {
+        let mut table = table(&["", "", ""]);
+        table.nodes[..2].iter_mut().for_each(|node| node.duty = Duty::Drains);
+        let transfer = MetaGroupStep::TransferLeadershipTo(3);
+        assert_eq!(next(&table, &members(&[1, 2, 3], &[]), &[]), transfer);
+        table.nodes.remove(1);
+        assert_eq!(next(&table, &members(&[1], &[3]), &[3]), MetaGroupStep::Done);
+        assert_eq!(next(&table, &members(&[1], &[3]), &[]), set(&[1, 3]));
+        assert_eq!(next(&table, &members(&[1, 3], &[]), &[]), transfer);
     }
 
     /// With its only replica on `node`.
