@@ -237,7 +237,7 @@ impl Reconciler {
             let of_cluster = self.meta_leader.lead(&self.host, replace_after).await;
             outcome = outcome.max(of_cluster);
         } else {
-            self.meta_leader.forget_preferences();
+            self.meta_leader.follow(&table);
         }
         outcome
     }

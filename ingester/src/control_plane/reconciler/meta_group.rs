@@ -172,9 +172,10 @@ impl MetaLeader {
         Outcome::Waiting
     }
 
-    /// Forgets who should lead partitions, for as long as another node plans: this one could not tell its plans from
-    /// wishes.
-    pub(super) fn forget_preferences(&mut self) {
+    /// A pass while another node leads. Joins are noted in case this one takes over. Preferred leaders are forgotten,
+    /// because it could not tell the other node's plans from an operator's choices.
+    pub(super) fn follow(&mut self, table: &Table) {
+        self.splitter.note_joins(table);
         self.preferences = LeaderPreferences::default();
     }
 }

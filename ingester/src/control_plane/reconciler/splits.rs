@@ -11,7 +11,7 @@ use crate::meta::placement::load::{Loads, Usage};
 use crate::meta::placement::splitting::{SplitDecision, SplitPolicy};
 use crate::meta::placement::survey::Survey;
 use crate::meta::placement::{Presence, update_loads};
-use crate::meta::table::Table;
+use crate::meta::table::{Duty, Table};
 use crate::meta::{MetaCommand, MetaReply};
 
 /// After a split could not be started because a node did not respond.
@@ -26,9 +26,21 @@ pub(super) struct Splitter {
     policy: Option<(u64, SplitPolicy)>,
     /// Those that placement uses. They outlast a drop in series, so that a pause of the senders moves nothing.
     loads: Loads,
+    /// The number of serving nodes in the last table.
+    serving: Option<usize>,
+    /// The time at which that number last rose.
+    joined: Option<Instant>,
 }
 
 impl Splitter {
+    /// Notes whether a node has joined or was resumed.
+    pub(super) fn note_joins(&mut self, table: &Table) {
+        let serving = table.members().filter(|node| node.duty == Duty::Serves).count();
+        if self.serving.replace(serving).is_some_and(|before| before.max(1) < serving) {
+            self.joined = Some(Instant::now());
+        }
+    }
+
     /// Adds the loads to `presence`, and starts or calls off at most one split. Returns whether `table` may be outdated by that.
     pub(super) async fn step(
         &mut self,
@@ -36,6 +48,7 @@ impl Splitter {
         presence: &mut Presence,
         host: &Host,
     ) -> bool {
+        self.note_joins(table);
         if !table.scales() {
             return false;
         }
@@ -52,7 +65,12 @@ impl Splitter {
         let mut survey = Survey::new(table, &reports, policy.observe(table, &reported, now));
         survey.slow.clone_from(&presence.slow);
         let series = survey.usage.values().map(|usage| usage.active_series).sum();
-        if is_weighed(series, config.split_series_min) {
+        let has_load = is_weighed(series, config.split_series_min);
+        // The founders of a cluster join too, but its first series may be a burst like any other.
+        let is_empty = !has_load && !survey.loads.is_empty();
+        self.joined = self.joined.filter(|at| now < *at + wait && !is_empty);
+        survey.has_grown = self.joined.is_some();
+        if has_load {
             update_loads(&mut self.loads, survey.loads.clone());
         } else if self.loads.len() != survey.loads.len() {
             self.loads.clear();

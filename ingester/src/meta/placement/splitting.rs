@@ -2,6 +2,7 @@
 //!
 //! A partition must be due without interruption for the length of the wait. Its parts inherit that, but are judged only by
 //! reports from after the split. Each node takes part in one copy at a time, so splits on disjoint nodes run concurrently.
+//! After a join, a partition that is due by its series does not wait: the threshold has fallen, which is no burst.
 //!
 //! Nothing here is stored: a new leader begins all waits again, and forgets which splits were called off. It treats the
 //! splits that it finds running as automatic.
@@ -261,12 +262,15 @@ impl SplitPolicy {
     }
 
     /// Whether a load is unknown, or a split for load is to come. That fills the light nodes, and a burst may end before it.
-    /// A split that is stopped, paused or impossible defers nothing.
+    /// A split that is stopped, paused or impossible defers nothing, and neither does one that has to wait after a join.
     pub(crate) fn defers_balancing(&mut self, survey: &Survey<'_>, now: Instant) -> bool {
         let table = survey.table;
         let idle = Survey { copying: BTreeSet::new(), ..survey.clone() };
-        let is_awaited = !self.is_stopped(table)
-            && table.partitions.iter().any(|partition| self.awaits_split(&idle, partition));
+        let defers = |partition: &Partition| {
+            self.awaits_split(&idle, partition)
+                && (!survey.has_grown || self.is_due_by_series(survey, partition.id))
+        };
+        let is_awaited = !self.is_stopped(table) && table.partitions.iter().any(defers);
         self.awaited_since = is_awaited.then_some(self.awaited_since.unwrap_or(now));
         survey.loads.is_empty()
             || self.awaited_since.is_some_and(|since| now < since + self.wait * DEFERRED_WAITS_MAX)
@@ -292,6 +296,13 @@ impl SplitPolicy {
             && may_add_partition(survey.table.partitions.len(), nodes)
     }
 
+    /// Whether a partition has too many of the cluster's series, regardless of its busy time.
+    fn is_due_by_series(&self, survey: &Survey<'_>, id: PartitionId) -> bool {
+        let all: u64 = survey.usage.values().map(|usage| usage.active_series).sum();
+        let own = survey.usage.get(&id).map_or(0, |usage| usage.active_series);
+        is_due(own, own as f64 / all.max(1) as f64, survey.rooms.len(), self.series_min)
+    }
+
     /// Updates the wait of a partition. If that is over, returns why it is to be split, and its load.
     fn judge(
         &mut self,
@@ -310,7 +321,8 @@ impl SplitPolicy {
         // Later, there would be no room for the copy.
         let lacks_memory = |room: &NodeRoom| room.is_short_for(usage);
         let has_empty_node = || survey.rooms.values().any(|room| room.replicas == 0);
-        if is_large && (has_empty_node() || rooms().any(lacks_memory)) {
+        let follows_join = survey.has_grown && self.is_due_by_series(survey, id);
+        if is_large && (follows_join || has_empty_node() || rooms().any(lacks_memory)) {
             self.waits.insert(id, now);
         } else if is_large || is_busy {
             self.waits.entry(id).or_insert(now + self.wait);

@@ -6,6 +6,7 @@ use model::PartitionId;
 use proto::meta::LoadReport;
 
 use super::load::{self, Loads, Usage};
+use super::tally::TOLERANCE_PERCENT;
 use super::{current, lasting, zones};
 use crate::meta::table::{Duty, Partition, Table};
 
@@ -40,6 +41,8 @@ pub(crate) struct Survey<'a> {
     pub(crate) copying: BTreeSet<u64>,
     /// Nodes that are chosen last.
     pub(crate) slow: BTreeSet<u64>,
+    /// Whether a node has joined recently.
+    pub(crate) has_grown: bool,
 }
 
 impl Usage {
@@ -111,7 +114,7 @@ impl<'a> Survey<'a> {
                 copying.extend(current(partition).take(1));
             }
         }
-        Self { table, rooms, usage, loads, copying, slow: BTreeSet::new() }
+        Self { table, rooms, usage, loads, copying, slow: BTreeSet::new(), has_grown: false }
     }
 
     /// Each partition with the nodes on which a replica of it would not fit, or would take the last of the memory.
@@ -130,6 +133,8 @@ impl<'a> Survey<'a> {
     /// The nodes for the part that is split off `partition`, its leader first. They have room and are not copying.
     /// An existing copyset adds no messages, so the least loaded nodes form a new one only if one of them is in none, or if
     /// none has room. `None` if the nodes are too few or less spread over zones than the partition's own, or all copysets are copying.
+    ///
+    /// After a join, overloaded nodes are avoided even if that means waiting or a new copyset: the part would have to move again.
     pub(crate) fn nodes_for(&self, partition: &Partition) -> Option<Vec<u64>> {
         let usage = self.usage.get(&partition.id)?;
         let own: Vec<u64> = current(partition).collect();
@@ -147,11 +152,16 @@ impl<'a> Survey<'a> {
         if nodes.len() < own.len() || !self.is_as_spread(&nodes, &own) {
             return None;
         }
+        let avoided = if self.has_grown { self.overloaded() } else { BTreeSet::new() };
+        if nodes.iter().any(|node| avoided.contains(node)) && !self.copying.is_subset(&avoided) {
+            return None;
+        }
         let copysets = self.copysets();
         if nodes.iter().all(|node| copysets.iter().any(|copyset| copyset.contains(node))) {
             let is_suitable = |copyset: &Vec<u64>| {
                 copyset.len() == nodes.len()
                     && copyset.iter().all(|node| fits(node) && !self.slow.contains(node))
+                    && copyset.iter().all(|node| nodes.contains(node) || !avoided.contains(node))
                     && self.is_as_spread(copyset, &nodes)
             };
             let found = copysets.into_iter().find(is_suitable);
@@ -167,6 +177,13 @@ impl<'a> Survey<'a> {
             nodes.rotate_left(1);
         }
         Some(nodes)
+    }
+
+    /// The nodes from which balancing would move load away.
+    fn overloaded(&self) -> BTreeSet<u64> {
+        let mean = self.rooms.values().map(|room| room.load).sum::<f64>() / self.rooms.len() as f64;
+        let load_max = mean * (1.0 + TOLERANCE_PERCENT as f64 / 100.0);
+        self.rooms.iter().filter(|(_, room)| room.load > load_max).map(|(node, _)| *node).collect()
     }
 
     fn zone(&self, node: u64) -> &str {

@@ -21,7 +21,7 @@ const IDLE_BELOW: f64 = 0.05;
 /// A partition's load may change by this part before plans follow it.
 const NOISE: f64 = 0.08;
 /// A node may differ so much from the mean before load moves from it or to it.
-const TOLERANCE_PERCENT: u64 = 15;
+pub(super) const TOLERANCE_PERCENT: u64 = 15;
 /// After a move, the node that takes the load has so much less than the other had, as a part of the mean.
 const GAIN_MIN_PERCENT: u64 = 4;
 

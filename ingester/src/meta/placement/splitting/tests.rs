@@ -26,6 +26,7 @@ struct Model {
     partitions: BTreeMap<PartitionId, (u64, u32, u32)>,
     resources: Resources,
     down: BTreeSet<u64>,
+    has_grown: bool,
 }
 
 impl Model {
@@ -44,6 +45,7 @@ impl Model {
             partitions: (0..).map(PartitionId).zip(series.iter().map(|it| (*it, 0, 0))).collect(),
             resources: Resources { cores: 2, free_memory_bytes: 1 << 50, free_disk_bytes: 1 << 50 },
             down: BTreeSet::new(),
+            has_grown: false,
         };
         model.grow(nodes);
         model
@@ -90,8 +92,8 @@ impl Model {
     fn decide(&mut self) -> Option<SplitDecision> {
         let (reports, table) = (self.reports(), self.table.clone());
         let reported = Usage::of_all(reports.values().flat_map(|it| &it.replicas));
-        let survey =
-            Survey::new(&table, &reports, self.policy.observe(&table, &reported, self.now));
+        let usage = self.policy.observe(&table, &reported, self.now);
+        let survey = Survey { has_grown: self.has_grown, ..Survey::new(&table, &reports, usage) };
         let decision = self.policy.next(&survey, self.now)?;
         match decision {
             SplitDecision::Start(id, reason) => {
@@ -334,4 +336,14 @@ fn only_a_split_onto_another_node_makes_room() {
         obstacle(&mut model);
         assert!(!makes_room(&mut model), "obstacle {at}");
     }
+}
+
+#[test]
+fn after_a_join_only_a_split_that_is_due_by_series_skips_the_wait() {
+    let mut model = Model { has_grown: true, ..skewed() };
+    assert_eq!(model.decide(), start(SplitReason::Load));
+    let mut model = Model { has_grown: true, ..Model::new(3, &[100_000; 6]) };
+    model.partitions.insert(FIRST, (100_000, 400, 0));
+    assert_eq!(model.decide(), None);
+    assert_eq!(model.decide_after(WAIT), start(SplitReason::Load));
 }

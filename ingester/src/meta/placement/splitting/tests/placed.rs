@@ -1,4 +1,4 @@
-//! Splits together with the plans that follow them. All partitions are small, so all moves that help are made at once.
+//! Splits together with the plans that follow them.
 
 use model::machine::ReplicaLocation;
 
@@ -7,17 +7,37 @@ use crate::meta::placement::{Presence, plan, replica_count};
 
 /// More than any of these clusters needs to split and to balance.
 const ROUNDS: usize = 60;
+/// Assumed times for a sixth of a million series with an hour of samples: four times what the rate limit of snapshots
+/// needs for 100 MB per copy, plus the reconciler's passes.
+const SPLIT_TIME: Duration = Duration::from_secs(25);
+const MOVE_TIME: Duration = Duration::from_secs(10);
 
 impl Model {
-    /// Carries out one plan, and returns how many replicas it has created.
+    /// Makes all moves that help at once, and returns how many replicas it has created.
     fn place(&mut self) -> usize {
+        self.place_with(self.partitions.keys().copied().collect())
+    }
+
+    /// Completes one round of concurrent splits, or else of moves of large partitions.
+    fn copy(&mut self) {
+        if std::iter::from_fn(|| self.decide()).count() > 0 {
+            self.finish_splits();
+            self.now += SPLIT_TIME;
+        } else {
+            assert!(self.place_with(BTreeSet::new()) <= 1, "a move occupies four nodes");
+            self.now += MOVE_TIME;
+        }
+    }
+
+    /// Carries out one plan, in which these partitions are `small`.
+    fn place_with(&mut self, small: BTreeSet<PartitionId>) -> usize {
         let (reports, table) = (self.reports(), self.table.clone());
         let reported = Usage::of_all(reports.values().flat_map(|it| &it.replicas));
         let usage = self.policy.observe(&table, &reported, self.now);
-        let survey = Survey::new(&table, &reports, usage);
+        let survey = Survey { has_grown: self.has_grown, ..Survey::new(&table, &reports, usage) };
         let presence = Presence {
             answering: reports.keys().copied().collect(),
-            small: self.partitions.keys().copied().collect(),
+            small,
             loads: survey.loads.clone(),
             defers_balancing: self.policy.defers_balancing(&survey, self.now),
             ..Presence::default()
@@ -129,5 +149,27 @@ fn a_split_that_cannot_start_does_not_defer_balancing() {
         let mut model = after_arrival();
         obstacle(&mut model);
         assert!(model.place() > 0, "obstacle {at}");
+    }
+}
+
+#[test]
+fn three_nodes_that_grow_to_six_are_balanced_within_five_minutes() {
+    for joins in [&[6][..], &[4, 6], &[5, 6], &[4, 5, 6]] {
+        let mut model = Model::new(3, &[166, 168, 165, 167, 169, 165].map(|it| it * 1_000));
+        let start = model.now;
+        model.has_grown = true;
+        for nodes in joins {
+            model.grow(*nodes);
+            model.copy();
+        }
+        // A new leader does not know which partitions were due while a node was empty.
+        model.policy = SplitPolicy::new(50_000, WAIT);
+        while model.peak() > 1.25 {
+            model.copy();
+            assert!(model.now - start <= Duration::from_secs(300), "{joins:?}: {}", model.peak());
+        }
+        model.settle();
+        assert!(model.peak() <= 1.25, "{joins:?}: {}", model.peak());
+        assert_eq!(model.partitions.len(), 12, "{joins:?}");
     }
 }
