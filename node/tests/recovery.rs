@@ -1,5 +1,7 @@
 //! Recoveries, planned stops and restores, with real processes: nothing that the store has is lost, and a drill stays muted.
 
+#[path = "recovery/lost_nodes.rs"]
+mod lost_nodes;
 #[path = "recovery/older_data.rs"]
 mod older_data;
 #[path = "recovery/restores.rs"]

@@ -92,6 +92,31 @@ fn an_archive_that_is_lost_with_its_node_can_be_given_up() {
 
 #[test]
 #[ignore = "slow"]
+fn the_only_copy_of_the_archive_is_not_forgotten() {
+    let site = Site::new();
+    let mut nodes = site.grow(with_history(site.node("first")), 1);
+    let node = nodes.remove(1);
+    node.await_that("one replica", || node.command(&["cluster", "set-replication", "1"]).is_ok());
+    let drained = node.command(&["cluster", "drain", "1"]).expect("the other node has room");
+    assert!(drained.contains("varve archive move"), "{drained}");
+    let assert_refused = |advice: &str| {
+        for name in ["forget", "remove"] {
+            let refusal = node.command(&["cluster", name, "1"]).expect_err("it has the archive");
+            assert!(refusal.contains(advice), "{refusal}");
+        }
+    };
+    assert_refused("varve archive move");
+    nodes[0].kill();
+    assert_refused("varve cluster remove 1");
+    let removed = node.command_output(&["cluster", "remove", "1", "--permanently-stopped"]);
+    assert!(removed.contains("the node that had the archive has left"), "{removed}");
+    node.await_status("varve archive release");
+    node.command(&["archive", "release"]).expect("the node has left");
+    node.await_status("all is well");
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_paused_archive_holds_samples_until_it_is_released_and_the_gap_is_reported() {
     let site = Site::new();
     let nodes = site.grow(with_history(site.node("first").with_variable(RETENTION, "3d")), 2);

@@ -53,10 +53,10 @@ fn a_quorum_that_was_on_a_replaced_disk_is_reported_with_its_remedy() {
     nodes[0].await_status("all is well");
     replace_disk(&mut nodes[2]);
     let status = nodes[0].await_status("was on disks that were replaced");
-    assert!(status.contains("varve cluster recover") && !status.contains("network"), "{status}");
+    assert!(status.contains("varve cluster remove") && !status.contains("network"), "{status}");
     let readiness = get(&nodes[2], "/-/ready");
     assert!(
-        readiness.starts_with("503") && readiness.contains("varve cluster recover"),
+        readiness.starts_with("503") && readiness.contains("varve cluster remove"),
         "{readiness}"
     );
 }

@@ -1,0 +1,151 @@
+//! An operator removes nodes, dead or alive, and runs only the commands that Varve prints.
+
+use std::path::Path;
+
+use cluster::overview::{Overview, PartitionOverview, ReplicaState};
+use testkit::api::write;
+use testkit::ports::free_address;
+use testkit::trio::start_together;
+use testkit::varve::Varve;
+use testkit::wait::await_eq;
+
+use crate::{SERIES, Site, count, silence, silences};
+
+const NO_ARCHIVE: (&str, &str) = ("VARVE_ARCHIVE_URL", "none");
+
+fn overview(node: &Varve) -> Overview {
+    node.await_for("an overview", || node.client().data("/api/v1/status/cluster", &[]).ok())
+}
+
+/// Waits until no partition moves, and all replicas of each have applied the same entries.
+fn await_replicated(node: &Varve) -> Overview {
+    let is_replicated = |it: &PartitionOverview| {
+        it.has_quorum()
+            && !it.is_moving()
+            && it.replicas.iter().all(|replica| replica.applied == it.replicas[0].applied)
+    };
+    node.await_for("equal replicas", || {
+        Some(overview(node)).filter(|now| now.partitions.iter().all(is_replicated))
+    })
+}
+
+/// Runs the first command in `text` that starts with `varve cluster {name}`, and returns all its output.
+fn follow_advice(node: &Varve, text: &str, name: &str) -> String {
+    let start = text.find(&format!("varve cluster {name} ")).expect(text);
+    let command = text[start..].split(['`', '\n']).next().expect(text);
+    node.command_output(&command.split(' ').skip(1).collect::<Vec<_>>())
+}
+
+/// Removes the nodes that the status names: first the preview, then the confirmation. Returns the output of both.
+fn remove_as_advised(node: &Varve) -> String {
+    let status = node.await_status("no quorum for partition");
+    assert!(
+        status.contains("start or reconnect") && !status.contains("cluster recover"),
+        "{status}"
+    );
+    let members = overview(node).nodes.len();
+    let preview = follow_advice(node, &status, "remove");
+    assert!(preview.contains("nothing was changed"), "{preview}");
+    assert_eq!(overview(node).nodes.len(), members);
+    let result = follow_advice(node, &preview, "remove");
+    assert!(result.contains("was recovered at"), "{result}");
+    format!("{preview}{result}")
+}
+
+#[test]
+#[ignore = "slow"]
+fn two_lost_nodes_cost_no_sample_that_a_survivor_has() {
+    let site = Site::new();
+    let mut nodes = site.cluster("first", &[NO_ARCHIVE]);
+    for name in ["fourth", "fifth"] {
+        let added = nodes[0].beside(Path::new(&site.path(name)), "all");
+        nodes.push(added.with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &free_address()).started());
+    }
+    nodes.sort_by_cached_key(|node| overview(node).node);
+    let refusal = nodes[0].command_output(&["cluster", "remove", "5", "--permanently-stopped"]);
+    assert!(refusal.contains("node 5 responds"), "{refusal}");
+    nodes[0].await_that("five voters", || overview(&nodes[0]).meta_voters.len() == 5);
+    nodes[0].await_status("all is well");
+    site.write(&nodes[0], "kept", 0..4);
+    let before = await_replicated(&nodes[0]);
+    let largest = before.partitions.iter().max_by_key(|it| it.series).expect("there are some");
+    let mut ids = [largest.replicas[0].node, largest.replicas[1].node];
+    ids.sort_unstable();
+    let mut lost =
+        [ids[1], ids[0]].map(|id| nodes.remove(usize::try_from(id - 1).expect("it is small")));
+    lost.iter_mut().for_each(Varve::kill);
+
+    let node = &nodes[0];
+    let printed = remove_as_advised(node);
+    let line = format!(
+        "partition {} would continue from node {};",
+        largest.partition, largest.replicas[2].node
+    );
+    assert!(printed.contains(&line), "{printed}");
+    let status = node.await_status("all is well");
+    assert!(status.contains("may be lost"), "{status}");
+    assert_eq!(count(node, "kept"), 4 * SERIES);
+
+    // Together, they are a quorum of the old generation.
+    start_together(&mut lost);
+    for returned in &lost {
+        let series: Vec<_> =
+            (0..SERIES).map(|id| format!("__name__=kept id={id} 1@{}", site.now_ms + 1)).collect();
+        assert_eq!(write(&returned.url(), &series).status, 503);
+    }
+    site.write(node, "later", 0..1);
+    assert_eq!([count(node, "kept"), count(node, "later")], [4 * SERIES, SERIES]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn recovery_copies_fill_a_partition_without_survivors() {
+    let site = Site::new();
+    let archive = site.path("archive");
+    let variables = [
+        ("VARVE_ARCHIVE_URL", archive.as_str()),
+        ("VARVE_ARCHIVE_COPY_INTERVAL", "1s"),
+        ("VARVE_CLUSTER_REPLICATION_FACTOR", "1"),
+    ];
+    let mut nodes = site.cluster("first", &variables);
+    nodes.iter().for_each(|node| node.await_archive("used"));
+    site.write(&nodes[0], "kept", 0..4);
+    silence(&nodes[0], "earlier");
+    site.await_copies(1);
+    let before = await_replicated(&nodes[0]);
+    let leader = before.partitions[0].replicas.iter().find(|it| it.state == ReplicaState::Leads);
+    let id = leader.expect("it has a quorum").node;
+    let at = nodes.iter().position(|node| overview(node).node == id).expect("it runs");
+    nodes.remove(at).kill();
+
+    let node = &nodes[0];
+    let printed = remove_as_advised(node);
+    assert!(printed.contains("partition 0 has no surviving replica"), "{printed}");
+    await_eq("the samples", &(4 * SERIES), || count(node, "kept"));
+    await_eq("the silence", &vec!["earlier".to_owned()], || silences(node));
+    node.await_status("all is well");
+}
+
+#[test]
+#[ignore = "slow"]
+fn remove_shrinks_a_cluster_to_one_node() {
+    let site = Site::new();
+    let mut nodes = site.cluster("first", &[NO_ARCHIVE]);
+    nodes.sort_by_cached_key(|node| overview(node).node);
+    let node = nodes.remove(2);
+    node.await_status("all is well");
+    site.write(&node, "kept", 0..4);
+    // The founder leads the meta group, unless there was an election.
+    let remove = ["cluster", "remove", "1", "2"];
+    let refusal = node.command(&remove).expect_err("each partition has three replicas");
+    let lowered = follow_advice(&node, &refusal, "set-replication");
+    assert!(lowered.contains("each partition has 1 replicas"), "{lowered}");
+    node.command(&remove).expect("one node is enough");
+    nodes.iter_mut().for_each(Varve::kill);
+
+    // This needs a leader of the meta group.
+    node.await_text("nothing was changed", || node.command_output(&["cluster", "resume", "3"]));
+    site.write(&node, "later", 0..1);
+    assert_eq!([count(&node, "kept"), count(&node, "later")], [4 * SERIES, SERIES]);
+    node.await_status("1 replicas each; all is well");
+}
