@@ -198,6 +198,7 @@ impl Sender {
             0 => i64::MIN,
             age_max_ms => self.clock.now_ms().saturating_sub(age_max_ms),
         };
+        let mut last_reason = None;
         batch.retain(|queued| {
             let reason = match &queued.sample.value {
                 _ if queued.sample.timestamp_ms < oldest_ms => DropReason::TooOld,
@@ -211,8 +212,12 @@ impl Sender {
             self.metrics.dropped(&queued.sample, reason);
             self.metrics.left(Counts::of(&queued.sample));
             queued.delivery.settle();
+            last_reason = Some(reason);
             false
         });
+        if let Some(reason) = last_reason {
+            self.trouble.drops(reason);
+        }
     }
 
     /// Nothing of a batch waits any more.

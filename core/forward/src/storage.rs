@@ -67,7 +67,7 @@ impl RemoteStorage {
             requests: Requests::new(settings, cluster, context)?,
             families: KnownFamilies::new(Arc::clone(families)),
             metrics: metrics.add(settings),
-            trouble: Trouble::new(settings.name.clone()),
+            trouble: Trouble::new(settings.name.clone(), &context.problems),
             throughput: Throughput::default(),
             clock: Arc::clone(&context.clock),
             stop: context.tasks.stop_token(),
@@ -129,6 +129,18 @@ impl RemoteStorage {
     pub fn drop_sample<S>(&self, sample: &ForwardedSample<S>, reason: DropReason) {
         self.metrics().read.inc();
         self.metrics().dropped(sample, reason);
+        self.sender.trouble.drops(reason);
+    }
+
+    /// Reports that log entries were deleted before they were read for this storage.
+    pub fn note_skipped_entries(&self) {
+        self.sender.trouble.skips_entries();
+    }
+
+    /// Whether samples were dropped recently, other than by relabeling.
+    #[must_use]
+    pub fn is_dropping(&self) -> bool {
+        self.sender.trouble.is_dropping()
     }
 
     /// Notes the newest sample that is stored here, whoever has read it.

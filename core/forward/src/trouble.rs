@@ -1,10 +1,16 @@
-//! Why a remote storage takes no samples for now, and what it has refused: told to people, and not too often.
+//! Reports why samples for a remote storage wait or are dropped: in the status, and at a limited rate in the log.
 
 use std::time::Duration;
 
+use chassis::problems::{ProblemHandle, ProblemKind, Problems};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
+
+use crate::metrics::DropReason;
+
+/// How long a dropped sample is a problem. With the default scrape interval, a lasting cause drops the next one sooner.
+const DROP_EXPIRY: Duration = Duration::from_secs(75);
 
 /// Between two lines of the same kind in the log.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -15,6 +21,7 @@ pub(crate) struct Trouble {
     /// The storage.
     name: String,
     state: Mutex<State>,
+    dropping: ProblemHandle,
 }
 
 #[derive(Debug, Default)]
@@ -29,8 +36,45 @@ struct State {
 }
 
 impl Trouble {
-    pub(crate) fn new(name: String) -> Self {
-        Self { name, state: Mutex::default() }
+    pub(crate) fn new(name: String, problems: &Problems) -> Self {
+        let dropping =
+            problems.handle(ProblemKind::ForwardingDropsSamples).with_expiry(DROP_EXPIRY);
+        Self { name, state: Mutex::default(), dropping }
+    }
+
+    /// Reports samples that are dropped without being sent.
+    pub(crate) fn drops(&self, reason: DropReason) {
+        let cause = match reason {
+            DropReason::DroppedSeries => return,
+            DropReason::TooOld => {
+                "they were older than sample_age_limit; check why they were delayed, or raise that limit"
+            }
+            DropReason::LostSeries => {
+                "their series had expired or been deleted; check why the storage was behind"
+            }
+            DropReason::CustomBuckets => {
+                "remote write 1.0 has no histograms with custom buckets; use 2.0 (protobuf_message), or drop them in \
+                 write_relabel_configs"
+            }
+        };
+        self.report_drop(cause);
+    }
+
+    /// Reports log entries that were deleted before they were read.
+    pub(crate) fn skips_entries(&self) {
+        self.report_drop("it was behind for too long; check the storage, or raise --storage.remote.log-bytes-max");
+    }
+
+    fn report_drop(&self, cause: &str) {
+        let name = &self.name;
+        let message =
+            format!("samples for the remote storage {name} were dropped, because {cause}");
+        self.dropping.report(Some(message));
+    }
+
+    /// Whether samples were dropped recently.
+    pub(crate) fn is_dropping(&self) -> bool {
+        self.dropping.is_set()
     }
 
     /// Why the last samples wait, or are lost; `None` if the storage has taken them.
@@ -57,6 +101,11 @@ impl Trouble {
 
     /// The storage does not take so many samples, however often they are sent.
     pub(crate) fn refuses(&self, samples: u64, reason: &str) {
+        if samples > 0 {
+            self.report_drop(&format!(
+                "it rejected them ({reason}); correct that in the storage, or drop them in write_relabel_configs"
+            ));
+        }
         let mut state = self.state.lock();
         state.refused += samples;
         state.reason = Some(reason.to_owned());
@@ -102,6 +151,28 @@ fn is_due(told: &mut Option<Instant>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn every_drop_except_by_relabeling_is_a_problem_for_a_while() {
+        let problems = Problems::default();
+        let is_reported = || problems.has(ProblemKind::ForwardingDropsSamples);
+        let trouble = Trouble::new("backup".to_owned(), &problems);
+        let drops: [fn(&Trouble); 5] = [
+            |it| it.refuses(1, "invalid"),
+            |it| it.drops(DropReason::TooOld),
+            |it| it.drops(DropReason::LostSeries),
+            |it| it.drops(DropReason::CustomBuckets),
+            Trouble::skips_entries,
+        ];
+        for drop_samples in drops {
+            drop_samples(&trouble);
+            trouble.ends();
+            assert!(is_reported());
+            tokio::time::advance(DROP_EXPIRY).await;
+            trouble.drops(DropReason::DroppedSeries);
+            assert!(!is_reported());
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn lines_of_a_kind_are_a_minute_apart() {

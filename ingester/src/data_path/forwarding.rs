@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::jitter;
+use chassis::problems::{ProblemHandle, ProblemKind};
 use forward::{
     ForwardMetrics, ForwardParts, ForwardSettings, RemoteStorage, RemoteStorageSettings,
 };
@@ -70,6 +71,8 @@ struct Forwarding {
     skipped: Counter,
     settings: watch::Receiver<Arc<ForwardSettings>>,
     running: Vec<RunningStorage>,
+    /// Set while a configured storage could not be started.
+    unstarted: ProblemHandle,
 }
 
 /// A storage, and what reads for it.
@@ -111,6 +114,7 @@ pub(crate) fn start(
         skipped,
         settings,
         running: Vec::new(),
+        unstarted: context.problems.handle(ProblemKind::ForwardingDropsSamples),
     };
     let stop = context.tasks.stop_token();
     let task = context.tasks.spawn("forwarding", forwarding.run(stop.clone()));
@@ -167,6 +171,7 @@ impl Forwarding {
         // Whoever comes after them goes on from there.
         self.commit().await;
         self.running.retain(|running| is_wanted(running.progress.remote.settings()));
+        self.unstarted.clear();
         for wanted in &settings.storages {
             let is_running = |it: &RunningStorage| it.progress.remote.settings().is_same(wanted);
             if !self.running.iter().any(is_running) {
@@ -183,6 +188,10 @@ impl Forwarding {
             Ok(remote) => remote,
             Err(error) => {
                 error!(storage, %error, "cannot forward samples to remote storage");
+                self.unstarted.report(Some(format!(
+                    "no samples are forwarded to the remote storage {storage}: {error}; correct its remote_write section, \
+                     and reload the configuration"
+                )));
                 return;
             }
         };

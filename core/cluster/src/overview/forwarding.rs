@@ -30,15 +30,43 @@ impl ForwardingOverview {
                 storage.trouble = Some(told.trouble.clone());
             }
         }
+        for storage in storages.values_mut().filter(|it| it.trouble.is_none()) {
+            storage.trouble = unconfigured_leader(&storage.storage, reports);
+        }
         storages.into_values().collect()
     }
 }
 
+/// Describes a leader that lacks `storage`. That node cannot tell that the others expect it to forward.
+fn unconfigured_leader(storage: &str, reports: &BTreeMap<u64, ReportAnswer>) -> Option<String> {
+    let (node, _) = reports.iter().find(|(_, report)| {
+        report.replicas.iter().any(|it| it.leads)
+            && report.forwarding.iter().all(|it| it.name != storage)
+    })?;
+    Some(format!(
+        "node {node} does not forward the partitions that it leads; give all nodes the same remote_write sections"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
-    use proto::meta::ForwardedStorage;
+    use proto::meta::{ForwardedStorage, ReplicaReport};
 
     use super::*;
+
+    #[test]
+    fn a_node_without_the_storage_is_named_while_it_leads() {
+        for leads in [false, true] {
+            let forwarding = vec![ForwardedStorage::default()];
+            let replicas = vec![ReplicaReport { leads, ..ReplicaReport::default() }];
+            let reports = BTreeMap::from([
+                (1, ReportAnswer { forwarding, ..ReportAnswer::default() }),
+                (2, ReportAnswer { replicas, ..ReportAnswer::default() }),
+            ]);
+            let trouble = ForwardingOverview::all(&reports).remove(0).trouble;
+            assert_eq!(trouble.is_some_and(|it| it.starts_with("node 2 does not forward")), leads);
+        }
+    }
 
     #[test]
     fn a_storage_is_as_far_behind_as_with_the_slowest_node() {

@@ -121,6 +121,7 @@ impl LogReader {
         let remote = &self.storage.remote;
         if lost > 0 {
             self.skipped.inc_by(lost);
+            remote.note_skipped_entries();
             let (storage, partition) = (&remote.settings().name, partition.0);
             warn!(partition, storage, lost, "remote storage lagged for too long; skipping entries");
         }

@@ -137,10 +137,18 @@ impl StorageProgress {
 
     fn report(&self) -> ForwardedStorage {
         let is_done = self.partitions.lock().values().all(Deliveries::is_done);
+        // Without waiting samples, no request would clear the error of the last one.
+        let trouble = match self.remote.trouble().filter(|_| !is_done) {
+            Some(reason) => format!("{reason}; check the storage and its remote_write section"),
+            None if self.remote.is_dropping() => {
+                "it lacks dropped samples; resolve the problem that names it".to_owned()
+            }
+            None => String::new(),
+        };
         ForwardedStorage {
             name: self.remote.settings().name.clone(),
             behind_ms: if is_done { 0 } else { self.remote.delay_ms().unsigned_abs() },
-            trouble: self.remote.trouble().unwrap_or_default(),
+            trouble,
         }
     }
 }
