@@ -20,6 +20,7 @@ function meaning({ status, id }: Failure): [Tone, string] {
   if (id === "err-varve-no-such-path")
     return ["info", "This process does not run the required role. Open the page on one that does."];
   if (id === "err-varve-no-leader") return ["bad", "A partition has no leader. A majority of its replicas must be up."];
+  if (id === "err-varve-source-failed") return ["bad", "A required source has failed. See the Sources page."];
   if (status === 0) return ["bad", "The node cannot be reached."];
   if (status === 401) return ["warn", "You are not logged in."];
   if (status === 403) return ["warn", "You do not have permission to do this."];
