@@ -99,6 +99,10 @@ pub enum ProblemKind {
     ForwardingDropsSamples,
     /// A source that queries require is down.
     SourceDown,
+    /// One of three or more zones has a majority of a Raft group.
+    ZoneMajority,
+    /// Replicas or leaders are not balanced until a split has run.
+    BalancingDeferred,
 }
 
 /// The current problems of one node, shared by its clones.
@@ -150,6 +154,8 @@ impl ProblemKind {
         Self::WritesFailing,
         Self::ForwardingDropsSamples,
         Self::SourceDown,
+        Self::ZoneMajority,
+        Self::BalancingDeferred,
     ];
 
     /// Its name in the metric and in the cluster status.
@@ -192,6 +198,8 @@ impl ProblemKind {
             Self::WritesFailing => "writes_failing",
             Self::ForwardingDropsSamples => "forwarding_drops_samples",
             Self::SourceDown => "source_down",
+            Self::ZoneMajority => "zone_majority",
+            Self::BalancingDeferred => "balancing_deferred",
         }
     }
 }

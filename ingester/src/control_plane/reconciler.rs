@@ -27,6 +27,7 @@ mod meta_group;
 mod meta_voters;
 mod pace;
 mod partition;
+mod placement_problems;
 mod sizes;
 mod splits;
 mod stragglers;
@@ -130,7 +131,8 @@ impl Reconciler {
             reconciler_tasks.begin("clock", clock::watch(Arc::clone(&host)), tasks);
         }
         reconciler_tasks.begin("split-watchdog", watchdog::run(Arc::clone(&host)), tasks);
-        let meta_leader = meta_group::MetaLeader::new(host.config.cluster.loss_memory);
+        let meta_leader =
+            meta_group::MetaLeader::new(host.config.cluster.loss_memory, &host.context.problems);
         let reconciler = Self {
             host,
             meta,

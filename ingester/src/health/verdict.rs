@@ -265,7 +265,7 @@ pub(super) fn silent_nodes(overview: &Overview) -> Option<String> {
     (!silent.is_empty()).then(|| silent.join(", "))
 }
 
-pub(super) fn partitions(ids: &[u32]) -> String {
+pub(crate) fn partitions(ids: &[u32]) -> String {
     let named = ids.iter().take(NAMED_MAX).map(u32::to_string).collect::<Vec<_>>().join(", ");
     match ids.len() {
         1 => format!("partition {named}"),

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chassis::problems::Problems;
 use chassis::telemetry::list;
 use consensus::{Group, Members};
 use tokio::time::Instant;
@@ -16,6 +17,7 @@ use super::leader_preferences::LeaderPreferences;
 use super::losses::{Losses, losses_max};
 use super::meta_voters::Candidates;
 use super::pace::Outcome;
+use super::placement_problems::PlacementProblems;
 use super::sizes;
 use super::splits::Splitter;
 use super::stragglers::Stragglers;
@@ -45,13 +47,14 @@ pub(super) struct MetaLeader {
     splitter: Splitter,
     arrivals: Arrivals,
     departures: Departures,
+    problems: PlacementProblems,
     /// The term in which the last pass found nothing to do.
     settled_in: Option<u64>,
 }
 
 impl MetaLeader {
     /// Remembers nothing yet. A node that was given up counts for `loss_memory`.
-    pub(super) fn new(loss_memory: Duration) -> Self {
+    pub(super) fn new(loss_memory: Duration, problems: &Problems) -> Self {
         Self {
             losses: Losses::new(loss_memory),
             stragglers: Stragglers::default(),
@@ -59,6 +62,7 @@ impl MetaLeader {
             splitter: Splitter::default(),
             arrivals: Arrivals::default(),
             departures: Departures::default(),
+            problems: PlacementProblems::new(problems),
             settled_in: None,
         }
     }
@@ -81,9 +85,10 @@ impl MetaLeader {
             let candidates = Candidates { own, absent: &presence.absent, has_caught_up };
             next(&table, &group.members(), &candidates)
         };
-        let is_silent = |node: &Node| !presence.answering.contains(&node.id);
+        let mut silent: Vec<u64> = table.members().map(|node| node.id).collect();
+        silent.retain(|node| !presence.answering.contains(node));
         let mut outcome = match step {
-            MetaGroupStep::Done => Outcome::waiting_if(table.members().any(is_silent)),
+            MetaGroupStep::Done => Outcome::waiting_if(!silent.is_empty()),
             _ => Outcome::Advanced,
         };
         let done = match step {
@@ -115,7 +120,8 @@ impl MetaLeader {
         if self.splitter.step(&table, &mut presence, host).await {
             return outcome.max(Outcome::Waiting);
         }
-        let outcome = outcome.max(self.place(&table, presence, host).await);
+        let outcome = outcome.max(self.place(&table, &mut presence, host).await);
+        self.problems.update(&table, presence, &group.members(), &silent);
         self.settled_in = (outcome == Outcome::Settled).then_some(term);
         outcome
     }
@@ -140,14 +146,14 @@ impl MetaLeader {
     }
 
     /// Has the table say where partitions should live.
-    async fn place(&mut self, table: &Table, mut presence: Presence, host: &Host) -> Outcome {
+    async fn place(&mut self, table: &Table, presence: &mut Presence, host: &Host) -> Outcome {
         // Sizes only allow more moves at once, so nobody is asked for them unless there is one.
         presence.small = table.partitions.iter().map(|partition| partition.id).collect();
-        if placement::plan(table, &presence).is_empty() {
+        if placement::plan(table, presence).is_empty() {
             return Outcome::Settled;
         }
-        sizes::measure(table, &mut presence, host).await;
-        let plan = plan(table, &mut presence, host).await;
+        sizes::measure(table, presence, host).await;
+        let plan = plan(table, presence, host).await;
         let (ready, expected) = (presence.answering.len(), host.config.cluster.peers.len());
         if placement::is_unplaced(table) {
             if self.arrivals.are_awaited(ready, expected, Instant::now()) {
@@ -176,6 +182,7 @@ impl MetaLeader {
     /// because it could not tell the other node's plans from an operator's choices.
     pub(super) fn follow(&mut self, table: &Table) {
         self.splitter.note_joins(table);
+        self.problems.clear();
         self.preferences = LeaderPreferences::default();
     }
 }

@@ -7,7 +7,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::balance::Copies;
-use super::{Nodes, tally};
+use super::survey::is_moving;
+use super::{Nodes, Presence, current, replica_count, tally};
 use crate::meta::table::{Duty, Node, Partition, Table};
 
 /// With fewer zones or fewer replicas, no placement survives the loss of every zone.
@@ -27,6 +28,25 @@ pub(crate) fn majority<'a>(table: &'a Table, nodes: &[u64]) -> Option<&'a str> {
     let zone = zones.iter().copied().find(|it| !it.is_empty() && 2 * count(it) > nodes.len())?;
     let serving = table.nodes.iter().filter(|node| node.duty == Duty::Serves);
     (nodes.len() >= SPREAD_MIN && are_enough(serving)).then_some(zone)
+}
+
+/// The zone with most voters of `partition`. During a move, its oldest replicas are still the voters.
+pub(crate) fn partition_majority<'a>(table: &'a Table, partition: &Partition) -> Option<&'a str> {
+    let mut replicas = partition.replicas.clone();
+    replicas.sort_by_key(|replica| replica.id);
+    replicas.truncate(replica_count(table, partition.id));
+    majority(table, &replicas.iter().map(|replica| replica.node).collect::<Vec<_>>())
+}
+
+/// Whether a partition has a majority in one zone, and no node can take a replica from there.
+pub(crate) fn is_repair_blocked(table: &Table, presence: &Presence) -> bool {
+    let nodes = Nodes::new(table, presence);
+    table.partitions.iter().any(|partition| {
+        let home: Vec<u64> = current(partition).collect();
+        !is_moving(table, partition)
+            && majority(table, &home).is_some()
+            && (!nodes.all_answer() || nodes.zone_move(partition, &home).is_none())
+    })
 }
 
 impl Nodes<'_> {
