@@ -50,8 +50,7 @@ impl FailingWrites {
         let id = partition.0;
         if failure.is(FailureCause::SeriesDeferred) {
             self.deferred.report(Some(format!(
-                "writes of new series to partition {id} fail until a split has made room in memory; wait for the split, \
-                 or add memory or nodes"
+                "writes of new series to partition {id} fail ({failure}); wait, and add memory or nodes if this lasts"
             )));
         } else if is_fault_of_partition(failure) {
             let message = format!(

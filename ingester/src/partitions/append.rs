@@ -18,6 +18,7 @@ mod covered;
 mod deleted;
 mod deltas;
 mod expired;
+mod portions;
 mod proposer;
 mod queue;
 mod reserve;
@@ -53,6 +54,7 @@ use admission::{Admitted, Terms};
 use bounds::Moment;
 use covered::cut_covered;
 use deltas::Temporality;
+use portions::Portions;
 use queue::Queue;
 use reserve::SeriesReserve;
 use room::Room;
@@ -83,6 +85,7 @@ pub(crate) struct Appender {
     refused_series: RefusedSeries,
     reserve: SeriesReserve,
     totals: TenantTotals,
+    portions: Portions,
     retention: CurrentRetention,
     archived: ArchiveLookup,
     out_of_order: OutOfOrderPermits,
@@ -174,6 +177,7 @@ impl Appender {
             refused_series: parts.refused_series,
             reserve: SeriesReserve::default(),
             totals: TenantTotals::default(),
+            portions: Portions::default(),
             retention: parts.retention,
             archived: parts.archived,
             out_of_order: parts.out_of_order,
@@ -244,6 +248,7 @@ impl Appender {
             refused: &self.refused_series,
             reserve: &self.reserve,
             totals: &self.totals,
+            portions: &self.portions,
             uses_reserve: false,
         };
         Terms {
@@ -328,8 +333,8 @@ impl Appender {
                 continue;
             }
             // The rest of the frame is stored, and counts once when it is sent again.
-            if waiting.refused.iter().any(|refused| refused.is_deferred) {
-                waiting.answer.send(Err(room::deferred(self.partition))).ok();
+            if let Some(reason) = waiting.refused.iter().find_map(|refused| refused.deferral) {
+                waiting.answer.send(Err(room::deferred(self.partition, reason))).ok();
                 continue;
             }
             let mut ack = applied.into_ack(|series| self.group.machine().labels(series));

@@ -14,7 +14,7 @@ use head::{Head, refusal_text, why_refused};
 use model::{Failure, FailureKind, Labels, SeriesRef, TenantId, TimestampMs};
 
 use super::bounds::{Bounds, Moment};
-use super::room::{NoRoom, Room};
+use super::room::Room;
 use super::sift::{FirstRefused, Refused, sift};
 use crate::partitions::retention::CurrentRetention;
 
@@ -135,8 +135,8 @@ impl Terms<'_> {
         };
         let judge = |series, _| why(series).map(|_| RejectReason::SeriesLimit);
         let (rest, mut refused) = sift(view, tenant, judge);
-        refused.is_deferred = no_room.contains(&Some(NoRoom::Deferred));
-        refused.text = refused.first.filter(|_| !refused.is_deferred).and_then(|first| {
+        refused.deferral = no_room.iter().flatten().copied().find(|why| why.is_temporary());
+        refused.text = refused.first.filter(|_| refused.deferral.is_none()).and_then(|first| {
             let labels = self.labels(view, first.series).unwrap_or_else(Labels::empty);
             let why = why(first.series)?;
             self.room.refused.note(tenant.as_str(), why.to_string());

@@ -8,8 +8,9 @@ use chassis::problems::RefusedSeries;
 use cluster::{FrameView, RoutingTableWatch};
 use head::{Head, ReachedLimit, SeriesLimits};
 use model::failure::FailureCause;
-use model::{Failure, FailureKind, PartitionId, TenantId, TimestampMs};
+use model::{Failure, FailureKind, PartitionId, Region, TenantId, TimestampMs};
 
+use super::portions::{Portions, Remainder, key_ranges};
 use super::reserve::{SeriesReserve, Writer};
 use super::totals::{TenantTotals, region_of, slot_share};
 use crate::gate::{Gate, Shortage};
@@ -25,6 +26,8 @@ pub(super) struct Room<'a> {
     pub(super) routes: &'a RoutingTableWatch,
     /// The series of the tenants that other key ranges have, too.
     pub(super) totals: &'a TenantTotals,
+    /// Divides the remainder of their limits.
+    pub(super) portions: &'a Portions,
     /// Records whose series did not fit.
     pub(super) refused: &'a RefusedSeries,
     /// The series that were admitted beyond a limit.
@@ -40,8 +43,13 @@ pub(super) enum NoRoom {
     #[error(transparent)]
     Memory(#[from] Shortage),
     /// Not before a split has made room.
-    #[error("the partition is waiting for a split")]
+    #[error("new series are accepted again once a split has made room in memory")]
     Deferred,
+    /// Not before the partition has a larger portion of its tenant's limit.
+    #[error(
+        "new series are accepted again in a few seconds, once the tenant's series are counted for its limit"
+    )]
+    Uncounted,
     /// Among the series of its tenant.
     #[error(
         "the tenant may have {series_max} series (--limits.series-max, or max_global_series_per_user in --limits.file)"
@@ -52,6 +60,13 @@ pub(super) enum NoRoom {
         "a metric may have {series_max} series (max_global_series_per_metric in --limits.file)"
     )]
     Metric { series_max: usize },
+}
+
+impl NoRoom {
+    /// Whether the sender should retry the series.
+    pub(super) const fn is_temporary(self) -> bool {
+        matches!(self, Self::Deferred | Self::Uncounted)
+    }
 }
 
 impl Room<'_> {
@@ -126,25 +141,50 @@ impl Room<'_> {
         }
         let region = region_of(head, self.routes);
         let narrow = |share: u64| u32::try_from(share).unwrap_or(u32::MAX);
+        let allowance = self.totals.allowance(&region, tenant, of_tenant as u64);
+        let portion = self.portion(head, &region, tenant, allowance);
         let shares = SeriesLimits {
-            of_tenant: (of_tenant != 0)
-                .then(|| narrow(self.totals.allowance(&region, tenant, of_tenant as u64))),
+            of_tenant: (of_tenant != 0).then(|| narrow(portion.unwrap_or(allowance))),
             of_metric: (of_metric != 0).then(|| narrow(slot_share(&region, of_metric as u64))),
         };
-        let reached = head.reached_limits(tenant, view, shares)?.into_iter();
+        let reached = head.reached_limits(tenant, view, shares)?;
+        if let Some(portion) = portion.filter(|_| reached.contains(&Some(ReachedLimit::Tenant))) {
+            self.portions.note_demand(tenant, portion);
+        }
         let why = |limit| match limit {
+            ReachedLimit::Tenant if portion.is_some() => NoRoom::Uncounted,
             ReachedLimit::Tenant => NoRoom::Tenant { series_max: of_tenant },
             ReachedLimit::Metric => NoRoom::Metric { series_max: of_metric },
         };
-        Some(reached.map(|limit| limit.map(why)).collect())
+        Some(reached.into_iter().map(|limit| limit.map(why)).collect())
+    }
+
+    /// The series that `tenant` may have here for now; `None` if its whole `allowance` applies.
+    fn portion(
+        &self,
+        head: &Head,
+        region: &Region,
+        tenant: &TenantId,
+        allowance: u64,
+    ) -> Option<u64> {
+        let ranges = key_ranges(&self.routes.current().regions, region, tenant);
+        // Nothing retries the results of a rule. Series are not counted until those of a split's other half are forgotten.
+        if ranges == 1 || self.uses_reserve || head.ownership().foreign_from_page.is_some() {
+            return None;
+        }
+        let series = Some(head.series_of(tenant)).filter(|series| *series < allowance)?;
+        let count = self.totals.count(region, tenant);
+        let remainder =
+            Remainder { epoch: head.ownership_epoch(), ranges, series, allowance, count };
+        Some(self.portions.series_max(tenant, remainder)).filter(|portion| *portion < allowance)
     }
 }
 
-/// The response to a frame with [`NoRoom::Deferred`]. Unlike a new reason in an acknowledgement, older gateways pass it on.
-pub(super) fn deferred(partition: PartitionId) -> Failure {
+/// The response to a frame with a [temporary](NoRoom::is_temporary) `reason`. Unlike a new reason in an acknowledgement,
+/// older gateways pass it on.
+pub(super) fn deferred(partition: PartitionId, reason: NoRoom) -> Failure {
     let text = format!(
-        "partition {} accepts new series again once a split has made room in memory; samples of existing series \
-         are stored, please retry",
+        "in partition {}, {reason}; samples of existing series are stored, please retry",
         partition.0
     );
     Failure::new(FailureKind::Unavailable, FailureCause::SeriesDeferred.id(), text)

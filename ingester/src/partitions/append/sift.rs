@@ -7,6 +7,8 @@ use head::each_borrowed_histogram;
 use model::chunk::histogram::DecodedSample;
 use model::{SeriesRef, TenantId, TimestampMs};
 
+use super::room::NoRoom;
+
 /// What was refused of a frame, on the way to the sender's acknowledgement.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Refused {
@@ -17,8 +19,8 @@ pub(super) struct Refused {
     pub(super) first: Option<FirstRefused>,
     /// The error message for the first one.
     pub(super) text: Option<String>,
-    /// Whether new series were taken out that the sender should retry.
-    pub(super) is_deferred: bool,
+    /// The reason why new series were taken out that the sender should retry.
+    pub(super) deferral: Option<NoRoom>,
     /// What was taken out because it is stored already.
     written: Written,
     /// What was added, and so must not be reported to the sender.

@@ -2,7 +2,8 @@
 //!
 //! Slots divide series evenly, but keys do not. So such a partition may have the series that it had at the last count, plus its
 //! slots' share of what the tenant had left then. The meta leader adds up the counts. Without a total, the partition assumes that
-//! other key ranges have nothing, and so never refuses a tenant that is below its limit.
+//! other key ranges have nothing, and so never refuses a tenant that is below its limit. It gets that allowance in
+//! [portions](super::portions).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,6 +29,17 @@ pub(crate) struct TenantCounts {
     pub(crate) series: BTreeMap<TenantId, u64>,
 }
 
+/// The series of one tenant at the last count.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TenantCount {
+    /// When the total was received.
+    pub(super) at: Instant,
+    /// The series in this partition.
+    pub(super) own: u64,
+    /// The series in all partitions, scaled to this partition's slots.
+    pub(super) total: u64,
+}
+
 /// The last totals that a replica has received. Followers keep them too, so that a change of leader loses nothing.
 #[derive(Debug, Default)]
 pub(super) struct TenantTotals(Mutex<Option<Received>>);
@@ -45,15 +57,27 @@ impl TenantTotals {
         *self.0.lock() = Some(Received { at: Instant::now(), own, totals });
     }
 
+    /// The last count of `tenant`, if it is valid for `region`.
+    pub(super) fn count(&self, region: &Region, tenant: &TenantId) -> Option<TenantCount> {
+        let (at, own, total) = self.unscaled(region, tenant)?;
+        Some(TenantCount { at, own, total: slot_share(region, total) })
+    }
+
+    /// The time of the last count, the partition's series, and those of all partitions.
+    fn unscaled(&self, region: &Region, tenant: &TenantId) -> Option<(Instant, u64, u64)> {
+        let received = self.0.lock();
+        let valid = received
+            .as_ref()
+            .filter(|it| it.own.region == *region && it.at.elapsed() < VALIDITY)?;
+        let own = valid.own.series.get(tenant).copied().unwrap_or(0);
+        Some((valid.at, own, *valid.totals.get(tenant)?))
+    }
+
     /// How many series `tenant` may have in `region`, if it may have `series_max` in all.
     pub(super) fn allowance(&self, region: &Region, tenant: &TenantId, series_max: u64) -> u64 {
-        let received = self.0.lock();
-        let valid =
-            received.as_ref().filter(|it| it.own.region == *region && it.at.elapsed() < VALIDITY);
-        let counted = valid.and_then(|it| {
-            Some((it.own.series.get(tenant).copied().unwrap_or(0), *it.totals.get(tenant)?))
-        });
-        let (own, total) = counted.unwrap_or_default();
+        let Some((_, own, total)) = self.unscaled(region, tenant) else {
+            return slot_share(region, series_max);
+        };
         let difference = slot_share(region, series_max.abs_diff(total));
         if total < series_max {
             own.saturating_add(difference)

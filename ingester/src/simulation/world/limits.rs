@@ -112,7 +112,12 @@ fn the_series_limit_of_a_tenant_applies_to_its_total_in_all_key_ranges() {
     world.split_at(one.max(other)).unwrap();
     for (metric, numbers, rejected) in [(0, 0..90, 0), (1, 0..50, 40), (0, 90..95, 5)] {
         world.pass(REPORTED).unwrap();
-        assert_eq!(world.admit(series(METRICS[metric], numbers)), Admission::Rejected(rejected));
+        let series = series(METRICS[metric], numbers);
+        // More than half of the remainder is admitted only after the next count.
+        if world.admit(series.clone()) == Admission::Deferred {
+            world.pass(REPORTED).unwrap();
+        }
+        assert_eq!(world.admit(series), Admission::Rejected(rejected));
     }
     world.assert_nothing_is_lost();
 }

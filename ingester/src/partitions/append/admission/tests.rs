@@ -20,6 +20,7 @@ use super::*;
 use crate::config::Config;
 use crate::gate::{Gate, System};
 use crate::partitions::append::bounds::FUTURE_MS_MAX;
+use crate::partitions::append::portions::Portions;
 use crate::partitions::append::reserve::SeriesReserve;
 use crate::partitions::append::totals::{TenantCounts, TenantTotals};
 use crate::partitions::retention::CurrentRetention;
@@ -35,6 +36,7 @@ struct SeriesRules {
     routes: RoutingTableWatch,
     reserve: SeriesReserve,
     totals: TenantTotals,
+    portions: Portions,
     /// Never measured, and so open.
     gate: Gate,
     refused: RefusedSeries,
@@ -52,6 +54,7 @@ fn terms<'a>(rig: &'a TestHead, rules: &'a SeriesRules) -> Terms<'a> {
         refused: &rules.refused,
         reserve: &rules.reserve,
         totals: &rules.totals,
+        portions: &rules.portions,
         uses_reserve: false,
     };
     Terms { head: &rig.head, moment, retention: &RETENTION, room, is_own: false }
@@ -272,6 +275,7 @@ fn rules(limits: &TenantLimits, partitions: u32) -> SeriesRules {
         routes: RoutingTableWatch::new(table),
         reserve: SeriesReserve::default(),
         totals: TenantTotals::default(),
+        portions: Portions::default(),
         gate: Gate::new(Box::new(System::new(PathBuf::new())), u64::MAX),
         refused: RefusedSeries::default(),
     }
