@@ -30,6 +30,9 @@ pub(super) fn drain(now: &Overview, id: u64) -> CommandState {
     };
     let moving = now.partitions.iter().filter(|partition| partition.is_moving()).count();
     if node.replicas == 0 && moving == 0 {
+        if let Some(text) = show::needed_vote(now, id) {
+            return CommandState::Running(text);
+        }
         return CommandState::Done(format!(
             "node {id} has no replicas left: stop it, then run varve cluster forget {id}"
         ));
@@ -201,6 +204,8 @@ mod tests {
         assert_eq!(drain(&with(true, 0, moving()), 4), going("0 replicas left to place, 1 moving"));
         let end = "node 4 has no replicas left: stop it, then run varve cluster forget 4";
         assert_eq!(drain(&with(true, 0, Vec::new()), 4), done(end));
+        let voting = Overview { meta_voters: vec![4], ..with(true, 0, Vec::new()) };
+        assert!(matches!(drain(&voting, 4), CommandState::Running(it) if it.contains("its vote")));
         assert!(nothing(&drain(&with(false, 0, Vec::new()), 4)), "it was told to stay");
         assert!(nothing(&drain(&with(true, 0, Vec::new()), 3)), "it has left");
     }

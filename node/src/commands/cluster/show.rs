@@ -128,6 +128,20 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
     lines
 }
 
+/// The state of the drain of node `id`, if it votes in the meta group and the voters that stay are no quorum. A vote alone
+/// is no reason to wait, because a leader of 0.4.0 never moves it.
+pub(super) fn needed_vote(overview: &Overview, id: u64) -> Option<String> {
+    let voters = &overview.meta_voters;
+    let staying =
+        overview.nodes.iter().filter(|it| it.answers && !it.drains && voters.contains(&it.node));
+    (voters.contains(&id) && 2 * staying.count() <= voters.len()).then(|| {
+        format!(
+            "node {id} is draining, and the meta group still needs its vote; keep it running, and if this persists, \
+             start or upgrade the other nodes"
+        )
+    })
+}
+
 /// The state of a node's drain, and the next step once it is complete.
 fn drain(overview: &Overview, node: &NodeOverview) -> String {
     let id = node.node;
@@ -135,6 +149,9 @@ fn drain(overview: &Overview, node: &NodeOverview) -> String {
     let mut replicas = overview.partitions.iter().flat_map(|partition| &partition.replicas);
     if replicas.any(|replica| replica.node == id) {
         return format!("node {id} is draining");
+    }
+    if let Some(text) = needed_vote(overview, id) {
+        return text;
     }
     let stop = if node.answers { "stop it, then " } else { "" };
     format!("node {id} is drained; to remove it, {stop}run varve cluster forget {id}")
