@@ -16,7 +16,7 @@
 //! neither the reason nor stale reads.
 
 mod replacement;
-pub(crate) mod verdict;
+mod verdict;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -11,10 +11,11 @@ use consensus::{FIRST_NODE, Members};
 use model::PartitionId;
 
 use super::CheckedNode;
-use super::verdict::{partitions, silent_nodes};
+use super::verdict::silent_nodes;
 use crate::control_plane::reconciler::meta_voter_count;
 use crate::meta::placement;
 use crate::meta::table::{Duty, Node, Partition, Table};
+use crate::status::reported::partitions;
 
 /// With these voters, the meta group survives the loss of one. An additional node does not wait for more.
 const SAFE_META_VOTERS: usize = 3;

@@ -10,6 +10,8 @@ use model::{Failure, PartitionId};
 use tokio::time::Instant;
 use tracing::warn;
 
+use crate::status::reported::partitions;
+
 /// How long a quorum may be missing before that is a problem. An election takes a second or two.
 const QUORUM_GRACE: Duration = Duration::from_secs(5);
 /// How long the archive may fail before that is a problem. It has been retried by then.
@@ -19,8 +21,6 @@ const RULER_GRACE: Duration = Duration::from_secs(8);
 /// How long a node waits for its replicas to catch up. One that is too slow for the load, or that its leaders cannot reach, would
 /// otherwise never be ready, and block the rollout that repairs it.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
-/// The most partitions that a message names.
-const NAMED_MAX: usize = 8;
 /// The remedy for a quorum that is permanently lost.
 const RECOVER: &str =
     "run `varve cluster recover` on the node with the most data, or restore a backup";
@@ -263,15 +263,6 @@ pub(super) fn silent_nodes(overview: &Overview) -> Option<String> {
     let silent: Vec<String> =
         silent.map(|it| format!("node {} at {}", it.node, it.address)).collect();
     (!silent.is_empty()).then(|| silent.join(", "))
-}
-
-pub(crate) fn partitions(ids: &[u32]) -> String {
-    let named = ids.iter().take(NAMED_MAX).map(u32::to_string).collect::<Vec<_>>().join(", ");
-    match ids.len() {
-        1 => format!("partition {named}"),
-        count if count > NAMED_MAX => format!("partitions {named} and {} more", count - NAMED_MAX),
-        _ => format!("partitions {named}"),
-    }
 }
 
 #[cfg(test)]

@@ -24,6 +24,8 @@ const MESSAGE_BYTES_MAX: usize = 1_024;
 const ENDING_BYTES: usize = 256;
 /// Bytes of the name of a process or of a kind.
 const NAME_BYTES_MAX: usize = 320;
+/// The most partitions that a message names.
+const NAMED_MAX: usize = 8;
 
 /// The problems of other processes, by their names. Clones are the same.
 #[derive(Debug, Clone, Default)]
@@ -39,6 +41,16 @@ struct Report {
 pub(crate) fn of(process: &str, problems: &Problems) -> Vec<Problem> {
     let current = problems.current();
     current.iter().map(|(kind, message)| bounded(process, kind.name(), message)).collect()
+}
+
+/// Names partitions in the message of a problem.
+pub(crate) fn partitions(ids: &[u32]) -> String {
+    let named = ids.iter().take(NAMED_MAX).map(u32::to_string).collect::<Vec<_>>().join(", ");
+    match ids.len() {
+        1 => format!("partition {named}"),
+        count if count > NAMED_MAX => format!("partitions {named} and {} more", count - NAMED_MAX),
+        _ => format!("partitions {named}"),
+    }
 }
 
 impl ReportedProblems {

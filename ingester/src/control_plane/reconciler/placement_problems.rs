@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use chassis::problems::{ProblemHandle, ProblemKind, Problems};
 use consensus::Members;
 
-use crate::health::verdict::partitions;
 use crate::meta::placement::{self, Presence, zones};
 use crate::meta::table::Table;
+use crate::status::reported::partitions;
 
 const DEFERRED: &str = "balancing is deferred until the largest partitions are split, which normally starts within ten \
                         minutes; wait for it to finish";
