@@ -187,9 +187,6 @@ impl Sender {
         let left: Vec<QueuedSample> =
             batch.extract_if(.., |queued| queued.delivery.owner().has_ended()).collect();
         self.metrics.left(counts(&left));
-        if batch.is_empty() && !left.is_empty() {
-            self.trouble.forget_reason();
-        }
     }
 
     /// Leaves out what is too old by now, or cannot be expressed.

@@ -118,11 +118,6 @@ impl Trouble {
         }
     }
 
-    /// The waiting samples were left to a new owner. This node may never send again, which would otherwise clear the reason.
-    pub(crate) fn forget_reason(&self) {
-        self.state.lock().reason = None;
-    }
-
     /// The storage has rejected samples that an earlier owner may have sent.
     pub(crate) fn has_duplicates(&self, reason: &str) {
         if is_due(&mut self.state.lock().duplicates_told) {
