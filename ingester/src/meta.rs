@@ -15,6 +15,7 @@ pub(crate) mod command;
 pub(crate) mod deletes;
 pub(crate) mod ha_pairs;
 pub(crate) mod placement;
+pub(crate) mod recovery;
 mod register;
 pub(crate) mod scrapers;
 pub(crate) mod splits;
@@ -195,10 +196,14 @@ impl Meta {
     }
 
     fn publish(&self, table: &Table, has_new_routes: bool) {
+        let previous_epoch = self.routes.current().regions.epoch();
         if has_new_routes {
             self.routes.publish(routes(table));
         }
-        self.topology.update(|topology| update_places(topology, table));
+        self.topology.update(|topology| {
+            update_places(topology, table);
+            forget_fenced_leaders(topology, table, previous_epoch);
+        });
         self.epoch.send_replace(table.epoch);
     }
 }
@@ -305,9 +310,23 @@ fn update_places(topology: &mut Topology, table: &Table) {
     topology.scrapers.clone_from(&table.scrapers);
 }
 
+/// Forgets the leaders of the partitions that were fenced or resumed after the routes of `previous_epoch`. The old group's
+/// terms may be higher than the new one's.
+fn forget_fenced_leaders(topology: &mut Topology, table: &Table, previous_epoch: u64) {
+    for place in &mut topology.partitions {
+        if table.recoveries.get(&place.id).is_some_and(|it| it.epoch > previous_epoch) {
+            place.leader = None;
+            place.term = 0;
+        }
+    }
+}
+
 /// Whether others should know where `node` is. One that was given up may be alive, and lead partitions: until they have
 /// left it, nobody else takes their writes.
 fn is_reached(node: &Node, table: &Table) -> bool {
+    if table.is_lost(node.id) {
+        return false;
+    }
     let takes_its_place = |other: &Node| other.duty != Duty::Gone && other.address == node.address;
     node.duty != Duty::Gone
         || table.has_replicas_on(node.id) && !table.nodes.iter().any(takes_its_place)

@@ -116,6 +116,12 @@ impl Transport {
         &self.shared.cluster
     }
 
+    /// The ID of this node.
+    #[must_use]
+    pub fn node(&self) -> u64 {
+        self.shared.node
+    }
+
     /// The connection to `node` for calls that are small, as votes are: others may share it.
     ///
     /// # Errors

@@ -296,7 +296,8 @@ impl Node {
     /// To the cluster.
     fn wrong_requests(&self) -> Vec<Wrong> {
         let foreign = foreign(FOREIGN);
-        let unknown = ExecuteRequest { cluster: self.cluster(), command: vec![1, 99].into() };
+        let unknown =
+            ExecuteRequest { cluster: self.cluster(), command: vec![1, 99].into(), node: 0 };
         let mut all = vec![
             Wrong::new("/varve.meta.v1.Meta/Report", &ReportRequest::default(), foreign),
             Wrong::new("/varve.meta.v1.Meta/Overview", &OverviewRequest::default(), foreign),

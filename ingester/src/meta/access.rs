@@ -100,8 +100,11 @@ impl MetaAccess {
 
     async fn execute_on(&self, node: u64, command: &MetaCommand) -> Result<MetaReply, AccessError> {
         let channel = self.transport.channel(node)?;
-        let request =
-            ExecuteRequest { cluster: self.transport.cluster().clone(), command: command.encode() };
+        let request = ExecuteRequest {
+            cluster: self.transport.cluster().clone(),
+            command: command.encode(),
+            node: self.transport.node(),
+        };
         let mut client = MetaClient::new(channel);
         let failed = |reason: String| AccessError::Leader { node, reason };
         let call = client.execute(grpc::traced(request));

@@ -21,6 +21,9 @@ pub(crate) enum Change {
 
 /// Applies `command`.
 pub(crate) fn change(table: &mut Table, command: MetaCommand) -> MetaReply {
+    if table.conflicts_with_recovery(&command) {
+        return MetaReply::Unchanged;
+    }
     let made = match command {
         MetaCommand::Enrol { ident, address, zone, level } => {
             return enrol(table, ident, address, zone, level);
@@ -73,7 +76,13 @@ pub(crate) fn change(table: &mut Table, command: MetaCommand) -> MetaReply {
         MetaCommand::ElectHaReplicas { elections, forgotten } => {
             table.elect_ha_replicas(elections, &forgotten)
         }
+        MetaCommand::RemoveLost { nodes, staying, partitions } => {
+            table.remove_lost(&nodes, &staying, &partitions)
+        }
+        MetaCommand::ResumePartition(resumption) => table.resume_partition(resumption),
+        MetaCommand::EndRecovery { partition, epoch } => table.end_recovery(partition, epoch),
     };
+    table.end_recoveries_without_copies();
     table.made(&made)
 }
 
@@ -228,6 +237,7 @@ fn survive(table: &mut Table, cluster: [u8; 16], node: u64) -> Change {
     let before = std::mem::replace(&mut table.cluster, cluster);
     table.keep_archive_of(before);
     table.call_off_copies();
+    table.end_recoveries_for_survivor(node);
     for other in table.nodes.iter_mut().filter(|other| other.id != node) {
         other.duty = Duty::Gone;
     }
@@ -242,7 +252,7 @@ fn survive(table: &mut Table, cluster: [u8; 16], node: u64) -> Change {
 }
 
 impl Table {
-    fn partition_mut(&mut self, id: PartitionId) -> Option<&mut Partition> {
+    pub(super) fn partition_mut(&mut self, id: PartitionId) -> Option<&mut Partition> {
         self.partitions.iter_mut().find(|known| known.id == id)
     }
 

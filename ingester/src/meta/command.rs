@@ -14,6 +14,7 @@ use super::archive::{put_location, take_location, take_url};
 use super::count16;
 use super::deletes::{DeleteBasis, put_deletes, take_deletes};
 use super::ha_pairs::{put_elections, put_forgotten, take_elections, take_forgotten};
+use super::recovery::{LostPartition, Resumption, put_removal, take_removal};
 use super::scrapers::{ClusterFeature, put_lists, take_feature, take_lists};
 use super::table::{Duty, put_text, take_text};
 use crate::level;
@@ -48,6 +49,9 @@ const RELEASE_ARCHIVE: u8 = 26;
 const SET_DRILL: u8 = 28;
 const SPLIT_AT_KEY: u8 = 29;
 const RECLAIM: u8 = 30;
+const REMOVE_LOST: u8 = 31;
+const RESUME_PARTITION: u8 = 32;
+const END_RECOVERY: u8 = 33;
 
 /// A change of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -240,6 +244,12 @@ pub(crate) enum MetaCommand {
         /// Pairs of which nobody has heard for long, each with the term of its last election.
         forgotten: Vec<(HaPair, u64)>,
     },
+    /// Marks `nodes` as lost, and fences `partitions`. Without effect unless `staying` lists exactly the other members.
+    RemoveLost { nodes: Vec<u64>, staying: Vec<u64>, partitions: Vec<LostPartition> },
+    /// Continues a fenced partition from one replica.
+    ResumePartition(Resumption),
+    /// Ends the recovery that was resumed at `epoch`: the recovery copies are orphans now.
+    EndRecovery { partition: PartitionId, epoch: u64 },
 }
 
 impl MetaCommand {
@@ -248,10 +258,7 @@ impl MetaCommand {
         let mut out = vec![VERSION, self.kind()];
         match self {
             Self::Bootstrap { cluster, placement, level } => {
-                out.extend_from_slice(cluster);
-                out.extend_from_slice(&count16(placement.len()));
-                placement.iter().for_each(|nodes| put_ids(&mut out, nodes));
-                put_level(&mut out, *level);
+                put_bootstrap(&mut out, cluster, placement, *level);
             }
             Self::RaiseGeneration { partition } | Self::AssignSlots { partition } => {
                 out.extend_from_slice(&partition.0.to_le_bytes());
@@ -285,6 +292,7 @@ impl MetaCommand {
             }
             Self::Replace { partition, replica: number }
             | Self::Reclaim { partition, newest: number }
+            | Self::EndRecovery { partition, epoch: number }
             | Self::RaiseGenerationFrom { partition, from: number } => {
                 out.extend_from_slice(&partition.0.to_le_bytes());
                 out.extend_from_slice(&number.to_le_bytes());
@@ -311,6 +319,10 @@ impl MetaCommand {
                 put_elections(&mut out, elections.iter().map(|(pair, election)| (pair, election)));
                 put_forgotten(&mut out, forgotten);
             }
+            Self::RemoveLost { nodes, staying, partitions } => {
+                put_removal(&mut out, nodes, staying, partitions);
+            }
+            Self::ResumePartition(resumption) => resumption.put(&mut out),
         }
         out.into()
     }
@@ -346,6 +358,9 @@ impl MetaCommand {
             Self::Enable { .. } => ENABLE,
             Self::ScheduleScrapers { .. } => SCHEDULE_SCRAPERS,
             Self::ElectHaReplicas { .. } => ELECT_HA_REPLICAS,
+            Self::RemoveLost { .. } => REMOVE_LOST,
+            Self::ResumePartition(_) => RESUME_PARTITION,
+            Self::EndRecovery { .. } => END_RECOVERY,
         }
     }
 
@@ -418,6 +433,11 @@ impl MetaCommand {
                 elections: take_elections(&mut fields)?,
                 forgotten: take_forgotten(&mut fields)?,
             },
+            REMOVE_LOST => take_removal(&mut fields)?,
+            RESUME_PARTITION => Self::ResumePartition(Resumption::take(&mut fields)?),
+            END_RECOVERY => {
+                Self::EndRecovery { partition: take_id(&mut fields)?, epoch: fields.u64()? }
+            }
             kind => return Err(CodecError::Kind(kind)),
         })
     }
@@ -435,6 +455,13 @@ fn put_numbered(out: &mut Vec<u8>, number: u32, ids: &[u64]) {
     put_ids(out, ids);
 }
 
+fn put_bootstrap(out: &mut Vec<u8>, cluster: &[u8; 16], placement: &[Vec<u64>], level: u32) {
+    out.extend_from_slice(cluster);
+    out.extend_from_slice(&count16(placement.len()));
+    placement.iter().for_each(|nodes| put_ids(out, nodes));
+    put_level(out, level);
+}
+
 fn take_bootstrap(fields: &mut FieldReader<'_>) -> Result<MetaCommand, CodecError> {
     let (cluster, partitions) = (fields.take()?, fields.u16()?);
     let placement = (0..partitions).map(|_| take_ids(fields)).collect::<Result<_, _>>()?;
@@ -445,12 +472,12 @@ fn take_id(fields: &mut FieldReader<'_>) -> Result<PartitionId, CodecError> {
     fields.u32().map(PartitionId)
 }
 
-fn put_ids(out: &mut Vec<u8>, ids: &[u64]) {
+pub(super) fn put_ids(out: &mut Vec<u8>, ids: &[u64]) {
     out.extend_from_slice(&count16(ids.len()));
     ids.iter().for_each(|id| out.extend_from_slice(&id.to_le_bytes()));
 }
 
-fn take_ids(fields: &mut FieldReader<'_>) -> Result<Vec<u64>, CodecError> {
+pub(super) fn take_ids(fields: &mut FieldReader<'_>) -> Result<Vec<u64>, CodecError> {
     let count = fields.u16()?;
     (0..count).map(|_| fields.u64()).collect()
 }

@@ -4,14 +4,23 @@
 use consensus::GroupId;
 
 use super::Meta;
-use super::table::{META_REPLICA, Table};
+use super::table::{META_REPLICA, Partition, Table};
 
 impl Table {
     /// Whether a replica has left its group for good, or has never belonged to it. Replica ids are given in order
     /// and none twice: one that the table has given out and does not list will never be listed again, however old
-    /// the table is.
+    /// the table is. All replicas of a lost node have left.
     pub(crate) fn has_left(&self, id: GroupId) -> bool {
-        id.replica < self.next_replica && !self.lists(id)
+        id.replica < self.next_replica && (!self.lists(id) || self.is_on_lost_node(id.replica))
+    }
+
+    fn is_on_lost_node(&self, replica: u64) -> bool {
+        if self.lost_nodes.is_empty() {
+            return false;
+        }
+        let mut listed = self.partitions.iter().flat_map(Partition::all_replicas);
+        listed.any(|it| it.id == replica && self.is_lost(it.node))
+            || self.nodes.iter().any(|it| it.meta_replica == replica && self.is_lost(it.id))
     }
 
     fn lists(&self, id: GroupId) -> bool {

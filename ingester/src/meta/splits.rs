@@ -120,7 +120,7 @@ impl Table {
         }
     }
 
-    fn call_off(&mut self, new: PartitionId) {
+    pub(super) fn call_off(&mut self, new: PartitionId) {
         self.partitions.retain(|partition| partition.id != new);
         self.splits.remove(&new);
     }

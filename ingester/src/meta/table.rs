@@ -15,6 +15,7 @@ use model::{PartitionId, Region, RegionMap};
 use super::archive::{put_archive, take_archive};
 use super::deletes::{put_deletes, take_deletes};
 use super::ha_pairs::{HaElections, put_elections, take_elections};
+use super::recovery::PartitionRecovery;
 use super::scrapers::{ClusterFeature, put_features, put_schedule, take_features, take_schedule};
 use crate::level;
 use crate::meta::splits::{SplitState, put_splits, take_splits};
@@ -65,6 +66,10 @@ pub(crate) struct Table {
     pub(crate) ha_elections: Arc<HaElections>,
     /// The deletes of all tenants.
     pub(crate) deletes: Arc<DeleteList>,
+    /// The nodes that an operator has confirmed to be permanently stopped. They are also [`Duty::Gone`].
+    pub(crate) lost_nodes: BTreeSet<u64>,
+    /// The last recovery of each partition that has had one.
+    pub(crate) recoveries: BTreeMap<PartitionId, PartitionRecovery>,
     /// The feature level of the founder. A hint, which replicas on older nodes do not have: no command may depend on it.
     pub(crate) founder_level: u32,
 }
@@ -169,6 +174,9 @@ impl Table {
         if self.scales() {
             self.put_regions(&mut out);
         }
+        if self.level >= level::PARTITION_RECOVERY {
+            self.put_recoveries(&mut out);
+        }
         // At the end, where older versions do not look.
         if self.founder_level > level::FIRST {
             out.extend_from_slice(&self.founder_level.to_le_bytes());
@@ -246,6 +254,9 @@ impl Table {
         if table.scales() {
             table.take_regions(&mut fields)?;
         }
+        if level >= level::PARTITION_RECOVERY {
+            table.take_recoveries(&mut fields)?;
+        }
         table.founder_level = level::take(&mut fields)?;
         Ok(table)
     }
@@ -288,12 +299,13 @@ impl Table {
         self.members().map(|node| node.id).filter(|id| *id != own).collect()
     }
 
-    /// Whether a plan for a partition still holds that was made `before`: it is the same, and so are the nodes.
+    /// Whether a plan for a partition still holds that was made `before`: it is unchanged and not fenced, and the nodes are the same.
     pub(crate) fn is_as_planned(&self, id: PartitionId, before: &Self) -> bool {
         let known = |table: &Self| (table.partition(id).cloned(), table.copied_by(id));
         self.replication == before.replication
             && self.nodes == before.nodes
             && known(self) == known(before)
+            && !self.is_fenced(id)
     }
 
     /// Whether a partition has a replica on `node`, or is still leaving one there.
@@ -321,6 +333,8 @@ impl Default for Table {
             scrapers: ScraperSchedule::default(),
             ha_elections: Arc::default(),
             deletes: Arc::default(),
+            lost_nodes: BTreeSet::new(),
+            recoveries: BTreeMap::new(),
             founder_level: level::FIRST,
         }
     }

@@ -94,6 +94,7 @@ impl NodeHealth {
             refuses_log: !self.gate.has_room(usize::MAX),
             has_meta_quorum: meta.group.has_quorum(),
             has_forgotten_caller: false,
+            is_caller_lost: false,
             problems,
             awaits_archive_lease: lease == LeaseState::Undecided,
             is_copy: lease == LeaseState::Refused,
@@ -122,6 +123,7 @@ impl NodeHealth {
             return self.report(meta);
         };
         let has_forgotten_caller = known.duty == Duty::Gone;
+        let is_caller_lost = meta.group.machine().with_table(|table| table.is_lost(known.id));
         if has_forgotten_caller {
             let (kind, message) = (ProblemKind::NodeForgotten.name().to_owned(), forgotten());
             let problem = Problem { kind, message, ..Problem::default() };
@@ -132,7 +134,7 @@ impl NodeHealth {
             let relocating = relocate(meta, topology, dialer.clone(), caller, known.address);
             tasks.spawn_until_stopping("relocate-node", relocating);
         }
-        HealthReport { has_forgotten_caller, ..self.report(meta) }
+        HealthReport { has_forgotten_caller, is_caller_lost, ..self.report(meta) }
     }
 
     /// Sets the problem if this node's `table`, or any of the `answers` to [`NodeHealth::request`], says that it was

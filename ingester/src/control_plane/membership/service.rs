@@ -196,10 +196,13 @@ impl Meta for MembershipService {
         &self,
         request: Request<ExecuteRequest>,
     ) -> Result<Response<ExecuteAnswer>, Status> {
-        let ExecuteRequest { cluster, command } = request.into_inner();
+        let ExecuteRequest { cluster, command, node } = request.into_inner();
         let meta = &self.membership_in(&cluster)?.status.meta;
         if !meta.group.leads() {
             return Err(Status::unavailable("this node no longer leads the meta group"));
+        }
+        if meta.group.machine().with_table(|table| table.is_lost(node)) {
+            return Err(Status::unavailable(format!("node {node} was removed from the cluster")));
         }
         // In the log it would be an entry that this replica skips, and others may not.
         let read = MetaCommand::decode(&command);

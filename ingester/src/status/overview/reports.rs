@@ -28,6 +28,7 @@ fn report(local: &LocalPartition) -> ReplicaReport {
     let is_whole = ownership.split.is_none() && ownership.foreign_from_page.is_none();
     let epoch = is_whole.then_some(ownership.epoch);
     let busy = local.busy.read(local.group.take_apply_time(), epoch, Instant::now());
+    let newest_ms = local.group.machine().extent().newest_ms;
     ReplicaReport {
         partition: local.id.0,
         replica,
@@ -49,6 +50,7 @@ fn report(local: &LocalPartition) -> ReplicaReport {
         apply_millicores: busy.apply_millicores,
         scan_millicores: busy.scan_millicores,
         measured_epoch: busy.measured_epoch,
+        newest_ms: (newest_ms != i64::MIN).then_some(newest_ms),
     }
 }
 
