@@ -4,6 +4,8 @@
 mod lost_nodes;
 #[path = "recovery/older_data.rs"]
 mod older_data;
+#[path = "recovery/other_directories.rs"]
+mod other_directories;
 #[path = "recovery/restores.rs"]
 mod restores;
 
