@@ -104,8 +104,8 @@ pub struct Config {
     #[command(flatten)]
     pub archive: archive::store::Config,
 
-    /// Serve queries from the archive or backup at --archive.url alone, without a cluster, and never write to it.
-    /// Requires --target=querier.
+    /// Only serve queries, without a cluster, and never write to an archive. With --target=querier, serve the archive or
+    /// backup at --archive.url. With --target=ingester,querier, serve the data directory without its archive.
     #[arg(long = "archive.read-only")]
     pub archive_read_only: bool,
 

@@ -125,7 +125,10 @@ impl Node {
         readiness: Readiness,
     ) -> Result<Self, StartError> {
         if config.archive_read_only {
-            return Box::pin(read_only::start(config, context, readiness)).await;
+            if config.target.is_only(Role::Querier) {
+                return Box::pin(read_only::start(config, context, readiness)).await;
+            }
+            read_only::check_isolated(&config)?;
         }
         Self::start_roles(config, context, readiness).await
     }
@@ -194,8 +197,8 @@ impl Node {
         let routes = ingesters.router().merge(others).merge(own);
         let own = ingester.as_ref().map(|ingester| Arc::clone(ingester.archive()));
         let routes = routes.merge(archive.process.router(own, config.web.web_enable_admin_api));
-        if target.is_only(Role::Gateway) {
-            // Its certificate is good for writing alone.
+        // A gateway's certificate permits only writes.
+        if archive.is_ignored || target.is_only(Role::Gateway) {
             archive.disable();
         } else {
             archive.start(ingesters, compactor, &reloader, &context);

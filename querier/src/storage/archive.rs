@@ -119,6 +119,13 @@ impl Archive {
         self.completeness.reset();
     }
 
+    /// Makes queries return only the samples of the partitions, even for days that have left them. Call it before the first
+    /// query.
+    pub fn ignore(&self) {
+        self.completeness.assume();
+        self.set_absent();
+    }
+
     /// Sets or clears the warning for reads of times before `now_ms`. Repeating a reason keeps its first time.
     pub fn set_incomplete(&self, reason: Option<IncompleteReason>, now_ms: TimestampMs) {
         self.incomplete.send_modify(|known| {

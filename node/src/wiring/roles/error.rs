@@ -25,7 +25,7 @@ pub enum StartError {
         "this process has no ingester: list cluster members in --cluster.peers, or run all roles with --target=all"
     )]
     NoPeers,
-    /// A read-only querier has other roles, or no archive.
+    /// `--archive.read-only` conflicts with another setting, or its archive cannot be read.
     #[error("cannot start with --archive.read-only: {0}")]
     ReadOnly(String),
     /// The node would not be trusted with a role.

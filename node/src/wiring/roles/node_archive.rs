@@ -35,6 +35,8 @@ pub(super) struct NodeArchive {
     pub(super) process: ProcessArchive,
     pub(super) queries: querier::Archive,
     pub(super) retention: StoredRetention,
+    /// Whether the process serves only its data directory, and must not open the archive.
+    pub(super) is_ignored: bool,
     flags: RetentionFlags,
     imports: ImportService,
     import_access: Arc<ImportAccess>,
@@ -83,20 +85,19 @@ impl NodeArchive {
         );
         let imports = ImportService::new(retention.clone(), Arc::clone(&context.clock));
         let import_access = Arc::new(ImportAccess::of(config));
-        Ok(Self {
-            process,
-            imports,
-            import_access,
-            queries: querier::Archive::new(context.problems.clone()),
-            retention,
-            flags,
-            cache,
-        })
+        let queries = querier::Archive::new(context.problems.clone());
+        let is_ignored = config.archive_read_only;
+        if is_ignored {
+            queries.ignore();
+        }
+        Ok(Self { process, imports, import_access, queries, retention, is_ignored, flags, cache })
     }
 
     /// Checks the store against the data of this node, before it serves its first request.
     pub(super) async fn check_store(&self, ingester: Option<&Ingester>, context: &Context) {
-        let Some(ingester) = ingester.map(Ingester::archive) else { return };
+        let Some(ingester) = ingester.filter(|_| !self.is_ignored).map(Ingester::archive) else {
+            return;
+        };
         if self.process.check_owner(ingester).await {
             let (first_start_ms, now_ms) =
                 (self.process.first_start_ms(ingester).await, context.clock.now_ms());

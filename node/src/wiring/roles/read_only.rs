@@ -1,4 +1,7 @@
-//! `--archive.read-only`: a querier over an archive or a backup, without a cluster. It never writes to the store.
+//! `--archive.read-only`: a process that only serves queries, belongs to no cluster, and never writes to an archive.
+//!
+//! A querier serves an archive or a backup. With an ingester, it serves a data directory, as the source of an import. It then
+//! does not even open the archive, which may belong to a running cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +21,8 @@ use uuid::Uuid;
 use super::node_archive::CACHE_FOLDER;
 use super::settings::Settings;
 use super::{
-    ClientRoles, Node, StartError, bind_server, lifecycle_api, query_sources, read_config_file,
-    register_metrics,
+    ClientRoles, Node, StartError, bind_server, is_alone, lifecycle_api, query_sources,
+    read_config_file, register_metrics,
 };
 use crate::config::Config;
 use crate::config::target::Role;
@@ -93,11 +96,24 @@ pub(super) async fn start(
     Ok(Node { context, readiness, server, ingester, registration, clients, reloader, quit })
 }
 
+/// Checks that a process which serves a data directory cannot send notifications, forward samples or reach other nodes.
+pub(super) fn check_isolated(config: &Config) -> Result<(), StartError> {
+    let text = if !config.target.roles().eq([Role::Ingester, Role::Querier]) {
+        "it needs --target=querier to serve an archive, or --target=ingester,querier to serve a data directory"
+    } else if config.archive.place().is_some() {
+        "with an ingester, it serves only the data directory; remove --archive.url"
+    } else if !is_alone(config) {
+        "such a node belongs to no cluster; remove --cluster.listen-address and --cluster.peers"
+    } else if config.config_file.is_some() {
+        "such a node must not forward samples or add external labels; remove --config.file"
+    } else {
+        return Ok(());
+    };
+    Err(StartError::ReadOnly(text.to_owned()))
+}
+
 fn open(config: &Config) -> Result<ArchiveStore, StartError> {
     let wrong = |text: &str| StartError::ReadOnly(text.to_owned());
-    if !config.target.is_only(Role::Querier) {
-        return Err(wrong("it needs --target=querier"));
-    }
     if !config.cluster.peers.is_empty() {
         return Err(wrong("such a querier belongs to no cluster; remove --cluster.peers"));
     }

@@ -22,6 +22,7 @@ struct Observed {
     since_ms: AtomicI64,
     is_known: AtomicBool,
     has_forgotten: AtomicBool,
+    is_assumed: AtomicBool,
 }
 
 impl Default for Completeness {
@@ -32,6 +33,7 @@ impl Default for Completeness {
             since_ms,
             is_known: AtomicBool::new(false),
             has_forgotten: AtomicBool::new(false),
+            is_assumed: AtomicBool::new(false),
         }))
     }
 }
@@ -53,6 +55,11 @@ impl Completeness {
             self.0.has_forgotten.store(true, Ordering::Relaxed);
         }
         self.0.since_ms.store(TimestampMs::MIN, Ordering::Relaxed);
+    }
+
+    /// Treats the partitions as complete for all times, whatever they report.
+    pub(super) fn assume(&self) {
+        self.0.is_assumed.store(true, Ordering::Relaxed);
     }
 
     /// Whether [`Self::reset`] has forgotten anything. It may still be true, so partitions have to be asked again.
@@ -83,6 +90,8 @@ impl Completeness {
 
     /// Whether a partition that says that it is complete from `start_ms` on has everything from `needed_ms` on.
     pub(super) fn observe(&self, start_ms: TimestampMs, needed_ms: TimestampMs) -> bool {
+        let is_assumed = self.0.is_assumed.load(Ordering::Relaxed);
+        let start_ms = if is_assumed { TimestampMs::MIN } else { start_ms };
         self.0.since_ms.fetch_max(start_ms, Ordering::Relaxed);
         self.0.is_known.store(true, Ordering::Relaxed);
         start_ms <= needed_ms
