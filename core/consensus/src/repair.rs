@@ -12,6 +12,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use model::machine::GroupId;
 use model::storage::{Column, StateStore, StorageError};
 
@@ -172,6 +173,31 @@ pub fn last_known_members(log: &dyn LogRead, state: &dyn StateStore, replica: Gr
     // Whatever cannot be read tells nothing.
     log.read(replica, 0..u64::MAX, &mut visit).ok();
     Members::of(&membership)
+}
+
+/// The commands in a replica's log that its checkpoint lacks, committed or not, up to the first damaged entry.
+///
+/// # Errors
+/// When a store cannot be read.
+pub fn commands_after_checkpoint(
+    log: &dyn LogRead,
+    state: &dyn StateStore,
+    replica: GroupId,
+) -> Result<Vec<Bytes>, StorageError> {
+    let Some(state_id) = read_state_id(log, replica)? else { return Ok(Vec::new()) };
+    let first = read_applied(state, state_id)?.log_id.map_or(0, |applied| applied.index + 1);
+    let mut commands = Vec::new();
+    let mut visit = |index: u64, value: &[u8]| {
+        let Ok(entry) = codec::decode_entry(replica, index, value) else {
+            return ControlFlow::Break(());
+        };
+        if let Payload::Normal(command) = entry.payload {
+            commands.push(command.0);
+        }
+        ControlFlow::Continue(())
+    };
+    log.read(replica, first..u64::MAX, &mut visit)?;
+    Ok(commands)
 }
 
 impl LogCut {

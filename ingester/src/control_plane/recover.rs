@@ -7,6 +7,7 @@
 
 mod alone;
 mod gone;
+mod losses;
 mod records;
 
 use std::collections::BTreeSet;
@@ -258,7 +259,8 @@ impl fmt::Display for Recovery {
                 true => {
                     write!(
                         f,
-                        "the node can be started, and others can join it with empty directories"
+                        "the node can be started, and others can join it with empty directories; move their old \
+                         directories aside, because these may have samples that this node lacks"
                     )
                 }
                 false => write!(f, "nothing was changed; --apply makes the node continue alone"),

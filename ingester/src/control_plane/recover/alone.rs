@@ -1,9 +1,9 @@
-//! A node goes on without the others, which are gone for good.
+//! Makes a node continue alone, after the others are permanently lost.
 //!
-//! Each group that is here has only this replica from then on ([`Survivor`]). The meta group hears the same of the nodes,
-//! and that the cluster has another id.
+//! Each local replica becomes the only member of its group ([`Survivor`]). The meta group forgets the other nodes, and gives
+//! the cluster a new ID.
 //!
-//! The others may have had entries that this log lacks. Chunks which these have sealed may be here all the same, and go.
+//! The state store may have chunks that were sealed by entries which this log lacks. These chunks are deleted.
 
 use std::collections::BTreeSet;
 
@@ -14,13 +14,16 @@ use head::delete_sealed_after;
 use model::PartitionId;
 use model::storage::{StateStore, StorageError};
 
-use super::gone::stored_table;
+use super::gone::{newest_table, stored_table};
+use super::losses::{StoredReplica, losses, node_name};
 use crate::control_plane::succession::successor_id;
 use crate::level;
 use crate::meta::MetaCommand;
-use crate::meta::table::Table;
 
-/// Makes every replica of the folder its group's only one, if `apply`. Tells what each of them has.
+const PREFER_REMOVAL: &str = "if the meta group still has a quorum, use varve cluster remove instead, which keeps the data \
+                              of all surviving nodes";
+
+/// Makes every local replica the only one of its group, if `apply`. Returns a report of the kept and the missing data.
 pub(super) fn go_on(
     log: &dyn LogStore,
     state: &dyn StateStore,
@@ -28,8 +31,10 @@ pub(super) fn go_on(
 ) -> Result<Vec<String>, StorageError> {
     let Some(before) = NodeIdentity::load(log)? else { return Ok(Vec::new()) };
     let now = NodeIdentity { cluster: successor_id(before.cluster), ..before };
-    // Partitions that the node has nothing of begin anew.
-    let (mut survivor, mut lines) = (Survivor::new(now), Vec::new());
+    let table = newest_table(log, state)?.unwrap_or_default();
+    let mut lines = vec![format!("this is the data directory of {}", node_name(&table, now.node))];
+    let mut survivor = Survivor::new(now);
+    let mut stored = Vec::new();
     let mut news = unheard(log, state)?;
     news.push(MetaCommand::Survive { cluster: *now.cluster.as_bytes(), node: now.node });
     for group in log.groups()?.into_iter().filter(|group| *group != GroupId::NODE) {
@@ -38,39 +43,26 @@ pub(super) fn go_on(
             lines.push(format!("{group} never received data, and starts empty"));
             continue;
         };
+        let is_voter = last_known_members(log, state, group).voters.contains_key(&group.replica);
+        stored.push(StoredReplica { group, is_voter });
         let verb = if apply { "continues" } else { "would continue" };
         lines.push(format!("{group} {verb} alone after entry {last}"));
         if apply {
-            // Should this break off, the entries that are here seal the same again.
+            // An interruption is harmless: the same entries seal the same chunks again.
             delete_sealed_after(state, health.state_id, Some(last))?;
         }
         let is_meta = group.partition == GroupId::META_PARTITION;
         let news = news.iter().filter(|_| is_meta).map(MetaCommand::encode);
         survivor.take_over(&health, news);
     }
-    if let Some(table) = stored_table(log, state)? {
-        lines.extend(losses(&table, &log.groups()?));
-    }
+    lines.extend(losses(&table, now.node, &stored));
     if apply {
         survivor.write(log)?;
         lines.push(format!("the cluster ID is now {}; it was {}", now.cluster, before.cluster));
+    } else if !table.other_nodes(now.node).is_empty() {
+        lines.push(PREFER_REMOVAL.to_owned());
     }
     Ok(lines)
-}
-
-/// A line for each partition of `table` that none of the node's `groups` belongs to.
-fn losses(table: &Table, groups: &[GroupId]) -> Vec<String> {
-    let ids = table.partitions.iter().map(|partition| partition.id);
-    let absent = ids.filter(|id| groups.iter().all(|group| group.partition != id.0));
-    let line = |id: PartitionId| match table.copied_by(id) {
-        Some(PartitionId(origin)) => format!(
-            "partition {} was being split from partition {origin}, and has no replica here; series that had moved to \
-             it may lose their earlier samples",
-            id.0
-        ),
-        None => format!("partition {} has no replica here, and starts empty", id.0),
-    };
-    absent.map(line).collect()
 }
 
 /// What the meta group may not have heard here when the others were lost: that a partition which was being made from
@@ -150,19 +142,21 @@ mod tests {
     }
 
     #[test]
-    fn partitions_on_other_nodes_are_reported_also_during_their_split() {
-        let meta = meta(&Arc::default());
-        let (cluster, placement) = ([7; 16], vec![vec![1], vec![2]]);
-        for command in [
-            MetaCommand::Bootstrap { cluster, placement, level: level::SPLITS },
-            MetaCommand::Split { partition: PartitionId(0), nodes: vec![2] },
-        ] {
-            meta.apply(0, &command.encode());
-        }
-        let lines = losses(&meta.table(), &[META, GroupId { partition: 0, replica: 2 }]);
-        assert_eq!(lines.len(), 2, "{lines:?}");
-        assert_eq!(lines[0], "partition 1 has no replica here, and starts empty");
-        assert!(lines[1].starts_with("partition 2 was being split from partition 0"));
+    fn the_report_includes_partitions_that_are_newer_than_the_checkpoint() {
+        let log = MemoryLog::default();
+        let cluster = [7; 16];
+        log.write(&[NodeIdentity { cluster: Uuid::from_bytes(cluster), node: 1 }.record()])
+            .unwrap();
+        let placement = vec![vec![1], vec![2]];
+        let bootstrap = MetaCommand::Bootstrap { cluster, placement, level: level::SPLITS };
+        write(&log, META, vec![Content::Command(bootstrap.encode())]);
+        write(&log, GroupId { partition: 0, replica: 2 }, vec![Content::Voters(vec![2])]);
+        let lines = go_on(&log, &MemoryState::default(), false).unwrap();
+        assert_eq!(lines[0], "this is the data directory of node 1");
+        assert_eq!(
+            lines[3],
+            "partition 1 has no replica here, and starts empty; its only copy is in the data directory of node 2"
+        );
     }
 
     /// Recovers a new cluster whose log has `commands`, of which only the first is in its checkpoint.

@@ -1,23 +1,44 @@
 //! Replicas of which nothing is left, although nobody else has what they had.
 
-use consensus::repair::may_bootstrap;
+use consensus::repair::{commands_after_checkpoint, may_bootstrap};
 use consensus::storage::log::LogRead;
 use consensus::storage::read_state_id;
 use consensus::{GroupId, NodeIdentity};
 use model::storage::{StateStore, StorageError};
 
-use crate::meta::read_table;
+use crate::meta::change::change;
 use crate::meta::table::{Partition, Table};
+use crate::meta::{MetaCommand, read_table};
 
-/// The meta group's table as the node last wrote it down; `None` when that cannot be read.
+fn meta_replica(log: &dyn LogRead) -> Result<Option<GroupId>, StorageError> {
+    let is_meta =
+        |group: &GroupId| group.partition == GroupId::META_PARTITION && *group != GroupId::NODE;
+    Ok(log.groups()?.into_iter().find(is_meta))
+}
+
+/// The meta group's table in the node's last checkpoint; `None` if that cannot be read.
 pub(super) fn stored_table(
     log: &dyn LogRead,
     state: &dyn StateStore,
 ) -> Result<Option<Table>, StorageError> {
-    let is_meta =
-        |group: &GroupId| group.partition == GroupId::META_PARTITION && *group != GroupId::NODE;
-    let Some(meta) = log.groups()?.into_iter().find(is_meta) else { return Ok(None) };
+    let Some(meta) = meta_replica(log)? else { return Ok(None) };
     Ok(read_state_id(log, meta)?.and_then(|state_id| read_table(state_id, state).ok()))
+}
+
+/// The [`stored_table`] with all later commands of the log, which a node commits when it continues alone.
+pub(super) fn newest_table(
+    log: &dyn LogRead,
+    state: &dyn StateStore,
+) -> Result<Option<Table>, StorageError> {
+    let Some(meta) = meta_replica(log)? else { return Ok(None) };
+    let Some(mut table) = stored_table(log, state)? else { return Ok(None) };
+    for command in commands_after_checkpoint(log, state, meta)? {
+        // A running node also skips a command that it cannot decode.
+        if let Ok(command) = MetaCommand::decode(&command) {
+            change(&mut table, command);
+        }
+    }
+    Ok(Some(table))
 }
 
 /// Whether the log knows every replica that only this node has. `false` also if the table cannot be read.
