@@ -37,6 +37,8 @@ fn an_archive_with_one_copy_is_shown() {
         "\nthe archive has one copy, in the data directory of node 12, and archiving is paused;";
     assert!(status(&overview).contains(line), "{}", status(&overview));
     overview.nodes.truncate(1);
+    assert!(status(&overview).contains("varve archive release"), "{}", status(&overview));
+    overview.nodes = vec![node(12, true)];
     assert!(!status(&overview).contains(line), "a node alone has no other place");
 }
 
