@@ -120,7 +120,7 @@ impl Overview {
     /// The node that has the only copy of the archive in its directory, although there are others.
     #[must_use]
     pub fn lone_archive_node(&self) -> Option<u64> {
-        self.archive.as_ref()?.node.filter(|_| self.nodes.len() > 1)
+        self.archive.as_ref()?.node.filter(|node| self.nodes.iter().any(|it| it.node != *node))
     }
 
     /// What the leases of the nodes that answer say about the cluster. A node that is too old to have one counts as a holder.
