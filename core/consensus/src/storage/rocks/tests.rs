@@ -26,6 +26,7 @@ fn a_file_in_the_way_is_an_error_with_its_remedy() {
 
 #[test]
 fn only_corruption_and_missing_files_are_damage() {
+    let mounted = tempfile::tempdir().unwrap();
     for (reason, is_damage) in [
         ("No such file or directory: While open a file for random read: 8.sst", true),
         ("No such file or directory: while stat a file for size: 8.blob", true),
@@ -35,13 +36,11 @@ fn only_corruption_and_missing_files_are_damage() {
         ("While pread offset 0 len 53: 8.sst: Input/output error", false),
         ("No space left on device: While appending to file: 9.sst", false),
     ] {
-        let error = classify(
-            "a read",
-            Path::new("state"),
-            &ErrorKind::IOError,
-            format!("IO error: {reason}"),
-        );
-        assert_eq!(error.is_damage(), is_damage, "{reason}");
+        let error_in = |path: &Path| {
+            classify("a read", path, &ErrorKind::IOError, format!("IO error: {reason}"))
+        };
+        assert_eq!(error_in(mounted.path()).is_damage(), is_damage, "{reason}");
+        assert!(!error_in(&mounted.path().join("unmounted")).is_damage(), "{reason}");
     }
     for current in ["nonsense", "MANIFEST-000099\n"] {
         let directory = tempfile::tempdir().unwrap();
