@@ -127,7 +127,6 @@ fn classify(
     reason: String,
 ) -> StorageError {
     const LOCKED: [&str; 2] = ["lock hold by current process", "While lock file"];
-    // Only reads count: creating a file also fails this way if its volume was unmounted.
     const MISSING: [&str; 3] = [
         "No such file or directory: While open a file for random read",
         "No such file or directory: While opening a file for sequentially reading",
@@ -135,7 +134,8 @@ fn classify(
     ];
     let path = path.to_owned();
     let has_any = |phrases: &[&str]| phrases.iter().any(|phrase| reason.contains(*phrase));
-    if *kind == ErrorKind::Corruption || has_any(&MISSING) {
+    // If the whole directory is gone, its volume may only be unmounted.
+    if *kind == ErrorKind::Corruption || (has_any(&MISSING) && path.is_dir()) {
         StorageError::Unreadable { operation, path, reason }
     } else if has_any(&LOCKED) {
         StorageError::InUse { path }
