@@ -1399,6 +1399,14 @@ paths:
         in: query
         description: "Required for `drain`, `resume` and `forget`."
         schema: { type: integer }
+      - name: permanently_stopped
+        in: query
+        description: "For `forget`: confirms that `nodes` will never run again, and recovers partitions without them. Data can be lost."
+        schema: { type: boolean }
+      - name: nodes
+        in: query
+        description: "Comma-separated node IDs. Required instead of `node` with `permanently_stopped`."
+        schema: { type: string }
       - name: partition
         in: query
         description: "Required for `move`, `transfer-leader`, `split` and `unsplit`."
@@ -2424,6 +2432,7 @@ components:
         forwarding: { type: array, items: { $ref: "#/components/schemas/Forwarding" } }
         awaits_archive: { type: boolean, description: "Whether the node has an `--archive.url` that the cluster has not adopted yet." }
         lacks_meta_quorum: { type: boolean, description: Whether the meta group has no leader with a quorum. }
+        meta_voters: { type: array, items: { type: integer }, description: The nodes that vote in the meta group. }
         forgotten_voters: { type: array, items: { type: integer }, description: Forgotten nodes that still vote in the meta group. }
         refused_tenants:
           type: array
@@ -2459,6 +2468,17 @@ components:
         left_ms: { type: integer, description: The end of the newest archived day. }
         is_leader_isolated: { type: boolean, description: Whether the leader cannot reach a quorum. }
         writes_refused_by: { type: integer, description: The node whose full disk or memory blocks writes. }
+        recovery:
+          type: object
+          description: The last recovery from a lost quorum.
+          required: [last_index]
+          properties:
+            is_fenced: { type: boolean, description: Whether the replicas are closed until the furthest one is chosen. }
+            awaits_copies: { type: boolean, description: Whether the restore of recovery copies has yet to begin. }
+            last_index: { type: integer, description: "The last log entry that was kept. 0 while fenced, and after an empty start." }
+            lost_after_ms: { type: integer, description: The time of the newest sample of the surviving replicas. }
+            resumed_ms: { type: integer, description: The time at which the partition resumed. }
+            damaged_nodes: { type: array, items: { type: integer }, description: Nodes whose damaged replicas block the recovery. }
         replicas: { type: array, items: { $ref: "#/components/schemas/Replica" } }
     Replica:
       type: object
@@ -2467,6 +2487,7 @@ components:
         node: { type: integer }
         state: { type: string, enum: [leads, follows, lags, joins, leaves, silent] }
         applied: { type: [integer, "null"], description: The index of the last applied log entry. }
+        newest_ms: { type: integer, description: The time of the newest sample. }
         copied_percent: { type: integer, description: The progress of a checkpoint transfer. }
         is_straggler: { type: boolean, description: Whether the replica has been lagging for a long time. }
         has_reverted:

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use archive::{ArchiveOverview, LeaseState};
 pub use forwarding::ForwardingOverview;
 pub use health::ProblemOverview;
-pub use recovery::RecoveryOverview;
+pub use recovery::{RecoveryOverview, remove_command};
 pub use rules::{RulerOverview, RulesOverview};
 pub use scraping::{GatewayOverview, ScrapingOverview};
 pub use tasks::{Task, Unit};

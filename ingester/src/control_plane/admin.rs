@@ -1,5 +1,7 @@
 //! What a person can tell a cluster to do, and when it cannot be done.
 
+mod removal;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -16,6 +18,8 @@ use crate::meta::table::Duty;
 use crate::meta::{MetaCommand, MetaReply};
 use crate::status::NodeStatus;
 use crate::status::levels::{demand, refused};
+
+pub(crate) use removal::{parse_stopped_nodes, remove_lost};
 
 /// One thing to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,10 +135,15 @@ impl AdminCommand {
                 let others = now.nodes.iter().filter(takes).count();
                 if others < usize::from(now.replication_factor) {
                     let factor = now.replication_factor;
+                    let fewer = match others {
+                        0 => String::new(),
+                        _ => format!(
+                            ", or keep fewer replicas: varve cluster set-replication {others}"
+                        ),
+                    };
                     return Err(refused(format!(
                         "node {id} cannot be drained: only {others} other nodes can take replicas, \
-                         and each partition needs {factor}; add a node first, or keep fewer \
-                         replicas: varve cluster set-replication"
+                         and each partition needs {factor}; add a node first{fewer}"
                     )));
                 }
                 assign(id, Duty::Drains)
@@ -144,13 +153,7 @@ impl AdminCommand {
                 assign(id, Duty::Serves)
             }
             Self::Forget(id) => {
-                let node = find(now, id)?;
-                if node.answers && node.replicas > 0 {
-                    return Err(refused(format!(
-                        "node {id} is up and has {} replicas; drain it first: varve cluster drain {id}",
-                        node.replicas
-                    )));
-                }
+                removal::check_forget(now, find(now, id)?)?;
                 assign(id, Duty::Gone)
             }
             Self::Move { partition, from, to } => relocate(now, partition, from, to),
@@ -367,7 +370,7 @@ mod tests {
         for order in [AdminCommand::Split(1), AdminCommand::Unsplit(1)] {
             let error = order.command(&now).unwrap_err().to_string();
             let expected = "all nodes need feature level 2 for that, but node 3 has level 1, node 4 does not \
-                 respond; upgrade and start them first, or remove a lost node with `varve cluster forget`";
+                 respond; upgrade and start them first, or remove a lost node with `varve cluster remove NODE`";
             assert_eq!(error, expected);
         }
         assert!(AdminCommand::Lead { partition: 1, to: 3 }.command(&now).is_ok());

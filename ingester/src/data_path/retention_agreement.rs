@@ -237,8 +237,8 @@ impl RetentionAgreement {
     ) -> Result<Option<PendingLimits>, Failure> {
         let _turn = self.turn.lock().await;
         if !self.round(status).await {
-            let text = "the retention cannot be changed, because no majority of the nodes responds; start them, or remove lost \
-                        ones with varve cluster forget";
+            let text = "the retention cannot be changed, because no majority of the nodes responds; start them, or follow \
+                        the advice of varve cluster status";
             return Err(Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text));
         }
         let pending = self.published.borrow().pending;

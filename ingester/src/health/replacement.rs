@@ -11,7 +11,6 @@ use consensus::{FIRST_NODE, Members};
 use model::PartitionId;
 
 use super::CheckedNode;
-use super::verdict::silent_nodes;
 use crate::control_plane::reconciler::meta_voter_count;
 use crate::meta::placement;
 use crate::meta::table::{Duty, Node, Partition, Table};
@@ -59,11 +58,10 @@ pub(super) fn awaited(ingester: &CheckedNode, overview: &Overview) -> Option<Str
         meta_members: meta.members(),
     };
     let subject = view.awaited()?;
-    let hint = match silent_nodes(overview) {
-        Some(nodes) => {
-            format!("start {nodes}, or run `varve cluster forget` for what is permanently lost")
-        }
-        None => "`varve cluster status` shows the progress".to_owned(),
+    let hint = if view.silent.is_empty() {
+        "`varve cluster status` shows the progress".to_owned()
+    } else {
+        overview.outage_advice()
     };
     Some(format!("waiting for {subject}; until then, it is unsafe to remove another node; {hint}"))
 }

@@ -21,9 +21,6 @@ const RULER_GRACE: Duration = Duration::from_secs(8);
 /// How long a node waits for its replicas to catch up. One that is too slow for the load, or that its leaders cannot reach, would
 /// otherwise never be ready, and block the rollout that repairs it.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
-/// The remedy for a quorum that is permanently lost.
-const RECOVER: &str =
-    "run `varve cluster recover` on the node with the most data, or restore a backup";
 
 /// What is remembered between two views.
 #[derive(Debug)]
@@ -76,9 +73,10 @@ impl Verdict {
         self.seen.extend(all.filter(|id| !lacking.contains(id)));
         let lost = if lacking.is_empty() {
             let effect = "the meta group has no quorum, so the cluster cannot change";
-            overview.lacks_meta_quorum.then(|| format!("{effect}; {}", remedy(overview)))
+            overview.lacks_meta_quorum.then(|| format!("{effect}; {}", overview.outage_advice()))
         } else {
-            let (partitions, remedy) = (partitions(&lacking), remedy(overview));
+            let partitions = partitions(&lacking);
+            let remedy = overview.outage_advice();
             Some(format!("no quorum for {partitions}, so writes and queries fail; {remedy}"))
         };
         let concerned: &[u32] = if overview.lacks_meta_quorum { &[] } else { &lacking };
@@ -96,7 +94,11 @@ impl Verdict {
         let needed = serving().filter(|it| !is_any_seen || is_own(it)).map(|it| it.partition);
         let unseen: Vec<u32> = needed.filter(|id| !self.seen.contains(id)).collect();
         (!unseen.is_empty()).then(|| {
-            format!("waiting for a quorum for {}; {}", partitions(&unseen), remedy(overview))
+            format!(
+                "waiting for a quorum for {}; {}",
+                partitions(&unseen),
+                overview.outage_advice()
+            )
         })
     }
 
@@ -192,9 +194,7 @@ fn partition_ids(ids: &[u32]) -> Vec<PartitionId> {
 
 /// The partitions that should serve, and have no quorum.
 pub(super) fn without_quorum(overview: &Overview) -> Vec<u32> {
-    let serving =
-        overview.partitions.iter().filter(|it| it.made_from.is_none() || it.is_leader_isolated);
-    serving.filter(|partition| !partition.has_quorum()).map(|it| it.partition).collect()
+    overview.partitions.iter().filter(|it| it.lacks_quorum()).map(|it| it.partition).collect()
 }
 
 /// What `node` waits for while its replicas are behind their leaders. It does not wait for those that cannot catch up.
@@ -224,45 +224,6 @@ fn refused_writes(overview: &Overview, ids: &[u32]) -> Option<String> {
     let shortage = known.and_then(|known| known.shortage.as_deref());
     let shortage = shortage.unwrap_or("disk space or memory is low; add more of it, or add nodes");
     Some(format!("writes to {} are rejected: on node {node}, {shortage}", partitions(ids)))
-}
-
-fn remedy(overview: &Overview) -> String {
-    let lost = overview.partitions.iter().filter(|it| has_lost_quorum_permanently(it, overview));
-    let lost: Vec<u32> = lost.map(|it| it.partition).collect();
-    if !lost.is_empty() {
-        return format!(
-            "the quorum of {} was on disks that were replaced or on nodes that were forgotten, and will not return; \
-             replace no further disk, and {RECOVER}",
-            partitions(&lost)
-        );
-    }
-    match silent_nodes(overview) {
-        Some(nodes) => {
-            format!(
-                "start or reconnect {nodes}; if the disks of a majority were lost or replaced, {RECOVER}"
-            )
-        }
-        None => "all nodes respond, so check the network between them, and their logs".to_owned(),
-    }
-}
-
-/// Whether half of the voters have left the cluster. While a member is silent, it is unknown who votes.
-fn has_lost_quorum_permanently(partition: &PartitionOverview, overview: &Overview) -> bool {
-    let voters = || partition.replicas.iter().filter(|it| it.state != ReplicaState::Joins);
-    let silent = || voters().filter(|it| it.state == ReplicaState::Silent);
-    let is_member = |node: u64| overview.nodes.iter().any(|it| it.node == node);
-    (partition.made_from.is_none() || partition.is_leader_isolated)
-        && !partition.has_quorum()
-        && !silent().any(|it| is_member(it.node))
-        && 2 * silent().count() >= voters().count().max(1)
-}
-
-/// The nodes that do not respond, with their addresses.
-pub(super) fn silent_nodes(overview: &Overview) -> Option<String> {
-    let silent = overview.nodes.iter().filter(|node| !node.answers);
-    let silent: Vec<String> =
-        silent.map(|it| format!("node {} at {}", it.node, it.address)).collect();
-    (!silent.is_empty()).then(|| silent.join(", "))
 }
 
 #[cfg(test)]
@@ -405,12 +366,24 @@ mod tests {
         replicas[0].state = ReplicaState::Leads;
         let mut replaced = replicas[0].clone();
         (replaced.node, replaced.state) = (8, ReplicaState::Silent);
-        assert!(remedy(&overview).contains("check the network"));
+        assert!(overview.outage_advice().contains("check the network"));
         overview.partitions[0].replicas.extend([replaced.clone(), replaced]);
-        assert!(
-            remedy(&overview)
-                .starts_with("the quorum of partition 0 was on disks that were replaced")
-        );
+        let advice = overview.outage_advice();
+        assert!(advice.starts_with("the quorum was on disks that were replaced"), "{advice}");
+        assert!(advice.ends_with("run `varve cluster remove 8`"), "{advice}");
+    }
+
+    #[test]
+    fn only_a_lost_meta_group_needs_an_offline_recovery() {
+        let mut overview = Overview { meta_voters: vec![1, 3, 4], ..without(&[0]) };
+        let remove = "start or reconnect node 4 at n4:9095; if it is permanently lost, run `varve cluster remove 4`";
+        assert_eq!(overview.outage_advice(), remove);
+        overview.lacks_meta_quorum = true;
+        assert_eq!(overview.outage_advice(), remove, "the other voters elect a leader");
+        overview.nodes[2].answers = false;
+        let advice = overview.outage_advice();
+        assert!(advice.starts_with("start or reconnect node 3 at n3:9095, node 4"), "{advice}");
+        assert!(advice.contains("recover` with the --storage.path of node 2,"), "{advice}");
     }
 
     #[tokio::test(start_paused = true)]

@@ -9,11 +9,12 @@ use axum::response::Response;
 use chassis::audit::AuditDetail;
 use chassis::server::check_web_page;
 use chassis::status;
+use chassis::telemetry::list;
 use model::{Failure, FailureKind};
 use serde::Serialize;
 
 use super::Api;
-use crate::control_plane::admin::AdminCommand;
+use crate::control_plane::admin::{AdminCommand, parse_stopped_nodes, remove_lost};
 use crate::control_plane::reconciler::audit;
 
 /// What there is at `/api/v1/cluster/{order}`; [`AdminCommand`] says what each does.
@@ -62,6 +63,18 @@ pub(super) async fn order(
 ) -> Response {
     if let Err(failure) = check_sender(&name, &headers) {
         return status::api_error(&failure);
+    }
+    match parse_stopped_nodes(&name, &parameters) {
+        Ok(Some(nodes)) => {
+            let removed = remove_lost(&api.status, &nodes).await;
+            let response = status::api(removed.map(|has_changed| Executed { has_changed }));
+            return AuditDetail::of(
+                format!("permanently stopped nodes {}", list(&nodes)),
+                response,
+            );
+        }
+        Ok(None) => {}
+        Err(failure) => return status::api_error(&failure),
     }
     let order = AdminCommand::parse(&name, &parameters);
     let order = match order.and_then(|order| order.ok_or_else(|| no_such_order(&name))) {

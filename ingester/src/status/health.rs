@@ -188,6 +188,16 @@ async fn relocate(
 
 async fn answers_at(address: &str, node: u64, meta: &MetaAccess, dialer: &Dialer) -> bool {
     let Ok(channel) = dialer.channel(address) else { return false };
+    answers_on(channel, node, meta).await
+}
+
+/// Whether the process of `node` responds, even if it is still starting.
+pub(crate) async fn is_running(meta: &MetaAccess, node: u64) -> bool {
+    let Ok(channel) = meta.transport.channel(node) else { return false };
+    answers_on(channel, node, meta).await
+}
+
+async fn answers_on(channel: Channel, node: u64, meta: &MetaAccess) -> bool {
     let answer = hello(channel, HELLO_TIMEOUT).await;
     answer.is_some_and(|it| it.node == node && it.cluster == *meta.transport.cluster())
 }

@@ -115,7 +115,7 @@ pub(crate) fn demand(now: &Overview, level: u32) -> Result<(), Failure> {
     }
     Err(refused(format!(
         "all nodes need feature level {level} for that, but {old}; upgrade and start them first, or remove a lost \
-         node with `varve cluster forget`"
+         node with `varve cluster remove NODE`"
     )))
 }
 

@@ -13,7 +13,8 @@ use std::sync::atomic::Ordering;
 
 use cluster::overview::{
     ArchiveOverview, ForwardingOverview, NodeOverview, Overview, PartitionOverview,
-    ProblemOverview, ReplicaOverview, ReplicaState, RulesOverview, ScrapingOverview, health,
+    ProblemOverview, RecoveryOverview, ReplicaOverview, ReplicaState, RulesOverview,
+    ScrapingOverview, health,
 };
 use model::machine::ReplicaLocation;
 use proto::meta::{ReplicaReport, ReportAnswer};
@@ -21,6 +22,7 @@ use proto::meta::{ReplicaReport, ReportAnswer};
 use super::NodeStatus;
 use crate::level;
 use crate::meta::placement::load::{self, Loads, Usage};
+use crate::meta::recovery::RecoveryStage;
 use crate::meta::scrapers::ClusterFeature;
 use crate::meta::table::{Duty, Partition, Table};
 use crate::meta::{clock, placement};
@@ -168,7 +170,7 @@ fn assemble_partition(
             node: replica.node,
             state,
             applied,
-            newest_ms: None,
+            newest_ms: report.flatten().and_then(|report| report.newest_ms),
             copied_percent,
             is_straggler: straggles(replica.id),
             has_reverted: leaders.iter().any(|leader| leader.reverted.contains(&replica.id)),
@@ -196,9 +198,46 @@ fn assemble_partition(
         left_ms: leaders.iter().filter_map(|leader| leader.left_ms).max(),
         is_leader_isolated: needs_quorum && leaders.iter().all(|it| it.lacks_quorum),
         writes_refused_by: health::refusing_node(&replicas, reports),
-        recovery: None,
+        recovery: recovery(partition, table, reports),
         replicas,
     }
+}
+
+fn recovery(
+    partition: &Partition,
+    table: &Table,
+    reports: &BTreeMap<u64, ReportAnswer>,
+) -> Option<RecoveryOverview> {
+    let recovery = table.recoveries.get(&partition.id)?;
+    let is_fenced = recovery.stage == RecoveryStage::Fenced;
+    Some(RecoveryOverview {
+        is_fenced,
+        awaits_copies: recovery.stage == RecoveryStage::AwaitsCopies,
+        last_index: recovery.last_index,
+        lost_after_ms: recovery.newest_ms,
+        resumed_ms: (!is_fenced).then_some(recovery.resumed_ms),
+        damaged_nodes: damaged_nodes(partition, recovery.epoch, reports).unwrap_or_default(),
+    })
+}
+
+/// The nodes with a damaged replica at the fence of `epoch`. `None` while another replica may have entries.
+fn damaged_nodes(
+    partition: &Partition,
+    epoch: u64,
+    reports: &BTreeMap<u64, ReportAnswer>,
+) -> Option<Vec<u64>> {
+    let mut nodes = Vec::new();
+    for replica in partition.all_replicas() {
+        let mut fences = reports.get(&replica.node)?.fences.iter();
+        let fence = fences.find(|it| it.partition == partition.id.0 && it.epoch == epoch)?;
+        let report = fence.replicas.iter().find(|it| it.replica == replica.id)?;
+        if report.is_damaged {
+            nodes.push(replica.node);
+        } else if report.index.is_some() {
+            return None;
+        }
+    }
+    Some(nodes)
 }
 
 /// The loads of the partitions that have reported, if the cluster scales.

@@ -264,11 +264,12 @@ async fn next_step(
 /// Why the erasure waits for a node.
 fn not_erased(table: &Table, id: u64, responds: bool) -> Failure {
     let address = table.node(id).map(|node| format!(" at {}", node.address)).unwrap_or_default();
-    let reason = match responds {
-        true => "has yet to erase the samples from its disk",
-        false => {
-            "does not respond, and may still have the samples; start it, or use `varve cluster forget`"
-        }
+    let reason = if responds {
+        "has yet to erase the samples from its disk".to_owned()
+    } else {
+        format!(
+            "does not respond, and may still have the samples; start it, or run `varve cluster remove {id}`"
+        )
     };
     unavailable(format!("node {id}{address} {reason}"))
 }

@@ -1,12 +1,13 @@
 //! How many silent nodes are given up within an hour.
 //!
 //! What a node had is made anew on others, which is load for those that are left. If they fall silent under it, one
-//! after the other, giving up each would bring down the rest. A person who knows better has the cluster forget a node.
+//! after the other, giving up each would bring down the rest. An operator can remove further nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chassis::telemetry::list;
+use cluster::overview::remove_command;
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -54,7 +55,8 @@ impl Losses {
             warn!(
                 nodes = list(&spared),
                 "waiting for unresponsive nodes, because others were recently declared lost; if they are \
-                 permanently lost, run `varve cluster forget`"
+                 permanently lost, run `{}`",
+                remove_command(&Vec::from_iter(spared.iter().copied()))
             );
         }
         self.spared = spared;

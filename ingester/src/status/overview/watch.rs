@@ -168,7 +168,9 @@ impl OverviewWatch {
         }
         let table = machine.table();
         let reports = ask_all(status, false).await;
-        let overview = assemble(status.health.node, &table, &reports);
+        // The voters distinguish an election from a lost meta group.
+        let meta_voters = status.meta.group.members().voters.into_values().collect();
+        let overview = Overview { meta_voters, ..assemble(status.health.node, &table, &reports) };
         let basis = is_healthy(&overview).then(|| Basis::Polled(version(table.epoch, &reports)));
         (basis, Arc::new(overview))
     }
