@@ -424,6 +424,11 @@ pub(crate) fn is_frozen(error: &object_store::Error) -> bool {
     has_code(error, FROZEN_CODES)
 }
 
+/// Whether the object ends before the requested range. The stores within `object_store` report that only as text.
+pub(super) fn is_beyond_end(error: &object_store::Error) -> bool {
+    has_code(error, &["InvalidRange"]) || error.to_string().contains("Wanted range starting at")
+}
+
 /// `2, 3 and 5`.
 fn listed(nodes: &[u64]) -> String {
     let mut nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();

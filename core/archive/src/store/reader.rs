@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::block_cache::{BlockCache, Blocks, NumberedBlocks, ReadCache};
+use super::error::is_beyond_end;
 use crate::memory_cache::FileId;
 use crate::raw::BLOCK_BYTES;
 
@@ -211,12 +212,6 @@ impl Requests {
         self.count.fetch_add(count, Ordering::Relaxed);
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
-}
-
-/// Whether the object ends before the range that was asked for. Servers have a code for that, `object_store` a text.
-fn is_beyond_end(error: &object_store::Error) -> bool {
-    let said = error.to_string();
-    ["<Code>InvalidRange</Code>", "Wanted range starting at"].iter().any(|it| said.contains(it))
 }
 
 /// Sends requests, a few at a time, and returns their responses in any order.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::failure::FailureCause;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::{Code, Status};
@@ -24,7 +25,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest error text in a line.
 const TEXT_BYTES_MAX: usize = 1_000;
 /// Errors by which a node of a healthy cluster sends its caller elsewhere.
-const ROUTINE: [&str; 2] = ["err-varve-no-querier", "err-varve-stale-routes"];
+const ROUTINE: [FailureCause; 2] = [FailureCause::NoQuerier, FailureCause::StaleRoutes];
 
 /// The log of one server's failed requests. Clones share their limits.
 #[derive(Debug, Clone, Default)]
@@ -55,8 +56,10 @@ struct Line {
 impl FailureLog {
     /// Logs that the gRPC method at `path` has failed for the request `id`, unless `status` is a normal outcome.
     pub fn call_failed(&self, id: RequestId, path: &str, status: &Status) {
-        let reason = grpc::failure(status).map_or("unknown", |failure| failure.id);
-        if !matches!(status.code(), Code::Ok | Code::NotFound) && !ROUTINE.contains(&reason) {
+        let failure = grpc::failure(status);
+        let is_routine = failure.as_ref().is_some_and(|failure| failure.is_any(&ROUTINE));
+        let reason = failure.map_or("unknown", |failure| failure.id);
+        if !matches!(status.code(), Code::Ok | Code::NotFound) && !is_routine {
             self.write(id, path, reason, status.message());
         }
     }
