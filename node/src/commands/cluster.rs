@@ -3,9 +3,10 @@
 
 pub(super) mod certificates;
 pub(crate) mod command;
+mod loss;
 mod problems;
 pub(crate) mod progress;
-mod remove;
+pub(super) mod remove;
 mod show;
 mod split_to;
 mod status;
@@ -61,20 +62,24 @@ pub(crate) enum Cluster {
         #[command(flatten)]
         args: CommandArgs,
     },
-    /// Permanently remove a node. Its replicas are copied to other nodes immediately.
+    /// Forget a node that is drained or down, without waiting. Prefer `varve cluster remove`.
     Forget {
         /// Node ID.
         node: u64,
         #[command(flatten)]
         args: CommandArgs,
     },
-    /// Drain several nodes, and then forget them. Waits for completion. After an interruption, run it again for the
-    /// remaining nodes.
+    /// Remove nodes, dead or alive. Live nodes are drained first. If data can be lost, it only shows the loss. Waits for
+    /// completion. After an interruption, run it again for the remaining nodes.
     Remove {
         /// Node IDs, or cluster addresses with or without the port. If a node is unknown, nothing is changed, unless it is
         /// given as `HOST:*`.
         #[arg(required = true)]
         nodes: Vec<String>,
+        /// Confirm that the nodes will never run again, and accept the loss. Partitions without a quorum continue from their
+        /// furthest surviving replica. Refused while one of the nodes responds.
+        #[arg(long)]
+        permanently_stopped: bool,
         #[command(flatten)]
         server: Server,
     },
@@ -158,7 +163,9 @@ impl Cluster {
             }
             Self::Resume { node, args } => args.give(&format!("resume?node={node}")),
             Self::Forget { node, args } => args.give(&format!("forget?node={node}")),
-            Self::Remove { nodes, server } => remove::run(&server, &nodes),
+            Self::Remove { nodes, permanently_stopped, server } => {
+                remove::run(&server, &nodes, permanently_stopped)
+            }
             Self::Move { partition, from, to, args } => {
                 let command = format!("move?partition={partition}&from={from}&to={to}");
                 args.give(&command, |now| progress::relocation(now, partition, from, to))

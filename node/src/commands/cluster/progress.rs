@@ -7,7 +7,7 @@ use archive::store::is_same_place;
 use cluster::overview::{Overview, PartitionOverview, ReplicaOverview, ReplicaState};
 use model::size::short;
 
-use super::show;
+use super::{loss, show};
 
 /// What a look at the cluster tells of a command, in words for people.
 #[derive(Debug, PartialEq, Eq)]
@@ -34,10 +34,19 @@ pub(super) fn drain(now: &Overview, id: u64) -> CommandState {
             return CommandState::Running(text);
         }
         return CommandState::Done(format!(
-            "node {id} has no replicas left: stop it, then run varve cluster forget {id}"
+            "node {id} has no replicas left; {}",
+            loss::after_drain(now, id)
         ));
     }
-    CommandState::Running(format!("{} replicas left to place, {moving} moving", node.replicas))
+    moving_replicas(now, format!("{} replicas left to place, {moving} moving", node.replicas))
+}
+
+/// Adds the next step to `progress` while nodes are down, because a partition then gives up no replica.
+fn moving_replicas(now: &Overview, progress: String) -> CommandState {
+    CommandState::Running(match loss::silent_nodes(now) {
+        Some(obstacle) => format!("{progress}; {obstacle}"),
+        None => progress,
+    })
 }
 
 /// A replica of partition `id` moves.
@@ -100,7 +109,7 @@ pub(super) fn replication(now: &Overview, replicas: u16) -> CommandState {
                 None => done,
             })
         }
-        left => CommandState::Running(format!("partitions left: {left}")),
+        left => moving_replicas(now, format!("partitions left: {left}")),
     }
 }
 
@@ -202,7 +211,7 @@ mod tests {
         let moving = || vec![partition(0, &[(1, Leads), (4, Leaves)])];
         assert_eq!(drain(&with(true, 2, moving()), 4), going("2 replicas left to place, 1 moving"));
         assert_eq!(drain(&with(true, 0, moving()), 4), going("0 replicas left to place, 1 moving"));
-        let end = "node 4 has no replicas left: stop it, then run varve cluster forget 4";
+        let end = "node 4 has no replicas left; to remove it, run `varve cluster remove 4`";
         assert_eq!(drain(&with(true, 0, Vec::new()), 4), done(end));
         let voting = Overview { meta_voters: vec![4], ..with(true, 0, Vec::new()) };
         assert!(matches!(drain(&voting, 4), CommandState::Running(it) if it.contains("its vote")));

@@ -1,207 +1,296 @@
-//! `varve cluster remove`: drains nodes together, and then forgets them.
+//! `varve cluster remove`: takes nodes out of a cluster, dead or alive.
 //!
-//! A forgotten node cannot be reached, even while it votes in the meta group. To keep the quorum, nodes are forgotten one at
-//! a time, those that are down first, and only while all that stay respond.
+//! Unreachable nodes are forgotten first. If that loses data, it needs `--permanently-stopped`. Live nodes are then drained
+//! together. A forgotten node cannot be reached, even while it votes in the meta group. To keep the quorum, they are forgotten
+//! one at a time, and only while all that stay respond.
 //!
 //! Each step follows from the cluster's state, so an interrupted command can be run again for the remaining nodes.
 
-use anyhow::ensure;
-use cluster::overview::{NodeOverview, Overview, PartitionOverview};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use cluster::overview::{NodeOverview, Overview, PartitionOverview, remove_command};
+use tokio::time::Instant;
 
 use super::command::execute;
-use super::{overview, pause};
+use super::{loss, overview, pause};
 use crate::commands::output::print;
 use crate::commands::server::Server;
 
-/// With fewer nodes, the meta group has a single voter.
-const NODES_MIN: usize = 3;
 /// Nodes of older levels do not report forgotten voters.
 const LEVEL_MIN: u32 = 16;
+/// Nodes of older levels neither recover partitions, nor move the meta group's only vote off a draining node.
+const RECOVERY_LEVEL: u32 = 17;
 /// Follows a host that need not be in the cluster, so that the Helm hook can be repeated.
 const ANY_PORT: &str = ":*";
+/// A node counts as dead after this silence. A leader takes five seconds to notice that it has lost its quorum.
+const SILENCE_MIN: Duration = Duration::from_secs(6);
+/// A quorum counts as lost after this time, even if most of the replicas respond.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Attempts for a step. A command fails while the meta group changes its leader, which a removal can cause.
+const ATTEMPTS_MAX: u32 = 5;
 
 #[derive(Debug, PartialEq, Eq)]
 enum RemovalStep {
     /// Commands for the cluster.
     Give(Vec<String>),
-    /// What is being waited for.
+    /// These nodes are removed without a drain, unless they respond soon.
+    Unreachable(Vec<u64>),
+    /// The reason for waiting, and the way out.
     Wait(String),
     Done,
 }
 
-/// Removes the nodes with these `names`.
-pub(super) fn run(server: &Server, names: &[String]) -> anyhow::Result<()> {
+/// One run of the command.
+struct Removal<'a> {
+    server: &'a Server,
+    nodes: Vec<u64>,
+    /// `--permanently-stopped`.
+    is_confirmed: bool,
+    has_changed: bool,
+    /// Consecutive failures of commands.
+    failures: u32,
+}
+
+/// Removes the nodes with these `names`. `is_confirmed` is `--permanently-stopped`.
+pub(super) fn run(server: &Server, names: &[String], is_confirmed: bool) -> anyhow::Result<()> {
     let before = overview(server)?;
-    check_names(&before, names)?;
-    let is_known = |name: &&String| before.nodes.iter().any(|node| has_name(node, name));
+    let nodes = resolve(&before, names)?;
+    let is_known = |name: &&String| !named(&before, name).is_empty();
     for name in names.iter().filter(|name| !is_known(name)) {
         print(&format!("{name} is not a node of the cluster; varve cluster nodes lists them"))?;
     }
-    let mut told = String::new();
-    loop {
-        match next(&overview(server)?, names)? {
-            RemovalStep::Give(commands) => {
-                for command in commands {
-                    execute(server, &command)?;
+    let mut removal = Removal { server, nodes, is_confirmed, has_changed: false, failures: 0 };
+    let after = removal.complete()?;
+    let losses = loss::result(&before, &after);
+    let advice = if losses.is_empty() {
+        "stop it, and delete its data"
+    } else {
+        "do not start it again, but keep its data directory, whose samples can be imported"
+    };
+    for name in names.iter().filter(is_known) {
+        print(&format!("node {name} was removed; {advice}"))?;
+    }
+    losses.iter().try_for_each(|line| print(line))
+}
+
+impl Removal<'_> {
+    /// Takes all steps, and returns the last overview.
+    fn complete(&mut self) -> anyhow::Result<Overview> {
+        let mut previous = RemovalStep::Done;
+        let mut since = Instant::now();
+        loop {
+            let now = overview(self.server)?;
+            let step = next(&now, &self.nodes, self.is_confirmed)?;
+            let is_new = step != previous;
+            match &step {
+                RemovalStep::Done => return Ok(now),
+                RemovalStep::Give(commands) => self.give(commands)?,
+                RemovalStep::Wait(text) if is_new => print(text)?,
+                RemovalStep::Unreachable(dead) if is_new => {
+                    print(&format!("waiting a moment for {} to respond", loss::node_list(dead)))?;
+                    since = Instant::now();
                 }
-            }
-            RemovalStep::Wait(text) if text == told => {}
-            RemovalStep::Wait(text) => {
-                print(&text)?;
-                told = text;
-            }
-            RemovalStep::Done => {
-                for name in names.iter().filter(is_known) {
-                    print(&format!("node {name} was removed; stop it, and delete its data"))?;
+                RemovalStep::Unreachable(dead) if since.elapsed() >= patience(&now, dead) => {
+                    self.remove_dead(&now, dead)?;
+                    since = Instant::now();
                 }
-                return Ok(());
+                RemovalStep::Wait(_) | RemovalStep::Unreachable(_) => {}
             }
+            previous = step;
+            pause();
         }
-        pause();
+    }
+
+    /// Gives `commands` until one fails. The next step then repeats those that are still needed.
+    fn give(&mut self, commands: &[String]) -> anyhow::Result<()> {
+        for command in commands {
+            if let Err(error) = execute(self.server, command) {
+                self.failures += 1;
+                return if self.failures < ATTEMPTS_MAX { Ok(()) } else { Err(error) };
+            }
+            self.failures = 0;
+            self.has_changed = true;
+        }
+        Ok(())
+    }
+
+    fn remove_dead(&mut self, now: &Overview, dead: &[u64]) -> anyhow::Result<()> {
+        ensure!(
+            !now.lacks_meta_quorum,
+            "the meta group has no quorum; {}",
+            now.meta_quorum_advice()
+        );
+        // A recovery needs every remaining node.
+        let lost = if now.lost_partitions(dead).is_empty() {
+            dead.to_vec()
+        } else {
+            now.unreachable_nodes()
+        };
+        let preview = loss::preview(now, &lost);
+        if preview.is_empty() && !self.is_confirmed {
+            let commands: Vec<String> = dead.iter().map(|id| format!("forget?node={id}")).collect();
+            return self.give(&commands);
+        }
+        preview.iter().try_for_each(|line| print(line))?;
+        let state =
+            if self.has_changed { "the removal is incomplete" } else { "nothing was changed" };
+        ensure!(
+            self.is_confirmed && lost == dead,
+            "{state}; start {} if you can; otherwise run `{} --permanently-stopped`",
+            loss::node_list(&lost),
+            remove_command(&lost)
+        );
+        let ids: Vec<String> = dead.iter().map(u64::to_string).collect();
+        execute(self.server, &format!("forget?permanently_stopped=true&nodes={}", ids.join(",")))?;
+        self.has_changed = true;
+        Ok(())
     }
 }
 
-/// Called before any change, because a removal cannot be undone.
-fn check_names(before: &Overview, names: &[String]) -> anyhow::Result<()> {
-    for name in names.iter().filter(|name| !name.ends_with(ANY_PORT)) {
+/// The time to wait for `dead` nodes. An election must not be mistaken for a loss.
+fn patience(now: &Overview, dead: &[u64]) -> Duration {
+    let is_electing = (now.lacks_meta_quorum && !now.has_lost_meta_quorum())
+        || now.lost_partitions(dead).iter().any(|it| !it.is_half_silent());
+    if is_electing { ELECTION_TIMEOUT } else { SILENCE_MIN }
+}
+
+/// The IDs of the nodes with these `names`. They are resolved once, because another node can take over an address.
+fn resolve(before: &Overview, names: &[String]) -> anyhow::Result<Vec<u64>> {
+    let mut nodes = BTreeSet::new();
+    for name in names {
+        let found = named(before, name);
         ensure!(
-            before.nodes.iter().any(|node| has_name(node, name)),
+            !found.is_empty() || name.ends_with(ANY_PORT),
             "no node matches {name}, so nothing was changed; check it with varve cluster nodes, or leave it out if \
              it was removed earlier"
         );
+        nodes.extend(found);
     }
-    Ok(())
+    Ok(nodes.into_iter().collect())
 }
 
-fn has_name(node: &NodeOverview, name: &str) -> bool {
+/// The members with this `name`, or the forgotten node with this ID if a partition still lists it.
+fn named(now: &Overview, name: &str) -> BTreeSet<u64> {
+    let members = now.nodes.iter().filter(|node| has_name(node, name)).map(|it| it.node);
+    let is_listed = |id: &u64| now.partitions.iter().any(|it| it.is_on_any(&[*id]));
+    members.chain(name.parse::<u64>().ok().filter(is_listed)).collect()
+}
+
+/// Whether `name` is the ID, address or host of `node`.
+pub(crate) fn has_name(node: &NodeOverview, name: &str) -> bool {
     let host = node.address.rsplit_once(':').map(|(host, _)| host);
     let named_host = name.strip_suffix(ANY_PORT).unwrap_or(name);
     name == node.address || Some(named_host) == host || name.parse::<u64>() == Ok(node.node)
 }
 
-fn next(now: &Overview, names: &[String]) -> anyhow::Result<RemovalStep> {
-    let is_named = |node: &&NodeOverview| names.iter().any(|name| has_name(node, name));
-    let (leaving, staying): (Vec<&NodeOverview>, Vec<&NodeOverview>) =
-        now.nodes.iter().partition(is_named);
+fn next(now: &Overview, nodes: &[u64], is_confirmed: bool) -> anyhow::Result<RemovalStep> {
+    let live: Vec<&NodeOverview> =
+        now.nodes.iter().filter(|it| it.answers && nodes.contains(&it.node)).collect();
+    if let Some(NodeOverview { node, .. }) = live.first() {
+        ensure!(
+            !is_confirmed,
+            "node {node} responds, so it is not permanently stopped; leave it out, or remove it without \
+             --permanently-stopped"
+        );
+        check_drain(now, nodes)?;
+    }
+    let mut dead = now.unreachable_nodes();
+    dead.retain(|node| nodes.contains(node));
+    if !dead.is_empty() {
+        let level = if is_confirmed { RECOVERY_LEVEL } else { LEVEL_MIN };
+        ensure!(
+            now.nodes.iter().all(|it| it.node != now.node || it.level >= level),
+            "node {} runs an older version; upgrade it first",
+            now.node
+        );
+        return Ok(RemovalStep::Unreachable(dead));
+    }
+    let is_recovering = |it: &&PartitionOverview| it.recovery.is_some() && it.lacks_quorum();
+    let recovering = now.partitions.iter().filter(is_recovering).count();
+    if is_confirmed && recovering > 0 {
+        if let Some(advice) = now.damage_advice() {
+            bail!(advice);
+        }
+        return Ok(wait(now, &format!("partitions being recovered: {recovering}")));
+    }
     if !now.forgotten_voters.is_empty() {
-        return Ok(RemovalStep::Wait("replacing a voter of the meta group".to_owned()));
+        return Ok(wait(now, "replacing a voter of the meta group"));
     }
-    let Some(first) = leaving.iter().min_by_key(|node| node.answers) else {
-        return Ok(RemovalStep::Done);
-    };
-    check(now, &leaving)?;
-    if let Some(NodeOverview { node, .. }) = staying.iter().find(|node| !node.answers) {
-        let text = format!("waiting for node {node} to respond; start it, or forget it");
-        return Ok(RemovalStep::Wait(text));
+    if !live.is_empty() && now.nodes.iter().any(|node| !node.answers) {
+        return Ok(wait(now, "waiting for the nodes that stay to respond"));
     }
-    let serving = leaving.iter().filter(|node| !node.drains);
+    let serving = live.iter().filter(|node| !node.drains);
     let drains: Vec<String> = serving.map(|node| format!("drain?node={}", node.node)).collect();
     if !drains.is_empty() {
         return Ok(RemovalStep::Give(drains));
     }
-    let is_left = |partition: &&PartitionOverview| {
-        partition.replicas.iter().any(|replica| leaving.iter().any(|it| it.node == replica.node))
-    };
-    Ok(match now.partitions.iter().filter(is_left).count() {
-        0 => RemovalStep::Give(vec![format!("forget?node={}", first.node)]),
-        left => RemovalStep::Wait(format!("partitions left: {left}")),
+    let left = now.partitions.iter().filter(|partition| partition.is_on_any(nodes)).count();
+    if left > 0 {
+        return Ok(wait(now, &format!("partitions left to copy: {left}")));
+    }
+    let first = live.iter().map(|it| it.node).min_by_key(|node| now.meta_voters.contains(node));
+    Ok(match first {
+        None => RemovalStep::Done,
+        Some(node) if now.meta_quorum_needs(node) => {
+            wait(now, &format!("moving the meta group's vote off node {node}"))
+        }
+        Some(node) => RemovalStep::Give(vec![format!("forget?node={node}")]),
     })
 }
 
-fn check(now: &Overview, leaving: &[&NodeOverview]) -> anyhow::Result<()> {
-    let leaves = |id: u64| leaving.iter().any(|node| node.node == id);
-    ensure!(now.level >= LEVEL_MIN, "some nodes run an older version; upgrade them first");
+/// Waits for `subject`, and names anything that may block it.
+fn wait(now: &Overview, subject: &str) -> RemovalStep {
+    let outage = (!now.unreachable_nodes().is_empty()).then(|| now.outage_advice());
+    let shortage = || {
+        let mut serving = now.nodes.iter().filter(|node| !node.drains);
+        serving
+            .find_map(|it| Some(format!("node {} has no room: {}", it.node, it.shortage.as_ref()?)))
+    };
+    let obstacle = outage.or_else(shortage).or_else(|| loss::blocked_drain(now));
+    let advice = obstacle.as_deref().unwrap_or("if this persists, see varve cluster status");
+    RemovalStep::Wait(format!("{subject}; {advice}"))
+}
+
+/// Checks that the live ones of `nodes` can be drained and forgotten.
+fn check_drain(now: &Overview, nodes: &[u64]) -> anyhow::Result<()> {
     ensure!(
-        !leaves(now.node),
+        !nodes.contains(&now.node),
         "node {} cannot remove itself; set --url to one that stays",
         now.node
     );
+    if let Some(node) = now.archive_holder().filter(|it| nodes.contains(it) && now.responds(*it)) {
+        bail!(
+            "node {node} has the only copy of the archive; move it first: varve archive move URL"
+        );
+    }
+    let staying = now.nodes.iter().filter(|it| !it.drains && !nodes.contains(&it.node)).count();
     ensure!(
-        !now.archive.as_ref().and_then(|archive| archive.node).is_some_and(leaves),
-        "one of these nodes has the only copy of the archive; move it first: varve archive move"
+        staying > 0,
+        "all other nodes are draining; first run `varve cluster resume {}`",
+        now.node
     );
-    let staying = now.nodes.iter().filter(|node| !node.drains && !leaves(node.node)).count();
-    let needed = NODES_MIN.max(usize::from(now.replication_factor));
+    // With fewer than three nodes, the meta group has a single voter.
+    let level = if staying < 3 { RECOVERY_LEVEL } else { LEVEL_MIN };
     ensure!(
-        staying >= needed,
-        "only {staying} nodes would stay, and this command needs {needed}; to keep fewer, use varve cluster \
-         set-replication, drain and forget"
+        now.nodes.iter().all(|it| !it.answers || it.level >= level),
+        "some nodes run an older version; upgrade them first"
     );
+    let needed = now.replication_factor;
+    if staying < usize::from(needed) {
+        // A partition gives up no replica while another one is down.
+        let advice = if now.unreachable_nodes().is_empty() {
+            format!("to keep fewer, first run `varve cluster set-replication {staying}`")
+        } else {
+            format!("first {}", now.outage_advice())
+        };
+        bail!(
+            "only {staying} nodes would stay, but each partition has {needed} replicas; {advice}"
+        );
+    }
     Ok(())
 }
 
 #[cfg(test)]
-mod tests {
-    use cluster::overview::ArchiveOverview;
-    use cluster::overview::ReplicaState::{Leads, Leaves};
-
-    use super::*;
-    use crate::commands::cluster::tests::{cluster, partition};
-
-    fn five_nodes() -> Overview {
-        let node = |node| NodeOverview {
-            node,
-            address: format!("n{node}:9095"),
-            zone: String::new(),
-            level: LEVEL_MIN,
-            answers: true,
-            drains: false,
-            replicas: 0,
-            leads: 0,
-            clock_ahead_s: None,
-            shortage: None,
-            version: None,
-        };
-        let partitions = vec![partition(0, &[(1, Leads), (5, Leaves)])];
-        Overview { level: LEVEL_MIN, nodes: (1..=5).map(node).collect(), ..cluster(partitions) }
-    }
-
-    #[test]
-    fn nodes_are_drained_together_and_forgotten_one_at_a_time() {
-        let step = |now: &Overview| next(now, &["4", "n5:9095", "n6"].map(String::from)).unwrap();
-        let give = |text: &str| RemovalStep::Give(text.split(' ').map(String::from).collect());
-        let mut now = five_nodes();
-        assert_eq!(step(&now), give("drain?node=4 drain?node=5"));
-        now.nodes[3].drains = true;
-        assert_eq!(step(&now), give("drain?node=5"));
-        now.nodes[4].drains = true;
-        assert_eq!(step(&now), RemovalStep::Wait("partitions left: 1".to_owned()));
-        now.partitions[0].replicas.pop();
-        now.nodes[1].answers = false;
-        assert!(matches!(step(&now), RemovalStep::Wait(text) if text.contains("node 2")));
-        now.nodes[1].answers = true;
-        now.nodes[4].answers = false;
-        for node in [5, 4] {
-            assert_eq!(step(&now), give(&format!("forget?node={node}")));
-            now.nodes.pop();
-            now.forgotten_voters = vec![node];
-            assert!(matches!(step(&now), RemovalStep::Wait(_)));
-            now.forgotten_voters.clear();
-        }
-        assert_eq!(step(&now), RemovalStep::Done);
-    }
-
-    #[test]
-    fn an_unknown_node_is_an_error_unless_it_is_named_with_any_port() {
-        let now = five_nodes();
-        let is_ok = |name: &str| check_names(&now, &["4".to_owned(), name.to_owned()]).is_ok();
-        assert_eq!(["n5", "n5:9095", "n5:*", "n6:*"].map(is_ok), [true; 4]);
-        assert_eq!(["6", "n6", "n5:9096"].map(is_ok), [false; 3]);
-        assert!(has_name(&now.nodes[4], "n5:*") && !has_name(&now.nodes[4], "5:*"));
-    }
-
-    #[test]
-    fn a_removal_that_could_lose_something_does_not_begin() {
-        let archive = Some(ArchiveOverview { node: Some(4), ..ArchiveOverview::default() });
-        for (now, addresses, expected) in [
-            (five_nodes(), "n3 n4 n5", "only 2 nodes would stay"),
-            (five_nodes(), "n1", "node 1 cannot remove itself"),
-            (Overview { archive, ..five_nodes() }, "n4", "the only copy of the archive"),
-            (Overview { level: 15, ..five_nodes() }, "n4", "upgrade them first"),
-        ] {
-            let addresses: Vec<String> = addresses.split(' ').map(String::from).collect();
-            let error = next(&now, &addresses).unwrap_err().to_string();
-            assert!(error.contains(expected), "{error}");
-        }
-    }
-}
+pub(crate) mod tests;

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use chassis::clock::SystemClock;
 use cluster::overview::{
     ForwardingOverview, GatewayOverview, NodeOverview, Overview, PartitionOverview,
     ReplicaOverview, ReplicaState, RulerOverview, Task, Unit,
 };
+use model::Clock;
 
-use super::problems;
+use super::{loss, problems};
 use crate::commands::output::table;
 
 /// A remote storage may be this far behind without anything being amiss: requests wait to be filled, and are tried again.
@@ -39,7 +41,8 @@ pub(super) fn status(overview: &Overview) -> String {
     );
     // It is no reason to wait with anything, so it is not amiss.
     let others = problems::others(overview).into_iter().chain(advice());
-    let others = others.chain(few_partitions(overview));
+    let others =
+        others.chain(few_partitions(overview)).chain(loss::notes(overview, SystemClock.now_ms()));
     for line in loads(partitions).into_iter().chain(amiss).chain(others).chain(forwarded(overview))
     {
         // Writing to a string cannot fail.
@@ -69,10 +72,8 @@ fn level(overview: &Overview) -> String {
 /// What keeps a cluster from being as it should, a line each.
 pub(super) fn amiss(overview: &Overview) -> Vec<String> {
     let mut lines = problems::of_availability(overview);
+    lines.extend(loss::silent_nodes(overview));
     for node in &overview.nodes {
-        if !node.answers {
-            lines.push(format!("node {} is not responding", node.node));
-        }
         if node.drains {
             lines.push(drain(overview, node));
         }
@@ -87,6 +88,10 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
     }
     for partition in &overview.partitions {
         let id = partition.partition;
+        if let Some(line) = loss::recovering(overview, partition) {
+            lines.push(line);
+            continue;
+        }
         if let Some(origin) = partition.made_from {
             let last = partition.replicas.iter().min_by_key(|it| (it.applied, it.copied_percent));
             let last = last.map(|it| format!("; the copy on node {} is furthest behind", it.node));
@@ -148,21 +153,21 @@ fn drain(overview: &Overview, node: &NodeOverview) -> String {
     // The node's own count omits the replicas that are still leaving it.
     let mut replicas = overview.partitions.iter().flat_map(|partition| &partition.replicas);
     if replicas.any(|replica| replica.node == id) {
-        return format!("node {id} is draining");
+        let obstacle = loss::blocked_drain(overview);
+        return format!("node {id} is draining; {}", obstacle.as_deref().unwrap_or(WAIT));
     }
     if let Some(text) = needed_vote(overview, id) {
         return text;
     }
-    let stop = if node.answers { "stop it, then " } else { "" };
-    format!("node {id} is drained; to remove it, {stop}run varve cluster forget {id}")
+    format!("node {id} is drained; {}", loss::after_drain(overview, id))
 }
 
 /// What there is to say when the archive is in the folder of one of several nodes.
 pub(super) fn one_copy(overview: &Overview) -> Option<String> {
     overview.lone_archive_node().map(|node| {
         if overview.nodes.iter().all(|known| known.node != node) {
-            return "the node that had the archive has left, and archiving is paused; run varve archive move with the \
-                    location of a copy, or varve archive release to give up all archived days"
+            return "the node that had the archive has left, so archived days are missing and archiving is paused; run \
+                    varve archive move with the location of a copy, or varve archive release to give up all archived days"
                 .to_owned();
         }
         format!(
@@ -308,12 +313,14 @@ fn too_few(overview: &Overview) -> Option<String> {
         partition.made_from.is_none() && partition.replicas.iter().filter(counts).count() < wanted
     };
     let lacking = overview.partitions.iter().filter(lacks).count();
-    (lacking > 0).then(|| {
-        format!(
-            "{lacking} partitions have fewer than {wanted} replicas; if this persists, add a node, or keep fewer \
-             replicas: varve cluster set-replication"
-        )
-    })
+    let serving = overview.nodes.iter().filter(|node| !node.drains).count();
+    let advice = if (1..wanted).contains(&serving) {
+        format!("add a node, or keep fewer replicas: varve cluster set-replication {serving}")
+    } else {
+        "wait for new copies, and if this persists, add a node".to_owned()
+    };
+    (lacking > 0)
+        .then(|| format!("{lacking} partitions have fewer than {wanted} replicas; {advice}"))
 }
 
 /// A line for each node.

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use cluster::overview::{NodeOverview, Overview};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::{ConnectionFlags, Progress};
-use crate::commands::cluster::{Cluster, overview};
+use crate::commands::cluster::{Cluster, overview, remove};
 use crate::commands::server::Server;
 
 /// For the requests to the API server. The hook's deadline limits the drain.
@@ -68,13 +69,28 @@ impl PendingChange {
     fn remove(&self, nodes: Vec<String>) -> anyhow::Result<()> {
         // Unknown hosts are skipped, so with other names nothing would be drained.
         let first = format!("{0}-0.{0}:", self.statefulset);
+        let now = overview(&self.server)?;
         ensure!(
-            overview(&self.server)?.nodes.iter().any(|node| node.address.starts_with(&first)),
+            now.nodes.iter().any(|node| node.address.starts_with(&first)),
             "no node has the address {first}*, so the ingesters that leave are unknown; run varve cluster remove, and \
              repeat this with --no-hooks"
         );
-        Cluster::Remove { nodes, server: self.server.clone() }.run()
+        check_minimum(&now, &nodes)?;
+        Cluster::Remove { nodes, permanently_stopped: false, server: self.server.clone() }.run()
     }
+}
+
+/// Refuses to shrink the cluster below the chart's minimum, unless an operator has already removed the nodes with these `names`.
+fn check_minimum(now: &Overview, names: &[String]) -> anyhow::Result<()> {
+    let leaves = |node: &NodeOverview| names.iter().any(|name| remove::has_name(node, name));
+    let staying = now.nodes.iter().filter(|node| !node.drains && !leaves(node)).count() as u64;
+    let needed = GUARDED_REPLICAS_MIN.max(u64::from(now.replication_factor));
+    ensure!(
+        staying >= needed || !now.nodes.iter().any(leaves),
+        "only {staying} nodes would stay, and the chart needs {needed}; to keep fewer, first remove the others with \
+         varve cluster remove"
+    );
+    Ok(())
 }
 
 /// The nodes to remove. The StatefulSet has the name of its Service.
@@ -88,6 +104,16 @@ fn leaving(name: &str, current: u64, wanted: u64) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_chart_removes_no_node_below_three() {
+        let mut now = Overview { replication_factor: 1, ..remove::tests::outage() };
+        let names = ["n3:*", "n4:*", "n5:*"].map(String::from);
+        assert!(check_minimum(&now, &names[1..]).is_ok());
+        assert!(check_minimum(&now, &names).is_err());
+        now.nodes.truncate(2);
+        assert!(check_minimum(&now, &names).is_ok(), "an operator has removed them");
+    }
 
     #[test]
     fn only_a_guarded_cluster_that_shrinks_and_stays_is_drained() {

@@ -29,6 +29,7 @@ export interface Partition {
   series: number;
   made_from?: number;
   is_leader_isolated?: boolean;
+  recovery?: { is_fenced?: boolean; awaits_copies?: boolean };
   replicas: Replica[];
 }
 
@@ -94,7 +95,7 @@ function processProblems({ problems = [] }: Overview): Problem[] {
 
 function nodeProblems({ nodes }: Overview): string[] {
   const findings = nodes.flatMap(({ node, answers, clock_ahead_s: ahead, shortage }) => [
-    !answers && `Node ${node} is unreachable. Start it, or run varve cluster forget if it will not return.`,
+    !answers && `Node ${node} is unreachable. Start it, or run varve cluster remove ${node} if it will not return.`,
     ahead && `The clock of node ${node} is ${Math.abs(ahead)} s ${ahead > 0 ? "ahead" : "behind"}. Synchronize it.`,
     shortage && `Node ${node} rejects writes: ${shortage}`,
   ]);
@@ -108,6 +109,7 @@ function partitionTroubles({ partitions, replication_factor: wanted, nodes }: Ov
   const isCutOff = ({ node, state }: Replica) =>
     state === "silent" && nodes.some((it) => it.node === node && it.answers);
   const findings: [Partition[], string][] = [
+    [partitions.filter(({ recovery }) => recovery?.is_fenced || recovery?.awaits_copies), "Being recovered"],
     [whole.filter((it) => it.is_leader_isolated), "With a leader that has no quorum"],
     [whole.filter((it) => it.replicas.some(isCutOff)), "With a running replica that the leader cannot reach"],
     [whole.filter((it) => !has(it, "leads")), "Without a leader"],
@@ -124,7 +126,7 @@ function partitionTroubles({ partitions, replication_factor: wanted, nodes }: Ov
 function serviceProblems({ archive, scraping, rules, forwarding = [], nodes }: Overview): string[] {
   const findings = [
     archive?.node !== undefined &&
-      nodes.length > 1 &&
+      nodes.some(({ node }) => node !== archive.node) &&
       `The archive has one copy, on node ${archive.node}. See varve archive move.`,
     archive?.failure && `The move of the archive is blocked: ${archive.failure}`,
     scraping?.is_enabled === false && "The cluster does not scrape yet. Run varve cluster enable scraping.",

@@ -39,6 +39,8 @@ fn an_archive_with_one_copy_is_shown() {
     overview.nodes.truncate(1);
     assert!(status(&overview).contains("varve archive release"), "{}", status(&overview));
     overview.nodes = vec![node(12, true)];
+    assert!(status(&overview).contains("the node that had the archive has left"));
+    overview.nodes[0].node = 12;
     assert!(!status(&overview).contains(line), "a node alone has no other place");
 }
 
@@ -106,7 +108,7 @@ fn a_cluster_is_shown_with_what_is_amiss() {
         NODE  ADDRESS   ZONE  LEVEL  STATE  REPLICAS  LEADS  VERSION
         1     n1:9095   -     2      up     1         1      1.2.3
         12    n12:9095  -     -      down   1         0      -
-        node 12 is not responding"#]]
+        node 12 is not responding; start or reconnect node 12 at n12:9095; if it is permanently lost, run `varve cluster remove 12`"#]]
     .assert_eq(&status(&overview()));
 }
 
@@ -177,12 +179,14 @@ fn a_silent_node_does_not_lower_the_level_in_the_headline() {
 fn a_drained_node_is_shown_with_the_next_step() {
     let mut overview = Overview { replication_factor: 1, ..overview() };
     (overview.nodes[1].drains, overview.nodes[1].replicas) = (true, 0);
-    assert_eq!(amiss(&overview)[1], "node 12 is draining");
+    assert_eq!(amiss(&overview)[1], format!("node 12 is draining; {WAIT}"));
+    let blocked = Overview { replication_factor: 2, ..overview.clone() };
+    assert!(amiss(&blocked)[1].ends_with("`varve cluster resume 12`"));
     overview.partitions[0].replicas.pop();
-    let text = "node 12 is drained; to remove it, run varve cluster forget 12";
-    assert_eq!(amiss(&overview), ["node 12 is not responding", text]);
+    let text = "node 12 is drained; to remove it, run `varve cluster remove 12`";
+    assert_eq!(amiss(&overview)[1], text);
     overview.nodes[1].answers = true;
-    assert_eq!(amiss(&overview), [text.replace("run", "stop it, then run")]);
+    assert_eq!(amiss(&overview), [text]);
 }
 
 #[test]
@@ -235,8 +239,8 @@ fn nothing_is_well_before_all_replicas_are_there_and_have_everything() {
     overview.partitions[0].replicas[1].has_reverted = false;
     // As after `varve cluster forget 12`: first it is off the list, then the partition gives it up.
     overview.nodes.pop();
-    let text = "1 partitions have fewer than 2 replicas; if this persists, add a node, or keep \
-         fewer replicas: varve cluster set-replication";
+    let text = "1 partitions have fewer than 2 replicas; add a node, or keep fewer replicas: \
+         varve cluster set-replication 1";
     assert_eq!(amiss(&overview), [text]);
     overview.partitions[0].replicas.pop();
     assert_eq!(amiss(&overview), [text]);
