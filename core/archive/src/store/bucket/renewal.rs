@@ -109,7 +109,7 @@ impl<T: Send + Sync + 'static> RenewedToken<T> {
             match request.await {
                 Ok(token) => *current.lock() = Some(HeldToken::new(token)),
                 Err(error) => {
-                    warn!(%error, "failed to renew the bucket's access token; will retry")
+                    warn!(%error, "failed to renew the bucket's access token; will retry");
                 }
             }
         });
