@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use archive::store::with_brief_retries;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
@@ -148,7 +149,8 @@ pub(super) fn router(ingester: Arc<Ingester>, stored: StoredRetention) -> Routes
 }
 
 async fn show(State(api): State<RetentionApi>) -> Response {
-    status::api(api.status().await)
+    // The command retries, and has to get the cause before it times out.
+    status::api(with_brief_retries(api.status()).await)
 }
 
 async fn apply(State(api): State<RetentionApi>, headers: HeaderMap) -> Response {
