@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use cluster::overview::{Overview, PartitionOverview, ReplicaState};
-use testkit::api::write;
 use testkit::ports::free_address;
+use testkit::samples;
 use testkit::trio::start_together;
 use testkit::varve::Varve;
 use testkit::wait::await_eq;
@@ -89,9 +89,9 @@ fn two_lost_nodes_cost_no_sample_that_a_survivor_has() {
     // Together, they are a quorum of the old generation.
     start_together(&mut lost);
     for returned in &lost {
-        let series: Vec<_> =
-            (0..SERIES).map(|id| format!("__name__=kept id={id} 1@{}", site.now_ms + 1)).collect();
-        assert_eq!(write(&returned.url(), &series).status, 503);
+        let series = (0..SERIES)
+            .map(|id| samples::read(&format!("__name__=kept id={id} 1@{}", site.now_ms + 1)));
+        assert_eq!(returned.write(series.collect()).0, 503);
     }
     site.write(node, "later", 0..1);
     assert_eq!([count(node, "kept"), count(node, "later")], [4 * SERIES, SERIES]);

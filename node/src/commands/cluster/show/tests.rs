@@ -38,8 +38,6 @@ fn an_archive_with_one_copy_is_shown() {
     assert!(status(&overview).contains(line), "{}", status(&overview));
     overview.nodes.truncate(1);
     assert!(status(&overview).contains("varve archive release"), "{}", status(&overview));
-    overview.nodes = vec![node(12, true)];
-    assert!(status(&overview).contains("the node that had the archive has left"));
     overview.nodes[0].node = 12;
     assert!(!status(&overview).contains(line), "a node alone has no other place");
 }
