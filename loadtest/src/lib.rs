@@ -8,7 +8,7 @@
 //!  kill: a blast at a server that is killed again and again, then verify
 //!  chaos: the same with a cluster, whose nodes and links suffer whatever a seed draws
 //!  archive: the same while samples leave for the archive, whose store is killed, too
-//!  procedures: random sequences of the manual's procedures under a steady sender, checked against a model; growth to 12 nodes
+//!  procedures: random sequences of the manual's procedures under a steady sender, checked against a model; lost zones; growth to 12 nodes
 //!  year: what Grafana asks for, of a cluster with a year in its archive, and of a Prometheus
 //!  old_graphs: the shipped dashboards over two years, from a node that has downsampled them and from a Prometheus
 //!  alert_campaign: the same alerts from Varve and from Prometheus with Alertmanager, through outages and limits

@@ -26,6 +26,9 @@ pub(crate) struct Overview {
     pub(crate) scales: bool,
     /// The nodes that belong to it.
     pub(crate) nodes: Vec<Member>,
+    /// The nodes that vote in the meta group.
+    #[serde(default)]
+    pub(crate) meta_voters: Vec<u64>,
     /// All of its partitions.
     pub(crate) partitions: Vec<Partition>,
 }
@@ -64,8 +67,20 @@ pub(crate) struct Partition {
     /// The end of the newest day that has left for the archive.
     #[serde(default)]
     pub(crate) left_ms: Option<i64>,
+    /// The last recovery from a lost quorum.
+    #[serde(default)]
+    pub(crate) recovery: Option<Recovery>,
     /// Where it lives.
     pub(crate) replicas: Vec<Replica>,
+}
+
+/// The recovery of a partition.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub(crate) struct Recovery {
+    /// The time of the survivors' newest sample, if they had any.
+    pub(crate) lost_after_ms: Option<i64>,
+    /// The time at which the partition resumed, if it has.
+    pub(crate) resumed_ms: Option<i64>,
 }
 
 /// One replica.

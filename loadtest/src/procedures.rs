@@ -2,13 +2,15 @@
 //!
 //! Each procedure waits only for what an operator's script would wait for: `/-/ready` and exit codes. After each, every node
 //! has to return all acknowledged samples, except those that the manual says the procedure loses. Partitions are
-//! split automatically meanwhile. A further case, [`scale_out`], grows a cluster to 12 nodes.
+//! split automatically meanwhile. Of the further cases, [`zones`] fails nodes and zones of a grown cluster, and
+//! [`scale_out`] grows a cluster to 12 nodes.
 
 mod forwarder;
 mod history;
 mod scale_out;
 pub(crate) mod site;
 mod steps;
+mod zones;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -23,24 +25,27 @@ use self::history::SentHistory;
 use self::site::Site;
 use self::steps::Operator;
 
-/// Which sequences to run.
+/// The cases and seeds to run.
 #[derive(Debug, Clone, Args)]
 pub struct ProceduresArgs {
-    /// The Varve binary.
+    /// The Varve binary, of any build.
     #[arg(long)]
     pub varve: PathBuf,
-    /// The SeaweedFS binary. Every fourth seed has its archives and backups there, and the others in directories.
+    /// The SeaweedFS binary. With it, every fourth sequence has its archives and backups there instead of in directories.
     #[arg(long)]
-    pub weed: PathBuf,
-    /// The number of sequences.
+    pub weed: Option<PathBuf>,
+    /// The number of seeds, for the cases `sequences` and `zones`.
     #[arg(long, default_value_t = 2)]
     pub seeds: u64,
-    /// The seed of the first sequence.
+    /// The first seed.
     #[arg(long, default_value_t = 1)]
     pub first_seed: u64,
     /// Procedures in each sequence.
     #[arg(long, default_value_t = 6)]
     pub steps: u32,
+    /// The number of seeds of the case `zones` that run at a time.
+    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..))]
+    pub jobs: u8,
     /// Run only this case.
     #[arg(long, value_enum)]
     pub only: Option<ProceduresCase>,
@@ -51,6 +56,8 @@ pub struct ProceduresArgs {
 pub enum ProceduresCase {
     /// The random sequences.
     Sequences,
+    /// Clusters of six and nine nodes lose two nodes or a zone, and the operator follows the status.
+    Zones,
     /// A cluster grows from 3 to 12 nodes under load from Prometheus.
     ScaleOut,
 }
@@ -59,12 +66,13 @@ impl ProceduresArgs {
     /// Runs the cases, and returns whether all have passed. The directory of one that fails is kept.
     ///
     /// # Errors
-    /// When `out` or the temporary directory cannot be written to.
+    /// When `out` or the temporary directory cannot be written to, or a single node does not work.
     pub fn run(&self, out: &mut impl Write) -> anyhow::Result<bool> {
         let skips = |case| self.only.is_some_and(|only| only != case);
         let sequences = skips(ProceduresCase::Sequences) || self.run_sequences(out)?;
+        let zones = skips(ProceduresCase::Zones) || zones::run(self, out)?;
         let scale_out = skips(ProceduresCase::ScaleOut) || self.run_scale_out(out)?;
-        Ok(sequences && scale_out)
+        Ok(sequences && zones && scale_out)
     }
 
     fn run_scale_out(&self, out: &mut impl Write) -> anyhow::Result<bool> {
@@ -89,7 +97,8 @@ impl ProceduresArgs {
     }
 
     fn run_seed(&self, seed: u64, folder: &Path, out: &mut impl Write) -> anyhow::Result<()> {
-        let site = Site::new(&self.varve, folder, seed.is_multiple_of(4).then_some(&*self.weed))?;
+        let weed = self.weed.as_deref().filter(|_| seed.is_multiple_of(4));
+        let site = Site::new(&self.varve, folder, weed)?;
         let (urls, history, is_over) = (site.urls(), SentHistory::new(), AtomicBool::new(false));
         let mut operator = Operator::start(site, &history, seed)?;
         writeln!(out, "seed {seed}: {}", operator.describe())?;

@@ -8,7 +8,15 @@ fn check(first_seed: u64) {
         .expect("`cargo xtask test --full --install` installs SeaweedFS")
         .into();
     let only = Some(ProceduresCase::Sequences);
-    let args = ProceduresArgs { varve: program(), weed, seeds: 1, first_seed, steps: 4, only };
+    let args = ProceduresArgs {
+        varve: program(),
+        weed: Some(weed),
+        seeds: 1,
+        first_seed,
+        steps: 4,
+        jobs: 1,
+        only,
+    };
     let mut report = Vec::new();
     let has_passed = args.run(&mut report).expect("there is room");
     assert!(has_passed, "{}", String::from_utf8_lossy(&report));

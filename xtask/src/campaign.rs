@@ -31,7 +31,7 @@ pub(crate) enum Campaign {
     Archive(Forwarded),
     /// Test which object stores are safe for an archive.
     Stores(Forwarded),
-    /// Run random sequences of the manual's procedures under a steady sender.
+    /// Follow the manual's procedures under a steady sender, and the status after lost nodes and zones.
     Procedures(Forwarded),
     /// Kill each server of a Prometheus HA pair, and look for gaps and duplicates.
     HaPairs,

@@ -165,6 +165,7 @@ mod tests {
                 load_ppm: 0,
                 made_from: None,
                 left_ms: None,
+                recovery: None,
                 replicas,
             }
         };
@@ -175,6 +176,7 @@ mod tests {
         };
         let nodes = (1..=4).map(node).collect();
         Overview {
+            meta_voters: Vec::new(),
             scales: false,
             nodes,
             partitions: (0..).zip(&partitions).map(partition).collect(),

@@ -1,4 +1,4 @@
-//! Three machines and their storage, as an operator sees them: processes, data directories and commands.
+//! Machines and their storage, as an operator sees them: processes, data directories and commands.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use testkit::ports::free_socket_address;
 use crate::archive::object_store::{ObjectStore, StoreProduct};
 use crate::server::{Product, ServerProcess};
 
-/// The machines of a cluster. A single node runs on the first.
+/// The machines that found a cluster. A single node runs on the first.
 pub(crate) const MACHINES: usize = 3;
 
 /// Where the cluster has its archive.
@@ -28,10 +28,10 @@ pub(crate) enum ArchivePlace {
 /// The flags with which nodes start.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    /// 1 or [`MACHINES`].
+    /// 1, or at least [`MACHINES`].
     pub(crate) nodes: usize,
     pub(crate) archive: ArchivePlace,
-    /// Of each machine.
+    /// The retention of each founder. Further machines repeat them.
     pub(crate) retentions: [&'static str; MACHINES],
     /// Further flags of all nodes.
     pub(crate) flags: Vec<String>,
@@ -51,6 +51,16 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) fn new(varve: &Path, folder: &Path, weed: Option<&Path>) -> anyhow::Result<Self> {
+        Self::with_machines(varve, folder, weed, MACHINES)
+    }
+
+    /// A site whose machines after the first [`MACHINES`] join the cluster of those.
+    pub(crate) fn with_machines(
+        varve: &Path,
+        folder: &Path,
+        weed: Option<&Path>,
+        machines: usize,
+    ) -> anyhow::Result<Self> {
         let process = |machine| {
             let folder = folder.join(format!("node-{machine}"));
             ServerProcess::new(Product::Varve, varve.to_owned(), folder)
@@ -62,8 +72,8 @@ impl Site {
         Ok(Self {
             varve: varve.to_owned(),
             folder: folder.to_owned(),
-            processes: (0..MACHINES).map(process).collect::<anyhow::Result<_>>()?,
-            peers: (0..MACHINES).map(peer).collect::<anyhow::Result<_>>()?,
+            processes: (0..machines).map(process).collect::<anyhow::Result<_>>()?,
+            peers: (0..machines).map(peer).collect::<anyhow::Result<_>>()?,
             bucket,
             locations: 0,
         })
@@ -75,6 +85,11 @@ impl Site {
 
     pub(crate) fn urls(&self) -> Vec<String> {
         self.processes.iter().map(|process| process.url.clone()).collect()
+    }
+
+    /// The machine with this cluster address.
+    pub(crate) fn machine_at(&self, address: &str) -> Option<usize> {
+        self.peers.iter().position(|peer| peer == address)
     }
 
     /// The URL of an empty location for an archive or a backup.
@@ -109,12 +124,15 @@ impl Site {
     /// Starts nodes together, and waits until each is ready.
     pub(crate) fn start(&mut self, machines: &[usize], settings: &Settings) -> anyhow::Result<()> {
         for machine in machines {
-            let flags = self.flags(*machine, settings);
-            let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-            let process = self.processes.remove(*machine).with_arguments(&flags);
-            self.processes.insert(*machine, process);
+            self.configure(*machine, settings);
         }
         self.in_parallel(machines, |process| process.start().map(drop))
+    }
+
+    /// Starts a node, and does not wait for it.
+    pub(crate) fn launch(&mut self, machine: usize, settings: &Settings) -> anyhow::Result<()> {
+        self.configure(machine, settings);
+        self.processes[machine].start_until(|| true).map(drop)
     }
 
     /// A process with only the ruler role, for a cluster with these `flags`. It does not run yet.
@@ -172,10 +190,17 @@ impl Site {
         Ok(())
     }
 
+    fn configure(&mut self, machine: usize, settings: &Settings) {
+        let flags = self.flags(machine, settings);
+        let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+        let process = self.processes.remove(machine).with_arguments(&flags);
+        self.processes.insert(machine, process);
+    }
+
     fn flags(&self, machine: usize, settings: &Settings) -> Vec<String> {
         let mut flags = vec![
             "--web.enable-admin-api".to_owned(),
-            format!("--storage.retention.time={}", settings.retentions[machine]),
+            format!("--storage.retention.time={}", settings.retentions[machine % MACHINES]),
         ];
         flags.extend_from_slice(&settings.flags);
         flags.extend(self.credentials("archive"));
@@ -186,7 +211,7 @@ impl Site {
         });
         if settings.nodes > 1 {
             flags.push(format!("--cluster.listen-address={}", self.peers[machine]));
-            flags.push(format!("--cluster.peers={}", self.peers.join(",")));
+            flags.push(format!("--cluster.peers={}", self.peers[..MACHINES].join(",")));
             flags.push("--insecure-internal".to_owned());
         }
         flags
