@@ -404,10 +404,7 @@ impl MetaCommand {
             SPLIT => {
                 Self::Split { partition: take_id(&mut fields)?, nodes: take_ids(&mut fields)? }
             }
-            SPLIT_AT_KEY => {
-                let (partition, nodes) = (take_id(&mut fields)?, take_ids(&mut fields)?);
-                Self::SplitAtKey { partition, nodes, key: Key(fields.u64()?) }
-            }
+            SPLIT_AT_KEY => take_split_at_key(&mut fields)?,
             RECLAIM => Self::Reclaim { partition: take_id(&mut fields)?, newest: fields.u64()? },
             ASSIGN_SLOTS => Self::AssignSlots { partition: take_id(&mut fields)? },
             REPLACE => Self::Replace { partition: take_id(&mut fields)?, replica: fields.u64()? },
@@ -466,6 +463,12 @@ fn take_bootstrap(fields: &mut FieldReader<'_>) -> Result<MetaCommand, CodecErro
     let (cluster, partitions) = (fields.take()?, fields.u16()?);
     let placement = (0..partitions).map(|_| take_ids(fields)).collect::<Result<_, _>>()?;
     Ok(MetaCommand::Bootstrap { cluster, placement, level: level::take(fields)? })
+}
+
+fn take_split_at_key(fields: &mut FieldReader<'_>) -> Result<MetaCommand, CodecError> {
+    let partition = take_id(fields)?;
+    let nodes = take_ids(fields)?;
+    Ok(MetaCommand::SplitAtKey { partition, nodes, key: Key(fields.u64()?) })
 }
 
 fn take_id(fields: &mut FieldReader<'_>) -> Result<PartitionId, CodecError> {
