@@ -13,6 +13,7 @@ use model::machine::GroupId;
 use model::storage::{Column, StateStore, StorageError};
 
 use crate::codec::{self, Applied};
+use crate::group::status::EntryId;
 use crate::snapshot::read_applied;
 use crate::storage::keys::mark_key;
 use crate::storage::log::{LogRead, Mark};
@@ -138,6 +139,12 @@ impl ReplicaHealth {
     #[must_use]
     pub fn last_index(&self) -> Option<u64> {
         self.last.map(|last| last.index)
+    }
+
+    /// The ID of the entry at [`Self::last_index`].
+    #[must_use]
+    pub fn last_entry(&self) -> Option<EntryId> {
+        self.last.map(EntryId::from)
     }
 
     fn fill(

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chassis::blocking;
 use chassis::grpc::Dialer;
 use model::machine::{GroupId, Machine};
@@ -18,6 +19,7 @@ use crate::identity::NodeIdentity;
 use crate::integrity::{ReplicaHealth, inspect};
 use crate::liveness;
 use crate::raft_log::CacheBudget;
+use crate::repair;
 use crate::replicas::Replicas;
 use crate::service::RaftService;
 use crate::snapshot::{Checkpoints, delete_state};
@@ -159,6 +161,20 @@ impl RaftNode {
         let storage = self.storage.clone();
         let looked = blocking::run(move || inspect(storage.log(), &**storage.state(), id)).await;
         Ok(looked.unwrap_or(Err(StorageError::Closed))?)
+    }
+
+    /// Makes a closed, intact replica the only voter of its group, in one durable write. When it is opened, it commits its whole
+    /// log, and then `commands`. An empty one founds the group. The caller must ensure that no other replica serves any more.
+    ///
+    /// # Errors
+    /// When the log cannot be written.
+    pub async fn take_over(
+        &self,
+        health: &ReplicaHealth,
+        commands: Vec<Bytes>,
+    ) -> Result<(), StorageError> {
+        self.state_of(health).await?;
+        self.storage.write(repair::take_over(self.id, health, commands)).await
     }
 
     /// The replica's state id; a fresh one, on disk before it is used, for a new replica.

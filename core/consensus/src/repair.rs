@@ -31,6 +31,7 @@ pub use crate::integrity::{Damage, ReplicaHealth, inspect, log_is_lost, state_id
 pub use crate::orphans::delete_orphans;
 pub use records::{had_others, restore_records};
 pub use survivor::Survivor;
+pub(crate) use survivor::take_over;
 
 /// The storage of a node that does not run.
 #[derive(Debug)]

@@ -95,6 +95,21 @@ impl Node {
         self.records.machine().get(name)
     }
 
+    /// Closes the replica, has it take over twice, as after a restart, and checks that it continues alone.
+    async fn take_over(&mut self) {
+        let id = self.records.id();
+        self.records.stop().await;
+        self.raft.storage().write(Vec::new()).await.unwrap();
+        for attempt in ["first", "second"] {
+            let health = self.raft.inspect(id).await.unwrap();
+            self.raft.take_over(&health, vec![set("attempt", attempt)]).await.unwrap();
+        }
+        let restore = |state_id, state| Records::restore(state_id, state).map_err(OpenError::from);
+        self.records = self.raft.open(id, false, restore).await.unwrap();
+        assert!(self.records.may_read());
+        assert_eq!(self.set("attempt", "none").await.as_deref(), Some("second"));
+    }
+
     async fn stop(self) {
         let Self { context, server, raft, records } = self;
         records.stop().await;
@@ -206,6 +221,30 @@ async fn a_member_that_was_away_too_long_goes_on_from_a_snapshot() {
     cluster.set("round", "last").await;
     cluster.all_show("round", "last").await;
     for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_learner_an_empty_replica_and_one_in_a_joint_configuration_can_take_over() {
+    let folders = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let mut cluster = Cluster { addresses: Arc::default(), folders, nodes: BTreeMap::new() };
+    cluster.start(1).await;
+    cluster.start(2).await;
+    cluster.nodes[&1].records.add_learner(2, 2).await.unwrap();
+    cluster.set("colour", "red").await;
+    cluster.all_show("colour", "red").await;
+    let founder = &cluster.nodes[&1].records;
+    founder.add_learner(9, 9).await.unwrap();
+    tokio::select! {
+        changed = founder.set_voters(BTreeSet::from([1, 9]), false) => panic!("{changed:?} without node 9"),
+        () = until("a joint configuration", || founder.members().is_changing) => {}
+    }
+    cluster.start(3).await;
+    for (id, expected) in [(1, Some("red")), (2, Some("red")), (3, None)] {
+        let node = cluster.nodes.get_mut(&id).unwrap();
+        within("it continues", Box::pin(node.take_over())).await;
+        assert_eq!(node.get("colour").as_deref(), expected);
         cluster.stop(id).await;
     }
 }

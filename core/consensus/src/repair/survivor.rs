@@ -34,21 +34,9 @@ impl Survivor {
     /// Makes a replica the only member of its group, under a term that is newer than any that it knows. Its machine then
     /// applies `commands`. One that was never filled stays as it is.
     pub fn take_over(&mut self, health: &ReplicaHealth, commands: impl IntoIterator<Item = Bytes>) {
-        let (group, Some(last)) = (health.group, health.last) else { return };
-        let term = last.leader_id.term.0.max(health.voted_term) + 1;
-        let leader_id = LeaderId { term: ElectionTerm(term), node_id: group.replica };
-        let members = BTreeMap::from([(group.replica, Member { node: self.node })]);
-        let voters = vec![BTreeSet::from([group.replica])];
-        let membership = Membership::new(voters, members).expect("the only voter is a member");
-        let commands = commands.into_iter().map(|command| Payload::Normal(Command(command)));
-        let payloads = std::iter::once(Payload::Membership(membership)).chain(commands);
-        let records = (last.index + 1..).zip(payloads).map(|(index, payload)| {
-            codec::encode_entry(group, &Entry { log_id: LogId { leader_id, index }, payload })
-        });
-        self.ops.push(LogOp::Append { group, records: records.collect() });
-        let vote = Vote { leader_id, committed: false };
-        let value = codec::encode_vote(&mark_key(group, Mark::Vote), &vote);
-        self.ops.push(LogOp::Put { group, mark: Mark::Vote, value });
+        if health.last.is_some() {
+            self.ops.extend(take_over(self.node, health, commands));
+        }
     }
 
     /// Writes all of it or nothing: a node of which one group is alone, and another is not, would not start.
@@ -59,4 +47,34 @@ impl Survivor {
         log.write(&self.ops)?;
         log.sync()
     }
+}
+
+/// The changes that make a replica on `node` the only member of its group, and log `commands` after that.
+pub(crate) fn take_over(
+    node: u64,
+    health: &ReplicaHealth,
+    commands: impl IntoIterator<Item = Bytes>,
+) -> Vec<LogOp> {
+    let group = health.group;
+    let leader_in = |term| LeaderId { term: ElectionTerm(term), node_id: group.replica };
+    let members = BTreeMap::from([(group.replica, Member { node })]);
+    let voters = vec![BTreeSet::from([group.replica])];
+    let membership = Membership::new(voters, members).expect("the only voter is a member");
+    // Every log begins with a membership of term 0.
+    let first = LogId { leader_id: leader_in(0), index: 0 };
+    let mut entries = Vec::new();
+    if health.last.is_none() {
+        entries.push(Entry { log_id: first, payload: Payload::Membership(membership.clone()) });
+    }
+    let last = health.last.unwrap_or(first);
+    let leader_id = leader_in(last.leader_id.term.0.max(health.voted_term) + 1);
+    let commands = commands.into_iter().map(|command| Payload::Normal(Command(command)));
+    let payloads = std::iter::once(Payload::Membership(membership)).chain(commands);
+    for (index, payload) in (last.index + 1..).zip(payloads) {
+        entries.push(Entry { log_id: LogId { leader_id, index }, payload });
+    }
+    let records = entries.iter().map(|entry| codec::encode_entry(group, entry)).collect();
+    let vote = Vote { leader_id, committed: false };
+    let value = codec::encode_vote(&mark_key(group, Mark::Vote), &vote);
+    vec![LogOp::Append { group, records }, LogOp::Put { group, mark: Mark::Vote, value }]
 }
