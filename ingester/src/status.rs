@@ -7,6 +7,7 @@
 //! | [`tenant_series`] | adds up the series of tenants that have several key ranges |
 //! | [`loads`] | keeps the recent reports of all replicas, for splits and placement |
 //! | [`deferral`] | passes on which splits make room in memory |
+//! | [`membership`] | confirms that this node is still a member before it acknowledges writes |
 //! | [`levels`] | raises the feature level |
 //! | [`announcement`] | notifies all leaders of a merge |
 
@@ -15,6 +16,7 @@ mod deferral;
 pub(crate) mod health;
 pub(crate) mod levels;
 mod loads;
+pub(crate) mod membership;
 pub(crate) mod overview;
 pub(crate) mod reported;
 mod tenant_series;
@@ -33,6 +35,7 @@ use announcement::AnnouncedMerge;
 use deferral::MakingRoom;
 use health::NodeHealth;
 use loads::LoadReports;
+use membership::MembershipLease;
 use overview::{RecentOverview, ReportCollector};
 use tenant_series::TenantLedger;
 
@@ -60,6 +63,7 @@ pub(crate) struct NodeStatus {
     loads: Arc<LoadReports>,
     tenants: Arc<TenantLedger>,
     making_room: Arc<MakingRoom>,
+    lease: Arc<MembershipLease>,
     partitions: LocalPartitionsView,
     sources: Arc<Mutex<Vec<Arc<dyn ReportSource>>>>,
 }
@@ -84,6 +88,7 @@ impl NodeStatus {
             loads,
             tenants,
             making_room: Arc::default(),
+            lease: Arc::default(),
             partitions,
             sources,
         }

@@ -33,6 +33,7 @@ use model::{Failure, FailureKind};
 use proto::questions::{AskReply, AskRequest};
 use proto::records as pb;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tonic::Status;
 
 use crate::config::Config;
@@ -104,6 +105,7 @@ impl LocalRecords {
 
     /// The group of the partition that has the records, if it is led here.
     fn led_group(&self) -> Result<Arc<Group<Head>>, NodeError> {
+        self.status.check_not_lost()?;
         let group = self.partitions.get(RECORDS_PARTITION).ok_or_else(not_leading)?.group;
         if group.leads() { Ok(group) } else { Err(not_leading()) }
     }
@@ -173,7 +175,8 @@ impl RecordsNode for LocalRecords {
         let has_room = group.machine().records(|records, _| records.check_room(&write));
         has_room.map_err(|limit| NodeError::Final(beyond_limit(&limit)))?;
         let timeout = self.write_timeout;
-        let written = tokio::time::timeout(timeout, self.propose(&group, &write)).await;
+        let deadline = Instant::now() + timeout;
+        let written = tokio::time::timeout_at(deadline, self.propose(&group, &write)).await;
         let written = written.map_err(|_| {
             unknown(&format!("no quorum acknowledged the write within {timeout:?}"))
         })?;
@@ -181,11 +184,17 @@ impl RecordsNode for LocalRecords {
         if changes_units {
             self.rulers.plan_anew();
         }
+        self.status.confirm_membership(deadline).await?;
         Ok(written)
     }
 
     async fn follow(&self, prefix: &str, known: Option<u64>) -> Result<RecordNews, NodeError> {
         self.current_group().await?;
+        // After a recovery, the caller's revision may be that of a lost entry.
+        let meta = self.status.meta.group.machine();
+        let was_recovered =
+            meta.with_table(|table| table.recoveries.contains_key(&RECORDS_PARTITION));
+        let known = known.filter(|_| !was_recovered);
         let (records, news) = (self.clone(), self.news.subscribe());
         let follower = Follower { records, prefix: prefix.into(), known, news };
         Ok(stream::try_unfold(follower, Follower::next).boxed())

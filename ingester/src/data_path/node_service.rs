@@ -10,6 +10,7 @@
 //! chosen them, which must not be older than the node's.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -26,6 +27,7 @@ use head::{Head, select};
 use model::{Failure, FailureKind, PartitionId};
 use promql::fragment::Fragment;
 use promql::op::OpError;
+use tokio::time::Instant;
 
 use crate::coordination::records::LocalRecords;
 use crate::data_path::fragments::{self, QueryLimits};
@@ -129,6 +131,7 @@ impl NodeService {
 
     /// The heads of the partitions that `scope` names, each as fresh as it wants.
     async fn heads_in(&self, scope: &ReadScope) -> Result<Vec<Arc<Head>>, NodeError> {
+        self.node.status.check_not_lost()?;
         self.check_epoch(scope.epoch)?;
         // Without partitions, the caller wants only the node's votes.
         if let Some(failure) = self.node.gate.suspension().filter(|_| !scope.partitions.is_empty())
@@ -150,6 +153,12 @@ impl IngesterNode for NodeService {
     }
 
     async fn append_all(&self, frames: Vec<(Destination, Bytes)>) -> Vec<AppendOutcome> {
+        let status = &self.node.status;
+        if let Err(refusal) = status.check_not_lost() {
+            return frames.iter().map(|_| Err(refusal.clone())).collect();
+        }
+        status.refresh_lease(&self.node.context.tasks);
+        let deadline = Instant::now() + Duration::from_millis(self.node.config.write_timeout_ms);
         let (mut local, mut epochs) =
             (Vec::with_capacity(frames.len()), Vec::with_capacity(frames.len()));
         let deletes = self.node.meta.group.machine().deletes();
@@ -182,7 +191,15 @@ impl IngesterNode for NodeService {
                 refusal => refusal,
             })
         };
-        epochs.into_iter().map(outcome).collect()
+        let mut outcomes: Vec<AppendOutcome> = epochs.into_iter().map(outcome).collect();
+        if outcomes.iter().any(Result::is_ok)
+            && let Err(refusal) = status.confirm_membership(deadline).await
+        {
+            for outcome in outcomes.iter_mut().filter(|outcome| outcome.is_ok()) {
+                *outcome = Err(refusal.clone());
+            }
+        }
+        outcomes
     }
 
     async fn run(

@@ -5,7 +5,7 @@
 //! passes it on to the leader. If the table says that the caller was forgotten, the answer says so: the caller no longer
 //! gets the table.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -43,6 +43,8 @@ pub(crate) struct NodeHealth {
     topology: TopologyWatch,
     problems: Problems,
     forgotten: ProblemHandle,
+    /// Whether another node has answered that this one is lost.
+    pub(super) is_lost: Arc<AtomicBool>,
     /// This node with its address, once that is known.
     pub(crate) location: Arc<OnceLock<CallingNode>>,
     /// The problems of processes that are not among the nodes.
@@ -63,6 +65,7 @@ impl NodeHealth {
             topology,
             problems,
             forgotten: context.problems.handle(ProblemKind::NodeForgotten),
+            is_lost: Arc::default(),
             location: Arc::default(),
             others,
             archive: ArchiveReport::default(),
@@ -138,15 +141,17 @@ impl NodeHealth {
     }
 
     /// Sets the problem if this node's `table`, or any of the `answers` to [`NodeHealth::request`], says that it was
-    /// forgotten. That is permanent.
+    /// forgotten, and notes if it is lost. Both are permanent.
     pub(crate) fn note_if_forgotten<'a>(
         &self,
         table: &Table,
         answers: impl Iterator<Item = &'a ReportAnswer>,
     ) {
-        let mut reports = answers.filter_map(|answer| answer.health.as_ref());
-        let is_forgotten = table.node(self.node).is_some_and(|own| own.duty == Duty::Gone)
-            || reports.any(|health| health.has_forgotten_caller);
+        let mut is_forgotten = table.node(self.node).is_some_and(|own| own.duty == Duty::Gone);
+        for health in answers.filter_map(|answer| answer.health.as_ref()) {
+            is_forgotten |= health.has_forgotten_caller;
+            self.is_lost.fetch_or(health.is_caller_lost, Ordering::Relaxed);
+        }
         if is_forgotten && !self.forgotten.is_set() {
             error!(node = self.node, "{}", forgotten());
             self.forgotten.report(Some(forgotten()));
