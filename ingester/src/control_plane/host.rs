@@ -1,9 +1,11 @@
 //! The replicas of this node: kept by requests' side and by the log's side together, opened and deleted as
 //! the table says. [`repair`] is what happens when one of them fails, and [`revival`] when that of the meta group does.
+//! [`recovery`] continues a partition that has lost its quorum.
 
 mod closing;
 mod exemplars;
 mod openings;
+mod recovery;
 mod repair;
 mod revival;
 
@@ -39,6 +41,7 @@ use crate::planted::{self, Bug};
 use crate::status::NodeStatus;
 use closing::Closing;
 use openings::Openings;
+use recovery::FenceReports;
 use revival::Revival;
 
 /// How long a look waits for the replicas that it opens; whoever has much to read is taken in by a later one.
@@ -57,6 +60,7 @@ pub(crate) struct Host {
     pub(crate) closing: Closing,
     quarantine: Quarantine,
     revival: Revival,
+    fences: Arc<FenceReports>,
     /// Replicas that were made anew.
     pub(crate) metrics: RepairMetrics,
     /// Asks the other nodes.
@@ -73,6 +77,8 @@ pub(crate) struct Host {
 impl Host {
     /// Has no replicas yet.
     pub(crate) fn new(opener: Opener, node: &LocalNode, progress: Readiness) -> Self {
+        let fences = Arc::<FenceReports>::default();
+        node.status.add_source(Arc::<FenceReports>::clone(&fences));
         Self {
             opener,
             metrics: RepairMetrics::register(&mut node.context.metrics.lock()),
@@ -90,6 +96,7 @@ impl Host {
             closing: Closing::default(),
             quarantine: Quarantine::default(),
             revival: Revival::new(progress),
+            fences,
         }
     }
 
@@ -159,6 +166,7 @@ impl Host {
     pub(crate) async fn follow(&self, table: &Table, meta: &MetaAccess) {
         self.revive_meta(meta);
         self.take_opened(table);
+        Box::pin(self.recover(table, meta)).await;
         self.close_failed(table, meta).await;
         if let Err(error) = self.delete_removed_replicas(table, meta).await {
             warn!(%error, "failed to delete removed replicas; will retry");
@@ -166,7 +174,10 @@ impl Host {
         let mut is_opening = false;
         for partition in &table.partitions {
             let Some(replica) = partition.replica_on(self.node()) else { continue };
-            if self.partitions.get(partition.id).is_some() || self.openings.has(partition.id) {
+            if table.is_fenced(partition.id)
+                || self.partitions.get(partition.id).is_some()
+                || self.openings.has(partition.id)
+            {
                 continue;
             }
             let id = GroupId { partition: partition.id.0, replica };

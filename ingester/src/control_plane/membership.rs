@@ -226,7 +226,7 @@ impl ClusterMembership {
     ) {
         loop {
             if meta.leader_node().is_none() {
-                self.find_members(&topology).await;
+                self.find_members(meta.machine(), &topology).await;
                 jitter::sleep(POLL_INTERVAL).await;
             } else {
                 ticker.next(POLL_INTERVAL).await;
@@ -235,12 +235,13 @@ impl ClusterMembership {
     }
 
     /// Notes where the peers are that belong to this node's cluster.
-    async fn find_members(&self, topology: &TopologyWatch) {
+    async fn find_members(&self, meta: &Meta, topology: &TopologyWatch) {
         let answers = self.peers.ask().await;
         let cluster = topology.current().cluster;
+        let lost_nodes = meta.with_table(|table| table.lost_nodes.clone());
         topology.update(|topology| {
             for (name, answer) in self.peers.named(&answers) {
-                if *answer.cluster != cluster {
+                if *answer.cluster != cluster || lost_nodes.contains(&answer.node) {
                     continue;
                 }
                 let place = NodeLocation { address: String::new(), zone: String::new() };

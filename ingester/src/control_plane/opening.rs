@@ -224,7 +224,7 @@ impl Opener {
         let table = meta.group.machine().table();
         let node = self.raft.id();
         let here = table.partitions.iter().filter(|known| known.replica_on(node).is_some());
-        let here: Vec<&Partition> = here.collect();
+        let here: Vec<&Partition> = here.filter(|known| !table.is_fenced(known.id)).collect();
         let total = here.len() as u64;
         progress.replaying(Replay { done: 0, total });
         let done = AtomicU64::new(0);
@@ -284,6 +284,8 @@ impl Opener {
         let Partition { id: partition_id, .. } = *partition;
         let replica = partition.replica_on(self.raft.id()).ok_or(StorageError::Closed)?;
         let id = GroupId { partition: partition_id.0, replica };
+        // A node that restarted with the fence would take over again, although the new group may have other voters by then.
+        Box::pin(meta.store_recovery(partition_id)).await?;
         let log = self.raft.storage().log();
         if let Some(origin) = meta.group.machine().copied_by(partition_id)
             && log.mark(id, Mark::Replica)?.is_none()

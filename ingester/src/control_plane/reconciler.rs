@@ -213,8 +213,12 @@ impl Reconciler {
 
     async fn reconcile(&mut self) -> Outcome {
         let table = self.meta.group.machine().table();
+        if self.host.status.is_lost() {
+            self.host.close_all(&table).await;
+            return Outcome::Settled;
+        }
         if let Some(alone) = &mut self.alone {
-            if !alone.has_split(&table, &self.host).await {
+            if !alone.has_split(&table, &self.host).await && table.recoveries.is_empty() {
                 return self.meta_leader.lead_alone(&table, &self.host).await;
             }
         } else {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chassis::grpc;
 use consensus::{Group, GroupError, Transport, TransportError};
-use model::{Failure, FailureKind};
+use model::{Failure, FailureKind, PartitionId};
 use proto::ingester::LocateRequest;
 use proto::ingester::ingester_client::IngesterClient;
 use proto::meta::execute_answer::Outcome;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::{Meta, MetaCommand, MetaReply};
 use crate::meta::clock::OwnClock;
-use crate::meta::table::Duty;
+use crate::meta::table::{Duty, Table};
 
 /// How long the leader may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -96,6 +96,25 @@ impl MetaAccess {
         let view = view.map_err(|_| failed("timed out".to_owned()))?;
         let view = view.map_err(|status| failed(status.message().to_owned()))?;
         Ok(view.into_inner().partitions.iter().map(|it| it.id).collect())
+    }
+
+    /// Waits until the last fence or resumption of partition `id` is on this node's disk, so that no restart goes back before it.
+    ///
+    /// # Errors
+    /// When the checkpoint fails.
+    pub(crate) async fn store_recovery(&self, id: PartitionId) -> Result<(), GroupError> {
+        let machine = self.group.machine();
+        let epoch = machine.with_table(|table| table.recoveries.get(&id).map_or(0, |it| it.epoch));
+        // A checkpoint that was already in progress may have an older table.
+        while machine.stored_epoch() < epoch {
+            self.group.checkpoint().await?;
+        }
+        Ok(())
+    }
+
+    /// As [`Table::fence_epoch`], by this node's current table.
+    pub(crate) fn fence_epoch(&self, id: PartitionId) -> Option<u64> {
+        self.group.machine().with_table(|table: &Table| table.fence_epoch(id))
     }
 
     async fn execute_on(&self, node: u64, command: &MetaCommand) -> Result<MetaReply, AccessError> {

@@ -7,6 +7,7 @@ mod founding;
 mod ha_pairs;
 mod hand_over;
 mod lonely;
+mod lost;
 mod moves;
 mod quiet;
 mod reads;
