@@ -14,7 +14,7 @@ use bytes::Bytes;
 use chassis::grpc::{Dialer, describe};
 use chassis::jitter;
 use futures::stream::{Stream, StreamExt};
-use model::{Failure, FailureKind};
+use model::{Failure, FailureKind, PartitionId};
 use proto::ingester as pb;
 use proto::ingester::ingester_client::IngesterClient as Calls;
 use tokio::time::Instant;
@@ -88,7 +88,8 @@ impl Follower {
             let next_look = Instant::now() + jitter::spread(INTERVAL);
             self.watch(&followed).await;
             tokio::time::sleep_until(next_look).await;
-            let (known, wanted) = (followed.topology.current(), followed.routes.take_wanted());
+            let known = followed.topology.current();
+            let wanted = followed.routes.take_wanted().max(followed.epoch());
             if let Some(view) = self.look(&known, wanted).await {
                 followed.learn(view);
             }
@@ -152,12 +153,28 @@ impl ClusterView {
 }
 
 impl Followed {
-    /// A node that lags behind, or has no replica of a partition, must not turn the clock back.
-    fn learn(&self, view: ClusterView) {
-        if view.epoch() > self.routes.current().regions.epoch() {
+    fn epoch(&self) -> u64 {
+        self.routes.current().regions.epoch()
+    }
+
+    /// Adopts `view`, except for its older routes and leaders.
+    fn learn(&self, mut view: ClusterView) {
+        let known = self.routes.current();
+        let is_newer = view.epoch() > known.regions.epoch();
+        // A recovered partition has another group, whose terms cannot be compared with the old ones.
+        let changed = view.routes.partitions.iter().filter(|it| !known.partitions.contains(it));
+        let changed: Vec<PartitionId> = changed.map(|route| route.id).collect();
+        if is_newer {
             self.routes.publish(view.routes);
         }
-        self.topology.update(|topology| topology.take_over(view.topology));
+        self.topology.update(|topology| {
+            let older = if is_newer { &mut *topology } else { &mut view.topology };
+            for place in older.partitions.iter_mut().filter(|it| changed.contains(&it.id)) {
+                place.leader = None;
+                place.term = 0;
+            }
+            topology.take_over(view.topology);
+        });
     }
 }
 
@@ -182,6 +199,10 @@ async fn listen(
     while let Ok(Some(Ok(reply))) = tokio::time::timeout(TIMEOUT, replies.next()).await {
         if let Some(view) = reply.view {
             let Some(view) = read(view) else { return false };
+            // It may be a lost node, which never gets newer routes.
+            if view.epoch() < followed.epoch() {
+                return true;
+            }
             followed.learn(view);
         }
         if followed.routes.lacks_wanted() {
@@ -204,6 +225,8 @@ mod tests {
     use model::RegionMap;
 
     use super::*;
+    use crate::routing_table::PartitionRoute;
+    use crate::topology::PartitionReplicas;
     use crate::wire::encode_view;
 
     fn routes(epoch: u64) -> RoutingTable {
@@ -230,5 +253,28 @@ mod tests {
         );
         assert!(!listen(node(3), &followed).await, "it is as good as gone");
         assert_eq!((followed.routes.current().regions.epoch(), begun.elapsed().as_secs()), (3, 2));
+        assert!(listen(node(2), &followed).await, "a node with older routes is left at once");
+    }
+
+    #[test]
+    fn the_leader_of_the_newest_generation_counts_whatever_its_term() {
+        let id = PartitionId(0);
+        let view = |generation: u64, leader: u64, term: u64| {
+            let place = PartitionReplicas { id, leader: Some(leader), term, nodes: vec![leader] };
+            let partitions = vec![PartitionRoute { id, generation }];
+            ClusterView {
+                routes: RoutingTable { partitions, ..routes(generation) },
+                topology: Topology { partitions: vec![place], ..Topology::default() },
+            }
+        };
+        let old = view(1, 5, 900);
+        let followed = Followed {
+            routes: RoutingTableWatch::new(old.routes),
+            topology: TopologyWatch::new(old.topology),
+        };
+        for next in [view(3, 4, 7), view(1, 5, 901), view(3, 2, 6)] {
+            followed.learn(next);
+            assert_eq!(followed.topology.current().partitions[0].leader, Some(4));
+        }
     }
 }
