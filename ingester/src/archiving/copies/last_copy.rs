@@ -22,6 +22,7 @@ use super::{Copier, copy_failure};
 use crate::archiving::Archiver;
 use crate::archiving::hand_over::LeaderView;
 use crate::partitions::LocalPartition;
+use crate::status::membership::LEASE;
 
 /// The longest that the last copy delays a stop.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -54,16 +55,24 @@ impl CopyRole {
     }
 
     /// A time up to which the replica has all that was acknowledged, given that it has more than the copy of `previous_ms`.
-    /// A leader then also has all entries that the store named before this call. `None` if it no longer leads.
+    /// A leader then also has all entries that the store named before this call. `None` if it no longer leads, may be on a
+    /// lost node, or would supersede the copies that the recovery of its partition still needs.
     pub(super) async fn complete_until_ms(
         self,
         archiver: &Archiver,
         local: &LocalPartition,
         previous_ms: Option<TimestampMs>,
     ) -> Option<TimestampMs> {
+        let status = &archiver.node.status;
+        if status.is_lost() || archiver.unfinished_recovery(local.id).is_some() {
+            return None;
+        }
         let now_ms = archiver.node.context.clock.now_ms();
         match self {
-            Self::Leader => local.group.ensure_linearizable().await.ok().map(|()| now_ms),
+            Self::Leader => {
+                local.group.ensure_linearizable().await.ok()?;
+                status.confirm_membership(Instant::now() + LEASE).await.ok().map(|()| now_ms)
+            }
             Self::Stopped { led_ms } => {
                 // It has all that preceded its last term. An earlier time would look like a log that has gone back.
                 let elected_ms = local.group.elected_ms(u64::MAX).map(|ms| ms.min(now_ms));

@@ -1,7 +1,7 @@
 //! Brings back the rule groups, silences and Alertmanager configurations that the log of partition 0 has lost, before its copy
 //! replaces the stored state. Alerts and notifications are left to the rulers.
 //!
-//! It is a three-way merge, whose base is the log at the node's start. What was edited since then is newest, and stays.
+//! It is a three-way merge, whose base is the log at the node's start, or at the partition's recovery. Later edits stay.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,12 +60,6 @@ impl Archiver {
         let Some(opened) = copies.opened.get() else {
             return Ok(());
         };
-        let secrets = copies.secrets_key.as_ref().and_then(|key| stored.secrets(key).ok());
-        let mut values: BTreeMap<_, _> =
-            stored.secret_keys.into_iter().map(|key| (key, None)).collect();
-        let known = stored.state.records.into_iter().chain(secrets.unwrap_or_default());
-        values.extend(known.map(|(key, value)| (key, Some(value))));
-        values.retain(|key, _| EDITED.iter().any(|prefix| key.starts_with(prefix)));
         // After a second start, the log may already have had edits that are newer than the stored ones.
         let is_first_start =
             copies.previous_start_ms.load(Ordering::Relaxed) <= stored.state.taken_ms;
@@ -74,6 +68,23 @@ impl Archiver {
         let revision = stored.state.revision.filter(|_| is_first_start && has_base);
         let empty = OpenedLogs::default();
         let base = if is_first_start && !has_base { &empty } else { opened };
+        self.merge_state(local, stored, base, revision).await
+    }
+
+    /// As [`Self::adopt_state`], for a log that has gone back to `base`. `revision` is as in [`StoredEdits`].
+    pub(super) async fn merge_state(
+        &self,
+        local: &LocalPartition,
+        stored: StoredState,
+        base: &OpenedLogs,
+        revision: Option<u64>,
+    ) -> Result<(), Failure> {
+        let secrets = self.copies.secrets_key.as_ref().and_then(|key| stored.secrets(key).ok());
+        let mut values: BTreeMap<_, _> =
+            stored.secret_keys.into_iter().map(|key| (key, None)).collect();
+        let known = stored.state.records.into_iter().chain(secrets.unwrap_or_default());
+        values.extend(known.map(|(key, value)| (key, Some(value))));
+        values.retain(|key, _| EDITED.iter().any(|prefix| key.starts_with(prefix)));
         let edits = StoredEdits { values, revision }.lost(base, &edited_records(local));
         for edits in edits.chunks(RECORDS_PER_WRITE) {
             let mut write = RecordWrite::default();

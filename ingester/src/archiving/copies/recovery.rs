@@ -3,6 +3,7 @@
 //! | the logs have gone back by | the copies are made orphans by |
 //! |---|---|
 //! | `varve cluster recover` | the surviving node, before it becomes the archive's owner |
+//! | `varve cluster remove --permanently-stopped` | the leader of each recovered partition, before its first copy |
 //! | a start on copies of the data directories | `varve archive take-over` |
 //! | `varve recover`, or the snapshot of a volume that still has its lease | a node whose log was shorter than the copies at its start, or is so at a copy |
 //! | a majority of the nodes on older data | a node that finds a later election at or before a copy's entry ([`Archiver::has_rewritten`]) |
@@ -21,12 +22,14 @@ use futures::FutureExt as _;
 use model::{Failure, PartitionId, TimestampMs};
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::newer_state::edited_records;
-use super::next_check;
 use super::state::HOME;
+use super::{Schedule, next_check};
 use crate::archiving::Archiver;
+use crate::meta::MetaCommand;
+use crate::meta::recovery::{PartitionRecovery, RecoveryStage};
 use crate::partitions::LocalPartition;
 
 const IN_PROGRESS: &str = "the cluster was started from older data: until a compactor has merged the recovery copies in \
@@ -130,6 +133,54 @@ impl Archiver {
         self.copies.recovery.report(Some(IN_PROGRESS.to_owned()));
     }
 
+    /// The recovery of partition `id`, while its existing copies must not be superseded.
+    pub(super) fn unfinished_recovery(&self, id: PartitionId) -> Option<PartitionRecovery> {
+        let recovery =
+            self.node.meta.group.machine().with_table(|table| table.recoveries.get(&id).copied());
+        recovery.filter(|it| it.stage != RecoveryStage::Ended)
+    }
+
+    /// Ends the recoveries of the partitions that this node leads, once their copies are orphans.
+    async fn end_partition_recoveries(&self, copies: &RecoveryCopies) -> Result<(), Failure> {
+        let mut ends = Vec::new();
+        for local in self.node.partitions.led() {
+            let Some(recovery) = self.unfinished_recovery(local.id) else { continue };
+            if recovery.stage == RecoveryStage::Fenced
+                || local.group.ensure_linearizable().await.is_err()
+            {
+                continue;
+            }
+            if local.id == HOME {
+                self.adopt_state_after(&local, recovery.last_index, copies).boxed().await?;
+            }
+            ends.push(MetaCommand::EndRecovery { partition: local.id, epoch: recovery.epoch });
+        }
+        if ends.is_empty() {
+            return Ok(());
+        }
+        // All of them, because the copies of another partition have the series of one that was recently split from it.
+        copies.orphan_all().await?;
+        self.begin_recovery();
+        for command in ends {
+            self.node.meta.propose(&command).await?;
+        }
+        Ok(())
+    }
+
+    /// Brings back the stored edits that the log of `local` has lost after `last_index`.
+    async fn adopt_state_after(
+        &self,
+        local: &LocalPartition,
+        last_index: u64,
+        copies: &RecoveryCopies,
+    ) -> Result<(), Failure> {
+        let version = copies.next_state(self.node.lineage()).await?;
+        let Some(stored) = copies.state_before(&version).await? else { return Ok(()) };
+        let base = OpenedLogs { revision: last_index, ..OpenedLogs::default() };
+        let revision = stored.state.revision;
+        self.merge_state(local, stored, &base, revision).await
+    }
+
     /// Returns whether queries find the samples of all orphans.
     async fn advance_recovery(&self, copies: &RecoveryCopies) -> Result<bool, Failure> {
         let progress = copies.recover(self.node.context.clock.now_ms()).await?;
@@ -150,7 +201,14 @@ pub(super) fn follow(archiver: &Arc<Archiver>, store: ArchiveStore) -> DropGuard
 
 async fn run(weak: Weak<Archiver>, store: ArchiveStore) {
     let (copies, mut began, mut due) = (RecoveryCopies::new(store), Instant::now(), Instant::now());
+    let mut ending = Schedule::at(Instant::now());
     while let Some(archiver) = next_check(&weak).await {
+        if ending.is_due(Instant::now())
+            && let Err(error) = archiver.end_partition_recoveries(&copies).boxed().await
+        {
+            warn!(%error, "failed to protect the recovery copies of a partition; will retry");
+            ending.postpone(PAUSE_MAX);
+        }
         let now = Instant::now();
         if !archiver.copies.recovery.is_set() {
             (began, due) = (now, now);
