@@ -253,20 +253,29 @@ fn a_busy_partition_is_split_up_to_one_replica_per_core() {
 }
 
 #[test]
-fn a_split_that_is_called_off_or_does_not_finish_is_not_started_again_for_a_day() {
+fn a_split_that_is_called_off_is_not_started_again_for_a_day() {
     let mut model = skewed();
     model.decide();
     assert!(model.decide_after(WAIT).is_some() && model.decide().is_none());
     model.table.split(FIRST, &[], Cut::Slots);
     assert_eq!((model.decide(), model.decide_after(WAIT * 9)), (None, None));
     assert_eq!(model.decide_after(CALLED_OFF_PAUSE), start(SplitReason::Load));
-    for _ in 0..=RESTARTS_MAX {
-        assert_eq!(model.decide(), None);
-        let again = MetaCommand::Place { partition: PartitionId(6), nodes: vec![1, 2, 3] };
-        change(&mut model.table, again);
+}
+
+#[test]
+fn a_split_that_restarts_too_often_is_retried_after_growing_pauses() {
+    let mut model = Model { has_grown: true, ..skewed() };
+    assert_eq!(model.decide(), start(SplitReason::Load));
+    for pause in [60, 240, 960].map(Duration::from_secs) {
+        for _ in 0..=RESTARTS_MAX {
+            assert_eq!(model.decide(), None);
+            let again = MetaCommand::Place { partition: PartitionId(6), nodes: vec![1, 2, 3] };
+            change(&mut model.table, again);
+        }
+        assert_eq!(model.decide(), Some(SplitDecision::CallOff(FIRST)));
+        assert_eq!((model.decide(), model.decide_after(pause / 2)), (None, None));
+        assert_eq!(model.decide_after(pause / 2), start(SplitReason::Load));
     }
-    assert_eq!(model.decide(), Some(SplitDecision::CallOff(FIRST)));
-    assert_eq!((model.decide(), model.decide_after(WAIT * 9)), (None, None));
 }
 
 #[test]
@@ -346,4 +355,30 @@ fn after_a_join_only_a_split_that_is_due_by_series_skips_the_wait() {
     model.partitions.insert(FIRST, (100_000, 400, 0));
     assert_eq!(model.decide(), None);
     assert_eq!(model.decide_after(WAIT), start(SplitReason::Load));
+}
+
+/// Three nodes that have grown to six, after the first split. No node is empty any more.
+fn after_first_split() -> Model {
+    let mut model = Model::new(3, &[56_000; 6]);
+    model.grow(6);
+    assert!(model.decide().is_some() && model.decide().is_none());
+    model.finish_splits();
+    model
+}
+
+#[test]
+fn missed_reports_do_not_restart_the_wait() {
+    let mut model = after_first_split();
+    model.down = [5, 6].into();
+    assert_eq!(model.decide(), None, "no partition is too large for four nodes");
+    model.down.clear();
+    assert!(model.decide().is_some());
+}
+
+#[test]
+fn a_missed_report_after_a_join_does_not_keep_a_split_on_the_old_nodes() {
+    let mut model = Model { has_grown: true, down: [6].into(), ..after_first_split() };
+    assert!(model.decide().is_some());
+    let nodes: BTreeSet<u64> = current(&model.table.partitions[7]).collect();
+    assert_eq!(nodes, BTreeSet::from([3, 4, 5]));
 }
