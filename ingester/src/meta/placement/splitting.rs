@@ -10,13 +10,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chassis::Backoff;
 use model::PartitionId;
 use tokio::time::Instant;
 
 use super::current;
 use super::load::Usage;
 use super::survey::{NodeRoom, Survey, is_moving};
-use crate::meta::table::{Partition, Table};
+use crate::meta::table::{Duty, Partition, Table};
 
 /// Partitions cannot be merged, so load never causes more than so many per node.
 const PARTITIONS_PER_NODE_MAX: usize = 8;
@@ -33,6 +34,9 @@ const COPY_TIME_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 const COPY_BYTES_PER_SECOND_MIN: u64 = 4 << 20;
 /// How long a partition is left whole after its split was called off, unless a node joins.
 const CALLED_OFF_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
+/// The pauses after too many restarts. They begin short, because overload causes restarts, and splits relieve it.
+const RESTARTED_PAUSES: Backoff =
+    Backoff::new(Duration::from_secs(60), CALLED_OFF_PAUSE).with_factor(4.0);
 /// Balancing is deferred for at most so many waits in which no automatic split runs. Bursts that alternate between
 /// partitions would otherwise defer it forever.
 const DEFERRED_WAITS_MAX: u32 = 2;
@@ -72,6 +76,8 @@ pub(crate) struct SplitPolicy {
     waits: BTreeMap<PartitionId, Instant>,
     /// Until when partitions are not split.
     pauses: BTreeMap<PartitionId, Instant>,
+    /// The next pauses of partitions whose last split has restarted too often.
+    backoffs: BTreeMap<PartitionId, Backoff>,
     /// By the partition that is split.
     running: BTreeMap<PartitionId, RunningSplit>,
     /// The partition of the last decision to start, until the next table is seen.
@@ -139,6 +145,7 @@ impl SplitPolicy {
             usage: BTreeMap::new(),
             waits: BTreeMap::new(),
             pauses: BTreeMap::new(),
+            backoffs: BTreeMap::new(),
             running: BTreeMap::new(),
             started: None,
             awaited_since: None,
@@ -186,9 +193,16 @@ impl SplitPolicy {
             if table.successor(id).is_some_and(|(known, _)| known.id == new) {
                 self.running.insert(id, split);
             } else if table.partition(new).is_none() || table.is_made_by_split(new) {
-                self.pauses.insert(id, now + CALLED_OFF_PAUSE);
+                let pause = if split.is_automatic && split.restarts > RESTARTS_MAX {
+                    self.backoffs.entry(id).or_insert(RESTARTED_PAUSES).next_delay()
+                } else {
+                    CALLED_OFF_PAUSE
+                };
+                self.pauses.insert(id, now + pause);
                 self.waits.retain(|other, _| ![id, new].contains(other));
                 self.usage.remove(&new);
+            } else {
+                self.backoffs.remove(&id);
             }
         }
     }
@@ -322,11 +336,15 @@ impl SplitPolicy {
         let lacks_memory = |room: &NodeRoom| room.is_short_for(usage);
         let has_empty_node = || survey.rooms.values().any(|room| room.replicas == 0);
         let follows_join = survey.has_grown && self.is_due_by_series(survey, id);
+        // A busy node that misses one report raises the threshold, which must not restart the wait.
+        let serving = table.members().filter(|node| node.duty == Duty::Serves).count();
+        let lacks_reports =
+            nodes < serving && is_due(usage.active_series, load, serving, self.series_min);
         if is_large && (follows_join || has_empty_node() || rooms().any(lacks_memory)) {
             self.waits.insert(id, now);
         } else if is_large || is_busy {
             self.waits.entry(id).or_insert(now + self.wait);
-        } else {
+        } else if !lacks_reports {
             self.waits.remove(&id);
         }
         if id == PartitionId(0) && nodes >= ISOLATION_NODES_MIN {
@@ -337,7 +355,8 @@ impl SplitPolicy {
             (true, false) if !is_large => SplitReason::Writes,
             _ => SplitReason::Load,
         };
-        self.waits.get(&id).is_some_and(|end| *end <= now).then_some((reason, load))
+        let has_waited = self.waits.get(&id).is_some_and(|end| *end <= now);
+        ((is_large || is_busy) && has_waited).then_some((reason, load))
     }
 }
 
