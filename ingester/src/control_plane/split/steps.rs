@@ -101,7 +101,7 @@ pub(crate) async fn lead(
         }
         SplitStep::BeginSplit(split) => {
             // A node that is starting or stopping replicates, but does not start the new group.
-            if !watchdog::are_active(&split.replicas, local, &meta.transport).await {
+            if !watchdog::are_active(&split.replicas, &meta.transport).await {
                 return true;
             }
             forwarding.hand_over(local).await;

@@ -5,6 +5,7 @@
 //! own, because a pass of the reconciler may be waiting for the same node.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,8 +26,10 @@ use crate::partitions::LocalPartition;
 use crate::status::health::hello;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
-/// About as long as an election, because a restart discards the copies.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// A restart discards the copies, so this is as long as a pause of five seconds allows, given the backoff of senders.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The number of timers into which that time is divided.
+const PROBE_TIMERS: u32 = 4;
 /// The longest pause of writes while all nodes are active. Copies of millions of series need seconds for their checkpoints.
 const SPLIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time limit of one attempt to restart a split.
@@ -64,7 +67,7 @@ async fn check(
     let key = (local.id, current.entry);
     let now = Instant::now();
     let deadline = deadlines.get(&key).copied().unwrap_or(now + SPLIT_TIMEOUT);
-    if now < deadline && are_active(&current.split.replicas, &local, &meta.transport).await {
+    if now < deadline && are_active(&current.split.replicas, &meta.transport).await {
         return Some((key, deadline));
     }
     if local.group.leads() {
@@ -86,20 +89,27 @@ fn unconfirmed_split(local: &LocalPartition, meta: &MetaAccess) -> Option<Curren
     meta.group.machine().with_table(is_unconfirmed).then_some(current)
 }
 
-/// Whether the nodes of `replicas` respond, and are neither starting nor stopping. The node of `local` is not probed.
-pub(super) async fn are_active(
-    replicas: &[ReplicaLocation],
-    local: &LocalPartition,
-    transport: &Transport,
-) -> bool {
-    let own = local.group.members().node(local.group.id().replica);
+/// Whether the nodes of `replicas` respond, and are neither starting nor stopping. This node is not probed.
+pub(super) async fn are_active(replicas: &[ReplicaLocation], transport: &Transport) -> bool {
     let mut nodes: Vec<u64> = replicas.iter().map(|replica| replica.node).collect();
-    nodes.retain(|node| Some(*node) != own);
+    nodes.retain(|node| *node != transport.node());
     let probes = nodes.into_iter().map(|node| async move {
         let Ok(channel) = transport.channel(node) else { return false };
-        hello(channel, PROBE_TIMEOUT).await.is_some_and(|it| it.node == node && !it.is_inactive)
+        let answer = await_probe(hello(channel, SPLIT_TIMEOUT)).await.flatten();
+        answer.is_some_and(|it| it.node == node && !it.is_inactive)
     });
     !join_all(probes).await.contains(&false)
+}
+
+/// Awaits `probe` for [`PROBE_TIMEOUT`]. A stall of this node ends only one timer, so it is not blamed on the other node.
+async fn await_probe<T: Send>(probe: impl Future<Output = T> + Send) -> Option<T> {
+    let mut probe = pin!(probe);
+    for _ in 0..PROBE_TIMERS {
+        if let Ok(answer) = timeout(PROBE_TIMEOUT / PROBE_TIMERS, probe.as_mut()).await {
+            return Some(answer);
+        }
+    }
+    None
 }
 
 /// Replaces the copies by new ones on the same nodes, and takes the region back.
@@ -124,5 +134,21 @@ async fn restart(local: &LocalPartition, current: &CurrentSplit, host: &Host) {
         );
         // The reconciler would first delete the abandoned copy.
         steps::lead(local, &table, meta, &host.forwarding).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join;
+    use tokio::time::{advance, sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_probe_times_out_unless_this_node_has_stalled() {
+        let stall = PROBE_TIMEOUT * 3;
+        let probe = || await_probe(sleep(stall + PROBE_INTERVAL));
+        assert_eq!(probe().await, None);
+        assert_eq!(join(probe(), advance(stall)).await.0, Some(()));
     }
 }
