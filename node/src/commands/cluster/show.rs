@@ -133,13 +133,10 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
     lines
 }
 
-/// The state of the drain of node `id`, if it votes in the meta group and the voters that stay are no quorum. A vote alone
+/// The state of the drain of node `id`, if the meta group has no quorum without it. A vote alone
 /// is no reason to wait, because a leader of 0.4.0 never moves it.
 pub(super) fn needed_vote(overview: &Overview, id: u64) -> Option<String> {
-    let voters = &overview.meta_voters;
-    let staying =
-        overview.nodes.iter().filter(|it| it.answers && !it.drains && voters.contains(&it.node));
-    (voters.contains(&id) && 2 * staying.count() <= voters.len()).then(|| {
+    overview.meta_quorum_needs(id).then(|| {
         format!(
             "node {id} is draining, and the meta group still needs its vote; keep it running, and if this persists, \
              start or upgrade the other nodes"
