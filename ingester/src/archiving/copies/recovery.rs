@@ -32,7 +32,7 @@ use crate::meta::MetaCommand;
 use crate::meta::recovery::{PartitionRecovery, RecoveryStage};
 use crate::partitions::LocalPartition;
 
-const IN_PROGRESS: &str = "the cluster was started from older data: until a compactor has merged the recovery copies in \
+const IN_PROGRESS: &str = "the cluster or a partition was started from older data: until a compactor has merged the recovery copies in \
                            the archive, queries may lack the samples that only these have; check that a compactor runs, \
                            and wait";
 
