@@ -77,7 +77,6 @@ fn stored_addresses(folder: &Path) -> [String; 3] {
 
 /// Waits until the node reaches the two others, and all replicas are complete.
 fn await_health(node: &Varve) {
-    let status = node.command_output(&["cluster", "status", "--wait=2m"]);
-    let is_healthy = status.contains("3 nodes") && status.contains("3 replicas each; all is well");
-    assert!(is_healthy, "{status}\n{}", node.log());
+    let status = node.await_status("3 replicas each; all is well");
+    assert!(status.contains("3 nodes"), "{status}\n{}", node.log());
 }

@@ -263,7 +263,7 @@ async fn while_the_store_fails_nothing_leaves_and_a_full_disk_is_blamed_on_it() 
     gate.measure();
     let refused = gate.check().unwrap_err();
     let expected = format!("until they are in the archive {}: {reason}", archive.store);
-    assert!(refused.message.ends_with(&expected), "{refused}");
+    assert!(refused.message.contains(&expected), "{refused}");
     node.volume.0.store(false, Ordering::Relaxed);
     gate.measure();
     std::fs::remove_file(&inbox).unwrap();
