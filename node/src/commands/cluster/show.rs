@@ -276,9 +276,11 @@ fn forwarded(overview: &Overview) -> impl Iterator<Item = String> {
     overview.forwarding.iter().map(|ForwardingOverview { storage, behind_ms, trouble }| {
         match (behind_ms / 1_000, trouble) {
             (0, None) => format!("the remote storage {storage} is up to date"),
-(seconds, None) if *behind_ms > BEHIND_MAX_MS => format!(
-"the remote storage {storage} is {seconds} s behind; if that grows, check its load, or raise max_shards"),
-(seconds, None) => format!("the remote storage {storage} is {seconds} s behind"),
+            (seconds, None) if *behind_ms > BEHIND_MAX_MS => {
+                let step = "if that grows, check its load, or raise max_shards";
+                format!("the remote storage {storage} is {seconds} s behind; {step}")
+            }
+            (seconds, None) => format!("the remote storage {storage} is {seconds} s behind"),
             (seconds, Some(trouble)) => {
                 format!("the remote storage {storage} is {seconds} s behind: {trouble}")
             }
