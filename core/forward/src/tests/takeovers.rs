@@ -22,7 +22,10 @@ const LANES: usize = 4;
 struct Stored {
     /// The timestamps of each instance.
     series: BTreeMap<u32, Vec<i64>>,
+    /// The number of requests with samples.
     requests: usize,
+    /// Whether it rejects every request, even an empty one.
+    is_misconfigured: bool,
     /// Whether a repetition of a series' newest sample is rejected too.
     is_strict: bool,
 }
@@ -54,7 +57,10 @@ impl LogOwnership for TestOwnership {
 async fn receive(State(stored): State<Arc<Mutex<Stored>>>, body: Bytes) -> StatusCode {
     let message = snap::raw::Decoder::new().decompress_vec(&body).unwrap();
     let mut stored = stored.lock();
-    stored.requests += 1;
+    stored.requests += usize::from(!message.is_empty());
+    if stored.is_misconfigured {
+        return StatusCode::BAD_REQUEST;
+    }
     let mut new = Vec::new();
     for series in WriteRequest::decode(&*message).unwrap().timeseries {
         let instance: u32 = series.labels[1].value.parse().unwrap();
@@ -124,7 +130,7 @@ async fn a_new_owner_skips_duplicates_among_new_samples_in_few_requests() {
             (instance, (1..=last).collect::<Vec<i64>>())
         };
         let series = (0..INSTANCES).map(sent).collect();
-        let rig = Rig::start(Stored { series, is_strict, requests: 0 }).await;
+        let rig = Rig::start(Stored { series, is_strict, ..Stored::default() }).await;
         let deliveries = Deliveries::new(TestOwnership::default(), Some(6));
         for entry in 1..=7 {
             rig.push(&deliveries, entry, 0..INSTANCES).await;
@@ -168,4 +174,33 @@ async fn a_rejected_request_is_lost_without_a_takeover_or_beyond_its_budget() {
         rig.drain(&deliveries).await;
         assert_eq!((rig.failed().as_str(), rig.stored.lock().requests), ("10", 1));
     }
+}
+
+#[tokio::test]
+async fn a_receiver_that_rejects_every_request_after_a_takeover_is_reported_at_once() {
+    let rig = Rig::start(Stored { is_misconfigured: true, ..Stored::default() }).await;
+    let deliveries = Deliveries::new(TestOwnership::default(), Some(2));
+    for entry in 1..=2 {
+        rig.push(&deliveries, entry, 0..10).await;
+        rig.drain(&deliveries).await;
+        assert!(rig.storage.is_dropping());
+    }
+    assert_eq!((rig.failed().as_str(), rig.stored.lock().requests), ("20", 2));
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_receiver_that_rejects_every_sample_gets_few_requests_for_all_partitions() {
+    let series = [(0, vec![i64::MAX])].into();
+    let rig = Rig::start(Stored { series, ..Stored::default() }).await;
+    for _partition in 0..4 {
+        let deliveries = Deliveries::new(TestOwnership::default(), Some(500));
+        for entry in 1..=500 {
+            rig.push(&deliveries, entry, 0..1).await;
+        }
+        rig.drain(&deliveries).await;
+    }
+    assert!(rig.storage.is_dropping());
+    let requests = rig.stored.lock().requests;
+    assert!(requests < 2_100, "{requests} requests");
 }
