@@ -3,13 +3,13 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use chassis::{Backoff, jitter};
-use model::Clock;
 use model::forwarded::ForwardedValue;
 use model::time::millis;
+use model::{Clock, TenantId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -22,7 +22,7 @@ use crate::metrics::{Counts, DropReason, Kind, StorageMetrics};
 use crate::request::{Outcome, Requests};
 use crate::settings::{MessageVersion, RemoteStorageSettings};
 use crate::sizing::Throughput;
-use crate::takeover::LogOwner;
+use crate::takeover::{CONSECUTIVE_REJECTIONS_MAX, LogOwner};
 use crate::trouble::Trouble;
 
 /// How long a request may go on once the storage is stopped.
@@ -49,6 +49,8 @@ pub(crate) struct Sender {
     pub(crate) stop: CancellationToken,
     /// Makes the shards send incomplete batches.
     pub(crate) flush: Notify,
+    /// The rejections of inherited samples since the server last accepted a request.
+    pub(crate) consecutive_rejections: AtomicU64,
     /// Whether the server has turned out to know 1.0 only.
     pub(crate) knows_v1_only: AtomicBool,
 }
@@ -112,7 +114,7 @@ impl Sender {
             match outcome {
                 Outcome::Taken => self.accepted(batch),
                 Outcome::Refused { reason, written, is_conflict } => {
-                    let cause = if is_conflict { rejection_cause(batch).await } else { None };
+                    let cause = if is_conflict { self.rejection_cause(batch).await } else { None };
                     match cause {
                         None => self.rejected(batch, written, &reason),
                         // The receiver supports partial writes, so it has skipped only the duplicates.
@@ -166,7 +168,45 @@ impl Sender {
         outcome
     }
 
+    /// The change of owner that explains why `batch` was rejected, if there is one.
+    async fn rejection_cause(&self, batch: &[QueuedSample]) -> Option<RejectionCause> {
+        let QueuedSample { sample, delivery } = batch.first()?;
+        if delivery.is_inherited()
+            && self.may_reject_only_duplicates(sample.series.tenant()).await
+            && delivery.owner().charge_rejection()
+        {
+            return Some(RejectionCause::EarlierOwner);
+        }
+        for owner in owners(batch) {
+            // A node that was paused or cut off does not know of its successor yet.
+            owner.confirm().await;
+            if owner.has_ended() {
+                return Some(RejectionCause::NewOwner);
+            }
+        }
+        None
+    }
+
+    /// Counts a rejection of inherited samples. Returns `false` if the server seems to reject everything.
+    async fn may_reject_only_duplicates(&self, tenant: &TenantId) -> bool {
+        let earlier = self.consecutive_rejections.fetch_add(1, Ordering::Relaxed);
+        if earlier == 0 && self.rejects_empty_request(tenant).await {
+            self.consecutive_rejections.store(CONSECUTIVE_REJECTIONS_MAX, Ordering::Relaxed);
+            return false;
+        }
+        earlier < CONSECUTIVE_REJECTIONS_MAX
+    }
+
+    async fn rejects_empty_request(&self, tenant: &TenantId) -> bool {
+        let version = self.version();
+        let message = encode(version, std::iter::empty::<&SentSample>(), &FamilyMap::default());
+        let Ok(body) = compress(&message) else { return false };
+        let outcome = self.unless_stopped(self.requests.send(version, tenant, body, 0)).await;
+        matches!(outcome, Some(Outcome::Refused { is_conflict: true, .. }))
+    }
+
     fn accepted(&self, batch: &mut Vec<QueuedSample>) {
+        self.consecutive_rejections.store(0, Ordering::Relaxed);
         self.trouble.ends();
         let newest = batch.iter().map(|queued| queued.sample.timestamp_ms).max();
         self.metrics.sent(newest.unwrap_or_default());
@@ -278,22 +318,6 @@ impl Sender {
 
 pub(crate) fn counts(batch: &[QueuedSample]) -> Counts {
     Counts::of_all(batch.iter().map(|queued| &queued.sample))
-}
-
-/// The change of owner that explains why `batch` was rejected, if there is one.
-async fn rejection_cause(batch: &[QueuedSample]) -> Option<RejectionCause> {
-    let first = &batch.first()?.delivery;
-    if first.is_inherited() && first.owner().charge_rejection() {
-        return Some(RejectionCause::EarlierOwner);
-    }
-    for owner in owners(batch) {
-        // A node that was paused or cut off does not know of its successor yet.
-        owner.confirm().await;
-        if owner.has_ended() {
-            return Some(RejectionCause::NewOwner);
-        }
-    }
-    None
 }
 
 /// The distinct owners of the samples in `batch`.

@@ -1,7 +1,7 @@
 //! One remote storage at work: what is put in here is sent, in the order of each series.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use chassis::{Context, jitter};
@@ -72,6 +72,7 @@ impl RemoteStorage {
             clock: Arc::clone(&context.clock),
             stop: context.tasks.stop_token(),
             flush: Notify::new(),
+            consecutive_rejections: AtomicU64::new(0),
             knows_v1_only: AtomicBool::new(false),
         });
         let (slices, queue) = mpsc::channel(SLICES_MAX);

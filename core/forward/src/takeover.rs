@@ -5,6 +5,7 @@
 //!
 //! - The old owner drops its queued samples without settling them, and the new one reads them from the log.
 //! - Inherited samples get requests of their own. A rejected one is resent in halves, within a budget.
+//! - Duplicates do not explain a receiver that also rejects an empty request, or that keeps accepting nothing.
 //! - Halving ends at a *run*: consecutive samples of one [lane](crate::SentSeries::lane), of which no two have the same series.
 //!   Every owner sends a lane in log order, so a duplicate shows that the receiver has the lane's earlier samples too.
 
@@ -15,6 +16,9 @@ use async_trait::async_trait;
 
 /// The budget of one takeover: rejected requests that are attributed to duplicates. Further ones count as lost.
 pub(crate) const REJECTIONS_MAX: u32 = 10_000;
+
+/// The same for all partitions of a node together, between two requests that the receiver accepts.
+pub(crate) const CONSECUTIVE_REJECTIONS_MAX: u64 = 2_000;
 
 /// The right of this node to forward a partition's log. Once it has ended, another reader sends all unsettled entries.
 #[async_trait]
