@@ -17,6 +17,7 @@ use super::known_series::KnownSeries;
 use super::progress::StorageProgress;
 use super::shared_logs::{LogError, SharedLogs};
 use super::tenure::TenureId;
+use crate::meta::access::MetaAccess;
 use crate::partitions::{LocalPartition, LocalPartitions};
 
 /// Between two looks at logs that have nothing new.
@@ -27,6 +28,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Reads for one storage.
 pub(super) struct LogReader {
     pub(super) partitions: LocalPartitions,
+    pub(super) meta: MetaAccess,
     pub(super) storage: Arc<StorageProgress>,
     pub(super) logs: SharedLogs,
     pub(super) skipped: Counter,
@@ -176,6 +178,11 @@ impl LogReader {
         let id = self.storage.remote.settings().id;
         let tenure = TenureId::of(&local.group);
         if !local.group.leads() || !head.forward_positions().0.contains_key(&id) {
+            return Ok(None);
+        }
+        // Until a split has ended, the old partition sends the series of both halves. If the new one overtook it,
+        // a duplicate would no longer show that the earlier samples of its lane have arrived.
+        if !self.meta.group.machine().with_table(|table| table.regions.contains_key(&local.id)) {
             return Ok(None);
         }
         local.group.ensure_linearizable().await?;
