@@ -330,7 +330,9 @@ impl Distributor {
             }
         }
         let start = Instant::now();
+        let pending = self.failing.begin(frames.iter().map(|(to, _)| to.partition).collect());
         let outcomes = self.client.append_all(frames).await;
+        pending.finish();
         self.metrics.observe_append(start.elapsed());
         assert_eq!(outcomes.len(), sent.len(), "there is one outcome per frame");
         for ((write, new, is_deltas, is_generated), outcome) in sent.into_iter().zip(outcomes) {

@@ -10,6 +10,7 @@ use chassis::problems::{ProblemHandle, ProblemKind, Problems};
 use model::failure::FailureCause;
 use model::{Failure, FailureKind, PartitionId};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 /// A shorter pause, as in an election or a split, is not a problem.
 const GRACE: Duration = Duration::from_secs(1);
@@ -35,10 +36,22 @@ pub(super) struct FailingWrites {
     deferred: ProblemHandle,
 }
 
+/// Appends in progress. They count as failed if they are dropped, as by the timeout of their request.
+#[derive(Debug)]
+pub(super) struct PendingAppends<'a> {
+    writes: &'a FailingWrites,
+    partitions: Vec<PartitionId>,
+    since: Instant,
+}
+
 impl FailingWrites {
     pub(super) fn new(problems: &Problems) -> Self {
         let deferred = handle(problems).with_grace(GRACE);
         Self { problems: problems.clone(), partitions: Mutex::default(), deferred }
+    }
+
+    pub(super) fn begin(&self, partitions: Vec<PartitionId>) -> PendingAppends<'_> {
+        PendingAppends { writes: self, partitions, since: Instant::now() }
     }
 
     pub(super) fn note_success(&self, partition: PartitionId) {
@@ -57,11 +70,35 @@ impl FailingWrites {
                 "writes to partition {id} fail ({failure}); resolve the other problems first, then check the load, \
                  network and log of the partition's leader: varve cluster partitions"
             );
-            let mut partitions = self.partitions.lock();
-            let problem = partitions.entry(partition).or_insert_with(|| handle(&self.problems));
-            // The client retries within an append, so a single one can outlast the grace period.
-            let grace = if waited >= GRACE || problem.is_set() { Duration::ZERO } else { GRACE };
-            problem.clone().with_grace(grace).report_in(Some(message), vec![partition]);
+            self.report(partition, message, waited);
+        }
+    }
+
+    fn report(&self, partition: PartitionId, message: String, waited: Duration) {
+        let mut partitions = self.partitions.lock();
+        let problem = partitions.entry(partition).or_insert_with(|| handle(&self.problems));
+        // The client retries within an append, so a single one can outlast the grace period.
+        let grace = if waited >= GRACE || problem.is_set() { Duration::ZERO } else { GRACE };
+        problem.clone().with_grace(grace).report_in(Some(message), vec![partition]);
+    }
+}
+
+impl PendingAppends<'_> {
+    /// Records that all appends have an outcome.
+    pub(super) fn finish(mut self) {
+        self.partitions.clear();
+    }
+}
+
+impl Drop for PendingAppends<'_> {
+    fn drop(&mut self) {
+        if self.partitions.is_empty() || self.since.elapsed() < GRACE {
+            return;
+        }
+        // The slow partition is unknown, so the problem lasts until each has accepted a write.
+        let message = "writes time out; resolve the other problems first, then check the load, disks and network of the nodes";
+        for partition in &self.partitions {
+            self.writes.report(*partition, message.to_owned(), GRACE);
         }
     }
 }
@@ -129,5 +166,20 @@ mod tests {
             writes.note_success(PARTITION);
             advance(GRACE).await;
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_append_that_is_abandoned_after_a_while_is_a_problem() {
+        let writes = FailingWrites::new(&Problems::default());
+        drop(writes.begin(vec![PARTITION]));
+        let slow = writes.begin(vec![PARTITION]);
+        let abandoned = writes.begin(vec![PARTITION]);
+        advance(GRACE).await;
+        slow.finish();
+        assert!(!is_reported(&writes));
+        drop(abandoned);
+        assert!(is_reported(&writes));
+        writes.note_success(PARTITION);
+        assert!(!is_reported(&writes));
     }
 }
