@@ -18,6 +18,8 @@ const REPORTED_AFTER: Duration = Duration::from_secs(4);
 const WAIT_MAX: Duration = Duration::from_secs(15);
 /// How long a larger portion stays available for the sender's retry.
 const DEMAND_VALIDITY: Duration = Duration::from_secs(120);
+/// The limit may be exceeded by this many percent instead of deferring series.
+const TOLERANCE_PERCENT: u64 = 5;
 
 /// The portions of one replica. Only the tenants at the bounds of its region have an entry.
 #[derive(Debug, Default)]
@@ -30,6 +32,8 @@ pub(super) struct Remainder {
     pub(super) epoch: u64,
     /// The number of key ranges that share the remainder.
     pub(super) ranges: u64,
+    /// The tenant's limit, scaled to the partition's slots.
+    pub(super) limit: u64,
     /// The tenant's current series in the partition.
     pub(super) series: u64,
     /// The series that the partition could have with the whole remainder.
@@ -82,6 +86,10 @@ impl Portion {
     fn series_max(&self, remainder: Remainder) -> u64 {
         let TenantCount { at, own, total } = self.count;
         let room = remainder.allowance.saturating_sub(own);
+        // Otherwise the senders of a tenant at its limit would stall whenever a few series expire.
+        if room.saturating_mul(remainder.ranges) <= remainder.limit / 100 * TOLERANCE_PERCENT {
+            return remainder.allowance;
+        }
         let equal = room.div_ceil(remainder.ranges);
         let Some(demand) = self.demand.filter(|it| at < it.since + DEMAND_VALIDITY) else {
             return own + equal;
@@ -131,6 +139,7 @@ mod tests {
         Remainder {
             epoch: 1,
             ranges,
+            limit: LIMIT,
             series: own,
             allowance: own + LIMIT.saturating_sub(total),
             count,
@@ -167,5 +176,13 @@ mod tests {
         assert_eq!(portions.series_max(&tenant, uncounted(2_100)), LIMIT);
         let split = Remainder { epoch: 2, ..uncounted(400) };
         assert_eq!(portions.series_max(&tenant, split), 900);
+    }
+
+    #[test]
+    fn a_small_remainder_is_not_divided() {
+        for (room, expected) in [(10, 210), (24, 202)] {
+            let remainder = remainder(12, 200, LIMIT - room);
+            assert_eq!(Portions::default().series_max(&TenantId::anonymous(), remainder), expected);
+        }
     }
 }

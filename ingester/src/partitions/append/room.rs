@@ -173,9 +173,10 @@ impl Room<'_> {
             return None;
         }
         let series = Some(head.series_of(tenant)).filter(|series| *series < allowance)?;
+        let limit = slot_share(region, self.limits.of(tenant).max_global_series_per_user as u64);
         let count = self.totals.count(region, tenant);
         let remainder =
-            Remainder { epoch: head.ownership_epoch(), ranges, series, allowance, count };
+            Remainder { epoch: head.ownership_epoch(), ranges, limit, series, allowance, count };
         Some(self.portions.series_max(tenant, remainder)).filter(|portion| *portion < allowance)
     }
 }
