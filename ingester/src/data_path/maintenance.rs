@@ -330,18 +330,28 @@ impl Retention {
 /// Whether a replica is complete and stays on this node. The disk space of others is only needed for a split or a move, so no
 /// samples are deleted for it.
 fn is_lasting(local: &LocalPartition, table: &Table) -> bool {
-    let Some(partition) = table.partition(local.id) else { return false };
-    let own = local.group.id().replica;
     !local.is_copy()
-        && table.copied_by(local.id).is_none()
         && local.group.is_voter()
-        && placement::lasting(table, partition).iter().any(|replica| replica.id == own)
+        && keeps_replica(table, local.id, local.group.id().replica)
+}
+
+/// Whether `table` keeps `replica` of partition `id`, however its moves and splits end.
+fn keeps_replica(table: &Table, id: PartitionId, replica: u64) -> bool {
+    let Some(partition) = table.partition(id) else { return false };
+    table.copied_by(id).is_none()
+        && placement::lasting(table, partition).iter().any(|it| it.id == replica)
 }
 
 #[cfg(test)]
 mod tests {
+    use model::machine::ReplicaLocation;
+    use model::{Cut, Region};
+
     use super::*;
     use crate::gate::{Disk, Measure};
+    use crate::meta::table::Partition;
+
+    const FIRST: PartitionId = PartitionId(0);
 
     #[derive(Debug)]
     struct Resident(u64);
@@ -379,5 +389,38 @@ mod tests {
             assert_eq!(due.has_come(now, has_much), expected, "{due:?} {has_much}");
             assert!(due.has_come(at, false), "{due:?}");
         }
+    }
+
+    /// A table with one partition and a replication factor of 1. Each replica has the ID of its node.
+    fn table(replicas: &[u64], leaving: &[u64]) -> Table {
+        let on = |nodes: &[u64]| -> Vec<ReplicaLocation> {
+            nodes.iter().map(|node| ReplicaLocation { id: *node, node: *node }).collect()
+        };
+        let partition =
+            Partition { id: FIRST, generation: 1, replicas: on(replicas), leaving: on(leaving) };
+        Table {
+            partitions: vec![partition],
+            regions: [(FIRST, Region::all())].into(),
+            ..Table::default()
+        }
+    }
+
+    #[test]
+    fn a_replica_that_moves_away_or_is_replaced_does_not_count_towards_the_size_limit() {
+        let kept = |table: Table| [1, 2].map(|replica| keeps_replica(&table, FIRST, replica));
+        assert_eq!(kept(table(&[1], &[])), [true, false]);
+        assert_eq!(kept(table(&[2, 1], &[])), [false, true]);
+        assert_eq!(kept(table(&[2], &[1])), [false, true]);
+    }
+
+    #[test]
+    fn the_copy_for_a_split_counts_towards_the_size_limit_once_it_is_confirmed() {
+        let mut table = table(&[1], &[]);
+        let new = PartitionId(1);
+        _ = table.split(FIRST, &[1], Cut::Slots);
+        let copy = table.partitions[1].replicas[0].id;
+        assert!(keeps_replica(&table, FIRST, 1) && !keeps_replica(&table, new, copy));
+        _ = table.copied(new);
+        assert!(keeps_replica(&table, new, copy));
     }
 }
