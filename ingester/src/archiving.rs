@@ -138,6 +138,11 @@ impl ArchiveWriter for Archiver {
     }
 
     fn stop(&self) {
+        self.interrupt();
+        self.abandon_recovery();
+    }
+
+    fn interrupt(&self) {
         self.deletes.close_archive();
         self.copies.stop();
         *self.leaving.lock() = None;

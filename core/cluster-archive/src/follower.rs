@@ -257,7 +257,10 @@ impl Follower {
                     }
                     if !matches!(standing, Standing::Holds { .. }) {
                         self.archive.may_move.store(false, Ordering::Relaxed);
-                        ingester.writer.stop();
+                        match standing {
+                            Standing::Waits => ingester.writer.interrupt(),
+                            _ => ingester.writer.stop(),
+                        }
                         self.users.compact(None);
                     } else if !holds {
                         ingester.writer.prepare(store, is_recovered).await?;

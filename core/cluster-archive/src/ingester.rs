@@ -130,8 +130,11 @@ pub trait ArchiveWriter: Debug + Send + Sync {
     /// From now on samples leave for `store`, and for no other.
     fn start(self: Arc<Self>, store: ArchiveStore);
 
-    /// From now on no samples leave.
+    /// Stops writing to the archive, and abandons a recovery from its copies. [`Self::prepare`] finds that again.
     fn stop(&self);
+
+    /// Stops writing while the node waits for its lease. A recovery stays in progress, so queries still warn of it.
+    fn interrupt(&self);
 
     /// The newest day that the archive has, as far as this node knows.
     fn archived(&self) -> Day;

@@ -142,6 +142,8 @@ pub(crate) fn start(archiver: &Arc<Archiver>, store: ArchiveStore) {
     archiver.copies.stop();
     if store.is_shared() {
         *archiver.copies.recovering.lock() = Some(recovery::follow(archiver, store.clone()));
+    } else {
+        archiver.abandon_recovery();
     }
     let interval = archiver.node.config.archive_copy_interval;
     if interval.is_zero() || !store.is_shared() {

@@ -129,8 +129,13 @@ impl Archiver {
     }
 
     /// Call it when the archive has orphans.
-    pub(super) fn begin_recovery(&self) {
+    pub(crate) fn begin_recovery(&self) {
         self.copies.recovery.report(Some(IN_PROGRESS.to_owned()));
+    }
+
+    /// Clears the problem when this node no longer follows the recovery, and so would never see its end.
+    pub(crate) fn abandon_recovery(&self) {
+        self.copies.recovery.clear();
     }
 
     /// The recovery of partition `id`, while its existing copies must not be superseded.

@@ -2,6 +2,7 @@
 
 use ::archive::copies::{CopyObject, RecoveryCopies};
 use ::archive::testing::TestStore;
+use chassis::problems::ProblemKind;
 use head::command::encode_record_write;
 use model::records::RecordWrite;
 use proptest::prelude::{Just, ProptestConfig, Strategy, prop, prop_oneof, proptest};
@@ -289,5 +290,23 @@ async fn a_stop_gives_up_on_an_unavailable_or_stalled_archive_after_20_seconds()
         .await;
     assert_eq!(began.elapsed().as_secs(), 20);
     tokio::time::resume();
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_outlasts_a_wait_for_the_lease_but_not_the_shared_archive() {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = TestArchive::new("memory:");
+    let node = Node::start(folder.path(), &archive).await;
+    let archiver = node.ingester.archiver();
+    let is_recovering = || node.context.problems.has(ProblemKind::RecoveryInProgress);
+    archiver.begin_recovery();
+    archiver.interrupt();
+    assert!(is_recovering());
+    node.ingester.hand_over(archive.store.clone().into_own());
+    assert!(!is_recovering());
+    archiver.begin_recovery();
+    archiver.stop();
+    assert!(!is_recovering());
     node.stop().await;
 }
