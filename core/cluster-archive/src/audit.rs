@@ -1,4 +1,4 @@
-//! Reports what the archive lacks, as the problem [`ProblemKind::ArchiveIncomplete`].
+//! Reports what the archive lacks, as the problem `archive_incomplete`.
 //!
 //! Every ingester lists the recorded gaps, which takes one request. Reading the logs and listing the files of all tables takes
 //! many, so only the leader of the meta group does that, and less often the longer it takes.
@@ -12,7 +12,7 @@ use archive::merges::Merges;
 use archive::restore::RestoreLosses;
 use archive::store::{ArchiveStore, IDLE_PAUSE_MAX};
 use chassis::jitter;
-use chassis::problems::ProblemKind;
+use chassis::problems::ProblemHandle;
 use model::{Failure, FailureKind, TimestampMs};
 use tokio::time::Instant;
 use tracing::{debug, error, info};
@@ -53,13 +53,13 @@ struct Audit<'a> {
 pub(crate) async fn run(
     ingester: &ArchiveNode,
     store: ArchiveStore,
+    incomplete: &ProblemHandle,
     records_gaps: impl Fn() -> bool + Send + Sync,
 ) {
     let context = &ingester.context;
     let gaps = ArchiveGaps::new(store.clone(), Arc::clone(&context.clock));
     let (recorded, tables_due) = (BTreeSet::new(), Instant::now());
     let mut audit = Audit { ingester, store, gaps, recorded, of_tables: None, tables_due };
-    let incomplete = context.problems.handle(ProblemKind::ArchiveIncomplete);
     loop {
         if records_gaps() {
             let handed_over = ingester.writer.handed_over();

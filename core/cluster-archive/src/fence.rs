@@ -14,6 +14,7 @@ impl Follower {
     /// Stops all writers of this node, and returns the reason.
     pub(crate) fn fence(&self, ingester: &ArchiveNode, archive: &str, owner: Uuid) -> Failure {
         ingester.writer.stop();
+        self.archive.incomplete.clear();
         self.users.compact(None);
         let report = &ingester.report;
         // Notifications continue, since the new cluster may not have started.

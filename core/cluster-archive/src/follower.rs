@@ -90,6 +90,8 @@ impl Follower {
         self.warn_of_other_place(now);
         if now.location.is_some() {
             self.end_founding();
+        } else {
+            self.archive.incomplete.clear();
         }
         self.archive.contested.clear();
         self.report_lease(LeaseState::Undecided);
@@ -136,7 +138,10 @@ impl Follower {
             && let Ok(store) = self.store(location)
         {
             match &self.ingester {
-                Some(ingester) => audit::run(ingester, store, self.records_gaps(now)).await,
+                Some(ingester) => {
+                    audit::run(ingester, store, &self.archive.incomplete, self.records_gaps(now))
+                        .await
+                }
                 None => self.archive.status.watch(&store).await,
             }
         }
@@ -213,7 +218,7 @@ impl Follower {
             // Without the lease, the audit only reads.
             Some(ingester) => tokio::select! {
                 refused = self.follow_lease(ingester, &store, now, is_recovered) => refused,
-                () = audit::run(ingester, store.clone(), self.records_gaps(now)) => Ok(()),
+                () = audit::run(ingester, store.clone(), &self.archive.incomplete, self.records_gaps(now)) => Ok(()),
             },
             None if is_shared && self.users.has_compactor() => {
                 let follow = self.follow_nodes(&store, now).boxed();

@@ -65,6 +65,8 @@ pub struct ProcessArchive {
     /// The failure of [`Self::check_owner`], until the cluster has an archive.
     pub(crate) failed_at_start: ProblemHandle,
     pub(crate) contested: ProblemHandle,
+    /// Outlives each run of the audit, because a restart of that is no evidence that the archive is complete.
+    pub(crate) incomplete: ProblemHandle,
     /// Whether the archive is in use, or why not.
     pub status: ArchiveStatus,
 }
@@ -93,6 +95,7 @@ impl ProcessArchive {
             may_move: Arc::default(),
             failed_at_start: context.problems.handle(ProblemKind::ArchiveFailing),
             contested: context.problems.handle(ProblemKind::ArchiveContested),
+            incomplete: context.problems.handle(ProblemKind::ArchiveIncomplete),
             status,
         })
     }
