@@ -89,6 +89,7 @@ fn two_lost_nodes_cost_no_sample_that_a_survivor_has() {
     // Together, they are a quorum of the old generation.
     start_together(&mut lost);
     for returned in &lost {
+        assert_eq!(returned.get("/api/v1/query?query=kept").0, 503);
         let series = (0..SERIES)
             .map(|id| samples::read(&format!("__name__=kept id={id} 1@{}", site.now_ms + 1)));
         assert_eq!(returned.write(series.collect()).0, 503);
@@ -108,6 +109,7 @@ fn recovery_copies_fill_a_partition_without_survivors() {
         ("VARVE_CLUSTER_REPLICATION_FACTOR", "1"),
     ];
     let mut nodes = site.cluster("first", &variables);
+    nodes[0].await_that("three voters", || overview(&nodes[0]).meta_voters.len() == 3);
     nodes.iter().for_each(|node| node.await_archive("used"));
     site.write(&nodes[0], "kept", 0..4);
     silence(&nodes[0], "earlier");

@@ -174,6 +174,39 @@ fn a_further_loss_begins_a_new_fence() {
 }
 
 #[test]
+fn the_time_of_a_loss_is_unknown_once_a_fenced_replica_is_lost() {
+    let meta = cluster(&[2, 3, 4, 5]);
+    lose_4_and_5(&meta);
+    changes(&meta, &removal(&[3], &[1, 2]));
+    assert_eq!(recovery(&meta).newest_ms, None);
+}
+
+#[test]
+fn a_second_recovery_includes_a_loss_that_is_unfinished_or_still_reported() {
+    let later_ms = 48 * 3_600_000;
+    for (awaits_copies, newest_ms, expected) in [
+        (true, later_ms, (Some(70), 9)),
+        (false, 500, (Some(70), 40)),
+        (false, later_ms, (Some(later_ms), 40)),
+    ] {
+        let meta = cluster(&[2, 3, 4, 5]);
+        if awaits_copies {
+            let location = ArchiveLocation::Url("s3://archive".to_owned());
+            changes(&meta, &MetaCommand::FoundArchive { location });
+        }
+        lose_4_and_5(&meta);
+        changes(&meta, &resumption(&meta, 3, 9));
+        let partitions = vec![LostPartition { id: LOST, newest_ms: Some(newest_ms) }];
+        changes(
+            &meta,
+            &MetaCommand::RemoveLost { nodes: vec![3], staying: vec![1, 2], partitions },
+        );
+        changes(&meta, &resumption(&meta, partition(&meta, LOST).replicas[0].id, 40));
+        assert_eq!((recovery(&meta).newest_ms, recovery(&meta).last_index), expected);
+    }
+}
+
+#[test]
 fn a_partition_without_survivors_gets_a_replica_on_the_least_used_node() {
     let meta = cluster(&[4, 5]);
     lose_4_and_5(&meta);

@@ -49,15 +49,15 @@ async fn a_renewal_waits_for_no_frozen_node_and_outlasts_slow_answers() {
 
 #[tokio::test(start_paused = true)]
 async fn without_most_voters_a_lease_needs_most_members_or_all_quorums() {
-    assert_eq!(renewal(&[1, 2, 9], &[4, 5, 6, 7], 10).await, Some((210, 8)));
-    assert_eq!(renewal(&[1, 5, 9], &[5], 10).await, Some((200, 8)));
+    assert_eq!(renewal(&[1, 2, 9], &[4, 5, 6, 7], 10).await, Some((1_010, 8)));
+    assert_eq!(renewal(&[1, 5, 9], &[5], 10).await, Some((1_000, 8)));
     assert_eq!(renewal(&[1, 2, 9], &[4, 5, 6], 10).await, None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn lost_nodes_with_all_quorums_still_hear_of_their_loss() {
     let ask = |node: u64| {
-        tokio::time::sleep(Duration::from_millis(10 * node))
+        tokio::time::sleep(Duration::from_millis(150 * node))
             .map(move |()| (node == 2).then_some(node))
     };
     assert!(!ask_enough(&table(5, &[1, 2, 3]), &(1..=5).collect(), 1, ask).await);
@@ -71,6 +71,13 @@ async fn a_lease_starts_expired_and_counts_from_before_the_calls() {
     tokio::time::advance(RENEWAL_TIME).await;
     lease.grant(began);
     assert_eq!([Duration::ZERO, RENEWAL_TIME].map(|it| lease.outlasts(it)), [true, false]);
+}
+
+#[test]
+fn one_silent_node_never_stops_another() {
+    let answering = BTreeSet::from([2]);
+    assert!(serves_without_voters(&table(2, &[1]), &answering));
+    assert!(!serves_without_voters(&table(3, &[1]), &answering));
 }
 
 #[test]
