@@ -149,6 +149,7 @@ impl LocalRecords {
 impl RecordsNode for LocalRecords {
     async fn read(&self, prefix: &str) -> Result<RecordSet, NodeError> {
         let group = self.current_group().await?;
+        self.status.check_before_read().await?;
         Ok(group.machine().records(|records, revision| {
             let records = records.below(prefix).collect();
             RecordSet { records, revision }

@@ -19,6 +19,7 @@ use chassis::memory::{MemoryExhausted, MemoryLease};
 use cluster::client::node::{
     AppendOutcome, IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope,
 };
+use cluster::client::reads::Consistency;
 use cluster::client::records::RecordsNode;
 use cluster::client::{CachedSteps, Destination, FragmentStream, LABEL_PAIRS_MAX, RecordsClient};
 use cluster::{AppendAck, ClusterClient, FragmentMessage, IngesterClient};
@@ -140,7 +141,15 @@ impl NodeService {
         }
         let local = scope.partitions.iter().map(|id| self.local_partition(*id));
         let local = local.collect::<Result<Vec<LocalPartition>, NodeError>>()?;
+        let needs_lease = !local.is_empty() && !matches!(scope.consistency, Consistency::Stale);
+        if needs_lease {
+            self.node.status.refresh_lease(&self.node.context.tasks);
+        }
         prepare_read(&self.node.partitions, &local, scope).await?;
+        if needs_lease {
+            // Lost nodes can confirm each other's leadership.
+            self.node.status.check_before_read().await?;
+        }
         Ok(local.iter().map(|local| Arc::clone(local.group.machine())).collect())
     }
 }

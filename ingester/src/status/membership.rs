@@ -4,7 +4,7 @@
 //! [`LEASE`] after all members know of the loss.
 //!
 //! The lease is renewed on demand, while the write is replicated, so an idle cluster sends nothing. Heartbeats cannot renew
-//! it, because a process that was paused reads old ones.
+//! it, because a process that was paused reads old ones. Reads renew it too, but proceed if nobody answers.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -30,8 +30,9 @@ use crate::meta::table::{Partition, Table};
 pub(crate) const LEASE: Duration = Duration::from_secs(8);
 /// A lease is renewed when less than this remains, and a renewal that takes longer is restarted.
 const RENEWAL_TIME: Duration = Duration::from_secs(4);
-/// For this long, only the voters of the meta group are asked, and only their majority counts.
-const VOTERS_TIME: Duration = Duration::from_millis(200);
+/// For this long, only the voters of the meta group are asked, and only their majority counts. It allows for new
+/// connections, so that a lost node which reaches a voter hears of its loss before a weaker rule grants the lease.
+const VOTERS_TIME: Duration = Duration::from_secs(1);
 /// The pause before a node is called again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -104,6 +105,15 @@ impl NodeStatus {
             renewed.map_err(|_| cut_off(self.health.node))?;
         }
         self.check_not_lost()
+    }
+
+    /// Gives the other nodes a moment to answer that this one is lost, before it serves a read without a lease.
+    ///
+    /// # Errors
+    /// When it is lost.
+    pub(crate) async fn check_before_read(&self) -> Result<(), NodeError> {
+        let confirmed = self.confirm_membership(Instant::now() + VOTERS_TIME).await;
+        confirmed.or_else(|_| self.check_not_lost())
     }
 
     /// Completes when this node has a lease, or is lost. It needs no task, so it also works while the process stops.
@@ -207,12 +217,14 @@ async fn ask_enough<F: Future<Output = Option<u64>> + Send>(
     }
 }
 
-/// Whether `answering` has most members, or a quorum of every partition. Writes need no quorum of the meta group.
+/// Whether `answering` has most members, all but one, or a quorum of every partition. Writes need no quorum of the meta group.
 fn serves_without_voters(table: &Table, answering: &BTreeSet<u64>) -> bool {
     let has_quorum = |partition: &Partition| {
         is_majority(&partition.replicas.iter().map(|it| it.node).collect(), answering)
     };
-    is_majority(&table.members().map(|node| node.id).collect(), answering)
+    let members: BTreeSet<u64> = table.members().map(|node| node.id).collect();
+    is_majority(&members, answering)
+        || members.difference(answering).count() <= 1
         || table.partitions.iter().filter(|it| table.copied_by(it.id).is_none()).all(has_quorum)
 }
 
