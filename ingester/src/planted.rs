@@ -65,6 +65,8 @@ pub(crate) enum Bug {
     LeavesBeforeMerge,
     /// A partition says that it has every sample of days that have left it. Reads do not look at the archive.
     CompleteWithoutWhatLeft,
+    /// A round of the retention counts without a majority. A node that is cut off deletes samples that the others keep.
+    RetentionByMinority,
     /// Deltas are summed while an earlier entry is in flight. Totals lack its deltas. The tests of the appender find it, since
     /// the simulation sends no deltas.
     DeltasBesideEntryInFlight,
@@ -109,7 +111,7 @@ mod switch {
     }
 
     impl Bug {
-        /// All that the simulation can find.
+        /// The bugs that random seeds can find. [`Self::RetentionByMinority`] needs its fixed case.
         pub(crate) const ALL: [Self; 26] = [
             Self::AckBeforeCommit,
             Self::AckBeforeSync,

@@ -13,6 +13,7 @@
 //!                 │               cut, torn, one-way and late links, slow, hanging and full disks, stalled groups,
 //!                 │               clocks, idle periods, nodes that join, a store that is away, slow or fails, and
 //!                 │               people who want replicas, leaders and partitions changed meanwhile
+//!                 ├─ retention    seeds that end in 3 or 5 change the retention during the faults
 //!                 ├─ invariants   what must never be: logs, replicas that run, what a killed node has promised
 //!                 └─ history      what must be there
 //! ```

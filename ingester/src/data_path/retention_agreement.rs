@@ -33,6 +33,7 @@ use crate::partitions::LocalPartitionsView;
 use crate::partitions::retention::{
     CONFIRMATION_MS, CurrentRetention, Held, NodesRetention, RetentionLimits,
 };
+use crate::planted::{self, Bug};
 use crate::status::overview::ask_each;
 use crate::status::{NodeStatus, ReportSource};
 use record::{NodesRecord, RetentionReport, Round};
@@ -188,7 +189,7 @@ impl RetentionAgreement {
         let meta = &status.meta;
         let (count, answers) = ask_others(status, self.report()).await;
         let mut state = self.state.lock();
-        if 2 * (answers.len() + 1) <= count {
+        if 2 * (answers.len() + 1) <= count && !planted::has(Bug::RetentionByMinority) {
             state.agreed = None;
             return false;
         }

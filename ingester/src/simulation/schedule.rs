@@ -78,6 +78,19 @@ pub(super) enum Fault {
     Lead(u32),
     /// The archive's store is not as it should be.
     Store(StoreTrouble),
+    /// The retention is set, or a pending change comes closer.
+    Retention(RetentionEvent),
+}
+
+/// A step in a change of the retention.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RetentionEvent {
+    /// All nodes are set to so many days.
+    SetAll(i64),
+    /// One node is set to so many days.
+    SetOne(usize, i64),
+    /// All clocks skip a little more than half of the time for which a shorter retention is pending.
+    HalfDelay,
 }
 
 /// Of a node's messages.
@@ -432,6 +445,7 @@ impl Fault {
             | Self::Drain(..)
             | Self::Move(_)
             | Self::Lead(_)
+            | Self::Retention(_)
             | Self::Store(_) => Vec::new(),
         }
     }

@@ -23,6 +23,23 @@ pub(super) struct Shape {
     pub(super) split_series_min: Option<u64>,
 }
 
+/// An operator's procedure that some seeds add to their faults.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Procedure {
+    /// The retention changes during the faults.
+    RetentionChanges,
+}
+
+impl Procedure {
+    /// Only odd seeds have one, because an archive has its own retention, and other timestamps.
+    pub(super) const fn of(seed: u64) -> Option<Self> {
+        match seed % 10 {
+            3 | 5 => Some(Self::RetentionChanges),
+            _ => None,
+        }
+    }
+}
+
 impl Shape {
     /// One partition, on three nodes.
     pub(super) const SMALLEST: Self = Self {

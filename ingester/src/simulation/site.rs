@@ -1,6 +1,8 @@
 //! What a simulated node stands on: a disk that outlives its process, a clock, and a process now and then, with an
 //! ingester and a gateway as `node` has them.
 
+mod retention;
+
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -37,6 +39,7 @@ use crate::gate::{Disk, Measure};
 use crate::meta::{MetaCommand, MetaReply};
 use crate::planted::{self, Bug};
 use crate::role::Ingester;
+use retention::RetentionSetting;
 
 /// When every simulation begins, in milliseconds since the Unix epoch.
 pub(super) const EPOCH_MS: i64 = 1_700_000_000_000;
@@ -82,6 +85,8 @@ pub(super) struct Site {
     config: Config,
     seed: u64,
     disk: Mutex<Platter>,
+    /// Only in a simulation that changes the retention.
+    retention: Mutex<Option<RetentionSetting>>,
     clock: Arc<SimulatedClock>,
     /// How long a sync takes, in microseconds: something between the two.
     sync_us: Arc<Mutex<(u64, u64)>>,
@@ -121,6 +126,8 @@ pub(super) struct Platter {
 #[derive(Debug, Default)]
 pub(super) struct SimulatedClock {
     off_by_ms: AtomicI64,
+    /// The time that all nodes have skipped together.
+    skipped_ms: AtomicI64,
 }
 
 /// A volume that is full or has room for everything, and the memory in use.
@@ -171,6 +178,7 @@ impl Site {
             config,
             seed: seed.wrapping_add(at as u64 + 1),
             disk: Mutex::default(),
+            retention: Mutex::default(),
             clock: Arc::default(),
             sync_us: Arc::new(Mutex::new((SYNC_US_MIN, 2_000))),
             syncs: Arc::default(),
@@ -245,7 +253,7 @@ impl Site {
         let measure = Box::new(Volume(Arc::clone(&self.is_full), self.memory_bytes));
         let readiness = Readiness::new();
         let server = Server::bind(&web(), &context, &readiness).await?;
-        let config = self.config.clone();
+        let config = self.load_config();
         let started =
             Ingester::start_on(storage, None, config, &context, measure, readiness.clone());
         let ingester = started.await?;
@@ -257,6 +265,7 @@ impl Site {
         server.install(Gateway::new(settings, &context, ingester.client())?.router());
         readiness.ready();
         *self.running.lock() = Arc::downgrade(&ingester);
+        self.reload_retention();
         let (sender, orders) = mpsc::channel(ORDERS_MAX);
         *self.orders.lock() = Some(sender);
         let working = async {
@@ -366,6 +375,7 @@ impl Site {
     /// Puts an empty disk in the place of the old one.
     pub(super) fn lose_disk(&self) {
         *self.disk.lock() = Platter::default();
+        self.lose_retention_record();
     }
 
     /// What is on the disk.
@@ -463,7 +473,8 @@ impl Clock for SimulatedClock {
     fn now_ms(&self) -> TimestampMs {
         let elapsed = turmoil::sim_elapsed().unwrap_or_default();
         let elapsed_ms = i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX);
-        EPOCH_MS + elapsed_ms + self.off_by_ms.load(Ordering::Relaxed)
+        let skipped_ms = self.skipped_ms.load(Ordering::Relaxed);
+        EPOCH_MS + elapsed_ms + skipped_ms + self.off_by_ms.load(Ordering::Relaxed)
     }
 }
 

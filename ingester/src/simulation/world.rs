@@ -13,6 +13,7 @@ mod limits;
 mod outage;
 mod probe;
 mod ranged;
+mod retention;
 mod ruled;
 mod scenarios;
 mod silent;
@@ -29,7 +30,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use archive::store::ArchiveStore;
 use archive::testing::seed_ids;
 use head::testing::digest;
-use model::{Labels, RegionMap, TimeRange};
+use model::{Labels, TimeRange};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tracing::debug;
@@ -42,11 +43,12 @@ use super::invariants::Invariants;
 use super::prometheus;
 use super::reader;
 use super::schedule::{self, Event, Fault};
-use super::shape::Shape;
+use super::shape::{Procedure, Shape};
 use super::site::{EPOCH_MS, Site, gateways, peers};
 use super::source::SampleTime;
 use super::store::SharedStore;
 use super::workload::position;
+use retention::RetentionModel;
 
 pub(super) use counts::count;
 pub(super) use deaf::deafen_a_leader;
@@ -111,6 +113,8 @@ struct World<'a> {
     regrets: usize,
     history: Rc<RefCell<History>>,
     invariants: Invariants,
+    /// Only in a simulation that changes the retention.
+    retention: Option<RetentionModel>,
     /// Nodes that nobody hears.
     alone: BTreeSet<usize>,
     traffic: Rc<Cell<Traffic>>,
@@ -127,8 +131,8 @@ pub(super) fn run(seed: u64, length: Duration) -> Report {
     let mut dice = SmallRng::seed_from_u64(seed);
     let shape = Shape::draw(seed, &mut dice);
     let mut world = World::new(seed, shape, dice);
-    let faults = world.live(length).unwrap_or_else(|violation| {
-        world.history.borrow_mut().violate(violation);
+    let faults = world.live(length, Procedure::of(seed)).unwrap_or_else(|violation| {
+        world.history.borrow_mut().violate(violation.to_string());
         0
     });
     world.report(faults)
@@ -166,6 +170,7 @@ impl World<'_> {
             regrets: 0,
             history: Rc::default(),
             invariants: Invariants::default(),
+            retention: None,
             alone: BTreeSet::new(),
             traffic: Rc::default(),
             probe_series: 0,
@@ -176,12 +181,19 @@ impl World<'_> {
     }
 
     /// The whole life of the cluster; returns how many faults it had.
-    fn live(&mut self, length: Duration) -> Result<usize, String> {
+    fn live(&mut self, length: Duration, procedure: Option<Procedure>) -> turmoil::Result<usize> {
+        let changes_retention = procedure == Some(Procedure::RetentionChanges);
+        if changes_retention {
+            self.model_retention();
+        }
         self.form()?;
         // The probes of a scenario need partitions that do not change.
         if !self.shape.has_archive && self.shape.replication > 1 && !self.shape.scales() {
             let scenario = Scenario::ALL[self.dice.random_range(0..Scenario::ALL.len())];
             self.play(scenario)?;
+        }
+        if changes_retention {
+            self.backfill(retention::FIRST_DAYS)?;
         }
         let reads_before = self.history.borrow().reads;
         let is_over = Rc::new(Cell::new(false));
@@ -190,11 +202,17 @@ impl World<'_> {
         if self.shape.scales() {
             events.extend(schedule::draw_key_splits(&mut self.dice, length));
         }
+        if changes_retention {
+            events.extend(self.draw_retention_events(length));
+        }
         self.suffer(&events, length)?;
         if self.history.borrow().reads == reads_before {
-            return Err("no read had an answer while nodes failed, which proves nothing".to_owned());
+            return Err("no read had an answer while nodes failed, which proves nothing".into());
         }
         self.conclude(&is_over)?;
+        if changes_retention {
+            self.conclude_retention()?;
+        }
         Ok(events.len())
     }
 
@@ -301,6 +319,7 @@ impl World<'_> {
         self.sim.step().map_err(|error| format!("a node gave up: {error}"))?;
         if self.sim.elapsed().subsec_millis().is_multiple_of(100) {
             debug!(elapsed = ?self.sim.elapsed(), "simulated time");
+            self.check_retention();
         }
         self.spring();
         self.invariants.follow(&self.sites, self.sim.elapsed())?;
@@ -377,8 +396,7 @@ impl World<'_> {
     /// Each series has to be in the partition that owns it, and in no other. What has left it is in the archive.
     fn audit(&mut self) {
         let (table, tenants) = (self.table(), self.history.borrow().tenants());
-        let regions = RegionMap::new(table.route_epoch, table.regions.clone());
-        let regions = regions.expect("each position has one owner");
+        let regions = self.regions();
         let owner = |labels: &Labels| regions.owner(position(labels));
         let mut parts = self.history.borrow().divide(owner);
         let archived = self.read_archive(&tenants);
@@ -406,6 +424,13 @@ impl World<'_> {
         let at_ms = self.sim.elapsed().as_millis();
         debug!(at_ms, "{what}");
         writeln!(self.history.borrow_mut().course, "{at_ms}\t{what}").unwrap();
+    }
+
+    /// The violations so far, and then the error that has ended a run.
+    fn failures(&self, outcome: turmoil::Result) -> Vec<String> {
+        let mut failures = self.history.borrow().violations.clone();
+        failures.extend(outcome.err().map(|error| error.to_string()));
+        failures
     }
 
     fn report(self, faults: usize) -> Report {

@@ -80,6 +80,7 @@ impl World<'_> {
                 self.tell(order);
             }
             Fault::Store(trouble) => self.store.begin(trouble),
+            Fault::Retention(event) => self.change_retention(event),
         }
     }
 
@@ -137,6 +138,7 @@ impl World<'_> {
             | Fault::Lose(..)
             | Fault::Join(_)
             | Fault::Move(_)
+            | Fault::Retention(_)
             | Fault::Lead(_) => {}
         }
     }

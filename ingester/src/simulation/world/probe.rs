@@ -8,14 +8,14 @@ use cluster::client::SeriesRequest;
 use cluster::client::reads::ReadOptions;
 use cluster::{FrameBuilder, FrameRef, IngesterClient};
 use futures::FutureExt;
-use model::{Labels, PartitionId, TenantId, TimeRange};
+use model::{Labels, PartitionId, Position, TenantId, TimeRange};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use super::World;
 use crate::simulation::reader::CONSISTENCIES;
 use crate::simulation::site::EPOCH_MS;
-use crate::simulation::workload::position;
+use crate::simulation::workload::{position, tenant_of};
 
 /// Between two attempts.
 const RETRY: Duration = Duration::from_millis(20);
@@ -49,6 +49,16 @@ impl Probe {
     /// How many partitions its routing table has.
     pub(super) fn partitions(&self) -> usize {
         self.client.routes().current().partitions.len()
+    }
+
+    /// Writes the samples of one series in turn, without recording them in the history.
+    pub(super) fn backfill(&self, labels: Labels, times_ms: Vec<i64>) -> JoinHandle<()> {
+        let client = Arc::clone(&self.client);
+        self.runtime.spawn(async move {
+            for t in times_ms {
+                append(Arc::clone(&client), vec![(position(&labels), frame(&labels, t))]).await;
+            }
+        })
     }
 
     /// Runs `work` in its process.
@@ -92,7 +102,7 @@ impl World<'_> {
                 candidates.find(|labels| routes.regions.owner(position(labels)) == *partition);
             let labels = labels.expect("every partition owns slots");
             self.history.borrow_mut().send(&labels, t, VALUE.to_bits());
-            frames.push((*partition, frame(&labels, t)));
+            frames.push((position(&labels), frame(&labels, t)));
             series.push(labels);
         }
         let task = probe.runtime.spawn(append(Arc::clone(&probe.client), frames));
@@ -154,17 +164,18 @@ impl World<'_> {
 
 fn frame(labels: &Labels, t: i64) -> Bytes {
     let mut builder = FrameBuilder::default();
-    builder.start(&TenantId::anonymous());
+    builder.start(&tenant_of(labels));
     let series = FrameRef::New(builder.add_series(labels.encoded()));
     builder.push(series, t, VALUE);
     builder.finish()
 }
 
-async fn append(client: Arc<dyn IngesterClient>, mut frames: Vec<(PartitionId, Bytes)>) {
+async fn append(client: Arc<dyn IngesterClient>, mut frames: Vec<(Position, Bytes)>) {
     loop {
         let routes = client.routes().current();
-        let address = |(id, frame): &(PartitionId, Bytes)| {
-            let route = routes.partitions.iter().find(|route| route.id == *id);
+        let address = |(position, frame): &(Position, Bytes)| {
+            let owner = routes.regions.owner(*position);
+            let route = routes.partitions.iter().find(|route| route.id == owner);
             (routes.destination(route.expect("partitions are never removed")), frame.clone())
         };
         let request = frames.iter().map(address).collect();

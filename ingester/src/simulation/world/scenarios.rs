@@ -139,12 +139,12 @@ impl World<'_> {
         Ok(waited)
     }
 
-    fn knows_routes(&self, partitions: usize) -> bool {
+    pub(super) fn knows_routes(&self, partitions: usize) -> bool {
         let mut founders = (0..self.shape.founders).map(|node| self.probe(node));
         founders.all(|probe| probe.is_some_and(|probe| probe.partitions() == partitions))
     }
 
-    fn running_probe(&self, node: usize) -> Result<Probe, String> {
+    pub(super) fn running_probe(&self, node: usize) -> Result<Probe, String> {
         self.probe(node).ok_or_else(|| format!("{} does not run", self.name(node)))
     }
 

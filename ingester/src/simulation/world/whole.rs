@@ -1,10 +1,12 @@
 //! When a simulated cluster is as it should be.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use head::testing::digest;
-use model::PartitionId;
+use model::{PartitionId, RegionMap};
 
 use super::{Life, World};
 use crate::meta::table::{Duty, Partition, Table};
@@ -13,6 +15,8 @@ use crate::simulation::site::Site;
 
 /// Of a partition that has only records.
 const ISOLATED_REPLICAS: usize = 5;
+/// A new cluster is balanced once its table has not changed for this long.
+const BALANCED_AFTER: Duration = Duration::from_secs(3);
 
 impl World<'_> {
     /// What the cluster has agreed on, as far as a node that runs knows.
@@ -21,6 +25,25 @@ impl World<'_> {
         let newest = self.sites.iter().max_by_key(|site| site.epoch());
         let ingester = newest.and_then(|site| site.ingester());
         ingester.map(|ingester| ingester.meta().group.machine().table()).unwrap_or_default()
+    }
+
+    /// The owners of all series, by the newest table.
+    pub(super) fn regions(&self) -> RegionMap {
+        let table = self.table();
+        RegionMap::new(table.route_epoch, table.regions).expect("each position has one owner")
+    }
+
+    /// Waits until no replica is about to move. A cluster is also whole between two moves.
+    pub(super) fn await_balance(&mut self) -> turmoil::Result {
+        let epoch = Cell::new(0);
+        let since = Cell::new(Duration::ZERO);
+        Ok(self.until("balance its replicas", |world| {
+            let newest = world.table().epoch;
+            if epoch.replace(newest) != newest {
+                since.set(world.sim.elapsed());
+            }
+            world.sim.elapsed() >= since.get() + BALANCED_AFTER && world.is_whole()
+        })?)
     }
 
     /// The replicas of one partition, with the places of their nodes.
