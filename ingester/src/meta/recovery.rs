@@ -24,6 +24,8 @@ use crate::level;
 
 /// The fewest voters of which one may fail.
 const TOLERANT_VOTERS: usize = 3;
+/// The status reports a loss for this long.
+const REPORT_DURATION_MS: i64 = 24 * 3_600_000;
 
 /// The last recovery of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,9 +33,9 @@ pub(crate) struct PartitionRecovery {
     pub(crate) stage: RecoveryStage,
     /// The epoch of the routes that have fenced or resumed it, whichever came last.
     pub(crate) epoch: u64,
-    /// The time of the survivors' newest sample; `None` if they had none.
+    /// The time of the survivors' newest sample; `None` if they had none, or it is unknown.
     pub(crate) newest_ms: Option<i64>,
-    /// The last entry that was kept; 0 while it is fenced.
+    /// The last entry that was kept; an upper bound while it is fenced.
     pub(crate) last_index: u64,
     /// The time of the resumption; 0 while it is fenced.
     pub(crate) resumed_ms: i64,
@@ -156,13 +158,13 @@ impl Table {
     /// A fenced partition is fenced again, because the reports for its fence say nothing about the newly lost nodes.
     fn fence_for(&self, partition: &Partition, named: &[LostPartition]) -> Option<LostPartition> {
         let id = partition.id;
-        let named = named.iter().find(|it| it.id == id).copied();
         if self.is_fenced(id) {
-            // Closed replicas report no time.
+            // Closed replicas report no time, and the recorded one may be that of a replica which is lost now.
             let recorded_ms = self.recoveries.get(&id)?.newest_ms;
-            let newest_ms = named.and_then(|it| it.newest_ms).or(recorded_ms);
+            let newest_ms = recorded_ms.filter(|_| !self.has_lost_replica(partition));
             return Some(LostPartition { id, newest_ms });
         }
+        let named = named.iter().find(|it| it.id == id).copied();
         named.filter(|_| self.copied_by(id).is_none() && self.has_lost_replica(partition))
     }
 
@@ -179,11 +181,16 @@ impl Table {
         }
         self.add_replicas(&mut survivors, 1);
         self.begin_generation(id, survivors, Vec::new());
+        // The new record must cover the loss of the one that it replaces, while that is being restored or reported.
+        let previous = self.recoveries.get(&id).copied();
+        let unfinished = previous.filter(|it| it.stage != RecoveryStage::Ended);
+        let recent = previous
+            .filter(|it| newest_ms < Some(it.resumed_ms.saturating_add(REPORT_DURATION_MS)));
         let recovery = PartitionRecovery {
             stage: RecoveryStage::Fenced,
             epoch: self.epoch + 1,
-            newest_ms,
-            last_index: 0,
+            newest_ms: unfinished.or(recent).map_or(newest_ms, |it| it.newest_ms.min(newest_ms)),
+            last_index: unfinished.map_or(u64::MAX, |it| it.last_index),
             resumed_ms: 0,
         };
         self.recoveries.insert(id, recovery);
@@ -237,7 +244,9 @@ impl Table {
         if let Some(successor) = self.successor(id).map(|(new, _)| new.id) {
             self.assign_slots(successor);
         }
-        let newest_ms = self.recoveries.get(&id).and_then(|it| it.newest_ms);
+        let recorded = self.recoveries.get(&id);
+        let newest_ms = recorded.and_then(|it| it.newest_ms);
+        let last_index = recorded.map_or(last_index, |it| it.last_index.min(last_index));
         let recovery = PartitionRecovery {
             stage: RecoveryStage::AwaitsCopies,
             epoch: self.epoch + 1,

@@ -213,7 +213,7 @@ fn recovery(
     Some(RecoveryOverview {
         is_fenced,
         awaits_copies: recovery.stage == RecoveryStage::AwaitsCopies,
-        last_index: recovery.last_index,
+        last_index: if recovery.resumed_ms == 0 { 0 } else { recovery.last_index },
         lost_after_ms: recovery.newest_ms,
         resumed_ms: (!is_fenced).then_some(recovery.resumed_ms),
         damaged_nodes: damaged_nodes(partition, recovery.epoch, reports).unwrap_or_default(),
