@@ -80,9 +80,11 @@ impl Removal<'_> {
     fn complete(&mut self) -> anyhow::Result<Overview> {
         let mut previous = RemovalStep::Done;
         let mut since = Instant::now();
+        let mut silent = self.nodes.clone();
         loop {
             let now = overview(self.server)?;
-            let step = next(&now, &self.nodes, self.is_confirmed)?;
+            silent.retain(|node| !now.responds(*node));
+            let step = next(&now, &self.nodes, &silent, self.is_confirmed)?;
             let is_new = step != previous;
             match &step {
                 RemovalStep::Done => return Ok(now),
@@ -185,9 +187,19 @@ pub(crate) fn has_name(node: &NodeOverview, name: &str) -> bool {
     name == node.address || Some(named_host) == host || name.parse::<u64>() == Ok(node.node)
 }
 
-fn next(now: &Overview, nodes: &[u64], is_confirmed: bool) -> anyhow::Result<RemovalStep> {
-    let live: Vec<&NodeOverview> =
-        now.nodes.iter().filter(|it| it.answers && nodes.contains(&it.node)).collect();
+/// The next step to remove `nodes`, of which the `silent` ones have never responded during this command. The others are
+/// drained even if they stop responding, because they may only be restarting.
+fn next(
+    now: &Overview,
+    nodes: &[u64],
+    silent: &[u64],
+    is_confirmed: bool,
+) -> anyhow::Result<RemovalStep> {
+    let live: Vec<&NodeOverview> = now
+        .nodes
+        .iter()
+        .filter(|it| nodes.contains(&it.node) && !silent.contains(&it.node))
+        .collect();
     if let Some(NodeOverview { node, .. }) = live.first() {
         ensure!(
             !is_confirmed,
@@ -197,7 +209,7 @@ fn next(now: &Overview, nodes: &[u64], is_confirmed: bool) -> anyhow::Result<Rem
         check_drain(now, nodes)?;
     }
     let mut dead = now.unreachable_nodes();
-    dead.retain(|node| nodes.contains(node));
+    dead.retain(|node| silent.contains(node));
     if !dead.is_empty() {
         let level = if is_confirmed { RECOVERY_LEVEL } else { LEVEL_MIN };
         ensure!(
@@ -218,7 +230,7 @@ fn next(now: &Overview, nodes: &[u64], is_confirmed: bool) -> anyhow::Result<Rem
     if !now.forgotten_voters.is_empty() {
         return Ok(wait(now, "replacing a voter of the meta group"));
     }
-    if !live.is_empty() && now.nodes.iter().any(|node| !node.answers) {
+    if !live.is_empty() && now.nodes.iter().any(|it| !it.answers && !nodes.contains(&it.node)) {
         return Ok(wait(now, "waiting for the nodes that stay to respond"));
     }
     let serving = live.iter().filter(|node| !node.drains);
@@ -230,7 +242,10 @@ fn next(now: &Overview, nodes: &[u64], is_confirmed: bool) -> anyhow::Result<Rem
     if left > 0 {
         return Ok(wait(now, &format!("partitions left to copy: {left}")));
     }
-    let first = live.iter().map(|it| it.node).min_by_key(|node| now.meta_voters.contains(node));
+    let first = live
+        .iter()
+        .map(|it| it.node)
+        .min_by_key(|node| (now.responds(*node), now.meta_voters.contains(node)));
     Ok(match first {
         None => RemovalStep::Done,
         Some(node) if now.meta_quorum_needs(node) => {

@@ -32,6 +32,12 @@ pub(crate) fn outage() -> Overview {
     now
 }
 
+/// The step of a command that has just started.
+fn first_step(now: &Overview, nodes: &[u64], is_confirmed: bool) -> anyhow::Result<RemovalStep> {
+    let silent: Vec<u64> = nodes.iter().copied().filter(|node| !now.responds(*node)).collect();
+    next(now, nodes, &silent, is_confirmed)
+}
+
 fn give(commands: &str) -> RemovalStep {
     RemovalStep::Give(commands.split(' ').map(String::from).collect())
 }
@@ -43,7 +49,7 @@ fn assert_waits(step: &RemovalStep, reason: &str) {
 
 #[test]
 fn nodes_are_drained_together_and_forgotten_one_at_a_time() {
-    let step = |now: &Overview| next(now, &[4, 5], false).unwrap();
+    let step = |now: &Overview| first_step(now, &[4, 5], false).unwrap();
     let mut now = Overview { meta_voters: vec![1, 2, 4], ..five_nodes() };
     assert_eq!(step(&now), give("drain?node=4 drain?node=5"));
     now.nodes[3].drains = true;
@@ -67,23 +73,35 @@ fn nodes_are_drained_together_and_forgotten_one_at_a_time() {
 }
 
 #[test]
+fn a_node_that_stops_during_its_drain_is_forgotten_only_when_it_is_empty() {
+    let step = |now: &Overview| next(now, &[4, 5], &[], false).unwrap();
+    let mut now = five_nodes();
+    now.nodes[3].drains = true;
+    now.nodes[4].drains = true;
+    now.nodes[4].answers = false;
+    assert_waits(&step(&now), "partitions left to copy: 1; start or reconnect node 5");
+    now.partitions[0].replicas.pop();
+    assert_eq!(step(&now), give("forget?node=5"));
+}
+
+#[test]
 fn the_last_but_one_node_stays_until_the_meta_group_does_not_need_it() {
     let mut now = Overview { replication_factor: 1, partitions: Vec::new(), ..five_nodes() };
     now.nodes.truncate(2);
     now.nodes[1].drains = true;
     for voters in [vec![2], vec![1, 2]] {
         now.meta_voters = voters;
-        assert_waits(&next(&now, &[2], false).unwrap(), "vote off node 2");
+        assert_waits(&first_step(&now, &[2], false).unwrap(), "vote off node 2");
     }
     now.meta_voters = vec![1];
-    assert_eq!(next(&now, &[2], false).unwrap(), give("forget?node=2"));
+    assert_eq!(first_step(&now, &[2], false).unwrap(), give("forget?node=2"));
 }
 
 #[test]
 fn dead_nodes_need_neither_a_feature_level_nor_enough_other_nodes() {
     let mut now = Overview { replication_factor: 5, level: 1, ..outage() };
     now.nodes[4].level = 1;
-    assert_eq!(next(&now, &[4, 5], false).unwrap(), RemovalStep::Unreachable(vec![4, 5]));
+    assert_eq!(first_step(&now, &[4, 5], false).unwrap(), RemovalStep::Unreachable(vec![4, 5]));
 }
 
 #[test]
@@ -108,7 +126,9 @@ fn a_loss_must_be_confirmed_for_all_unreachable_nodes_and_needs_a_meta_quorum() 
     assert_eq!(refusal(&outage(), &[5], true), expected);
     let now = Overview { lacks_meta_quorum: true, ..outage() };
     assert!(refusal(&now, &[4, 5], true).contains("`varve cluster recover`"));
-    assert!(next(&now, &[3, 4], true).unwrap_err().to_string().starts_with("node 3 responds"));
+    assert!(
+        first_step(&now, &[3, 4], true).unwrap_err().to_string().starts_with("node 3 responds")
+    );
 }
 
 #[test]
@@ -118,12 +138,12 @@ fn a_recovery_is_awaited_unless_it_has_only_damaged_replicas() {
     now.partitions[0].replicas.truncate(1);
     let fenced = RecoveryOverview { is_fenced: true, ..RecoveryOverview::default() };
     now.partitions[0].recovery = Some(fenced.clone());
-    assert_waits(&next(&now, &[4, 5], true).unwrap(), "being recovered: 1");
+    assert_waits(&first_step(&now, &[4, 5], true).unwrap(), "being recovered: 1");
     now.partitions[0].recovery = Some(RecoveryOverview { damaged_nodes: vec![3], ..fenced });
-    assert!(next(&now, &[4, 5], true).unwrap_err().to_string().ends_with("remove 3`"));
+    assert!(first_step(&now, &[4, 5], true).unwrap_err().to_string().ends_with("remove 3`"));
     now.partitions[0].recovery = Some(RecoveryOverview::default());
     now.partitions[0].replicas[0].state = Leads;
-    assert_eq!(next(&now, &[4, 5], true).unwrap(), RemovalStep::Done);
+    assert_eq!(first_step(&now, &[4, 5], true).unwrap(), RemovalStep::Done);
 }
 
 #[test]
@@ -145,7 +165,7 @@ fn a_drain_that_could_lose_something_does_not_begin() {
         now.nodes[1].level = level;
         now
     };
-    assert_eq!(next(&with_level(16), &[4], false).unwrap(), give("drain?node=4"));
+    assert_eq!(first_step(&with_level(16), &[4], false).unwrap(), give("drain?node=4"));
     for (now, nodes, expected) in [
         (five_nodes(), &[3, 4, 5][..], "`varve cluster set-replication 2`"),
         (outage(), &[3, 4, 5], "`varve cluster remove 4 5`"),
@@ -154,7 +174,7 @@ fn a_drain_that_could_lose_something_does_not_begin() {
         (with_level(15), &[4], "upgrade them first"),
         (with_level(16), &[3, 4, 5], "upgrade them first"),
     ] {
-        let error = next(&now, nodes, false).unwrap_err().to_string();
+        let error = first_step(&now, nodes, false).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
 }
