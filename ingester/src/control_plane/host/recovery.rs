@@ -16,9 +16,10 @@ use bytes::Bytes;
 use chassis::jitter;
 use consensus::GroupId;
 use futures::FutureExt as _;
-use head::command::encode_deletes;
+use head::command::{encode_deletes, encode_receipt};
 use head::delete_sealed_after;
-use model::PartitionId;
+use model::closed_days::Receipt;
+use model::{Day, PartitionId};
 use parking_lot::Mutex;
 use proto::meta::{FenceReport, FencedReplica, ReportAnswer};
 use tokio::time::Instant;
@@ -33,7 +34,7 @@ use crate::meta::access::MetaAccess;
 use crate::meta::recovery::Resumption;
 use crate::meta::table::{Partition, Table};
 use crate::status::membership::LEASE;
-use crate::status::{ReportSource, overview};
+use crate::status::{NodeStatus, ReportSource, overview};
 
 /// Added to the lease, for clocks that run at different rates.
 const LEASE_MARGIN: Duration = Duration::from_secs(1);
@@ -48,6 +49,7 @@ pub(super) struct FenceReports(Mutex<BTreeMap<PartitionId, FenceReport>>);
 struct TakeOver {
     opener: Opener,
     meta: MetaAccess,
+    status: NodeStatus,
     id: GroupId,
     /// The epoch of the fence.
     epoch: u64,
@@ -163,6 +165,7 @@ impl Host {
             let take_over = TakeOver {
                 opener: self.opener.clone(),
                 meta: meta.clone(),
+                status: self.status.clone(),
                 id,
                 epoch: report.epoch,
             };
@@ -211,17 +214,30 @@ impl TakeOver {
             run_blocking(move || Ok(delete_sealed_after(&*state, state_id, last)?)).await?;
         }
         tokio::time::sleep_until(leases_end).await;
+        let mut commands: Vec<Bytes> = Vec::new();
+        if last.is_none() {
+            let receipt = self.receipt_for_left_days().boxed().await;
+            commands.extend(receipt);
+        }
         if !self.is_current() {
             return Err(superseded());
         }
         // The lost entries may include acknowledged deletes, which the first read must already respect.
         let deletes = self.meta.group.machine().deletes();
-        let mut commands = Vec::new();
         if deletes.version > 0 {
             commands.push(Bytes::from(encode_deletes(&deletes)));
         }
         raft.take_over(&health, commands).await?;
         Ok(last.unwrap_or(0))
+    }
+
+    /// A receipt for the days that have left other partitions. Without it, an empty partition claims to have all samples
+    /// until its first hand-over, which a paused archive never has. It has no generation, so the exact receipt still follows.
+    async fn receipt_for_left_days(&self) -> Option<Bytes> {
+        let partitions = self.status.overview().await.partitions;
+        let left_ms = partitions.iter().filter_map(|it| it.left_ms).max()?;
+        let receipt = Receipt { merge: 1, leaves: Day::of(left_ms), ..Receipt::default() };
+        Some(Bytes::from(encode_receipt(&receipt)))
     }
 
     /// Proposes the resumption until this node's table no longer has the fence.
