@@ -5,7 +5,7 @@ import { test } from "node:test";
 import type { Silence } from "../../src/pages/alerts/answers";
 import { keptBy } from "../../src/pages/alerts/kept";
 import { readDraft } from "../../src/pages/alerts/silence_draft";
-import { lacksQuorum, type Replica } from "../../src/pages/cluster/overview";
+import { lacksQuorum, losses, type Replica } from "../../src/pages/cluster/overview";
 import { byDashboard } from "../../src/pages/query_costs";
 import { metadataOf, suggestions } from "../../src/pages/suggestions";
 import { labelChanges } from "../../src/pages/targets/label_changes";
@@ -68,4 +68,10 @@ test("a relabel step shows only what it has changed", () => {
     changes.map(({ sign, pair }) => sign + pair),
     ['−a="1"', '−c="3"', '+c="4"', '+d="5"'],
   );
+});
+
+test("the loss of a recovery is shown for a day", () => {
+  const partitions = [{ partition: 7, series: 0, replicas: [], recovery: { lost_after_ms: 0, resumed_ms: 60_000 } }];
+  assert.match(losses({ partitions }, 60_000).join(), /^Partition 7 .* since about 1970-01-01 00:00:00 UTC/);
+  assert.deepEqual(losses({ partitions }, 25 * 3_600_000), []);
 });

@@ -10,7 +10,15 @@ import { Tasks } from "../../parts/tasks";
 import { Chips } from "../../parts/values";
 import { formatElapsed } from "../../text/duration";
 import { counted, formatCount } from "../../text/number";
-import { type ClusterNode, lacksQuorum, type Overview, type Partition, type Replica, troubles } from "./overview";
+import {
+  type ClusterNode,
+  lacksQuorum,
+  losses,
+  type Overview,
+  type Partition,
+  type Replica,
+  troubles,
+} from "./overview";
 import { Vitals } from "./vitals";
 
 const REPLICA_STATES: Record<Replica["state"], [Tone, string]> = {
@@ -33,6 +41,7 @@ export function ClusterPage() {
   const show = (overview: Overview) => (
     <>
       {!asked.failure && <Verdict overview={overview} />}
+      <Losses overview={overview} />
       <Facts
         tiles
         facts={[
@@ -71,6 +80,20 @@ function Verdict({ overview }: { overview: Overview }) {
       title={lost > 0 ? `There is no quorum for ${counted(lost, "partition")}.` : "The cluster needs attention."}
     >
       {lost > 0 && "Writes and queries fail until a majority of the replicas is available."}
+      <ul>
+        {found.map((text) => (
+          <li>{text}</li>
+        ))}
+      </ul>
+    </Notice>
+  );
+}
+
+function Losses({ overview }: { overview: Overview }) {
+  const found = losses(overview, Date.now());
+  if (found.length === 0) return null;
+  return (
+    <Notice tone="info" title="Samples may have been lost with removed nodes.">
       <ul>
         {found.map((text) => (
           <li>{text}</li>

@@ -2,6 +2,7 @@
 
 import { formatElapsed } from "../../text/duration";
 import { counted } from "../../text/number";
+import { formatTime } from "../../text/time";
 
 export interface ClusterNode {
   node: number;
@@ -29,7 +30,7 @@ export interface Partition {
   series: number;
   made_from?: number;
   is_leader_isolated?: boolean;
-  recovery?: { is_fenced?: boolean; awaits_copies?: boolean };
+  recovery?: { is_fenced?: boolean; awaits_copies?: boolean; lost_after_ms?: number; resumed_ms?: number };
   replicas: Replica[];
 }
 
@@ -40,7 +41,7 @@ export interface Overview {
   replication_factor: number;
   nodes: ClusterNode[];
   partitions: Partition[];
-  archive?: { node?: number; failure?: string };
+  archive?: { node?: number; url?: string; failure?: string };
   scraping?: { is_enabled: boolean; gateways: { name: string; jobs: string }[] };
   rules?: { is_enabled: boolean; rulers: { name: string; units: number }[] };
   forwarding?: { storage: string; behind_ms: number; trouble?: string }[];
@@ -55,6 +56,22 @@ const BEHIND_MS_MAX = 60_000;
 export function lacksQuorum({ replicas }: Partition): boolean {
   const voters = replicas.filter(({ state }) => state !== "joins" && state !== "leaves");
   return voters.length > 0 && 2 * voters.filter(({ state }) => state === "silent").length >= voters.length;
+}
+
+/** As in `varve cluster status`: the loss of a recovery is reported for this long. */
+const LOSS_NOTE_MS = 24 * 3_600_000;
+
+/** A sentence for each partition that was recently recovered. They need no action. */
+export function losses({ partitions, archive }: Pick<Overview, "partitions" | "archive">, nowMs: number): string[] {
+  const time = (ms: number) => `${formatTime(ms, "utc")} UTC`;
+  const copies = archive?.url ? ", except those in recovery copies" : "";
+  return partitions.flatMap(({ partition, recovery }) => {
+    const resumed = recovery?.resumed_ms;
+    if (resumed === undefined || nowMs - resumed >= LOSS_NOTE_MS) return [];
+    const after = recovery?.lost_after_ms;
+    const writes = after === undefined ? "Any of its unarchived writes" : `Writes since about ${time(after)}`;
+    return [`Partition ${partition} was recovered at ${time(resumed)}. ${writes} may be lost${copies}.`];
+  });
 }
 
 /** Something that lasts until an operator acts. */
