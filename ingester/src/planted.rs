@@ -67,6 +67,8 @@ pub(crate) enum Bug {
     CompleteWithoutWhatLeft,
     /// A round of the retention counts without a majority. A node that is cut off deletes samples that the others keep.
     RetentionByMinority,
+    /// A write is acknowledged without a membership lease. Reads miss the writes of cut-off nodes after their removal.
+    AckWithoutMembership,
     /// Deltas are summed while an earlier entry is in flight. Totals lack its deltas. The tests of the appender find it, since
     /// the simulation sends no deltas.
     DeltasBesideEntryInFlight,
@@ -112,7 +114,7 @@ mod switch {
 
     impl Bug {
         /// The bugs that random seeds can find. [`Self::RetentionByMinority`] needs its fixed case.
-        pub(crate) const ALL: [Self; 26] = [
+        pub(crate) const ALL: [Self; 27] = [
             Self::AckBeforeCommit,
             Self::AckBeforeSync,
             Self::AckWithFirstGroup,
@@ -139,6 +141,7 @@ mod switch {
             Self::KeyFromName,
             Self::LeavesBeforeMerge,
             Self::CompleteWithoutWhatLeft,
+            Self::AckWithoutMembership,
         ];
     }
 }

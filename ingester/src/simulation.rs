@@ -9,6 +9,7 @@
 //!                 ├─ workload     seeds 25 to 49, 75 to 99 and so on have key ranges: several tenants and metrics, automatic
 //!                 │               splits, splits at keys, and a reader of single metrics whose routes are late
 //!                 ├─ scenario     one fault in a healthy, idle cluster, with a deadline for its recovery
+//!                 ├─ recovery     seeds that end in 9 lose two of five nodes, and recover their partitions
 //!                 ├─ schedule     kills at any time or at the worst one (ambush), stops, lost disks and nodes,
 //!                 │               cut, torn, one-way and late links, slow, hanging and full disks, stalled groups,
 //!                 │               clocks, idle periods, nodes that join, a store that is away, slow or fails, and

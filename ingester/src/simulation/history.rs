@@ -4,6 +4,7 @@
 //! |---|---|
 //! | an ack | there once, bit for bit, on every replica |
 //! | nothing, or a failure that a retry cures | there or not |
+//! | an ack before a recovery whose survivor lacked the sample | there or not |
 //!
 //! Whatever else is there comes from nowhere.
 
@@ -54,6 +55,8 @@ pub(super) struct History {
     samples: BTreeMap<Labels, BTreeMap<i64, Sent>>,
     /// Labels `seq` of series whose only sample was acked, in order of the acks.
     seen: Vec<String>,
+    /// The labels among them that a recovery may have lost.
+    excused: BTreeSet<String>,
     /// All acks.
     acks: u64,
     /// The times of the first and the last sample.
@@ -98,6 +101,28 @@ impl History {
         self.seen.extend(labels.get("seq").map(str::to_owned));
     }
 
+    /// Allows a recovered partition to lack the samples that were acknowledged so far, unless they have `survived`. Returns
+    /// their number.
+    pub(super) fn excuse(
+        &mut self,
+        survived: &SamplesBySeries,
+        is_own: impl Fn(&Labels) -> bool,
+    ) -> usize {
+        let mut count = 0;
+        for (labels, samples) in self.samples.iter_mut().filter(|(labels, _)| is_own(labels)) {
+            let has_survived =
+                |t: &TimestampMs| survived.get(labels).is_some_and(|it| it.contains_key(t));
+            for (_, sent) in
+                samples.iter_mut().filter(|(t, it)| it.ack.is_some() && !has_survived(t))
+            {
+                sent.ack = None;
+                self.excused.extend(labels.get("seq").map(str::to_owned));
+                count += 1;
+            }
+        }
+        count
+    }
+
     /// How many acks there were, and of which time samples were sent.
     pub(super) const fn extent(&self) -> (u64, Option<TimeRange>) {
         (self.acks, self.written)
@@ -112,7 +137,7 @@ impl History {
     pub(super) fn read(&mut self, way: usize, seen: usize, found: &[String]) {
         self.reads[way] += 1;
         let lacking = self.seen[..seen].iter().filter(|seq| found.binary_search(seq).is_err());
-        let lacking: Vec<&String> = lacking.collect();
+        let lacking: Vec<&String> = lacking.filter(|seq| !self.excused.contains(*seq)).collect();
         if let Some(first) = lacking.first() {
             let count = lacking.len();
             let violation = format!("a read lacks {count} acked samples, such as {first}");

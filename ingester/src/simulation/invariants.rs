@@ -8,14 +8,14 @@
 //!
 //! What has to outlive a process is looked at when it is killed ([`super::promises`]).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::{Cut, PartitionId};
 
 use super::logs::Logs;
-use super::running::Watch;
+use super::running::{Running, Watch};
 use super::site::Site;
 
 /// Between two looks at the disks, which are long beside a step of the simulation.
@@ -26,6 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) struct Invariants {
     logs: Logs,
     watch: Watch,
+    /// The sites that were removed as lost. Their logs may continue apart from the cluster's.
+    lost: BTreeSet<usize>,
     /// The newest table that was seen.
     epoch: u64,
     /// How each partition was split off.
@@ -46,6 +48,12 @@ impl Invariants {
         }
         self.looked = now;
         self.look(sites)
+    }
+
+    /// Notes that a partition will continue from `survivor`, without the `lost` sites.
+    pub(super) fn expect_recovery(&mut self, survivor: &Running, lost: &[usize]) {
+        self.lost.extend(lost);
+        self.logs.continue_from(survivor);
     }
 
     /// Whether a partition was split off at a key.
@@ -71,10 +79,12 @@ impl Invariants {
 
     /// Looks at all disks, and at all replicas that run.
     fn look(&mut self, sites: &[Arc<Site>]) -> Result<(), String> {
-        for site in sites {
+        for (at, site) in sites.iter().enumerate() {
             let replicas = site.replicas();
             self.watch.look(&replicas)?;
-            self.logs.look(&site.disk(), &replicas)?;
+            if !self.lost.contains(&at) {
+                self.logs.look(&site.disk(), &replicas)?;
+            }
             let closed = site.closed();
             if !closed.is_empty() {
                 let name = &site.name;

@@ -45,6 +45,13 @@ impl Logs {
         self.lives.extend(first.map(|first| (partition.id.0, first)));
     }
 
+    /// Forgets the commits of a partition that its `survivor` does not know of. A recovery may reuse their indexes.
+    pub(super) fn continue_from(&mut self, survivor: &Running) {
+        let recovered = self.life(survivor.id);
+        let last = survivor.now.committed.map(|entry| entry.index);
+        self.committed.retain(|(life, index), _| *life != recovered || Some(*index) <= last);
+    }
+
     /// Replicas get their ids in order, and all of them new ones when their partition begins anew.
     fn life(&self, GroupId { partition, replica }: GroupId) -> Life {
         let lives = self.lives.range((partition, 0)..=(partition, replica));

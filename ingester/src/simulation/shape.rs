@@ -28,6 +28,8 @@ pub(super) struct Shape {
 pub(super) enum Procedure {
     /// The retention changes during the faults.
     RetentionChanges,
+    /// Before the faults, two nodes are lost, and their partitions are recovered.
+    Recovery,
 }
 
 impl Procedure {
@@ -35,6 +37,7 @@ impl Procedure {
     pub(super) const fn of(seed: u64) -> Option<Self> {
         match seed % 10 {
             3 | 5 => Some(Self::RetentionChanges),
+            9 => Some(Self::Recovery),
             _ => None,
         }
     }
@@ -50,6 +53,10 @@ impl Shape {
         has_archive: false,
         split_series_min: None,
     };
+
+    /// The fewest nodes of which two can be lost with the quorums of some partitions, but not that of the meta group.
+    pub(super) const RECOVERABLE: Self =
+        Self { founders: 5, nodes: 5, partitions: 4, ..Self::SMALLEST };
 
     /// Mostly three nodes and three replicas: there every failure counts. Every other seed has an archive.
     pub(super) fn draw(seed: u64, dice: &mut SmallRng) -> Self {

@@ -13,6 +13,7 @@ mod limits;
 mod outage;
 mod probe;
 mod ranged;
+mod recovery;
 mod retention;
 mod ruled;
 mod scenarios;
@@ -129,9 +130,11 @@ struct World<'a> {
 /// Runs what follows from `seed`, with faults for `length`.
 pub(super) fn run(seed: u64, length: Duration) -> Report {
     let mut dice = SmallRng::seed_from_u64(seed);
-    let shape = Shape::draw(seed, &mut dice);
+    let procedure = Procedure::of(seed);
+    let recovers = procedure == Some(Procedure::Recovery);
+    let shape = if recovers { Shape::RECOVERABLE } else { Shape::draw(seed, &mut dice) };
     let mut world = World::new(seed, shape, dice);
-    let faults = world.live(length, Procedure::of(seed)).unwrap_or_else(|violation| {
+    let faults = world.live(length, procedure).unwrap_or_else(|violation| {
         world.history.borrow_mut().violate(violation.to_string());
         0
     });
@@ -195,7 +198,6 @@ impl World<'_> {
         if changes_retention {
             self.backfill(retention::FIRST_DAYS)?;
         }
-        let reads_before = self.history.borrow().reads;
         let is_over = Rc::new(Cell::new(false));
         self.let_clients_in(&is_over);
         let mut events = schedule::draw(&mut self.dice, self.shape, length);
@@ -205,6 +207,12 @@ impl World<'_> {
         if changes_retention {
             events.extend(self.draw_retention_events(length));
         }
+        if procedure == Some(Procedure::Recovery) {
+            self.recover_among_clients()?;
+            // No node is spare any more.
+            events.retain(|event| !matches!(event.fault, Fault::Lose(..) | Fault::Drain(..)));
+        }
+        let reads_before = self.history.borrow().reads;
         self.suffer(&events, length)?;
         if self.history.borrow().reads == reads_before {
             return Err("no read had an answer while nodes failed, which proves nothing".into());

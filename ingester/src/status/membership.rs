@@ -25,6 +25,7 @@ use tokio::time::Instant;
 
 use super::NodeStatus;
 use crate::meta::table::{Partition, Table};
+use crate::planted::{self, Bug};
 
 /// The duration of a lease, from before the calls that have granted it.
 pub(crate) const LEASE: Duration = Duration::from_secs(8);
@@ -99,7 +100,7 @@ impl NodeStatus {
     /// # Errors
     /// When it is lost, or has no lease by the `deadline`. The latter has the error ID of a write without a quorum.
     pub(crate) async fn confirm_membership(&self, deadline: Instant) -> Result<(), NodeError> {
-        if !self.lease.outlasts(Duration::ZERO) {
+        if !self.lease.outlasts(Duration::ZERO) && !planted::has(Bug::AckWithoutMembership) {
             // Boxed, to keep it out of the future of every write.
             let renewed = tokio::time::timeout_at(deadline, self.await_lease()).boxed().await;
             renewed.map_err(|_| cut_off(self.health.node))?;

@@ -17,6 +17,11 @@ use crate::simulation::running::Running;
 use crate::simulation::schedule::{Direction, Fault};
 use crate::simulation::site::{Order, Site, address};
 
+/// The hosts of the writers and the reader.
+pub(super) fn client_names() -> Vec<String> {
+    (0..WRITERS).map(|id| format!("writer-{id}")).chain(["reader".to_owned()]).collect()
+}
+
 impl World<'_> {
     pub(super) fn begin(&mut self, fault: Fault) {
         match fault {
@@ -244,8 +249,7 @@ impl World<'_> {
         let is_heard = |other: &usize| *other != node && !self.alone.contains(other);
         let nodes = (0..self.sites.len()).filter(is_heard);
         let nodes: Vec<String> = nodes.map(|other| self.name(other)).collect();
-        let writers = (0..WRITERS).map(|id| format!("writer-{id}"));
-        nodes.into_iter().chain(writers).chain(["reader".to_owned()])
+        nodes.into_iter().chain(client_names())
     }
 
     /// All nodes but one.

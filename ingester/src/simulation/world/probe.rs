@@ -68,6 +68,10 @@ impl Probe {
 }
 
 impl PendingWrite {
+    pub(super) fn is_finished(&self) -> bool {
+        self.task.is_finished()
+    }
+
     /// Stops retrying. Its samples may be stored or not.
     pub(super) fn abort(self) {
         self.task.abort();
