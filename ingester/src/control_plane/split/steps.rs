@@ -122,10 +122,7 @@ pub(crate) async fn lead(
             group.execute(encode_deletes(&table.deletes).into()).await.map(|_| ())
         }
         SplitStep::ChangeTable(command) => {
-            match meta.execute(&command).await {
-                Ok(_) => info!(partition = id, "split advanced: {}", described(&command)),
-                Err(error) => warn!(partition = id, %error, "split step failed; will retry"),
-            }
+            change_table(meta, local.id, &command).await;
             return true;
         }
     };
@@ -133,6 +130,13 @@ pub(crate) async fn lead(
         warn!(partition = id, %error, "split step failed; will retry");
     }
     true
+}
+
+async fn change_table(meta: &MetaAccess, id: PartitionId, command: &MetaCommand) {
+    match meta.execute(command).await {
+        Ok(_) => info!(partition = id.0, "split advanced: {}", described(command)),
+        Err(error) => warn!(partition = id.0, %error, "split step failed; will retry"),
+    }
 }
 
 /// The command for a partition that has come further in a split than the newest `table`. After `varve cluster recover`, the
