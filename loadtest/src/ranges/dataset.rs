@@ -23,7 +23,7 @@ use crate::template::{Compression, RequestTemplate};
 use crate::year::load::DAY_MS;
 
 const DAY_S: u32 = 86_400;
-/// What a request has of each series, except in `day` and `recent`. Below 30 minutes, after which Varve considers a series idle.
+/// The time span of one request, except in `day` and `recent`. It is below 30 minutes, after which Varve considers a series idle.
 const BATCH_S: u32 = 24 * 60;
 /// A target restarts after so many days.
 const UPTIME_DAYS: u32 = 10;

@@ -88,7 +88,8 @@ impl FragmentSink for Outcome {
 }
 
 fn run(fragment: &Fragment, source: &dyn SampleSource) -> Outcome {
-    let (rt, mut outcome) = (Recorder::default(), Outcome::default());
+    let rt = Recorder::default();
+    let mut outcome = Outcome::default();
     let counts = run_fragment(fragment, source, &rt, &mut outcome).unwrap().counts;
     Outcome { counts, annotations: rt.annotations.into_inner(), ..outcome }
 }

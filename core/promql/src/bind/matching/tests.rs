@@ -41,7 +41,8 @@ fn results_keep_the_labels_that_prometheus_keeps() {
         let table = bind_as(op, is_bool, removal, matching, [&left, &left]);
         (results(&table).remove(0), table.roster.is_leaving(0))
     };
-    let (all, now) = (matching(false, &[]), NameRemoval::Immediate);
+    let all = matching(false, &[]);
+    let now = NameRemoval::Immediate;
     for (op, is_bool, matching, expected) in [
         (BinaryOp::Add, false, &all, r#"{a="1", b="2"}"#),
         (BinaryOp::Gtr, false, &all, r#"{__name__="m", a="1", b="2"}"#),
