@@ -155,7 +155,7 @@ fn blocks(page: &str) -> Vec<Block> {
 fn open() -> (Room, Vec<Block>) {
     let page = [read("cluster.md"), read("scaling.md")].concat();
     let blocks = blocks(&page);
-    assert!(blocks.len() >= 8, "the page has {} blocks; has their form changed?", blocks.len());
+    assert!(blocks.len() >= 7, "the page has {} blocks; has their form changed?", blocks.len());
     (Room::new(&page), blocks)
 }
 

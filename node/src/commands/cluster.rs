@@ -145,8 +145,8 @@ pub(crate) enum Cluster {
     /// End the drill of a cluster that was restored with --drill or --samples-only: it sends notifications and forwards
     /// samples from now on. Stop the original cluster first, or notifications are duplicated.
     EndDrill(CommandArgs),
-    /// Start a new cluster from the data of one node, after most other nodes are permanently lost. Other nodes can join
-    /// it with empty data directories. Data not replicated to this node is lost.
+    /// Start a new cluster from the data of one node, after the meta group has permanently lost its quorum. Names the data
+    /// directories that have the partitions which this node lacks, and shows how to import them.
     Recover(Remains),
 }
 
