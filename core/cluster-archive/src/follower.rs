@@ -140,7 +140,7 @@ impl Follower {
             match &self.ingester {
                 Some(ingester) => {
                     audit::run(ingester, store, &self.archive.incomplete, self.records_gaps(now))
-                        .await
+                        .await;
                 }
                 None => self.archive.status.watch(&store).await,
             }

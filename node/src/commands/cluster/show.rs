@@ -167,7 +167,7 @@ pub(super) fn one_copy(overview: &Overview) -> Option<String> {
                     varve archive move with the location of a copy, or varve archive release to give up all archived days"
                 .to_owned();
         }
-let start = if overview.responds(node) { "" } else { "once that node responds, " };
+        let start = if overview.responds(node) { "" } else { "once that node responds, " };
         format!(
             "the archive has one copy, in the data directory of node {node}, and archiving is paused; {start}move it to \
              a store that all nodes can reach: varve archive move URL"
