@@ -54,7 +54,7 @@ struct LogSamples {
 
 /// Why a log is not read on.
 #[derive(Debug, thiserror::Error)]
-enum ReadError {
+pub(super) enum ReadError {
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
@@ -172,8 +172,8 @@ impl LogReader {
         Ok(Some(samples))
     }
 
-    /// Begins where the partition's log says that the storage is; `None` if it does not know the storage yet.
-    async fn begin(&self, local: &LocalPartition) -> Result<Option<Cursor>, ReadError> {
+    /// Begins at the storage's position in the partition's log; `None` if this node must not forward the partition yet.
+    pub(super) async fn begin(&self, local: &LocalPartition) -> Result<Option<Cursor>, ReadError> {
         let head = local.group.machine();
         let id = self.storage.remote.settings().id;
         let tenure = TenureId::of(&local.group);

@@ -1,6 +1,7 @@
 //! A node alone forwards to a server on loopback, and stops in every way that there is.
 
 use std::path::Path;
+use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::Router;
@@ -13,6 +14,7 @@ use config::ConfigFile;
 use head::testing::metric_of;
 use model::clock::ManualClock;
 use model::{PartitionId, TenantId};
+use prometheus_client::registry::Registry;
 use prost::Message;
 use proto::remote_write::WriteRequest;
 use tokio::net::TcpListener;
@@ -43,7 +45,7 @@ struct Server {
 struct Node {
     ingester: Arc<Ingester>,
     context: Context,
-    _settings: watch::Sender<Arc<ForwardSettings>>,
+    settings: watch::Sender<Arc<ForwardSettings>>,
 }
 
 impl Receiver {
@@ -109,7 +111,7 @@ impl Node {
             }
         };
         tokio::time::timeout(DEADLINE, knows).await.expect("partitions know the storage soon");
-        Self { ingester, context, _settings: sender }
+        Self { ingester, context, settings: sender }
     }
 
     /// Writes a sample of a series of each partition.
@@ -127,6 +129,25 @@ impl Node {
         }
     }
 
+    /// A second reader for the node's storage, which does not run.
+    fn reader(&self) -> LogReader {
+        let parts = ForwardParts {
+            cluster: self.ingester.cluster_id().to_string(),
+            families: Arc::new(IngesterFamilies(Weak::new())),
+            metrics: ForwardMetrics::register(&mut Registry::default()),
+            context: self.context.clone(),
+        };
+        let remote = RemoteStorage::start(&self.settings.borrow().storages[0], &parts).unwrap();
+        LogReader {
+            partitions: self.ingester.node().partitions.clone(),
+            meta: self.ingester.meta().clone(),
+            storage: Arc::new(StorageProgress::new(remote)),
+            logs: SharedLogs::default(),
+            skipped: Counter::default(),
+            cursors: BTreeMap::new(),
+        }
+    }
+
     async fn checkpoint(&self) {
         for local in self.ingester.partitions() {
             local.group.checkpoint().await.unwrap();
@@ -135,12 +156,12 @@ impl Node {
 
     /// As a crash would: nothing is told to finish.
     async fn crash(self) {
-        let Self { ingester, context, _settings } = self;
+        let Self { ingester, context, settings } = self;
         for local in &ingester.partitions() {
             local.group.stop().await;
         }
         ingester.meta().group.stop().await;
-        drop((ingester, _settings));
+        drop((ingester, settings));
         context.tasks.drain(DEADLINE).await.unwrap();
     }
 }
@@ -176,5 +197,21 @@ async fn a_storage_gets_every_sample_however_the_node_stops_and_none_twice_if_it
     assert_eq!(taken.iter().filter(|second| **second == 3).count(), 4, "{taken:?}");
     assert!(!taken.contains(&1), "{taken:?}");
     node.ingester.drain().await.unwrap();
+    node.crash().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_is_not_forwarded_until_it_has_a_region() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Context::system();
+    let receiver = Receiver::start(&server).await;
+    let node = Node::start(folder.path(), &receiver.url).await;
+    let reader = node.reader();
+    let old = node.ingester.partition(PartitionId(0)).unwrap();
+    // As during a split, the new partition has a leader and the positions of the old one.
+    let new = LocalPartition { id: PartitionId(PARTITIONS), ..old.clone() };
+    assert!(reader.begin(&new).await.unwrap().is_none());
+    assert!(reader.begin(&old).await.unwrap().is_some());
+    drop((reader, old, new));
     node.crash().await;
 }
