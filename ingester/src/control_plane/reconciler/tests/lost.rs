@@ -1,6 +1,9 @@
 //! Partitions are recovered after the loss of their quorum, and the lost nodes return.
 
 use futures::future::join_all;
+use head::command::encode_receipt;
+use model::Day;
+use model::closed_days::Receipt;
 
 use super::*;
 use crate::meta::recovery::LostPartition;
@@ -97,6 +100,16 @@ impl Cluster {
         until("complete replicas", || self.table().partitions.iter().all(is_whole)).await;
     }
 
+    /// Tells all partitions that the days up to `leaves` have left for an archive.
+    async fn archive(&self, leaves: Day) {
+        let receipt = Receipt { merge: 7, generation: 1, leaves, ..Receipt::default() };
+        for node in &self.nodes {
+            for local in node.ingester.node().partitions.led() {
+                local.group.execute(encode_receipt(&receipt).into()).await.unwrap();
+            }
+        }
+    }
+
     /// Stops the nodes, and removes them as lost.
     async fn lose(&mut self, ids: &[u64]) {
         self.stop(ids).await;
@@ -154,12 +167,18 @@ async fn a_survivor_continues_despite_a_restart_and_returning_nodes_serve_nothin
 async fn a_partition_without_survivors_starts_empty_and_its_cut_off_node_acknowledges_nothing() {
     let mut cluster = Cluster::form(3, 1).await;
     let lost = cluster.holders();
+    let archived = Day::of(NOW_MS).previous().previous();
+    cluster.archive(archived).await;
     cluster.lose(&lost).await;
     write(&cluster.nodes, 2).await;
     let recoveries = cluster.table().recoveries;
     assert_eq!(recoveries[&FIRST].newest_ms, None);
     let expected = [0, 1, 2, 3].map(|id| 2 - u64::from(recoveries.contains_key(&PartitionId(id))));
     cluster.await_samples(expected).await;
+    let recovered = cluster.nodes.iter().find_map(|node| node.ingester.partition(FIRST));
+    let days = recovered.unwrap().group.machine().closed().days;
+    assert_eq!(days.left(), archived, "queries read these days from the archive");
+    assert_eq!(days.generation(), 0, "the archive's own receipt is still due");
     let members = cluster.running();
     cluster.stop(&members).await;
     cluster.start(&lost).await;
