@@ -93,7 +93,9 @@ fn an_archive_from_an_older_backup_fails_exactly_the_lost_days_until_the_loss_is
 #[test]
 #[ignore = "slow"]
 fn a_table_that_has_lost_commits_fails_exactly_their_days() {
-    let mut node = ArchivingNode::start("{}");
+    let mut node = ArchivingNode::start_with("{}", |node| {
+        node.with_variable("VARVE_WEB_ENABLE_ADMIN_API", "true")
+    });
     node.archive_days(&["up"], 0..=2);
     node.restart_after(|archive| {
         for commit in [1, 2] {
@@ -110,6 +112,15 @@ fn a_table_that_has_lost_commits_fails_exactly_their_days() {
     node.restart_after(|_| {});
     check_days(&node, &[1, 2], 4);
     check_reports(&node, &days);
+
+    // A move restarts the audit, which logs the problem whenever it begins.
+    node.archive.set_file_name("moved");
+    let moved = node.archive.display().to_string();
+    node.node.command(&["archive", "move", &moved]).unwrap();
+    node.await_that("the new location", || node.get("/api/v1/status/archive").contains(&moved));
+    check_reports(&node, &days);
+    let log = node.node.log();
+    assert_eq!(log.matches("level=error target=cluster_archive::audit").count(), 1, "{log}");
 }
 
 #[test]
