@@ -252,24 +252,29 @@ fn sort_by_labels(
     if places.len() < 2 {
         return Ok(());
     }
-    let mut keys = Vec::new();
-    let mut keyed: Vec<([usize; 2], RowLocation)> = Vec::with_capacity(places.len());
+    // A key is no longer than the encoded labels, in which every text has a length.
+    let key_bytes: usize = places.iter().map(|it| series[it.series as usize].encoded().len()).sum();
+    let row_bytes = size_of::<usize>() + size_of::<u32>() + size_of::<RowLocation>();
+    meter.charge(key_bytes + places.len() * row_bytes)?;
+    let mut keys = Vec::with_capacity(key_bytes);
+    let mut bounds = Vec::with_capacity(places.len() + 1);
+    bounds.push(0);
     for place in places.iter() {
-        let start = keys.len();
+        meter.series(0)?;
         for label in series[place.series as usize].raw() {
             for text in [label.name, label.value] {
                 keys.extend_from_slice(text);
                 keys.push(0);
             }
         }
-        meter.series(keys.len() - start + size_of::<([usize; 2], RowLocation)>())?;
-        keyed.push(([start, keys.len()], *place));
+        bounds.push(keys.len());
     }
-    let key = |[start, end]: [usize; 2]| &keys[start..end];
-    meter.sort_by(&mut keyed, |(a, _), (b, _)| key(*a).cmp(key(*b)))?;
-    for (place, (_, sorted)) in places.iter_mut().zip(keyed) {
-        *place = sorted;
-    }
+    let key = |row: u32| &keys[bounds[row as usize]..bounds[row as usize + 1]];
+    let mut order: Vec<u32> = (0..narrow(places.len())).collect();
+    meter.sort_by(&mut order, |a, b| key(*a).cmp(key(*b)))?;
+    drop(keys);
+    let sorted: Vec<RowLocation> = order.iter().map(|row| places[*row as usize]).collect();
+    places.copy_from_slice(&sorted);
     Ok(())
 }
 

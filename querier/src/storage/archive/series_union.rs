@@ -36,11 +36,14 @@ impl SeriesUnion {
         meter: &mut Meter<'_>,
     ) -> Result<Self, OpError> {
         let archived_series = archived.len();
-        let mut found = SeriesNumbers::new(archived, meter)?;
+        let others: Vec<&SharedRoster> = others.into_iter().collect();
+        let expected = archived_series.max(others.iter().map(|roster| roster.len()).sum());
+        let mut found = SeriesNumbers::new(archived, expected, meter)?;
         let mut numbers = vec![];
         for roster in others {
             numbers.push(found.add(roster, meter)?);
         }
+        drop(found.numbers);
         let (roster, mut places) = in_order(found.series, archived_series, meter)?;
         for number in numbers.iter_mut().flatten() {
             *number = places[*number as usize];
@@ -51,11 +54,17 @@ impl SeriesUnion {
 }
 
 impl SeriesNumbers {
-    /// These series have the first numbers.
-    fn new(series: Vec<Labels>, meter: &mut Meter<'_>) -> Result<Self, OpError> {
-        let mut numbers = HashMap::with_capacity(series.len());
+    /// Gives `series` the first numbers, and reserves room for `expected` series in all.
+    fn new(
+        mut series: Vec<Labels>,
+        expected: usize,
+        meter: &mut Meter<'_>,
+    ) -> Result<Self, OpError> {
+        meter.charge(expected * size_of::<(Labels, u32)>())?;
+        let mut numbers = HashMap::with_capacity(expected);
+        series.reserve_exact(expected - series.len());
         for (number, labels) in series.iter().enumerate() {
-            meter.series(labels_bytes(labels) + size_of::<(Labels, u32)>())?;
+            meter.series(labels_bytes(labels))?;
             numbers.insert(labels.clone(), series_index(number));
         }
         Ok(Self { series, numbers })

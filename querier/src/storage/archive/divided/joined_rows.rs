@@ -2,7 +2,6 @@
 //!
 //! The rows of the newer steps are held until all older ones have come. They are results, not samples.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow_array::RecordBatch;
@@ -50,9 +49,17 @@ struct RowJoiner {
 struct NewerRows {
     steps: RowSteps,
     tiles: Vec<RecordBatch>,
-    /// The tile and row numbers of each series that was not joined yet. While a series moves from one partition to another,
-    /// both may have some of its steps.
-    rows: HashMap<u32, Vec<(usize, usize)>>,
+    /// For each series that was not joined yet, the position of its first row in `rows`.
+    first: Vec<Option<u32>>,
+    /// Sorted by series. While a series moves from one partition to another, both may have some of its steps.
+    rows: Vec<NewerRow>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct NewerRow {
+    series: u32,
+    tile: u32,
+    row: u32,
 }
 
 /// Joins what `older` sends with the rows of `newer`, for which `rt` is charged already.
@@ -132,7 +139,7 @@ impl RowJoiner {
     /// Appends the rows of series before `place` that have no older steps.
     fn put_newer_before(&mut self, place: u32, rows: &mut RowWriter<'_>) -> Result<(), OpError> {
         for series in self.next..place {
-            if self.newer.rows.contains_key(&series) {
+            if self.newer.first[series as usize].is_some() {
                 let out = rows.room()?.push_row(series);
                 self.newer.take(series, out)?;
             }
@@ -149,17 +156,24 @@ impl NewerRows {
         steps: RowSteps,
         meter: &mut Meter<'_>,
     ) -> Result<Self, OpError> {
-        let mut found = Self { steps, tiles: vec![], rows: HashMap::new() };
-        for (number, (partition, tile)) in newer.tiles.iter().enumerate() {
-            for (row, series) in series_column(tile)?.iter().enumerate() {
+        let count: usize = newer.tiles.iter().map(|(_, tile)| tile.num_rows()).sum();
+        meter.charge(
+            count * size_of::<NewerRow>() + union.roster.len() * size_of::<Option<u32>>(),
+        )?;
+        let mut rows = Vec::with_capacity(count);
+        for ((partition, batch), tile) in newer.tiles.iter().zip(0..) {
+            for (series, row) in series_column(batch)?.iter().zip(0..) {
                 let series = union.others[*partition][*series as usize];
-                meter.series(size_of::<(u32, Vec<()>, usize, usize)>())?;
-                let locations = found.rows.entry(series).or_insert_with(|| Vec::with_capacity(1));
-                locations.push((number, row));
+                rows.push(NewerRow { series, tile, row });
             }
-            found.tiles.push(tile.clone());
         }
-        Ok(found)
+        rows.sort_unstable();
+        let mut first = vec![None; union.roster.len()];
+        for (row, position) in rows.iter().zip(0..) {
+            first[row.series as usize].get_or_insert(position);
+        }
+        let tiles = newer.tiles.iter().map(|(_, tile)| tile.clone()).collect();
+        Ok(Self { steps, tiles, first, rows })
     }
 
     /// Writes the newer steps of a series to `out`, once. Of two values at a step, the first stays.
@@ -167,8 +181,10 @@ impl NewerRows {
         let RowSteps { older, all, .. } = self.steps;
         let RowMut { cells, histograms } = out;
         let mut newer = vec![];
-        for (tile, row) in self.rows.remove(&series).unwrap_or_default() {
-            let view = TileView::new(&self.tiles[tile], all - older)?;
+        let Some(first) = self.first[series as usize].take() else { return Ok(()) };
+        for found in self.rows[first as usize..].iter().take_while(|it| it.series == series) {
+            let view = TileView::new(&self.tiles[found.tile as usize], all - older)?;
+            let row = found.row as usize;
             let numbers = view.numbers(row);
             for (cell, value) in cells[older + numbers.first..].iter_mut().zip(numbers.cells) {
                 *cell = if is_absent(*cell) { *value } else { *cell };
