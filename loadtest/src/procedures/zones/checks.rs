@@ -97,6 +97,9 @@ pub(super) fn placement(machines: &Machines, now: &Overview) -> anyhow::Result<(
     members.sort_unstable();
     let expected = machines.members();
     ensure!(members == expected, "the cluster has the machines {members:?}, not {expected:?}");
+    if let Some(machine) = machines.lost.iter().find(|it| machines.is_running(**it)) {
+        bail!("node-{machine} was removed and still runs, but no status has said to stop it");
+    }
     ensure!(now.is_whole(), "a partition lacks a leader or a replica");
     for partition in &now.partitions {
         let nodes: Vec<u64> = partition.replicas.iter().map(|replica| replica.node).collect();
@@ -109,25 +112,35 @@ pub(super) fn placement(machines: &Machines, now: &Overview) -> anyhow::Result<(
         bail!("zone {zone} has a majority of the meta voters {voters:?}");
     }
     // Version 0.4.0 does not report its voters.
-    let has_enough =
-        voters.is_empty() || members.len() < META_VOTERS || voters.len() == META_VOTERS;
+    let has_enough = voters.is_empty() || voters.len() == expected_voters(&zones);
     ensure!(has_enough, "the meta group has the voters {voters:?}");
     Ok(())
 }
 
-/// The zone with most nodes of `group`, if the `zones` of all nodes allow a placement without one.
-fn avoidable_majority<'a>(zones: &BTreeMap<u64, &'a str>, group: &[u64]) -> Option<&'a str> {
-    let minority = group.len() / 2;
-    let mut sizes = BTreeMap::<&'a str, usize>::new();
+/// Five voters, or three if there are too few nodes, or if one of three `zones` would have most of five.
+fn expected_voters(zones: &BTreeMap<u64, &str>) -> usize {
+    let is_crowded = can_spread(zones, 3) && !can_spread(zones, META_VOTERS);
+    if zones.len() < META_VOTERS || is_crowded { 3 } else { META_VOTERS }
+}
+
+/// Whether `count` of the nodes can be chosen so that none of at least three `zones` has a majority.
+fn can_spread(zones: &BTreeMap<u64, &str>, count: usize) -> bool {
+    let mut sizes = BTreeMap::<&str, usize>::new();
     for zone in zones.values() {
         *sizes.entry(*zone).or_default() += 1;
     }
-    let room: usize = sizes.values().map(|size| minority.min(*size)).sum();
-    if sizes.len() < 3 || room < group.len() {
+    let room: usize = sizes.values().map(|size| (count / 2).min(*size)).sum();
+    sizes.len() >= 3 && room >= count
+}
+
+/// The zone with most nodes of `group`, if the `zones` of all nodes allow a placement without one.
+fn avoidable_majority<'a>(zones: &BTreeMap<u64, &'a str>, group: &[u64]) -> Option<&'a str> {
+    if !can_spread(zones, group.len()) {
         return None;
     }
+    let minority = group.len() / 2;
     let used: Vec<&'a str> = group.iter().filter_map(|node| zones.get(node).copied()).collect();
-    sizes.into_keys().find(|zone| used.iter().filter(|other| *other == zone).count() > minority)
+    used.iter().copied().find(|zone| used.iter().filter(|other| *other == zone).count() > minority)
 }
 
 /// Checks that Prometheus has the ticks up to `until_ms`.
@@ -187,6 +200,13 @@ mod tests {
         assert_eq!(majority("a a b b", &[1, 2, 3]), None);
         assert_eq!(majority("a a a b c", &[1, 2, 3, 4, 5]), None);
         assert_eq!(majority("a a a b c c", &[1, 2, 3, 4, 5]), Some("a"));
+    }
+
+    #[test]
+    fn five_voters_are_expected_unless_one_of_three_zones_would_have_most() {
+        let voters =
+            |layout: &'static str| expected_voters(&(1_u64..).zip(layout.split(' ')).collect());
+        assert_eq!(["a a b c", "a a a b c", "a a b b c", "a a a b b"].map(voters), [3, 3, 5, 5]);
     }
 
     #[test]

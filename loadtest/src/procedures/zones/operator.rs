@@ -59,10 +59,10 @@ impl Operator {
         while let Some(words) = next.take() {
             let output = machines.run(via, &words)?;
             self.commands += 1;
-            ensure!(self.commands <= COMMANDS_MAX, "varve {words} does not help:\n{}", output.text);
             if output.is_success {
                 break;
             }
+            ensure!(self.commands <= COMMANDS_MAX, "varve {words} does not help:\n{}", output.text);
             next = self.choose(&Advice::parse(&output.text), machines).filter(|it| *it != words);
             if next.is_none() {
                 pause(RETRY_PAUSE);
