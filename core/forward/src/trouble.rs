@@ -103,7 +103,8 @@ impl Trouble {
     pub(crate) fn refuses(&self, samples: u64, reason: &str) {
         if samples > 0 {
             self.report_drop(&format!(
-                "it rejected them ({reason}); correct that in the storage, or drop them in write_relabel_configs"
+                "it rejected them ({reason}); if some are too old, raise the storage's out_of_order_time_window, or set \
+                 sample_age_limit; otherwise correct that in the storage, or drop them in write_relabel_configs"
             ));
         }
         let mut state = self.state.lock();

@@ -141,7 +141,8 @@ impl StorageProgress {
         let trouble = match self.remote.trouble().filter(|_| !is_done) {
             Some(reason) => format!("{reason}; check the storage and its remote_write section"),
             None if self.remote.is_dropping() => {
-                "it lacks dropped samples; resolve the problem that names it".to_owned()
+                "samples for it were dropped recently; see the cluster's problems for the cause"
+                    .to_owned()
             }
             None => String::new(),
         };
