@@ -126,7 +126,7 @@ impl Archive {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Move(order) => order.run(),
-            Self::Release(args) => args.give("release-archive"),
+            Self::Release(args) => args.release_archive(),
             Self::Retention { apply, args, server } if args.config.place().is_none() => {
                 retention::ask(&server, args.output, apply)
             }
@@ -139,7 +139,7 @@ impl Archive {
     async fn answer(self) -> anyhow::Result<()> {
         match self {
             Self::Move(order) => order.run(),
-            Self::Release(args) => args.give("release-archive"),
+            Self::Release(args) => args.release_archive(),
             Self::Ls(args) => {
                 let overview = args.open().await?.overview().await?;
                 print(&match args.output {

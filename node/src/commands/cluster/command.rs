@@ -5,6 +5,8 @@
 //! | | hears whenever it has come further | gets one object, at the end |
 //! | `--watch` | sees all that goes on, anew every second | gets one object a second |
 
+use std::io::Write;
+
 use anyhow::bail;
 use axum::http::Method;
 use clap::Args;
@@ -67,6 +69,25 @@ impl CommandArgs {
     /// Gives a command.
     pub(crate) fn give(&self, command: &str) -> anyhow::Result<()> {
         print(&execute(&self.server, command)?.said(self.output)?)
+    }
+
+    /// Runs `varve archive release`. The consequences go to standard error, because scripts may compare the output.
+    pub(crate) fn release_archive(&self) -> anyhow::Result<()> {
+        self.give("release-archive")?;
+        if matches!(self.output, Output::Json) {
+            return Ok(());
+        }
+        // The release has succeeded, even if the status cannot be read.
+        let Ok(now) = overview(&self.server) else { return Ok(()) };
+        let text = match now.archive_holder() {
+            Some(node) => format!(
+                "unarchived samples now expire with the raw retention, without rollups; archived days stay on node {node}"
+            ),
+            None => {
+                "all archived days were given up; only the samples on the nodes remain".to_owned()
+            }
+        };
+        Ok(writeln!(std::io::stderr(), "{text}")?)
     }
 
     /// Gives a command, and tells a person what begins with it.

@@ -52,10 +52,11 @@ pub(super) fn blocked_drain(now: &Overview) -> Option<String> {
     })
 }
 
-/// The losses that the removal of the unreachable `nodes` can cause, a line each.
-pub(super) fn preview(now: &Overview, nodes: &[u64]) -> Vec<String> {
+/// The losses that the removal of the unreachable `nodes` can cause, a line each. `is_acting` means that it follows.
+pub(super) fn preview(now: &Overview, nodes: &[u64], is_acting: bool) -> Vec<String> {
+    let verb = if is_acting { "will" } else { "would" };
     let lost = now.lost_partitions(nodes);
-    let mut lines: Vec<String> = lost.iter().map(|it| prospect(now, it)).collect();
+    let mut lines: Vec<String> = lost.iter().map(|it| prospect(now, it, verb)).collect();
     if lost.iter().any(|it| it.partition == 0) {
         lines.push("partition 0 also has the rule groups, silences and alerts".to_owned());
     }
@@ -69,20 +70,20 @@ pub(super) fn preview(now: &Overview, nodes: &[u64]) -> Vec<String> {
     }
     if let Some(node) = now.archive_holder().filter(|node| nodes.contains(node)) {
         lines.push(format!(
-            "node {node} has the only copy of the archive; all archived days would be lost"
+            "node {node} has the only copy of the archive; all archived days {verb} be lost"
         ));
     }
     lines
 }
 
-fn prospect(now: &Overview, partition: &PartitionOverview) -> String {
+fn prospect(now: &Overview, partition: &PartitionOverview, verb: &str) -> String {
     let id = partition.partition;
     let survivors = partition.replicas.iter().filter(|it| now.responds(it.node));
     let Some(furthest) = survivors.min_by_key(|it| Reverse(it.applied)) else {
-        return format!("partition {id} has no surviving replica, and would start empty");
+        return format!("partition {id} has no surviving replica, and {verb} start empty");
     };
     format!(
-        "partition {id} would continue from node {}; {}",
+        "partition {id} {verb} continue from node {}; {}",
         furthest.node,
         lost_writes(partition.newest_ms())
     )
@@ -145,7 +146,9 @@ fn recovered(now: &Overview, partition: &PartitionOverview) -> Option<String> {
         0 => "it started empty, so its unarchived writes are lost".to_owned(),
         _ => lost_writes(recovery.lost_after_ms),
     };
-    let copies = if has_shared_archive(now) { ", except those in recovery copies" } else { "" };
+    // The archive may have been added after the recovery.
+    let copies =
+        if has_shared_archive(now) { ", unless a recovery copy had them at that time" } else { "" };
     Some(format!("partition {} was recovered at {time}; {loss}{copies}", partition.partition))
 }
 
@@ -174,8 +177,9 @@ mod tests {
             partition 0 also has the rule groups, silences and alerts
             the cluster has no recovery copies
             node 5 has the only copy of the archive; all archived days would be lost"#]]
-        .assert_eq(&preview(&now, &[4, 5]).join("\n"));
-        assert!(preview(&now, &[2]).is_empty());
+        .assert_eq(&preview(&now, &[4, 5], false).join("\n"));
+        assert!(preview(&now, &[2], false).is_empty());
+        assert!(!preview(&now, &[4, 5], true).concat().contains("would"));
     }
 
     #[test]

@@ -130,7 +130,8 @@ impl Removal<'_> {
         } else {
             now.unreachable_nodes()
         };
-        let preview = loss::preview(now, &lost);
+        let is_acting = self.is_confirmed && lost == dead;
+        let preview = loss::preview(now, &lost, is_acting);
         if preview.is_empty() && !self.is_confirmed {
             let commands: Vec<String> = dead.iter().map(|id| format!("forget?node={id}")).collect();
             return self.give(&commands);
@@ -138,16 +139,23 @@ impl Removal<'_> {
         preview.iter().try_for_each(|line| print(line))?;
         let state =
             if self.has_changed { "the removal is incomplete" } else { "nothing was changed" };
+        let reason = if lost == dead {
+            ""
+        } else {
+            ", because a recovery needs every remaining node to respond"
+        };
         ensure!(
-            self.is_confirmed && lost == dead,
-            "{state}; start {} if you can; otherwise run `{} --permanently-stopped`",
+            is_acting,
+            "{state}{reason}; start {} if you can; otherwise run `{} --permanently-stopped`",
             loss::node_list(&lost),
             remove_command(&lost)
         );
         let ids: Vec<String> = dead.iter().map(u64::to_string).collect();
         execute(self.server, &format!("forget?permanently_stopped=true&nodes={}", ids.join(",")))?;
         self.has_changed = true;
-        Ok(())
+        print(
+            "the cluster completes the removal and any recovery even if you interrupt this command",
+        )
     }
 }
 

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use chassis::clock::SystemClock;
+use cluster::ArchiveLocation;
 use cluster::overview::{
     ForwardingOverview, GatewayOverview, NodeOverview, Overview, PartitionOverview,
     ReplicaOverview, ReplicaState, RulerOverview, Task, Unit,
 };
+use cluster_archive::ABANDONED;
 use model::Clock;
 
 use super::{loss, problems};
@@ -159,15 +161,24 @@ fn drain(overview: &Overview, node: &NodeOverview) -> String {
     format!("node {id} is drained; {}", loss::after_drain(overview, id))
 }
 
-/// What there is to say when the archive is in the folder of one of several nodes.
+/// The status line for an archive in the directory of one of several nodes.
 pub(super) fn one_copy(overview: &Overview) -> Option<String> {
     overview.lone_archive_node().map(|node| {
+        if ArchiveLocation::Node(node) == ABANDONED {
+            return format!("the lost archive is being given up; {WAIT}");
+        }
         if overview.nodes.iter().all(|known| known.node != node) {
-            return "the node that had the archive has left, so archived days are missing and archiving is paused; run \
-                    varve archive move with the location of a copy, or varve archive release to give up all archived days"
+            return "the node that had the archive has left, so archived days are missing and archiving is paused; \
+                    queries that read the archive fail; run varve archive move with the location of a copy; to give up \
+                    all archived days, run varve archive release, or, to begin a new archive, move to an empty \
+                    destination and run varve archive accept-loss on it"
                 .to_owned();
         }
-        let start = if overview.responds(node) { "" } else { "once that node responds, " };
+        let start = if overview.responds(node) {
+            ""
+        } else {
+            "queries that read the archive fail, even recent ones, until that node responds; then "
+        };
         format!(
             "the archive has one copy, in the data directory of node {node}, and archiving is paused; {start}move it to \
              a store that all nodes can reach: varve archive move URL"
@@ -281,6 +292,7 @@ fn forwarded(overview: &Overview) -> impl Iterator<Item = String> {
                 format!("the remote storage {storage} is {seconds} s behind; {step}")
             }
             (seconds, None) => format!("the remote storage {storage} is {seconds} s behind"),
+            (0, Some(trouble)) => format!("the remote storage {storage} has a problem: {trouble}"),
             (seconds, Some(trouble)) => {
                 format!("the remote storage {storage} is {seconds} s behind: {trouble}")
             }

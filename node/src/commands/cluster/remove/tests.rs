@@ -123,7 +123,8 @@ fn a_loss_must_be_confirmed_for_all_unreachable_nodes_and_needs_a_meta_quorum() 
     let expected = "nothing was changed; start nodes 4, 5 if you can; otherwise run `varve cluster remove 4 5 \
                     --permanently-stopped`";
     assert_eq!(refusal(&outage(), &[4, 5], false), expected);
-    assert_eq!(refusal(&outage(), &[5], true), expected);
+    let reason = "changed, because a recovery needs every remaining node to respond";
+    assert_eq!(refusal(&outage(), &[5], true), expected.replace("changed", reason));
     let now = Overview { lacks_meta_quorum: true, ..outage() };
     assert!(refusal(&now, &[4, 5], true).contains("`varve cluster recover`"));
     assert!(

@@ -36,10 +36,19 @@ fn an_archive_with_one_copy_is_shown() {
     let line =
         "\nthe archive has one copy, in the data directory of node 12, and archiving is paused;";
     assert!(status(&overview).contains(line), "{}", status(&overview));
+    assert!(status(&overview).contains("queries that read the archive fail"));
     overview.nodes.truncate(1);
     assert!(status(&overview).contains("varve archive release"), "{}", status(&overview));
     overview.nodes[0].node = 12;
     assert!(!status(&overview).contains(line), "a node alone has no other place");
+}
+
+#[test]
+fn an_abandoned_archive_needs_no_second_release() {
+    let archive =
+        ArchiveOverview { node: Some(0), is_released: true, ..ArchiveOverview::default() };
+    let text = status(&Overview { archive: Some(archive), ..overview() });
+    assert!(text.contains("being given up") && !text.contains("archive release"), "{text}");
 }
 
 #[test]
@@ -93,7 +102,7 @@ fn remote_storages_are_shown_with_what_keeps_them() {
     assert!(text.contains("all is well") && text.ends_with(lines), "{text}");
     overview.forwarding = vec![storage("a", 0, Some("no route to host"))];
     let text = status(&overview);
-    let line = "\nthe remote storage a is 0 s behind: no route to host";
+    let line = "\nthe remote storage a has a problem: no route to host";
     assert!(text.contains("see below") && text.ends_with(line), "{text}");
     assert_eq!(forwarding(&overview), "samples are forwarded to a");
 }
