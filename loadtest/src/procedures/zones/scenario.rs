@@ -18,6 +18,8 @@ use crate::procedures::site::MACHINES;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Each status starts a process, and calls all nodes.
 const STATUS_INTERVAL: Duration = Duration::from_secs(2);
+/// Between two statuses during the final minute.
+const FINAL_STATUS_INTERVAL: Duration = Duration::from_secs(5);
 /// After a failed comparison of the samples, which is expensive.
 const REREAD_PAUSE: Duration = Duration::from_secs(4);
 /// The checks must hold once the status has been "all is well" for this long.
@@ -61,13 +63,15 @@ impl<'a> Scenario<'a> {
     /// Runs all events while the workload is being sent. Returns a summary of the last check.
     pub(super) fn run(&mut self) -> anyhow::Result<String> {
         let plan = self.plan;
-        let mut summary = String::new();
         for &event in &plan.events {
             self.machines.record(&format!("event: {event:?}"))?;
             self.cause(event).with_context(|| format!("during {event:?}"))?;
-            summary = self.settle().with_context(|| format!("after {event:?}"))?;
+            let summary = self.settle(false).with_context(|| format!("after {event:?}"))?;
             self.machines.record(&format!("the checks hold: {summary}"))?;
         }
+        // Damage can appear after the checks have first held.
+        let summary = self.settle(true).context("in the final check")?;
+        self.machines.record(&format!("the checks still hold: {summary}"))?;
         Ok(summary)
     }
 
@@ -200,8 +204,9 @@ impl<'a> Scenario<'a> {
         Ok(nodes.filter_map(|node| self.machines.at(&node.address)).collect())
     }
 
-    /// Follows the status of one node until it is well and the checks hold.
-    fn settle(&mut self) -> anyhow::Result<String> {
+    /// Follows the status of one node until it is well and the checks hold. If `is_final`, they run only once, after
+    /// it has been well for a full minute.
+    fn settle(&mut self, is_final: bool) -> anyhow::Result<String> {
         let members = self.machines.members();
         let via = self.draw(&members);
         let watch = Stopwatch::start();
@@ -210,7 +215,7 @@ impl<'a> Scenario<'a> {
         let mut first_well_ms: Option<i64> = None;
         let mut last_failure = String::new();
         loop {
-            pause(STATUS_INTERVAL);
+            pause(if is_final { FINAL_STATUS_INTERVAL } else { STATUS_INTERVAL });
             let status = self.machines.run(via, "cluster status")?.text;
             let advice = Advice::parse(&status);
             ensure!(
@@ -225,6 +230,9 @@ impl<'a> Scenario<'a> {
             }
             let since_ms = *well_since_ms.get_or_insert_with(now_ms);
             let is_due = now_ms() - since_ms >= WELL_MS;
+            if is_final && !is_due {
+                continue;
+            }
             let error = match self.check(via, &status, *first_well_ms.get_or_insert(since_ms)) {
                 Ok(summary) => return Ok(summary),
                 Err(error) => error,
