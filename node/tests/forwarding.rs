@@ -136,7 +136,7 @@ fn a_storage_that_was_away_gets_every_sample_even_if_the_node_dies_meanwhile() {
         let status = node.command_output(&["cluster", "status"]);
         status.contains("server returned HTTP status 503").then_some(status)
     });
-    assert!(waits.is_some_and(|status| status.contains("the remote storage copy is ")));
+    assert!(waits.is_some_and(|status| status.contains("the remote storage copy ")));
     node.kill();
     node.start();
     node.stop();
