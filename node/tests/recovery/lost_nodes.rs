@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use cluster::overview::{Overview, PartitionOverview, ReplicaState};
+use testkit::command::varve;
 use testkit::ports::free_address;
 use testkit::samples;
 use testkit::trio::start_together;
@@ -96,6 +97,64 @@ fn two_lost_nodes_cost_no_sample_that_a_survivor_has() {
     }
     site.write(node, "later", 0..1);
     assert_eq!([count(node, "kept"), count(node, "later")], [4 * SERIES, SERIES]);
+
+    lost[0].await_status("the node was forgotten");
+    nodes.iter_mut().chain(&mut lost).for_each(Varve::kill);
+    assert_remembers_removal(&site, &mut lost[0]);
+}
+
+/// Restarts `removed` while no other node runs, and then serves its directory as for an import.
+fn assert_remembers_removal(site: &Site, removed: &mut Varve) {
+    removed.start();
+    let status = removed.command_output(&["cluster", "status"]);
+    assert!(status.contains("this node was removed"), "{status}");
+    assert!(!status.contains("varve cluster"), "{status}");
+    removed.kill();
+
+    let path = format!("--storage.path={}", removed.data.display());
+    let preview = varve(&["cluster", "recover", &path]);
+    assert!(preview.contains("this node was removed"), "{preview}");
+    varve(&["cluster", "recover", &path, "--apply"]);
+    let variables = [("VARVE_ARCHIVE_READ_ONLY", "true"), ("VARVE_TARGET", "ingester,querier")];
+    let source = site.node("source", &variables).on_data_of(removed).started();
+    assert!(count(&source, "kept") > 0, "{}", source.log());
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_empty_founder_joins_a_recovered_node_or_is_reported_as_another_cluster() {
+    let site = Site::new();
+    let certificates = site.path("certificates");
+    varve(&["cluster", "certificates", &certificates]);
+    let first = free_address();
+    let second = free_address();
+    let start = |name: &str, address: &str, peers: &str| {
+        let variables = [
+            NO_ARCHIVE,
+            ("VARVE_CLUSTER_REPLICATION_FACTOR", "1"),
+            ("VARVE_CLUSTER_CERTIFICATES", certificates.as_str()),
+            ("VARVE_CLUSTER_LISTEN_ADDRESS", address),
+            ("VARVE_CLUSTER_PEERS", peers),
+        ];
+        site.node(name, &variables).started()
+    };
+    let mut founder = start("founder", &first, &first);
+    let mut survivor = start("survivor", &second, &first);
+    await_replicated(&survivor);
+    founder.kill();
+    survivor.kill();
+    let path = format!("--storage.path={}", survivor.data.display());
+    let advice = varve(&["cluster", "recover", &path, "--apply"]);
+    assert!(advice.contains(&format!("add {second} to its --cluster.peers")), "{advice}");
+
+    let mut unchanged = start("unchanged", &first, &first);
+    survivor.start();
+    survivor.await_status(&format!("{first} in --cluster.peers belongs to another cluster"));
+    unchanged.kill();
+
+    let joined = start("joined", &first, &format!("{first},{second}"));
+    assert_eq!(overview(&joined).cluster, overview(&survivor).cluster);
+    survivor.await_status("all is well");
 }
 
 #[test]

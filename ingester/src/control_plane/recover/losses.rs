@@ -164,6 +164,7 @@ mod tests {
         let lines = losses(&table, 1, &[copy]);
         assert!(lines[0].starts_with("partition 0 has no replica here"), "{lines:?}");
         assert!(lines[1].starts_with("partition 1 was being split from partition 0"), "{lines:?}");
+        assert!(lines[2].starts_with("partition 0 also stores the rule groups"), "{lines:?}");
     }
 
     #[test]

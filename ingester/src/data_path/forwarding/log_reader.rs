@@ -112,7 +112,7 @@ impl LogReader {
     }
 
     /// Puts what comes next in a partition's log into the storage's queue. Returns whether there was anything.
-    async fn read(&mut self, partition: PartitionId) -> Result<bool, ReadError> {
+    pub(super) async fn read(&mut self, partition: PartitionId) -> Result<bool, ReadError> {
         let samples = {
             // It is not kept here while the queue is full.
             let Some(local) = self.partitions.get(partition) else { return Ok(false) };

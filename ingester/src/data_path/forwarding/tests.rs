@@ -16,6 +16,7 @@ use model::clock::ManualClock;
 use model::{PartitionId, TenantId};
 use prometheus_client::registry::Registry;
 use prost::Message;
+use proto::meta::{HealthReport, ReportAnswer};
 use proto::remote_write::WriteRequest;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -213,5 +214,24 @@ async fn a_partition_is_not_forwarded_until_it_has_a_region() {
     assert!(reader.begin(&new).await.unwrap().is_none());
     assert!(reader.begin(&old).await.unwrap().is_some());
     drop((reader, old, new));
+    node.crash().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_cannot_confirm_its_membership_forwards_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Context::system();
+    let receiver = Receiver::start(&server).await;
+    let node = Node::start(folder.path(), &receiver.url).await;
+    let mut reader = node.reader();
+    reader.read(PartitionId(0)).await.unwrap();
+    node.write(1).await;
+    let health = Some(HealthReport { is_caller_lost: true, ..HealthReport::default() });
+    let answers = [ReportAnswer { health, ..ReportAnswer::default() }];
+    let table = node.ingester.meta().group.machine().table();
+    node.ingester.node().status.health.note_if_forgotten(&table, answers.iter());
+    // The read fails if the node is already closing the replica.
+    assert!(!reader.read(PartitionId(0)).await.unwrap_or(false));
+    drop(reader);
     node.crash().await;
 }

@@ -140,6 +140,28 @@ mod tests {
     }
 
     #[test]
+    fn a_removed_node_gives_no_advice_from_its_outdated_view() {
+        let problems =
+            [(2, ProblemKind::QuorumLost, "lost"), (1, ProblemKind::NodeForgotten, "stop it")];
+        assert_eq!(show::status(&with(&problems)), "this node was removed\nnode 1: stop it");
+    }
+
+    #[test]
+    fn a_survivor_with_partition_0_is_preferred_to_one_with_more_data() {
+        let partition = |id: u32, node: u64| {
+            let replica = serde_json::json!({"node": node, "state": "follows", "applied": 9});
+            let partition =
+                serde_json::json!({"partition": id, "series": 1, "replicas": [replica]});
+            serde_json::from_value(partition).unwrap()
+        };
+        let partitions = vec![partition(0, 2), partition(1, 1), partition(2, 1)];
+        let mut overview = Overview { partitions, ..with(&[]) };
+        assert!(overview.meta_quorum_advice().contains("node 2, which has partition 0"));
+        overview.partitions[0].replicas[0].state = ReplicaState::Joins;
+        assert!(overview.meta_quorum_advice().ends_with("node 1, which has the most data"));
+    }
+
+    #[test]
     fn a_restart_waits_neither_for_failing_writes_nor_for_other_systems() {
         for kind in [
             ProblemKind::WritesFailing,
