@@ -21,6 +21,7 @@ use crate::partitions::LocalPartitions;
 use crate::partitions::retention::CurrentRetention;
 use crate::status::NodeStatus;
 use crate::status::health::NodeHealth;
+use crate::status::removal_marker::RemovalMarker;
 
 /// This node: its settings, its replicas, and its view of the cluster.
 #[derive(Debug)]
@@ -60,7 +61,9 @@ impl LocalNode {
         gate: Gate,
     ) -> Self {
         let (id, partitions) = (raft.id(), LocalPartitions::default());
-        let health = NodeHealth::new(id, gate.clone(), topology.clone(), context);
+        let cluster = Uuid::from_slice(meta.transport.cluster()).unwrap_or_default();
+        let removal = config.storage_path.as_deref().map(|path| RemovalMarker::new(path, cluster));
+        let health = NodeHealth::new(id, gate.clone(), topology.clone(), removal, context);
         let split_metrics = SplitMetrics::register(&mut context.metrics.lock());
         Self {
             routes: meta.group.machine().routes(),

@@ -8,6 +8,7 @@
 //! | [`loads`] | keeps the recent reports of all replicas, for splits and placement |
 //! | [`deferral`] | passes on which splits make room in memory |
 //! | [`membership`] | confirms that this node is still a member before it acknowledges writes |
+//! | [`removal_marker`] | records on disk that this node was removed |
 //! | [`levels`] | raises the feature level |
 //! | [`announcement`] | notifies all leaders of a merge |
 
@@ -18,6 +19,7 @@ pub(crate) mod levels;
 mod loads;
 pub(crate) mod membership;
 pub(crate) mod overview;
+pub(crate) mod removal_marker;
 pub(crate) mod reported;
 mod tenant_series;
 

@@ -27,6 +27,7 @@ use model::storage::{Column, StateStore, StorageError};
 
 use crate::error::Error;
 use crate::meta::read_table;
+use crate::status::removal_marker::RemovalMarker;
 
 pub(crate) use gone::lacks_nothing;
 
@@ -99,7 +100,7 @@ fn look_through(storage_path: &Path, apply: bool, remedy: Remedy) -> Result<Reco
         gone_on: None,
         remedy,
     };
-    match recovery.examine(&storage) {
+    match recovery.examine(&storage, storage_path) {
         Err(error) if error.is_damage() => recovery.give_up(&what_is_wrong(&error)),
         examined => examined?,
     }
@@ -115,7 +116,7 @@ fn look_through(storage_path: &Path, apply: bool, remedy: Remedy) -> Result<Reco
 }
 
 impl Recovery {
-    fn examine(&mut self, storage: &OfflineStorage) -> Result<(), StorageError> {
+    fn examine(&mut self, storage: &OfflineStorage, path: &Path) -> Result<(), StorageError> {
         // Before anything is cut from the log: without its checkpoints it leads nowhere.
         let state = storage.open_state()?;
         let log = self.open_log(storage, &*state)?;
@@ -123,7 +124,8 @@ impl Recovery {
             self.give_up("the raft log has no replicas, although the state store has checkpoints");
             return Ok(());
         }
-        NodeIdentity::load(&*log)?;
+        let identity = NodeIdentity::load(&*log)?;
+        let is_removed = identity.is_some_and(|it| RemovalMarker::new(path, it.cluster).is_set());
         for group in log.groups()? {
             if group != GroupId::NODE {
                 self.look(&*log, &state, group)?;
@@ -133,7 +135,7 @@ impl Recovery {
         self.verify_samples(&*state)?;
         let may_go_on = !self.is_beyond && (self.cut || self.damaged == 0);
         if self.remedy == Remedy::GoAlone && may_go_on {
-            self.lines.extend(alone::go_on(&*log, &*state, self.cut)?);
+            self.lines.extend(alone::go_on(&*log, &*state, self.cut, is_removed)?);
         }
         if self.cut {
             log.flush()?;

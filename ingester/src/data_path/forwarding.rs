@@ -200,7 +200,7 @@ impl Forwarding {
         let (progress, stop) = (Arc::new(StorageProgress::new(remote)), tasks.stop_token());
         let reader = LogReader {
             partitions: self.partitions.clone(),
-            meta: self.status.meta.clone(),
+            status: self.status.clone(),
             storage: Arc::clone(&progress),
             logs: self.logs.clone(),
             skipped: self.skipped.clone(),

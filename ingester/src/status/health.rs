@@ -25,6 +25,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tracing::{debug, error};
 
+use super::removal_marker::RemovalMarker;
 use super::reported::{self, ReportedProblems};
 use crate::gate::Gate;
 use crate::meta::MetaCommand;
@@ -43,8 +44,10 @@ pub(crate) struct NodeHealth {
     topology: TopologyWatch,
     problems: Problems,
     forgotten: ProblemHandle,
-    /// Whether another node has answered that this one is lost.
+    /// Whether this node has learned that it is lost, possibly before a restart.
     pub(super) is_lost: Arc<AtomicBool>,
+    /// `None` without a data directory.
+    removal: Option<RemovalMarker>,
     /// This node with its address, once that is known.
     pub(crate) location: Arc<OnceLock<CallingNode>>,
     /// The problems of processes that are not among the nodes.
@@ -55,21 +58,33 @@ pub(crate) struct NodeHealth {
 
 impl NodeHealth {
     /// That of `node`, which runs in `context`.
-    pub(crate) fn new(node: u64, gate: Gate, topology: TopologyWatch, context: &Context) -> Self {
+    pub(crate) fn new(
+        node: u64,
+        gate: Gate,
+        topology: TopologyWatch,
+        removal: Option<RemovalMarker>,
+        context: &Context,
+    ) -> Self {
         let (problems, others) = (context.problems.clone(), ReportedProblems::default());
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        Self {
+        let is_lost = removal.as_ref().is_some_and(RemovalMarker::is_set);
+        let health = Self {
             node,
             gate,
             cores: u32::try_from(cores).unwrap_or(u32::MAX),
             topology,
             problems,
             forgotten: context.problems.handle(ProblemKind::NodeForgotten),
-            is_lost: Arc::default(),
+            is_lost: Arc::new(AtomicBool::new(is_lost)),
+            removal,
             location: Arc::default(),
             others,
             archive: ArchiveReport::default(),
+        };
+        if is_lost {
+            health.report_forgotten();
         }
+        health
     }
 
     /// What this node asks others with.
@@ -148,11 +163,24 @@ impl NodeHealth {
         answers: impl Iterator<Item = &'a ReportAnswer>,
     ) {
         let mut is_forgotten = table.node(self.node).is_some_and(|own| own.duty == Duty::Gone);
+        let mut is_lost = table.is_lost(self.node);
         for health in answers.filter_map(|answer| answer.health.as_ref()) {
             is_forgotten |= health.has_forgotten_caller;
-            self.is_lost.fetch_or(health.is_caller_lost, Ordering::Relaxed);
+            is_lost |= health.is_caller_lost;
         }
-        if is_forgotten && !self.forgotten.is_set() {
+        if is_lost
+            && !self.is_lost.swap(true, Ordering::Relaxed)
+            && let Some(removal) = &self.removal
+        {
+            removal.set();
+        }
+        if is_forgotten {
+            self.report_forgotten();
+        }
+    }
+
+    fn report_forgotten(&self) {
+        if !self.forgotten.is_set() {
             error!(node = self.node, "{}", forgotten());
             self.forgotten.report(Some(forgotten()));
         }

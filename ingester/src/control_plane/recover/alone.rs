@@ -23,11 +23,15 @@ use crate::meta::MetaCommand;
 const PREFER_REMOVAL: &str = "if the meta group still has a quorum, use varve cluster remove instead, which keeps the data \
                               of all surviving nodes";
 
+const REMOVED: &str = "this node was removed from its cluster, which has continued without it; recover the cluster from \
+                       one of its members, and use --apply only on a copy of this directory, to import its samples";
+
 /// Makes every local replica the only one of its group, if `apply`. Returns a report of the kept and the missing data.
 pub(super) fn go_on(
     log: &dyn LogStore,
     state: &dyn StateStore,
     apply: bool,
+    is_removed: bool,
 ) -> Result<Vec<String>, StorageError> {
     let Some(before) = NodeIdentity::load(log)? else { return Ok(Vec::new()) };
     let now = NodeIdentity { cluster: successor_id(before.cluster), ..before };
@@ -59,7 +63,10 @@ pub(super) fn go_on(
     if apply {
         survivor.write(log)?;
         lines.push(format!("the cluster ID is now {}; it was {}", now.cluster, before.cluster));
-    } else if !table.other_nodes(now.node).is_empty() {
+    }
+    if is_removed || table.is_lost(now.node) {
+        lines.push(REMOVED.to_owned());
+    } else if !apply && !table.other_nodes(now.node).is_empty() {
         lines.push(PREFER_REMOVAL.to_owned());
     }
     Ok(lines)
@@ -151,7 +158,7 @@ mod tests {
         let bootstrap = MetaCommand::Bootstrap { cluster, placement, level: level::SPLITS };
         write(&log, META, vec![Content::Command(bootstrap.encode())]);
         write(&log, GroupId { partition: 0, replica: 2 }, vec![Content::Voters(vec![2])]);
-        let lines = go_on(&log, &MemoryState::default(), false).unwrap();
+        let lines = go_on(&log, &MemoryState::default(), false, false).unwrap();
         assert_eq!(lines[0], "this is the data directory of node 1");
         assert_eq!(
             lines[3],
@@ -179,7 +186,7 @@ mod tests {
         for (partition, replica) in [(0, 2), (1, 3)] {
             write(&log, GroupId { partition, replica }, vec![Content::Voters(vec![replica])]);
         }
-        go_on(&log, &*state, true).unwrap();
+        go_on(&log, &*state, true, false).unwrap();
         let after = meta(&Arc::default());
         read_entries(&log, META, &mut |entry| {
             if let Some(command) = entry.command {

@@ -11,14 +11,16 @@ use forward::{Deliveries, SentSeries, StorageStopped};
 use model::PartitionId;
 use model::forwarded::ForwardedSample;
 use prometheus_client::metrics::counter::Counter;
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::known_series::KnownSeries;
 use super::progress::StorageProgress;
 use super::shared_logs::{LogError, SharedLogs};
 use super::tenure::TenureId;
-use crate::meta::access::MetaAccess;
 use crate::partitions::{LocalPartition, LocalPartitions};
+use crate::status::NodeStatus;
+use crate::status::membership::LEASE;
 
 /// Between two looks at logs that have nothing new.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -28,7 +30,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Reads for one storage.
 pub(super) struct LogReader {
     pub(super) partitions: LocalPartitions,
-    pub(super) meta: MetaAccess,
+    pub(super) status: NodeStatus,
     pub(super) storage: Arc<StorageProgress>,
     pub(super) logs: SharedLogs,
     pub(super) skipped: Counter,
@@ -119,6 +121,10 @@ impl LogReader {
             self.read_log(&local).await?
         };
         let Some(LogSamples { entries, lost, next }) = samples else { return Ok(false) };
+        // Removed nodes can commit among themselves. Their samples would make the storage reject older ones of the cluster.
+        if self.status.confirm_membership(Instant::now() + LEASE).await.is_err() {
+            return Ok(false);
+        }
         let Some(cursor) = self.cursors.get_mut(&partition) else { return Ok(false) };
         let remote = &self.storage.remote;
         if lost > 0 {
@@ -182,7 +188,13 @@ impl LogReader {
         }
         // Until a split has ended, the old partition sends the series of both halves. If the new one overtook it,
         // a duplicate would no longer show that the earlier samples of its lane have arrived.
-        if !self.meta.group.machine().with_table(|table| table.regions.contains_key(&local.id)) {
+        if !self
+            .status
+            .meta
+            .group
+            .machine()
+            .with_table(|table| table.regions.contains_key(&local.id))
+        {
             return Ok(None);
         }
         local.group.ensure_linearizable().await?;

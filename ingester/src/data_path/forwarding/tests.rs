@@ -141,7 +141,7 @@ impl Node {
         let remote = RemoteStorage::start(&self.settings.borrow().storages[0], &parts).unwrap();
         LogReader {
             partitions: self.ingester.node().partitions.clone(),
-            meta: self.ingester.meta().clone(),
+            status: self.ingester.node().status.clone(),
             storage: Arc::new(StorageProgress::new(remote)),
             logs: SharedLogs::default(),
             skipped: Counter::default(),

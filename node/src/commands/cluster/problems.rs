@@ -9,6 +9,13 @@ const NAMED_MAX: usize = 3;
 /// The next step for a group without a leader or a quorum. If that lasts, the problem `quorum_lost` has the details.
 pub(super) const REGAIN_QUORUM: &str = "if this persists, start or reconnect its nodes";
 
+/// The whole status of a node that was removed. Its view of the cluster is outdated, so any other advice could do harm.
+pub(super) fn own_removal(overview: &Overview) -> Option<String> {
+    let mut forgotten = overview.problems.iter().filter(|it| it.is(ProblemKind::NodeForgotten));
+    let own = forgotten.find(|it| it.is_of_node(overview.node))?;
+    Some(format!("this node was removed\n{}: {}", own.process, own.message))
+}
+
 /// What makes it unsafe to restart another node, or keeps samples unavailable for a while, so that `--wait` waits for it.
 pub(super) fn of_availability(overview: &Overview) -> Vec<String> {
     let mut lines = lines(overview.problems.iter().filter(|it| is_of_availability(it, overview)));

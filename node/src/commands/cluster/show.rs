@@ -23,6 +23,9 @@ const WAIT: &str = "wait for it to finish";
 
 /// One line about all, then the nodes, then what is amiss.
 pub(super) fn status(overview: &Overview) -> String {
+    if let Some(removal) = problems::own_removal(overview) {
+        return removal;
+    }
     let Overview { cluster, replication_factor, nodes, partitions, .. } = overview;
     let (level, amiss) = (level(overview), amiss(overview));
     let advice = || {

@@ -7,7 +7,7 @@ use clap::Args;
 use cluster::overview::Overview;
 use tokio::time::Instant;
 
-use super::{overview, pause, redraw, show};
+use super::{overview, pause, problems, redraw, show};
 use crate::commands::output::{Output, print};
 use crate::commands::server::Server;
 
@@ -54,7 +54,8 @@ impl StatusArgs {
         loop {
             let first = match overview(&self.server) {
                 Ok(now) => {
-                    let first = show::amiss(&now).into_iter().next();
+                    let first = problems::own_removal(&now)
+                        .or_else(|| show::amiss(&now).into_iter().next());
                     if self.watch || first.is_none() {
                         self.draw(StatusSection::Whole, &now)?;
                     }
