@@ -15,6 +15,7 @@
 //! It stays ready when a quorum is lost later: all processes would leave their load balancer at once, and clients would get
 //! neither the reason nor stale reads.
 
+mod foreign_peers;
 mod replacement;
 mod verdict;
 
@@ -41,6 +42,7 @@ use crate::gate::Gate;
 use crate::partitions::LocalPartitions;
 use crate::status::NodeStatus;
 use crate::status::overview::OverviewWatch;
+use foreign_peers::ForeignPeers;
 use verdict::{Verdict, without_quorum};
 
 /// Between two checks.
@@ -59,6 +61,7 @@ pub struct HealthMonitor {
     context: Context,
     readiness: Readiness,
     verdict: Verdict,
+    foreign_peers: ForeignPeers,
     overview: OverviewWatch,
     /// Whether the process has been ready.
     was_ready: watch::Sender<bool>,
@@ -122,6 +125,7 @@ impl HealthMonitor {
             context: context.clone(),
             readiness: readiness.clone(),
             verdict: Verdict::new(context.problems.clone()),
+            foreign_peers: ForeignPeers::new(&context.problems),
             overview: OverviewWatch::default(),
             was_ready: watch::Sender::new(false),
             has_warned: false,
@@ -189,6 +193,9 @@ impl HealthMonitor {
         if self.forgotten().is_some() {
             self.verdict.note_forgotten();
             return None;
+        }
+        if let Some(membership) = &ingester.membership {
+            self.foreign_peers.check(membership, &overview);
         }
         self.verdict.note_rulers(ingester.records.lacks_ruler());
         // The overview has no leases of an archive in a linked folder, which only a single node writes to.

@@ -63,6 +63,13 @@ pub(super) fn go_on(
     if apply {
         survivor.write(log)?;
         lines.push(format!("the cluster ID is now {}; it was {}", now.cluster, before.cluster));
+        if let Some(own) = table.node(now.node).filter(|own| !own.address.is_empty()) {
+            lines.push(format!(
+                "before you start another node with an empty directory, add {} to its --cluster.peers, unless they list \
+                 this node already; otherwise the empty nodes create a second cluster",
+                own.address
+            ));
+        }
     }
     if is_removed || table.is_lost(now.node) {
         lines.push(REMOVED.to_owned());
