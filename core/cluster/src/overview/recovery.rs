@@ -131,9 +131,14 @@ impl Overview {
     /// The next step for a meta group that has lost its quorum with the unreachable nodes.
     #[must_use]
     pub fn meta_quorum_advice(&self) -> String {
+        let node = self.best_survivor();
+        let merit = if self.has_partition_0(node) {
+            "partition 0, with the rule groups and silences"
+        } else {
+            "the most data"
+        };
         self.start_or(&format!(
-            "stop all nodes, and run `varve cluster recover` with the --storage.path of node {}, which has the most data",
-            self.fullest_node()
+            "stop all nodes, and run `varve cluster recover` with the --storage.path of node {node}, which has {merit}"
         ))
     }
 
@@ -169,9 +174,17 @@ impl Overview {
         )
     }
 
-    /// The responding node with the most replicas, and then the longest logs. Logs that still grow are not compared, so that
-    /// the advice does not change with every write.
-    fn fullest_node(&self) -> u64 {
+    /// Whether `node` has a complete replica of partition 0, whose rule groups and silences cannot be imported.
+    fn has_partition_0(&self, node: u64) -> bool {
+        let first = self.partitions.iter().filter(|it| it.partition == 0);
+        let mut replicas = first.flat_map(|partition| &partition.replicas);
+        replicas
+            .any(|it| it.node == node && it.applied.is_some() && it.state != ReplicaState::Joins)
+    }
+
+    /// The responding node with partition 0, then the most replicas, and then the longest logs. Logs that still grow are not
+    /// compared, so that the advice does not change with every write.
+    fn best_survivor(&self) -> u64 {
         let applied = |partition: &PartitionOverview, node: u64| {
             let replicas = partition.replicas.iter().filter(|it| it.node == node);
             let applied = replicas.filter_map(|it| it.applied).max()?;
@@ -181,7 +194,7 @@ impl Overview {
         let fullest = responding.max_by_key(|node| {
             let logs: Vec<u64> =
                 self.partitions.iter().filter_map(|it| applied(it, *node)).collect();
-            (logs.len(), logs.iter().sum::<u64>(), Reverse(*node))
+            (self.has_partition_0(*node), logs.len(), logs.iter().sum::<u64>(), Reverse(*node))
         });
         fullest.unwrap_or(self.node)
     }

@@ -27,6 +27,9 @@ const IMPORT_STEPS: [&str; 8] = [
 const NEEDS_ARCHIVE: &str = "an import needs an archive: start the recovered node with --archive.url on shared storage; \
                              if you have none, start it without --archive.url and --cluster.* until the imports are done";
 
+const LACKS_RECORDS: &str = "partition 0 also stores the rule groups, silences and Alertmanager configurations, which cannot \
+                             be imported; recover a node that has it if you can; otherwise, only recovery copies restore them";
+
 /// A replica in the data directory that has received data.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct StoredReplica {
@@ -52,6 +55,9 @@ pub(super) fn losses(table: &Table, own: u64, stored: &[StoredReplica]) -> Vec<S
                 format!("{loss}; its only copies are in the data directories of {}", all.join(", "))
             }
         });
+    }
+    if table.partition(PartitionId(0)).is_some_and(|it| loss_of(table, it, own, stored).is_some()) {
+        lines.push(LACKS_RECORDS.to_owned());
     }
     if can_import {
         lines.extend(IMPORT_STEPS.map(str::to_owned));
