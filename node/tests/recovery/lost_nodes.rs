@@ -109,6 +109,11 @@ fn assert_remembers_removal(site: &Site, removed: &mut Varve) {
     let status = removed.command_output(&["cluster", "status"]);
     assert!(status.contains("this node was removed"), "{status}");
     assert!(!status.contains("varve cluster"), "{status}");
+    let own = format!("node {} was removed", overview(removed).node);
+    let query = removed.get("/api/v1/query?query=kept").1;
+    assert!(query.contains(&own), "{query}");
+    let write = removed.write(vec![samples::read(&format!("__name__=new 1@{}", site.now_ms))]).1;
+    assert!(write.contains(&own), "{write}");
     removed.kill();
 
     let path = format!("--storage.path={}", removed.data.display());

@@ -162,7 +162,13 @@ mod tests {
             serde_json::from_value(partition).unwrap()
         };
         let partitions = vec![partition(0, 2), partition(1, 1), partition(2, 1)];
-        let mut overview = Overview { partitions, ..with(&[]) };
+        let nodes = [1, 2].map(|id| {
+            let node = serde_json::json!({
+                "node": id, "address": "", "zone": "", "answers": true, "drains": false, "replicas": 1, "leads": 0
+            });
+            serde_json::from_value(node).unwrap()
+        });
+        let mut overview = Overview { nodes: Vec::from(nodes), partitions, ..with(&[]) };
         assert!(overview.meta_quorum_advice().contains("node 2, which has partition 0"));
         overview.partitions[0].replicas[0].state = ReplicaState::Joins;
         assert!(overview.meta_quorum_advice().ends_with("node 1, which has the most data"));
