@@ -33,7 +33,7 @@ impl MetaGroup for LocalMetaGroup {
     }
 
     fn leads(&self) -> bool {
-        self.status.meta.group.leads()
+        self.status.meta.group.leads() && !self.status.is_lost()
     }
 
     async fn ensure_leads(&self) -> Result<bool, Failure> {

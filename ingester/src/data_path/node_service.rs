@@ -156,6 +156,10 @@ impl NodeService {
 
 #[async_trait]
 impl IngesterNode for NodeService {
+    fn check_not_removed(&self) -> Result<(), NodeError> {
+        self.node.status.check_not_lost()
+    }
+
     async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, NodeError> {
         let outcome = self.append_all(vec![(to, frame)]).await.pop();
         outcome.expect("there is one outcome per frame")

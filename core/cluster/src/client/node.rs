@@ -30,6 +30,14 @@ pub type AppendOutcome = Result<AppendAck, NodeError>;
 /// One node's ingester.
 #[async_trait]
 pub trait IngesterNode: fmt::Debug + Send + Sync + 'static {
+    /// Checks, without a call, that the node is not known to have been removed.
+    ///
+    /// # Errors
+    /// When it was removed as permanently stopped.
+    fn check_not_removed(&self) -> Result<(), NodeError> {
+        Ok(())
+    }
+
     /// As [`super::IngesterClient::append`], for a partition that the node is believed to lead.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use std::time::Duration;
 use chassis::grpc::Dialer;
 use parking_lot::Mutex;
 
-use super::node::IngesterNode;
+use super::node::{IngesterNode, NodeError};
 use super::remote::RemoteNode;
 use super::retry::CircuitBreaker;
 use crate::topology::Topology;
@@ -53,6 +53,11 @@ impl Nodes {
     /// Whether `id` is this node.
     pub(super) fn is_local(&self, id: u64) -> bool {
         self.local.as_ref().is_some_and(|(local, _)| *local == id)
+    }
+
+    /// Fails if this node was removed. Its routes are then outdated, and the errors of other nodes would not explain why.
+    pub(super) fn check_not_removed(&self) -> Result<(), NodeError> {
+        self.local.as_ref().map_or(Ok(()), |(_, local)| local.node.check_not_removed())
     }
 
     /// Counts `bytes` of a write to node `id`, if that is in another zone.

@@ -103,6 +103,7 @@ impl PartitionRouter {
         T: Send,
         F: Future<Output = Result<T, NodeError>> + Send,
     {
+        self.nodes.check_not_removed()?;
         let mut rounds = Rounds::new(self, partitions, consistency);
         while let Some(round) = rounds.next().await {
             let calls = round.into_iter().map(|planned| async move {
@@ -137,6 +138,7 @@ impl PartitionRouter {
             // Boxed, to keep it out of the type of every read's future.
             return self.call(partitions, consistency, call).boxed().await;
         };
+        self.nodes.check_not_removed()?;
         let mut rounds = Rounds::new(self, partitions, consistency);
         while let Some(round) = rounds.next().await {
             let mut calls = Vec::with_capacity(round.len());

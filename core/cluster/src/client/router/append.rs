@@ -30,6 +30,9 @@ impl PartitionRouter {
         &self,
         frames: Vec<(Destination, Bytes)>,
     ) -> Vec<AppendOutcome> {
+        if let Err(refusal) = self.nodes.check_not_removed() {
+            return frames.iter().map(|_| Err(refusal.clone())).collect();
+        }
         let topology = self.topology.current();
         let mut batches = BTreeMap::<Option<u64>, NodeBatch>::new();
         for (position, (to, frame)) in frames.into_iter().enumerate() {
