@@ -3,6 +3,7 @@
 //! A seed stops each node at each step. Six seeds (`VARVE_SIMULATE_SEEDS=6`) combine these with every way to stop, and with a
 //! meta leader that does or does not lead the partition.
 
+use std::panic::catch_unwind;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ const OLD: PartitionId = PartitionId(0);
 const NEW: PartitionId = PartitionId(1);
 const WRITER: usize = 1;
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// A longer pause fails its case without being measured.
+const MEASURED_MAX: Duration = Duration::from_secs(15);
 /// A pause that a stop causes begins within this time.
 const OBSERVED: Duration = Duration::from_secs(2);
 
@@ -74,8 +77,14 @@ impl World<'_> {
         world
     }
 
-    /// Begins `faults` at `stage`, and checks the pause of writes through `gateway`, and that the split completes afterwards.
-    fn interrupt_split(&mut self, stage: Stage, faults: &[Fault], gateway: usize, seed: u64) {
+    /// Begins `faults` at `stage`, and checks that the split completes. Returns the longest pause of writes through `gateway`.
+    fn interrupt_split(
+        &mut self,
+        stage: Stage,
+        faults: &[Fault],
+        gateway: usize,
+        seed: u64,
+    ) -> Duration {
         let shared = Shared {
             peers: peers(NODES),
             gateways: vec![gateways(NODES).swap_remove(gateway)],
@@ -93,10 +102,13 @@ impl World<'_> {
         self.until_deadline("reach the step", deadline, |it| stage.is_reached(it)).unwrap();
         faults.iter().for_each(|fault| self.begin(*fault));
         let end = self.after(OBSERVED);
+        let mut longest = Duration::ZERO;
         while self.sim.elapsed() < end {
+            let start = self.sim.elapsed();
             let before = self.history.borrow().acked[WRITER];
             let has_more = |it: &Self| it.history.borrow().acked[WRITER] > before;
-            self.until_deadline("resume writes", self.after(PAUSE_MAX), has_more).unwrap();
+            self.until_deadline("resume writes", self.after(MEASURED_MAX), has_more).unwrap();
+            longest = longest.max(self.sim.elapsed().saturating_sub(start));
         }
         is_over.set(true);
         faults.iter().for_each(|fault| self.end(*fault));
@@ -104,25 +116,40 @@ impl World<'_> {
         self.audit();
         assert_eq!(self.table().partitions.len(), 2);
         assert_eq!(self.history.borrow().violations, [""; 0]);
+        longest
     }
+}
+
+/// Runs one case, and returns its longest pause. `turn` selects the partition's leader and the way in which `node` stops.
+fn longest_pause(stage: Stage, node: usize, turn: usize, seed: u64) -> Duration {
+    let mut world = World::led_by(turn % 2, seed);
+    let faults = match (turn + node) % 3 {
+        0 => vec![Fault::Kill(node)],
+        1 => vec![Fault::Stop(node)],
+        // The others cannot tell this from a frozen process.
+        _ => world.peers_of(node).map(|other| Fault::Hold(node, other)).collect(),
+    };
+    say(&format!("interrupting\t{seed}\t{stage:?}\t{faults:?}"));
+    let pause = world.interrupt_split(stage, &faults, (node + 1) % NODES, seed);
+    say(&format!("longest pause\t{pause:?}"));
+    pause
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_node_that_stops_at_any_step_of_a_split_pauses_writes_for_at_most_five_seconds() {
+    let mut failures = Vec::new();
     for seed in 1..=number("SEEDS").unwrap_or(1) {
         for (turn, stage) in (usize::try_from(seed).unwrap()..).zip(Stage::ALL) {
             for node in 0..NODES {
-                let mut world = World::led_by(turn % 2, seed);
-                let faults = match (turn + node) % 3 {
-                    0 => vec![Fault::Kill(node)],
-                    1 => vec![Fault::Stop(node)],
-                    // The others cannot tell this from a frozen process.
-                    _ => world.peers_of(node).map(|other| Fault::Hold(node, other)).collect(),
+                let failure = match catch_unwind(move || longest_pause(stage, node, turn, seed)) {
+                    Ok(pause) if pause <= PAUSE_MAX => continue,
+                    Ok(pause) => format!("paused for {pause:?}"),
+                    Err(_) => "panicked".to_owned(),
                 };
-                say(&format!("interrupting\t{seed}\t{stage:?}\t{faults:?}"));
-                world.interrupt_split(stage, &faults, (node + 1) % NODES, seed);
+                failures.push(format!("seed {seed}, {stage:?}, node {node}: {failure}"));
             }
         }
     }
+    assert_eq!(failures, [""; 0]);
 }
