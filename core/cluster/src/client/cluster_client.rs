@@ -43,8 +43,12 @@ use crate::topology::TopologyWatch;
 
 /// How long leaders are looked for. An election takes about a second, and the next one as long again.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often newer routes are looked for, and how many times.
-const ROUTES_POLLS: (Duration, u32) = (Duration::from_millis(20), 100);
+/// The interval at which a request checks for newer routes.
+const ROUTES_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of those checks before the request fails.
+const ROUTES_POLLS: u32 = 100;
+/// The number of times that a frame is sent during those checks.
+const STALE_ATTEMPTS: u32 = 4;
 
 /// Speaks to all nodes of a cluster. Cheap to clone; all clones share their connections.
 #[derive(Debug, Clone)]
@@ -155,7 +159,7 @@ impl ClusterClient {
                 Err(NodeError::StaleRoutes { failure, epoch }) => {
                     let wanted = epoch.max(routes.regions.epoch() + 1);
                     // Partitions may have joined: all of them are asked anew.
-                    routes = self.newer_routes(wanted).await.ok_or(failure)?;
+                    routes = self.newer_routes(wanted, ROUTES_POLLS).await.ok_or(failure)?;
                 }
                 Err(refusal) => return Err(refusal.into_failure()),
             }
@@ -250,31 +254,49 @@ impl ClusterClient {
             let nodes = router.topology().nodes.len();
             pacer.hold(&mut frames, nodes).await;
         }
-        router.append_all(frames).await
+        let mut outcomes = router.append_all(frames.clone()).await;
+        let mut attempts = 1;
+        // A split that is restarted or canceled accepts the frames again, and no newer routes announce that.
+        while !self.await_routes(&outcomes, ROUTES_POLLS / STALE_ATTEMPTS).await
+            && attempts < STALE_ATTEMPTS
+        {
+            attempts += 1;
+            let mut positions = Vec::new();
+            let mut stale = Vec::new();
+            for (position, (to, frame)) in frames.iter().enumerate() {
+                if matches!(outcomes[position], Err(NodeError::StaleRoutes { .. })) {
+                    positions.push(position);
+                    stale.push((Destination { round_ms: Some(0), ..*to }, frame.clone()));
+                }
+            }
+            let retried = router.append_all(stale).await;
+            for (position, outcome) in positions.into_iter().zip(retried) {
+                outcomes[position] = outcome;
+            }
+        }
+        outcomes
     }
 
-    /// Waits for the routes that stale `outcomes` ask for, so that the caller can use them at once.
-    async fn await_routes(&self, outcomes: &[AppendOutcome]) {
+    /// Waits for the routes that stale `outcomes` ask for, so that the caller can use them at once. Returns false on timeout.
+    async fn await_routes(&self, outcomes: &[AppendOutcome], polls: u32) -> bool {
         let wanted = |outcome: &AppendOutcome| match outcome {
             Err(NodeError::StaleRoutes { epoch, .. }) => Some(*epoch),
             _ => None,
         };
         let epoch = outcomes.iter().filter_map(wanted).max();
-        if let Some(epoch) = epoch {
-            Box::pin(self.newer_routes(epoch)).await;
-        }
+        let Some(epoch) = epoch else { return true };
+        Box::pin(self.newer_routes(epoch, polls)).await.is_some()
     }
 
     /// The routes as soon as they are at least of `epoch`; `None` when they do not come.
-    async fn newer_routes(&self, epoch: u64) -> Option<Arc<RoutingTable>> {
-        let (pause, looks) = ROUTES_POLLS;
-        for _ in 0..looks {
+    async fn newer_routes(&self, epoch: u64, polls: u32) -> Option<Arc<RoutingTable>> {
+        for _ in 0..polls {
             self.routes.want(epoch);
             let routes = self.routes.current();
             if routes.regions.epoch() >= epoch {
                 return Some(routes);
             }
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(ROUTES_POLL_INTERVAL).await;
         }
         None
     }
@@ -296,11 +318,14 @@ impl IngesterClient for ClusterClient {
         frames: Vec<(Destination, Bytes)>,
     ) -> Vec<Result<AppendAck, Failure>> {
         let outcomes = match &self.cluster {
-            Cluster::One(node) => node.append_all(frames).await,
+            Cluster::One(node) => {
+                let outcomes = node.append_all(frames).await;
+                self.await_routes(&outcomes, ROUTES_POLLS).await;
+                outcomes
+            }
             // Boxed for the same reason as a fragment's call.
             Cluster::Many(router) => Box::pin(self.append_to_leaders(router, frames)).await,
         };
-        self.await_routes(&outcomes).await;
         outcomes.into_iter().map(|outcome| outcome.map_err(NodeError::into_failure)).collect()
     }
 }
