@@ -2,7 +2,7 @@
 //!
 //! The new group needs all of its replicas to form. They have left the old group by then, so their nodes are probed instead.
 //! Followers probe too: if the leader stops, its successor has the result by the end of the election. This is a task of its
-//! own, because a pass of the reconciler may be waiting for the same node.
+//! own, because a pass of the reconciler may be waiting for the same node. For that reason, it also takes the last steps.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -32,7 +32,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_TIMERS: u32 = 4;
 /// The longest pause of writes while all nodes are active. Copies of millions of series need seconds for their checkpoints.
 const SPLIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time limit of one attempt to restart a split.
+/// The time limit of one attempt to restart or finish a split.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time at which each split is restarted, by the old partition and the entry that began the split.
@@ -63,7 +63,10 @@ async fn check(
     deadlines: &Deadlines,
 ) -> Option<((PartitionId, u64), Instant)> {
     let meta = &host.status.meta;
-    let current = unconfirmed_split(&local, meta)?;
+    let Some(current) = unconfirmed_split(&local, meta) else {
+        timeout(RESTART_TIMEOUT, Box::pin(finish(&local, host))).await.ok();
+        return None;
+    };
     let key = (local.id, current.entry);
     let now = Instant::now();
     let deadline = deadlines.get(&key).copied().unwrap_or(now + SPLIT_TIMEOUT);
@@ -75,6 +78,24 @@ async fn check(
         timeout(RESTART_TIMEOUT, Box::pin(restart(&local, &current, host))).await.ok();
     }
     Some((key, now))
+}
+
+/// Takes a step that writes still wait for after the table has confirmed or abandoned the copies. These steps are idempotent.
+async fn finish(local: &LocalPartition, host: &Host) {
+    if !local.group.leads() {
+        return;
+    }
+    let meta = &host.status.meta;
+    let has_begun = local.group.machine().ownership().split.is_some();
+    let due = meta.group.machine().with_table(|table: &Table| {
+        let (_, origin) = table.successor(local.id)?;
+        // The reconciler of a single node waits for no other, and must checkpoint the table first.
+        let is_due = (has_begun || origin.is_copied) && table.members().count() > 1;
+        is_due.then(|| table.clone())
+    });
+    if let Some(table) = due {
+        steps::lead(local, &table, meta, &host.forwarding).await;
+    }
 }
 
 /// The split for which `local` rejects writes, until the table confirms or abandons its copies.
