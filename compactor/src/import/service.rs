@@ -205,7 +205,8 @@ impl ImportService {
 
     fn archive(&self) -> Result<Archive, Failure> {
         let text = "imports need an archive, and this process cannot write to one now; check /api/v1/status/archive, and \
-                    set --archive.url if the cluster has none";
+                    set --archive.url if the cluster has none; without shared storage, import into a single node that \
+                    runs without --archive.url and --cluster.*";
         let archive = self.0.archive.lock().clone();
         archive.ok_or_else(|| {
             Failure::new(FailureKind::Unavailable, "err-varve-import-no-archive", text)

@@ -79,9 +79,11 @@ impl NodeFolder {
     }
 
     fn away(&self, reason: &str) -> Failure {
+        let is_member = self.topology.current().nodes.contains_key(&self.node);
+        let step = if is_member { "start it" } else { "see varve cluster status" };
         let text = match self.backup.is_empty() {
             true => format!(
-                "node {}, which has the archive in its directory, {reason}; start it",
+                "node {}, which has the archive in its directory, {reason}; {step}",
                 self.node
             ),
             false => format!("node {} {reason}; start or upgrade it", self.node),

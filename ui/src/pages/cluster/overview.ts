@@ -64,7 +64,7 @@ const LOSS_NOTE_MS = 24 * 3_600_000;
 /** A sentence for each partition that was recently recovered. They need no action. */
 export function losses({ partitions, archive }: Pick<Overview, "partitions" | "archive">, nowMs: number): string[] {
   const time = (ms: number) => `${formatTime(ms, "utc")} UTC`;
-  const copies = archive?.url ? ", except those in recovery copies" : "";
+  const copies = archive?.url ? ", unless a recovery copy had them at that time" : "";
   return partitions.flatMap(({ partition, recovery }) => {
     const resumed = recovery?.resumed_ms;
     if (resumed === undefined || nowMs - resumed >= LOSS_NOTE_MS) return [];
