@@ -118,7 +118,8 @@ mod tests {
         let (routes, topology) = cluster();
         let watchers = Arc::new(Semaphore::new(1));
         let node = Arc::new(MemoryNode::default());
-        let service = IngesterService { node, routes, topology, watchers };
+        let failures = crate::service::FailureLog::default();
+        let service = IngesterService { node, routes, topology, watchers, failures };
         let watch = || service.watch(Request::new(pb::LocateRequest::default()));
         let first = watch().await.unwrap();
         assert_eq!(watch().await.err().unwrap().code(), Code::Unavailable);
