@@ -21,6 +21,10 @@ const BEHIND_MAX_MS: u64 = 60_000;
 /// The next step for a state that ends by itself.
 const WAIT: &str = "wait for it to finish";
 
+/// A node that was removed while it was unreachable recommends itself for `varve cluster recover`.
+const AVOID_REMOVED: &str = "never recover the cluster from a removed node, even if it is recommended above: a node \
+                             may not know of its removal, and its data is outdated";
+
 /// One line about all, then the nodes, then what is amiss.
 pub(super) fn status(overview: &Overview) -> String {
     if let Some(removal) = problems::own_removal(overview) {
@@ -44,8 +48,10 @@ pub(super) fn status(overview: &Overview) -> String {
         partitions.len(),
         self::nodes(nodes),
     );
-    // It is no reason to wait with anything, so it is not amiss.
-    let others = problems::others(overview).into_iter().chain(advice());
+    let advises_recovery = amiss.iter().any(|line| line.contains("`varve cluster recover`"));
+    let warning = advises_recovery.then(|| AVOID_REMOVED.to_owned());
+    // These lines are not in `amiss`, because they are no reason to wait.
+    let others = warning.into_iter().chain(problems::others(overview)).chain(advice());
     let others =
         others.chain(few_partitions(overview)).chain(loss::notes(overview, SystemClock.now_ms()));
     for line in loads(partitions).into_iter().chain(amiss).chain(others).chain(forwarded(overview))
@@ -112,7 +118,7 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
                 problems::REGAIN_QUORUM
             ));
         }
-        if partition.is_moving() {
+        if partition.is_moving() && partition.has_quorum() {
             lines.push(format!("partition {id} is being copied; {WAIT}"));
         }
         for ReplicaOverview { node, .. } in partition.replicas.iter().filter(|it| it.has_reverted) {
@@ -287,8 +293,13 @@ pub(super) fn scraping(overview: &Overview) -> String {
 
 /// A line for each remote storage: how far behind it is, and why.
 fn forwarded(overview: &Overview) -> impl Iterator<Item = String> {
-    overview.forwarding.iter().map(|ForwardingOverview { storage, behind_ms, trouble }| {
+    // Only the leader of a partition reports its delay.
+    let is_unknown = overview.partitions.iter().any(PartitionOverview::lacks_quorum);
+    overview.forwarding.iter().map(move |ForwardingOverview { storage, behind_ms, trouble }| {
         match (behind_ms / 1_000, trouble) {
+            (0, None) if is_unknown => format!(
+                "the remote storage {storage} has an unknown delay while a partition lacks a leader or a quorum"
+            ),
             (0, None) => format!("the remote storage {storage} is up to date"),
             (seconds, None) if *behind_ms > BEHIND_MAX_MS => {
                 let step = "if that grows, check its load, or raise max_shards";

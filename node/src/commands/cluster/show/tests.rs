@@ -254,3 +254,23 @@ fn nothing_is_well_before_all_replicas_are_there_and_have_everything() {
     overview.replication_factor = 1;
     assert!(amiss(&overview).is_empty());
 }
+
+#[test]
+fn a_partition_without_a_leader_reports_no_progress() {
+    let shown = |state: ReplicaState| {
+        let replicas = [(1, state), (2, ReplicaState::Follows), (3, ReplicaState::Joins)];
+        let storage = ForwardingOverview { storage: "a".to_owned(), behind_ms: 0, trouble: None };
+        status(&Overview { forwarding: vec![storage], ..cluster(vec![partition(0, &replicas)]) })
+    };
+    let text = shown(ReplicaState::Leads);
+    assert!(text.contains("is being copied") && text.ends_with("a is up to date"), "{text}");
+    let text = shown(ReplicaState::Silent);
+    assert!(!text.contains("is being copied") && text.contains("a has an unknown delay"), "{text}");
+}
+
+#[test]
+fn the_advice_to_recover_the_cluster_warns_of_removed_nodes() {
+    assert!(!status(&overview()).contains(AVOID_REMOVED));
+    let text = status(&Overview { lacks_meta_quorum: true, ..overview() });
+    assert!(text.contains(AVOID_REMOVED), "{text}");
+}
