@@ -135,7 +135,7 @@ impl Recovery {
         self.verify_samples(&*state)?;
         let may_go_on = !self.is_beyond && (self.cut || self.damaged == 0);
         if self.remedy == Remedy::GoAlone && may_go_on {
-            self.lines.extend(alone::go_on(&*log, &*state, self.cut, is_removed)?);
+            alone::go_on(&*log, &*state, self.cut, is_removed, &mut self.lines)?;
         }
         if self.cut {
             log.flush()?;

@@ -26,14 +26,15 @@ const PREFER_REMOVAL: &str = "if the meta group still has a quorum, use varve cl
 const REMOVED: &str = "this node was removed from its cluster, which has continued without it; recover the cluster from \
                        one of its members, and use --apply only on a copy of this directory, to import its samples";
 
-/// Makes every local replica the only one of its group, if `apply`. Returns a report of the kept and the missing data.
+/// Makes every local replica the only one of its group, if `apply`. Adds the kept and the missing data to `report`.
 pub(super) fn go_on(
     log: &dyn LogStore,
     state: &dyn StateStore,
     apply: bool,
     is_removed: bool,
-) -> Result<Vec<String>, StorageError> {
-    let Some(before) = NodeIdentity::load(log)? else { return Ok(Vec::new()) };
+    report: &mut Vec<String>,
+) -> Result<(), StorageError> {
+    let Some(before) = NodeIdentity::load(log)? else { return Ok(()) };
     let now = NodeIdentity { cluster: successor_id(before.cluster), ..before };
     let table = newest_table(log, state)?.unwrap_or_default();
     let mut lines = vec![format!("this is the data directory of {}", node_name(&table, now.node))];
@@ -72,11 +73,12 @@ pub(super) fn go_on(
         }
     }
     if is_removed || table.is_lost(now.node) {
-        lines.push(REMOVED.to_owned());
+        report.insert(0, REMOVED.to_owned());
     } else if !apply && !table.other_nodes(now.node).is_empty() {
         lines.push(PREFER_REMOVAL.to_owned());
     }
-    Ok(lines)
+    report.extend(lines);
+    Ok(())
 }
 
 /// What the meta group may not have heard here when the others were lost: that a partition which was being made from
@@ -165,12 +167,27 @@ mod tests {
         let bootstrap = MetaCommand::Bootstrap { cluster, placement, level: level::SPLITS };
         write(&log, META, vec![Content::Command(bootstrap.encode())]);
         write(&log, GroupId { partition: 0, replica: 2 }, vec![Content::Voters(vec![2])]);
-        let lines = go_on(&log, &MemoryState::default(), false, false).unwrap();
+        let mut lines = Vec::new();
+        go_on(&log, &MemoryState::default(), false, false, &mut lines).unwrap();
         assert_eq!(lines[0], "this is the data directory of node 1");
         assert_eq!(
             lines[3],
             "partition 1 has no replica here, and starts empty; its only copy is in the data directory of node 2"
         );
+    }
+
+    #[test]
+    fn the_report_of_a_removed_node_begins_with_the_warning() {
+        let log = MemoryLog::default();
+        let cluster = [7; 16];
+        log.write(&[NodeIdentity { cluster: Uuid::from_bytes(cluster), node: 1 }.record()])
+            .unwrap();
+        let placement = vec![vec![1]];
+        let bootstrap = MetaCommand::Bootstrap { cluster, placement, level: level::SPLITS };
+        write(&log, META, vec![Content::Command(bootstrap.encode())]);
+        let mut lines = vec!["an earlier line".to_owned()];
+        go_on(&log, &MemoryState::default(), false, true, &mut lines).unwrap();
+        assert_eq!(lines[0], REMOVED);
     }
 
     /// Recovers a new cluster whose log has `commands`, of which only the first is in its checkpoint.
@@ -193,7 +210,7 @@ mod tests {
         for (partition, replica) in [(0, 2), (1, 3)] {
             write(&log, GroupId { partition, replica }, vec![Content::Voters(vec![replica])]);
         }
-        go_on(&log, &*state, true, false).unwrap();
+        go_on(&log, &*state, true, false, &mut Vec::new()).unwrap();
         let after = meta(&Arc::default());
         read_entries(&log, META, &mut |entry| {
             if let Some(command) = entry.command {
