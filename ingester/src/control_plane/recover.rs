@@ -125,7 +125,7 @@ impl Recovery {
             return Ok(());
         }
         let identity = NodeIdentity::load(&*log)?;
-        let is_removed = identity.is_some_and(|it| RemovalMarker::new(path, it.cluster).is_set());
+        let removal = identity.map(|it| RemovalMarker::new(path, it.cluster));
         for group in log.groups()? {
             if group != GroupId::NODE {
                 self.look(&*log, &state, group)?;
@@ -135,7 +135,7 @@ impl Recovery {
         self.verify_samples(&*state)?;
         let may_go_on = !self.is_beyond && (self.cut || self.damaged == 0);
         if self.remedy == Remedy::GoAlone && may_go_on {
-            alone::go_on(&*log, &*state, self.cut, is_removed, &mut self.lines)?;
+            alone::go_on(&*log, &*state, self.cut, removal.as_ref(), &mut self.lines)?;
         }
         if self.cut {
             log.flush()?;

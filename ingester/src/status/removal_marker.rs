@@ -26,7 +26,7 @@ impl RemovalMarker {
     }
 
     /// Blocks until the file is on disk. That happens once, on a node that no longer serves.
-    pub(super) fn set(&self) {
+    pub(crate) fn set(&self) {
         let text = self.cluster.to_string();
         if let Err(error) =
             atomic_file::write(&self.path, text.as_bytes(), atomic_file::DEFAULT_MODE)

@@ -19,6 +19,7 @@ use super::losses::{StoredReplica, losses, node_name};
 use crate::control_plane::succession::successor_id;
 use crate::level;
 use crate::meta::MetaCommand;
+use crate::status::removal_marker::RemovalMarker;
 
 const PREFER_REMOVAL: &str = "if the meta group still has a quorum, use varve cluster remove instead, which keeps the data \
                               of all surviving nodes";
@@ -31,7 +32,7 @@ pub(super) fn go_on(
     log: &dyn LogStore,
     state: &dyn StateStore,
     apply: bool,
-    is_removed: bool,
+    removal: Option<&RemovalMarker>,
     report: &mut Vec<String>,
 ) -> Result<(), StorageError> {
     let Some(before) = NodeIdentity::load(log)? else { return Ok(()) };
@@ -72,7 +73,7 @@ pub(super) fn go_on(
             ));
         }
     }
-    if is_removed || table.is_lost(now.node) {
+    if removal.is_some_and(RemovalMarker::is_set) || table.is_lost(now.node) {
         report.insert(0, REMOVED.to_owned());
     } else if !apply && !table.other_nodes(now.node).is_empty() {
         lines.push(PREFER_REMOVAL.to_owned());
@@ -168,7 +169,7 @@ mod tests {
         write(&log, META, vec![Content::Command(bootstrap.encode())]);
         write(&log, GroupId { partition: 0, replica: 2 }, vec![Content::Voters(vec![2])]);
         let mut lines = Vec::new();
-        go_on(&log, &MemoryState::default(), false, false, &mut lines).unwrap();
+        go_on(&log, &MemoryState::default(), false, None, &mut lines).unwrap();
         assert_eq!(lines[0], "this is the data directory of node 1");
         assert_eq!(
             lines[3],
@@ -186,7 +187,10 @@ mod tests {
         let bootstrap = MetaCommand::Bootstrap { cluster, placement, level: level::SPLITS };
         write(&log, META, vec![Content::Command(bootstrap.encode())]);
         let mut lines = vec!["an earlier line".to_owned()];
-        go_on(&log, &MemoryState::default(), false, true, &mut lines).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let removal = RemovalMarker::new(folder.path(), Uuid::from_bytes(cluster));
+        removal.set();
+        go_on(&log, &MemoryState::default(), false, Some(&removal), &mut lines).unwrap();
         assert_eq!(lines[0], REMOVED);
     }
 
@@ -210,7 +214,7 @@ mod tests {
         for (partition, replica) in [(0, 2), (1, 3)] {
             write(&log, GroupId { partition, replica }, vec![Content::Voters(vec![replica])]);
         }
-        go_on(&log, &*state, true, false, &mut Vec::new()).unwrap();
+        go_on(&log, &*state, true, None, &mut Vec::new()).unwrap();
         let after = meta(&Arc::default());
         read_entries(&log, META, &mut |entry| {
             if let Some(command) = entry.command {
