@@ -130,7 +130,7 @@ impl Node {
             }
             read_only::check_isolated(&config)?;
         }
-        Self::start_roles(config, context, readiness).await
+        Box::pin(Self::start_roles(config, context, readiness)).await
     }
 
     async fn start_roles(
