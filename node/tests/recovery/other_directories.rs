@@ -84,6 +84,8 @@ fn the_directories_that_recover_names_can_be_imported_without_shared_storage() {
     recovered.stop();
     nodes[0].start();
     assert_eq!(count(&nodes[0], "kept"), HOURS * SERIES);
+    let status = nodes[0].await_status("it started empty");
+    assert_eq!(status.matches("it started empty").count(), 2, "{status}");
 }
 
 #[test]

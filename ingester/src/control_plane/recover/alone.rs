@@ -178,6 +178,28 @@ mod tests {
     }
 
     #[test]
+    fn partitions_that_start_empty_are_recorded_if_the_feature_level_allows_it() {
+        for (level, expected) in
+            [(level::KEY_RANGES, vec![]), (level::PARTITION_RECOVERY, vec![PartitionId(1)])]
+        {
+            let log = MemoryLog::default();
+            let state = MemoryState::default();
+            let cluster = [7; 16];
+            log.write(&[NodeIdentity { cluster: Uuid::from_bytes(cluster), node: 1 }.record()])
+                .unwrap();
+            let placement = vec![vec![1], vec![2]];
+            let bootstrap = MetaCommand::Bootstrap { cluster, placement, level };
+            write(&log, META, vec![Content::Command(bootstrap.encode())]);
+            write(&log, GroupId { partition: 0, replica: 2 }, vec![Content::Voters(vec![2])]);
+            go_on(&log, &state, true, None, &mut Vec::new()).unwrap();
+            let table = newest_table(&log, &state).unwrap().unwrap();
+            assert_eq!(table.level, level);
+            assert!(table.recoveries.values().all(|it| it.last_index == 0 && it.resumed_ms > 0));
+            assert_eq!(table.recoveries.into_keys().collect::<Vec<_>>(), expected);
+        }
+    }
+
+    #[test]
     fn the_report_of_a_removed_node_begins_with_the_warning() {
         let log = MemoryLog::default();
         let cluster = [7; 16];
