@@ -218,7 +218,7 @@ impl Reconciler {
             return Outcome::Settled;
         }
         if let Some(alone) = &mut self.alone {
-            if !alone.has_split(&table, &self.host).await && table.recoveries.is_empty() {
+            if !alone.has_split(&table, &self.host).await && !table.has_fenced_any() {
                 return self.meta_leader.lead_alone(&table, &self.host).await;
             }
         } else {

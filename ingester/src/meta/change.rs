@@ -81,6 +81,7 @@ pub(crate) fn change(table: &mut Table, command: MetaCommand) -> MetaReply {
         }
         MetaCommand::ResumePartition(resumption) => table.resume_partition(resumption),
         MetaCommand::EndRecovery { partition, epoch } => table.end_recovery(partition, epoch),
+        MetaCommand::RecordEmpty { partition, now_ms } => table.record_empty(partition, now_ms),
     };
     table.end_recoveries_without_copies();
     table.made(&made)

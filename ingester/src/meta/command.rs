@@ -14,7 +14,9 @@ use super::archive::{put_location, take_location, take_url};
 use super::count16;
 use super::deletes::{DeleteBasis, put_deletes, take_deletes};
 use super::ha_pairs::{put_elections, put_forgotten, take_elections, take_forgotten};
-use super::recovery::{LostPartition, Resumption, put_removal, take_removal};
+use super::recovery::{
+    LostPartition, Resumption, put_empty, put_removal, take_empty, take_removal,
+};
 use super::scrapers::{ClusterFeature, put_lists, take_feature, take_lists};
 use super::table::{Duty, put_text, take_text};
 use crate::level;
@@ -52,6 +54,7 @@ const RECLAIM: u8 = 30;
 const REMOVE_LOST: u8 = 31;
 const RESUME_PARTITION: u8 = 32;
 const END_RECOVERY: u8 = 33;
+const RECORD_EMPTY: u8 = 34;
 
 /// A change of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -250,6 +253,8 @@ pub(crate) enum MetaCommand {
     ResumePartition(Resumption),
     /// Ends the recovery that was resumed at `epoch`: the recovery copies are orphans now.
     EndRecovery { partition: PartitionId, epoch: u64 },
+    /// Records that `varve cluster recover` has started a partition empty.
+    RecordEmpty { partition: PartitionId, now_ms: i64 },
 }
 
 impl MetaCommand {
@@ -287,8 +292,7 @@ impl MetaCommand {
             }
             Self::Replicate { replication } => out.extend_from_slice(&replication.to_le_bytes()),
             Self::Survive { cluster, node } => {
-                out.extend_from_slice(cluster);
-                out.extend_from_slice(&node.to_le_bytes());
+                out.extend(cluster.iter().copied().chain(node.to_le_bytes()));
             }
             Self::Replace { partition, replica: number }
             | Self::Reclaim { partition, newest: number }
@@ -323,6 +327,7 @@ impl MetaCommand {
                 put_removal(&mut out, nodes, staying, partitions);
             }
             Self::ResumePartition(resumption) => resumption.put(&mut out),
+            Self::RecordEmpty { partition, now_ms } => put_empty(&mut out, *partition, *now_ms),
         }
         out.into()
     }
@@ -361,6 +366,7 @@ impl MetaCommand {
             Self::RemoveLost { .. } => REMOVE_LOST,
             Self::ResumePartition(_) => RESUME_PARTITION,
             Self::EndRecovery { .. } => END_RECOVERY,
+            Self::RecordEmpty { .. } => RECORD_EMPTY,
         }
     }
 
@@ -435,6 +441,7 @@ impl MetaCommand {
             END_RECOVERY => {
                 Self::EndRecovery { partition: take_id(&mut fields)?, epoch: fields.u64()? }
             }
+            RECORD_EMPTY => take_empty(&mut fields)?,
             kind => return Err(CodecError::Kind(kind)),
         })
     }

@@ -31,7 +31,7 @@ const REPORT_DURATION_MS: i64 = 24 * 3_600_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PartitionRecovery {
     pub(crate) stage: RecoveryStage,
-    /// The epoch of the routes that have fenced or resumed it, whichever came last.
+    /// The epoch of the routes that have fenced or resumed it, whichever came last; 0 if it was never fenced.
     pub(crate) epoch: u64,
     /// The time of the survivors' newest sample; `None` if they had none, or it is unknown.
     pub(crate) newest_ms: Option<i64>,
@@ -87,6 +87,11 @@ impl Table {
     /// The epoch at which the partition was fenced, while it is.
     pub(crate) fn fence_epoch(&self, id: PartitionId) -> Option<u64> {
         self.recoveries.get(&id).filter(|it| it.stage == RecoveryStage::Fenced).map(|it| it.epoch)
+    }
+
+    /// Whether any partition was ever fenced.
+    pub(crate) fn has_fenced_any(&self) -> bool {
+        self.recoveries.values().any(|it| it.epoch > 0)
     }
 
     /// Whether `command` would change a fenced partition, or use a lost node again.
@@ -286,6 +291,19 @@ impl Table {
         self.recoveries.values_mut().for_each(|recovery| recovery.stage = RecoveryStage::Ended);
     }
 
+    /// The record only serves the status. Nothing is fenced, so its epoch does not advance.
+    pub(super) fn record_empty(&mut self, id: PartitionId, now_ms: i64) -> Change {
+        let recovery = PartitionRecovery {
+            stage: RecoveryStage::Ended,
+            epoch: self.recoveries.get(&id).map_or(0, |it| it.epoch),
+            newest_ms: None,
+            last_index: 0,
+            resumed_ms: now_ms,
+        };
+        self.recoveries.insert(id, recovery);
+        Change::Topology
+    }
+
     /// Appends the lost nodes and the recoveries.
     pub(super) fn put_recoveries(&self, out: &mut Vec<u8>) {
         let lost_nodes: Vec<u64> = self.lost_nodes.iter().copied().collect();
@@ -382,6 +400,15 @@ pub(super) fn take_removal(fields: &mut FieldReader<'_>) -> Result<MetaCommand, 
     let count = fields.u16()?;
     let partitions = (0..count).map(|_| LostPartition::take(fields)).collect::<Result<_, _>>()?;
     Ok(MetaCommand::RemoveLost { nodes, staying, partitions })
+}
+
+pub(super) fn put_empty(out: &mut Vec<u8>, partition: PartitionId, now_ms: i64) {
+    out.extend_from_slice(&partition.0.to_le_bytes());
+    out.extend_from_slice(&now_ms.to_le_bytes());
+}
+
+pub(super) fn take_empty(fields: &mut FieldReader<'_>) -> Result<MetaCommand, CodecError> {
+    Ok(MetaCommand::RecordEmpty { partition: PartitionId(fields.u32()?), now_ms: fields.i64()? })
 }
 
 #[cfg(test)]

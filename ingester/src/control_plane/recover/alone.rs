@@ -7,18 +7,21 @@
 
 use std::collections::BTreeSet;
 
+use chassis::clock::SystemClock;
 use consensus::repair::{Survivor, inspect, last_known_members};
 use consensus::storage::log::{LogRead, LogStore};
 use consensus::{GroupId, NodeIdentity};
 use head::delete_sealed_after;
-use model::PartitionId;
 use model::storage::{StateStore, StorageError};
+use model::{Clock, PartitionId};
 
 use super::gone::{newest_table, stored_table};
 use super::losses::{StoredReplica, losses, node_name};
 use crate::control_plane::succession::successor_id;
 use crate::level;
 use crate::meta::MetaCommand;
+use crate::meta::change::change;
+use crate::meta::table::Table;
 use crate::status::removal_marker::RemovalMarker;
 
 const PREFER_REMOVAL: &str = "if the meta group still has a quorum, use varve cluster remove instead, which keeps the data \
@@ -41,6 +44,7 @@ pub(super) fn go_on(
     let mut lines = vec![format!("this is the data directory of {}", node_name(&table, now.node))];
     let mut survivor = Survivor::new(now);
     let mut stored = Vec::new();
+    let mut meta_replicas = Vec::new();
     let mut news = unheard(log, state)?;
     news.push(MetaCommand::Survive { cluster: *now.cluster.as_bytes(), node: now.node });
     for group in log.groups()?.into_iter().filter(|group| *group != GroupId::NODE) {
@@ -57,9 +61,15 @@ pub(super) fn go_on(
             // An interruption is harmless: the same entries seal the same chunks again.
             delete_sealed_after(state, health.state_id, Some(last))?;
         }
-        let is_meta = group.partition == GroupId::META_PARTITION;
-        let news = news.iter().filter(|_| is_meta).map(MetaCommand::encode);
-        survivor.take_over(&health, news);
+        if group.partition == GroupId::META_PARTITION {
+            meta_replicas.push(health);
+        } else {
+            survivor.take_over(&health, std::iter::empty());
+        }
+    }
+    let records = empty_records(table.clone(), &news, &stored);
+    for health in &meta_replicas {
+        survivor.take_over(health, news.iter().chain(&records).map(MetaCommand::encode));
     }
     lines.extend(losses(&table, now.node, &stored));
     if apply {
@@ -80,6 +90,28 @@ pub(super) fn go_on(
     }
     report.extend(lines);
     Ok(())
+}
+
+/// The commands that record the partitions which have no `stored` replica once `news` is applied.
+fn empty_records(
+    mut table: Table,
+    news: &[MetaCommand],
+    stored: &[StoredReplica],
+) -> Vec<MetaCommand> {
+    // Raising the level for a note would prevent a downgrade.
+    if table.level < level::PARTITION_RECOVERY {
+        return Vec::new();
+    }
+    for command in news {
+        change(&mut table, command.clone());
+    }
+    let now_ms = SystemClock.now_ms();
+    let is_stored = |replica: u64| stored.iter().any(|it| it.group.replica == replica);
+    let empty = table
+        .partitions
+        .iter()
+        .filter(|it| !it.replicas.iter().any(|replica| is_stored(replica.id)));
+    empty.map(|it| MetaCommand::RecordEmpty { partition: it.id, now_ms }).collect()
 }
 
 /// What the meta group may not have heard here when the others were lost: that a partition which was being made from
