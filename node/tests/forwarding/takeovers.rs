@@ -48,6 +48,14 @@ impl Workload {
         node.await_that("a write", || node.write((0..SERIES).map(series).collect()).0 == 204);
     }
 
+    /// Writes until samples arrive: a new endpoint receives only those after its partition has recorded it.
+    fn await_forwarding(&mut self, node: &Varve) {
+        node.await_that("forwarding to begin", || {
+            self.write_round(node);
+            self.arrived().len() == SERIES
+        });
+    }
+
     fn write(&mut self, node: &Varve) {
         for _ in 0..ROUNDS {
             self.write_round(node);
@@ -100,11 +108,7 @@ fn prometheus_receives_every_sample_across_splits_moves_an_outage_and_a_crash() 
         eventually("a split", || node.command(&["cluster", "split", "--to", count]));
     };
     let mut nodes = vec![start("first", &peer)];
-    // A new endpoint receives only the samples after its partition has recorded it.
-    nodes[0].await_that("forwarding to begin", || {
-        workload.write_round(&nodes[0]);
-        workload.arrived().len() == SERIES
-    });
+    workload.await_forwarding(&nodes[0]);
 
     workload.write(&nodes[0]);
     split_to(&nodes[0], "2");
@@ -130,4 +134,27 @@ fn prometheus_receives_every_sample_across_splits_moves_an_outage_and_a_crash() 
     nodes.remove(2).kill();
     workload.write(&nodes[0]);
     workload.assert_complete(&nodes, "a crash");
+}
+
+#[test]
+#[ignore = "needs prometheus"]
+fn samples_that_prometheus_rejects_for_their_age_after_a_split_are_reported() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut workload = Workload::new(folder.path());
+    let url = workload.prometheus.url();
+    let text = format!("remote_write: [{{url: '{url}/api/v1/write', {}}}]", super::QUEUE);
+    let node = Varve::new(&folder.path().join("node"))
+        .with_configuration(&text)
+        .with_variable("VARVE_INGESTER_PARTITIONS", "1")
+        .with_variable("VARVE_ARCHIVE_URL", "none")
+        .started();
+    workload.await_forwarding(&node);
+
+    workload.prometheus.stop();
+    // Prometheus accepts samples up to an hour behind its newest, and Varve up to two.
+    workload.time_ms -= 70 * 60_000;
+    workload.write_round(&node);
+    eventually("a split", || node.command(&["cluster", "split", "--to", "2"]));
+    workload.prometheus.restart();
+    node.await_status("out of bounds");
 }

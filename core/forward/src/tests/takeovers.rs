@@ -28,6 +28,8 @@ struct Stored {
     is_misconfigured: bool,
     /// Whether a repetition of a series' newest sample is rejected too.
     is_strict: bool,
+    /// Samples before this timestamp are rejected for their age.
+    oldest_ms: i64,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -54,27 +56,33 @@ impl LogOwnership for TestOwnership {
     }
 }
 
-async fn receive(State(stored): State<Arc<Mutex<Stored>>>, body: Bytes) -> StatusCode {
+async fn receive(
+    State(stored): State<Arc<Mutex<Stored>>>,
+    body: Bytes,
+) -> (StatusCode, &'static str) {
     let message = snap::raw::Decoder::new().decompress_vec(&body).unwrap();
     let mut stored = stored.lock();
     stored.requests += usize::from(!message.is_empty());
     if stored.is_misconfigured {
-        return StatusCode::BAD_REQUEST;
+        return (StatusCode::BAD_REQUEST, "no tenant");
     }
     let mut new = Vec::new();
     for series in WriteRequest::decode(&*message).unwrap().timeseries {
         let instance: u32 = series.labels[1].value.parse().unwrap();
         let time = series.samples[0].timestamp;
         match stored.series.get(&instance).and_then(|times| times.last()) {
+            _ if time < stored.oldest_ms => return (StatusCode::BAD_REQUEST, "out of bounds\n"),
             Some(newest) if time == *newest && !stored.is_strict => {}
-            Some(newest) if time <= *newest => return StatusCode::BAD_REQUEST,
+            Some(newest) if time <= *newest => {
+                return (StatusCode::BAD_REQUEST, "out of order sample\n");
+            }
             _ => new.push((instance, time)),
         }
     }
     for (instance, time) in new {
         stored.series.entry(instance).or_default().push(time);
     }
-    StatusCode::NO_CONTENT
+    (StatusCode::NO_CONTENT, "")
 }
 
 fn sample_of(instance: u32, time: i64) -> ForwardedSample<SentSeries> {
@@ -141,6 +149,21 @@ async fn a_new_owner_skips_duplicates_among_new_samples_in_few_requests() {
         assert!(stored.series.values().all(|times| *times == [1, 2, 3, 4, 5, 6, 7]), "{stored:?}");
         assert!(stored.requests < 150, "{} requests", stored.requests);
     }
+}
+
+#[tokio::test]
+async fn inherited_samples_that_are_too_old_are_reported_as_lost_and_duplicates_are_not() {
+    let series = (0..10).map(|instance| (instance, vec![2, 3])).collect();
+    let rig = Rig::start(Stored { series, oldest_ms: 2, ..Stored::default() }).await;
+    let deliveries = Deliveries::new(TestOwnership::default(), Some(4));
+    for entry in 1..=4 {
+        rig.push(&deliveries, entry, 0..10).await;
+    }
+    rig.drain(&deliveries).await;
+    assert_eq!(rig.failed(), "10");
+    assert!(rig.storage.is_dropping());
+    let stored = rig.stored.lock();
+    assert!(stored.series.values().all(|times| *times == [2, 3, 4]), "{stored:?}");
 }
 
 #[tokio::test]
