@@ -35,6 +35,15 @@ const WRITTEN_HEADERS: [&str; 3] = [
     "x-prometheus-remote-write-histograms-written",
 ];
 
+/// The errors with which Prometheus, Mimir and Varve reject a repetition. "duplicate sample for timestamp" is not one:
+/// it means that the values differ.
+const OUT_OF_ORDER_TEXTS: [&str; 4] = [
+    "out of order sample",
+    "out of order exemplar",
+    "err-mimir-sample-out-of-order",
+    "err-varve-out-of-order-exemplar",
+];
+
 /// Sends requests to one storage.
 #[derive(Debug)]
 pub(crate) struct Requests {
@@ -53,10 +62,38 @@ pub(crate) enum Outcome {
     Taken,
     /// It may take it later: after this time, if it says one.
     Failed { reason: String, after: Option<Duration> },
-    /// It never will. `written` is stored nevertheless. `is_conflict` if out-of-order samples get this status.
-    Refused { reason: String, written: Counts, is_conflict: bool },
+    /// The request is permanently rejected, except for the `written` samples.
+    Refused { reason: String, written: Counts, kind: RejectionKind },
     /// It does not know 2.0.
     KnowsV1Only,
+}
+
+/// The server's objection to a rejected request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RejectionKind {
+    /// The server has newer samples of the series, as it does for duplicates.
+    OutOfOrder,
+    /// Some samples are too old or invalid, or the reason is unknown.
+    Samples,
+    /// The request is rejected regardless of its samples.
+    Request,
+}
+
+impl RejectionKind {
+    /// Classifies a response by its text, because remote write has no error codes, and Prometheus responds with 400 to
+    /// duplicate, too old and invalid samples alike.
+    fn of(status: StatusCode, text: &str) -> Self {
+        if !matches!(status, StatusCode::BAD_REQUEST | StatusCode::CONFLICT) {
+            return Self::Request;
+        }
+        // With remote write 2.0, Prometheus returns a line per rejected sample.
+        let is_out_of_order = |line: &str| OUT_OF_ORDER_TEXTS.iter().any(|it| line.contains(it));
+        if !text.is_empty() && text.lines().all(is_out_of_order) {
+            Self::OutOfOrder
+        } else {
+            Self::Samples
+        }
+    }
 }
 
 impl Requests {
@@ -150,8 +187,8 @@ impl Requests {
             let after = retry_after(&response.headers, self.clock.now_ms());
             return Outcome::Failed { reason, after: after.filter(|delay| !delay.is_zero()) };
         }
-        let is_conflict = matches!(status, StatusCode::BAD_REQUEST | StatusCode::CONFLICT);
-        Outcome::Refused { reason, written: written.unwrap_or_default(), is_conflict }
+        let kind = RejectionKind::of(status, &text);
+        Outcome::Refused { reason, written: written.unwrap_or_default(), kind }
     }
 }
 
@@ -163,7 +200,7 @@ fn written(headers: &HeaderMap) -> Option<Counts> {
     is_told.then(|| Counts(counts.map(Option::unwrap_or_default)))
 }
 
-/// The beginning of an error, in one line.
+/// Reads the beginning of an error.
 async fn error_text(response: &mut ClientResponse) -> String {
     let mut body = Vec::new();
     while body.len() < ERROR_BYTES_MAX
@@ -171,6 +208,35 @@ async fn error_text(response: &mut ClientResponse) -> String {
     {
         body.extend_from_slice(&chunk);
     }
-    body.truncate(ERROR_BYTES_MAX);
-    String::from_utf8_lossy(&body).trim_end().to_owned()
+    excerpt(&body)
+}
+
+/// Shortens a long error, at the end of a line if possible, because a partial line cannot be classified.
+fn excerpt(body: &[u8]) -> String {
+    let end = body.get(..ERROR_BYTES_MAX).map_or(body.len(), |start| {
+        start.iter().rposition(|byte| *byte == b'\n').unwrap_or(ERROR_BYTES_MAX)
+    });
+    String::from_utf8_lossy(&body[..end]).trim_end().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rejection_is_out_of_order_only_if_every_complete_line_says_so() {
+        let kind =
+            |body: &str| RejectionKind::of(StatusCode::BAD_REQUEST, &excerpt(body.as_bytes()));
+        for count in [1, 2, 100] {
+            assert_eq!(kind(&"out of order sample\n".repeat(count)), RejectionKind::OutOfOrder);
+        }
+        for body in [
+            "",
+            "too old sample",
+            "duplicate sample for timestamp",
+            "out of order sample\nout of bounds\n",
+        ] {
+            assert_eq!(kind(body), RejectionKind::Samples, "{body}");
+        }
+    }
 }

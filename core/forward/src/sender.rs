@@ -19,7 +19,7 @@ use crate::deliveries::Delivery;
 use crate::families::{FamilyMap, KnownFamilies};
 use crate::message::{SentSample, encode, encode_families};
 use crate::metrics::{Counts, DropReason, Kind, StorageMetrics};
-use crate::request::{Outcome, Requests};
+use crate::request::{Outcome, RejectionKind, Requests};
 use crate::settings::{MessageVersion, RemoteStorageSettings};
 use crate::sizing::Throughput;
 use crate::takeover::{CONSECUTIVE_REJECTIONS_MAX, LogOwner};
@@ -71,8 +71,8 @@ impl Sender {
         let mut parts = vec![batch];
         while let Some(mut part) = parts.pop() {
             self.send(&mut part).await?;
-            match halve(&mut part, self.settings.queue.shards_max) {
-                Some(later) => parts.extend([later, part]),
+            match middle_run(&mut part, self.settings.queue.shards_max) {
+                Some(middle) => parts.extend([part.split_off(middle), part]),
                 None => self.deliver_rest(part).await?,
             }
         }
@@ -96,7 +96,7 @@ impl Sender {
         ControlFlow::Continue(())
     }
 
-    /// Sends one request, with retries. Empties `batch`, unless it was rejected because of an earlier owner.
+    /// Sends one request, with retries. Empties `batch`, unless it is to be resent in parts.
     async fn send(&self, batch: &mut Vec<QueuedSample>) -> ControlFlow<()> {
         let queue = &self.settings.queue;
         let mut next_pause = pauses(queue.backoff_min, queue.backoff_max);
@@ -113,18 +113,27 @@ impl Sender {
             };
             match outcome {
                 Outcome::Taken => self.accepted(batch),
-                Outcome::Refused { reason, written, is_conflict } => {
-                    let cause = if is_conflict { self.rejection_cause(batch).await } else { None };
-                    match cause {
-                        None => self.rejected(batch, written, &reason),
+                Outcome::Refused { reason, written, kind: RejectionKind::Request } => {
+                    self.rejected(batch, written, &reason);
+                }
+                Outcome::Refused { reason, written, kind } => {
+                    let is_out_of_order = kind == RejectionKind::OutOfOrder;
+                    let is_partial = written != Counts::default();
+                    let has_several_runs = middle_run(batch, queue.shards_max).is_some();
+                    match self.rejection_cause(batch).await {
                         // The receiver supports partial writes, so it has skipped only the duplicates.
-                        Some(_) if written != Counts::default() => self.accepted(batch),
-                        Some(RejectionCause::EarlierOwner) => {
+                        Some(_) if is_partial && is_out_of_order => self.accepted(batch),
+                        Some(RejectionCause::EarlierOwner) if is_out_of_order => {
                             self.trouble.has_duplicates(&reason);
                             return ControlFlow::Continue(());
                         }
+                        // A duplicate can be too old by now, and must not take newer samples with it.
+                        Some(RejectionCause::EarlierOwner) if !is_partial && has_several_runs => {
+                            return ControlFlow::Continue(());
+                        }
                         // The next attempt has only the samples of the other partitions.
-                        Some(RejectionCause::NewOwner) => {}
+                        Some(RejectionCause::NewOwner) if !is_partial => {}
+                        _ => self.rejected(batch, written, &reason),
                     }
                 }
                 Outcome::KnowsV1Only => self.fall_back(),
@@ -202,7 +211,10 @@ impl Sender {
         let message = encode(version, std::iter::empty::<&SentSample>(), &FamilyMap::default());
         let Ok(body) = compress(&message) else { return false };
         let outcome = self.unless_stopped(self.requests.send(version, tenant, body, 0)).await;
-        matches!(outcome, Some(Outcome::Refused { is_conflict: true, .. }))
+        matches!(
+            outcome,
+            Some(Outcome::Refused { kind: RejectionKind::Samples | RejectionKind::OutOfOrder, .. })
+        )
     }
 
     fn accepted(&self, batch: &mut Vec<QueuedSample>) {
@@ -329,8 +341,8 @@ fn owners(batch: &[QueuedSample]) -> Vec<&LogOwner> {
     owners
 }
 
-/// Removes the later half of the [runs](crate::takeover) of `batch`, and returns it; `None` if the batch is a single run.
-fn halve(batch: &mut Vec<QueuedSample>, lanes: usize) -> Option<Vec<QueuedSample>> {
+/// Sorts `batch` into [runs](crate::takeover), and returns the start of the middle one; `None` if the batch is a single run.
+fn middle_run(batch: &mut [QueuedSample], lanes: usize) -> Option<usize> {
     let lane = |queued: &QueuedSample| queued.sample.series.lane(lanes);
     batch.sort_by_key(lane);
     let mut starts = Vec::new();
@@ -343,8 +355,7 @@ fn halve(batch: &mut Vec<QueuedSample>, lanes: usize) -> Option<Vec<QueuedSample
         }
         seen.insert(series);
     }
-    let middle = *starts.get(starts.len() / 2)?;
-    Some(batch.split_off(middle))
+    starts.get(starts.len() / 2).copied()
 }
 
 /// A message as it is sent.
@@ -352,7 +363,7 @@ fn compress(message: &[u8]) -> Result<Vec<u8>, Outcome> {
     snap::raw::Encoder::new().compress_vec(message).map_err(|error| Outcome::Refused {
         reason: format!("a request of {} bytes cannot be compressed: {error}", message.len()),
         written: Counts::default(),
-        is_conflict: false,
+        kind: RejectionKind::Request,
     })
 }
 

@@ -8,6 +8,7 @@
 //! - Duplicates do not explain a receiver that also rejects an empty request, or that keeps accepting nothing.
 //! - Halving ends at a *run*: consecutive samples of one [lane](crate::SentSeries::lane), of which no two have the same series.
 //!   Every owner sends a lane in log order, so a duplicate shows that the receiver has the lane's earlier samples too.
+//! - A rejected run counts as lost, unless the response says that its samples are out of order.
 
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
