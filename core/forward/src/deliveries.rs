@@ -1,7 +1,7 @@
 //! How far a remote storage has got with the log of a partition.
 //!
 //! Samples of one entry leave in several requests, and entries overtake each other. An entry is done when each of its samples
-//! has been taken, refused for good, or left out on purpose. Samples that are abandoned because the node stops or loses
+//! has been accepted, permanently rejected, or deliberately dropped. Samples that are abandoned because the node stops or loses
 //! the partition keep their entry open, so the next owner sends it again.
 
 use std::collections::VecDeque;
