@@ -1,5 +1,6 @@
 //! One node with a local archive grows into a cluster.
 
+use cluster::overview::Overview;
 use testkit::command::ask;
 use testkit::trio::start_together;
 
@@ -113,6 +114,28 @@ fn the_only_copy_of_the_archive_is_not_forgotten() {
     node.await_status("varve archive release");
     node.command(&["archive", "release"]).expect("the node has left");
     node.await_status("all is well");
+}
+
+#[test]
+#[ignore = "slow"]
+fn partitions_that_start_empty_return_all_days_of_a_paused_archive() {
+    let site = Site::new();
+    let mut nodes = site.grow(with_history(site.node("first")), 2);
+    let node = nodes.remove(0);
+    node.await_that("three voters", || {
+        let overview = node.client().data::<Overview>("/api/v1/status/cluster", &[]);
+        overview.is_ok_and(|it| it.meta_voters.len() == 3)
+    });
+    node.await_that("one replica", || node.command(&["cluster", "set-replication", "1"]).is_ok());
+    for id in ["1", "2"] {
+        node.command(&["cluster", "drain", id]).expect("the third node has room");
+    }
+    nodes[1].kill();
+    let removed = node.command_output(&["cluster", "remove", "3", "--permanently-stopped"]);
+    assert!(removed.contains("started empty"), "{removed}");
+    // The fourth day is archived, but had not left the partitions.
+    node.await_that("four archived days", || count(&node, HISTORY) == Some(96));
+    node.await_archive("read-only");
 }
 
 #[test]
