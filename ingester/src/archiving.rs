@@ -12,12 +12,14 @@ use std::sync::atomic::Ordering;
 
 use archive::deletes::ArchiveDeletes;
 use archive::gaps::HandedOver;
+use archive::hand_over::FinishedMerge;
 use archive::retention::RetentionRecord;
 use archive::store::ArchiveStore;
 use async_trait::async_trait;
 use cluster::ArchiveLocation;
 use cluster_archive::ArchiveWriter;
-use head::command::encode_forget_archive;
+use head::command::{encode_forget_archive, encode_receipt};
+use model::closed_days::Closing;
 use model::time::format_duration;
 use model::{Day, Failure, PartitionId, TimestampMs};
 use parking_lot::Mutex;
@@ -51,6 +53,19 @@ pub(crate) struct Archiver {
 }
 
 impl Archiver {
+    /// The led partitions without a receipt from the archive, with their generations. Those that have closed samples are
+    /// omitted: a receipt could make these leave for an archive with one copy.
+    fn without_receipt(&self) -> Vec<(LocalPartition, u64)> {
+        let routes = self.node.routes.current();
+        let with_generation = |local: LocalPartition| {
+            let route = routes.partitions.iter().find(|route| route.id == local.id)?;
+            let closed = local.group.machine().closed().days;
+            let is_new = closed.generation() == 0 && closed.last() == Closing::NONE;
+            is_new.then_some((local, route.generation))
+        };
+        self.node.partitions.led().into_iter().filter_map(with_generation).collect()
+    }
+
     /// Why the store fails, while samples are to leave for it.
     pub(crate) fn store_failure(&self) -> Option<Failure> {
         self.hand_over.store_failure().filter(|_| self.leaving.lock().is_some())
@@ -99,6 +114,20 @@ impl ArchiveWriter for Archiver {
                     .await
                     .map_err(meta_group::no_leader)?;
             }
+        }
+        Ok(())
+    }
+
+    fn awaits_first_receipt(&self) -> bool {
+        !self.without_receipt().is_empty()
+    }
+
+    async fn give_first_receipts(&self, newest: &FinishedMerge) -> Result<(), Failure> {
+        let needed = if newest.reach_ms > TimestampMs::MIN { level::REACH } else { level::ARCHIVE };
+        begin_level(&self.node.status, needed).await?;
+        for (local, generation) in self.without_receipt() {
+            let command = encode_receipt(&FinishedMerge::first_receipt(Some(newest), generation));
+            local.group.execute(command.into()).await.map_err(meta_group::no_leader)?;
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use chassis::{Tasks, jitter};
 use cluster::overview::LeaseState;
 use cluster::{ArchiveLocation, ClusterArchive, Topology};
 use futures::FutureExt as _;
-use futures::future::{join3, select};
+use futures::future::{join4, select};
 use model::Failure;
 use model::failure::FailureCause;
 use tracing::{error, info, warn};
@@ -72,7 +72,8 @@ impl Follower {
                     std::future::pending::<()>().await;
                 }
             };
-            let beside = join3(
+            let beside = join4(
+                self.serve_first_receipts(&now),
                 self.give_up_if_empty(&now),
                 self.report_pause(),
                 self.await_accepted_loss(&now),

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use archive::gaps::HandedOver;
+use archive::hand_over::FinishedMerge;
 use archive::store::ArchiveStore;
 use async_trait::async_trait;
 use chassis::grpc::Dialer;
@@ -106,6 +107,12 @@ pub trait ArchiveWriter: Debug + Send + Sync {
 
     /// Makes those that this node leads independent of the archive. If it stays, their next receipt undoes that.
     async fn forget_receipts(&self) -> Result<(), Failure>;
+
+    /// Whether this node leads a partition that has never had a receipt from the archive.
+    fn awaits_first_receipt(&self) -> bool;
+
+    /// Gives those partitions a receipt for the `newest` merge, so that queries read all archived samples.
+    async fn give_first_receipts(&self, newest: &FinishedMerge) -> Result<(), Failure>;
 
     /// Has them reject writes and reads with `failure`. `None` ends that.
     fn suspend(&self, failure: Option<Failure>);

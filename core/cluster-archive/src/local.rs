@@ -25,6 +25,8 @@ use crate::{ABANDONED, ArchiveCommand, ArchiveNode};
 
 /// Between two checks of an archive that has samples. They may expire.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// Between two checks for partitions that have started empty. It is short because queries lack their archived samples meanwhile.
+const RECEIPT_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Follower {
     /// Stops archiving to `store`.
@@ -39,6 +41,27 @@ impl Follower {
         let failure = Failure::new(FailureKind::Unavailable, "err-varve-archive-one-copy", text);
         warn!(error_id = failure.id, "{failure}");
         self.archive.status.note(&store.to_string(), ArchiveState::ReadOnly, Some(failure));
+    }
+
+    /// Gives partitions that start empty their first receipt while hand-over is paused. It never ends.
+    pub(crate) async fn serve_first_receipts(&self, now: &Situation) {
+        let paused = now.location.as_ref().filter(|it| now.has_one_copy && **it != ABANDONED);
+        let Some((ingester, location)) = self.ingester.as_ref().zip(paused) else {
+            return std::future::pending().await;
+        };
+        loop {
+            jitter::sleep(RECEIPT_INTERVAL).await;
+            if !ingester.writer.awaits_first_receipt() {
+                continue;
+            }
+            let step = async { ingester.give_first_receipts(self.store(location)?).await };
+            match Box::pin(step).await {
+                Ok(true) => continue,
+                Ok(false) => {}
+                Err(error) => debug!(%error, "failed to give a first receipt; will retry"),
+            }
+            jitter::sleep(RETRY_PAUSE).await;
+        }
     }
 
     /// Does this node's part in giving up a paused archive, whenever that is empty. It never ends.
@@ -96,6 +119,16 @@ impl ArchiveNode {
         let handed_over = self.writer.handed_over();
         let newest = Merges::new(store.clone()).newest().await?;
         Ok(!handed_over.is_ahead_of(newest.as_ref()) && self.archive_site(store).is_empty().await?)
+    }
+
+    /// Returns `false` for an empty archive, which receipts would keep from being given up.
+    async fn give_first_receipts(&self, store: ArchiveStore) -> Result<bool, Failure> {
+        let Some(newest) = Merges::new(store.clone()).newest().await? else { return Ok(false) };
+        if self.archive_site(store).is_empty().await? {
+            return Ok(false);
+        }
+        self.writer.give_first_receipts(&newest).await?;
+        Ok(true)
     }
 
     /// Whether no partition of the cluster depends on the archive.

@@ -232,7 +232,7 @@ impl TakeOver {
     }
 
     /// A receipt for the days that have left other partitions. Without it, an empty partition claims to have all samples
-    /// until its first hand-over, which a paused archive never has. It has no generation, so the exact receipt still follows.
+    /// until its leader has read the archive. It has no generation, so the exact receipt still follows.
     async fn receipt_for_left_days(&self) -> Option<Bytes> {
         let partitions = self.status.overview().await.partitions;
         let left_ms = partitions.iter().filter_map(|it| it.left_ms).max()?;
