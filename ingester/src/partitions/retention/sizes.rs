@@ -25,7 +25,7 @@ struct SplitStage {
     replica: u64,
     epoch: u64,
     foreign_from_page: Option<u32>,
-    /// Its sizes may include series of another partition.
+    /// Whether the replica's sizes may include series of another partition.
     is_shared: bool,
 }
 

@@ -33,6 +33,18 @@ const UNDELAYED_MAX: Duration = Duration::from_millis(1_500);
 /// Writes beside a stalled group.
 const ROUNDS: usize = 5;
 
+/// The node with this name is needed, but does not run.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} does not run")]
+pub(super) struct NotRunning(String);
+
+// The steps of a scenario report their failures as text.
+impl From<NotRunning> for String {
+    fn from(error: NotRunning) -> Self {
+        error.to_string()
+    }
+}
+
 /// What happens. The leader is the node that leads the most partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::simulation) enum Scenario {
@@ -144,8 +156,8 @@ impl World<'_> {
         founders.all(|probe| probe.is_some_and(|probe| probe.partitions() == partitions))
     }
 
-    pub(super) fn running_probe(&self, node: usize) -> Result<Probe, String> {
-        self.probe(node).ok_or_else(|| format!("{} does not run", self.name(node)))
+    pub(super) fn running_probe(&self, node: usize) -> Result<Probe, NotRunning> {
+        self.probe(node).ok_or_else(|| NotRunning(self.name(node)))
     }
 
     fn assign_roles(&mut self, all: Vec<PartitionId>) -> Result<Roles, String> {

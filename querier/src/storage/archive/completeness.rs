@@ -97,8 +97,8 @@ impl Completeness {
         start_ms <= needed_ms
     }
 
-    /// Passes `stream` on, and fails with [`FailureCause::SamplesArchived`] if a partition lacks samples from `needed_ms` on. Whoever
-    /// receives it has all that was asked for, and hears of nothing else.
+    /// Passes `stream` on, and fails with [`FailureCause::SamplesArchived`] if a partition lacks samples from `needed_ms` on.
+    /// Rosters that pass are marked as complete for all times, so that callers need no further check.
     pub(super) fn check(&self, stream: FragmentStream, needed_ms: TimestampMs) -> FragmentStream {
         let completeness = self.clone();
         let checked = stream.map(move |message| match message {
