@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use serde_json::json;
 use testkit::clock::{Stopwatch, this_second_ms};
 use testkit::command::{outcome, program, succeed};
 use testkit::gcs::{GcsFault, GcsServer};
-use testkit::listener::{PageListener, ServedPage};
+use testkit::listener::{PageListener, ServedPage, header};
 use testkit::ports::free_socket_address;
 use testkit::varve::Varve;
 
@@ -169,4 +170,44 @@ fn a_delete_that_azure_throttles_within_a_batch_is_retried() {
     let url = format!("az://backups?account=acme&endpoint=http://{address}");
     succeed(command(&["backup", "rm", &url, "1"]).env("AZURE_STORAGE_KEY", "a2V5"));
     assert_eq!(deletes.load(Ordering::Relaxed), 2);
+}
+
+/// A response of the identity endpoint of Azure Container Apps, which requires the container's secret.
+fn identity_response(request: &str) -> ServedPage {
+    if !request.starts_with("GET /token?") || header(request, "x-identity-header") != Some("secret")
+    {
+        return ServedPage::new("401 Unauthorized", "text/plain", "");
+    }
+    let expires_on = (this_second_ms() + HOUR_MS) / 1_000;
+    let token = json!({"access_token": "issued", "expires_on": expires_on.to_string()});
+    ServedPage::new("200 OK", "application/json", &token.to_string())
+}
+
+/// Do not run this with version 0.4.0, which ignores the variable and asks the machine's metadata service.
+#[test]
+#[ignore = "slow"]
+fn a_managed_identity_of_azure_gets_its_token_from_the_identity_endpoint() {
+    let identity = free_socket_address().unwrap();
+    let _issuer =
+        PageListener::start(vec![identity], |_, request| identity_response(request)).unwrap();
+    let deletes = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&deletes);
+    let address = free_socket_address().unwrap();
+    let _server = PageListener::start(vec![address], move |_, request| {
+        if header(request, "authorization") != Some("Bearer issued") {
+            return ServedPage::new("403 Forbidden", "text/plain", "");
+        }
+        azure_response(request, &counted)
+    })
+    .unwrap();
+    let url = format!("az://backups?account=acme&endpoint=http://{address}");
+    // Inherited Azure variables would select other credentials, and their login service.
+    succeed(
+        command(&["backup", "rm", &url, "1", "--backup.instance-credentials"])
+            .env_clear()
+            .envs(std::env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH"))
+            .env("IDENTITY_ENDPOINT", format!("http://{identity}/token"))
+            .env("IDENTITY_HEADER", "secret"),
+    );
+    assert!(deletes.load(Ordering::Relaxed) > 0);
 }
