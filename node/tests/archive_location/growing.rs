@@ -120,16 +120,20 @@ fn the_only_copy_of_the_archive_is_not_forgotten() {
 #[ignore = "slow"]
 fn partitions_that_start_empty_return_all_days_of_a_paused_archive() {
     let site = Site::new();
-    let mut nodes = site.grow(with_history(site.node("first")), 2);
+    // Balancing does not move a single partition back.
+    let first = site.node("first").with_variable("VARVE_INGESTER_PARTITIONS", "1");
+    let mut nodes = site.grow(with_history(first), 2);
     let node = nodes.remove(0);
-    node.await_that("three voters", || {
-        let overview = node.client().data::<Overview>("/api/v1/status/cluster", &[]);
-        overview.is_ok_and(|it| it.meta_voters.len() == 3)
-    });
+    let overview = || node.client().data::<Overview>("/api/v1/status/cluster", &[]).ok();
+    node.await_that("three voters", || overview().is_some_and(|it| it.meta_voters.len() == 3));
     node.await_that("one replica", || node.command(&["cluster", "set-replication", "1"]).is_ok());
-    for id in ["1", "2"] {
-        node.command(&["cluster", "drain", id]).expect("the third node has room");
-    }
+    // Draining the other nodes would make the third the only voter of the meta group.
+    node.await_that("the partition to be only on the third node", || {
+        let Some(now) = overview() else { return false };
+        let [replica] = &now.partitions[0].replicas[..] else { return false };
+        let from = format!("--from={}", replica.node);
+        replica.node == 3 || node.command(&["cluster", "move", "0", &from, "--to=3"]).is_ok()
+    });
     nodes[1].kill();
     let removed = node.command_output(&["cluster", "remove", "3", "--permanently-stopped"]);
     assert!(removed.contains("started empty"), "{removed}");
