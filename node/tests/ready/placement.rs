@@ -70,6 +70,14 @@ fn await_replicas(node: &Varve, id: u64, count: usize) {
     });
 }
 
+/// Waits until the meta group has three voters, including the nodes `ids`. The status learns of a zone's majority only later.
+fn await_voters(node: &Varve, ids: &[u64]) {
+    node.await_that("the votes to move", || {
+        let voters = overview(node).meta_voters;
+        voters.len() == 3 && ids.iter().all(|id| voters.contains(id))
+    });
+}
+
 /// Waits until the meta group commits a command, which changes nothing.
 fn await_meta_quorum(node: &Varve) {
     run(node, &["resume", &overview(node).node.to_string()]);
@@ -82,7 +90,37 @@ fn replicas_move_to_a_third_zone_when_it_is_added() {
     let mut nodes = form(folder.path(), &["a", "a", "b"], &[PARTITIONS]);
     join(&mut nodes, "c");
     await_replicas(&nodes[2], 4, 4);
+    await_voters(&nodes[2], &[4]);
     nodes[2].await_status("all is well");
+    nodes[..2].iter_mut().for_each(Varve::kill);
+    write(&nodes[2], SERIES);
+    await_meta_quorum(&nodes[2]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn zones_hold_after_nodes_restart_in_other_zones_and_after_a_zone_is_drained_and_resumed() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut nodes = form(folder.path(), &["a"; 4], &[PARTITIONS]);
+    let ids = ["b", "c"].map(|zone| {
+        let mut node = nodes.remove(2);
+        let id = overview(&node).node;
+        node.stop();
+        nodes.push(node.with_variable("VARVE_CLUSTER_ZONE", zone).started());
+        id
+    });
+    let await_spread = |node: &Varve| {
+        for id in ids {
+            await_replicas(node, id, 4);
+        }
+        await_voters(node, &ids);
+        node.await_status("all is well");
+    };
+    await_spread(&nodes[2]);
+    for name in ["drain", "resume"] {
+        run(&nodes[2], &[name, &ids[1].to_string()]);
+    }
+    await_spread(&nodes[2]);
     nodes[..2].iter_mut().for_each(Varve::kill);
     write(&nodes[2], SERIES);
     await_meta_quorum(&nodes[2]);
@@ -96,13 +134,15 @@ fn the_meta_group_survives_the_largest_zone_and_the_status_names_partitions_that
     join(&mut nodes, "a");
     join(&mut nodes, "a");
     run(&nodes[1], &["set-replication", "5"]);
-    let status = run(&nodes[1], &["status", "--wait=1m"]);
+    // The problem arrives with the meta leader's next health report, for which `--wait` does not wait.
+    let status = nodes[1].await_text("zone a has a majority of partitions 0, 1", || {
+        run(&nodes[1], &["status", "--wait=1m"])
+    });
     nodes.iter().for_each(Varve::await_ready);
     for at in [0, 3, 4] {
         nodes[at].kill();
     }
     await_meta_quorum(&nodes[1]);
-    assert!(status.contains("zone a has a majority of partitions 0, 1"), "{status}");
     assert!(!status.contains("all is well"), "{status}");
 }
 
