@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use cluster::overview::{Overview, PartitionOverview, ReplicaState};
+use cluster::overview::{Overview, PartitionOverview, ReplicaState, remove_command};
 use testkit::command::varve;
 use testkit::ports::free_address;
 use testkit::samples;
@@ -37,15 +37,18 @@ fn follow_advice(node: &Varve, text: &str, name: &str) -> String {
     node.command_output(&command.split(' ').skip(1).collect::<Vec<_>>())
 }
 
-/// Removes the nodes that the status names: first the preview, then the confirmation. Returns the output of both.
-fn remove_as_advised(node: &Varve) -> String {
-    let status = node.await_status("no quorum for partition");
-    assert!(
-        status.contains("start or reconnect") && !status.contains("cluster recover"),
-        "{status}"
-    );
+/// Removes the `lost` nodes as the status advises: first the preview, then the confirmation. Returns the output of both.
+fn remove_as_advised(node: &Varve, lost: &[u64]) -> String {
+    let advice = format!("`{}`", remove_command(lost));
+    // On a busy machine, a live node can miss a report, which changes the advice for a moment.
+    let status = node.await_for(&advice, || {
+        Some(node.await_status("no quorum for partition"))
+            .filter(|status| status.contains(&advice) && !status.contains("cluster recover"))
+    });
+    assert!(status.contains("start or reconnect"), "{status}");
+    assert!(lost.len() == 1 || status.contains("none is replaced automatically"), "{status}");
     let members = overview(node).nodes.len();
-    let preview = follow_advice(node, &status, "remove");
+    let preview = follow_advice(node, &advice, "remove");
     assert!(preview.contains("nothing was changed"), "{preview}");
     assert_eq!(overview(node).nodes.len(), members);
     let result = follow_advice(node, &preview, "remove");
@@ -66,6 +69,10 @@ fn two_lost_nodes_cost_no_sample_that_a_survivor_has() {
     let refusal = nodes[0].command_output(&["cluster", "remove", "5", "--permanently-stopped"]);
     assert!(refusal.contains("node 5 responds"), "{refusal}");
     nodes[0].await_that("five voters", || overview(&nodes[0]).meta_voters.len() == 5);
+    // The status does not show moves that have not begun.
+    nodes[0].await_that("balanced replicas", || {
+        overview(&nodes[0]).nodes.iter().all(|it| (1..=2).contains(&it.replicas))
+    });
     nodes[0].await_status("all is well");
     site.write(&nodes[0], "kept", 0..4);
     let before = await_replicated(&nodes[0]);
@@ -77,7 +84,7 @@ fn two_lost_nodes_cost_no_sample_that_a_survivor_has() {
     lost.iter_mut().for_each(Varve::kill);
 
     let node = &nodes[0];
-    let printed = remove_as_advised(node);
+    let printed = remove_as_advised(node, &ids);
     let line = format!(
         "partition {} would continue from node {};",
         largest.partition, largest.replicas[2].node
@@ -185,7 +192,7 @@ fn recovery_copies_fill_a_partition_without_survivors() {
     nodes.remove(at).kill();
 
     let node = &nodes[0];
-    let printed = remove_as_advised(node);
+    let printed = remove_as_advised(node, &[id]);
     assert!(printed.contains("partition 0 has no surviving replica"), "{printed}");
     await_eq("the samples", &(4 * SERIES), || count(node, "kept"));
     await_eq("the silence", &vec!["earlier".to_owned()], || silences(node));
