@@ -68,9 +68,10 @@ impl Splitter {
         let has_load = is_weighed(series, config.split_series_min);
         // The survey lags behind the reports until the leaders have measured their partitions.
         let reported_series = reported.values().map(|usage| usage.active_series).sum();
-        let has_new_load = is_weighed(reported_series, config.split_series_min);
+        let may_have_load = is_weighed(reported_series, config.split_series_min)
+            || table.partitions.iter().any(|it| !reported.contains_key(&it.id));
         // The founders of a cluster join too, but its first series may be a burst like any other.
-        let is_empty = !has_load && !has_new_load && !survey.loads.is_empty();
+        let is_empty = !has_load && !may_have_load && !survey.loads.is_empty();
         self.joined = self.joined.filter(|at| now < *at + wait && !is_empty);
         survey.has_grown = self.joined.is_some();
         if has_load {
