@@ -48,8 +48,7 @@ pub(super) fn status(overview: &Overview) -> String {
         partitions.len(),
         self::nodes(nodes),
     );
-    let advises_recovery = amiss.iter().any(|line| line.contains("`varve cluster recover`"));
-    let warning = advises_recovery.then(|| AVOID_REMOVED.to_owned());
+    let warning = overview.has_lost_meta_quorum().then(|| AVOID_REMOVED.to_owned());
     // These lines are not in `amiss`, because they are no reason to wait.
     let others = warning.into_iter().chain(problems::others(overview)).chain(advice());
     let others =
