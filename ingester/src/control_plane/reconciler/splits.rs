@@ -35,8 +35,18 @@ pub(super) struct Splitter {
 impl Splitter {
     /// Notes whether a node has joined or was resumed.
     pub(super) fn note_joins(&mut self, table: &Table) {
-        let serving = table.members().filter(|node| node.duty == Duty::Serves).count();
-        if self.serving.replace(serving).is_some_and(|before| before.max(1) < serving) {
+        let serving = || table.members().filter(|node| node.duty == Duty::Serves);
+        let count = serving().count();
+        let has_joined = if let Some(before) = self.serving.replace(count) {
+            before.max(1) < count
+        } else {
+            // A node that has just joined or restarted has no earlier table, and can become the leader.
+            let replicas_on =
+                |node| table.partitions.iter().filter_map(|it| it.replica_on(node)).count();
+            let replicas: Vec<usize> = serving().map(|node| replicas_on(node.id)).collect();
+            is_uneven(&replicas)
+        };
+        if has_joined {
             self.joined = Some(Instant::now());
         }
     }
@@ -107,6 +117,12 @@ impl Splitter {
     }
 }
 
+/// Whether one node has at most two thirds of the `replicas` of another, as it does after a join.
+fn is_uneven(replicas: &[usize]) -> bool {
+    let most = replicas.iter().copied().max().unwrap_or_default();
+    most > 0 && replicas.iter().any(|count| 3 * count <= 2 * most)
+}
+
 /// Whether a cluster with so many active `series` is balanced by load. One that is large enough to split is.
 fn is_weighed(series: u64, split_series_min: u64) -> bool {
     series >= WEIGHED_SERIES_MIN || (1..=series).contains(&split_series_min)
@@ -115,6 +131,12 @@ fn is_weighed(series: u64, split_series_min: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_large_difference_of_replicas_suggests_a_join() {
+        assert!(is_uneven(&[6, 6, 0]) && is_uneven(&[6, 4, 6]));
+        assert!(!is_uneven(&[6, 5, 6]) && !is_uneven(&[6]) && !is_uneven(&[0, 0]));
+    }
 
     #[test]
     fn a_small_cluster_is_balanced_by_count() {
