@@ -184,15 +184,18 @@ fn splits_do_not_wait_after_a_join_although_no_node_is_empty() {
 #[ignore = "slow"]
 fn splits_do_not_wait_although_the_meta_leader_has_not_seen_the_join() {
     let folder = tempfile::tempdir().expect("there is room");
-    let variables = [(PARTITIONS.0, "3"), SPLIT_SERIES_MIN, (REPLICATION, "1")];
-    let mut nodes = form(folder.path(), &["a"], &variables);
-    write(&nodes[0], 250);
-    join(&mut nodes, "a");
-    await_replicas(&nodes[0], 2, 1);
-    nodes.iter_mut().for_each(Varve::kill);
+    let variables = [PARTITIONS, SPLIT_SERIES_MIN, (REPLICATION, "2")];
+    let mut nodes = form(folder.path(), &["a", "b"], &variables);
+    write(&nodes[0], 500);
+    // The node in zone a keeps all four replicas, so the cluster still looks as it does during a join.
+    join(&mut nodes, "b");
+    await_replicas(&nodes[0], 3, 2);
+    for node in &mut nodes {
+        node.stop();
+    }
     start_together(&mut nodes);
-    write(&nodes[0], 1_000);
-    nodes[0].await_that("a split", || overview(&nodes[0]).partitions.len() >= 4);
+    write(&nodes[0], 1_200);
+    nodes[0].await_that("a split", || overview(&nodes[0]).partitions.len() > 4);
 }
 
 #[test]

@@ -117,10 +117,11 @@ impl Splitter {
     }
 }
 
-/// Whether one node has at most two thirds of the `replicas` of another, as it does after a join.
+/// Whether one node has at most two thirds of the `replicas` of another, as it does after a join. A difference of
+/// one replica is normal.
 fn is_uneven(replicas: &[usize]) -> bool {
     let most = replicas.iter().copied().max().unwrap_or_default();
-    most > 0 && replicas.iter().any(|count| 3 * count <= 2 * most)
+    replicas.iter().any(|count| count + 1 < most && 3 * count <= 2 * most)
 }
 
 /// Whether a cluster with so many active `series` is balanced by load. One that is large enough to split is.
@@ -135,7 +136,7 @@ mod tests {
     #[test]
     fn only_a_large_difference_of_replicas_suggests_a_join() {
         assert!(is_uneven(&[6, 6, 0]) && is_uneven(&[6, 4, 6]));
-        assert!(!is_uneven(&[6, 5, 6]) && !is_uneven(&[6]) && !is_uneven(&[0, 0]));
+        assert!(!is_uneven(&[9, 7, 9]) && !is_uneven(&[3, 2]) && !is_uneven(&[0, 0]));
     }
 
     #[test]
