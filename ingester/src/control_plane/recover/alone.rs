@@ -221,7 +221,8 @@ mod tests {
                 .unwrap();
             let placement = vec![vec![1], vec![2]];
             let bootstrap = MetaCommand::Bootstrap { cluster, placement, level };
-            write(&log, META, vec![Content::Command(bootstrap.encode())]);
+            let raise = MetaCommand::Raise { level, nodes: vec![1] };
+            write(&log, META, [bootstrap, raise].map(|it| Content::Command(it.encode())).into());
             write(&log, GroupId { partition: 0, replica: 2 }, vec![Content::Voters(vec![2])]);
             go_on(&log, &state, true, None, &mut Vec::new()).unwrap();
             let table = newest_table(&log, &state).unwrap().unwrap();
