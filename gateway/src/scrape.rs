@@ -12,9 +12,10 @@
 //! Every gateway finds all targets, and asks those whose instant is its own. All have the same instants
 //! ([`instants::Grid`]), so a target that moves misses none, and one that two gateways ask has one sample all the same.
 //!
-//! Limits: a target has one scrape at a time, which ends by its timeout. Bodies on their way have room for 64 MiB
-//! ([`fetch::BodyRoom`]). How many targets there are is for the configuration to say (`target_limit`).
+//! Limits: a target has one scrape at a time, which ends by its timeout. [`body_room`] bounds the memory of the bodies
+//! that are being received. The configuration limits the number of targets (`target_limit`).
 
+mod body_room;
 mod failure_log;
 mod fetch;
 mod global_url;
@@ -49,8 +50,8 @@ use model::{TenantId, TimestampMs};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use self::body_room::BodyRoom;
 use self::failure_log::FailureLogs;
-use self::fetch::BodyRoom;
 use self::instants::{Action, Due, Instants};
 use self::metrics::ScrapeMetrics;
 use self::outdated_jobs::OutdatedJobs;

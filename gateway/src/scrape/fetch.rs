@@ -1,21 +1,19 @@
-//! Asks a target, and takes its answer as it comes. Errors have the words in which Prometheus shows them.
+//! Requests a target's page, and receives it without decompressing it. Errors use Prometheus' wording.
 
 use std::io::Read;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use axum::http::{StatusCode, header};
 use bytes::Bytes;
-use chassis::memory::ProcessMemory;
 use client::ClientResponse;
 use flate2::read::MultiGzDecoder;
-use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
+use super::body_room::BodyLease;
 use super::page::{Page, PageError};
 use super::target::Target;
 use crate::exposition::Format;
-
-/// Bytes of all bodies that are on their way, packed as they come. Beyond that, one may go on at a time.
-const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// Bytes that are set aside for a body because its head says so.
 const DECLARED_BYTES_MAX: usize = 64 << 10;
@@ -24,60 +22,10 @@ const DECLARED_BYTES_MAX: usize = 64 << 10;
 const GZIP_HEAD: u64 = 1 << 10;
 const GZIP_PARTS: u64 = 256;
 
-/// What Go says of a body that does not come in time.
-const DEADLINE: &str = "context deadline exceeded";
+/// A timeout mentions a wait for memory of at least this long, even if it occurs while reading from the target.
+const REPORTED_WAIT_MIN: Duration = Duration::from_millis(500);
 
-/// Room for the bodies that are on their way.
-#[derive(Debug)]
-pub(super) struct BodyRoom {
-    bytes: Semaphore,
-    beyond: Mutex<()>,
-    /// The largest page that can be unpacked.
-    page_bytes_max: u64,
-    memory: ProcessMemory,
-}
-
-/// The room that one body has; given back when it is dropped.
-#[derive(Debug)]
-pub(super) struct BodyLease<'a> {
-    room: &'a BodyRoom,
-    held: Option<SemaphorePermit<'a>>,
-    beyond: Option<MutexGuard<'a, ()>>,
-}
-
-impl BodyRoom {
-    pub(super) fn new(page_bytes_max: usize, memory: ProcessMemory) -> Self {
-        let bytes = Semaphore::new(BODY_BYTES_MAX);
-        Self { bytes, beyond: Mutex::default(), page_bytes_max: page_bytes_max as u64, memory }
-    }
-
-    pub(super) const fn lease(&self) -> BodyLease<'_> {
-        BodyLease { room: self, held: None, beyond: None }
-    }
-}
-
-impl BodyLease<'_> {
-    /// Waits until there is room for so many bytes more. Bodies that have half of what they need cannot block each other,
-    /// because one of them always goes on.
-    async fn extend(&mut self, bytes: usize, deadline: Instant) -> Result<(), PageError> {
-        if self.beyond.is_some() {
-            return Ok(());
-        }
-        let permits = u32::try_from(bytes.min(BODY_BYTES_MAX)).unwrap_or(u32::MAX);
-        tokio::select! {
-            biased;
-            taken = self.room.bytes.acquire_many(permits) => match (&mut self.held, taken) {
-                (Some(held), Ok(taken)) => held.merge(taken),
-                (held, taken) => *held = taken.ok(),
-            },
-            beyond = self.room.beyond.lock() => self.beyond = Some(beyond),
-            () = tokio::time::sleep_until(deadline) => return Err(no_page(DEADLINE)),
-        }
-        Ok(())
-    }
-}
-
-/// Asks a target for its page, within its timeout.
+/// Requests the page of a target, within its timeout.
 pub(super) async fn fetch(target: &Target, lease: &mut BodyLease<'_>) -> Result<Page, PageError> {
     let deadline = Instant::now() + target.timeout;
     let client = target.job.client().map_err(no_page)?;
@@ -100,7 +48,10 @@ pub(super) async fn fetch(target: &Target, lease: &mut BodyLease<'_>) -> Result<
     let is_gzip = encoding.is_some_and(|encoding| encoding == "gzip");
     let bytes_max = target.job.settings.request.body_bytes_max;
     let limit = BodyLimit { bytes_max, is_gzip };
-    let body = read_body(&mut response, limit, lease, deadline).await?;
+    let start = Instant::now();
+    let body = read_body(&mut response, limit, lease, deadline).await;
+    target.is_quick.store(lease.is_quick(start.elapsed(), body.is_ok()), Ordering::Relaxed);
+    let body = body?;
     let content_type = response.headers.get(header::CONTENT_TYPE);
     let content_type = content_type.map(|value| String::from_utf8_lossy(value.as_bytes()));
     let fallback = target.job.settings.request.fallback_protocol;
@@ -149,10 +100,19 @@ async fn read_body(
     let page_bytes_max = lease.room.page_bytes_max;
     let declared = response.headers.get(header::CONTENT_LENGTH);
     let declared = declared.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
-    // Whoever declares more than comes takes no more room for that.
-    let mut body = Vec::with_capacity(declared.unwrap_or_default().min(DECLARED_BYTES_MAX));
+    lease.declared_bytes = declared.unwrap_or_default();
+    // A target may declare more than it sends.
+    let mut body = Vec::with_capacity(lease.declared_bytes.min(DECLARED_BYTES_MAX));
     let mut memory = lease.room.memory.lease();
-    while let Some(chunk) = response.chunk().await.map_err(no_page)? {
+    loop {
+        let chunk = match response.chunk().await {
+            Ok(Some(chunk)) => chunk,
+            Ok(None) => break,
+            Err(_) if lease.waited >= REPORTED_WAIT_MIN && Instant::now() >= deadline => {
+                return Err(memory_timeout(lease.waited));
+            }
+            Err(error) => return Err(no_page(error)),
+        };
         let bytes = (body.len() + chunk.len()) as u64;
         if limit.is_exceeded(bytes) {
             return Err(PageError::BodyLimit);
@@ -165,12 +125,21 @@ async fn read_body(
         }
         // A buffer that grows is copied.
         memory.cover(body.len() + chunk.len())?;
-        lease.extend(chunk.len(), deadline).await?;
+        if !lease.extend(chunk.len(), deadline).await {
+            return Err(memory_timeout(lease.waited));
+        }
         body.extend_from_slice(&chunk);
     }
     // The page is kept until the next one comes.
     body.shrink_to_fit();
     Ok(Bytes::from(body))
+}
+
+fn memory_timeout(waited: Duration) -> PageError {
+    no_page(format!(
+        "context deadline exceeded after {waited:.1?} of waiting for memory that other scrapes hold; set body_size_limit \
+         for jobs with large, slow responses, or add gateways"
+    ))
 }
 
 fn no_page(reason: impl ToString) -> PageError {

@@ -20,6 +20,8 @@ const SCRAPE_TIMEOUT: HeaderName = HeaderName::from_static("x-prometheus-scrape-
 pub(super) struct ActiveJob {
     pub(super) settings: Arc<ScrapeJob>,
     pub(super) selection: Selection,
+    /// Limits the job to one of the slots that [`super::body_room`] reserves for jobs.
+    pub(super) slot_turn: tokio::sync::Mutex<()>,
     context: Context,
     /// Made when it is needed first, and until that succeeds: a certificate may come later.
     client: Mutex<Option<HttpClient>>,
@@ -31,7 +33,8 @@ impl ActiveJob {
     pub(super) fn new(settings: Arc<ScrapeJob>, context: &Context) -> Self {
         let (client, over_limit) = (Mutex::default(), Mutex::default());
         let selection = Selection::new(&settings.relabel);
-        Self { settings, selection, context: context.clone(), client, over_limit }
+        let slot_turn = tokio::sync::Mutex::default();
+        Self { settings, selection, slot_turn, context: context.clone(), client, over_limit }
     }
 
     /// The client that reaches the job's targets.

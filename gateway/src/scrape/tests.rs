@@ -1,6 +1,7 @@
 //! Gateways that scrape real servers, while a test sets their clocks.
 
 mod api;
+mod large_pages;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
