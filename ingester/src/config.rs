@@ -115,6 +115,10 @@ pub struct Config {
     #[arg(skip)]
     pub has_archive: bool,
 
+    /// Whether queries return only the samples of the data directory. Set by the node from `--archive.read-only`.
+    #[arg(skip)]
+    pub ignores_archive: bool,
+
     /// Whether a sample of 0 is stored at each new start timestamp. Set by the node from `--enable-feature`.
     #[arg(skip)]
     pub adds_start_zeros: bool,

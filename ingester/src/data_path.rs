@@ -5,6 +5,7 @@
 //! | [`node_service`] | the entry point of reads and writes |
 //! | [`out_of_order`] | widens the out-of-order window: by a setting, or after a clock was ahead |
 //! | [`fragments`], [`read_proof`], [`split_reads`] | reads: runs query fragments on the heads; makes them linearizable, and complete during a split |
+//! | [`emptied`] | fails reads that could miss the archived samples of a lost partition |
 //! | [`maintenance`], [`retention_agreement`], [`readmission`], [`idle_series`] | checkpoints, retention, raised retention, and eviction of series that have ended |
 //! | [`block_compaction`] | rewrites the chunks of filled windows into blocks |
 //! | [`deletes`] | copies the list of deletes into the partitions, purges them, and erases the node's files |
@@ -16,6 +17,7 @@
 pub(crate) mod block_compaction;
 pub(crate) mod cleanup;
 pub(crate) mod deletes;
+pub(crate) mod emptied;
 pub(crate) mod forwarding;
 pub(crate) mod fragments;
 pub(crate) mod idle_series;

@@ -25,7 +25,7 @@ use crate::{ABANDONED, ArchiveCommand, ArchiveNode};
 
 /// Between two checks of an archive that has samples. They may expire.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// Between two checks for partitions that have started empty. It is short because queries lack their archived samples meanwhile.
+/// Between two checks for partitions that have started empty. It is short because queries of their archived days fail meanwhile.
 const RECEIPT_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Follower {

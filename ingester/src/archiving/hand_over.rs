@@ -7,10 +7,8 @@
 //!                             └──────────────┴── archive_state: finished merges ◄──┘
 //! ```
 //!
-//! The rules are in [`archive::hand_over`], and what a log decides in [`model::closed_days`]. Here is who knows what, and
-//! who writes. Nobody keeps a list: each look compares what the store has with what the partitions have closed, and does
-//! the next thing that is missing. So it does not matter who leads by now, where a node stopped, or what was written
-//! twice.
+//! The rules are in [`archive::hand_over`], and what a log decides in [`model::closed_days`]. Each pass compares the store
+//! with the closed samples, and takes the next missing step, so leader changes, restarts and repeated writes are harmless.
 //!
 //! **Without the store nothing is lost.** Partitions keep what the archive has not confirmed, and nothing is closed
 //! meanwhile. The log has one line when that begins and one when it ends; `varve_archive_behind_seconds` grows, and before
@@ -47,6 +45,7 @@ use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use crate::archiving::Archiver;
+use crate::data_path::emptied;
 use crate::meta::MetaCommand;
 use crate::partitions::LocalPartition;
 use crate::partitions::append::FUTURE_MS_MAX;
@@ -177,7 +176,9 @@ impl HandOver {
             }
             let Some(archiver) = self.archiver.upgrade() else { return };
             let has_news = !self.obstacle.is_there()
-                && (announced.take() || self.newest_closed(&archiver) > self.close_before_ms);
+                && (announced.take()
+                    || self.newest_closed(&archiver) > self.close_before_ms
+                    || emptied::leads_unverified(&archiver.node));
             if Instant::now() < due && !has_news {
                 continue;
             }
@@ -388,6 +389,7 @@ impl HandOver {
                 close_again_after_ms,
                 kept_after_ms,
                 is_splitting: head.ownership().split.is_some(),
+                is_emptied: emptied::unverified_range(&archiver.node, head).is_some(),
             }
             .next();
             if last.as_ref() == Some(&step) {

@@ -33,7 +33,7 @@ use tokio::time::Instant;
 use crate::coordination::records::LocalRecords;
 use crate::data_path::fragments::{self, QueryLimits};
 use crate::data_path::read_proof::prepare_read;
-use crate::data_path::split_reads;
+use crate::data_path::{emptied, split_reads};
 use crate::local_node::LocalNode;
 use crate::partitions::LocalPartition;
 use crate::partitions::append::Proposer;
@@ -223,6 +223,7 @@ impl IngesterNode for NodeService {
     ) -> Result<FragmentStream, NodeError> {
         let heads = self.heads_in(&scope).await?;
         split_reads::await_split_end(self.node.meta.group.machine(), &heads, &scope).await?;
+        emptied::check_read(&self.node, &heads, fragment.needs())?;
         let messages = fragments::run(heads.clone(), fragment, known, self.limits.clone());
         let messages = self.metered(self.without_unverified_catalogs(messages), &scope);
         Ok(split_reads::check_stream(heads, scope, messages))

@@ -291,7 +291,7 @@ impl Table {
         self.recoveries.values_mut().for_each(|recovery| recovery.stage = RecoveryStage::Ended);
     }
 
-    /// The record only serves the status. Nothing is fenced, so its epoch does not advance.
+    /// The record serves the status, and reads of archived days. Nothing is fenced, so its epoch does not advance.
     pub(super) fn record_empty(&mut self, id: PartitionId, now_ms: i64) -> Change {
         let recovery = PartitionRecovery {
             stage: RecoveryStage::Ended,

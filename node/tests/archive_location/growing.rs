@@ -1,6 +1,7 @@
 //! One node with a local archive grows into a cluster.
 
 use cluster::overview::Overview;
+use testkit::clock::now_ms;
 use testkit::command::ask;
 use testkit::trio::start_together;
 
@@ -135,9 +136,26 @@ fn partitions_that_start_empty_return_all_days_of_a_paused_archive() {
         replica.node == 3 || node.command(&["cluster", "move", "0", &from, "--to=3"]).is_ok()
     });
     nodes[1].kill();
+    // The archive is unreadable until these records are restored.
+    let mut records = Vec::new();
+    for entry in std::fs::read_dir(node.data.join("archive/merges")).unwrap() {
+        let path = entry.unwrap().path();
+        if path.extension().is_some_and(|it| it == "done") {
+            records.push((path.clone(), std::fs::read(&path).unwrap()));
+            std::fs::write(path, "damaged").unwrap();
+        }
+    }
     let removed = node.command_output(&["cluster", "remove", "3", "--permanently-stopped"]);
     assert!(removed.contains("started empty"), "{removed}");
     // The fourth day is archived, but had not left the partitions.
+    let hour = (now_ms() - T0_MS) / HOUR_MS;
+    node.await_that("a query of recent data", || count(&node, hour - 6..hour) == Some(0));
+    let response = query(&node, 73..96);
+    assert!(response["error"].to_string().contains("has not read the archive"), "{response}");
+    for (path, bytes) in records {
+        std::fs::write(path, bytes).unwrap();
+    }
+    await_all(&node, 73..96);
     node.await_that("four archived days", || count(&node, HISTORY) == Some(96));
     node.await_archive("read-only");
 }

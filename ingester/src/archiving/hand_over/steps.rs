@@ -37,6 +37,8 @@ pub(super) struct PartitionInputs<'a> {
     pub(super) kept_after_ms: Option<TimestampMs>,
     /// While it is split, it closes nothing.
     pub(super) is_splitting: bool,
+    /// Whether a recovery has started it empty. Reads of old days then need a receipt, even from an empty archive.
+    pub(super) is_emptied: bool,
 }
 
 impl HandOverStep {
@@ -60,7 +62,9 @@ impl PartitionInputs<'_> {
         if closed.generation() != log.generation {
             return match FinishedMerge::first_receipt(archive.newest(), log.generation) {
                 // Before there is anything to hand over, the log is left alone.
-                receipt if receipt.merge > 0 || can_close => HandOverStep::Receive(receipt),
+                receipt if receipt.merge > 0 || can_close || self.is_emptied => {
+                    HandOverStep::Receive(receipt)
+                }
                 _ => HandOverStep::Done,
             };
         }
@@ -128,6 +132,7 @@ mod tests {
                 close_again_after_ms: i64::MAX,
                 kept_after_ms: None,
                 is_splitting,
+                is_emptied: false,
             }
             .next()
         };
@@ -164,6 +169,7 @@ mod tests {
                 close_again_after_ms: i64::MAX,
                 kept_after_ms,
                 is_splitting: false,
+                is_emptied: false,
             }
             .next()
         };
@@ -178,7 +184,7 @@ mod tests {
     #[test]
     fn nothing_is_told_before_there_is_something_to_hand_over() {
         let (archive, closed) = (ArchiveState::default(), ClosedDays::default());
-        let next = |close_before_ms| {
+        let next = |close_before_ms, is_emptied| {
             let (closed, archive, is_splitting) = (&closed, &archive, false);
             PartitionInputs {
                 log: LOG,
@@ -188,13 +194,15 @@ mod tests {
                 close_again_after_ms: i64::MAX,
                 kept_after_ms: None,
                 is_splitting,
+                is_emptied,
             }
             .next()
         };
-        assert_eq!(next(TimestampMs::MIN), HandOverStep::Done);
+        assert_eq!(next(TimestampMs::MIN, false), HandOverStep::Done);
         let (day, spans, leaves) = (Day::NONE, Vec::new(), Day::NONE);
         let first = Receipt { merge: 0, generation: 2, day, spans, leaves, ..<_>::default() };
-        assert_eq!(next(0), HandOverStep::Receive(first));
+        assert_eq!(next(TimestampMs::MIN, true), HandOverStep::Receive(first.clone()));
+        assert_eq!(next(0, false), HandOverStep::Receive(first));
     }
 
     #[test]
@@ -217,6 +225,7 @@ mod tests {
                 close_again_after_ms: i64::MAX,
                 kept_after_ms: None,
                 is_splitting,
+                is_emptied: false,
             };
             assert_eq!(inputs.next(), expected, "{entry} {log:?}");
         }

@@ -266,3 +266,12 @@ fn an_offline_recovery_lifts_all_fences() {
     changes(&meta, &MetaCommand::Survive { cluster: [8; 16], node: 3 });
     assert_eq!(recovery(&meta).stage, RecoveryStage::Ended);
 }
+
+/// The bytes follow `docs/internals/formats/raft_log.md`, and later versions must read them.
+#[test]
+fn the_record_of_an_empty_partition_is_the_golden_bytes() {
+    let golden = [1_u8, 34, 7, 0, 0, 0, 6, 5, 4, 3, 2, 1, 0, 0];
+    let command = MetaCommand::RecordEmpty { partition: PartitionId(7), now_ms: 0x0102_0304_0506 };
+    assert_eq!(command.encode().to_vec(), golden);
+    assert_eq!(MetaCommand::decode(&golden), Ok(command));
+}

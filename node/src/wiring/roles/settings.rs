@@ -65,6 +65,7 @@ impl Settings {
         querier.validate().map_err(querier::Error::from)?;
         let ingester = ingester::Config {
             has_archive,
+            ignores_archive: config.archive_read_only,
             adds_start_zeros,
             requested_retention: Some(requested),
             limits: limits.clone(),
