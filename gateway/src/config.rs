@@ -3,6 +3,7 @@
 use chassis::limits::{HISTOGRAM_BUCKETS_MAX, LimitsWatch, TenantLimits};
 use chassis::process;
 use chassis::server::CorsOrigin;
+use config::scrape_job::ScrapeFeatures;
 use config::{RangeError, check_numbers, parse_bytes, parse_ms};
 use model::TenantId;
 use model::tenant::ANONYMOUS;
@@ -112,9 +113,9 @@ pub struct Config {
     #[arg(skip)]
     pub otlp_native_deltas: bool,
 
-    /// Whether scrapes prefer protobuf, and read `_created` lines as start timestamps. Set by the node from `--enable-feature`.
+    /// The features that change all scrape jobs. Set by the node from `--enable-feature`.
     #[arg(skip)]
-    pub reads_created_timestamps: bool,
+    pub scrape_features: ScrapeFeatures,
 
     /// Whether OTLP series get the labels `__type__` and `__unit__`. Set by the node from `--enable-feature`.
     #[arg(skip)]
@@ -166,6 +167,16 @@ impl Config {
             ("limits.label-value-bytes-max", self.label_value_bytes_max, 1, text_max),
             ("limits.histogram-buckets-max", self.histogram_buckets_max, 1, HISTOGRAM_BUCKETS_MAX),
         ])
+    }
+
+    /// The flags whose default depends on the protocol, with their values for remote write.
+    #[must_use]
+    pub fn size_flags(&self) -> [(&'static str, usize); 2] {
+        let sizes = self.sizes();
+        [
+            ("gateway.request-bytes-max", sizes.sent_bytes_max),
+            ("gateway.decoded-bytes-max", sizes.decoded_bytes_max),
+        ]
     }
 
     /// The limits of all protocols except OTLP.

@@ -44,7 +44,7 @@ use std::time::Duration;
 use chassis::Context;
 use chassis::problems::ProblemKind;
 use cluster::scrapers::ScraperSchedule;
-use config::scrape_job::ScrapeSettings;
+use config::scrape_job::{ScrapeFeatures, ScrapeSettings};
 use discovery::Discovery;
 use model::{TenantId, TimestampMs};
 use parking_lot::Mutex;
@@ -108,7 +108,7 @@ struct Shared {
     /// Whose series are that no label gives to a tenant.
     tenant: TenantId,
     has_tenants: bool,
-    reads_created_timestamps: bool,
+    features: ScrapeFeatures,
 }
 
 impl Scraper {
@@ -137,7 +137,7 @@ impl Scraper {
             port,
             tenant: config.scrape_tenant.clone(),
             has_tenants: config.tenancy_enabled,
-            reads_created_timestamps: config.reads_created_timestamps,
+            features: config.scrape_features,
         });
         shared.metrics.register(&mut context.metrics.lock(), &shared);
         let (followed, stopping) = (Arc::clone(&shared), context.tasks.stopping());

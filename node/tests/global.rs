@@ -16,6 +16,8 @@ mod lists;
 mod rules;
 #[path = "global/sample_protocols.rs"]
 mod sample_protocols;
+#[path = "global/settings.rs"]
+mod settings;
 #[path = "global/source_config.rs"]
 mod source_config;
 #[path = "global/store_api.rs"]

@@ -9,6 +9,8 @@ mod archive;
 mod cluster;
 #[path = "released/flags.rs"]
 mod flags;
+#[path = "released/interfaces.rs"]
+mod interfaces;
 #[path = "released/lifecycle.rs"]
 mod lifecycle;
 #[path = "released/names.rs"]

@@ -6,13 +6,16 @@ use chassis::limits::{LimitsWatch, TenantLimits};
 use chassis::process;
 use config::{RangeError, check_durations_ms, check_numbers, parse_bytes, parse_count};
 use model::Labels;
-use model::time::parse_duration_ms;
+use model::time::{DurationError, parse_duration_ms};
 use promql::parse::ParseOptions;
 use promql::plan::Pushdown;
 
 use crate::features::Features;
 
 const MIB: usize = 1 << 20;
+
+/// The default lookback delta.
+const LOOKBACK: &str = "5m";
 
 /// Memory of all queries together where nobody can tell how much the process may use.
 const TOTAL_MEMORY_BYTES: usize = 2_048 * MIB;
@@ -49,7 +52,7 @@ pub struct Config {
 
     /// How far back an instant vector looks for the newest sample. The parameter `lookback_delta` of a
     /// request overrides it.
-    #[arg(long = "query.lookback-delta", value_parser = parse_duration_ms, default_value = "5m")]
+    #[arg(long = "query.lookback-delta", value_parser = parse_lookback_ms, default_value = LOOKBACK)]
     pub lookback_ms: i64,
 
     /// Log queries slower than this, with their Grafana dashboard and panel; 0 disables the log.
@@ -102,7 +105,7 @@ pub struct Config {
     /// Experimental features to enable, separated by commas: promql-experimental-functions,
     /// promql-extended-range-selectors, promql-binop-fill-modifiers, promql-delayed-name-removal,
     /// use-start-timestamps, type-and-unit-labels, otlp-native-delta-ingestion,
-    /// created-timestamp-zero-ingestion.
+    /// created-timestamp-zero-ingestion, extra-scrape-metrics.
     #[arg(long = "enable-feature", value_name = "NAMES")]
     pub features: Vec<String>,
 
@@ -205,6 +208,14 @@ impl Default for Config {
 fn share_of_queries(usable_bytes: Option<u64>) -> usize {
     let share = usable_bytes.and_then(|bytes| usize::try_from(bytes / 4).ok());
     share.map_or(TOTAL_MEMORY_BYTES, |bytes| bytes.max(MIB))
+}
+
+/// As in Prometheus, zero stands for the default.
+fn parse_lookback_ms(text: &str) -> Result<i64, DurationError> {
+    match parse_duration_ms(text)? {
+        0 => parse_duration_ms(LOOKBACK),
+        lookback_ms => Ok(lookback_ms),
+    }
 }
 
 #[cfg(test)]

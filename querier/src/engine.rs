@@ -18,6 +18,7 @@ mod shared_runs;
 pub(crate) mod sql;
 mod sql_reads;
 mod stored_filter;
+mod subquery_step;
 pub(crate) mod tenant_limits;
 pub(crate) mod usage_report;
 
@@ -71,9 +72,6 @@ use served_shards::SHARDS_QUEUED_MAX;
 use shared_runs::{RunOwner, SharedRuns};
 use tenant_limits::{QueryAllowance, QueryPlace};
 
-/// The step of subqueries without one: Prometheus' default evaluation interval.
-const SUBQUERY_STEP_MS: i64 = 60_000;
-
 /// Rules that may wait for their turn. The ruler has few of them begin at a time, so mostly none does.
 const RULES_QUEUED_MAX: usize = 10_000;
 
@@ -88,6 +86,7 @@ pub(crate) struct QueryEngine {
     pool: QueryPool,
     timeout: Duration,
     lookback_ms: i64,
+    evaluation_interval: Arc<OnceLock<subquery_step::EvaluationInterval>>,
     features: Features,
     pushdown: Pushdown,
     admission: Admission,
@@ -152,6 +151,7 @@ impl QueryEngine {
             pool,
             timeout: Duration::from_millis(config.timeout_ms.unsigned_abs()),
             lookback_ms: config.lookback_ms,
+            evaluation_interval: Arc::default(),
             features: Features::named(&config.features),
             pushdown: config.pushdown,
             admission,
@@ -459,7 +459,7 @@ impl QueryEngine {
             is_range: query.is_range(),
             end_ms: query.range_end_ms.unwrap_or(query.grid.start_ms),
             lookback_ms: query.lookback_ms.unwrap_or(self.lookback_ms),
-            subquery_step_ms: SUBQUERY_STEP_MS,
+            subquery_step_ms: self.subquery_step_ms(query),
             removal: self.features.removal,
             uses_starts: self.features.uses_starts,
             counters: self.features.counters,

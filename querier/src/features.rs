@@ -42,11 +42,15 @@ impl Features {
             "promql-delayed-name-removal" => self.removal = NameRemoval::Delayed,
             "use-start-timestamps" => self.uses_starts = true,
             "type-and-unit-labels" => self.counters = CounterSign::Type,
-            // Other roles read the first two. The others are the default.
-            "created-timestamp-zero-ingestion"
+            // Other roles read the first four. The others are the default.
+            "auto-reload-config"
+            | "extra-scrape-metrics"
+            | "created-timestamp-zero-ingestion"
             | "otlp-native-delta-ingestion"
             | "otlp-deltatocumulative"
+            | "exemplar-storage"
             | "promql-duration-expr"
+            | "promql-per-step-stats"
             | "" => {}
             _ => warn!(feature = name, "no such feature for --enable-feature"),
         }

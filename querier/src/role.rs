@@ -157,6 +157,11 @@ impl Querier {
         self.api.engine.read_from(sources);
     }
 
+    /// Takes the step of subqueries without one from `current_ms`, which returns `global.evaluation_interval`.
+    pub fn follow_evaluation_interval(&self, current_ms: impl Fn() -> i64 + Send + Sync + 'static) {
+        self.api.engine.follow_evaluation_interval(current_ms);
+    }
+
     /// Makes usage reports count loaded rules. `list` returns the selectors of a tenant's rules, each with its rule's name.
     pub fn count_rules<F>(&self, list: impl Fn(TenantId) -> F + Send + Sync + 'static)
     where

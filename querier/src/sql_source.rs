@@ -190,6 +190,7 @@ impl Reads {
             grid: step_ms.map_or(Grid::instant(start_ms), |ms| Grid::range(start_ms, end_ms, ms)),
             range_end_ms: step_ms.map(|_| end_ms),
             lookback_ms: None,
+            subquery_step_ms: None,
             timeout: self.limiter.remaining().map(|remaining| remaining.time),
             statistics: None,
             is_traced: false,

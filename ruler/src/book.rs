@@ -47,6 +47,8 @@ pub(crate) struct HeldGroup {
     pub(crate) interval: Duration,
     /// How far before its instants it reads and writes.
     pub(crate) query_offset_ms: i64,
+    /// The global evaluation interval: as in Prometheus, the group's own does not apply to subqueries.
+    pub(crate) subquery_step_ms: i64,
     pub(crate) is_from_file: bool,
     /// Set if it is from a PrometheusRule.
     pub(crate) kubernetes: Option<ObjectPolicy>,
@@ -152,6 +154,7 @@ impl HeldGroup {
             batches: rules.batches(),
             interval: record.defaults.interval(&rules),
             query_offset_ms: millis(query_offset),
+            subquery_step_ms: millis(Duration::from_millis(record.defaults.interval_ms)),
             is_from_file: record.is_from_file,
             kubernetes: record.kubernetes.clone(),
             rules,

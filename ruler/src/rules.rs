@@ -122,6 +122,7 @@ impl RuleRunner {
             tenant,
             expression,
             grid,
+            subquery_step_ms: None,
             timeout: None,
             reads_sources: false,
             allows_partial_response: false,

@@ -43,6 +43,8 @@ pub struct Evaluation {
     pub expression: Arc<Expression>,
     /// The instants. [`Grid::instant`] makes it an instant query.
     pub grid: Grid,
+    /// The step of subqueries without one. With `None`, the configuration of this process decides.
+    pub subquery_step_ms: Option<i64>,
     /// Shortens the time that a query may take.
     pub timeout: Option<Duration>,
     /// Whether it also reads `query.sources`.

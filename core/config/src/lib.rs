@@ -56,7 +56,7 @@ use mistake::Mistake;
 use named::NamedFiles;
 use outline::Outline;
 use scrape_job::{KubernetesJobs, ScrapeJob, ScrapeSettings};
-use sections::global::Global;
+use sections::global::{EVALUATION_INTERVAL, Global};
 use sections::{Archive, Sections};
 use yaml::{Dialect, YamlDocument};
 
@@ -304,6 +304,14 @@ impl ConfigFile {
     #[must_use]
     pub fn external_labels(&self) -> Labels {
         self.external_labels.clone()
+    }
+
+    /// `global.evaluation_interval`. As in Prometheus, zero stands for the default.
+    #[must_use]
+    pub fn evaluation_interval_ms(&self) -> i64 {
+        let global = self.sections.global.as_ref();
+        let interval = global.and_then(|Checked(global)| global.evaluation_interval);
+        interval.filter(|interval| interval.ms > 0).unwrap_or(EVALUATION_INTERVAL).ms
     }
 
     /// How long the archive keeps samples, as far as the file says.

@@ -47,6 +47,15 @@ pub enum KubernetesJobs {
     },
 }
 
+/// The features of `--enable-feature` that change all jobs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ScrapeFeatures {
+    /// `created-timestamp-zero-ingestion`: scrapes prefer protobuf, and read `_created` lines as start timestamps.
+    pub reads_created_timestamps: bool,
+    /// `extra-scrape-metrics`: the default of `extra_scrape_metrics`.
+    pub has_extra_metrics: bool,
+}
+
 /// One of `scrape_configs`.
 #[derive(Debug, Clone)]
 pub struct ScrapeJob {
@@ -59,6 +68,8 @@ pub struct ScrapeJob {
     pub interval: Duration,
     /// For connecting, headers and body.
     pub timeout: Duration,
+    /// `extra_scrape_metrics`, if the job or `global` sets it.
+    pub extra_metrics: Option<bool>,
     /// How the job's targets are found, and the HTTP client that reaches them.
     pub targets: Arc<Targets>,
     /// What is asked, and how.
@@ -178,6 +189,7 @@ impl ScrapeJob {
             id: hasher.finish(),
             interval: duration(own.scrape_interval),
             timeout: duration(own.scrape_timeout),
+            extra_metrics: own.extra_scrape_metrics,
             targets: Arc::new(targets),
             relabel: compile(own.relabel_configs.as_ref(), page.names)?,
             page,
@@ -190,12 +202,13 @@ impl ScrapeJob {
         })
     }
 
-    /// The job as it is scraped with `--enable-feature=created-timestamp-zero-ingestion`.
+    /// The job as it is scraped with `features`.
     #[must_use]
-    pub fn with_created_timestamps(&self) -> Self {
+    pub fn with_features(&self, features: ScrapeFeatures) -> Self {
         let mut job = self.clone();
-        job.page.reads_created_lines = true;
-        if job.request.has_default_protocols {
+        job.page.has_extra_metrics = self.extra_metrics.unwrap_or(features.has_extra_metrics);
+        job.page.reads_created_lines = features.reads_created_timestamps;
+        if features.reads_created_timestamps && job.request.has_default_protocols {
             job.request.protocols = ScrapeProtocol::usual(true);
         }
         job

@@ -145,10 +145,7 @@ impl TargetList {
             };
             let groups = shared.discovery.watch(&settings.name, &settings.targets);
             drop(last.replace(groups.clone()));
-            let settings = match shared.reads_created_timestamps {
-                true => Arc::new(settings.with_created_timestamps()),
-                false => settings,
-            };
+            let settings = Arc::new(settings.with_features(shared.features));
             let job = Arc::new(ActiveJob::new(settings, &shared.context));
             tokio::select! {
                 () = self.follow(shared, &job, groups) => {}

@@ -130,10 +130,16 @@ impl Status {
     ) -> Self {
         let (ingester, clock) = (&config.ingester, Arc::clone(&context.clock));
         let retention = ShownRetention::new(config, stored);
+        let mut flags = config.flags.values.clone();
+        for (name, bytes) in config.gateway.size_flags() {
+            if !config.flags.is_given(name) {
+                flags.insert(name.to_owned(), bytes.to_string());
+            }
+        }
         Self {
             started_ms: clock.now_ms(),
             clock,
-            flags: config.flags.values.clone(),
+            flags,
             config: reloader.loaded.clone(),
             // As in Go, the greatest number is no limit.
             memory_limit_bytes: i64::try_from(ingester.memory_limit_bytes()).unwrap_or(i64::MAX),

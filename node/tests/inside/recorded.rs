@@ -35,6 +35,7 @@ impl Rules {
             tenant: TenantId::anonymous(),
             expression: Arc::new(expression.expect("PromQL")),
             grid: Grid::instant(T0_MS),
+            subquery_step_ms: None,
             timeout: None,
             reads_sources: false,
             allows_partial_response: false,

@@ -22,6 +22,7 @@ pub(super) struct RangeQuery {
     end_ms: TimestampMs,
     step_ms: i64,
     lookback_ms: Option<i64>,
+    subquery_step_ms: Option<i64>,
     /// So nobody waits for a request that has more time left.
     timeout: Option<Duration>,
     /// A run takes the current sources when it begins, which is after all of its requests have arrived.
@@ -43,6 +44,8 @@ pub(crate) struct QueryRequest {
     pub(crate) range_end_ms: Option<TimestampMs>,
     /// Replaces the configured one.
     pub(crate) lookback_ms: Option<i64>,
+    /// Replaces the configured step of subqueries without one.
+    pub(crate) subquery_step_ms: Option<i64>,
     /// Shortens the configured one.
     pub(crate) timeout: Option<Duration>,
     /// Which statistics the answer has, if any.
@@ -78,6 +81,7 @@ impl QueryRequest {
             end_ms,
             step_ms: self.grid.step_ms,
             lookback_ms: self.lookback_ms,
+            subquery_step_ms: self.subquery_step_ms,
             timeout: self.timeout,
             sources: self.sources.clone(),
         })

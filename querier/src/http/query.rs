@@ -96,6 +96,7 @@ pub(super) fn query_request(
         range_end_ms,
         timeout: timeout(&form)?,
         lookback_ms: lookback(&form)?,
+        subquery_step_ms: None,
         statistics: statistics(&form),
         uses_cache: matches!(form.first("nocache"), "" | "0" | "false"),
         is_traced: form.first("trace") == "1",

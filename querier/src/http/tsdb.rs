@@ -3,15 +3,17 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
+use chassis::status::{Success, api_error};
 use cluster::client::{Cardinality, Count, LABEL_PAIRS_MAX};
 use model::{Failure, TimeRange, TimestampMs};
 use promql::op::OperatorRuntime;
 use serde::Serialize;
 
 use super::form::Form;
-use super::{QueryApi, bad_data, bad_parameter};
+use super::{QueryApi, bad_data};
 
 /// The length of the lists unless told otherwise.
 const TOP: usize = 10;
@@ -20,6 +22,9 @@ const TOP_MAX: usize = 10_000;
 
 /// About how much memory a label pair takes while it is counted, in bytes.
 const PAIR_BYTES: usize = 64;
+
+/// Parameters that select what VictoriaMetrics counts. Prometheus ignores them, and here they cause a warning.
+const UNSUPPORTED: [&str; 4] = ["match[]", "match", "date", "focusLabel"];
 
 /// In Prometheus' words.
 #[derive(Serialize)]
@@ -49,7 +54,10 @@ struct Row {
 }
 
 pub(super) async fn status(State(api): State<Arc<QueryApi>>, request: Request) -> Response {
-    chassis::status::api(ask(&api, request).await.map(Tsdb::from))
+    match ask(&api, request).await {
+        Ok((found, warnings)) => Json(Success::new(Tsdb::from(found), &warnings)).into_response(),
+        Err(failure) => api_error(&failure),
+    }
 }
 
 /// `/api/v1/status/tsdb/blocks`. There are none: every sample is in what Prometheus calls the head.
@@ -57,15 +65,11 @@ pub(super) async fn blocks() -> Response {
     chassis::status::api(Ok(serde_json::json!({ "blocks": [] })))
 }
 
-async fn ask(api: &QueryApi, request: Request) -> Result<Cardinality, Failure> {
+/// Returns the statistics and their warnings.
+async fn ask(api: &QueryApi, request: Request) -> Result<(Cardinality, Vec<String>), Failure> {
     let tenants = api.tenants(&request)?;
     let form = Form::read(request).await?;
-    // VictoriaMetrics counts other series with these.
-    if let Some(name) =
-        ["match[]", "date", "focusLabel"].into_iter().find(|name| !form.first(name).is_empty())
-    {
-        return Err(bad_parameter(name, "not supported; use /api/v1/cardinality/label_values"));
-    }
+    let warnings = ignored_parameters(&form);
     let top = match form.all("limit").chain(form.all("topN")).next().unwrap_or_default() {
         "" => TOP,
         text => text
@@ -87,7 +91,19 @@ async fn ask(api: &QueryApi, request: Request) -> Result<Cardinality, Failure> {
         limiter.reserve(lists_bytes(&found))?;
         Ok(found)
     });
-    answer.await
+    Ok((answer.await?, warnings))
+}
+
+fn ignored_parameters(form: &Form) -> Vec<String> {
+    let given =
+        UNSUPPORTED.into_iter().filter(|name| form.all(name).any(|value| !value.is_empty()));
+    let warning = |name: &str| {
+        format!(
+            "parameter {name:?} is not supported, and was ignored: the statistics cover all series; \
+             use /api/v1/cardinality/label_values to count only some"
+        )
+    };
+    given.map(warning).collect()
 }
 
 /// About how much memory the lists hold, in bytes.

@@ -10,7 +10,6 @@ use alerting::rule_file::{RuleFile, RuleFileOptions};
 use bytes::Bytes;
 use config::ConfigFile;
 use config::inline::Checked;
-use config::values::Period;
 use model::TenantId;
 use model::records::limits::VALUE_BYTES_MAX;
 use serde::{Deserialize, Serialize};
@@ -20,9 +19,6 @@ use crate::records::packed::pack;
 
 /// Begins the keys of all groups.
 pub(crate) const RULES: &str = "unit/rules";
-
-/// Prometheus' evaluation interval, unless `global` has another one.
-const INTERVAL: Period = Period { ms: 60_000 };
 
 /// The value of a group's record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,7 +52,7 @@ pub(crate) struct ObjectPolicy {
     pub(crate) enforced_label: Option<EnforcedLabel>,
 }
 
-/// What holds for groups that do not say it themselves. It is in their records, so that they do not change with their owner.
+/// The global settings that a group inherits. They are in its record, so that they do not change with its owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct GroupDefaults {
@@ -69,11 +65,9 @@ pub(crate) struct GroupDefaults {
 impl GroupDefaults {
     pub(crate) fn new(file: &ConfigFile) -> Self {
         let global = file.sections().global.as_ref().map(|Checked(global)| global);
-        let interval = global.and_then(|global| global.evaluation_interval);
-        let interval = interval.filter(|interval| interval.ms > 0).unwrap_or(INTERVAL);
         let query_offset = global.and_then(|global| global.rule_query_offset);
         Self {
-            interval_ms: interval.ms.unsigned_abs(),
+            interval_ms: file.evaluation_interval_ms().unsigned_abs(),
             query_offset_ms: query_offset.map_or(0, |offset| offset.ms.unsigned_abs()),
         }
     }

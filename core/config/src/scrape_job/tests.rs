@@ -219,7 +219,8 @@ fn created_timestamps_prefer_protobuf_unless_protocols_are_set() {
         (set, "{}", ScrapeProtocol::PrometheusText0),
         ("{}", set, ScrapeProtocol::PrometheusText0),
     ] {
-        let job = job(global, settings).with_created_timestamps();
+        let features = ScrapeFeatures { reads_created_timestamps: true, has_extra_metrics: false };
+        let job = job(global, settings).with_features(features);
         assert_eq!((job.request.protocols[0], job.page.reads_created_lines), (first, true));
     }
 }

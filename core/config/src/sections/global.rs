@@ -40,6 +40,9 @@ pub struct Global {
 /// Prometheus' default.
 const SCRAPE_INTERVAL: Period = Period { ms: 60_000 };
 
+/// Prometheus' default for `evaluation_interval`.
+pub const EVALUATION_INTERVAL: Period = Period { ms: 60_000 };
+
 /// Prometheus' default, or the interval if that is shorter.
 const SCRAPE_TIMEOUT: Period = Period { ms: 10_000 };
 

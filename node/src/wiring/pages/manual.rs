@@ -12,7 +12,7 @@ use std::sync::{Arc, LazyLock};
 
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
-use axum::response::{Redirect, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use chassis::routes::RouteAccess;
 use chassis::{Routes, status};
@@ -26,6 +26,9 @@ use super::{Asset, CSS, HTML, SVG};
 
 /// The path of each file below `docs/`, and its contents.
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/manual.rs"));
+
+/// One line for each path that a released version served and this one lacks: the old path, a space, and the new one.
+const MOVED: &str = include_str!("manual/moved.txt");
 
 const INDEX: &str = "README.md";
 const OPENAPI: &str = "reference/openapi.yaml";
@@ -116,6 +119,9 @@ impl Manual {
 
     fn serve(&self, path: &str, headers: &HeaderMap) -> Response {
         let Some(asset) = self.assets.get(path) else {
+            if let Some(location) = new_location(path) {
+                return Redirect::permanent(&location).into_response();
+            }
             let text = format!("the manual has no page {path:?}; /docs/ lists all pages");
             return status::text(&Failure::new(
                 FailureKind::NotFound,
@@ -125,6 +131,13 @@ impl Manual {
         };
         asset.answer(headers)
     }
+}
+
+/// The URL of a page that has moved. It is relative to `path`, because a proxy may have removed a prefix.
+fn new_location(path: &str) -> Option<String> {
+    let mut moves = MOVED.lines().filter_map(|line| line.split_once(' '));
+    let (_, new) = moves.find(|(old, _)| *old == path)?;
+    Some("../".repeat(path.matches('/').count()) + new)
 }
 
 /// The HTML document around `page`, with `words` in its search field.
@@ -152,6 +165,21 @@ fn add_to_list(lists: &mut BTreeMap<&'static str, String>, path: &'static str, m
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_redirect_leads_to_a_page_and_its_section() {
+        let manual = Manual::render();
+        for line in MOVED.lines() {
+            let (old, new) = line.split_once(' ').unwrap();
+            assert!(!manual.assets.contains_key(old), "{line}");
+            if let Some((path, anchor)) = new.split_once('#') {
+                let page = manual.pages.iter().find(|page| page.path == path).expect(line);
+                assert!(page.html.contains(&format!("id=\"{anchor}\"")), "{line}");
+            } else {
+                assert!(manual.assets.contains_key(new), "{line}");
+            }
+        }
+    }
 
     #[test]
     fn a_document_finds_its_styles_and_keeps_text_as_text() {

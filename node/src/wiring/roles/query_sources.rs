@@ -1,4 +1,4 @@
-//! Connects the querier of this process to the configured sources, and serves `/api/v1/status/sources`.
+//! Connects the querier of this process to the configured sources and evaluation interval, and serves `/api/v1/status/sources`.
 
 use axum::extract::Request;
 use axum::routing::get;
@@ -19,6 +19,8 @@ pub(super) fn connect(
     tenancy_enabled: bool,
     context: &Context,
 ) -> Routes {
+    let loaded = reloader.loaded.clone();
+    querier.follow_evaluation_interval(move || loaded.borrow().file.evaluation_interval_ms());
     let sources = reloader.sources.clone();
     sources.start(cluster_id, discovery, context);
     sources.start_probes(context);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use chassis::limits::LimitsWatch;
 use compactor::Retention;
 use config::ConfigFile;
+use config::scrape_job::ScrapeFeatures;
 use tracing::warn;
 
 use super::StartError;
@@ -41,7 +42,10 @@ impl Settings {
         let is_enabled = |feature: &str| features.clone().any(|name| name.trim() == feature);
         let adds_start_zeros = is_enabled("created-timestamp-zero-ingestion");
         let gateway = gateway::Config {
-            reads_created_timestamps: adds_start_zeros,
+            scrape_features: ScrapeFeatures {
+                reads_created_timestamps: adds_start_zeros,
+                has_extra_metrics: is_enabled("extra-scrape-metrics"),
+            },
             otlp_native_deltas: is_enabled("otlp-native-delta-ingestion"),
             type_and_unit_labels: is_enabled("type-and-unit-labels"),
             disables_remote_write: config.flags.is_off("web.enable-remote-write-receiver"),

@@ -23,6 +23,7 @@ async fn evaluate(fixture: &Fixture, text: &str, grid: Grid) -> Result<Evaluated
             tenant,
             expression,
             grid,
+            subquery_step_ms: None,
             timeout: None,
             reads_sources: false,
             allows_partial_response: false,

@@ -55,6 +55,7 @@ impl RuleEvaluation<'_> {
             tenant: self.group.id.tenant.clone(),
             expression: Arc::clone(expression),
             grid: Grid::instant(at_ms),
+            subquery_step_ms: Some(self.group.subquery_step_ms),
             timeout: may_hang.then_some(FAILING_ARCHIVE_TIMEOUT),
             reads_sources: self.group.rules.reads_sources,
             allows_partial_response: self.group.rules.allows_partial_response,

@@ -237,6 +237,7 @@ async fn a_rule_sees_a_late_sample_of_a_source_at_once() {
             tenant: TenantId::anonymous(),
             expression: Arc::new(Expression::parse(text, evaluator.parse_options()).unwrap()),
             grid: Grid::instant(fixture.end * 1000),
+            subquery_step_ms: None,
             timeout: None,
             reads_sources: true,
             allows_partial_response: false,

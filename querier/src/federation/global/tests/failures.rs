@@ -182,6 +182,7 @@ async fn rules_read_sources_and_accept_a_partial_response_only_on_request() {
             tenant,
             expression,
             grid,
+            subquery_step_ms: None,
             timeout: None,
             reads_sources,
             allows_partial_response,
