@@ -51,9 +51,10 @@ jobs:
         with:
           init-shell: none
       - name: Build the artifacts
+        shell: bash
         run: |
           apt-get update
-          cargo xtask dist
+          cargo xtask dist --image-repository "ghcr.io/${GITHUB_REPOSITORY,,}"
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.arch }}

@@ -33,6 +33,9 @@ pub(crate) struct Dist {
     /// Package this shipped program instead of building one.
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
+    /// Repository to which the image will be pushed. The packaged chart uses it by default.
+    #[arg(long, default_value = "varve", value_name = "NAME")]
+    image_repository: String,
 }
 
 /// The output of `varve version --json`.
@@ -87,6 +90,11 @@ impl Dist {
         // Helm warns about each symbolic link in a chart.
         let chart = staging.join("chart");
         succeed(Command::new("cp").arg("-RL").arg(root.join("deploy/helm/varve")).arg(&chart))?;
+        let values = chart.join("values.yaml");
+        fs::write(
+            &values,
+            with_repository(&fs::read_to_string(&values)?, &self.image_repository)?,
+        )?;
         let mut package = Command::new(helm);
         package.args(["package", "--version", VERSION, "--app-version", VERSION]);
         succeed(package.arg("--destination").args([&folder, &chart]))?;
@@ -109,6 +117,14 @@ fn build_program(cargo: &Cargo) -> Result<PathBuf> {
         }
     };
     build.program("varve")
+}
+
+/// Sets `image.repository` in the chart's values. Edits the text, so that `helm show values` keeps the comments.
+fn with_repository(values: &str, repository: &str) -> Result<String> {
+    let (before, after) = values
+        .split_once("\n  repository: varve\n")
+        .context("the chart's values.yaml lacks `repository: varve`")?;
+    Ok(format!("{before}\n  repository: {repository}\n{after}"))
 }
 
 /// The newest symbol version that a program needs of each library, given the output of `readelf --version-info`.
@@ -170,6 +186,14 @@ mod tests {
         assert_eq!(name(VERSION, "shipped"), Ok(format!("varve-{VERSION}-linux-x86_64")));
         assert!(name(VERSION, "quick").unwrap_err().contains("the quick build"));
         assert!(name("0.0.1", "shipped").unwrap_err().contains("its version is 0.0.1"));
+    }
+
+    #[test]
+    fn the_packaged_chart_names_the_released_image() {
+        let values = fs::read_to_string(build::root().join("deploy/helm/varve/values.yaml"));
+        let packaged = with_repository(&values.unwrap(), "ghcr.io/a/varve").unwrap();
+        assert!(packaged.contains("\nimage:\n  repository: ghcr.io/a/varve\n  tag: "));
+        assert!(with_repository("image: {}", "ghcr.io/a/varve").is_err());
     }
 
     #[test]

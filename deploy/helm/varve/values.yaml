@@ -101,9 +101,17 @@ externalUrl: ""
 # A Secret with prometheus.yml and alertmanager.yml, in place of the two texts below.
 configSecret: ""
 
-# The text of your prometheus.yml. The default, templates/_prometheus.tpl, loads the alerts about Varve, and scrapes Varve and the
-# pods with the annotation prometheus.io/scrape: "true".
+# The text of your prometheus.yml. The default, templates/_prometheus.tpl, loads the bundled rules, and has the jobs `varve` and `pods`.
 prometheusYml: null
+
+# The job `pods` of the default prometheus.yml scrapes pods with the annotation prometheus.io/scrape: "true". Disable it if monitors
+# select the same pods, or sums count them twice.
+annotatedPods:
+  enabled: true
+
+# The bundled Watchdog, and the rules about targets and hosts. Disable them if you have those of kube-prometheus.
+generalRules:
+  enabled: true
 
 alertmanagerYml: |
   route: {receiver: nobody}
@@ -112,6 +120,8 @@ alertmanagerYml: |
 # The service account's annotations can name a cloud IAM role for the archive.
 # GKE Workload Identity also needs VARVE_ARCHIVE_INSTANCE_CREDENTIALS: "true" in env.
 serviceAccount:
+  create: true        # false: use the existing account in `name`, to which the chart binds its roles
+  name: ""            # by default the prefix of all objects, such as varve; perRole appends the component
   annotations: {}
   # An account for each component, such as varve-gateway, with only its permissions. All but the gateway's get the annotations
   # above, and each gets those in its component's serviceAccountAnnotations.
@@ -131,6 +141,7 @@ discovery:
 # prometheus.yml, unless it has that section.
 kubernetesResources:
   enabled: false
+  scrapeConfigObjects: false  # true: also scrape the targets of ScrapeConfig objects
   selector: ""                # labels of the objects, such as release=monitoring; by default all
   namespaces: []              # by default all that discovery.clusterWide allows
   namespaceSelector: ""
@@ -145,6 +156,9 @@ kubernetesResources:
 kubelet:
   enabled: null               # by default as `trial`
   insecureSkipVerify: true    # false, if the cluster's CA signs the kubelets' certificates
+  # NAMESPACE/NAME of the Prometheus Operator's Service for the kubelets, which need not exist. The jobs then produce the series of
+  # kube-prometheus-stack's ServiceMonitor: they add its target labels, drop the same metrics, and scrape cAdvisor every 10s.
+  operatorService: ""
 
 # A ServiceMonitor with which another Prometheus scrapes Varve.
 serviceMonitor:

@@ -2,8 +2,12 @@
 
 #[path = "chart/access.rs"]
 mod access;
+#[path = "chart/dependency.rs"]
+mod dependency;
 #[path = "chart/jobs.rs"]
 mod jobs;
+#[path = "chart/migration.rs"]
+mod migration;
 #[path = "chart/workloads.rs"]
 mod workloads;
 
@@ -78,6 +82,12 @@ impl Release {
     fn env(&self, component: &str, name: &str) -> Vec<&str> {
         let all = list(&self.container(component)["env"]).iter();
         all.filter(|it| it["name"] == name).map(|it| text(&it["value"])).collect()
+    }
+
+    /// The keys that the manifests report as ignored.
+    fn ignored_keys(&self) -> Vec<&str> {
+        let annotations = &self.object("ConfigMap", "varve-rules")["metadata"]["annotations"];
+        text(&annotations["varve/warnings"]).lines().filter_map(|it| it.split(' ').nth(1)).collect()
     }
 
     fn prometheus_yml(&self) -> &str {
@@ -156,7 +166,8 @@ fn senders_are_pinned_to_gateways_only_on_request() {
 fn values_that_an_earlier_release_lacks_have_their_defaults() {
     let absent = "{ingester: {allowSharedNodes: null, imageTag: null, quorumGuard: null, drainTimeoutSeconds: null}, \
         web: {client: null}, env: null, trial: null, backup: null, restore: null, kubernetesResources: null, kubelet: null, \
-        serviceMonitor: null, certificates: {generate: null}, serviceAccount: {perRole: null}, networkPolicy: {scrapers: null}, \
+        serviceMonitor: null, certificates: {generate: null}, serviceAccount: {perRole: null, create: null, name: null}, \
+        networkPolicy: {scrapers: null}, annotatedPods: null, generalRules: null, \
         gateway: {autoscaling: null}, querier: {autoscaling: null}, affinity: null, priorityClassName: null, \
         podSecurityContext: null, securityContext: null, extraContainers: null, \
         podLabels: null, podAnnotations: null, extraVolumes: null, extraVolumeMounts: null}";
@@ -199,12 +210,13 @@ fn values_that_cannot_work_are_rejected_with_a_remedy() {
 
 #[test]
 #[ignore = "needs helm"]
-fn the_notes_warn_about_exactly_the_keys_that_are_ignored() {
+fn notes_and_manifests_warn_about_exactly_the_keys_that_are_ignored() {
     let values = "{discovery: {clusterwide: false}, image: {digest: a}, ingress: {hosts: [a]}, querier: {storage: 1Gi}}";
     let notes = helm(&["install", "--dry-run=client", "--kubeconfig=/dev/null"], values);
     let keys: Vec<_> =
         notes.lines().filter_map(|it| it.strip_prefix("WARNING: ")?.split(' ').next()).collect();
     assert_eq!(keys, ["discovery.clusterwide", "image.digest", "ingress.hosts", "querier.storage"]);
+    assert_eq!(Release::render(values).ignored_keys(), keys);
 }
 
 #[test]

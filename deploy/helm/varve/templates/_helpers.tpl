@@ -46,9 +46,24 @@ ingester{{ if not .Values.trial }} gateway querier ruler{{ if .Values.archive.ur
 {{ .root.Values.trial | default false | ternary "ingester" .component }}
 {{- end }}
 
+{{/* Whether a value is false, as opposed to true or absent. */}}
+{{- define "varve.isFalse" -}}
+{{ if eq (toJson .) "false" }}true{{ end }}
+{{- end }}
+
+{{/* Without a name, other charts fall back to the account `default`. That would give Varve's permissions to unrelated pods. */}}
+{{- define "varve.createsAccounts" -}}
+{{ if not (and .Values.serviceAccount.name (include "varve.isFalse" .Values.serviceAccount.create)) }}true{{ end }}
+{{- end }}
+
+{{/* The service account of backups, and of all components unless each has its own. */}}
+{{- define "varve.sharedAccount" -}}
+{{ .Values.serviceAccount.name | default (include "varve.name" .) }}
+{{- end }}
+
 {{/* The service account of a role. Takes (dict "root" $ "component" "gateway"). */}}
 {{- define "varve.account" -}}
-{{ include "varve.name" .root }}{{ if .root.Values.serviceAccount.perRole }}-{{ include "varve.host" . }}{{ end }}
+{{ include "varve.sharedAccount" .root }}{{ if .root.Values.serviceAccount.perRole }}-{{ include "varve.host" . }}{{ end }}
 {{- end }}
 
 {{/* Whether the job `roll` replaces the ingesters. Fewer than three have no quorum without one of them. */}}

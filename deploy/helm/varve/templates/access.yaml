@@ -32,19 +32,22 @@
 {{- $name := include "varve.name" . }}
 {{- /* For objects outside the release's namespace. */}}
 {{- $globalName := printf "%s-%s" $name .Release.Namespace }}
+{{- if include "varve.createsAccounts" . }}
+{{- $shared := include "varve.sharedAccount" . }}
 {{- $annotations := .Values.serviceAccount.annotations }}
 apiVersion: v1
 kind: ServiceAccount
-metadata: {{- include "varve.metadata" (dict "root" $ "name" $name "annotations" $annotations) | nindent 2 }}
+metadata: {{- include "varve.metadata" (dict "root" $ "name" $shared "annotations" $annotations) | nindent 2 }}
 {{- if .Values.serviceAccount.perRole }}
 {{- range $component := include "varve.components" . | splitList " " }}
 {{- /* Gateways do not use the archive, so they do not get its cloud identity. */}}
 {{- $all := list (eq $component "gateway" | ternary dict $annotations) (index $.Values $component).serviceAccountAnnotations }}
-{{- $account := dict "root" $ "component" $component "name" (printf "%s-%s" $name $component) }}
+{{- $account := dict "root" $ "component" $component "name" (printf "%s-%s" $shared $component) }}
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "varve.metadata" (set $account "annotations" (include "varve.overlay" $all | fromJson)) | nindent 2 }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- $isClusterWide := .Values.discovery.clusterWide }}

@@ -18,7 +18,8 @@ spec:
   jobTemplate:
     spec:
       {{- /* A backup that hangs blocks the next ones for at most a day. */}}
-      {{- include "varve.jobSpec" (dict "root" $ "component" "backup" "account" $name "timeout" 86400 "args" $args "container" $container
+      {{- include "varve.jobSpec" (dict "root" $ "component" "backup" "account" (include "varve.sharedAccount" .)
+        "timeout" 86400 "args" $args "container" $container
         "mounts" (concat (include "varve.clientMounts" . | fromYamlArray) (.Values.extraVolumeMounts | default list))
         "volumes" (concat (include "varve.clientVolumes" . | fromYamlArray) (.Values.extraVolumes | default list))) | nindent 6 }}
 {{- end }}

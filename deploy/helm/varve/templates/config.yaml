@@ -31,7 +31,12 @@ kind: ConfigMap
 metadata:
   name: {{ $name }}-rules
   labels: {{- include "varve.labels" $part | nindent 4 }}
-data: {{- (.Files.Glob "files/rules/*.yml").AsConfig | nindent 2 }}
+  {{- /* Helm prints no notes for `helm template` or a dependency. This object exists with any values. */}}
+  {{- with include "varve.warnings" . }}
+  annotations:
+    varve/warnings: | {{- trim . | nindent 6 }}
+  {{- end }}
+data: {{- include "varve.ruleFiles" . | nindent 2 }}
 {{- if .Values.dashboards.enabled }}
 {{- range $path, $text := .Files.Glob "files/grafana/dashboards/*/*.json" }}
 ---

@@ -23,6 +23,13 @@ StatefulSet itself, and `lookup` only saves an upgrade a job that has nothing to
 {{- range $.Values.extraVolumes }}{{ if eq .name $mount.name }}{{ $volumes = append $volumes . | uniq }}{{ end }}{{ end }}
 {{- end }}
 {{- end }}
+{{- /* Argo CD also runs this hook before the first sync, when no Secret of the application exists. Only a drain reads the files. */}}
+{{- $volumes = deepCopy $volumes }}
+{{- range $volume := $volumes }}
+{{- range $source := append (($volume.projected).sources | default list) $volume }}
+{{- range pick $source "secret" "configMap" }}{{ $_ := set . "optional" true }}{{ end }}
+{{- end }}
+{{- end }}
 {{- include "varve.job" (dict "root" $ "component" "prepare" "hook" $hook "mounts" $mounts "volumes" $volumes
   "timeout" (.Values.ingester.drainTimeoutSeconds | default 3600 | int)
   "args" (include "varve.clientArgs" . | fromYamlArray | concat $args)

@@ -147,3 +147,36 @@ fn the_resources_get_the_intervals_of_the_operator_and_the_own_jobs_keep_theirs(
         assert_eq!(job["scrape_interval"], "15s");
     }
 }
+
+#[test]
+#[ignore = "needs helm"]
+fn a_named_account_is_used_and_created_unless_it_exists() {
+    for (settings, gateway, n_created) in [
+        ("create: false", "own", 0),
+        ("create: true", "own", 1),
+        ("create: false, perRole: true", "own-gateway", 0),
+        ("perRole: true", "own-gateway", 5),
+    ] {
+        let release = Release::render(&format!(
+            "serviceAccount: {{name: own, {settings}}}\nbackup: {{url: 's3://b'}}"
+        ));
+        assert_eq!(release.pod("gateway")["spec"]["serviceAccountName"], gateway);
+        assert_eq!(subjects(&release, "varve-monitoring")[0], gateway);
+        let backup = &release.object("CronJob", "varve-backup")["spec"]["jobTemplate"];
+        assert_eq!(backup["spec"]["template"]["spec"]["serviceAccountName"], "own");
+        let accounts = release.names("ServiceAccount");
+        assert_eq!(accounts.iter().filter(|it| it.starts_with("own")).count(), n_created);
+        assert_eq!(release.ignored_keys(), [""; 0]);
+    }
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn account_settings_without_an_effect_are_reported() {
+    let unnamed = Release::render("serviceAccount: {create: false}");
+    assert!(unnamed.names("ServiceAccount").contains(&"varve"));
+    assert_eq!(unnamed.ignored_keys(), ["serviceAccount.create"]);
+    let existing =
+        Release::render("serviceAccount: {create: false, name: own, annotations: {a: b}}");
+    assert_eq!(existing.ignored_keys(), ["serviceAccount.annotations"]);
+}

@@ -201,3 +201,37 @@ fn the_zone_is_read_from_the_node_only_with_access_to_the_whole_cluster() {
         assert_eq!(pod["automountServiceAccountToken"], false);
     }
 }
+
+/// Argo CD runs `pre-upgrade` hooks before the first sync, too.
+#[test]
+#[ignore = "needs helm"]
+fn hooks_start_before_the_other_objects_exist() {
+    let release = Release::render(
+        "{web: {secret: web, client: {tls_config: {ca_file: /ca/file, cert_file: /login/file}}}, \
+         serviceAccount: {create: false, name: own}, \
+         extraVolumes: [{name: ca, configMap: {name: ca}}, {name: login, projected: {sources: [{secret: {name: login}}]}}], \
+         extraVolumeMounts: [{name: ca, mountPath: /ca}, {name: login, mountPath: /login}]}",
+    );
+    for component in ["certificates", "prepare"] {
+        let job = release.batch_job(component).unwrap();
+        let account = text(&job["spec"]["template"]["spec"]["serviceAccountName"]);
+        for kind in ["ServiceAccount", "Role", "RoleBinding"] {
+            let annotations = &release.object(kind, account)["metadata"]["annotations"];
+            assert_eq!(annotations["helm.sh/hook"], job["metadata"]["annotations"]["helm.sh/hook"]);
+            assert_eq!(annotations["helm.sh/hook-weight"], "-1");
+        }
+    }
+    let hook = &release.batch_job("prepare").unwrap()["spec"]["template"];
+    for (name, pointer) in [
+        ("web", "/secret/optional"),
+        ("ca", "/configMap/optional"),
+        ("login", "/projected/sources/0/secret/optional"),
+    ] {
+        let optional = |pod: &Value| {
+            let volume = list(&pod["spec"]["volumes"]).iter().find(|it| it["name"] == name);
+            volume.unwrap().pointer(pointer).and_then(Value::as_bool)
+        };
+        assert_eq!(optional(hook), Some(true), "{name}");
+        assert_eq!(optional(release.pod("ingester")), None, "{name}");
+    }
+}
