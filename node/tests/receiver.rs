@@ -17,7 +17,7 @@ use testkit::http::HttpResponse;
 use testkit::samples::snappy;
 use testkit::varve::Varve;
 
-use series::{Series, request};
+use series::{Buckets, Series, histogram, labels, request};
 
 /// Headers of remote write 2.0.
 const VERSION_2: &str = "Content-Encoding: snappy\r\n\
@@ -140,4 +140,31 @@ fn a_series_that_no_log_entry_has_room_for_is_refused_by_itself() {
     assert_eq!((answer.status, written(&answer)), (400, Some([1, 0, 0])), "{}", answer.text());
     assert_eq!(answer.header("x-varve-error"), Some("err-varve-series-too-large"));
     assert_eq!(reading::check(&node, &series[0], now_ms), Ok(()));
+}
+
+/// Prometheus sends each exemplar in its own entry, and a request can end between a sample and its exemplars.
+#[test]
+fn exemplars_without_samples_are_stored_and_counted() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let node = Varve::new(folder.path()).started();
+    let exemplar = |name: &str, offset_ms: i64| {
+        Series { labels: labels(&[("__name__", name)]), offset_ms, ..Series::default() }
+            .traced(&[("trace_id", name)])
+    };
+    let float = |name: &str| Series::float(&[("__name__", name)], 1.0);
+    let buckets = Buckets { positive: true, ..Buckets::default() };
+    let native = Series::histogram(&[("__name__", "native")], histogram(1.5, buckets));
+    let now_ms = this_second_ms();
+    for (entries, expected) in [
+        (vec![float("hits"), native, exemplar("hits", -9), exemplar("native", -9)], [1, 1, 2]),
+        (vec![exemplar("hits", -8), exemplar("native", -8), exemplar("native", -7)], [0, 0, 3]),
+        (vec![exemplar("new", -9)], [0, 0, 1]),
+        (vec![float("new")], [1, 0, 0]),
+    ] {
+        let answer = write(&node, VERSION_2, &snappy(&request(&entries, now_ms)));
+        assert_eq!((answer.status, written(&answer)), (204, Some(expected)), "{}", answer.text());
+        for entry in &entries {
+            assert_eq!(reading::check(&node, entry, now_ms), Ok(()));
+        }
+    }
 }

@@ -175,7 +175,9 @@ impl<'a> DecoderV2<'a> {
         let BuffersV2 { symbols, hashes, .. } = &mut *self.buffers;
         let known = symbols.gather_hashes(refs.clone(), hasher, hashes)?;
         let samples = series.samples_and_histograms();
-        let is_valid = symbols.has(metadata.help) && symbols.has(metadata.unit) && samples > 0;
+        // Contrary to the specification, Prometheus sends each exemplar in an entry without samples.
+        let has_content = samples > 0 || series.exemplars > 0;
+        let is_valid = symbols.has(metadata.help) && symbols.has(metadata.unit) && has_content;
         let (Some(name), true) = (known, is_valid) else {
             let reason = if samples == 0 { Reason::NoSamples } else { Reason::InvalidLabels };
             rejections.add(reason, samples.max(1), || {

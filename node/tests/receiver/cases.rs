@@ -1,7 +1,7 @@
 //! The suite's cases, test by test (`remotewrite/receiver` of prometheus/compliance), except for those whose requests are
 //! odd, whatever they carry.
 //!
-//! Two differ. A series without samples is refused, as the specification and Prometheus have it, where the suite wants a
+//! Two differ. A series with only metadata is refused, as the specification and Prometheus have it, where the suite wants a
 //! success and is content with a 400. And the stale marker is the real one.
 
 use proto::remote_write_v2::metadata::MetricType;
@@ -406,7 +406,7 @@ fn edges() -> Vec<Case> {
     let metadata = orphan().described(MetricType::Counter, "Orphaned metric metadata", "count");
     vec![
         case("metadata alone", [metadata.refused()]),
-        case("an exemplar alone", [orphan().traced(&[("trace_id", "orphan_trace")]).refused()]),
+        case("an exemplar alone", [orphan().traced(&[("trace_id", "orphan_trace")])]),
         case(ONCE, [old, named("new_metric", 2.0)]),
     ]
 }

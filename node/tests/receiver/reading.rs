@@ -23,6 +23,9 @@ pub(crate) fn check(node: &Varve, series: &Series, now_ms: i64) -> Result<(), St
             Some(found) => Err(format!("refused, and there is {found:?}")),
         };
     }
+    if matches!(series.value, Value::Nothing) {
+        return check_exemplars(node, series, now_ms);
+    }
     let found = found.ok_or("a series cannot be read")?;
     let is_same = match &series.value {
         Value::Nothing => false,

@@ -7,7 +7,7 @@ use super::symbols::{Refs, SymbolTable};
 /// Numbers of symbols that a text shows. More would lie behind the 1,000 bytes that a sender gets of it.
 const REFS_SHOWN_MAX: usize = 250;
 
-/// A series with numbers of symbols that do not exist, or without samples.
+/// A series that refers to missing symbols, or has no sample, histogram or exemplar.
 #[derive(Debug)]
 pub(super) struct InvalidSeries<'a> {
     /// Of its labels.
