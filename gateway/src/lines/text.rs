@@ -122,7 +122,10 @@ impl Entries<'_> {
         match (line.trim_ascii_start(), self.format) {
             ([], _) => Ok(None),
             ([0, ..], _) => Err(Fault::whole("the line starts with a zero byte")),
-            (_, Format::OpenMetrics) => Lines::new(line).open_metrics_entry(&mut self.made),
+            (_, Format::OpenMetrics) => {
+                let with_lf = line.strip_suffix(b"\r\n").map(|text| [text, b"\n"].concat());
+                Lines::new(with_lf.as_deref().unwrap_or(line)).open_metrics_entry(&mut self.made)
+            }
             _ => Lines::new(line.trim_ascii_end()).text_entry(&mut self.made).or_else(|fault| {
                 // VictoriaMetrics accepts fractional timestamps and exemplars in any body.
                 let line = [line.trim_ascii_end(), b"\n"].concat();

@@ -1,6 +1,7 @@
 //! JWT logins of a real process, with a stand-in issuer that is down at first and then rotates its keys.
 
 use std::fs;
+use std::path::Path;
 use std::sync::Arc;
 
 use aws_lc_rs::hmac;
@@ -14,6 +15,9 @@ use testkit::clock::now_ms;
 use testkit::listener::{PageListener, ServedPage, header};
 use testkit::ports::free_socket_address;
 use testkit::varve::Varve;
+use tonic::client::Grpc;
+use tonic::transport::Endpoint;
+use tonic_prost::ProstCodec;
 
 /// `other` has no keys, because the stand-in does not know its path. The token of `operator` is its name.
 const LOGINS: &str = "
@@ -146,4 +150,66 @@ fn tokens_are_accepted_through_an_outage_and_a_rotation_of_their_issuer() {
     fs::write(&path, logins.replace("namespace: a", "namespace: other")).unwrap();
     node.await_that("the changed login", || status(&second) == 401);
     assert!(!node.log().contains(&first) && !node.log().contains("of-the-node"));
+}
+
+/// An issuer, its key, and a node that is not started yet, whose only login requires `claims`.
+fn node_with_login(folder: &Path, claims: &str) -> (PageListener, Signer, Varve) {
+    let keys = Arc::new(Mutex::new(None));
+    let (issuer, url) = start_issuer(Arc::clone(&keys));
+    let signer = Signer::new("key", &url);
+    *keys.lock() = Some(signer.key_set());
+    let logins = format!(
+        "issuers: [{{issuer: '{url}', http_config: {{authorization: {{credentials: of-the-node}}}}}}]\n\
+         logins: [{{name: a, jwt: {{issuer: '{url}', audience: varve, claims: {claims}}}, rights: [read, write]}}]\n"
+    );
+    let path = folder.join("logins.yml");
+    fs::write(&path, logins).expect("the folder is writable");
+    let node = Varve::new(folder).with_variable("VARVE_WEB_LOGINS_FILE", &path.to_string_lossy());
+    (issuer, signer, node)
+}
+
+#[test]
+fn a_required_scope_may_be_one_of_several() {
+    let folder = tempfile::tempdir().unwrap();
+    let (_issuer, signer, node) = node_with_login(folder.path(), "{scope: metrics.read}");
+    let node = node.started();
+    let status =
+        |scope: &str| ask(&node, "GET /api/v1/labels", &signer.token("scope", json!(scope))).0;
+    node.await_that("the keys", || status("metrics.read") == 200);
+    assert_eq!(status("profile metrics.read email"), 200);
+    assert_eq!(status("profile metrics.reader"), 401);
+}
+
+#[test]
+fn a_token_needs_an_audience_and_the_authorization_header() {
+    let folder = tempfile::tempdir().unwrap();
+    let (_issuer, signer, node) = node_with_login(folder.path(), "{}");
+    let node = node.started();
+    let token = signer.token("jti", json!("1"));
+    node.await_that("the keys", || ask(&node, "GET /api/v1/labels", &token).0 == 200);
+    assert_eq!(ask(&node, "GET /api/v1/labels", &signer.token("aud", Value::Null)).0, 401);
+    let headers = format!("Authorization: Bearer opaque\r\nX-ID-Token: {token}\r\n");
+    assert_eq!(node.request("GET /api/v1/labels", &headers, b"").status, 401);
+}
+
+#[test]
+fn a_large_token_is_accepted_over_grpc() {
+    let folder = tempfile::tempdir().unwrap();
+    let (_issuer, signer, node) = node_with_login(folder.path(), "{}");
+    let address = free_socket_address().unwrap().to_string();
+    let node = node.with_variable("VARVE_OTLP_GRPC_LISTEN_ADDRESS", &address).started();
+    let groups: Vec<String> = (0..550).map(|group| format!("{group:036}")).collect();
+    let token = signer.token("groups", json!(groups));
+    node.await_that("the keys", || ask(&node, "GET /api/v1/labels", &token).0 == 200);
+
+    let mut request = tonic::Request::new(());
+    request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+    let method = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export";
+    let response = tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let mut grpc = Grpc::new(endpoint.connect().await.unwrap());
+        grpc.ready().await.unwrap();
+        grpc.unary(request, method.parse().unwrap(), ProstCodec::<(), ()>::default()).await
+    });
+    assert!(response.is_ok(), "{response:?}");
 }

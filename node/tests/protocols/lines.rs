@@ -133,3 +133,24 @@ fn influxdb_client_and_requests_like_telegrafs_write_with_a_token() {
         assert_eq!(value(&node, &format!("{output}_uptime + {output}_users")), "62");
     }
 }
+
+#[test]
+fn open_metrics_may_have_crlf_line_ends() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Varve::new(directory.path()).started();
+    for (name, headers) in
+        [("a_seconds", "Content-Type: application/openmetrics-text\r\n"), ("b_seconds", "")]
+    {
+        let body = format!(
+            "# TYPE {name} counter\r\n# UNIT {name} seconds\r\n# HELP {name} Busy time.\r\n\
+             {name}_total{{cpu=\"0\"}} 3\r\n{name}_total{{cpu=\"1\"}} 4 # {{id=\"x\"}} 0.5\r\n# EOF\r\n"
+        );
+        let response = post(&node, "/api/v1/import/prometheus", headers, body.as_bytes());
+        assert_eq!(response.status, 204, "{}", response.text());
+        assert_eq!(value(&node, &format!("sum({name}_total)")), "7");
+        let metadata = json(&get(&node, "/api/v1/metadata"));
+        assert_eq!(metadata["data"][name][0]["help"], "Busy time.", "{metadata}");
+        let found = json(&get(&node, &format!("/api/v1/query_exemplars?query={name}_total")));
+        assert_eq!(found["data"][0]["exemplars"][0]["value"], "0.5", "{found}");
+    }
+}

@@ -36,6 +36,7 @@ use tracing::Instrument;
 use self::idle::{RunningCall, UntilIdle};
 use super::authorize::ServedRoutes;
 use super::connection::OpenConnection;
+use super::head::HEADERS_BYTES_MAX;
 use super::measure::{MeasuredRoutes, measure};
 use super::tls::Protocol;
 use super::{Config, Shared, connection, connection_limits, routes};
@@ -49,8 +50,6 @@ use crate::status;
 const STREAMS_MAX: u32 = 100;
 /// What a client may send on one connection before a route has read it.
 const WINDOW_BYTES: u32 = 1 << 20;
-/// The size of a call's metadata.
-const HEADER_BYTES_MAX: u32 = 16 << 10;
 
 /// What a port serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -150,7 +149,7 @@ impl GrpcPort {
             http2::Builder::new(calls)
                 .initial_stream_window_size(WINDOW_BYTES)
                 .initial_connection_window_size(WINDOW_BYTES)
-                .max_header_list_size(HEADER_BYTES_MAX)
+                .max_header_list_size(u32::try_from(HEADERS_BYTES_MAX).unwrap_or(u32::MAX))
                 .max_concurrent_streams(STREAMS_MAX)
                 .serve_connection(TokioIo::new(tokio::io::join(reader, writer)), service)
         };

@@ -14,6 +14,9 @@ use serde_json::{Map, Value};
 
 use crate::context::Context;
 
+/// The claims in which issuers list scopes, separated by spaces: that of RFC 8693, and that of Microsoft Entra ID.
+const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
+
 /// The tokens that a login accepts.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct JwtSettings {
@@ -75,9 +78,22 @@ impl JwtSettings {
     pub(crate) fn accepts(&self, claims: &Value) -> bool {
         self.claims.iter().all(|(path, values)| {
             let claim = path.iter().fold(claims, |claim, name| &claim[name]);
-            values.iter().any(|value| has_value(claim, value))
+            let is_scope =
+                matches!(path.as_slice(), [name] if SCOPE_CLAIMS.contains(&name.as_str()));
+            values
+                .iter()
+                .any(|value| has_value(claim, value) || (is_scope && has_scopes(claim, value)))
         })
     }
+}
+
+/// Whether `claim` lists all of the space-separated scopes in `required`.
+fn has_scopes(claim: &Value, required: &str) -> bool {
+    let is_granted = |scope: &str| match claim {
+        Value::String(text) => text.split(' ').any(|granted| granted == scope),
+        _ => has_value(claim, scope),
+    };
+    required.split(' ').all(|scope| !scope.is_empty() && is_granted(scope))
 }
 
 /// Whether `claim` is `value`, or a list with it. Issuers disagree on whether booleans and IDs are strings.
@@ -207,6 +223,27 @@ mod tests {
             let mut claims = valid.clone();
             claims[name] = value;
             assert_eq!(jwt.accepts(&claims), is_accepted, "{claims}");
+        }
+    }
+
+    #[test]
+    fn only_scopes_are_split_at_spaces() {
+        for (required, claims, is_accepted) in [
+            ("scope: read", json!({"scope": "profile read email"}), true),
+            ("scp: read", json!({"scp": "profile read"}), true),
+            ("scope: read", json!({"scope": "profile read.all"}), false),
+            ("scope: read", json!({}), false),
+            ("scope: a b", json!({"scope": "b c a"}), true),
+            ("scp: a b", json!({"scp": ["b", "a"]}), true),
+            ("scope: a b", json!({"scope": "a c"}), false),
+            ("scope: ' '", json!({"scope": ""}), false),
+            ("group: admins", json!({"group": "former admins"}), false),
+            ("user: {scope: a}", json!({"user": {"scope": "a b"}}), false),
+        ] {
+            let text = file("https://i.example", &format!("claims: {{{required}}}"));
+            let logins = read(&text).unwrap().logins;
+            let Proof::Jwt(jwt) = &logins[0].proof else { unreachable!("{logins:?}") };
+            assert_eq!(jwt.accepts(&claims), is_accepted, "{required}: {claims}");
         }
     }
 
