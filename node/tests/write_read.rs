@@ -196,3 +196,18 @@ fn a_setting_out_of_its_range_is_refused_before_anything_is_opened() {
         assert!(!node.data.exists(), "{flag} is checked before the folder is made");
     }
 }
+
+#[test]
+fn an_unused_prometheus_yml_in_the_working_directory_gets_a_hint() {
+    let folder = tempfile::tempdir().unwrap();
+    let hint = "add --config.file=prometheus.yml";
+    let mut node = Varve::new(folder.path())
+        .with_configuration("global: {}")
+        .with_variable("DIRECTORY", &folder.path().to_string_lossy())
+        .with_script(r#"cd "$DIRECTORY" && exec "$0" "$@""#)
+        .started();
+    let log = node.stop().log;
+    assert!(!log.contains(hint), "{log}");
+    let log = node.without_variable("VARVE_CONFIG_FILE").started().stop().log;
+    assert!(log.contains(hint), "{log}");
+}

@@ -17,6 +17,7 @@ mod settings;
 mod tasks;
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -138,6 +139,7 @@ impl Node {
         context: Context,
         readiness: Readiness,
     ) -> Result<Self, StartError> {
+        report_unused_config_file(&config);
         let file = read_config_file(&config)?;
         let archive = NodeArchive::open(&config, &file, &context)?;
         let limits = LimitsSource::open(&config)?;
@@ -320,6 +322,15 @@ fn is_alone(config: &Config) -> bool {
     let cluster = &config.cluster;
     let has_others = cluster.listen_address.is_some() || !cluster.peers.is_empty();
     config.target.has(Role::Ingester) && !has_others
+}
+
+/// Prometheus reads `prometheus.yml` from the working directory by default, so its users may expect the same.
+fn report_unused_config_file(config: &Config) {
+    if config.config_file.is_none() && Path::new("prometheus.yml").is_file() {
+        tracing::warn!(
+            "prometheus.yml in the working directory is not used; to use it, add --config.file=prometheus.yml"
+        );
+    }
 }
 
 /// The configuration, empty without a file. What has no effect in it or on the command line is logged.
