@@ -5,6 +5,8 @@
 
 #[path = "complete_answers/archiving_node.rs"]
 mod archiving_node;
+#[path = "complete_answers/backlog.rs"]
+mod backlog;
 #[path = "complete_answers/backups.rs"]
 mod backups;
 #[path = "complete_answers/seaweedfs.rs"]
@@ -212,7 +214,7 @@ fn lists_without_start_have_the_series_that_only_rollups_have() {
 
 #[test]
 fn a_repeated_write_succeeds_however_many_hours_it_has() {
-    let node = ArchivingNode::start("{}");
+    let node = ArchivingNode::start("{}, tsdb: {out_of_order_time_window: 2h}");
     for attempt in 0..2 {
         assert_eq!(node.write(&["up"], &hours_of(0)), (204, String::new()), "attempt {attempt}");
     }

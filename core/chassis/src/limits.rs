@@ -17,9 +17,8 @@ mod unused;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use config::mistake::refused;
 use config::values::{Count, Period, Text};
 use model::TenantId;
@@ -39,7 +38,7 @@ pub const HISTOGRAM_BUCKETS_MAX: usize = BUCKETS_MAX / 2;
 pub struct LimitsWatch {
     table: Arc<ArcSwap<LimitsTable>>,
     /// From the configuration file, which is reloaded separately from the limits.
-    default_window_ms: Arc<AtomicI64>,
+    default_window_ms: Arc<ArcSwapOption<i64>>,
 }
 
 /// The limits at one moment.
@@ -120,8 +119,9 @@ tenant_limits! {
     max_global_series_per_user: usize = 0,
     /// Series of one metric in the whole cluster.
     max_global_series_per_metric: usize = 0,
-    /// How much older than the newest sample of its series a sample may be; 0 for the default.
-    out_of_order_time_window: Period = Period { ms: 0 },
+    /// How much older than the newest sample of its series a sample may be. See [`LimitsWatch::out_of_order_window_ms`].
+    #[serde(serialize_with = "zero_if_unset")]
+    out_of_order_time_window: Option<Period> = None,
     /// Its raw samples are kept for at least this long; 0 is forever.
     #[serde(skip_serializing_if = "Option::is_none")]
     compactor_blocks_retention_period: Option<Period> = None,
@@ -159,6 +159,11 @@ tenant_limits! {
     metric_relabel_configs: DropRules = DropRules::default(),
     /// Whether those rules are applied.
     metric_relabeling_enabled: bool = true,
+}
+
+/// Clients of `/api/v1/user_limits` expect a duration, and 0 for a limit that is not set.
+fn zero_if_unset<S: serde::Serializer>(period: &Option<Period>, out: S) -> Result<S::Ok, S::Error> {
+    period.unwrap_or(Period { ms: 0 }).serialize(out)
 }
 
 impl TenantLimits {
@@ -225,18 +230,19 @@ impl LimitsWatch {
             || table.overrides.values().any(|limits| limits.max_global_series_per_user != 0)
     }
 
-    /// The out-of-order window that is set for `tenant`, or for all tenants; 0 if there is none.
+    /// The out-of-order window that is set for `tenant`, or for all tenants. A tenant's 0 yields to the configuration file.
     #[must_use]
-    pub fn out_of_order_window_ms(&self, tenant: &TenantId) -> i64 {
-        match self.of(tenant).out_of_order_time_window.ms {
-            0 => self.default_window_ms.load(Ordering::Relaxed),
-            own_ms => own_ms,
+    pub fn out_of_order_window_ms(&self, tenant: &TenantId) -> Option<i64> {
+        let own_ms = self.of(tenant).out_of_order_time_window.map(|window| window.ms);
+        match own_ms {
+            None | Some(0) => self.default_window_ms.load().as_deref().copied().or(own_ms),
+            Some(_) => own_ms,
         }
     }
 
     /// Sets the out-of-order window of tenants without their own.
-    pub fn set_default_out_of_order_window(&self, window_ms: i64) {
-        self.default_window_ms.store(window_ms, Ordering::Relaxed);
+    pub fn set_default_out_of_order_window(&self, window_ms: Option<i64>) {
+        self.default_window_ms.store(window_ms.map(Arc::new));
     }
 
     /// For how many milliseconds raw samples must be kept, for each tenant that has such a setting.

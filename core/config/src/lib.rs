@@ -78,7 +78,7 @@ pub struct ConfigFile {
     archive_retention: ArchiveRetention,
     lists_archive_overrides: bool,
     tsdb_retention: TsdbRetention,
-    out_of_order_window_ms: i64,
+    out_of_order_window_ms: Option<i64>,
     jobs: Vec<Arc<ScrapeJob>>,
     /// Whether `global` has a mistake, so that nobody knows what the jobs inherit.
     has_wrong_global: bool,
@@ -240,7 +240,7 @@ impl ConfigFile {
                 &document,
                 sections.storage.as_ref().map(|Checked(storage)| storage),
             ),
-            out_of_order_window_ms: sections::read_out_of_order_window_ms(&document).unwrap_or(0),
+            out_of_order_window_ms: sections::read_out_of_order_window_ms(&document),
             unused: unused::sections(&present, &sections),
             named: NamedFiles::new(&sections),
             ..Self::default()
@@ -333,9 +333,9 @@ impl ConfigFile {
         u64::try_from(storage.exemplars.as_ref()?.max_exemplars?).ok().filter(|count| *count > 0)
     }
 
-    /// `storage.tsdb.out_of_order_time_window`; 0 if it is not set.
+    /// `storage.tsdb.out_of_order_time_window`, if it is set.
     #[must_use]
-    pub const fn out_of_order_window_ms(&self) -> i64 {
+    pub const fn out_of_order_window_ms(&self) -> Option<i64> {
         self.out_of_order_window_ms
     }
 

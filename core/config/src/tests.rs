@@ -282,7 +282,7 @@ storage:
 #[test]
 fn the_out_of_order_window_survives_a_mistake_elsewhere_in_its_section() {
     let file = parse("storage: {tsdb: {out_of_order_time_window: 1d, typo: 1}}").unwrap();
-    assert_eq!(file.out_of_order_window_ms(), 86_400_000);
+    assert_eq!(file.out_of_order_window_ms(), Some(86_400_000));
 }
 
 /// A node that took its defaults instead would delete samples.

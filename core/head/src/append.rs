@@ -48,6 +48,8 @@ pub(crate) struct IncomingFloat {
 struct Run {
     timestamp_ms: TimestampMs,
     window_start_ms: TimestampMs,
+    /// The out-of-order window.
+    late_ms: i64,
 }
 
 impl State {
@@ -61,10 +63,7 @@ impl State {
     ) -> AppliedFrame {
         let unstored = self.forwarding.is_on().then(Vec::new);
         let mut applied = AppliedFrame { new_refs, unstored, ..AppliedFrame::default() };
-        if frame.starts().len() == 0
-            && frame.out_of_order_window_ms() == OUT_OF_ORDER_WINDOW_MS
-            && deleted.is_empty()
-        {
+        if frame.starts().len() == 0 && deleted.is_empty() {
             self.append_floats(frame, &mut applied, store);
         } else {
             self.append_started(frame, deleted, &mut applied, store);
@@ -89,8 +88,9 @@ impl State {
         let places = refs.iter().filter_map(|series| self.pages.find(series.0));
         std::hint::black_box(places.fold(0, |sum, (page, at)| sum ^ page.open(at).last_ms()));
         let (mut refs, mut values) = (refs.into_iter(), frame.values());
+        let late_ms = frame.out_of_order_window_ms();
         for (timestamp_ms, count) in frame.runs() {
-            let run = Run { timestamp_ms, window_start_ms: window_start_ms(timestamp_ms) };
+            let run = Run { timestamp_ms, window_start_ms: window_start_ms(timestamp_ms), late_ms };
             let before = applied.accepted;
             for (series, value) in refs.by_ref().zip(values.by_ref()).take(count as usize) {
                 let outcome = self.append_one(run, series.0, value, store);
@@ -104,7 +104,7 @@ impl State {
         }
     }
 
-    /// As [`State::append_floats`], of a frame with its own out-of-order window, start timestamps, or deleted samples.
+    /// As [`State::append_floats`], for a frame with start timestamps or deleted samples.
     fn append_started(
         &mut self,
         frame: &FrameView<'_>,
@@ -149,7 +149,11 @@ impl State {
         if t >= self.counters.dropped_before_ms && start_ms != 0 {
             self.starts.note(series, last_ms, t, start_ms);
         }
-        let run = Run { timestamp_ms: t, window_start_ms: window_start_ms(t) };
+        let run = Run {
+            timestamp_ms: t,
+            window_start_ms: window_start_ms(t),
+            late_ms: OUT_OF_ORDER_WINDOW_MS,
+        };
         self.append_one(run, series, value, store)
     }
 
@@ -278,7 +282,7 @@ impl State {
         if t <= last_ms {
             let value = StoredValue::Float(value.to_bits());
             let sample = IncomingSample { t, start_ms: 0, value };
-            return self.append_at_or_before(series, sample, OUT_OF_ORDER_WINDOW_MS, store);
+            return self.append_at_or_before(series, sample, run.late_ms, store);
         }
         if t < self.counters.dropped_before_ms {
             return SampleOutcome::Rejected(RejectReason::TooOld);

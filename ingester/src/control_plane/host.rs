@@ -86,7 +86,7 @@ impl Host {
             forwarding: ForwardingProgress::default(),
             retention: node.retention.clone(),
             archived: ArchiveLookup::of(&node.config),
-            out_of_order: OutOfOrderPermits::default(),
+            out_of_order: OutOfOrderPermits::new(&node.status.meta.group),
             partitions: node.partitions.clone(),
             routes: node.routes.clone(),
             gate: node.gate.clone(),

@@ -3,6 +3,7 @@
 //! Apply reads no setting, so the leader puts a tenant's `out_of_order_time_window` into the frame. A sample from a clock that
 //! was ahead would exclude all true samples until its time, so a partition that has one logs unordered frames. Older replicas
 //! can read neither kind, so the feature level is raised on first use. So it is for deltas, whose late ones make unordered frames.
+//! The [default window](OutOfOrderPermits::default_window_ms) is put into frames too, but only if the level is already active.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Starts waiting for the first request.
 pub(crate) fn start(status: NodeStatus, permits: OutOfOrderPermits, tasks: &Tasks) {
-    let OutOfOrderPermits { unordered, own_window, deltas } = permits;
+    let OutOfOrderPermits { unordered, own_window, deltas, .. } = permits;
     let granting = async move {
         let after_clock_jump = async {
             unordered.requested.notified().await;

@@ -369,12 +369,17 @@ impl AdmittedFrame {
             || self.needs_delta_permit()
     }
 
-    /// The tenant's out-of-order window, if the default one may reject samples that it accepts.
+    /// The tenant's out-of-order window.
+    fn window_ms(&self) -> i64 {
+        self.admitted.window_ms.unwrap_or_else(|| self.appender.out_of_order.default_window_ms())
+    }
+
+    /// The tenant's out-of-order window, if that of a plain frame may reject samples that it accepts.
     fn wider_window_ms(&self) -> Option<i64> {
         let latest_ms = self.moment.now_ms.saturating_add(FUTURE_MS_MAX);
         let may_be_late =
             latest_ms.saturating_sub(self.admitted.oldest_ms) > OUT_OF_ORDER_WINDOW_MS;
-        Some(self.admitted.window_ms).filter(|ms| may_be_late && *ms > OUT_OF_ORDER_WINDOW_MS)
+        may_be_late.then(|| self.window_ms()).filter(|ms| *ms > OUT_OF_ORDER_WINDOW_MS)
     }
 
     fn may_be_archived(&self) -> bool {

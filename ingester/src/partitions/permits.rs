@@ -1,13 +1,20 @@
 //! The kinds of frames that need a feature level. A write requests one, and [`crate::data_path::out_of_order`] grants it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use consensus::Group;
 use head::Head;
+use model::frame::OUT_OF_ORDER_WINDOW_MS;
 use model::{Failure, FailureKind, TimestampMs};
 use tokio::sync::{Notify, watch};
 
 use super::append::FUTURE_MS_MAX;
+use crate::level;
+use crate::meta::Meta;
+
+/// The default out-of-order window from [`level::REACH`] on: a day's backlog, and two hours to deliver it.
+const DEFAULT_WINDOW_MS: i64 = 26 * 3_600_000;
 
 /// Which kinds of frames this node may log. Clones are the same.
 #[derive(Debug, Clone, Default)]
@@ -18,6 +25,8 @@ pub(crate) struct OutOfOrderPermits {
     pub(crate) own_window: FramePermit,
     /// For the totals of deltas.
     pub(crate) deltas: FramePermit,
+    /// The meta group's table has the active feature level.
+    meta: Weak<Group<Meta>>,
 }
 
 /// Whether this node may log one kind of frame.
@@ -31,6 +40,22 @@ pub(crate) struct FramePermit {
 /// Whether `head` has a sample that would not be accepted at `now_ms`.
 pub(crate) fn is_ahead(head: &Head, now_ms: TimestampMs) -> bool {
     head.extent().newest_ms > now_ms.saturating_add(FUTURE_MS_MAX)
+}
+
+impl OutOfOrderPermits {
+    pub(crate) fn new(meta: &Arc<Group<Meta>>) -> Self {
+        Self { meta: Arc::downgrade(meta), ..Self::default() }
+    }
+
+    /// The out-of-order window of tenants without a configured one. It needs [`Self::own_window`] only once that
+    /// permit's level is active, so it never raises the level.
+    pub(crate) fn default_window_ms(&self) -> i64 {
+        let is_active = self
+            .meta
+            .upgrade()
+            .is_some_and(|meta| meta.machine().with_table(|table| table.level) >= level::REACH);
+        if is_active { DEFAULT_WINDOW_MS } else { OUT_OF_ORDER_WINDOW_MS }
+    }
 }
 
 impl FramePermit {

@@ -1,5 +1,6 @@
 //! An ingester on a real folder: restarts, a second process, a log with an entry torn out.
 
+mod late_samples;
 mod recovery;
 
 use std::path::Path;

@@ -36,7 +36,7 @@ pub(super) fn echo(loads: &[Blast], seed: u64, stop: &AtomicBool) -> anyhow::Res
         let (load, node) = (below(random, loads.len()), below(random >> 16, loads.len()));
         acks[load].look()?;
         let failed = acks[load].take_failed();
-        // An even number picks one of the newest: samples may be two hours late, and there are many in a second.
+        // An even number picks one of the newest: the timestamps of a load soon leave the out-of-order window.
         let Some(span) = failed.or_else(|| acks[load].pick(random << 1)) else { continue };
         let differs = failed.is_none() && (random >> 32).is_multiple_of(4);
         let Some(status) = send(&loads[load].load, span, differs, &gateways[node])? else {

@@ -15,8 +15,8 @@ use backfill::Backfill;
 pub(crate) enum Rules {
     /// Evaluate recording rules over a past time range, and store the results.
     ///
-    /// Run this before a node evaluates the rules: a series rejects samples more than two hours older than its newest
-    /// one. Run it again afterwards to fill the gap; existing samples are unchanged. Alerting rules are skipped.
+    /// Run this before a node evaluates the rules: a series rejects samples outside the out-of-order
+    /// window. Run it again afterwards to fill the gap; existing samples are unchanged. Alerting rules are skipped.
     Backfill(Backfill),
 }
 

@@ -227,16 +227,16 @@ impl FiveDays {
         send(url, &self.series, self.held_back_from_ms(), self.end_ms);
     }
 
-    /// Sends samples that are as late for a series that goes on. They are refused.
+    /// Sends samples outside the out-of-order window of an active series, and asserts that they are rejected.
     pub(crate) fn send_too_late(&self, url: &str) {
-        for hours in [11, 13, 300] {
+        for hours in [27, 50, 300] {
             // Between two that are there.
             let late_ms = self.end_ms - hours * HOUR_MS - MINUTE_MS / 2;
             let late = std::iter::once(SentSample::number(late_ms, 1.0));
             let series = SentSeries::new("a", "requests_total", [("instance", "0")], late);
             let answer = post(url, "a", &request([&series].into_iter(), i64::MIN, self.end_ms));
             let (status, text) = &answer;
-            assert!(*status == 400 && text.contains("up to 2h behind the newest"), "{answer:?}");
+            assert!(*status == 400 && text.contains("behind the newest"), "{answer:?}");
         }
     }
 

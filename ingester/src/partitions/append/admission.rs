@@ -27,8 +27,8 @@ pub(super) struct Admitted {
     pub(super) refused: Vec<Refused>,
     /// No sample that a sender has sent in it is older.
     pub(super) oldest_ms: TimestampMs,
-    /// Its tenant's `out_of_order_time_window`; 0 if that is not set.
-    pub(super) window_ms: i64,
+    /// The tenant's `out_of_order_time_window`, if it is set.
+    pub(super) window_ms: Option<i64>,
 }
 
 /// What frames are judged by.

@@ -46,7 +46,7 @@ impl AdmittedFrame {
         if !model::frame::has_deltas(&self.admitted.frame) {
             return Temporality::Cumulative;
         }
-        let window_ms = if self.is_clock_behind() { i64::MAX } else { self.admitted.window_ms };
+        let window_ms = if self.is_clock_behind() { i64::MAX } else { self.window_ms() };
         Temporality::Deltas { window_ms: window_ms.max(OUT_OF_ORDER_WINDOW_MS) }
     }
 

@@ -119,8 +119,8 @@ impl Backfill {
         }
         ensure!(
             are_all_stored,
-            "some results were rejected: nodes accept only samples within their retention, and at most two hours \
-             older than the newest sample of the series unless out_of_order_time_window is set"
+            "some results were rejected: nodes accept only samples within their retention, and at most \
+             out_of_order_time_window older than the newest sample of the series"
         );
         Ok(())
     }

@@ -99,7 +99,7 @@ impl Head {
         self.region.contains(at) && self.leaving.as_ref().is_none_or(|gone| !gone.contains(at))
     }
 
-    /// A head takes samples of active series only if they are 2 h late at most. Here all may be of any age, so there
+    /// A head takes samples of active series only within the out-of-order window. Here all may be of any age, so there
     /// are more orders than in reality, and none is missing.
     pub(super) fn append(&mut self, key: Key, value: u8) -> Outcome {
         self.entry += 1;
