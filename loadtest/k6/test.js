@@ -1,6 +1,6 @@
 // One scenario against one node or cluster. `run` starts both; by hand, with a node at its usual address:
 //
-//   k6 run --env SCENARIO=write --env PROFILE=ci test.js
+//   k6 run --address localhost:6565 --env SCENARIO=write --env PROFILE=ci test.js
 
 import http from 'k6/http';
 import exec from 'k6/execution';
@@ -14,7 +14,7 @@ import { options_of } from './lib/scenarios.js';
 const PROFILE = JSON.parse(open(`./profiles/${__ENV.PROFILE || 'ci'}.json`));
 const SCENARIO = __ENV.SCENARIO || 'smoke';
 const URLS = (__ENV.URLS || 'http://127.0.0.1:9009').split(',');
-// Where k6 tells what it has counted: its flag --address.
+// The address of k6's own API, which must equal its flag --address.
 const API = __ENV.API || 'localhost:6565';
 
 export const options = options_of(SCENARIO, PROFILE);
@@ -122,9 +122,15 @@ export function handleSummary(data) {
   const figures = {};
   const lines = [];
   for (const [name, metric] of Object.entries(data.metrics)) {
+    // Without the check, the number of lost samples is unknown instead of zero.
+    if (name === 'rw_lost_samples' && !data.metrics.rw_checked_samples?.values.count) {
+      continue;
+    }
     figures[name] = metric.values;
+    // For `http_req_failed`, k6 counts successful requests as "fails".
+    const shown = metric.type === 'rate' ? { rate: metric.values.rate } : metric.values;
     for (const [limit, { ok }] of Object.entries(metric.thresholds || {})) {
-      lines.push(`${ok ? 'ok  ' : 'FAIL'}  ${name}: ${limit}  ${JSON.stringify(metric.values)}`);
+      lines.push(`${ok ? 'ok  ' : 'FAIL'}  ${name}: ${limit}  ${JSON.stringify(shown)}`);
     }
   }
   const output = { stdout: `${lines.join('\n')}\n` };

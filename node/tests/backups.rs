@@ -4,6 +4,8 @@
 mod bucket_faults;
 #[path = "backups/destinations.rs"]
 mod destinations;
+#[path = "backups/downsampled.rs"]
+mod downsampled;
 #[path = "backups/fixture.rs"]
 mod fixture;
 #[path = "backups/generations.rs"]

@@ -12,6 +12,8 @@ mod fixtures;
 mod inventory;
 #[path = "global/lists.rs"]
 mod lists;
+#[path = "global/replica_matchers.rs"]
+mod replica_matchers;
 #[path = "global/rules.rs"]
 mod rules;
 #[path = "global/sample_protocols.rs"]

@@ -340,7 +340,7 @@ impl QueryEngine {
             finish_by(deadline, work).await.map_err(|it| self.explain_timeout(it, &limiter))?;
         // The client may take long to read the answer.
         limiter.release_permit();
-        let (mut warnings, infos) = render_some(&query.text, &limiter.take_annotations());
+        let (mut warnings, infos) = render_some(&query.text, &limiter.take_annotations_for(expr));
         let incomplete = incomplete.map(IncompleteReason::warning);
         let incomplete = incomplete.filter(|text| !warnings.iter().any(|it| it.contains(*text)));
         warnings.extend(incomplete.map(str::to_owned));

@@ -27,6 +27,9 @@ pub(crate) use self::entry::{ReaderKind, UsageEntry, UsageReader};
 use self::flush::Flusher;
 use self::pending::PendingUsage;
 
+/// Tools that browse metrics, such as Grafana's Metrics Drilldown, add `__ignore_usage__=""` to their selectors.
+const IGNORE_USAGE_LABEL: &str = "__ignore_usage__";
+
 /// The recorded usage of all tenants. It records nothing until it is enabled.
 #[derive(Debug, Default)]
 pub(crate) struct UsageRecorder {
@@ -98,6 +101,9 @@ impl UsageRecorder {
         reader: &UsageReader,
     ) {
         let Some(clock) = self.clock.get() else { return };
+        if selector.matchers.iter().any(|matcher| matcher.name() == IGNORE_USAGE_LABEL) {
+            return;
+        }
         let (key, now_ms) = (EntryKey::new(selector, reader), clock.now_ms());
         let mut pending = self.pending.lock();
         for tenant in tenants.ids() {

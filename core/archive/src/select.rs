@@ -57,7 +57,7 @@ pub use samples::{ArchivedSamples, ReadCost, SamplePage, SampleReader};
 pub use selection::{ArchivedSeries, SelectionLimit};
 pub use series_range::SeriesRange;
 pub use snapshot::{ArchiveReader, ArchiveSnapshot};
-pub use tier_days::TierDays;
+pub use tier_days::{TIER_PROBE_LABEL, TierDays};
 pub use timeline::{DaySpan, TierTimeline};
 pub use version::ArchiveVersion;
 

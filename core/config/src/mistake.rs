@@ -78,6 +78,12 @@ pub(crate) fn unknown(what: &str, word: &str, known: &[&str]) -> String {
     if let Some(file) = other_file(word).filter(|_| known.contains(&"scrape_config_files")) {
         return format!("unknown {what} `{word}`; it belongs in {file}");
     }
+    // Overrides have the key `raw`, so users also expect it in `storage.archive.retention`.
+    if word == "raw" && matches!(known, ["5m", "1h", "1d"]) {
+        return format!(
+            "unknown {what} `raw`; set the retention of raw samples with storage.tsdb.retention.time or --storage.retention.time"
+        );
+    }
     match nearest(word, known) {
         Some(near) => format!("unknown {what} `{word}`; did you mean `{near}`?"),
         None if known.is_empty() || known.len() > LISTED_MAX => format!("unknown {what} `{word}`"),

@@ -10,6 +10,7 @@ use crate::lex::quote::quote;
 
 mod downsampling;
 pub mod histogram;
+mod intermittent;
 pub mod monotonicity;
 pub mod operator;
 pub mod parameter;

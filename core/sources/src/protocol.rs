@@ -169,3 +169,18 @@ pub(crate) fn checked_labels<'a>(
     }
     Ok(Labels::from_sorted(pairs.filter(|(_, value)| !value.is_empty()), buffer))
 }
+
+/// The warning for a returned series that fails `matchers` only because it lacks a label. Such a series is not used, because a
+/// server that has ignored the matchers of a restricted login could return it too.
+pub(crate) fn removed_label_warning(labels: &Labels, matchers: &[Matcher]) -> Option<String> {
+    let fails = |it: &Matcher| labels.get(it.name()).is_some_and(|value| !it.matches(value));
+    if matchers.iter().any(fails) {
+        return None;
+    }
+    let name =
+        matchers.iter().find(|it| labels.get(it.name()).is_none() && !it.matches_empty())?.name();
+    Some(format!(
+        "series are omitted because they arrived without the label {name:?}, which the selector requires; Thanos Query removes \
+         replica labels, so remove that matcher, or use a source of type thanos_store"
+    ))
+}

@@ -11,13 +11,12 @@ use std::path::Path;
 use model::chunk::prometheus::encode_series;
 use model::{Day, Matcher, TimeRange, TimestampMs};
 use remote_read::RemoteSeries;
-use serde::Deserialize;
 use tsdb::{TsdbWriter, Ulid};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::api::ApiClient;
 use crate::fetch::fetch;
-use crate::remote_read::thinned::thinned_days;
+use crate::remote_read::thinned::{archived_spans, thinned_days};
 use crate::remote_read::{EXPORT_PATH, read_varve_at};
 use crate::source::InputError;
 
@@ -45,22 +44,6 @@ pub struct ExportCounts {
     pub skipped_stale_markers: u64,
 }
 
-#[derive(Deserialize)]
-struct Timeline {
-    tiers: Vec<TierSpans>,
-}
-
-#[derive(Deserialize)]
-struct TierSpans {
-    spans: Vec<Span>,
-}
-
-/// Consecutive days, in Unix seconds.
-#[derive(Deserialize)]
-struct Span {
-    start: i64,
-}
-
 impl ExportPlan {
     /// Finds the days of `range` that may have samples. No selectors means all series.
     ///
@@ -71,8 +54,7 @@ impl ExportPlan {
         selectors: Vec<Vec<Matcher>>,
         mut range: TimeRange,
     ) -> Result<Self, InputError> {
-        let timeline: Timeline = fetch(&varve, "/api/v1/status/archive/timeline", &[])?.data()?;
-        let archived = timeline.tiers.iter().flat_map(|tier| &tier.spans);
+        let archived = archived_spans(&varve)?.into_iter().flatten();
         let archived_ms = archived.map(|span| span.start * 1000).min().unwrap_or(range.end_ms);
         range.start_ms = range.start_ms.max(0);
         let first =

@@ -1,4 +1,4 @@
-// Whether all that was acknowledged is there.
+// Checks that all acknowledged samples are stored.
 //
 // The samples of a series count from 1 on. So a series has as many different values as its last one says, unless some got lost in
 // between. What got lost at the end shows in the total: k6 itself knows how many samples were acknowledged.
@@ -9,6 +9,7 @@ import { Counter } from 'k6/metrics';
 import { METRIC } from './remote_write.js';
 
 const lost_samples = new Counter('rw_lost_samples');
+const checked_samples = new Counter('rw_checked_samples');
 
 // More than that in one query would meet the limits of a node. Then some of the series stand for all.
 const SAMPLES_MAX = 200_000_000;
@@ -30,16 +31,24 @@ function number(urls, query) {
   throw new Error(`no node responds to ${query}`);
 }
 
-/** Counts what k6 has counted, over its own API. */
-function acknowledged(address) {
+/** Reads the number of acknowledged samples from k6's own API. Throws if it is unknown, since zero would pass the check. */
+function acknowledged(address, run) {
+  const read = (path, field) => {
+    const response = http.get(`http://${address}/v1/${path}`, { tags: { kind: 'verify' } });
+    return response.status === 200 ? response.json(`data.attributes.${field}`) : undefined;
+  };
   // k6 adds up its metrics a few times a second.
   sleep(2);
-  const response = http.get(`http://${address}/v1/metrics/rw_acked_samples`, { tags: { kind: 'verify' } });
-  return response.status === 200 ? response.json('data.attributes.sample.count') : 0;
+  // Another k6 process may be listening on the address.
+  const count = read('setup', 'data.run') === run && read('metrics/rw_acked_samples', 'sample.count');
+  if (!(count > 0)) {
+    throw new Error(`cannot check for lost samples: ${address} has no count for this run; set API to k6's --address`);
+  }
+  return count;
 }
 
 export function find_lost_samples({ urls, run, begin_ms, api }) {
-  const acked = acknowledged(api);
+  const acked = acknowledged(api, run);
   let share = 1;
   let chosen = '';
   while (acked / share > SAMPLES_MAX && share < 1000) {
@@ -52,5 +61,6 @@ export function find_lost_samples({ urls, run, begin_ms, api }) {
   const span = number(urls, `sum(max_over_time(${series}) - min_over_time(${series}) + 1)`);
   const lost = Math.max(span - found, acked / share - found, 0);
   lost_samples.add(lost);
+  checked_samples.add(acked / share);
   console.log(`${acked} samples were acknowledged; of ${share === 1 ? 'all' : `1 in ${share}`}, ${lost} are lost`);
 }

@@ -98,7 +98,7 @@ export function options_of(name, profile) {
   const { scenarios, thresholds } = SCENARIOS[name](profile);
   return {
     scenarios,
-    thresholds: { ...thresholds, rw_lost_samples: ['count==0'] },
+    thresholds: { ...thresholds, rw_checked_samples: ['count>0'], rw_lost_samples: ['count==0'] },
     setupTimeout: '30m',
     teardownTimeout: '30m',
     summaryTrendStats: ['avg', 'med', 'p(95)', 'p(99)', 'max'],

@@ -20,8 +20,8 @@ use crate::fixture::{
 const CONFIG: &str = "storage: {archive: {overrides: [{match: '{__name__=\"slo\"}', raw: 90d}]}}";
 const SELECTOR: &str = "{__name__=~\"level|slo|latency\"}";
 
-/// Its token is its name.
-const RESTRICTED_LOGIN: &str = r#"logins:
+/// A login with matchers, whose token is its name.
+pub(crate) const RESTRICTED_LOGIN: &str = r#"logins:
 - {name: abroad, token_sha256: a6278590a4ba1f3cea117021643dbcc91fe55b1747d297472d49492295247581, matchers: '{region!="eu"}', rights: [read]}
 "#;
 

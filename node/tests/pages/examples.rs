@@ -4,10 +4,13 @@
 //! replaces the well-known ports with free ones.
 
 use std::fs;
+use std::process::Command;
 
+use testkit::command::outcome;
 use testkit::installed::installed;
 use testkit::ports::{free_address, free_socket_address};
 use testkit::terminal::Terminal;
+use testkit::varve::Varve;
 
 use super::{DEFAULT, steps, take};
 
@@ -97,4 +100,17 @@ fn the_k6_smoke_test_loses_no_sample() {
     let script = fs::canonicalize("../loadtest/k6/run").expect("the script is in the repository");
     let command = format!("$ '{}' --k6 '{}'", script.display(), installed("VARVE_K6").display());
     check(&read("k6.md").replace("$ loadtest/k6/run", &command));
+}
+
+#[test]
+#[ignore = "needs k6"]
+fn k6_fails_if_it_cannot_count_the_acknowledged_samples() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Varve::new(folder.path()).started();
+    let mut k6 = Command::new(installed("VARVE_K6"));
+    k6.args(["run", "--no-usage-report", "--address", &free_address(), "../loadtest/k6/test.js"]);
+    k6.env("URLS", node.url()).env("API", node.url().trim_start_matches("http://"));
+    let (code, output) = outcome(&mut k6);
+    assert!(code != Some(0) && output.contains("cannot check for lost samples"), "{output}");
+    assert!(!output.contains("rw_lost_samples") && !output.contains("\"fails\""), "{output}");
 }

@@ -70,7 +70,8 @@ impl QueryEngine {
             )?;
             let (offload, stop) = (execution.offload.clone(), limiter.stop().clone());
             let value = run_offloadable(execution.run(program), offload, stop).await?.value;
-            let (mut warnings, mut infos) = render_some(&query.text, &limiter.take_annotations());
+            let (mut warnings, mut infos) =
+                render_some(&query.text, &limiter.take_annotations_for(&expr));
             if let Some(view) = &view {
                 if view.discard_incomplete() {
                     continue;

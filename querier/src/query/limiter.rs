@@ -9,6 +9,7 @@ use model::{Failure, FailureKind, TenantId, TimestampMs};
 use parking_lot::Mutex;
 use promql::account::Account;
 use promql::annotation::{Annotation, AnnotationSet};
+use promql::ast::Expr;
 use promql::observe::QueryObserver;
 use promql::op::{OpError, OperatorRuntime, RemainingLimits};
 use tokio::sync::OnceCell;
@@ -119,6 +120,11 @@ impl QueryLimiter {
     /// The warnings and infos so far.
     pub(crate) fn take_annotations(&self) -> Vec<Annotation> {
         self.annotations.take()
+    }
+
+    /// The warnings and infos for the result of `expr`.
+    pub(crate) fn take_annotations_for(&self, expr: &Expr) -> Vec<Annotation> {
+        self.annotations.take_for(expr)
     }
 
     /// Cancelled, it stops the query on whatever thread it runs.

@@ -10,7 +10,7 @@ import { Loaded } from "../parts/notice";
 import { type Column, Table } from "../parts/table";
 import { Expression, queryLink } from "../parts/values";
 import { useParameter } from "../shell/address";
-import { formatLabelName, formatSeries, type Labels } from "../text/labels";
+import { formatLabelName, formatSeries, type Labels, narrowed } from "../text/labels";
 import { counted, formatCount } from "../text/number";
 import { isFound } from "../text/search";
 import { LabelNames } from "./cardinality";
@@ -20,6 +20,9 @@ import { NEW_PANEL } from "./query/panel_state";
 import { type Metadata, metadataOf, suggestions } from "./suggestions";
 
 const GLOBAL_SERIES_MAX = 10_000;
+
+/** With an empty value, this label matches all series, and keeps a query out of the usage report. */
+const IGNORE_USAGE = "__ignore_usage__";
 
 export function ExplorePage() {
   const names = useAnswer<string[]>("api/v1/label/__name__/values");
@@ -77,6 +80,7 @@ function Metric({ name, metadata }: { name: string; metadata?: Metadata }) {
   const suggested = suggestions(name, metadata?.type);
   const [title, setTitle] = useState("");
   const shown = suggested.find((one) => one.title === title) ?? suggested[0]!;
+  const unrecorded = suggestions(name, metadata?.type, { [IGNORE_USAGE]: "" })[suggested.indexOf(shown)]!;
   const selector = formatSeries({ __name__: name });
   const top = useRef<HTMLDivElement>(null);
   // On a narrow screen the metric is below the list.
@@ -96,7 +100,7 @@ function Metric({ name, metadata }: { name: string; metadata?: Metadata }) {
           <a href={queryLink(selector, "table")}>Show all series</a>
         </div>
         <Expression expr={shown.expr} />
-        <Outcome state={{ ...NEW_PANEL, expr: shown.expr, tab: "graph", isRange: true }} round={0} />
+        <Outcome state={{ ...NEW_PANEL, expr: unrecorded.expr, tab: "graph", isRange: true }} round={0} />
       </Card>
       <MetricLabels selector={selector} />
     </div>
@@ -113,7 +117,7 @@ function MetricLabels({ selector }: { selector: string }) {
 function GlobalLabels({ selector }: { selector: string }) {
   const pathAt = (nowMs: number) =>
     withParameters("api/v1/series", {
-      "match[]": selector,
+      "match[]": narrowed(selector, IGNORE_USAGE, ""),
       start: (nowMs - NEW_PANEL.rangeMs) / 1000,
       end: nowMs / 1000,
       limit: GLOBAL_SERIES_MAX,

@@ -1,6 +1,6 @@
 // The queries that suit a metric, by its type and its name.
 
-import { formatSeries } from "../text/labels";
+import { formatSeries, type Labels } from "../text/labels";
 
 export interface Metadata {
   type: string;
@@ -19,9 +19,9 @@ export function metadataOf(name: string, all: Record<string, Metadata[]>): Metad
   return family === undefined ? undefined : all[family]?.[0];
 }
 
-/** The first one is the best. */
-export function suggestions(name: string, type = ""): Suggestion[] {
-  const selector = formatSeries({ __name__: name });
+/** Queries for the series of a metric that have these labels, the most suitable one first. */
+export function suggestions(name: string, type = "", labels: Labels = {}): Suggestion[] {
+  const selector = formatSeries({ __name__: name, ...labels });
   const rate = `rate(${selector}[5m])`;
   const quantiles = (sum: string) => [
     { title: "90th percentile", expr: `histogram_quantile(0.9, ${sum})` },

@@ -14,6 +14,10 @@ use super::series_index::SeriesIndex;
 use super::snapshot::ArchiveSnapshot;
 use crate::tables::days::{TableDay, write_matchers};
 
+/// A label that no series has. The choice of tiers ignores matchers on it, so that a client can learn from the infos of a query
+/// whether a selector's days are downsampled, without reading any series.
+pub const TIER_PROBE_LABEL: &str = "__no_series__";
+
 /// Days of the archive, each with the tiers that have all that it has of a selection.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TierDays {
@@ -103,6 +107,9 @@ impl ArchiveSnapshot {
         range: TimeRange,
         listed: RangeInclusive<Day>,
     ) -> Result<TierDays, Failure> {
+        let selecting: Vec<Matcher> =
+            matchers.iter().filter(|it| it.name() != TIER_PROBE_LABEL).cloned().collect();
+        let matchers = selecting.as_slice();
         let numbers = self.days_of(TableKind::Numbers, tenant, matchers, &listed);
         let histograms = self.days_of(TableKind::Histograms, tenant, matchers, &listed);
         let kinds: [KindDays; 2] = try_join(numbers, histograms).await?.into();

@@ -13,7 +13,7 @@ use super::selector::path_segment;
 use super::splitter::ListPosition;
 use super::{Api, Parameters, SECONDS_MAX, corrected_range, seconds};
 use crate::charge::Charge;
-use crate::protocol::satisfies_any;
+use crate::protocol::{removed_label_warning, satisfies_any};
 use crate::response::Response;
 use crate::{FetchedList, SourceError};
 
@@ -90,6 +90,7 @@ impl Api<'_> {
         let mut splitter = self.splitter(response, ListPosition::DATA)?;
         let limit = query.request.limit;
         let (mut answer, mut charge) = (IndexAnswer::default(), Charge::new(self.account));
+        let mut removed_label = None;
         while let Some(piece) = response.chunk().await? {
             self.account.check()?;
             for part in piece.chunks(LIMIT_CHECK_BYTES) {
@@ -98,7 +99,8 @@ impl Api<'_> {
                 }
                 splitter.push(part, &mut |element: &[u8]| {
                     charge.grow(element.len() + ENTRY_BYTES)?;
-                    add(query, element, &mut answer)
+                    add(query, element, &mut answer)?;
+                    keep_removed_label(query, element, &answer, &mut removed_label)
                 })?;
             }
         }
@@ -107,8 +109,24 @@ impl Api<'_> {
         if limit > 0 && answer.series.len() + answer.texts.len() >= limit {
             warnings.retain(|warning| warning != "results truncated due to limit");
         }
+        warnings.extend(removed_label.filter(|_| answer.series.is_empty()));
         Ok(FetchedList::new(answer, warnings, limit))
     }
+}
+
+/// Sets `warning` if a list of series is still empty because `element` lacks a label that a selector requires.
+fn keep_removed_label(
+    query: &IndexQuery,
+    element: &[u8],
+    answer: &IndexAnswer,
+    warning: &mut Option<String>,
+) -> Result<(), SourceError> {
+    if query.subject == IndexQueryKind::Series && answer.series.is_empty() && warning.is_none() {
+        let labels = parse::<JsonLabels>(element)?.0;
+        *warning =
+            query.request.matcher_sets.iter().find_map(|set| removed_label_warning(&labels, set));
+    }
+    Ok(())
 }
 
 /// Whether there are more than `limit` distinct entries; 0 is no limit.

@@ -3,10 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use archive::select::TIER_PROBE_LABEL;
 use model::failure::FailureCause;
 use model::{Day, Matcher};
 use promql::annotation::Downsampling;
 use promql::quote;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::or_all;
@@ -16,6 +18,23 @@ use crate::source::InputError;
 
 /// Restricts a query to the cluster's own series, which are all that remote read returns.
 pub(crate) const WITHOUT_SOURCES: &str = "x-varve-source-of";
+
+#[derive(Deserialize)]
+struct Timeline {
+    tiers: Vec<TierSpans>,
+}
+
+#[derive(Deserialize)]
+struct TierSpans {
+    spans: Vec<ArchivedSpan>,
+}
+
+/// Consecutive days of a tier, in Unix seconds.
+#[derive(Deserialize)]
+pub(crate) struct ArchivedSpan {
+    pub(crate) start: i64,
+    end: i64,
+}
 
 /// Those of `days` on which `varve` thins selected series. Empty if it is another kind of server.
 pub(crate) fn thinned_days(
@@ -35,23 +54,28 @@ pub(crate) fn thinned_days(
     Ok(thinned)
 }
 
+/// The spans of all tiers of the archive. `None` for a login with matchers, which may read samples but not the timeline.
+pub(crate) fn archived_spans(varve: &ApiClient) -> Result<Option<Vec<ArchivedSpan>>, ApiError> {
+    let timeline: Timeline = match fetch(varve, "/api/v1/status/archive/timeline", &[]) {
+        Err(ApiError::Rejected(it)) if it.has_cause(FailureCause::RestrictedLogin) => {
+            return Ok(None);
+        }
+        response => response?.data()?,
+    };
+    Ok(Some(timeline.tiers.into_iter().flat_map(|tier| tier.spans).collect()))
+}
+
 /// Those of `days` that `varve` may have in its archive.
 fn archived_days(varve: &ApiClient, days: &[Day]) -> Vec<Day> {
-    let timeline = fetch(varve, "/api/v1/status/archive/timeline", &[]);
-    let timeline = match timeline.and_then(|it| it.data::<Value>()) {
-        Ok(timeline) => timeline,
-        // A login with matchers may query and read samples, but not the timeline.
-        Err(ApiError::Rejected(it)) if it.has_cause(FailureCause::RestrictedLogin) => {
-            return days.to_vec();
-        }
+    let spans = match archived_spans(varve) {
+        Ok(Some(spans)) => spans,
+        Ok(None) => return days.to_vec(),
         // Other servers do not have this route.
         Err(_) => return vec![],
     };
-    let tiers = timeline["tiers"].as_array().into_iter().flatten();
-    let spans: Vec<&Value> = tiers.filter_map(|tier| tier["spans"].as_array()).flatten().collect();
     let is_archived = |day: &Day| {
-        let end_s = Some(day.end_ms() / 1000);
-        spans.iter().any(|it| it["start"].as_i64() < end_s && end_s <= it["end"].as_i64())
+        let end_s = day.end_ms() / 1000;
+        spans.iter().any(|it| it.start < end_s && end_s <= it.end)
     };
     days.iter().copied().filter(is_archived).collect()
 }
@@ -60,7 +84,7 @@ fn archived_days(varve: &ApiClient, days: &[Day]) -> Vec<Day> {
 fn is_thinned(varve: &ApiClient, selector: &[Matcher], day: Day) -> Result<bool, InputError> {
     let text = |it: &Matcher| quote(it.name()) + it.op().symbol() + &quote(it.value());
     let matchers: Vec<String> = selector.iter().map(text).collect();
-    let query = format!("{{{},__no_series__=\"1\"}}[1ms]", matchers.join(","));
+    let query = format!("{{{},{TIER_PROBE_LABEL}=\"1\"}}[1ms]", matchers.join(","));
     let time = (day.end_ms() / 1000 - 1).to_string();
     let probe = request(varve, "/api/v1/query", &[("query", &*query), ("time", &*time)]);
     let response: Value = varve.call(&probe.with_header(WITHOUT_SOURCES, "command"))?.json()?;

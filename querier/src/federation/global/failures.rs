@@ -26,7 +26,7 @@ pub(super) struct Outcomes {
     /// Those that have failed, and that no replica has replaced.
     missing: BTreeSet<String>,
     pub(super) stores: BTreeMap<String, StoreOutcomes>,
-    /// Those that have sent a warning, or in which a replica has replaced a store.
+    /// Sources whose results have caused a warning or an info, and are therefore not cached.
     pub(super) degraded: BTreeSet<String>,
     /// Those of which the current run has used cached steps.
     cached: BTreeSet<String>,
@@ -128,6 +128,12 @@ impl SourceView {
         if infos.len() < NOTES_MAX {
             infos.insert(text);
         }
+    }
+
+    /// Adds an info about the results of `source`, and keeps them out of the cache, which would lose the info.
+    pub(super) fn inform_uncached(&self, source: &Source, text: String) {
+        self.outcomes.lock().degraded.insert(source.name.clone());
+        self.inform(text);
     }
 
     /// Adds a warning that only the explanation of the query shows.

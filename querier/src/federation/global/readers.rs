@@ -134,11 +134,41 @@ impl SampleReader for MemberReader<'_> {
             view.distrust_advertised();
             return Ok(vec![]);
         }
+        if let Some(name) = unseen_replica_label(source, member, matchers, &responses) {
+            let text = format!(
+                "source {:?} returned no series with the replica label {name:?}; the query API of Prometheus or Thanos Query \
+                 does not return that label, so use a source of type remote_read or thanos_store to select a replica",
+                source.name
+            );
+            view.inform_uncached(source, text);
+        }
         for response in &mut responses {
             view.warn(member, std::mem::take(&mut response.samples.warnings))?;
         }
         Ok(responses)
     }
+}
+
+/// A replica label that `matchers` select by, but that no series from a `query_api` source has. `None` if a response has a
+/// warning, which already says that it may be incomplete.
+fn unseen_replica_label<'a>(
+    source: &Source,
+    member: &Member,
+    matchers: &'a [Matcher],
+    responses: &[EndpointSamples],
+) -> Option<&'a str> {
+    if source.kind != SourceType::QueryApi
+        || responses.is_empty()
+        || responses.iter().any(|it| !it.samples.warnings.is_empty())
+    {
+        return None;
+    }
+    // Deduplication itself selects series by whether they have the label.
+    let selecting = matchers.iter().filter(|it| !matches!(it.value(), "" | ".*"));
+    selecting.map(Matcher::name).find(|name| {
+        source.replica_labels.iter().chain(&member.replica_labels).any(|it| it == name)
+            && responses.iter().flat_map(|it| &it.labels).all(|labels| labels.get(name).is_none())
+    })
 }
 
 /// Fetches in a separate task, so that the responses of one origin are decoded in parallel.

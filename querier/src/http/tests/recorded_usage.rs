@@ -50,3 +50,14 @@ async fn recording_can_be_turned_off() {
     let usage = fixture.querier.usage().read(&TenantId::anonymous(), 0).await.unwrap();
     assert_eq!((usage.entries.len(), usage.recorded_since_ms, usage.gaps.len()), (0, None, 1));
 }
+
+#[tokio::test]
+async fn selectors_with_the_ignore_usage_label_are_not_recorded() {
+    let fixture = Fixture::usual(2);
+    fixture.instant("up{__ignore_usage__=''} or counted").await;
+    for path in ["/api/v1/series", "/api/v1/label/job/values"] {
+        let response = fixture.get(path, &[("match[]", "up{__ignore_usage__=''}")]).await;
+        assert_eq!(response.0, StatusCode::OK);
+    }
+    assert_eq!(recorded(&fixture).await, [r#"[__name__="counted"] AllExcept({}): 1 by queries"#]);
+}
