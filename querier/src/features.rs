@@ -48,6 +48,7 @@ impl Features {
             | "created-timestamp-zero-ingestion"
             | "otlp-native-delta-ingestion"
             | "otlp-deltatocumulative"
+            | "concurrent-rule-eval"
             | "exemplar-storage"
             | "promql-duration-expr"
             | "promql-per-step-stats"

@@ -5,7 +5,7 @@ use testkit::varve::Varve;
 use url::Url;
 
 /// Every path below `/docs/` that a released version served.
-const MANUAL: &str = include_str!("manual.txt");
+const MANUAL: &str = include_str!("../released_manual.txt");
 
 #[test]
 fn tsdb_status_warns_of_the_parameters_that_it_ignores() {
