@@ -1,11 +1,12 @@
 //! Finds dashboard files and their queries. Field types differ between Grafana's versions, so the JSON is read untyped.
 
-use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use anyhow::{Context, ensure};
 use serde_json::Value;
+
+use crate::file_tree;
 
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
@@ -56,40 +57,10 @@ pub(crate) fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<(PathBuf, Dashbo
     Ok(dashboards)
 }
 
-/// The files at or below `paths`, each once. A directory that cannot be listed is returned with its error.
+/// The JSON files at or below `paths`, each once. A directory that cannot be listed is returned with its error.
 pub(crate) fn find_files(paths: &[PathBuf]) -> Vec<(PathBuf, Result<(), ReadError>)> {
-    let mut pending: Vec<PathBuf> = paths.iter().rev().cloned().collect();
-    let mut seen = HashSet::new();
-    let mut files = vec![];
-    while let Some(path) = pending.pop() {
-        // Symbolic links can form a cycle. A pipe has no canonical path.
-        if !seen.insert(path.canonicalize().unwrap_or_else(|_| path.clone())) {
-            continue;
-        }
-        match path.is_dir().then(|| entries(&path)) {
-            Some(Ok(entries)) => pending.extend(entries.into_iter().rev()),
-            Some(Err(error)) => files.push((path, Err(error.into()))),
-            None => files.push((path, Ok(()))),
-        }
-    }
-    files
-}
-
-/// Sorted subdirectories and JSON files, without hidden ones, such as the `..data` of a mounted ConfigMap.
-fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut paths = vec![];
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        let (path, is_hidden) =
-            (entry.path(), entry.file_name().to_string_lossy().starts_with('.'));
-        if !is_hidden
-            && (path.is_dir() || path.extension().is_some_and(|it| it.eq_ignore_ascii_case("json")))
-        {
-            paths.push(path);
-        }
-    }
-    paths.sort();
-    Ok(paths)
+    let files = file_tree::find_files(paths, &["json"]).into_iter();
+    files.map(|(path, found)| (path, found.map_err(ReadError::Io))).collect()
 }
 
 pub(crate) fn read(path: &Path, bytes_max: u64) -> Result<Dashboard, ReadError> {

@@ -20,6 +20,7 @@ mod cli;
 mod commands;
 mod config;
 mod dashboard;
+mod file_tree;
 mod readers;
 mod version;
 mod wiring;

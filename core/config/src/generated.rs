@@ -10,7 +10,7 @@ use super::sections::scrape::Job;
 use super::{shown, yaml};
 
 /// Keys that a file shows, but whose values an object may take from a Secret.
-const REFERENCED_KEYS: [&str; 4] = ["username", "client_id", "ca", "cert"];
+const REFERENCED_KEYS: [&str; 5] = ["username", "access_key", "client_id", "ca", "cert"];
 
 impl ConfigFile {
     /// Whether the file, or one that it names, has a job with this name.
@@ -20,7 +20,7 @@ impl ConfigFile {
     }
 
     /// Reads one job in the format of `scrape_configs`. It inherits from `global`, and its `kubernetes_sd_configs` use the
-    /// connection of `kubernetes_resources`.
+    /// connection of `kubernetes_resources`, unless they name an API server.
     ///
     /// # Errors
     /// When the job is invalid. The text quotes no secret.
@@ -30,7 +30,8 @@ impl ConfigFile {
         }
         let mut job: Job = yaml::read(&yaml::from_json(job)).map_err(|error| error.reason)?;
         if let Some(With { own, inline }) = &self.sections.kubernetes_resources {
-            for entry in job.inline.discovery.kubernetes_sd_configs.iter_mut().flatten() {
+            let entries = job.inline.discovery.kubernetes_sd_configs.iter_mut().flatten();
+            for entry in entries.filter(|entry| entry.own.api_server.is_none()) {
                 entry.own.api_server.clone_from(&own.api_server);
                 entry.own.kubeconfig_file.clone_from(&own.kubeconfig_file);
                 entry.inline.clone_from(inline);
@@ -48,9 +49,14 @@ impl ConfigFile {
 
 fn cover(value: &mut Value) {
     for (key, value) in value.as_object_mut().into_iter().flatten() {
-        match REFERENCED_KEYS.contains(&key.as_str()) && value.is_string() {
-            true => *value = crate::values::COVER.into(),
-            false => cover(value),
+        match value {
+            Value::String(text) if REFERENCED_KEYS.contains(&key.as_str()) => {
+                *text = crate::values::COVER.into()
+            }
+            Value::Array(entries) if key.ends_with("_sd_configs") => {
+                entries.iter_mut().for_each(cover)
+            }
+            other => cover(other),
         }
     }
 }

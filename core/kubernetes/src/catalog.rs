@@ -207,7 +207,12 @@ impl Attempt<'_> {
         object: &Arc<KubernetesObject>,
         tenant: Option<TenantId>,
     ) -> Result<ValidVersion, Rejection> {
-        let (id, secrets) = (self.id, self.secrets);
+        let id = self.id;
+        let secrets = self.secrets;
+        // The Secrets of an object that is only reported are not read.
+        if let Some(reason) = id.kind.unsupported_reason(&self.configuration.file) {
+            return Err(Rejection::Unsupported(reason));
+        }
         let resource = Resource { id: id.clone(), spec: object.spec.clone() };
         let source = |reference: &Reference| SourceId::new(&id.namespace, reference);
         let sources: Vec<_> = monitors::references(&resource).iter().map(source).collect();
@@ -234,6 +239,7 @@ impl Attempt<'_> {
         let tenant = tenant.clone().unwrap_or_else(|_| last.policy.tenant.clone());
         let Configuration { file, policies } = self.configuration;
         let is_allowed = policies.of(&self.id.namespace, tenant.clone()) == last.policy
+            && self.id.kind.unsupported_reason(file).is_none()
             && last.output.collision(file).is_none();
         let again = self.run(&last.object, tenant).ok();
         again.or_else(|| is_allowed.then_some(last))

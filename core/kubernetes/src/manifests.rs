@@ -7,7 +7,7 @@ use config::ConfigFile;
 use config::yaml::{Dialect, YamlDocument};
 use serde_json::Value;
 
-use crate::object::{Kind, ObjectId, Reference, Resource};
+use crate::object::{Kind, ObjectId, Reference, Resource, SCRAPE_CONFIG_DISABLED};
 use crate::output::{Output, Rejection};
 use crate::policy::{Policies, Policy};
 
@@ -17,6 +17,12 @@ const GROUP: &str = "monitoring.coreos.com";
 /// Within `{{`, these occur in Helm's templates, and not in those of alerts.
 const HELM_WORDS: [&str; 6] =
     [".Values", ".Release", ".Chart", ".Capabilities", "include \"", "toYaml"];
+
+const HELM_HINT: &str =
+    "this is a Helm template; render it: helm template CHART | varve check manifests -";
+
+/// The top-level fields of an object. SOPS removes its own before the object is applied.
+const OBJECT_FIELDS: [&str; 6] = ["apiVersion", "kind", "metadata", "spec", "status", "sops"];
 
 /// The result for one object, or for a document that has none.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +40,10 @@ pub enum ManifestFinding {
     },
     /// An object of another kind, with that kind.
     Skipped(String),
+    /// A document that is not a Kubernetes object, such as the values of a chart.
+    WithoutKind,
+    /// A syntax error in a document that names neither the operator's API group nor one of its kinds.
+    Unparsed(String),
     /// What cannot be used, and why.
     Invalid(String),
 }
@@ -53,25 +63,38 @@ pub fn check_manifests(text: &str, file: &ConfigFile, namespace: &str) -> Vec<Ma
     for (lines_before, document) in documents(text) {
         let read = YamlDocument::parse(document, Dialect::Lenient)
             .and_then(|parsed| parsed.check_end().and_then(|()| parsed.read::<Value>()));
+        let first = checker.findings.len();
         match read {
             Ok(Value::Null) => {}
             Ok(object) => checker.check(&object, None),
             Err(error) => {
                 let line = lines_before.saturating_add(error.place.map_or(1, |place| place.line));
-                checker.reject(format!("line {line}: {}", error.reason));
+                let reason = match has_helm_words(document) {
+                    true => HELM_HINT.to_owned(),
+                    false => format!("line {line}: {}", error.reason),
+                };
+                checker.findings.push(match may_have_operator_object(document) {
+                    true => ManifestFinding::Invalid(reason),
+                    false => ManifestFinding::Unparsed(reason),
+                });
             }
         }
-    }
-    let is_invalid = |finding: &ManifestFinding| matches!(finding, ManifestFinding::Invalid(_));
-    let is_helm = |line: &str| {
-        line.split_once("{{").is_some_and(|(_, rest)| HELM_WORDS.iter().any(|it| rest.contains(it)))
-    };
-    if checker.findings.iter().any(is_invalid) && text.lines().any(is_helm) {
-        let hint =
-            "this is a Helm template; render it: helm template CHART | varve check manifests -";
-        return vec![ManifestFinding::Invalid(hint.to_owned())];
+        let is_invalid = |it: &ManifestFinding| matches!(it, ManifestFinding::Invalid(_));
+        if checker.findings[first..].iter().any(is_invalid) && has_helm_words(document) {
+            checker.findings.truncate(first);
+            checker.reject(HELM_HINT.to_owned());
+        }
     }
     checker.findings
+}
+
+fn has_helm_words(text: &str) -> bool {
+    let mut actions = text.lines().filter_map(|line| line.split_once("{{"));
+    actions.any(|(_, rest)| HELM_WORDS.iter().any(|it| rest.contains(it)))
+}
+
+fn may_have_operator_object(text: &str) -> bool {
+    text.contains(GROUP) || Kind::ALL.iter().any(|kind| text.contains(&format!("kind: {kind}")))
 }
 
 /// Splits before each `---`, as kubectl does. Each document comes with the number of lines before it.
@@ -98,7 +121,7 @@ fn is_similar(left: &str, right: &str) -> bool {
     left.len().max(right.len()) <= start + end + 2
 }
 
-/// The correction, if the kind or the group is almost one of the operator's.
+/// The correction, if the kind, the group or the version is almost one of the operator's.
 fn misspelling(name: &str, version: &str) -> Option<String> {
     let kind = Kind::ALL.into_iter().find(|kind| is_similar(&kind.to_string(), name))?;
     let group = version.split_once('/').map_or(version, |(group, _)| group);
@@ -106,8 +129,11 @@ fn misspelling(name: &str, version: &str) -> Option<String> {
     let is_near = group == GROUP
         || (!group.ends_with(GROUP)
             && (group.starts_with("monitoring.coreos") || is_similar(group, GROUP)));
-    let is_exact = group == GROUP && version != GROUP && kind.to_string() == name;
     let expected = kind.resource().0;
+    // Only AlertmanagerConfig has a second version.
+    let is_served = version == format!("{GROUP}/{expected}")
+        || (kind == Kind::AlertmanagerConfig && version == format!("{GROUP}/v1beta1"));
+    let is_exact = is_served && kind.to_string() == name;
     (is_near && !is_exact).then(|| {
         format!(
             "{name} of {version} is unknown; write kind: {kind} and apiVersion: {GROUP}/{expected}"
@@ -122,15 +148,16 @@ impl Checker<'_> {
 
     /// The items of a list such as `ProbeList` may omit their kind, which is then `item_kind`.
     fn check(&mut self, object: &Value, item_kind: Option<&str>) {
+        let version = object["apiVersion"].as_str();
         let Some(name) = object["kind"].as_str().or(item_kind).filter(|it| !it.is_empty()) else {
-            let reason = "not a Kubernetes manifest, because it has no kind; for other files, use varve check \
-                rules or varve check config";
-            return self.reject(reason.to_owned());
+            if version.is_some_and(|it| it.starts_with(GROUP)) {
+                return self.reject(format!("an object of {GROUP} has no kind"));
+            }
+            return self.findings.push(ManifestFinding::WithoutKind);
         };
         if let (Some(kind), Some(items)) = (name.strip_suffix("List"), object["items"].as_array()) {
             return items.iter().for_each(|item| self.check(item, Some(kind)));
         }
-        let version = object["apiVersion"].as_str();
         if let Some(reason) = version.and_then(|version| misspelling(name, version)) {
             return self.reject(reason);
         }
@@ -151,9 +178,20 @@ impl Checker<'_> {
         };
         let namespace = field("namespace").unwrap_or(self.namespace).to_owned();
         let id = ObjectId { kind, namespace, name: name.to_owned() };
+        let mut keys = object.as_object().into_iter().flat_map(|fields| fields.keys());
+        if let Some(key) = keys.find(|key| !OBJECT_FIELDS.contains(&key.as_str())) {
+            return self.reject(format!("{id}: {key}: unknown field; settings belong under spec"));
+        }
+        if object["spec"].is_null() {
+            return self.reject(format!("{id}: spec: this field is required"));
+        }
         let resource = Resource { id, spec: object["spec"].clone() };
         match self.translate(&resource) {
-            Ok(output) => {
+            Ok(mut output) => {
+                if kind == Kind::ScrapeConfig && self.file.sections().kubernetes_resources.is_none()
+                {
+                    output.warnings.push(SCRAPE_CONFIG_DISABLED.to_owned());
+                }
                 let count = output.jobs.len() + output.group_count();
                 let (id, warnings, rules) = (resource.id, output.warnings, output.rules);
                 self.findings.push(ManifestFinding::Valid { id, count, warnings, rules });
@@ -195,6 +233,8 @@ mod tests {
                 format!("{id} {count} {}", warnings.len())
             }
             ManifestFinding::Skipped(kind) => format!("skipped {kind}"),
+            ManifestFinding::WithoutKind => "without kind".to_owned(),
+            ManifestFinding::Unparsed(reason) => format!("unparsed {reason}"),
             ManifestFinding::Invalid(reason) => format!("invalid {reason}"),
         };
         check_manifests(text, &file, "shop").into_iter().map(shown).collect()
@@ -213,12 +253,14 @@ mod tests {
     #[test]
     fn each_mistake_is_named_and_hides_no_other_document() {
         for (text, expected) in [
-            ("a: b: c\n", "invalid line 6: "),
-            ("groups: []\n", "invalid not a Kubernetes manifest"),
+            ("a: b: c\n", "unparsed line 6: "),
+            ("kind: Probe\na: b: c\n", "invalid line 7: "),
+            ("apiVersion: monitoring.coreos.com/v1\nKind: Probe\n", "invalid an object of"),
+            ("groups: []\n", "without kind"),
             ("kind: Probe\n", "invalid Probe: metadata.name"),
             (
-                "kind: ScrapeConfig\nmetadata: {name: b}\n",
-                "invalid ScrapeConfig shop/b: this kind is not",
+                "kind: AlertmanagerConfig\nmetadata: {name: b}\nspec: {}\n",
+                "invalid AlertmanagerConfig shop/b: this kind is not",
             ),
             (
                 MONITOR.replace("port: web", "interval: soon").as_str(),
@@ -230,6 +272,26 @@ mod tests {
         }
         let template = format!("{{{{- if .Values.enabled }}}}\n{MONITOR}{{{{- end }}}}\n");
         assert!(check(&template, "")[0].starts_with("invalid this is a Helm template"));
+    }
+
+    #[test]
+    fn every_kind_needs_a_spec() {
+        for kind in Kind::ALL {
+            for (rest, expected) in [("specs: {}", "specs: unknown"), ("", "spec: this field")] {
+                let found = check(&format!("kind: {kind}\nmetadata: {{name: a}}\n{rest}"), "");
+                assert!(found[0].contains(expected), "{found:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_scrape_config_fails_only_if_the_kind_is_known_to_be_disabled() {
+        let text =
+            "kind: ScrapeConfig\nmetadata: {name: a}\nspec: {staticConfigs: [{targets: [a]}]}";
+        assert_eq!(check(text, ""), ["ScrapeConfig shop/a 1 1"]);
+        let enabled = "kubernetes_resources: {scrape_config_objects: true}";
+        assert_eq!(check(text, enabled), ["ScrapeConfig shop/a 1 0"]);
+        assert!(check(text, "kubernetes_resources: {}")[0].contains("scrape_config_objects"));
     }
 
     #[test]
@@ -249,6 +311,7 @@ mod tests {
         for (from, to, expected) in [
             ("ServiceMonitor", "Servicemonitor", correction),
             ("ServiceMonitor", "ServiceMontior", correction),
+            ("/v1", "/v1alpha1", correction),
             ("coreos.com", "coreos.io", correction),
             ("monitoring", "monitring", correction),
             ("ServiceMonitor", "Prometheus", "skipped"),

@@ -1,4 +1,4 @@
-//! Translates a ServiceMonitor, PodMonitor or Probe into entries of `scrape_configs`.
+//! Translates a ServiceMonitor, PodMonitor, Probe or ScrapeConfig into entries of `scrape_configs`.
 //!
 //! Job names, target labels and the order of relabeling rules equal the Prometheus Operator's, so that dashboards and
 //! users' rules keep working. Its sharding rules are omitted, because gateways share targets by themselves.
@@ -9,8 +9,10 @@
 mod endpoints;
 mod fields;
 mod http_client;
+mod mechanisms;
 mod probe;
 mod relabeling;
+mod scrape_config;
 mod selector;
 mod settings;
 mod translator;
@@ -55,9 +57,10 @@ fn add_jobs(resource: &Resource, translator: &mut Translator<'_>) -> Result<(), 
     Fields::read("spec".to_owned(), resource.spec.clone(), |spec| match resource.id.kind {
         Kind::ServiceMonitor | Kind::PodMonitor => endpoints::add_jobs(spec, translator),
         Kind::Probe => probe::add_job(spec, translator),
+        Kind::ScrapeConfig => scrape_config::add_job(spec, translator),
         kind => Err(Invalid::Field {
             path: "kind".to_owned(),
-            reason: format!("{kind} is not a ServiceMonitor, PodMonitor or Probe"),
+            reason: format!("{kind} has no scrape jobs"),
         }),
     })
 }

@@ -2,7 +2,12 @@
 
 use std::fmt;
 
+use config::ConfigFile;
 use serde::{Deserialize, Serialize};
+
+/// The message for a ScrapeConfig while that kind is not enabled.
+pub(crate) const SCRAPE_CONFIG_DISABLED: &str = "this kind is not supported unless \
+    kubernetes_resources.scrape_config_objects is true (in the Helm chart, kubernetesResources.scrapeConfigObjects)";
 
 /// A resource of the Prometheus Operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -15,7 +20,7 @@ pub enum Kind {
     Probe,
     /// Has rule groups.
     PrometheusRule,
-    /// Not supported.
+    /// Scrapes static or discovered targets, if `scrape_config_objects` is set.
     ScrapeConfig,
     /// Not supported.
     AlertmanagerConfig,
@@ -105,11 +110,21 @@ impl Kind {
         matches!(self, Self::PrometheusRule | Self::AlertmanagerConfig)
     }
 
-    /// What to use instead, if this kind is not supported.
-    pub(crate) const fn replacement(self) -> Option<&'static str> {
+    /// The field that has the scrape interval.
+    pub(crate) const fn interval_field(self) -> &'static str {
+        if matches!(self, Self::ScrapeConfig) { "scrapeInterval" } else { "interval" }
+    }
+
+    /// The reason and the remedy, if objects of this kind are only reported. Without `kubernetes_resources`, as in a check of
+    /// manifests, no kind counts as disabled.
+    pub(crate) fn unsupported_reason(self, file: &ConfigFile) -> Option<&'static str> {
+        let section = file.sections().kubernetes_resources.as_ref();
+        let is_disabled = section.is_some_and(|it| it.own.scrape_config_objects != Some(true));
         match self {
-            Self::ScrapeConfig => Some("move the job to scrape_configs in prometheus.yml"),
-            Self::AlertmanagerConfig => Some("move its routes and receivers to alertmanager.yml"),
+            Self::ScrapeConfig => is_disabled.then_some(SCRAPE_CONFIG_DISABLED),
+            Self::AlertmanagerConfig => Some(
+                "this kind is not supported; move its routes and receivers to alertmanager.yml",
+            ),
             Self::ServiceMonitor | Self::PodMonitor | Self::Probe | Self::PrometheusRule => None,
         }
     }

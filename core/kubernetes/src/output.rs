@@ -28,7 +28,7 @@ pub(crate) enum Rejection {
     Invalid(String),
     #[error("{0}")]
     Untrusted(String),
-    #[error("this kind is not supported; {0}")]
+    #[error("{0}")]
     Unsupported(&'static str),
     /// The API server fails, so a Secret that other gateways may have is missing.
     #[error("{0}")]
@@ -54,8 +54,8 @@ impl Output {
         file: &ConfigFile,
         resolve: &dyn Fn(&Reference) -> Result<String, String>,
     ) -> Result<Self, Rejection> {
-        if let Some(replacement) = resource.id.kind.replacement() {
-            return Err(Rejection::Unsupported(replacement));
+        if let Some(reason) = resource.id.kind.unsupported_reason(file) {
+            return Err(Rejection::Unsupported(reason));
         }
         if resource.id.kind == Kind::PrometheusRule {
             let Translation { value, warnings } = rules::translate(resource, policy)?;
@@ -65,7 +65,7 @@ impl Output {
         let jobs = value.iter().map(|job| {
             file.generated_job(job).map(Arc::new).map_err(|reason| {
                 let name = job["job_name"].as_str().unwrap_or_default();
-                let reason = excessive_timeout(job, file).unwrap_or(reason);
+                let reason = excessive_timeout(resource.id.kind, job, file).unwrap_or(reason);
                 Rejection::Invalid(format!("job {name}: {reason}"))
             })
         });
@@ -89,11 +89,12 @@ impl Output {
 }
 
 /// Explains in the object's terms that a job's timeout exceeds the interval which it inherits.
-fn excessive_timeout(job: &Value, file: &ConfigFile) -> Option<String> {
+fn excessive_timeout(kind: Kind, job: &Value, file: &ConfigFile) -> Option<String> {
     let timeout = job["scrape_timeout"].as_str()?.parse::<Period>().ok()?;
     let global = file.sections().global.as_ref();
     let interval = global.map_or_else(|| Global::default().interval(), |it| it.0.interval());
+    let field = kind.interval_field();
     (job["scrape_interval"].is_null() && timeout > interval).then(|| {
-        format!("scrapeTimeout of {timeout} is longer than global.scrape_interval of {interval}; set interval in the object, or shorten scrapeTimeout")
+        format!("scrapeTimeout of {timeout} is longer than global.scrape_interval of {interval}; set {field} in the object, or shorten scrapeTimeout")
     })
 }

@@ -51,7 +51,7 @@ const LIST_WEIGHT: u32 = 1 << 16;
 /// The roles of a process, which decide what it reads.
 #[derive(Debug, Clone)]
 pub struct ReaderRoles {
-    /// A gateway reads monitors and probes.
+    /// A gateway reads monitors, probes and ScrapeConfig objects.
     pub is_gateway: bool,
     /// A ruler reads rules.
     pub is_ruler: bool,
@@ -62,7 +62,7 @@ pub struct ReaderRoles {
 /// What the objects currently add to the configuration.
 #[derive(Debug, Clone, Default)]
 pub struct KubernetesSnapshot {
-    /// The jobs of monitors and probes.
+    /// The jobs of monitors, probes and ScrapeConfig objects.
     pub jobs: Vec<Arc<ScrapeJob>>,
     /// The names of those whose object has become invalid.
     pub outdated_jobs: Vec<String>,
@@ -215,11 +215,11 @@ impl KubernetesReader {
                         (state.watches, api) = (Some(watches), Some(new));
                     }
                     Err(error) => {
-                        failure = Some(View::failing(&kinds, &error, tenant_label.is_some()));
+                        failure = Some(View::failing(&kinds, &error, tenant_label.is_some(), file));
                     }
                 }
             }
-            let view = failure.or_else(|| state.watches.as_ref().map(Watches::view));
+            let view = failure.or_else(|| state.watches.as_ref().map(|it| it.view(file)));
             let Some(view) = update(state, view.unwrap_or_default(), &configuration).await else {
                 return;
             };
@@ -266,6 +266,7 @@ impl KubernetesReader {
     /// Counts what is missing, so that a job which fails on every gateway does not hide what only this one lacks.
     fn progress(&self, state: &mut State, view: &View, jobs: &[Arc<ScrapeJob>]) -> KubernetesJobs {
         let mut missing = 0_u32;
+        let mut awaits_list = false;
         for list in &view.lists {
             let (kind, is_failing) = (list.status.kind, list.status.is_failing());
             let key = (kind, list.namespace.clone());
@@ -273,6 +274,9 @@ impl KubernetesReader {
                 state.listed.insert(key);
             } else if is_failing && !kind.is_for_ruler() && !state.listed.contains(&key) {
                 missing = missing.saturating_add(LIST_WEIGHT);
+                // A missing permission for the optional kind must not delay the others at every start.
+                awaits_list |=
+                    kind != Kind::ScrapeConfig || list.status.state != KindState::Forbidden;
             }
         }
         let mut awaited = 0;
@@ -280,7 +284,7 @@ impl KubernetesReader {
             awaited = state.catalog.rejections().filter(|it| **it == Rejection::Waiting).count()
                 + jobs.iter().filter(|job| self.discovery.is_pending(&job.targets)).count();
         }
-        state.was_complete |= missing == 0 && awaited == 0;
+        state.was_complete |= !awaits_list && awaited == 0;
         if !state.was_complete && self.started.elapsed() < FIRST_LIST_TIMEOUT {
             return KubernetesJobs::Awaited;
         }
@@ -369,6 +373,18 @@ mod tests {
         state.catalog.update(&view, &configuration, now);
         let progress = reader(&Context::system()).progress(&mut state, &view, &[]);
         assert_eq!(progress, KubernetesJobs::Known { missing: 2 });
+    }
+
+    #[tokio::test]
+    async fn forbidden_scrape_configs_are_missing_only_if_enabled_and_are_never_awaited() {
+        for (is_enabled, missing) in [(false, 0), (true, LIST_WEIGHT)] {
+            let text = format!("kubernetes_resources: {{scrape_config_objects: {is_enabled}}}");
+            let file = ConfigFile::from_text("prometheus.yml", &text).unwrap();
+            let mut view = View::failing(&[Kind::ScrapeConfig], "", false, &file);
+            view.lists[0].status.state = KindState::Forbidden;
+            let progress = reader(&Context::system()).progress(&mut State::default(), &view, &[]);
+            assert_eq!(progress, KubernetesJobs::Known { missing });
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -59,11 +59,7 @@ fn groups_of(spec: &Value) -> Result<&[Value], Invalid> {
     let invalid = |path: &str, reason: &str| {
         Err(Invalid::Field { path: path.to_owned(), reason: reason.to_owned() })
     };
-    let fields = match spec {
-        Value::Null => return Ok(&[]),
-        Value::Object(fields) => fields,
-        _ => return invalid("spec", "must be a mapping"),
-    };
+    let Value::Object(fields) = spec else { return invalid("spec", "must be a mapping") };
     if let Some(key) = fields.keys().find(|key| *key != "groups") {
         return invalid(&format!("spec.{key}"), "unknown field; only 'groups' is supported");
     }

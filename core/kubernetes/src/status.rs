@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use alerting::kubernetes::RejectedObjects;
 use chassis::access::Scope;
+use config::ConfigFile;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::shortened;
@@ -23,6 +24,9 @@ pub(crate) struct KindStatus {
     pub(crate) kind: Kind,
     pub(crate) state: KindState,
     pub(crate) error: String,
+    /// Whether the kind is unsupported or disabled, and is listed only to report its objects.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) ignored: bool,
 }
 
 /// From best to worst.
@@ -73,9 +77,13 @@ impl ObjectState {
 }
 
 impl KindStatus {
-    /// Whether objects may be missing or out of date. That does not matter for a kind that is not supported.
+    pub(crate) fn new(kind: Kind, state: KindState, error: String, file: &ConfigFile) -> Self {
+        Self { kind, state, error, ignored: kind.unsupported_reason(file).is_some() }
+    }
+
+    /// Whether objects may be missing or out of date. That does not matter for an ignored kind.
     pub(crate) fn is_failing(&self) -> bool {
-        self.state >= KindState::Pending && self.kind.replacement().is_none()
+        self.state >= KindState::Pending && !self.ignored
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use config::ConfigFile;
 use config::sections::kubernetes::KubernetesResources;
 use discovery::{Discovery, KubernetesApi, KubernetesObject, ObjectWatch};
 use model::TenantId;
@@ -79,7 +80,7 @@ impl Watches {
         }
     }
 
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn view(&self, file: &ConfigFile) -> View {
         let (listed, (namespaces_state, namespaces_error)) = match &self.namespaces {
             Some(watch) => read(watch, "namespaces"),
             None => (Some(Vec::new()), (KindState::Listed, String::new())),
@@ -96,7 +97,8 @@ impl Watches {
                 (state, error) = (namespaces_state, namespaces_error.clone());
             }
             let objects = objects.filter(|_| listed.is_some());
-            let (status, namespace) = (KindStatus { kind: *kind, state, error }, namespace.clone());
+            let status = KindStatus::new(*kind, state, error, file);
+            let namespace = namespace.clone();
             view.lists.push(List { status, namespace, is_known: objects.is_some() });
             let selected = objects.into_iter().flatten().filter(|object| {
                 !self.selects_namespaces || namespaces.contains_key(object.namespace())
@@ -113,9 +115,14 @@ impl Watches {
 
 impl View {
     /// The view of a process that cannot log in to the API server.
-    pub(crate) fn failing(kinds: &[Kind], error: &str, has_tenant_label: bool) -> Self {
+    pub(crate) fn failing(
+        kinds: &[Kind],
+        error: &str,
+        has_tenant_label: bool,
+        file: &ConfigFile,
+    ) -> Self {
         let lists = kinds.iter().map(|kind| List {
-            status: KindStatus { kind: *kind, state: KindState::Failing, error: error.to_owned() },
+            status: KindStatus::new(*kind, KindState::Failing, error.to_owned(), file),
             namespace: String::new(),
             is_known: false,
         });
@@ -205,7 +212,7 @@ mod tests {
     fn a_selector_that_matches_nothing_is_named_but_is_no_failure() {
         let selector = Some("a=b".to_owned());
         let text = selectors(&KubernetesResources { selector, ..KubernetesResources::default() });
-        let mut view = View::failing(&[Kind::Probe], "", false);
+        let mut view = View::failing(&[Kind::Probe], "", false, &ConfigFile::default());
         view.lists[0].status.state = KindState::Listed;
         view.explain_if_empty("");
         assert_eq!(view.lists[0].status.error, "");

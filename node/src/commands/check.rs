@@ -32,7 +32,7 @@ pub(crate) enum Check {
     Config(prometheus_config::ConfigCheck),
     /// Check rule files, as `promtool check rules` does.
     Rules(rules::Rules),
-    /// Check ServiceMonitor, PodMonitor, Probe and PrometheusRule manifests. No API server is contacted.
+    /// Check ServiceMonitor, PodMonitor, Probe, ScrapeConfig and PrometheusRule manifests. No API server is contacted.
     Manifests(manifests::ManifestCheck),
     /// Show the targets that a configuration file discovers, their labels, and which ones relabeling drops. No target
     /// is scraped.

@@ -1,6 +1,7 @@
 //! The Prometheus Operator's objects in real processes, while the API server changes and fails.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -22,7 +23,7 @@ struct Site {
     api: KubernetesServer,
     /// For each pod, the `Authorization` header of each scrape.
     scrapes: Arc<Mutex<Vec<Vec<String>>>>,
-    _pods: PageListener,
+    pods: PageListener,
 }
 
 impl Site {
@@ -43,7 +44,7 @@ impl Site {
             pod["status"] = json!({ "podIP": "127.0.0.1", "phase": "Running" });
             api.put("pods", pod);
         }
-        Self { api, scrapes, _pods: pods }
+        Self { api, scrapes, pods }
     }
 
     fn configuration(&self) -> String {
@@ -237,4 +238,86 @@ fn the_check_of_a_directory_names_the_invalid_object() {
     assert!(output.contains("PrometheusRule default/good is valid"), "{output}");
     let (_, output) = rule("new", EXPERIMENTAL);
     assert!(output.contains("new.yaml: PrometheusRule default/new: "), "{output}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn scrape_configs_are_scraped_and_a_missing_permission_spares_the_other_kinds() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let site = Site::start(1);
+    site.put_monitor("web", &json!({ "port": "web" }));
+    site.put_secret("shop", "Zmlyc3QtdG9rZW4=");
+    let spec = json!({
+        "staticConfigs": [{ "targets": [site.pods.addresses[0].to_string()] }],
+        "authorization": { "credentials": { "name": "login", "key": "token" } },
+    });
+    site.api.put("scrapeconfigs", object("static", &spec));
+    let spec = json!({ "kubernetesSDConfigs": [{ "role": "Pod" }] });
+    site.api.put("scrapeconfigs", object("untrusted", &spec));
+    site.api.forbid("scrapeconfigs");
+    let configuration =
+        site.configuration().replace("api_server", "scrape_config_objects: true, api_server");
+    let mut node = Varve::new(folder.path()).with_configuration(&configuration).started();
+    await_kind(&node, "ScrapeConfig", "forbidden");
+    site.await_scrapes(&node, 1, "");
+
+    site.api.serve("scrapeconfigs");
+    site.await_scrapes(&node, 1, "Bearer first-token");
+    await_object(&node, "untrusted", "invalid");
+    let pools = json!(["podMonitor/shop/web/0", "scrapeConfig/shop/static"]);
+    await_eq("the jobs", &pools, || node.json("/api/v1/scrape_pools")["scrapePools"].clone());
+    node.stop();
+}
+
+#[test]
+fn the_check_of_a_gitops_tree_finds_every_object_and_names_the_unchecked_files() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let root = folder.path().join("apps");
+    let write = |name: &str, text: &str| {
+        let path = root.join(name);
+        fs::create_dir_all(path.parent().expect("it is below the root")).expect("there is room");
+        fs::write(path, text).expect("there is room");
+    };
+    let check = |name: &str, expected_code: i32, expected: &str| {
+        let (code, output) = run(&["check", "manifests", &root.join(name).to_string_lossy()]);
+        assert!(code == Some(expected_code) && output.contains(expected), "{output}");
+    };
+    write("chart/Chart.yaml", "name: shop\n");
+    write("chart/templates/probe.yaml", "{{- if .Values.on }}\nkind: Probe\n{{- end }}\n");
+    write("prod/kustomization.yaml", "---\npatches: [{path: patch.yaml}]\n");
+    write("prod/patch.yaml", "kind: Probe\nmetadata: {name: a}\nspec: {interval: 1m}\n");
+    symlink(&root, root.join("prod/cycle")).expect("there is room");
+    check("", 1, "found no ServiceMonitor");
+    check("chart/Chart.yaml", 1, "it has no kind");
+
+    let spec = "spec: {staticConfigs: [{targets: [a]}]}";
+    write("../base/a.yaml", &format!("kind: ScrapeConfig\nmetadata: {{name: a}}\n{spec}"));
+    symlink("../base", root.join("linked")).expect("there is room");
+    check("", 0, "ScrapeConfig default/a is valid");
+    check("", 0, "probe.yaml: not checked: a Helm template");
+    check("", 0, "patch.yaml: not checked: a Kustomize patch");
+
+    for rest in
+        ["spec: {groups: [{name: g, rules: [{alert: A, expr: up ==}]}]}", "specs: {}", "a: ["]
+    {
+        write("shop/eu/rule.yaml", &format!("kind: PrometheusRule\nmetadata: {{name: a}}\n{rest}"));
+        check("", 1, "shop/eu/rule.yaml: ");
+    }
+}
+
+#[test]
+fn a_check_with_nothing_to_check_fails() {
+    let file = tempfile::NamedTempFile::new().expect("there is room");
+    fs::write(&file, "tests: [{name: a}]").expect("there is room");
+    let path = file.path().to_str().expect("the path is text");
+    let commands: [&[&str]; 4] = [
+        &["check", "manifests", "-"],
+        &["check", "metrics"],
+        &["check", "rules"],
+        &["test", "rules", "--run=b", path],
+    ];
+    for command in commands {
+        let (code, output) = run(command);
+        assert!(code == Some(1) && output.contains(" to check"), "{command:?}: {output}");
+    }
 }

@@ -13,8 +13,8 @@ use promql::row::Value;
 use super::UnitTest;
 use super::test_storage::TestStorage;
 
-/// The most samples of a test. They take a quarter of a gigabyte.
-const SAMPLES_MAX: usize = 10_000_000;
+/// The most samples of a test. They take about two gigabytes.
+const SAMPLES_MAX: usize = 50_000_000;
 
 /// What has not been stored yet.
 #[derive(Debug)]
@@ -26,25 +26,32 @@ type TimedValue = (TimestampMs, Value);
 struct Samples {
     next_ms: TimestampMs,
     interval_ms: i64,
+    /// The number of further values that the test can observe.
+    remaining: usize,
     samples: Vec<TimedValue>,
 }
 
 impl PendingSamples {
-    /// Reads the series of a test. One that is written twice has the values that come last.
-    pub(super) fn read(test: &UnitTest) -> Result<Self, String> {
-        let (mut series, mut count) = (BTreeMap::new(), 0_usize);
+    /// Reads the series of a test, up to `last_ms` after its start. A series that is listed twice has its last values.
+    pub(super) fn read(test: &UnitTest, last_ms: i64) -> Result<Self, String> {
+        let observed = usize::try_from(last_ms / test.interval_ms.max(1)).unwrap_or(usize::MAX);
+        let observed = observed.saturating_add(1);
+        let mut series = BTreeMap::new();
+        let mut count = 0_usize;
         for input in &test.input_series {
             let labels =
                 series_notation::labels(&input.metric).map_err(|error| error.to_string())?;
             let wrong = |error: &dyn Display| format!("{}: {error}", input.metric);
             let runs = series_notation::value_runs(&input.values).map_err(|error| wrong(&error))?;
-            count = runs.iter().fold(count, |count, run| count.saturating_add(run.count()));
+            let listed = runs.iter().fold(0_usize, |sum, run| sum.saturating_add(run.count()));
+            count = count.saturating_add(listed.min(observed));
             if count > SAMPLES_MAX {
                 return Err(format!("the series have more than {SAMPLES_MAX} samples"));
             }
             let mut samples = Samples {
                 next_ms: test.start_ms,
                 interval_ms: test.interval_ms,
+                remaining: observed,
                 samples: Vec::new(),
             };
             runs.iter().try_for_each(|run| samples.add(run)).map_err(|error| wrong(&error))?;
@@ -65,12 +72,14 @@ impl PendingSamples {
 
 impl Samples {
     fn add(&mut self, run: &ValueRun<'_>) -> Result<(), String> {
+        let count = run.count().min(self.remaining);
+        self.remaining -= count;
         match *run {
-            ValueRun::Missing { count } => (0..count).for_each(|_| self.push(None)),
-            ValueRun::Numbers { first, step, count } => {
+            ValueRun::Missing { .. } => (0..count).for_each(|_| self.push(None)),
+            ValueRun::Numbers { first, step, .. } => {
                 numbers(first, step, count).for_each(|it| self.push(Some(Value::Number(it))));
             }
-            ValueRun::Histograms { first, step, count } => {
+            ValueRun::Histograms { first, step, .. } => {
                 self.add_histograms(first, step, count)?;
             }
         }

@@ -83,7 +83,7 @@ impl<'a> TestRun<'a> {
             );
             return Err(vec![why]);
         }
-        let mut samples = PendingSamples::read(test).map_err(|error| vec![error])?;
+        let mut samples = PendingSamples::read(test, last_ms).map_err(|error| vec![error])?;
         let mut alerts: Vec<&AlertTest> = test.alerts.iter().collect();
         alerts.sort_by_key(|test| test.after_ms);
         let mut alerts = alerts.into_iter().peekable();

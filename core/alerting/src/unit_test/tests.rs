@@ -186,9 +186,19 @@ fn the_last_eval_time_is_not_too_far_away() {
     let tests = "tests: [{promql_expr_test: [{expr: '1', eval_time: 100y}]}]";
     let expected = "the last eval_time is more than 10000000 times the evaluation_interval of 1m";
     assert_eq!(failures(tests, ""), [expected]);
-    let tests =
-        "tests: [{input_series: [{series: a, values: 1x10000000}], promql_expr_test: [{expr: a}]}]";
-    assert_eq!(failures(tests, ""), ["the series have more than 10000000 samples"]);
+}
+
+#[test]
+fn only_samples_up_to_the_last_eval_time_count_towards_the_limit() {
+    let tests = "
+tests:
+- interval: 1s
+  input_series: [{series: a, values: 0+1x900000000}]
+  promql_expr_test: [{expr: a, eval_time: 2m, exp_samples: [{labels: a, value: 120}]}]
+";
+    assert_eq!(failures(tests, ""), Vec::<String>::new());
+    let expected = "the series have more than 50000000 samples";
+    assert_eq!(failures(&tests.replace("2m", "2y"), ""), [expected]);
 }
 
 #[test]

@@ -36,6 +36,8 @@ pub struct KubernetesResources {
     /// A label of the Namespace.
     pub tenant_label: Option<String>,
     pub service_discovery_role: Option<ServiceRole>,
+    /// Whether ScrapeConfig objects become jobs. By default, they are only reported.
+    pub scrape_config_objects: Option<bool>,
 }
 
 /// How the targets of a ServiceMonitor are discovered; `endpointslice` unless given.

@@ -104,7 +104,7 @@ fn a_stricter_policy_ends_the_last_version_even_without_a_list() {
     site.put(Kind::PrometheusRule, "b", &rule(r#"up{__tenant_id__="other"}"#));
     site.put(Kind::PrometheusRule, "b", &rule("up{"));
     site.put(Kind::PrometheusRule, "c", &rule("up{"));
-    site.view = View::failing(&Kind::ALL, "the server is down", false);
+    site.view = View::failing(&Kind::ALL, "the server is down", false, &ConfigFile::default());
     site.reload(TRUSTING);
     assert_eq!(site.states(), ["active", "outdated", "invalid"]);
     assert_eq!(site.rules(), [true, false]);
@@ -168,4 +168,19 @@ fn no_tenant_is_guessed_for_an_unknown_namespace() {
         assert!(site.catalog.jobs()[0].shown.contains("team-a"));
         assert_eq!(site.rules(), [true]);
     }
+}
+
+#[test]
+fn a_scrape_config_has_a_job_and_reads_secrets_only_while_the_kind_is_enabled() {
+    let mut site = Site::new(STRICT);
+    let spec = json!({ "authorization": { "credentials": { "name": "a", "key": "b" } } });
+    site.put(Kind::ScrapeConfig, "a", &spec);
+    assert_eq!(site.states(), ["unsupported"]);
+    assert!(site.catalog.secrets.take_due(Instant::now(), 1).is_empty());
+    site.reload("kubernetes_resources: {trusted_namespaces: [], scrape_config_objects: true}");
+    site.answer(Ok(json!({ "data": { "b": "b25l" } })));
+    assert_eq!(site.token(), "one");
+    site.reload(STRICT);
+    assert_eq!(site.states(), ["unsupported"]);
+    assert!(site.catalog.jobs().is_empty());
 }

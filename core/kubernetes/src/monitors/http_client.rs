@@ -29,6 +29,26 @@ pub(super) fn add_client(
     // Go clients write this selector with an empty name when it is not set.
     let token = fields.mapping("bearerTokenSecret", |it| reference(it, Store::Secret))?.flatten();
     set(job, "bearer_token", token.map(|token| translator.resolve(&token)).transpose()?);
+    add_login(fields, translator, job)
+}
+
+/// Adds TLS, the proxy and the HTTP version as a ScrapeConfig spells them, for its job or its service discovery.
+pub(super) fn add_transport(
+    fields: &mut Fields,
+    translator: &Translator<'_>,
+    section: &mut Section,
+) -> Result<(), Invalid> {
+    fields.copy::<bool>(&[("enableHTTP2", "enable_http2")], section)?;
+    set(section, "tls_config", fields.mapping("tlsConfig", |it| tls(it, &[], translator))?);
+    add_proxy(fields, translator, section)
+}
+
+/// Adds the credentials that all kinds have.
+pub(super) fn add_login(
+    fields: &mut Fields,
+    translator: &Translator<'_>,
+    job: &mut Section,
+) -> Result<(), Invalid> {
     set(job, "basic_auth", fields.mapping("basicAuth", |it| basic_auth(it, translator))?);
     set(job, "authorization", fields.mapping("authorization", |it| authorization(it, translator))?);
     set(job, "oauth2", fields.mapping("oauth2", |it| oauth2(it, translator))?);
@@ -146,7 +166,16 @@ fn required_secret(
     key: &str,
     translator: &Translator<'_>,
 ) -> Result<String, Invalid> {
-    parent.mapping(key, |it| secret_value(it, translator))?.ok_or_else(|| parent.missing(key))
+    secret(parent, key, translator)?.ok_or_else(|| parent.missing(key))
+}
+
+/// The value that the Secret selector in the field `key` refers to.
+pub(super) fn secret(
+    parent: &mut Fields,
+    key: &str,
+    translator: &Translator<'_>,
+) -> Result<Option<String>, Invalid> {
+    parent.mapping(key, |it| secret_value(it, translator))
 }
 
 fn secret_value(selector: &mut Fields, translator: &Translator<'_>) -> Result<String, Invalid> {

@@ -1,4 +1,4 @@
-//! The settings that all three kinds have: limits, formats, and the interval and timeout.
+//! The settings that all kinds with jobs have: limits, formats, and the interval and timeout.
 
 use config::values::{Period, Size};
 use serde_json::Value;
@@ -77,12 +77,13 @@ pub(super) fn add_body_size_limit(
     Ok(())
 }
 
-/// `interval` and `scrapeTimeout`.
+/// The interval and `scrapeTimeout`.
 pub(super) fn add_schedule(
     fields: &mut Fields,
     translator: &Translator<'_>,
     job: &mut Section,
 ) -> Result<(), Invalid> {
+    let interval_field = translator.id.kind.interval_field();
     let mut period = |field: &str, key: &str| -> Result<Option<Period>, Invalid> {
         let period = fields.text(field)?.map(|text| text.parse::<Period>()).transpose();
         let period = period.map_err(|reason| fields.invalid(field, reason))?;
@@ -91,7 +92,7 @@ pub(super) fn add_schedule(
         set(job, key, period);
         Ok(period)
     };
-    match (period("interval", "scrape_interval")?, period("scrapeTimeout", "scrape_timeout")?) {
+    match (period(interval_field, "scrape_interval")?, period("scrapeTimeout", "scrape_timeout")?) {
         (Some(interval), Some(timeout)) if timeout > interval => {
             let reason = format!("{timeout} is longer than the interval of {interval}");
             Err(fields.invalid("scrapeTimeout", reason))
@@ -99,7 +100,7 @@ pub(super) fn add_schedule(
         (Some(interval), _)
             if interval.ms.unsigned_abs() < UNTRUSTED_INTERVAL_MIN.as_secs() * 1000 =>
         {
-            translator.require_trust(fields.path("interval"), "scrape more than once a second")
+            translator.require_trust(fields.path(interval_field), "scrape more than once a second")
         }
         _ => Ok(()),
     }

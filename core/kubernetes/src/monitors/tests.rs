@@ -1,6 +1,7 @@
 //! Translates manifests, and checks the result with the parser and the relabeling that gateways use.
 
 mod labels;
+mod scrape_config;
 mod settings;
 mod trust;
 

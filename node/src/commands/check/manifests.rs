@@ -1,16 +1,21 @@
 //! `varve check manifests`: translates the Prometheus Operator's objects as a node does. No server is contacted.
+//!
+//! A file on the command line must be a manifest. A directory may also contain other files, as a GitOps repository does.
+
+mod unrendered;
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use alerting::rule_file::RuleFileOptions;
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use clap::Args;
 use config::ConfigFile;
 use kubernetes::{Kind, ManifestFinding, ObjectId, check_manifests};
 
 use crate::commands::output::{print, printable};
+use crate::file_tree::find_files;
 
 /// The largest file that is read.
 const FILE_BYTES_MAX: u64 = 256 << 20;
@@ -18,10 +23,16 @@ const FILE_BYTES_MAX: u64 = 256 << 20;
 /// The files of a directory that are read, as by `kubectl apply`.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
+const WITHOUT_KIND: &str = "not a Kubernetes manifest, because it has no kind; for other files, use varve check \
+    rules or varve check config";
+const HELM_TEMPLATE: &str = "a Helm template; use helm template CHART | varve check manifests -";
+const KUSTOMIZE_PATCH: &str =
+    "a Kustomize patch; use kubectl kustomize DIRECTORY | varve check manifests -";
+
 /// Manifests, and the configuration that applies to them.
 #[derive(Debug, Args)]
 pub(crate) struct ManifestCheck {
-    /// YAML or JSON files, directories with such files, or `-` for standard input.
+    /// YAML or JSON files, directories that are searched recursively, or `-` for standard input.
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
     /// Configuration file whose `global` and `kubernetes_resources` sections apply.
@@ -35,45 +46,50 @@ pub(crate) struct ManifestCheck {
     features: Vec<String>,
 }
 
+/// The results of all files.
+#[derive(Default)]
+struct Summary {
+    valid_count: usize,
+    skipped_kinds: BTreeSet<String>,
+    without_kind_count: usize,
+    errors: Vec<String>,
+}
+
 impl ManifestCheck {
     /// Checks every object, so that one mistake hides no other.
     pub(super) fn run(self) -> anyhow::Result<()> {
         let file =
             self.config_file.as_deref().map(ConfigFile::check).transpose()?.unwrap_or_default();
-        let (mut errors, mut skipped, mut valid) = (Vec::new(), BTreeSet::new(), 0_usize);
-        for path in self.paths()? {
+        let files = find_files(&self.files, &EXTENSIONS);
+        let patches: BTreeSet<PathBuf> =
+            files.iter().filter_map(|(path, _)| unrendered::patches(path)).flatten().collect();
+        let mut summary = Summary::default();
+        for (path, found) in files {
             let name = if path == Path::new("-") {
                 "standard input".into()
             } else {
                 path.to_string_lossy()
             };
-            let findings = match read(&path) {
-                Ok(text) => check_manifests(&text, &file, &self.namespace),
-                Err(error) => vec![ManifestFinding::Invalid(format!("cannot be read: {error}"))],
+            let text = match found.map_err(anyhow::Error::from).and_then(|()| read(&path)) {
+                Ok(text) => text,
+                Err(error) => {
+                    summary.reject(&name, &format!("cannot be read: {error}"));
+                    continue;
+                }
             };
-            for finding in findings {
-                match self.check_rules(finding, &file) {
-                    ManifestFinding::Valid { id, count, warnings, .. } => {
-                        print_valid(&name, &id, count, &warnings)?;
-                        valid += 1;
-                    }
-                    ManifestFinding::Skipped(kind) => _ = skipped.insert(printable(&kind)),
-                    ManifestFinding::Invalid(reason) => {
-                        errors.push(printable(&format!("{name}: {reason}")));
-                    }
+            let is_named = self.files.contains(&path);
+            let canonical = path.canonicalize().unwrap_or_default();
+            if !is_named && unrendered::is_helm_template(&canonical, &text) {
+                print_unchecked(&name, HELM_TEMPLATE)?;
+            } else if !is_named && patches.contains(&canonical) {
+                print_unchecked(&name, KUSTOMIZE_PATCH)?;
+            } else {
+                for finding in check_manifests(&text, &file, &self.namespace) {
+                    summary.add(&name, self.check_rules(finding, &file), is_named)?;
                 }
             }
         }
-        if !skipped.is_empty() {
-            print(&format!("skipped other kinds: {}", Vec::from_iter(skipped).join(", ")))?;
-        }
-        if !errors.is_empty() {
-            bail!(errors.join("\n"));
-        }
-        if valid == 0 {
-            print("found no ServiceMonitor, PodMonitor, Probe or PrometheusRule")?;
-        }
-        Ok(())
+        summary.finish()
     }
 
     /// Makes a PrometheusRule invalid if a ruler would not store it.
@@ -89,24 +105,52 @@ impl ManifestCheck {
             Err(reason) => ManifestFinding::Invalid(format!("{id}: {reason}")),
         }
     }
+}
 
-    fn paths(&self) -> anyhow::Result<Vec<PathBuf>> {
-        let mut paths = Vec::new();
-        for path in &self.files {
-            if !path.is_dir() {
-                paths.push(path.clone());
-                continue;
+impl Summary {
+    /// `is_named` is whether the file itself is on the command line.
+    fn add(&mut self, file: &str, finding: ManifestFinding, is_named: bool) -> anyhow::Result<()> {
+        match finding {
+            ManifestFinding::Valid { id, count, warnings, .. } => {
+                print_valid(file, &id, count, &warnings)?;
+                self.valid_count += 1;
             }
-            let entries = std::fs::read_dir(path).and_then(|it| {
-                it.map(|entry| Ok(entry?.path())).collect::<io::Result<BTreeSet<_>>>()
-            });
-            let entries = entries.with_context(|| format!("cannot read {}", path.display()))?;
-            paths.extend(entries.into_iter().filter(|path| {
-                path.extension().is_some_and(|own| EXTENSIONS.iter().any(|it| own == *it))
-            }));
+            ManifestFinding::Skipped(kind) => _ = self.skipped_kinds.insert(printable(&kind)),
+            ManifestFinding::WithoutKind if !is_named => self.without_kind_count += 1,
+            ManifestFinding::WithoutKind => self.reject(file, WITHOUT_KIND),
+            ManifestFinding::Unparsed(reason) if !is_named => print_unchecked(file, &reason)?,
+            ManifestFinding::Unparsed(reason) | ManifestFinding::Invalid(reason) => {
+                self.reject(file, &reason);
+            }
         }
-        Ok(paths)
+        Ok(())
     }
+
+    fn reject(&mut self, file: &str, reason: &str) {
+        self.errors.push(printable(&format!("{file}: {reason}")));
+    }
+
+    fn finish(self) -> anyhow::Result<()> {
+        if !self.skipped_kinds.is_empty() {
+            let kinds = Vec::from_iter(self.skipped_kinds).join(", ");
+            print(&format!("skipped other kinds: {kinds}"))?;
+        }
+        if self.without_kind_count > 0 {
+            print(&format!("skipped documents without a kind: {}", self.without_kind_count))?;
+        }
+        if !self.errors.is_empty() {
+            bail!(self.errors.join("\n"));
+        }
+        ensure!(
+            self.valid_count > 0,
+            "found no ServiceMonitor, PodMonitor, Probe, ScrapeConfig or PrometheusRule to check"
+        );
+        Ok(())
+    }
+}
+
+fn print_unchecked(file: &str, reason: &str) -> anyhow::Result<()> {
+    print(&printable(&format!("{file}: not checked: {reason}")))
 }
 
 fn print_valid(file: &str, id: &ObjectId, count: usize, warnings: &[String]) -> anyhow::Result<()> {

@@ -72,6 +72,10 @@ impl Suite {
         self
     }
 
+    pub(super) const fn is_empty(&self) -> bool {
+        self.tests == 0
+    }
+
     pub(super) const fn has_passed(&self) -> bool {
         self.failures + self.errors == 0
     }
