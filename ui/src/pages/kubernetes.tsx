@@ -20,13 +20,12 @@ const KIND_TONES = {
 } as const;
 const OBJECT_TONES = { invalid: "bad", outdated: "warn", unsupported: "warn", active: "good" } as const;
 
-/** Varve lists these kinds only to report their objects, so nothing is missing if it cannot. */
-const UNSUPPORTED_KINDS = ["ScrapeConfig", "AlertmanagerConfig"];
-
 interface KindStatus {
   kind: string;
   state: keyof typeof KIND_TONES;
   error: string;
+  /** Varve lists this kind only to report its objects, so nothing is missing if it cannot. */
+  ignored?: boolean;
 }
 
 interface ObjectStatus {
@@ -143,7 +142,7 @@ export function KubernetesLink() {
   const link = <a href="kubernetes">Kubernetes resources</a>;
   const objects = status.objects.filter(({ state }) => state !== "active").length;
   const kinds = status.kinds.filter(
-    ({ kind, state }) => state !== "listed" && state !== "not_installed" && !UNSUPPORTED_KINDS.includes(kind),
+    ({ ignored, state }) => state !== "listed" && state !== "not_installed" && !ignored,
   );
   const problems = [
     objects > 0 && `${counted(objects, "object is", "objects are")} not in effect.`,
