@@ -51,10 +51,10 @@ fn cover(value: &mut Value) {
     for (key, value) in value.as_object_mut().into_iter().flatten() {
         match value {
             Value::String(text) if REFERENCED_KEYS.contains(&key.as_str()) => {
-                *text = crate::values::COVER.into()
+                *text = crate::values::COVER.into();
             }
             Value::Array(entries) if key.ends_with("_sd_configs") => {
-                entries.iter_mut().for_each(cover)
+                entries.iter_mut().for_each(cover);
             }
             other => cover(other),
         }
