@@ -1,7 +1,6 @@
 //! Requests a target's page, and receives it without decompressing it. Errors use Prometheus' wording.
 
 use std::io::Read;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::http::{StatusCode, header};
@@ -48,10 +47,7 @@ pub(super) async fn fetch(target: &Target, lease: &mut BodyLease<'_>) -> Result<
     let is_gzip = encoding.is_some_and(|encoding| encoding == "gzip");
     let bytes_max = target.job.settings.request.body_bytes_max;
     let limit = BodyLimit { bytes_max, is_gzip };
-    let start = Instant::now();
-    let body = read_body(&mut response, limit, lease, deadline).await;
-    target.is_quick.store(lease.is_quick(start.elapsed(), body.is_ok()), Ordering::Relaxed);
-    let body = body?;
+    let body = read_body(&mut response, limit, lease, deadline).await?;
     let content_type = response.headers.get(header::CONTENT_TYPE);
     let content_type = content_type.map(|value| String::from_utf8_lossy(value.as_bytes()));
     let fallback = target.job.settings.request.fallback_protocol;

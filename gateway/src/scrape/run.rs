@@ -3,7 +3,6 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use model::TimestampMs;
 use tokio::time::Instant;
@@ -52,8 +51,7 @@ fn begin(shared: &Arc<Shared>, due: Due) {
 async fn scrape(shared: &Shared, target: &Target, at_ms: TimestampMs) {
     let (begun, begun_ms) = (Instant::now(), shared.context.clock.now_ms());
     shared.metrics.observe_late(begun_ms - at_ms);
-    let mut lease =
-        shared.room.lease(&target.job.slot_turn, target.is_quick.load(Ordering::Relaxed));
+    let mut lease = shared.room.lease(&target.job.slot_turn);
     let page = match target.job.over_limit() {
         Some(text) => Err(PageError::NoPage(text)),
         None => tokio::select! {

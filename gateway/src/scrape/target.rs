@@ -29,8 +29,6 @@ pub(super) struct Target {
     pub(super) grid: Grid,
     pub(super) timeout: Duration,
     pub(super) loss: StorageLoss,
-    /// Whether the last body was small and arrived quickly.
-    pub(super) is_quick: AtomicBool,
     tenant: TenantId,
     page: PageSettings,
     headers: HeaderMap,
@@ -94,7 +92,6 @@ impl Target {
             key,
             url_at,
             last_ms: AtomicI64::new(i64::MAX),
-            is_quick: AtomicBool::new(false),
             has_successor: AtomicBool::new(false),
             past: tokio::sync::Mutex::default(),
             predecessor: Mutex::default(),

@@ -22,11 +22,6 @@ use crate::distribute::Distributor;
 /// Old pages that are read at once. They have no room among the bytes in flight, since whoever needs one may hold all of it.
 const COMPARISONS_MAX: usize = 2;
 
-/// Small pages have a reserve of the bytes in flight divided by this.
-const RESERVE_DIVISOR: usize = 8;
-/// A page is small up to the bytes in flight divided by this: 4 MiB by default.
-const SMALL_DIVISOR: usize = 32;
-
 /// The least that a page is unpacked into.
 const ROOM_MIN: usize = 16 << 10;
 
@@ -90,8 +85,6 @@ pub(super) struct PageComparer {
     distributor: Arc<Distributor>,
     /// Not shared with write requests, which get 503 instead of waiting.
     in_flight: Arc<Semaphore>,
-    /// Lets small pages pass a queue of large ones, in which their targets would miss scrapes.
-    reserve: Arc<Semaphore>,
     in_flight_bytes_max: usize,
     memory: ProcessMemory,
     comparisons: Semaphore,
@@ -107,10 +100,9 @@ impl PageComparer {
         // Offsets into a page have 32 bits, and so have the semaphore's numbers.
         let in_flight_bytes_max = in_flight_bytes_max.min(u32::MAX as usize);
         let in_flight = Arc::new(Semaphore::new(in_flight_bytes_max));
-        let reserve = Arc::new(Semaphore::new(in_flight_bytes_max / RESERVE_DIVISOR));
         let comparisons = Semaphore::new(COMPARISONS_MAX);
         let idle = IdleBuffers::default();
-        Self { distributor, in_flight, reserve, in_flight_bytes_max, memory, comparisons, idle }
+        Self { distributor, in_flight, in_flight_bytes_max, memory, comparisons, idle }
     }
 
     /// Reads the page of a scrape. It waits until there is room for it among all bytes in flight.
@@ -299,12 +291,7 @@ impl PageComparer {
         let (mut buffers, mut memory) = (self.idle.take(), self.memory.lease());
         loop {
             let wanted = u32::try_from(room).unwrap_or(u32::MAX);
-            let is_small = room <= all / SMALL_DIVISOR;
-            let held = tokio::select! {
-                biased;
-                held = Arc::clone(&self.in_flight).acquire_many_owned(wanted) => held,
-                held = Arc::clone(&self.reserve).acquire_many_owned(wanted), if is_small => held,
-            };
+            let held = Arc::clone(&self.in_flight).acquire_many_owned(wanted).await;
             let mut held = held.map_err(|_| PageError::Damaged("the gateway is shutting down"))?;
             memory.cover(room)?;
             match unpack(page, room, &mut buffers.body) {
