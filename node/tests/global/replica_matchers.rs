@@ -16,7 +16,7 @@ fn a_source_that_removes_the_selected_replica_label_causes_a_warning() {
     // Like Thanos Query, this server applies matchers before it removes the label.
     let source = Server::varve("query: {replica_labels: [replica]}");
     let now_ms = this_second_ms();
-    source.write(&["a", "b"].map(|replica| format!("__name__=up,replica={replica} 1@{now_ms}")));
+    source.write(&["a", "b"].map(|replica| format!("__name__=up replica={replica} 1@{now_ms}")));
     let global = reading(&source, "labels: {region: us}");
     for response in [
         global.query("count(up{replica='b'})", now_ms),
@@ -36,7 +36,7 @@ fn a_source_that_removes_the_selected_replica_label_causes_a_warning() {
 fn a_source_without_the_selected_replica_label_causes_an_info() {
     let source = Server::varve("");
     let now_ms = this_second_ms();
-    source.write(&["up", "stored,replica=b"].map(|labels| format!("__name__={labels} 1@{now_ms}")));
+    source.write(&["up", "stored replica=b"].map(|labels| format!("__name__={labels} 1@{now_ms}")));
     let global = reading(&source, "replica_labels: [replica]");
     for (query, has_info) in [
         ("count(up{replica='b'})", true),

@@ -4,7 +4,7 @@
 //! are derived from the expression instead of its plan, so that they do not depend on pushdown, fusion or caching.
 
 use super::Annotation;
-use crate::ast::{AggregateOp, Expr, ExprKind, MatchCardinality, Span, VectorSelector};
+use crate::ast::{AggregateOp, Expr, ExprKind, MatchCardinality, Span};
 
 const TOTAL: &str = "sums and counts of intermittent gauges can be many times too high on downsampled days, because a series \
                      appears to be present throughout each rollup; sum(sum_over_time(x[1d])), sum(count_over_time(x[1d])) and \
@@ -33,8 +33,7 @@ pub(super) struct ApproximateRead {
 }
 
 /// A selector whose result depends on when its series were present.
-struct Gauge<'a> {
-    selector: &'a VectorSelector,
+struct Gauge {
     span: Span,
     is_range: bool,
     /// The info for the sum, count or subquery around the selector, if there is one.
@@ -49,7 +48,7 @@ impl ApproximateRead {
         Some(Self { span, is_widened: annotation.text.contains(" was widened to ") })
     }
 
-    const fn affects(self, gauge: &Gauge<'_>) -> bool {
+    const fn affects(self, gauge: &Gauge) -> bool {
         self.span.start <= gauge.span.start
             && gauge.span.end <= self.span.end
             && (self.is_widened || !gauge.is_range)
@@ -63,24 +62,19 @@ pub(super) fn infos(expr: &Expr, reads: &[ApproximateRead]) -> Vec<Annotation> {
     }
     let mut gauges = vec![];
     collect(expr, None, &mut gauges);
-    let affected: Vec<&Gauge<'_>> =
-        gauges.iter().filter(|gauge| reads.iter().any(|read| read.affects(gauge))).collect();
-    // Equal selectors may share one read, which has the position of only one of them.
-    let is_affected = |gauge: &Gauge<'_>| {
-        affected.iter().any(|it| it.is_range == gauge.is_range && it.selector == gauge.selector)
-    };
+    gauges.retain(|gauge| reads.iter().any(|read| read.affects(gauge)));
     let first = |text: &'static str| {
-        let gauge = gauges.iter().find(|gauge| gauge.info == Some(text) && is_affected(gauge))?;
+        let gauge = gauges.iter().find(|gauge| gauge.info == Some(text))?;
         Some(Annotation::info(gauge.span, text))
     };
     [TOTAL, SUBQUERY].into_iter().filter_map(first).collect()
 }
 
-fn collect<'a>(expr: &'a Expr, info: Option<&'static str>, gauges: &mut Vec<Gauge<'a>>) {
+fn collect(expr: &Expr, info: Option<&'static str>, gauges: &mut Vec<Gauge>) {
     match &expr.kind {
         ExprKind::Number { .. } | ExprKind::String(_) | ExprKind::Bytes(_) => {}
-        ExprKind::Vector(selector) | ExprKind::Matrix { selector, .. } => {
-            gauges.push(Gauge { selector, span: expr.span, is_range: is_range(expr), info });
+        ExprKind::Vector(_) | ExprKind::Matrix { .. } => {
+            gauges.push(Gauge { span: expr.span, is_range: is_range(expr), info });
         }
         ExprKind::Paren(inner) | ExprKind::Unary { inner, .. } => collect(inner, info, gauges),
         ExprKind::Binary(binary) => {
