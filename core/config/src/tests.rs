@@ -291,7 +291,7 @@ fn no_node_starts_with_a_mistake_in_how_long_the_archive_keeps_samples() {
     for (archive, told) in [
         ("5y", "expected a mapping"),
         ("{retentoin: {}}", "did you mean `retention`?"),
-        ("{retention: {raw: 15d}}", "unknown key `raw`, expected one of 5m, 1h, 1d"),
+        ("{retention: {raw: 15d}}", "raw samples with storage.tsdb.retention.time"),
         ("{retention: {5m: 60}}", "write 60s for seconds"),
         ("{overrides: [{macth: a}]}", "did you mean `match`?"),
         ("{distribution: []}", "did you mean `distributions`?"),
