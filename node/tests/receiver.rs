@@ -76,7 +76,7 @@ fn all_that_a_sender_of_version_2_is_told_is_true() {
     let unlike: Vec<_> =
         others(&node).into_iter().filter(|(_, seen, expected)| seen != expected).collect();
     assert!(wrong.is_empty() && unlike.is_empty(), "{}\n{unlike:#?}", wrong.join("\n"));
-    assert_eq!(requests + 7, 205, "as many as the suite has");
+    assert_eq!(requests + 7, 206, "the suite's 205, and a repetition of the lone exemplar");
 }
 
 /// Status, and what the sender is told to be written.

@@ -29,7 +29,7 @@
 //! active series, not the ones that ever were. A damaged chunk fails the queries that need it, by name, instead of
 //! leaving a gap.
 //!
-//! **Limits.** 2^23 pages of series at a time, 2 h of lateness, retention in steps of 2 h.
+//! **Limits.** 2^23 pages of series at a time, the out-of-order window of each frame, retention in steps of 2 h.
 
 mod append;
 mod applied_frame;
