@@ -120,8 +120,7 @@ alertmanagerYml: |
 # The service account's annotations can name a cloud IAM role for the archive.
 # GKE Workload Identity also needs VARVE_ARCHIVE_INSTANCE_CREDENTIALS: "true" in env.
 serviceAccount:
-  create: true        # false: use the existing account in `name`, to which the chart binds its roles
-  name: ""            # by default the prefix of all objects, such as varve; perRole appends the component
+  existingName: ""    # an account to use instead of creating one; the chart binds its roles to it
   annotations: {}
   # An account for each component, such as varve-gateway, with only its permissions. All but the gateway's get the annotations
   # above, and each gets those in its component's serviceAccountAnnotations.

@@ -166,7 +166,7 @@ fn senders_are_pinned_to_gateways_only_on_request() {
 fn values_that_an_earlier_release_lacks_have_their_defaults() {
     let absent = "{ingester: {allowSharedNodes: null, imageTag: null, quorumGuard: null, drainTimeoutSeconds: null}, \
         web: {client: null}, env: null, trial: null, backup: null, restore: null, kubernetesResources: null, kubelet: null, \
-        serviceMonitor: null, certificates: {generate: null}, serviceAccount: {perRole: null, create: null, name: null}, \
+        serviceMonitor: null, certificates: {generate: null}, serviceAccount: {perRole: null, existingName: null}, \
         networkPolicy: {scrapers: null}, annotatedPods: null, generalRules: null, \
         gateway: {autoscaling: null}, querier: {autoscaling: null}, affinity: null, priorityClassName: null, \
         podSecurityContext: null, securityContext: null, extraContainers: null, \

@@ -51,14 +51,9 @@ ingester{{ if not .Values.trial }} gateway querier ruler{{ if .Values.archive.ur
 {{ if eq (toJson .) "false" }}true{{ end }}
 {{- end }}
 
-{{/* Without a name, other charts fall back to the account `default`. That would give Varve's permissions to unrelated pods. */}}
-{{- define "varve.createsAccounts" -}}
-{{ if not (and .Values.serviceAccount.name (include "varve.isFalse" .Values.serviceAccount.create)) }}true{{ end }}
-{{- end }}
-
 {{/* The service account of backups, and of all components unless each has its own. */}}
 {{- define "varve.sharedAccount" -}}
-{{ .Values.serviceAccount.name | default (include "varve.name" .) }}
+{{ .Values.serviceAccount.existingName | default (include "varve.name" .) }}
 {{- end }}
 
 {{/* The service account of a role. Takes (dict "root" $ "component" "gateway"). */}}

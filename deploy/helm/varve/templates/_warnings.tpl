@@ -4,7 +4,7 @@
   "image" "repository, tag, pullPolicy"
   "annotatedPods" "enabled"
   "generalRules" "enabled"
-  "serviceAccount" "create, name, annotations, perRole"
+  "serviceAccount" "existingName, annotations, perRole"
   "discovery" "clusterWide"
   "networkPolicy" "enabled, clients, scrapers"
   "ingress" "enabled, className, annotations, host, tlsSecret"
@@ -21,7 +21,7 @@ WARNING: {{ $section }}.{{ $key }} is ignored. The keys of {{ $section }} are: {
 WARNING: {{ $section }}.{{ $key }} is ignored. Only ingesters have volumes.
 {{- end }}
 {{- end }}
-{{- if not (include "varve.createsAccounts" .) }}
+{{- if .Values.serviceAccount.existingName }}
 {{- if .Values.serviceAccount.annotations }}
 WARNING: serviceAccount.annotations is ignored. Annotate the existing account.
 {{- end }}
@@ -30,8 +30,6 @@ WARNING: serviceAccount.annotations is ignored. Annotate the existing account.
 WARNING: {{ . }}.serviceAccountAnnotations is ignored. Annotate the existing account.
 {{- end }}
 {{- end }}
-{{- else if include "varve.isFalse" .Values.serviceAccount.create }}
-WARNING: serviceAccount.create is ignored. Set serviceAccount.name to the existing account.
 {{- end }}
 {{- if include "varve.isFalse" .Values.enabled }}
 WARNING: enabled is ignored. It takes effect only as the condition of a dependency in a parent chart.

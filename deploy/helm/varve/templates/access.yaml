@@ -32,17 +32,16 @@
 {{- $name := include "varve.name" . }}
 {{- /* For objects outside the release's namespace. */}}
 {{- $globalName := printf "%s-%s" $name .Release.Namespace }}
-{{- if include "varve.createsAccounts" . }}
-{{- $shared := include "varve.sharedAccount" . }}
+{{- if not .Values.serviceAccount.existingName }}
 {{- $annotations := .Values.serviceAccount.annotations }}
 apiVersion: v1
 kind: ServiceAccount
-metadata: {{- include "varve.metadata" (dict "root" $ "name" $shared "annotations" $annotations) | nindent 2 }}
+metadata: {{- include "varve.metadata" (dict "root" $ "name" $name "annotations" $annotations) | nindent 2 }}
 {{- if .Values.serviceAccount.perRole }}
 {{- range $component := include "varve.components" . | splitList " " }}
 {{- /* Gateways do not use the archive, so they do not get its cloud identity. */}}
 {{- $all := list (eq $component "gateway" | ternary dict $annotations) (index $.Values $component).serviceAccountAnnotations }}
-{{- $account := dict "root" $ "component" $component "name" (printf "%s-%s" $shared $component) }}
+{{- $account := dict "root" $ "component" $component "name" (printf "%s-%s" $name $component) }}
 ---
 apiVersion: v1
 kind: ServiceAccount

@@ -150,22 +150,17 @@ fn the_resources_get_the_intervals_of_the_operator_and_the_own_jobs_keep_theirs(
 
 #[test]
 #[ignore = "needs helm"]
-fn a_named_account_is_used_and_created_unless_it_exists() {
-    for (settings, gateway, n_created) in [
-        ("create: false", "own", 0),
-        ("create: true", "own", 1),
-        ("create: false, perRole: true", "own-gateway", 0),
-        ("perRole: true", "own-gateway", 5),
-    ] {
+fn an_existing_account_is_used_and_not_created() {
+    for (per_role, gateway) in [(false, "own"), (true, "own-gateway")] {
         let release = Release::render(&format!(
-            "serviceAccount: {{name: own, {settings}}}\nbackup: {{url: 's3://b'}}"
+            "serviceAccount: {{existingName: own, perRole: {per_role}}}\nbackup: {{url: 's3://b'}}"
         ));
         assert_eq!(release.pod("gateway")["spec"]["serviceAccountName"], gateway);
         assert_eq!(subjects(&release, "varve-monitoring")[0], gateway);
         let backup = &release.object("CronJob", "varve-backup")["spec"]["jobTemplate"];
         assert_eq!(backup["spec"]["template"]["spec"]["serviceAccountName"], "own");
         let accounts = release.names("ServiceAccount");
-        assert_eq!(accounts.iter().filter(|it| it.starts_with("own")).count(), n_created);
+        assert_eq!(accounts, ["varve-roll", "varve-certificates", "varve-prepare"]);
         assert_eq!(release.ignored_keys(), [""; 0]);
     }
 }
@@ -173,10 +168,11 @@ fn a_named_account_is_used_and_created_unless_it_exists() {
 #[test]
 #[ignore = "needs helm"]
 fn account_settings_without_an_effect_are_reported() {
-    let unnamed = Release::render("serviceAccount: {create: false}");
-    assert!(unnamed.names("ServiceAccount").contains(&"varve"));
-    assert_eq!(unnamed.ignored_keys(), ["serviceAccount.create"]);
-    let existing =
-        Release::render("serviceAccount: {create: false, name: own, annotations: {a: b}}");
+    // Released versions ignore these keys, and an upgrade must not change the pods' cloud identity.
+    let ignored = Release::render("serviceAccount: {create: false, name: own}");
+    assert!(ignored.names("ServiceAccount").contains(&"varve"));
+    assert_eq!(ignored.pod("gateway")["spec"]["serviceAccountName"], "varve");
+    assert_eq!(ignored.ignored_keys(), ["serviceAccount.create", "serviceAccount.name"]);
+    let existing = Release::render("serviceAccount: {existingName: own, annotations: {a: b}}");
     assert_eq!(existing.ignored_keys(), ["serviceAccount.annotations"]);
 }

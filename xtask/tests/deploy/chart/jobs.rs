@@ -208,7 +208,7 @@ fn the_zone_is_read_from_the_node_only_with_access_to_the_whole_cluster() {
 fn hooks_start_before_the_other_objects_exist() {
     let release = Release::render(
         "{web: {secret: web, client: {tls_config: {ca_file: /ca/file, cert_file: /login/file}}}, \
-         serviceAccount: {create: false, name: own}, \
+         serviceAccount: {existingName: own}, \
          extraVolumes: [{name: ca, configMap: {name: ca}}, {name: login, projected: {sources: [{secret: {name: login}}]}}], \
          extraVolumeMounts: [{name: ca, mountPath: /ca}, {name: login, mountPath: /login}]}",
     );
