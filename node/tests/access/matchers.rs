@@ -210,6 +210,19 @@ fn logins_that_send_the_same_requests_see_only_their_own_series() {
 }
 
 #[test]
+fn a_selector_does_not_open_the_tsdb_status_to_a_restricted_login() {
+    let (_folder, node) = start(&json!([]));
+    write(&node, now_ms());
+    let url = "/api/v1/status/tsdb?match%5B%5D=shared";
+    let allowed = get(&node, "all", url);
+    assert_eq!(allowed.status, 200, "{}", allowed.text());
+    assert_eq!(teams_in(&allowed.text()), TEAMS);
+    let refused = get(&node, "alpha", url);
+    assert_eq!(refused.status, 403, "{}", refused.text());
+    assert!(!refused.text().contains("bravo"));
+}
+
+#[test]
 fn a_source_that_ignores_matchers_shows_nothing_more() {
     let address = free_socket_address().unwrap();
     let _source = PageListener::start(vec![address], |_, request| {
