@@ -160,7 +160,7 @@ fn an_existing_account_is_used_and_not_created() {
         let backup = &release.object("CronJob", "varve-backup")["spec"]["jobTemplate"];
         assert_eq!(backup["spec"]["template"]["spec"]["serviceAccountName"], "own");
         let accounts = release.names("ServiceAccount");
-        assert_eq!(accounts, ["varve-roll", "varve-certificates", "varve-prepare"]);
+        assert_eq!(accounts, ["varve-certificates", "varve-prepare", "varve-roll"]);
         assert_eq!(release.ignored_keys(), [""; 0]);
     }
 }
