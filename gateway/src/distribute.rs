@@ -18,6 +18,7 @@
 pub(crate) mod cache_size;
 mod failing_writes;
 mod partition_buffer;
+mod probe;
 mod series_writer;
 pub(crate) mod sharder;
 

@@ -12,21 +12,25 @@
 //! ```
 //!
 //! As in Mimir, the first series speaks for all of its request, and a tenant's limits say whether pairs are looked for, and by
-//! which labels. A default cluster can stand in for a missing cluster label.
+//! which labels. A default cluster can stand in for a missing cluster label. The [`audit`] reports senders for which
+//! this drops series that are not duplicates.
 
+pub(crate) mod audit;
 pub(crate) mod config;
+pub(crate) mod contents;
 mod held;
 mod known;
 pub(crate) mod metrics;
 pub(crate) mod replica_label;
 pub(crate) mod suggestion;
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::limits::TenantLimits;
 use cluster::client::{HaPairsClient, HaPairsError};
-use cluster::ha_pairs::{HaPair, HaPairStatus, HaReport, HaSighting};
+use cluster::ha_pairs::{HaElection, HaPair, HaPairStatus, HaReport, HaSighting};
 use model::{Clock, Failure, FailureKind, TenantId, TimestampMs};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -35,6 +39,7 @@ use tracing::{info, warn};
 
 use self::config::HaTrackerConfig;
 use crate::remote_write::first_series::FirstSeries;
+use audit::Audit;
 use known::{ANSWER_TIMEOUT, KnownPairs};
 use metrics::HaPairMetrics;
 
@@ -62,6 +67,9 @@ pub(crate) struct HaTracker {
     /// Reports that are over, and recoveries.
     news: watch::Sender<u64>,
     metrics: HaPairMetrics,
+    pub(crate) audit: Mutex<Audit>,
+    /// Notified when the audit has a request to decode.
+    pub(crate) discarded: Notify,
 }
 
 /// Who sends a request, by its first series.
@@ -71,6 +79,8 @@ pub(crate) struct HaSender {
     pub(crate) replica: Arc<str>,
     /// When the first sample was taken.
     pub(crate) timestamp_ms: Option<TimestampMs>,
+    /// A hash of the labels `job` and `cluster`, by which the audit varies the requests that it decodes.
+    job_hash: u64,
 }
 
 impl HaSender {
@@ -85,7 +95,9 @@ impl HaSender {
         let cluster = first.label(&limits.ha_cluster_label).unwrap_or(&limits.ha_default_cluster);
         let cluster = Some(cluster).filter(is_name)?;
         let pair = HaPair { tenant: tenant.clone(), cluster: cluster.into() };
-        Some(Self { pair, replica: replica.into(), timestamp_ms: first.timestamp_ms })
+        let job = (first.label("job"), first.label("cluster"));
+        let job_hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(job);
+        Some(Self { pair, replica: replica.into(), timestamp_ms: first.timestamp_ms, job_hash })
     }
 }
 
@@ -106,6 +118,8 @@ impl HaTracker {
             awaited: Notify::new(),
             news: watch::Sender::new(0),
             metrics,
+            audit: Mutex::default(),
+            discarded: Notify::new(),
         }
     }
 
@@ -114,7 +128,7 @@ impl HaTracker {
     /// # Errors
     /// When the tenant has too many pairs, or nobody can say who is elected.
     pub(crate) async fn decide(&self, sender: &HaSender) -> Result<Decision, Failure> {
-        let HaSender { pair, replica, timestamp_ms } = sender;
+        let HaSender { pair, replica, timestamp_ms, .. } = sender;
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         loop {
             // Before the decision, so that no news is missed.
@@ -134,11 +148,19 @@ impl HaTracker {
         alone.filter(|it| *it != Decision::FailoverPending).ok_or_else(|| no_election(pair))
     }
 
-    /// Keeps a duplicate, in case its replica is elected soon.
-    pub(crate) fn hold(&self, pair: &HaPair, request: HeldRequest) {
+    /// Keeps a duplicate, in case its replica is elected soon, and offers it to the audit.
+    pub(crate) fn hold(&self, sender: &HaSender, request: HeldRequest) {
+        if self.audit.lock().offer(sender, &request) {
+            self.discarded.notify_one();
+        }
         let mut known = self.known.lock();
-        known.hold(pair, request, Instant::now());
+        known.hold(&sender.pair, request, Instant::now());
         self.metrics.set_held(known.held_bytes());
+    }
+
+    /// The election of a pair and its newest stored sample, as far as this gateway knows them.
+    pub(crate) fn progress(&self, pair: &HaPair) -> Option<(HaElection, Option<TimestampMs>)> {
+        self.known.lock().progress(pair)
     }
 
     /// Notes the newest sample of what is stored of a pair.

@@ -36,6 +36,7 @@ use model::forwarded::FORWARDED_BY_HEADER;
 use model::{Failure, FailureKind, TenantId};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use crate::append::TimeSeriesSource;
 use crate::batch::BatchSource;
@@ -145,6 +146,9 @@ impl WriteApi {
     ) -> Result<Received<'_>, RequestError> {
         self.rates.check(&tenant).map_err(|too_fast| {
             self.metrics.count_limited(&tenant, rate::TOO_FAST);
+            if let Some(tracker) = self.ha_pairs.get() {
+                tracker.audit.lock().note_limited(&tenant, Instant::now());
+            }
             RequestError::TooFast(too_fast)
         })?;
         // Dropped after the buffers, so that no other request gets their memory before it is freed.
@@ -199,6 +203,7 @@ impl WriteApi {
         let limits = self.request_limits(tenant);
         let recent = &self.recent_metadata;
         let mut source = decoder(version, body, limits, v2, recent, &mut reserve)?;
+        let relay_warning = self.relay_warning(tenant, &mut *source);
         let mut pair_warning = None;
         match replica {
             None => pair_warning = self.pair_warning(version, tenant, body, &mut *source),
@@ -208,7 +213,7 @@ impl WriteApi {
         }
         let mut outcome = self.distribute(tenant, &mut *source, partitions, lease).await?;
         drop(source);
-        outcome.warnings.extend(pair_warning);
+        outcome.warnings.extend(relay_warning.or(pair_warning));
         if let (Some(replica), Some(tracker)) = (replica, self.ha_pairs.get()) {
             tracker.note_stored(&replica.pair, partitions.newest_ms());
         }

@@ -216,6 +216,12 @@ impl<'a> SentLabels<'a> {
         self.0.retain(|(known, _)| *known != name.as_bytes());
     }
 
+    /// The value of a label, unless it is missing or empty.
+    pub(crate) fn value(&self, name: &str) -> Option<&'a [u8]> {
+        let (_, value) = self.0.iter().find(|(known, _)| *known == name.as_bytes())?;
+        Some(*value).filter(|value| !value.is_empty())
+    }
+
     pub(crate) fn has(&self, label: SentLabel<'_>) -> bool {
         self.0.contains(&label)
     }

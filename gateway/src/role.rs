@@ -109,6 +109,9 @@ impl Gateway {
         tasks.spawn_until_stopping("compare-origins", async move {
             handler.compare_origins(&client, &*clock).await;
         });
+        let handler = Arc::clone(&self.handler);
+        tasks
+            .spawn_until_stopping("audit-ha-pairs", async move { handler.audit_discarded().await });
         let (handler, recovering) = (Arc::clone(&self.handler), tasks.clone());
         let recover = move |recovery: Recovery| {
             let handler = Arc::clone(&handler);

@@ -23,6 +23,8 @@ pub(crate) enum WarningKind {
     ExtraLabelIgnored,
     /// Both replicas of an HA pair are stored.
     HaPairDuplicated,
+    /// HA deduplication drops series that are not duplicates.
+    HaSeriesDropped,
     /// Resource attributes exceed the label limits.
     TargetInfoTruncated,
 }
@@ -36,6 +38,7 @@ impl WarningKind {
             Self::TenantHeaderIgnored => Some(ProblemKind::TenantHeaderIgnored),
             Self::ExtraLabelIgnored => Some(ProblemKind::ExtraLabelIgnored),
             Self::HaPairDuplicated => Some(ProblemKind::HaPairDuplicated),
+            Self::HaSeriesDropped => Some(ProblemKind::HaSeriesDropped),
             Self::TargetInfoTruncated => None,
         }
     }

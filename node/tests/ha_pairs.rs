@@ -20,6 +20,7 @@ use testkit::clock::this_second_ms;
 use testkit::peer::PeerServer;
 use testkit::ports::free_address;
 use testkit::query::{QueryClient, milliseconds};
+use testkit::remote_write::{self, TimeSeries};
 use testkit::samples;
 use testkit::trio::{form, start_together};
 use testkit::varve::Varve;
@@ -164,4 +165,94 @@ fn a_standby_is_told_to_retry_until_a_due_failover_is_decided() {
     start_together(&mut others);
     node.await_that("an acknowledgement", || write("r2").0 == 204);
     assert_eq!(node.await_for("the status", || elected(&node.client())), "r2");
+}
+
+/// A node that deduplicates by the labels of the Prometheus Operator.
+fn operator_node(folder: &Path, failover_timeout: &str) -> Varve {
+    let variables = [
+        ("VARVE_HA_TRACKER_ENABLE", "true"),
+        ("VARVE_HA_TRACKER_CLUSTER", "prometheus"),
+        ("VARVE_HA_TRACKER_REPLICA", "prometheus_replica"),
+        ("VARVE_HA_TRACKER_UPDATE_TIMEOUT_MS", "100ms"),
+        ("VARVE_HA_TRACKER_FAILOVER_TIMEOUT_MS", failover_timeout),
+    ];
+    Varve::new(folder).with_variables(&variables).started()
+}
+
+fn hits(replica: &str, label: (&str, &str), sample: (i64, f64)) -> TimeSeries {
+    let labels =
+        [("__name__", "hits_total"), label, ("prometheus", "k8s"), ("prometheus_replica", replica)];
+    remote_write::series(&labels, &[sample])
+}
+
+#[test]
+fn a_failover_to_a_clock_that_is_ahead_resets_no_counter() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let node = operator_node(folder.path(), "1s");
+    let start_ms = this_second_ms() - 60_000;
+    let write = |replica: &str, second: i32, value: i32| {
+        let sample = (start_ms + i64::from(second) * 1_000, f64::from(value));
+        node.write(vec![hits(replica, ("job", "a"), sample)]).0 == 204
+    };
+    node.await_that("the first write", || write("k8s-0", 0, 100));
+    // The counter grows by one a second, and the standby's clock is five seconds ahead.
+    node.await_that("the failover", || {
+        write("k8s-1", 1, 96) && elected(&node.client()).as_deref() == Some("k8s-1")
+    });
+    for second in 2..10 {
+        node.await_that("a write", || write("k8s-1", second, 95 + second));
+    }
+    let values = node.await_for("the last sample", || {
+        let series = node.client().matrix("hits_total[1h]", this_second_ms()).ok()?.pop()?;
+        let values: Vec<String> = series.values.into_iter().map(|(_, value)| value).collect();
+        (values.last()? == "104").then_some(values)
+    });
+    assert_eq!(values, ["100", "101", "102", "103", "104"]);
+}
+
+#[test]
+fn the_status_reports_a_relay_that_mixes_senders() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let node = operator_node(folder.path(), "1m");
+    let mixed = ["k8s-0", "k8s-1"].map(|it| hits(it, ("job", it), (this_second_ms(), 1.0)));
+    node.await_text("through its own relay", || {
+        node.write(mixed.to_vec());
+        node.command_output(&["cluster", "status"])
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_status_reports_shards_and_clusters_with_one_name_but_no_healthy_pair() {
+    let cases = [
+        vec![("k8s-0", ("job", "a")), ("k8s-1", ("job", "a")), ("k8s-1", ("job", "self"))],
+        vec![("k8s-0", ("job", "a")), ("k8s-shard-1-0", ("job", "b"))],
+        vec![
+            ("k8s-0", ("cluster", "eu")),
+            ("k8s-1", ("cluster", "eu")),
+            ("k8s-1", ("cluster", "us")),
+        ],
+    ];
+    let folders = cases.each_ref().map(|_| tempfile::tempdir().expect("there is room"));
+    let nodes = folders.each_ref().map(|folder| operator_node(folder.path(), "5m"));
+    let reports = |node: &Varve| node.command_output(&["cluster", "status"]).contains("$(SHARD)");
+    let mut written_ms = 0;
+    let reported = await_for("the warnings", 2 * TIMEOUT, || {
+        let now_ms = this_second_ms();
+        if std::mem::replace(&mut written_ms, now_ms) == now_ms {
+            return None;
+        }
+        for (node, senders) in nodes.iter().zip(&cases) {
+            for (replica, label) in senders {
+                let series = hits(replica, *label, (now_ms, 1.0));
+                node.await_that("a write", || node.write(vec![series.clone()]).0 == 204);
+            }
+        }
+        nodes[1..].iter().all(|node| node.log().contains("ha_series_dropped")).then_some(())
+    });
+    assert!(reported.is_some(), "{}\n{}", nodes[1].log(), nodes[2].log());
+    for node in &nodes[1..] {
+        node.await_that("the remedy in the status", || reports(node));
+    }
+    assert!(!reports(&nodes[0]), "{}", nodes[0].log());
 }

@@ -93,6 +93,8 @@ pub enum ProblemKind {
     ExtraLabelIgnored,
     /// Both replicas of an HA pair are stored.
     HaPairDuplicated,
+    /// HA deduplication drops series that are not duplicates.
+    HaSeriesDropped,
     /// The writes of this process to a partition fail, for another reason than [`Self::WritesRefused`].
     WritesFailing,
     /// Samples were recently dropped instead of being forwarded to a remote storage.
@@ -151,6 +153,7 @@ impl ProblemKind {
         Self::TenantHeaderIgnored,
         Self::ExtraLabelIgnored,
         Self::HaPairDuplicated,
+        Self::HaSeriesDropped,
         Self::WritesFailing,
         Self::ForwardingDropsSamples,
         Self::SourceDown,
@@ -195,6 +198,7 @@ impl ProblemKind {
             Self::TenantHeaderIgnored => "tenant_header_ignored",
             Self::ExtraLabelIgnored => "extra_label_ignored",
             Self::HaPairDuplicated => "ha_pair_duplicated",
+            Self::HaSeriesDropped => "ha_series_dropped",
             Self::WritesFailing => "writes_failing",
             Self::ForwardingDropsSamples => "forwarding_drops_samples",
             Self::SourceDown => "source_down",

@@ -283,8 +283,8 @@ pub struct Destination {
     /// The newest sample of the whole request: retention counts back from it. `None` when the frame is all of the
     /// request.
     pub newest_ms: Option<TimestampMs>,
-    /// Up to this instant another sender has brought the same series. Of their samples only those are stored that are newer
-    /// than all others of their series; the rest counts as written. `None` when nobody has.
+    /// After an HA failover, the newest reported sample of the previous replica. Each series continues a few seconds after
+    /// its last sample of that replica, and earlier samples count as written. `None` without a failover.
     pub covered_ms: Option<TimestampMs>,
     /// The leader may hold the frame until the next multiple of this on its clock. `Some(0)` does not wait anywhere, and `None`
     /// leaves the choice to a [paced](ClusterClient::paced) client.
@@ -293,6 +293,16 @@ pub struct Destination {
     pub uses_reserve: bool,
     /// This process has encoded the frame's histograms, so it need not check that they can be decoded. Never sent to another.
     pub is_own: bool,
+}
+
+impl Destination {
+    /// A frame whose only sample has this timestamp is a *probe*, which no version stores. It asks whether its series has a
+    /// sample at or after `covered_ms`. If so, it counts as a duplicate, and otherwise it is rejected as too old. It is rejected
+    /// as too far in the future by an older ingester, and if a series limit may explain the missing sample.
+    pub const PROBE_MS: TimestampMs = TimestampMs::MAX;
+
+    /// How far the previous replica's samples may exceed `covered_ms`, if a gateway has failed before its next report.
+    pub const UNREPORTED_MS_MAX: i64 = 15_000;
 }
 
 /// The messages of all sources, interleaved; one stream per node.

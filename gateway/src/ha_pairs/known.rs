@@ -205,6 +205,12 @@ impl KnownPairs {
         (!known.is_recovering).then_some(stored)
     }
 
+    /// The election of a pair and its newest stored sample, as far as this gateway knows them.
+    pub(super) fn progress(&self, pair: &HaPair) -> Option<(HaElection, Option<TimestampMs>)> {
+        let known = self.pairs.get(pair)?;
+        Some((known.elected.as_ref()?.election.clone(), known.newest_ms))
+    }
+
     /// Notes the newest sample that the elected replica has brought.
     pub(super) fn note_stored(&mut self, pair: &HaPair, newest_ms: Option<TimestampMs>) {
         if let Some(known) = self.pairs.get_mut(pair) {

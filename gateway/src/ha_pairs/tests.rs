@@ -9,7 +9,6 @@ use chassis::Context;
 use chassis::grpc::Dialer;
 use chassis::problems::ProblemKind;
 use cluster::client::HaPairsNode;
-use cluster::ha_pairs::HaElection;
 use cluster::origins::{OriginSample, OriginTable};
 use cluster::{Topology, TopologyWatch};
 use model::clock::ManualClock;
@@ -293,4 +292,34 @@ async fn people_see_who_is_elected() {
     let shown = shown.map(|name| pair[name].as_str().unwrap());
     let times = ["1970-01-01T00:00:00.000Z", "1970-01-01T00:01:33.000Z"];
     assert_eq!(shown, ["a", "r1", times[0], times[1]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_that_mix_senders_cause_a_warning_until_they_stop() {
+    for (senders, is_mixed) in [
+        ([("a", "r2"), ("", "")], true),
+        ([("a", "r2"), ("a", "r1")], true),
+        ([("a", "r1"), ("a", "r2")], true),
+        ([("", ""), ("a", "r1")], true),
+        ([("a", "r2"), ("b", "r2")], true),
+        ([("a", "r2"), ("scraped", "r2")], false),
+        ([("a", "r1"), ("scraped", "r1")], false),
+    ] {
+        let bench = Bench::new();
+        let labels = |(cluster, replica): (&'static str, &'static str)| {
+            [("__name__", "up"), ("__replica__", replica), ("cluster", cluster)]
+        };
+        for elected in [("a", "r1"), ("b", "r2")] {
+            assert_eq!(bench.write(&labels(elected), &[1]).await, 204);
+        }
+        tokio::time::sleep(2 * audit::INTERVAL).await;
+        let timeseries = senders.map(|it| series(&labels(it), &[(2_000, 1.0)])).to_vec();
+        let request = request_v2(&WriteRequest { timeseries, metadata: vec![] });
+        assert_eq!(bench.post(MEDIA_TYPE_V2, snappy(&request.encode_to_vec())).await.0, 204);
+        let problem = || bench.context.problems.current().remove(&ProblemKind::HaSeriesDropped);
+        tokio::time::sleep(2 * audit::INTERVAL).await;
+        assert_eq!(problem().is_some(), is_mixed, "{senders:?}");
+        tokio::time::sleep(Duration::from_mins(6)).await;
+        assert_eq!(problem(), None);
+    }
 }

@@ -1,5 +1,7 @@
 //! Writes of HA pairs: which are stored, and what becomes of the others. And who is elected, for people.
 
+mod audit;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,7 +92,7 @@ impl WriteApi {
             self.metrics.ha_pairs.count(HaOutcome::NoReplica);
             return Ok(Admission::Unchanged);
         };
-        let HaSender { pair, replica, timestamp_ms } = sender.clone();
+        let HaSender { pair, replica, timestamp_ms, .. } = sender.clone();
         Ok(match tracker.decide(&sender).await? {
             Decision::Stored { covered_ms } => {
                 self.metrics.ha_pairs.count(HaOutcome::Stored);
@@ -106,7 +108,7 @@ impl WriteApi {
                 let body = Bytes::copy_from_slice(&buffers.compressed);
                 let came_at = Instant::now();
                 let request = HeldRequest { replica, version, body, timestamp_ms, came_at };
-                tracker.hold(&pair, request);
+                tracker.hold(&sender, request);
                 Admission::Duplicate(sent)
             }
             Decision::StoredUnchanged

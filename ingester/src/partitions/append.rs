@@ -52,7 +52,7 @@ use crate::partitions::retention::CurrentRetention;
 use crate::planted::{self, Bug};
 use admission::{Admitted, Terms};
 use bounds::Moment;
-use covered::cut_covered;
+use covered::Failovers;
 use deltas::Temporality;
 use portions::Portions;
 use queue::Queue;
@@ -86,6 +86,7 @@ pub(crate) struct Appender {
     reserve: SeriesReserve,
     totals: TenantTotals,
     portions: Portions,
+    failovers: Failovers,
     retention: CurrentRetention,
     archived: ArchiveLookup,
     out_of_order: OutOfOrderPermits,
@@ -174,6 +175,7 @@ impl Appender {
             clock: parts.clock,
             timeout: parts.timeout,
             limits: parts.limits,
+            failovers: Failovers::new(parts.refused_series.clone()),
             refused_series: parts.refused_series,
             reserve: SeriesReserve::default(),
             totals: TenantTotals::default(),
@@ -213,8 +215,9 @@ impl Appender {
             return Err(no_leader(self.partition));
         }
         self.check_generation(to.generation)?;
-        let (frame, covered) = cut_covered(frame, to.covered_ms, self.group.machine())?;
         let moment = Moment { now_ms: self.clock.now_ms(), extent, newest_ms: to.newest_ms };
+        let head = self.group.machine();
+        let (frame, covered) = self.failovers.cut(frame, to.covered_ms, head, moment.now_ms)?;
         let mut terms = self.terms(moment);
         terms.room.uses_reserve = to.uses_reserve;
         terms.is_own = to.is_own;
