@@ -4,6 +4,8 @@
 mod backfill;
 #[path = "rules/check.rs"]
 mod check;
+#[path = "rules/teams.rs"]
+mod teams;
 
 use std::fs;
 use std::path::Path;

@@ -16,7 +16,8 @@ use std::time::Duration;
 use alerting::alert::{ALERT_NAME, Alert, AlertState};
 use alerting::posted_alert::{Fingerprint, PostedAlert};
 use chassis::Context;
-use chassis::problems::ProblemKind;
+use chassis::access::Scope;
+use chassis::problems::{ProblemKind, restrict_tenants};
 use cluster::records::RulerLease;
 use model::{Labels, TenantId, TimestampMs};
 use tokio::sync::watch;
@@ -56,7 +57,7 @@ struct Definition {
 }
 
 /// Problems that stop notifications have none: it would not be delivered either.
-const DEFINITIONS: [Definition; 18] = [
+const DEFINITIONS: [Definition; 19] = [
     Definition {
         kind: ProblemKind::WritesRefused,
         name: "VarveWritesRefused",
@@ -165,6 +166,12 @@ const DEFINITIONS: [Definition; 18] = [
         severity: "warning",
         summary: "Rules are still evaluated, although no node has their file.",
     },
+    Definition {
+        kind: ProblemKind::AlertsRefused,
+        name: "VarveAlertsRefused",
+        severity: "warning",
+        summary: "A rule has too many alerts, and its new ones are not sent.",
+    },
 ];
 
 /// Raises and resolves the built-in alerts of one ruler.
@@ -245,8 +252,11 @@ impl BuiltinAlerts {
     fn current(&self) -> Vec<Alert> {
         let (problems, now_ms) = (self.context.problems.of_cluster(), self.dispatcher.now_ms());
         let settings = Arc::clone(&self.settings.borrow());
+        // Logins that are restricted to this tenant see its alerts.
+        let scope = Scope::Listed(vec![self.tenant.clone()]);
         let alerts = DEFINITIONS.iter().filter_map(|it| {
-            Some(it.alert(problems.get(&it.kind)?, &settings.external_url, now_ms))
+            let description = restrict_tenants(problems.get(&it.kind)?, &scope);
+            Some(it.alert(&description, &settings.external_url, now_ms))
         });
         alerts.collect()
     }

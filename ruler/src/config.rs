@@ -26,7 +26,8 @@ const ALERTS_MAX: usize = RECORDS_MAX;
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "ruler")]
 pub struct Config {
-    /// Maximum number of rules that are evaluated at the same time. They do not wait for other queries.
+    /// Maximum number of slow rules that are evaluated at the same time. Twice as many slots are reserved for short
+    /// evaluations. Rules do not wait for other queries.
     #[arg(long = "rules.max-concurrent-evals", value_parser = parse_count, default_value_t = 4)]
     pub evaluations_max: usize,
 
@@ -85,6 +86,10 @@ pub struct Config {
     #[arg(skip = LOOKBACK_MS)]
     pub lookback_ms: i64,
 
+    /// The memory budget of all alerts. Set by the node from its memory limit, unless `--limits.alerts-max` is given.
+    #[arg(skip)]
+    pub alert_bytes_max: Option<usize>,
+
     /// Which pages of other sites may change rules and silences. Set by the node from `--web.cors.origin`.
     #[arg(skip)]
     pub cors_origin: Option<CorsOrigin>,
@@ -126,7 +131,7 @@ pub struct NotificationConfig {
     pub alertmanager_config_file: Option<PathBuf>,
 
     /// Maximum number of alerts per tenant, from rules and from other senders. A rule that would exceed it fails, and
-    /// a sender gets 429.
+    /// a sender gets 429. Unless this flag is set, alerts are also limited by the ruler's memory.
     #[arg(
         id = "limits_alerts_max",
         long = "limits.alerts-max",
@@ -153,6 +158,13 @@ impl Config {
     #[must_use]
     pub fn tenant_of_files(&self) -> TenantId {
         if self.tenancy_enabled { self.tenant.clone() } else { TenantId::anonymous() }
+    }
+
+    /// The queries that the querier has to admit at a time: one for each regular and reserved turn, and some for queries
+    /// that are being canceled, or that load the state of a group.
+    #[must_use]
+    pub const fn queries_max(&self) -> usize {
+        self.evaluations_max.saturating_mul(5)
     }
 
     /// Has `limits` say what the flags do.

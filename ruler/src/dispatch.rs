@@ -10,6 +10,7 @@
 //! All that anybody has to remember is in the [records](cluster::records): alerts, silences, what receivers were last told. So
 //! a message is sent by one ruler, and whoever takes a tenant over goes on where the former owner stopped.
 
+pub(crate) mod alert_memory;
 mod builtin_alerts;
 mod cleaning;
 mod flush;

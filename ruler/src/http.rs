@@ -116,6 +116,8 @@ impl RulesApi {
             status.warnings.extend(problems.remove(&ProblemKind::RulesWithoutFile));
             status.warnings.extend(problems.remove(&ProblemKind::KubernetesRulesOutdated));
         }
+        let undelivered = self.dispatcher.undelivered_of_tenant(tenant, &self.alertmanagers);
+        status.warnings.extend(undelivered.map(str::to_owned));
         let groups = held.into_iter().map(|held| {
             let status = status.groups.remove(&*held.unit).unwrap_or_default();
             ShownGroup { held, status }

@@ -23,7 +23,8 @@
 //! - A group is evaluated at fixed instants. One that is missed is counted, and never made up.
 //!
 //! # Limits
-//! `--rules.max-concurrent-evals` rules are evaluated at a time, half of them on the archive, and none waits for dashboards.
+//! `--rules.max-concurrent-evals` slow rules are evaluated at a time. Fast ones [pass them](rules::turns), and none waits for dashboards.
+//! Alerts have a [memory budget](dispatch::alert_memory).
 //! Rules with small results do not count while they wait for their writes.
 //! A group's record has 64 KiB when it is compressed.
 

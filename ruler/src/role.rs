@@ -33,10 +33,11 @@ use crate::node_files::RulerSettings;
 use crate::outages::Outages;
 use crate::records::measured::MeasuredRecords;
 use crate::routing::delivery::Services;
+use crate::rules::RuleRunner;
 use crate::rules::metrics::GroupCollector;
 use crate::rules::orphans::end_orphans;
 use crate::rules::schedule::Schedule;
-use crate::rules::{RuleRunner, Turns};
+use crate::rules::turns::Turns;
 
 /// Longest wait for evaluations that run when a node stops. Whoever takes the groups over begins with their next instants.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -6,6 +6,7 @@ pub(crate) mod orphans;
 pub(crate) mod owned_group;
 pub(crate) mod schedule;
 pub(crate) mod status;
+pub(crate) mod turns;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use cluster::{Append, Appended, Evaluate, Evaluation, Expression, TimeSeries};
 use model::sample::stale_nan;
 use model::{Failure, FailureKind, Labels, Sample, TenantId, TimestampMs};
 use promql::grid::Grid;
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::watch;
 use tracing::warn;
 
 use crate::alertmanagers::AlertmanagerQueues;
@@ -26,9 +27,7 @@ use crate::dispatch::store::AlertStore;
 use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
 use crate::outages::Outages;
-
-/// Series and alerts of rules that wait for their writes without a turn. Enough for many rules to share one sync of the log.
-pub(crate) const PENDING_RESULTS_MAX: usize = 256;
+use crate::rules::turns::Turns;
 
 /// Runs evaluations.
 #[derive(Debug)]
@@ -48,51 +47,6 @@ pub(crate) struct RuleRunner {
     /// What this process owns, with terms.
     pub(crate) units: watch::Receiver<Arc<BTreeMap<Arc<str>, u64>>>,
     pub(crate) turns: Turns,
-}
-
-/// Limits the rules that are evaluated at a time.
-#[derive(Debug)]
-pub(crate) struct Turns {
-    any: Semaphore,
-    /// Half as many. A rule that may read the archive or sources needs one of each.
-    remote: Semaphore,
-    pending_results: Semaphore,
-}
-
-/// A rule may be evaluated for as long as this is held.
-#[derive(Debug)]
-pub(crate) struct Turn<'a> {
-    _any: SemaphorePermit<'a>,
-    _remote: Option<SemaphorePermit<'a>>,
-}
-
-impl Turns {
-    pub(crate) fn new(evaluations_max: usize) -> Self {
-        Self {
-            any: Semaphore::new(evaluations_max),
-            remote: Semaphore::new((evaluations_max / 2).max(1)),
-            pending_results: Semaphore::new(PENDING_RESULTS_MAX),
-        }
-    }
-
-    /// Waits until fewer than `--rules.max-concurrent-evals` rules are evaluated. Those that may read the archive or sources leave
-    /// turns to the others, so a store that hangs does not stop alerts on recent samples.
-    pub(crate) async fn acquire(&self, may_hang: bool) -> Turn<'_> {
-        let remote = match may_hang {
-            true => Some(self.remote.acquire().await.expect("it is never closed")),
-            false => None,
-        };
-        Turn { _any: self.any.acquire().await.expect("it is never closed"), _remote: remote }
-    }
-
-    /// Frees the turn of a rule that only has to write `results` series or alerts. If too many are pending, the rule keeps
-    /// it, which bounds their memory.
-    pub(crate) fn free<'a>(&'a self, turn: &mut Turn<'a>, results: usize) {
-        let permits = u32::try_from(results.max(1)).unwrap_or(u32::MAX);
-        if let Ok(pending) = self.pending_results.try_acquire_many(permits) {
-            *turn = Turn { _any: pending, _remote: None };
-        }
-    }
 }
 
 impl RuleRunner {

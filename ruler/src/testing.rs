@@ -70,6 +70,8 @@ pub(crate) struct MemorySamples {
     is_lost: Mutex<bool>,
     /// Whether queries that read sources time out.
     pub(crate) sources_hang: Mutex<bool>,
+    /// Queries that contain this text time out.
+    pub(crate) slow_text: Mutex<Option<&'static str>>,
     /// How long a write takes.
     pub(crate) write_delay: Mutex<Option<Duration>>,
     /// The tasks that have run a query.
@@ -173,7 +175,10 @@ impl Evaluate for MemorySamples {
             return Err(Failure::new(FailureKind::Unavailable, "err-varve-no-leader", why));
         }
         let Evaluation { tenant, expression, grid, timeout, reads_sources, .. } = evaluation;
-        if expression.text().contains(HANGING_RANGE) || (reads_sources && *self.sources_hang.lock())
+        let is_slow = self.slow_text.lock().is_some_and(|text| expression.text().contains(text));
+        if is_slow
+            || expression.text().contains(HANGING_RANGE)
+            || (reads_sources && *self.sources_hang.lock())
         {
             tokio::time::sleep(timeout.unwrap_or(QUERY_TIMEOUT)).await;
             return Err(Failure::new(FailureKind::Timeout, "err-varve-query-timeout", "timed out"));

@@ -34,6 +34,14 @@ pub const ALERTS_FOR_STATE: &str = "ALERTS_FOR_STATE";
 /// The label of [`ALERTS`] with the state.
 const ALERT_STATE: &str = "alertstate";
 
+/// The memory of an alert without its texts, and of an annotation without its texts in one copy.
+const ALERT_BYTES: usize = 3 << 10;
+const ANNOTATION_BYTES: usize = 48;
+
+/// The copies of an alert's texts at the peak: two evaluations, the record, the dispatcher, a notification and a listing, with
+/// their encoded forms.
+const TEXT_COPIES: usize = 8;
+
 /// A label set in the result of an alerting rule.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -103,6 +111,16 @@ impl Alert {
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.labels)
+    }
+
+    /// An estimate of the peak memory that a ruler needs for the alert.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        let annotations = self.annotations.iter();
+        let annotations: usize =
+            annotations.map(|(name, text)| ANNOTATION_BYTES + name.len() + text.len()).sum();
+        ALERT_BYTES
+            + TEXT_COPIES * (self.labels.encoded().len() + annotations + self.generator_url.len())
     }
 
     /// The alert as it is sent to Alertmanagers; `None` if it has never fired.

@@ -35,6 +35,8 @@ pub struct AlertingStep<'a> {
     pub rule: &'a AlertingRule,
     /// The limit of its group; 0 for none.
     pub limit: usize,
+    /// The [memory](Alert::memory_bytes) that the alerts of the result may take. No templates are expanded beyond it.
+    pub bytes_max: usize,
     /// Its alerts after the last evaluation.
     pub known: &'a BTreeMap<Fingerprint, Alert>,
     /// What its expression gives.
@@ -89,6 +91,12 @@ pub enum EvaluationError {
         /// The limit.
         limit: usize,
         /// How many there would be.
+        count: usize,
+    },
+    /// The alerts exceed [`AlertingStep::bytes_max`].
+    #[error("{count} alerts need too much memory")]
+    TooLarge {
+        /// The number of series in the result.
         count: usize,
     },
     /// A recording rule has more series than the limit of the group.
@@ -242,6 +250,7 @@ impl AlertingStep<'_> {
             return Ok(alerts);
         }
         let generator_url = self.generator_url();
+        let mut bytes = 0;
         for (series, value) in self.result {
             let scope = self.scope(series, *value);
             let labels = self.expand(&self.rule.labels, &scope, queries);
@@ -253,6 +262,16 @@ impl AlertingStep<'_> {
                 generator_url: Arc::clone(&generator_url),
                 ..Alert::pending(self.alert_labels(series, &labels), self.at_ms)
             };
+            bytes += alert.memory_bytes();
+            if bytes > self.bytes_max {
+                let count = self.result.len();
+                return Err(match self.limit {
+                    limit if (1..count).contains(&limit) => {
+                        EvaluationError::TooManyAlerts { limit, count }
+                    }
+                    _ => EvaluationError::TooLarge { count },
+                });
+            }
             if alerts.insert(alert.fingerprint(), alert).is_some() {
                 return Err(EvaluationError::DuplicateAlerts);
             }

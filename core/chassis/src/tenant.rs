@@ -102,8 +102,9 @@ fn header_name(headers: &HeaderMap, scope: &Scope) -> &'static str {
     if has_tenant { TENANT_HEADER } else { THANOS_HEADER }
 }
 
-/// Whom the caller may reach: everybody where nobody has to log in.
-fn scope(extensions: &Extensions) -> &Scope {
+/// The tenants that the caller may access. Without logins, these are all tenants.
+#[must_use]
+pub fn scope(extensions: &Extensions) -> &Scope {
     extensions.get::<Arc<Login>>().map_or(&Scope::All, |login| &login.scope)
 }
 

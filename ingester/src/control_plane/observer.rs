@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use axum::extract::State;
+use axum::http::Extensions;
 use axum::response::Response;
 use axum::routing::{get, post};
 use bytes::Bytes;
 use chassis::access::Right;
 use chassis::grpc::{self, Dialer};
 use chassis::problems::Problems;
-use chassis::{Routes, status};
+use chassis::{Routes, status, tenant};
 use cluster::overview::{LeaseState, Overview, Task};
 use cluster::{Topology, TopologyWatch};
 use cluster_archive::ClusterObserver;
@@ -230,8 +231,8 @@ fn candidates(topology: &Topology) -> Vec<(u64, &str)> {
     first
 }
 
-async fn overview(State(observer): State<Observer>) -> Response {
-    status::api(observer.gather().await)
+async fn overview(State(observer): State<Observer>, extensions: Extensions) -> Response {
+    status::api(observer.gather().await.map(|it| it.restricted_to(tenant::scope(&extensions))))
 }
 
 async fn refuse(State(observer): State<Observer>) -> Response {

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use archive::store::check_url;
 use axum::extract::{Path, Query, State};
-use axum::http::{HeaderMap, header};
+use axum::http::{Extensions, HeaderMap, header};
 use axum::response::Response;
 use chassis::audit::AuditDetail;
 use chassis::server::check_web_page;
-use chassis::status;
 use chassis::telemetry::list;
+use chassis::{status, tenant};
 use model::{Failure, FailureKind};
 use serde::Serialize;
 
@@ -42,8 +42,8 @@ struct Executed {
 }
 
 /// `GET /api/v1/status/cluster`.
-pub(super) async fn overview(State(api): State<Api>) -> Response {
-    status::api(Ok(api.status.overview().await))
+pub(super) async fn overview(State(api): State<Api>, extensions: Extensions) -> Response {
+    status::api(Ok(api.status.overview().await.restricted_to(tenant::scope(&extensions))))
 }
 
 /// `POST /api/v1/cluster/compare`: what the replicas have of the partitions that this node leads.

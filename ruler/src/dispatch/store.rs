@@ -15,11 +15,12 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
 use tracing::{error, warn};
 
+use super::alert_memory::AlertMemory;
 use super::renewals::RenewalRecord;
 use super::tenant_alerts::TenantAlerts;
 use super::undelivered::FailedIntegrations;
 use crate::config::Config;
-use crate::records::packed::unpack;
+use crate::records::packed::{json, unpack};
 use crate::routing::delivery::Connect;
 use crate::routing::{CONFIGURATION, Routing, RoutingRecord};
 
@@ -29,11 +30,19 @@ const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// From one look for alerts that ended long ago to the next.
 const TIDY_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The most alerts of a rule that may use the reserve beyond its tenant's limit.
+const SMALL_RULE_ALERTS_MAX: usize = 100;
+
+/// The estimated memory of a posted alert without its texts, and the copies of these, including one in a listing.
+const POSTED_BYTES: usize = 1 << 10;
+const POSTED_COPIES: usize = 4;
+
 /// Alerts by tenant.
 #[derive(Debug)]
 pub(crate) struct AlertStore {
     pub(super) config: Arc<Config>,
     pub(super) records: Arc<dyn Records>,
+    pub(crate) memory: AlertMemory,
     services: Arc<dyn Connect>,
     clock: Arc<dyn Clock>,
     tenants: RwLock<BTreeMap<TenantId, Arc<Tenant>>>,
@@ -86,6 +95,7 @@ impl AlertStore {
         services: Arc<dyn Connect>,
     ) -> Self {
         Self {
+            memory: AlertMemory::new(config.alert_bytes_max),
             config,
             records,
             clock,
@@ -153,7 +163,7 @@ impl AlertStore {
     ///
     /// # Errors
     /// When it may not.
-    pub(crate) fn check_room(&self, tenant: &TenantId, new: usize) -> Result<(), Failure> {
+    pub(crate) fn check_count(&self, tenant: &TenantId, new: usize) -> Result<(), Failure> {
         let alerts_max = self.config.limits_of(tenant).alertmanager_max_alerts_count;
         let alerts = self.tenant(tenant).alerts.read().count();
         if new == 0 || alerts_max == 0 || alerts + new <= alerts_max {
@@ -163,6 +173,34 @@ impl AlertStore {
             "there are {alerts} alerts already, and the limit is {alerts_max} (--limits.alerts-max)"
         );
         Err(Failure::new(FailureKind::TooMany, "err-varve-too-many-alerts", text))
+    }
+
+    /// As [`Self::check_count`], for a rule that would have `total` alerts. Small rules have a reserve of a tenth of the limit,
+    /// so that a large rule cannot make them fail.
+    pub(crate) fn check_rule_count(
+        &self,
+        tenant: &TenantId,
+        new: usize,
+        total: usize,
+    ) -> Result<(), Failure> {
+        let Err(failure) = self.check_count(tenant, new) else { return Ok(()) };
+        let alerts_max = self.config.limits_of(tenant).alertmanager_max_alerts_count;
+        let reserve = alerts_max / 10;
+        let small = reserve.min(SMALL_RULE_ALERTS_MAX);
+        let excess = self.tenant(tenant).alerts.read().count().saturating_sub(alerts_max);
+        // Large rules can exceed the limit too, when their pending alerts begin to fire.
+        let prefix = RecordKind::Alert.key(tenant, &[""]);
+        let used = excess.min(self.memory.count_of_small_owners(&prefix, small));
+        if total <= small && used + new <= reserve { Ok(()) } else { Err(failure) }
+    }
+
+    /// Checks that a tenant may post `new` alerts. The last accepted requests may exceed its share of the memory.
+    pub(super) fn check_room(&self, tenant: &TenantId, new: usize) -> Result<(), Failure> {
+        let owner = RecordKind::Posted.key(tenant, &[]);
+        if new > 0 && !self.memory.has_room(&owner) {
+            return Err(self.memory.refusal(&owner, new));
+        }
+        self.check_count(tenant, new)
     }
 
     /// Whether a tenant's alerts have an owner.
@@ -245,13 +283,16 @@ impl AlertStore {
                 ),
             },
             RecordKind::Alert | RecordKind::Builtin => {
-                match read::<Alert>(record).map(|alert| alert.posted()) {
-                    Some(Some(posted)) => alerts().put_rule_alert(key, posted, revision),
-                    Some(None) => alerts().remove_source(key, self.clock.now_ms()),
-                    None => {}
+                let Some(alert) = read::<Alert>(record) else { return };
+                self.memory.set_record(key, Some(alert.memory_bytes()));
+                match alert.posted() {
+                    Some(posted) => alerts().put_rule_alert(key, posted, revision),
+                    None => alerts().remove_source(key, self.clock.now_ms()),
                 }
             }
             RecordKind::Posted => {
+                let text_bytes = json(&record.value).map_or(0, |text| text.len());
+                self.memory.set_record(key, Some(POSTED_BYTES + POSTED_COPIES * text_bytes));
                 let posted = read(record).into_iter();
                 posted.for_each(|posted| alerts().put_posted(key, posted, revision));
             }
@@ -281,6 +322,7 @@ impl AlertStore {
         match kind {
             RecordKind::Notify => alerts.set_routing(Arc::clone(&self.unconfigured)),
             RecordKind::Alert | RecordKind::Builtin | RecordKind::Posted => {
+                self.memory.set_record(key, None);
                 alerts.remove_source(key, self.clock.now_ms());
             }
             RecordKind::Renewal => drop(alerts.renewals.remove(key)),

@@ -1,12 +1,13 @@
-//! Notices when the notifications of the operator's tenant reach nobody, and sets that as a problem of this process. The
-//! receivers of other tenants are theirs to repair.
+//! Reports tenants whose notifications reach nobody, as a problem of this process. A tenant without receivers never falls back
+//! to those of another tenant.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::config::AlertmanagerConfig;
-use chassis::problems::ProblemKind;
+use chassis::problems::{ProblemKind, with_tenants};
+use model::TenantId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -18,6 +19,10 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Added to the time for which a failure counts, for flushes that are late.
 const MARGIN: Duration = Duration::from_secs(60);
+
+/// The problem of a tenant other than the operator's.
+const TENANT_UNDELIVERED: &str = "alerts of a tenant fire, but its receivers are missing or failing, and \
+    --alertmanager.config-file applies only to --rules.tenant; upload a working Alertmanager configuration for the tenant";
 
 /// The integrations whose last notification failed, as `receiver/webhook[0]`, each with the time until which that counts.
 #[derive(Debug, Default)]
@@ -59,11 +64,46 @@ impl Dispatcher {
         let problem = self.context.problems.handle(ProblemKind::NotificationsUndelivered);
         loop {
             self.context.tasks.ticker().next(INTERVAL).await;
-            problem.report(self.undelivered(&alertmanagers));
+            let own = self.undelivered_of_operator(&alertmanagers);
+            let mut others: Vec<TenantId> =
+                self.store.tenants().iter().map(|it| it.id.clone()).collect();
+            others.retain(|id| self.undelivered_of_tenant(id, &alertmanagers).is_some());
+            let others = (!others.is_empty()).then(|| with_tenants(TENANT_UNDELIVERED, &others));
+            problem.report(match (own, others) {
+                // The limit keeps the message from being abridged, which could separate the names from their marker.
+                (Some(own), Some(others)) => Some(format!("{own:.200}; also, {others}")),
+                (own, others) => own.or(others),
+            });
         }
     }
 
-    fn undelivered(&self, alertmanagers: &AlertmanagerQueues) -> Option<String> {
+    /// A warning if the alerts of a tenant other than the operator's reach nobody.
+    pub(crate) fn undelivered_of_tenant(
+        &self,
+        id: &TenantId,
+        alertmanagers: &AlertmanagerQueues,
+    ) -> Option<&'static str> {
+        let is_sent_elsewhere = match self.settings.borrow().has_alertmanagers {
+            true => alertmanagers.is_any_reachable(),
+            false => alertmanagers.has_any(),
+        };
+        if is_sent_elsewhere || *id == self.config.tenant_of_files() {
+            return None;
+        }
+        let tenant = self.store.tenant(id);
+        let fence = self.fence(id);
+        let alerts = tenant.alerts.read();
+        let config = &alerts.routing.config;
+        let is_failing = fence.is_some() && tenant.failed.first(config).is_some();
+        if !is_failing && config.receivers.iter().any(|it| !it.integrations.is_empty()) {
+            return None;
+        }
+        let now_ms = self.now_ms();
+        let is_any_firing = alerts.alerts().any(|held| !held.alert.is_resolved_at(now_ms));
+        is_any_firing.then_some(TENANT_UNDELIVERED)
+    }
+
+    fn undelivered_of_operator(&self, alertmanagers: &AlertmanagerQueues) -> Option<String> {
         let settings = Arc::clone(&self.settings.borrow());
         let id = self.config.tenant_of_files();
         let tenant = self.store.tenant(&id);

@@ -8,6 +8,7 @@
 //! In this order nothing is sent that is not recorded, and the next rule sees what this one has stored. An evaluation that is
 //! refused leaves nothing behind but the alerts that it had recorded by then.
 
+mod alert_limits;
 mod expressions;
 mod queries;
 mod restoration;
@@ -24,16 +25,21 @@ use alerting::group::{AlertingRule, RecordingRule, Rule, RuleGroupId};
 use alerting::outage::{LastOutage, is_watchdog};
 use alerting::posted_alert::{Fingerprint, PostedAlert};
 use alerting::template::QueryAnswers;
+use chassis::problems::ProblemHandle;
 use cluster::TimeSeries;
 use cluster::records::{Fence, RecordWrite, RecordWriteError};
+use model::failure::FailureCause;
+use model::time::millis;
 use model::{Failure, Labels, TimestampMs};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::book::HeldGroup;
+use crate::dispatch::alert_memory::MemoryClaim;
 use crate::records::packed::pack;
 use crate::records::split_writes;
-use crate::rules::{PENDING_RESULTS_MAX, RuleRunner, Turn, time_series};
+use crate::rules::turns::{Interruptions, PENDING_RESULTS_MAX, QueryDurations, TurnRequest};
+use crate::rules::{RuleRunner, time_series};
 
 /// What this process knows of a rule of its own. Clones share what is large: each evaluation begins with one, and users are
 /// shown others.
@@ -54,6 +60,16 @@ pub(crate) struct RuleState {
     interrupted: Arc<BTreeMap<Fingerprint, Alert>>,
     /// When the Alertmanagers of `alerting` were last told of each alert. All clones have the same.
     told_ms: Arc<Mutex<HashMap<Fingerprint, TimestampMs>>>,
+    durations: QueryDurations,
+    memory: Option<Arc<MemoryClaim>>,
+    /// Set while a limit refuses alerts of the rule.
+    refusal: Option<ProblemHandle>,
+}
+
+/// The outcome of an alerting rule's queries and templates, before anything is written.
+struct ComputedAlerts {
+    resumed: BTreeMap<Fingerprint, Alert>,
+    evaluated: Result<EvaluatedAlerts, EvaluationError>,
 }
 
 /// A rule that is to be evaluated.
@@ -76,11 +92,23 @@ pub(crate) enum EvaluationFailure {
     /// People see the text.
     #[error("{0}")]
     Failed(String),
+    /// Other queries hold the memory that the rule needs.
+    #[error("{0}")]
+    QueryMemory(String),
+}
+
+impl EvaluationFailure {
+    const fn lacks_memory(&self) -> bool {
+        matches!(self, Self::QueryMemory(_))
+    }
 }
 
 impl From<Failure> for EvaluationFailure {
     fn from(failure: Failure) -> Self {
-        Self::Failed(failure.message.into_owned())
+        match failure.is(FailureCause::TotalQueryMemory) {
+            true => Self::QueryMemory(failure.message.into_owned()),
+            false => Self::Failed(failure.message.into_owned()),
+        }
     }
 }
 
@@ -119,20 +147,33 @@ impl RuleState {
 impl RuleEvaluation<'_> {
     /// Evaluates a rule of the group, by its number. `state` is what came of it last. `false` if the group has another
     /// owner; all other failures are part of the state.
-    pub(crate) async fn run(&self, index: usize, state: &mut RuleState, turn: Turn<'_>) -> bool {
-        let (begun, begun_ms) = (Instant::now(), self.runner.now_ms());
-        let done = match &self.group.rules.rules[index] {
-            Rule::Recording(rule) => self.record(rule, state, turn).await,
+    pub(crate) async fn run(
+        &self,
+        index: usize,
+        state: &mut RuleState,
+        interruptions: &Interruptions,
+    ) -> bool {
+        let rule = &self.group.rules.rules[index];
+        let mut request = TurnRequest {
+            interruptions,
+            may_hang: self.may_hang(rule.expression()),
+            durations: state.durations,
+            begun: Instant::now(),
+        };
+        let done = match rule {
+            Rule::Recording(rule) => self.record(rule, state, &mut request).await,
             Rule::Alerting(rule) => {
-                self.alert(rule, &self.group.rule_keys[index], state, turn).await
+                self.alert(rule, &self.group.rule_keys[index], state, &mut request).await
             }
         };
         let error = match done {
             Ok(()) => None,
-            Err(EvaluationFailure::Failed(text)) => Some(text),
             Err(EvaluationFailure::NotOwned) => return false,
+            Err(failure) => Some(failure.to_string()),
         };
-        let took = begun.elapsed();
+        state.durations = request.durations;
+        let took = request.begun.elapsed();
+        let begun_ms = self.runner.now_ms() - millis(took);
         self.runner.metrics.rule_duration.observe(took.as_secs_f64());
         if let Some(reason) = &error {
             let (group, rule) = (self.group.id.to_string(), self.group.rules.rules[index].name());
@@ -149,61 +190,85 @@ impl RuleEvaluation<'_> {
         self.at_ms - self.group.query_offset_ms
     }
 
-    async fn record<'a>(
-        &'a self,
+    async fn record(
+        &self,
         rule: &RecordingRule,
         state: &mut RuleState,
-        mut turn: Turn<'a>,
+        request: &mut TurnRequest<'_>,
     ) -> Result<(), EvaluationFailure> {
-        let result = self.query(&rule.expression, self.sample_ms()).await?;
-        let result = result.into_iter().map(|series| (series.labels.clone(), series)).collect();
+        let query = || self.query_if_owned(&rule.expression);
+        let (result, mut turn) =
+            self.runner.turns.run(request, query, EvaluationFailure::lacks_memory).await;
+        let result = result?.into_iter().map(|series| (series.labels.clone(), series)).collect();
         let series = recorded(rule, self.group.rules.limit, result)?;
         self.runner.turns.free(&mut turn, series.len().max(state.series.len()));
         let series = series.into_iter().map(|(labels, series)| TimeSeries { labels, ..series });
         self.store(series.collect(), state).await
     }
 
-    async fn alert<'a>(
-        &'a self,
+    async fn compute_alerts(
+        &self,
         rule: &AlertingRule,
-        rule_key: &str,
-        state: &mut RuleState,
-        mut turn: Turn<'a>,
-    ) -> Result<(), EvaluationFailure> {
-        let result = self.query(&rule.expression, self.sample_ms()).await;
-        if result.is_err() && self.has_exceeded_tolerance(state) {
-            self.resolve_all(rule_key, state).await?;
-        }
+        owner: &str,
+        state: &RuleState,
+    ) -> Result<ComputedAlerts, EvaluationFailure> {
+        let result = self.query_if_owned(&rule.expression).await?;
         // Native histograms count as zero, as in Prometheus.
         let value = |series: &TimeSeries| series.samples.first().map_or(0.0, |it| it.value);
         let result: Vec<(Labels, f64)> =
-            result?.into_iter().map(|series| (series.labels.clone(), value(&series))).collect();
+            result.into_iter().map(|series| (series.labels.clone(), value(&series))).collect();
         let resumed = self.resumed(state).await;
         let mut known = Arc::clone(&state.alerts);
         if !resumed.is_empty() {
             Arc::make_mut(&mut known).extend(resumed.clone());
         }
-        let mut evaluated = match self.step(rule, &known, &result).await? {
+        let bytes_max = self.runner.alerts.memory.allowance(owner);
+        let evaluated = self.step(rule, &known, &result, bytes_max).await?;
+        Ok(ComputedAlerts { resumed, evaluated })
+    }
+
+    async fn alert(
+        &self,
+        rule: &AlertingRule,
+        rule_key: &str,
+        state: &mut RuleState,
+        request: &mut TurnRequest<'_>,
+    ) -> Result<(), EvaluationFailure> {
+        let owner = self.group.id.rule(rule_key);
+        let previous = &*state;
+        let compute = || self.compute_alerts(rule, &owner, previous);
+        let (computed, mut turn) =
+            self.runner.turns.run(request, compute, EvaluationFailure::lacks_memory).await;
+        let has_failed = computed.as_ref().is_err_and(|it| *it != EvaluationFailure::NotOwned);
+        if has_failed && self.has_exceeded_tolerance(state) {
+            self.resolve_all(rule_key, state).await?;
+        }
+        let ComputedAlerts { resumed, evaluated } = computed?;
+        let mut evaluated = match evaluated {
             Ok(evaluated) => evaluated,
+            Err(EvaluationError::TooLarge { count }) => {
+                self.report_refusal(rule, state);
+                return Err(self.runner.alerts.memory.refusal(&owner, count).into());
+            }
             Err(error @ EvaluationError::TooManyAlerts { .. }) => {
+                state.refusal = None;
                 self.resolve_all(rule_key, state).await?;
                 return Err(error.into());
             }
             Err(error) => return Err(error.into()),
         };
         let interrupted = self.apply_resumed(rule, resumed, state, &mut evaluated);
+        let admitted = self.admit(rule, &owner, state, &mut evaluated);
         if state.evaluated_ms.is_none() && state.alerts.is_empty() {
             self.restore(rule, &mut evaluated).await;
         }
         // New alerts are written last. If they are refused, the end of a storm can still make room for them.
         evaluated.changed.sort_by_key(|it| !state.alerts.contains_key(it));
-        let is_new =
-            |it: &&Fingerprint| evaluated.alerts.contains_key(it) && !state.alerts.contains_key(it);
-        let new = evaluated.changed.iter().filter(is_new).count();
-        let check_room = |new| self.runner.alerts.check_room(&self.group.id.tenant, new);
-        check_room(new)?;
         // The tenant's limit does not count alerts whose writes are pending.
-        if new == 0 || check_room(PENDING_RESULTS_MAX).is_ok() {
+        let tenant = &self.group.id.tenant;
+        if matches!(admitted, Ok(0) | Err(_))
+            || self.runner.alerts.check_count(tenant, PENDING_RESULTS_MAX).is_ok()
+        {
             self.runner.turns.free(&mut turn, evaluated.alerts.len().max(state.alerts.len()));
         }
         self.write_alerts(rule_key, &evaluated, state).await?;
@@ -213,7 +278,8 @@ impl RuleEvaluation<'_> {
         let sample_ms = self.sample_ms();
         let series = evaluated.series.into_iter();
         let series = series.map(|(labels, value)| time_series(labels, sample_ms, value));
-        self.store(series.collect(), state).await
+        self.store(series.collect(), state).await?;
+        admitted.map(drop).map_err(EvaluationFailure::from)
     }
 
     /// Whether an outage has prevented all results of a rule for longer than alerts are kept.
@@ -232,6 +298,7 @@ impl RuleEvaluation<'_> {
         let ended = end_alerts(&state.alerts, self.at_ms);
         self.write_alerts(rule_key, &ended, state).await?;
         state.alerts = Arc::new(ended.alerts);
+        state.memory = None;
         Ok(())
     }
 
@@ -242,6 +309,7 @@ impl RuleEvaluation<'_> {
         rule: &AlertingRule,
         known: &BTreeMap<Fingerprint, Alert>,
         result: &[(Labels, f64)],
+        bytes_max: usize,
     ) -> Result<Result<EvaluatedAlerts, EvaluationError>, EvaluationFailure> {
         let settings = Arc::clone(&self.runner.settings.borrow());
         let mut answers = QueryAnswers::default();
@@ -253,6 +321,7 @@ impl RuleEvaluation<'_> {
             let step = AlertingStep {
                 rule,
                 limit: self.group.rules.limit,
+                bytes_max,
                 known,
                 result,
                 at_ms: self.at_ms,

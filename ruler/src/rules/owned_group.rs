@@ -29,6 +29,7 @@ use crate::rules::RuleRunner;
 use crate::rules::evaluation::{RuleEvaluation, RuleState};
 use crate::rules::metrics::GroupCounters;
 use crate::rules::orphans::send_resolved;
+use crate::rules::turns::Interruptions;
 
 /// A group that this process evaluates.
 #[derive(Debug)]
@@ -154,12 +155,14 @@ impl OwnedGroup {
     ) -> bool {
         // Turns are granted in order, so one batch often holds them all. In a single task, it would limit the ruler to one core.
         let mut tasks = JoinSet::new();
+        let interruptions = Arc::new(Interruptions::default());
         for index in batch.clone() {
+            let interruptions = Arc::clone(&interruptions);
             let (owned, runner, group) = (Arc::clone(self), Arc::clone(runner), Arc::clone(group));
             tasks.spawn(async move {
                 let evaluation =
                     RuleEvaluation { runner: &runner, group: &group, fence: &owned.fence, at_ms };
-                owned.evaluate_rule(&evaluation, index).await
+                owned.evaluate_rule(&evaluation, index, &interruptions).await
             });
         }
         let mut is_owned = true;
@@ -173,10 +176,14 @@ impl OwnedGroup {
     }
 
     /// `false` if the group has another owner.
-    async fn evaluate_rule(&self, evaluation: &RuleEvaluation<'_>, index: usize) -> bool {
-        let turn = evaluation.turn(index).await;
+    async fn evaluate_rule(
+        &self,
+        evaluation: &RuleEvaluation<'_>,
+        index: usize,
+        interruptions: &Interruptions,
+    ) -> bool {
         let mut rule = self.state.lock().rules[index].clone();
-        if !evaluation.runner.owns(&self.fence) || !evaluation.run(index, &mut rule, turn).await {
+        if !evaluation.run(index, &mut rule, interruptions).await {
             return false;
         }
         self.counters.evaluations.inc();

@@ -41,6 +41,7 @@ fn evaluated(rule: &str, result: &[(Labels, f64)]) -> Result<StepOutcome, Evalua
         result,
         at_ms: 0,
         outage: None,
+        bytes_max: usize::MAX,
         external_labels: &Labels::from_pairs([("foo", "bar"), ("dings", "bums")]),
         external_url: "http://localhost:1234",
         answers: &QueryAnswers::default(),

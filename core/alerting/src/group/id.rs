@@ -48,6 +48,13 @@ impl RuleGroupId {
         record_key::prefix(ALERT, &self.parts())
     }
 
+    /// The part that the keys of a rule's alerts have before their last slash.
+    #[must_use]
+    pub fn rule(&self, rule_key: &str) -> String {
+        let [tenant, namespace, name] = self.parts();
+        record_key::key(ALERT, &[tenant, namespace, name, rule_key])
+    }
+
     /// The key of an alert of the rule with this key (`RuleGroup::rule_keys`).
     #[must_use]
     pub fn alert(&self, rule_key: &str, fingerprint: Fingerprint) -> String {

@@ -101,6 +101,7 @@ impl<'a> EvaluatedRule<'a> {
                 result,
                 at_ms: scope.at_ms,
                 outage: None,
+                bytes_max: usize::MAX,
                 external_labels: &scope.test.external_labels,
                 external_url: &scope.test.external_url,
                 local_zone: &scope.test.local_zone,

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chassis::problems::ProblemKind;
+use chassis::access::Scope;
+use chassis::problems::{ProblemKind, restrict_tenants};
 use proto::meta::{HealthReport, Problem, ReportAnswer};
 use serde::{Deserialize, Serialize};
 
-use super::{ReplicaOverview, ReplicaState};
+use super::{Overview, ReplicaOverview, ReplicaState};
 
 /// One problem of one process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,6 +18,17 @@ pub struct ProblemOverview {
     pub kind: String,
     /// The cause and the remedy.
     pub message: String,
+}
+
+impl Overview {
+    /// Removes the tenants outside `scope` from the problems' lists of affected tenants.
+    #[must_use]
+    pub fn restricted_to(mut self, scope: &Scope) -> Self {
+        for problem in &mut self.problems {
+            problem.message = restrict_tenants(&problem.message, scope);
+        }
+        self
+    }
 }
 
 impl ProblemOverview {

@@ -16,6 +16,9 @@ use crate::config::target::Role;
 /// The largest value of `--storage.exemplars.max-exemplars`.
 const EXEMPLARS_MAX: u64 = 100_000_000;
 
+/// The smallest memory budget of alerts.
+const ALERT_BYTES_MIN: u64 = 64 << 20;
+
 /// Settings that are checked.
 #[derive(Debug)]
 pub(super) struct Settings {
@@ -61,7 +64,7 @@ impl Settings {
             tenancy_enabled,
             takes_writes: target.has(Role::Gateway),
             has_admin_api: config.web.web_enable_admin_api,
-            rules_max: config.ruler.evaluations_max,
+            rules_max: config.ruler.queries_max(),
             external_labels: file.external_labels(),
             limits: limits.clone(),
             ..config.querier.clone()
@@ -82,13 +85,7 @@ impl Settings {
         {
             return Err(StartError::NoPeers);
         }
-        let ruler = ruler::Config {
-            tenancy_enabled,
-            lookback_ms: config.querier.lookback_ms,
-            cors_origin: Some(config.web.web_cors_origin.clone()),
-            limits,
-            ..config.ruler.clone()
-        };
+        let ruler = ruler::Config { limits, ..of_ruler(config) };
         ruler.validate().map_err(ruler::Error::from)?;
         // The stored retention replaces all of this but the distributions.
         let raw = Duration::from_millis(requested.validated_age_ms().unsigned_abs());
@@ -97,6 +94,20 @@ impl Settings {
             bytes_max: requested.bytes.filter(|bytes| *bytes > 0),
         };
         Ok(Self { gateway, ingester, querier, ruler, compactor })
+    }
+}
+
+fn of_ruler(config: &Config) -> ruler::Config {
+    // An ingester needs most of the memory for its series.
+    let divisor = if config.target.has(Role::Ingester) { 4 } else { 2 };
+    let alert_bytes = (config.ingester.memory_limit_bytes() / divisor).max(ALERT_BYTES_MIN);
+    let is_derived = !config.flags.is_given("limits.alerts-max");
+    ruler::Config {
+        tenancy_enabled: config.tenancy_enabled,
+        lookback_ms: config.querier.lookback_ms,
+        cors_origin: Some(config.web.web_cors_origin.clone()),
+        alert_bytes_max: usize::try_from(alert_bytes).ok().filter(|_| is_derived),
+        ..config.ruler.clone()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::config::Config;
-use crate::rules::PENDING_RESULTS_MAX;
+use crate::rules::turns::PENDING_RESULTS_MAX;
 use crate::testing::RulerSite;
 
 /// How many of 400 rules of this kind have stored a series with `text` after the time of one write.
@@ -23,7 +23,8 @@ async fn concurrent_writes(kind: &str, text: &str) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn a_limited_number_of_rules_wait_for_their_writes_without_delaying_others() {
-    let expected = PENDING_RESULTS_MAX + Config::default().evaluations_max;
+    // The regular turns, and those for fast rules.
+    let expected = PENDING_RESULTS_MAX + 2 * Config::default().evaluations_max;
     assert_eq!(concurrent_writes("record", "rule").await, expected);
     assert_eq!(concurrent_writes("alert", "firing").await, expected);
 }
@@ -37,4 +38,38 @@ async fn independent_rules_of_a_group_run_in_separate_tasks() {
     // One evaluation interval.
     site.at(150).await;
     assert_eq!(site.samples.query_tasks.lock().len(), rules.len());
+}
+
+/// Thirty groups with five rules of this definition each, and a fast alert in the same file.
+fn beside_slow_groups(definition: &str) -> RulerSite {
+    let rules: Vec<_> = (0..5).map(|i| format!("{{alert: Slow{i}, {definition}}}")).collect();
+    let rules = rules.join(", ");
+    let groups: Vec<_> =
+        (0..30).map(|i| format!("{{name: g{i}, interval: 2s, rules: [{rules}]}}")).collect();
+    let fast = "{name: fast, interval: 2s, rules: [{alert: Outage, expr: outage}]}";
+    RulerSite::start(&format!("groups: [{}, {fast}]", groups.join(", ")))
+}
+
+#[tokio::test(start_paused = true)]
+async fn rules_that_time_out_do_not_delay_the_alert_of_another_group() {
+    let in_template = r#"expr: vector(1), labels: {a: '{{ query "latency" }}'}"#;
+    // Slow from their first evaluation, suddenly slow, after their first timeouts, and slow in a template.
+    for (definition, slow_s, outage_s) in [
+        ("expr: latency", 0, 1_i64),
+        ("expr: latency", 4, 6),
+        ("expr: latency", 0, 130),
+        (in_template, 0, 3),
+    ] {
+        let site = beside_slow_groups(definition);
+        site.samples.add("outage a", outage_s, 900, 1.0);
+        site.at(slow_s).await;
+        *site.samples.slow_text.lock() = Some("latency");
+        site.at(outage_s.unsigned_abs() + 6).await;
+        let alerts = site.keys("alert/").await;
+        assert!(
+            alerts.iter().any(|key| key.contains("Outage")),
+            "{definition} {slow_s} {outage_s}"
+        );
+        site.parts.context.tasks.stop();
+    }
 }

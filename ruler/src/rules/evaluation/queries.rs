@@ -13,7 +13,6 @@ use tracing::warn;
 
 use super::expressions::lookback_ms;
 use super::{EvaluationFailure, RuleEvaluation};
-use crate::rules::Turn;
 
 /// Queries that the templates of a rule may have at one instant, for all of its alerts together.
 const TEMPLATE_QUERIES_MAX: usize = 1_000;
@@ -25,13 +24,20 @@ const RECENT_MS: i64 = 11 * 3_600_000;
 const FAILING_ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl RuleEvaluation<'_> {
-    /// Waits until a rule of the group, by its number, may be evaluated.
-    pub(crate) async fn turn(&self, index: usize) -> Turn<'_> {
-        let expression = self.group.rules.rules[index].expression();
-        self.runner
-            .turns
-            .acquire(self.group.rules.reads_sources || self.may_read_archive(expression))
-            .await
+    /// Whether an expression may read the archive or sources.
+    pub(super) fn may_hang(&self, expression: &Expression) -> bool {
+        self.group.rules.reads_sources || self.may_read_archive(expression)
+    }
+
+    /// The result of a rule's expression. The ruler may have lost the group while the rule waited for its turn.
+    pub(super) async fn query_if_owned(
+        &self,
+        expression: &Arc<Expression>,
+    ) -> Result<Vec<TimeSeries>, EvaluationFailure> {
+        if !self.runner.owns(self.fence) {
+            return Err(EvaluationFailure::NotOwned);
+        }
+        self.query(expression, self.sample_ms()).await
     }
 
     fn may_read_archive(&self, expression: &Expression) -> bool {

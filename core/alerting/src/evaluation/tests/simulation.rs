@@ -122,6 +122,7 @@ impl Simulation {
                 result,
                 at_ms,
                 outage: None,
+                bytes_max: usize::MAX,
                 external_labels,
                 external_url,
                 answers: answers_so_far,
