@@ -204,7 +204,9 @@ impl<'a> ReplicaLabels<'a> {
 
     fn warning(&self) -> Warning {
         let cluster = match self.cluster {
-            Some((name, _)) => format!("--ha-tracker.cluster={name}"),
+            Some((name, _)) => format!(
+                "--ha-tracker.cluster={name}, provided that no other shard or cluster has the same `{name}`"
+            ),
             None => DEFAULT_CLUSTER.to_owned(),
         };
         let text = format!(
@@ -265,7 +267,7 @@ mod tests {
             });
             if let Some(Warning { text, .. }) = warning {
                 assert!(
-                    text.ends_with("replica=replica --ha-tracker.cluster=prometheus"),
+                    text.contains("replica=replica --ha-tracker.cluster=prometheus, provided"),
                     "{text}"
                 );
                 minutes.push(*minute);
