@@ -5,6 +5,7 @@
 
 mod handle;
 mod refused_series;
+mod tenants;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -22,6 +23,7 @@ use prometheus_client::registry::Registry;
 pub use self::handle::ProblemHandle;
 pub(crate) use self::handle::Slots;
 pub use self::refused_series::RefusedSeries;
+pub use self::tenants::{restrict_tenants, with_tenants};
 use crate::certificates::CertificateReports;
 
 /// A condition that an operator has to know about.
@@ -81,6 +83,8 @@ pub enum ProblemKind {
     DeleteHeld,
     /// Rules are still evaluated, although no running ruler has their file.
     RulesWithoutFile,
+    /// A rule exceeds the limit on the number or the memory of alerts.
+    AlertsRefused,
     /// The stored groups of a PrometheusRule differ from the object, and no ruler can update them.
     KubernetesRulesOutdated,
     /// Different OTLP resources write to the same series.
@@ -147,6 +151,7 @@ impl ProblemKind {
         Self::Drill,
         Self::DeleteHeld,
         Self::RulesWithoutFile,
+        Self::AlertsRefused,
         Self::KubernetesRulesOutdated,
         Self::OtlpResourcesMerged,
         Self::PointsMerged,
@@ -192,6 +197,7 @@ impl ProblemKind {
             Self::Drill => "drill",
             Self::DeleteHeld => "delete_held",
             Self::RulesWithoutFile => "rules_without_file",
+            Self::AlertsRefused => "alerts_refused",
             Self::KubernetesRulesOutdated => "kubernetes_rules_outdated",
             Self::OtlpResourcesMerged => "otlp_resources_merged",
             Self::PointsMerged => "points_merged",
