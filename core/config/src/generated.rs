@@ -10,7 +10,7 @@ use super::sections::scrape::Job;
 use super::{shown, yaml};
 
 /// Keys that a file shows, but whose values an object may take from a Secret.
-const REFERENCED_KEYS: [&str; 5] = ["username", "access_key", "client_id", "ca", "cert"];
+const REFERENCED_KEYS: [&str; 4] = ["username", "client_id", "ca", "cert"];
 
 impl ConfigFile {
     /// Whether the file, or one that it names, has a job with this name.
@@ -29,6 +29,8 @@ impl ConfigFile {
             return Err("the global section of the configuration is invalid".to_owned());
         }
         let mut job: Job = yaml::read(&yaml::from_json(job)).map_err(|error| error.reason)?;
+        let clusters = job.inline.discovery.kubernetes_sd_configs.as_deref().unwrap_or_default();
+        let names_api_server = clusters.iter().any(|entry| entry.own.api_server.is_some());
         if let Some(With { own, inline }) = &self.sections.kubernetes_resources {
             let entries = job.inline.discovery.kubernetes_sd_configs.iter_mut().flatten();
             for entry in entries.filter(|entry| entry.own.api_server.is_none()) {
@@ -41,22 +43,33 @@ impl ConfigFile {
         let global = self.sections.global.as_ref().map_or(&usual, |Checked(global)| global);
         ScrapeJob::with_shown(job, global, |job| {
             let mut value = shown::value(job)?;
-            cover(&mut value);
+            cover(&mut value, &REFERENCED_KEYS);
+            cover_discovery(&mut value, names_api_server);
             shown::section(&value)
         })
     }
 }
 
-fn cover(value: &mut Value) {
+/// Covers the credentials that an object gives its service discovery.
+///
+/// The connection of `kubernetes_resources` is shown as in the file. The shown text is part of a job's ID, on which gateways
+/// of different versions must agree.
+fn cover_discovery(job: &mut Value, names_api_server: bool) {
+    for (key, entries) in job.as_object_mut().into_iter().flatten() {
+        if key.ends_with("_sd_configs") && (names_api_server || key != "kubernetes_sd_configs") {
+            for entry in entries.as_array_mut().into_iter().flatten() {
+                cover(entry, &REFERENCED_KEYS);
+                cover(entry, &["access_key"]);
+            }
+        }
+    }
+}
+
+fn cover(value: &mut Value, keys: &[&str]) {
     for (key, value) in value.as_object_mut().into_iter().flatten() {
-        match value {
-            Value::String(text) if REFERENCED_KEYS.contains(&key.as_str()) => {
-                *text = crate::values::COVER.into();
-            }
-            Value::Array(entries) if key.ends_with("_sd_configs") => {
-                entries.iter_mut().for_each(cover);
-            }
-            other => cover(other),
+        match keys.contains(&key.as_str()) && value.is_string() {
+            true => *value = crate::values::COVER.into(),
+            false => cover(value, keys),
         }
     }
 }

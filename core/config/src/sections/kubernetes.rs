@@ -164,4 +164,16 @@ mod tests {
         }
         assert_ne!(first.id, job("user-2").id);
     }
+
+    #[test]
+    fn only_the_discovery_login_of_an_object_is_covered_so_that_monitors_keep_their_ids() {
+        let mut entry =
+            json!({ "api_server": "http://127.0.0.1:1", "basic_auth": { "username": "user-1" } });
+        let file = file(&entry.to_string()).unwrap();
+        entry["role"] = json!("pod");
+        for (entry, is_shown) in [(json!({ "role": "pod" }), true), (entry, false)] {
+            let job = json!({ "job_name": "a", "kubernetes_sd_configs": [entry] });
+            assert_eq!(file.generated_job(&job).unwrap().shown.contains("user-1"), is_shown);
+        }
+    }
 }
