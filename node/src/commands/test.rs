@@ -71,7 +71,7 @@ impl Test {
 }
 
 impl RuleTests {
-    /// Runs the tests of every file. Returns whether at least one has run, and all have passed.
+    /// Runs the tests of every file. Returns whether all have passed.
     fn run(&self, out: &mut impl Write, errors: &mut impl Write) -> anyhow::Result<bool> {
         let wanted = (!self.run.is_empty()).then(|| GoSearch::new(&self.run.join("|")));
         let wanted = wanted.transpose().context("--run")?;
@@ -91,13 +91,12 @@ impl RuleTests {
             writeln!(out)?;
             suites.push(suite);
         }
-        let has_run = !suites.iter().all(Suite::is_empty);
-        if !has_run {
+        if suites.iter().all(Suite::is_empty) {
             let reason =
                 if wanted.is_some() { "no test matches --run" } else { "the files have no tests" };
-            writeln!(errors, "FAILED: nothing to check: {reason}")?;
+            writeln!(errors, "WARNING: nothing to check: {reason}")?;
         }
-        let has_passed = has_run && suites.iter().all(Suite::has_passed);
+        let has_passed = suites.iter().all(Suite::has_passed);
         if let Some(path) = &self.junit {
             let report = Report { suites }.to_xml()?;
             fs::write(path, report).with_context(|| format!("cannot write {}", path.display()))?;

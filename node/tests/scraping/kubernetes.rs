@@ -287,7 +287,11 @@ fn the_check_of_a_gitops_tree_finds_every_object_and_names_the_unchecked_files()
     write("prod/kustomization.yaml", "---\npatches: [{path: patch.yaml}]\n");
     write("prod/patch.yaml", "kind: Probe\nmetadata: {name: a}\nspec: {interval: 1m}\n");
     symlink(&root, root.join("prod/cycle")).expect("there is room");
+    write("service.yaml", "kind: Service\n");
     check("", 1, "found no ServiceMonitor");
+    check("service.yaml", 0, "found no ServiceMonitor");
+    write("empty.yaml", "");
+    check("empty.yaml", 1, "found no ServiceMonitor");
     check("chart/Chart.yaml", 1, "it has no kind");
 
     let spec = "spec: {staticConfigs: [{targets: [a]}]}";
@@ -306,18 +310,14 @@ fn the_check_of_a_gitops_tree_finds_every_object_and_names_the_unchecked_files()
 }
 
 #[test]
-fn a_check_with_nothing_to_check_fails() {
+fn the_commands_of_promtool_succeed_with_a_warning_if_there_is_nothing_to_check() {
     let file = tempfile::NamedTempFile::new().expect("there is room");
     fs::write(&file, "tests: [{name: a}]").expect("there is room");
     let path = file.path().to_str().expect("the path is text");
-    let commands: [&[&str]; 4] = [
-        &["check", "manifests", "-"],
-        &["check", "metrics"],
-        &["check", "rules"],
-        &["test", "rules", "--run=b", path],
-    ];
+    let commands: [&[&str]; 3] =
+        [&["check", "metrics"], &["check", "rules"], &["test", "rules", "--run=b", path]];
     for command in commands {
         let (code, output) = run(command);
-        assert!(code == Some(1) && output.contains(" to check"), "{command:?}: {output}");
+        assert!(code == Some(0) && output.contains("nothing to check"), "{command:?}: {output}");
     }
 }

@@ -89,7 +89,7 @@ impl ManifestCheck {
                 }
             }
         }
-        summary.finish()
+        summary.finish(self.files.iter().any(|path| path.is_dir()))
     }
 
     /// Makes a PrometheusRule invalid if a ruler would not store it.
@@ -130,8 +130,9 @@ impl Summary {
         self.errors.push(printable(&format!("{file}: {reason}")));
     }
 
-    fn finish(self) -> anyhow::Result<()> {
-        if !self.skipped_kinds.is_empty() {
+    fn finish(self, has_directory: bool) -> anyhow::Result<()> {
+        let has_other_kinds = !self.skipped_kinds.is_empty();
+        if has_other_kinds {
             let kinds = Vec::from_iter(self.skipped_kinds).join(", ");
             print(&format!("skipped other kinds: {kinds}"))?;
         }
@@ -141,10 +142,12 @@ impl Summary {
         if !self.errors.is_empty() {
             bail!(self.errors.join("\n"));
         }
-        ensure!(
-            self.valid_count > 0,
-            "found no ServiceMonitor, PodMonitor, Probe, ScrapeConfig or PrometheusRule to check"
-        );
+        if self.valid_count == 0 {
+            let text = "found no ServiceMonitor, PodMonitor, Probe, ScrapeConfig or PrometheusRule";
+            // A commit hook passes every changed manifest, and many charts have no monitor.
+            ensure!(has_other_kinds && !has_directory, "{text}");
+            print(text)?;
+        }
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use clap::{Args, ValueEnum};
 
 use super::LINT_EXIT_CODE;
-use crate::commands::output::{ExitWith, print};
+use crate::commands::output::{ExitWith, print, report};
 
 /// The largest input that is checked.
 const INPUT_BYTES_MAX: u64 = 1 << 30;
@@ -36,7 +36,9 @@ impl MetricsCheck {
         let (mut input, mut page) = (io::stdin().lock().take(INPUT_BYTES_MAX + 1), Vec::new());
         input.read_to_end(&mut page).context("cannot read standard input")?;
         ensure!(input.limit() > 0, "the input exceeds the limit of {INPUT_BYTES_MAX} bytes");
-        ensure!(!page.is_empty(), "nothing to check: standard input is empty");
+        if page.is_empty() {
+            report("WARNING: nothing to check: standard input is empty");
+        }
         let has_mark =
             matches!(page[..], [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
         ensure!(!has_mark, "the input starts with a byte order mark; write UTF-8 without one");

@@ -109,17 +109,15 @@ impl Rules {
             config::open_file(path).and_then(read)
         };
         let text = match text {
-            // A pipe from a failed command, or an empty list of files, must not pass.
-            Ok(text) if is_input && text.is_empty() => {
-                writeln!(errors, "  FAILED: nothing to check: standard input is empty")?;
-                return Ok(Verdict::Wrong);
-            }
             Ok(text) => text,
             Err(error) => {
                 writeln!(errors, "  FAILED: {error}")?;
                 return Ok(Verdict::Wrong);
             }
         };
+        if is_input && text.is_empty() {
+            writeln!(errors, "  WARNING: nothing to check: standard input is empty")?;
+        }
         match RuleFile::read(&name, &text, &self.syntax.options()) {
             Ok(file) => self.check_groups(&file, out, errors),
             Err(mistakes) => {
