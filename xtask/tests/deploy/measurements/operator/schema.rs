@@ -1,4 +1,4 @@
-//! Varve must translate or explicitly reject each field of the monitors' definitions.
+//! Varve must translate or explicitly reject each field of the definitions of monitors, Probe and ScrapeConfig.
 //!
 //! Each field gets an object of its own, because only the first error of an object is reported. Each mapping also gets an
 //! invented field. If that is not called unknown, another error hides the result for the mapping's real fields.
@@ -17,13 +17,18 @@ const INVENTED: &str = "inventedField";
 const NEEDED: &str = "
 {name: a, operator: Exists, url: '127.0.0.1:1', tokenUrl: 'http://127.0.0.1:1', targetLabel: a, secret: {name: a, key: a},
  credentials: {name: a, key: a}, username: {name: a, key: a}, password: {name: a, key: a},
+ accessKey: {name: a, key: a}, secretKey: {name: a, key: a},
  prober: {url: '127.0.0.1:1'}, targets: {staticConfig: {static: [a]}}, static: [a]}";
 
 #[test]
 #[ignore = "needs the Prometheus Operator"]
 fn no_field_of_the_definitions_is_unknown() {
-    let (needed, mut cases) = (yaml(NEEDED), Vec::new());
-    for kind in ["ServiceMonitor", "PodMonitor", "Probe"] {
+    let mut cases = Vec::new();
+    for kind in ["ServiceMonitor", "PodMonitor", "Probe", "ScrapeConfig"] {
+        let mut needed = yaml(NEEDED);
+        if kind == "ScrapeConfig" {
+            needed["targets"] = json!(["a"]);
+        }
         let files = manifests("setup", &["CustomResourceDefinition"]);
         let name = format!("name: {}s.monitoring.coreos.com", kind.to_lowercase());
         let definition = yaml(&files.iter().find(|(_, text)| text.contains(&name)).unwrap().1);
@@ -40,7 +45,9 @@ fn no_field_of_the_definitions_is_unknown() {
     let wrong = cases.iter().filter_map(|(path, object)| {
         let line = output.lines().find(|line| line.contains(text(&object["metadata"]["name"])));
         let line = line.unwrap_or_else(|| panic!("no result for {path}: {output}"));
-        (line.contains("unknown field") != path.ends_with(INVENTED))
+        // An unsupported mechanism is rejected before its fields are read.
+        let is_read = !line.contains("this service discovery is not supported");
+        (is_read && line.contains("unknown field") != path.ends_with(INVENTED))
             .then(|| format!("{path}: {line}"))
     });
     let wrong = Vec::from_iter(wrong);
