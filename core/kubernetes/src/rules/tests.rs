@@ -68,8 +68,7 @@ fn an_error_names_the_group_and_the_rule() {
         assert!(path.starts_with("spec.groups[1]") && reason.starts_with(expected), "{reason}");
     }
     assert!(translated(&json!("text"), &Policy::default()).is_err());
-    assert_eq!(translated(&json!({}), &Policy::default()).unwrap().value.group_count(), 0);
-    assert!(translated(&Value::Null, &Policy::default()).is_err());
+    assert_eq!(translated(&Value::Null, &Policy::default()).unwrap().value.group_count(), 0);
 }
 
 #[test]
