@@ -26,6 +26,9 @@ use crate::charge::Charge;
 pub struct FetchedSeries {
     /// The endpoint's own warnings. Data may be missing if there is one.
     pub warnings: Vec<String>,
+    /// A label that the matchers require, if series were omitted because they arrived without it. Thanos Query removes
+    /// replica labels after it has applied the matchers.
+    pub missing_label: Option<String>,
     /// The size of the response.
     pub response_bytes: u64,
     range: TimeRange,
@@ -66,6 +69,7 @@ impl Default for FetchedSeries {
     fn default() -> Self {
         Self {
             warnings: vec![],
+            missing_label: None,
             response_bytes: 0,
             range: TimeRange::ALL,
             labels: vec![],

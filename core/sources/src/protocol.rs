@@ -80,6 +80,8 @@ pub struct FetchedList {
     pub answer: IndexAnswer,
     /// The endpoint's own warnings.
     pub warnings: Vec<String>,
+    /// See [`FetchedSeries::missing_label`].
+    pub missing_label: Option<String>,
 }
 
 impl FetchedList {
@@ -87,7 +89,7 @@ impl FetchedList {
     pub(crate) fn new(answer: IndexAnswer, warnings: Vec<String>, limit: usize) -> Self {
         // A single answer would be taken as sorted.
         let answer = IndexAnswer::merge(vec![answer, IndexAnswer::default()], limit);
-        let mut list = Self { answer, warnings: vec![] };
+        let mut list = Self { answer, ..Self::default() };
         warnings.iter().for_each(|warning| add_warning(&mut list.warnings, warning));
         list
     }
@@ -170,17 +172,13 @@ pub(crate) fn checked_labels<'a>(
     Ok(Labels::from_sorted(pairs.filter(|(_, value)| !value.is_empty()), buffer))
 }
 
-/// The warning for a returned series that fails `matchers` only because it lacks a label. Such a series is not used, because a
+/// The label whose absence is the only reason that a returned series fails `matchers`. Such a series is not used, because a
 /// server that has ignored the matchers of a restricted login could return it too.
-pub(crate) fn removed_label_warning(labels: &Labels, matchers: &[Matcher]) -> Option<String> {
+pub(crate) fn missing_label(labels: &Labels, matchers: &[Matcher]) -> Option<String> {
     let fails = |it: &Matcher| labels.get(it.name()).is_some_and(|value| !it.matches(value));
     if matchers.iter().any(fails) {
         return None;
     }
-    let name =
-        matchers.iter().find(|it| labels.get(it.name()).is_none() && !it.matches_empty())?.name();
-    Some(format!(
-        "series are omitted because they arrived without the label {name:?}, which the selector requires; Thanos Query removes \
-         replica labels, so remove that matcher, or use a source of type thanos_store"
-    ))
+    let missing = matchers.iter().find(|it| labels.get(it.name()).is_none() && !it.matches_empty());
+    missing.map(|it| it.name().to_owned())
 }

@@ -171,7 +171,6 @@ impl MatrixReader {
 
     fn finish(mut self) -> Result<FetchedSeries, SourceError> {
         self.layouts.finish(&mut self.builder)?;
-        self.builder.warn_of_removed_label();
         let mut fetched = self.builder.finish()?;
         fetched.response_bytes = self.response_bytes;
         Ok(fetched)

@@ -99,4 +99,10 @@ fn sums_counts_and_subqueries_of_downsampled_gauges_name_the_exact_alternative()
             assert_eq!(found, expected, "{query}: {body}");
         }
     }
+    // Both metrics have the same samples, and those of `slo:up` are still raw.
+    for function in ["sum_over_time", "count_over_time", "avg_over_time"] {
+        let query =
+            format!("abs(sum({function}(other[1d])) - sum({function}(slo:up[1d:1m]))) < bool 1e-9");
+        await_value(&node, &query, start_ms + DAY_MS, 1.0);
+    }
 }

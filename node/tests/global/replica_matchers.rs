@@ -2,7 +2,7 @@
 
 use testkit::clock::this_second_ms;
 
-use crate::fixtures::Server;
+use crate::fixtures::{ApiResponse, Server};
 
 fn reading(source: &Server, settings: &str) -> Server {
     let url = source.url();
@@ -11,8 +11,12 @@ fn reading(source: &Server, settings: &str) -> Server {
     ))
 }
 
+fn names_the_label(response: &ApiResponse) -> bool {
+    response.json["infos"].to_string().contains(r#"did not return the label \"replica\""#)
+}
+
 #[test]
-fn a_source_that_removes_the_selected_replica_label_causes_a_warning() {
+fn a_source_that_removes_the_selected_replica_label_causes_an_info_and_no_failure() {
     // Like Thanos Query, this server applies matchers before it removes the label.
     let source = Server::varve("query: {replica_labels: [replica]}");
     let now_ms = this_second_ms();
@@ -23,12 +27,20 @@ fn a_source_that_removes_the_selected_replica_label_causes_a_warning() {
         global.query("count_over_time(up{replica=~'a|b'}[5m])", now_ms),
         global.get("/api/v1/series", &[("match[]", "up{replica='b'}")]),
     ] {
-        let warnings = response.warnings().concat();
-        assert!(warnings.contains("without the label \"replica\""), "{}", response.text);
+        assert!(names_the_label(&response) && response.warnings().is_empty(), "{}", response.text);
     }
-    for (query, rows) in [("count(up)", 1), ("count(up{job='absent'})", 0)] {
-        let response = global.query(query, now_ms);
-        assert_eq!((response.rows().len(), response.warnings().len()), (rows, 0), "{query}");
+    for (query, rows, has_info) in [
+        ("count(up)", 1, false),
+        ("count(up{job='absent'})", 0, false),
+        ("up{replica='b'} or up", 1, true),
+    ] {
+        // Like a rule, this request fails on any warning from a source.
+        let response = global.query_with(query, now_ms, &[("partial_response", "false")]);
+        assert_eq!(
+            (response.rows().len(), names_the_label(&response)),
+            (rows, has_info),
+            "{query}"
+        );
     }
 }
 
@@ -45,7 +57,6 @@ fn a_source_without_the_selected_replica_label_causes_an_info() {
         ("count(stored{replica='b'})", false),
     ] {
         let response = global.query(query, now_ms);
-        let infos = response.json["infos"].to_string();
-        assert_eq!(infos.contains("replica label"), has_info, "{query}: {}", response.text);
+        assert_eq!(names_the_label(&response), has_info, "{query}: {}", response.text);
     }
 }

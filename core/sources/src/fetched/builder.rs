@@ -14,7 +14,7 @@ use super::floats::{BLOCK_ENCODING, FloatBuffer};
 use super::windows::{Aggregates, encode};
 use super::{ChunkPosition, FetchedSeries, Part, within};
 use crate::charge::Charge;
-use crate::protocol::{add_warning, removed_label_warning};
+use crate::protocol::{add_warning, missing_label};
 use crate::{SampleRequest, SourceError};
 
 /// Pages double in size, so that the small responses of many sources stay small.
@@ -35,8 +35,6 @@ pub struct FetchedSeriesBuilder {
     parts: Vec<(Labels, Part)>,
     /// `None` while a series is ignored.
     open: Option<OpenPart>,
-    /// The warning for the first series that was ignored only because it lacks a label.
-    removed_label: Option<String>,
     scratch: ChunkSamples,
     /// Boxed, because the builder is part of futures.
     window_scratch: Box<DownsampledSeries>,
@@ -66,7 +64,6 @@ impl FetchedSeriesBuilder {
             reads_samples,
             parts: vec![],
             open: None,
-            removed_label: None,
             scratch: ChunkSamples::default(),
             window_scratch: Box::default(),
             floats: Box::default(),
@@ -83,8 +80,8 @@ impl FetchedSeriesBuilder {
         }
         self.close()?;
         if !satisfies(&labels, &self.matchers) {
-            if self.removed_label.is_none() {
-                self.removed_label = removed_label_warning(&labels, &self.matchers);
+            if self.fetched.missing_label.is_none() {
+                self.fetched.missing_label = missing_label(&labels, &self.matchers);
             }
             return Ok(false);
         }
@@ -223,14 +220,6 @@ impl FetchedSeriesBuilder {
     /// Adds a warning of the endpoint. Only the first few are kept.
     pub fn warn(&mut self, warning: &str) {
         add_warning(&mut self.fetched.warnings, warning);
-    }
-
-    /// Adds a warning if no series is left because the server has removed a label that the matchers require.
-    pub(crate) fn warn_of_removed_label(&mut self) {
-        let is_empty = self.parts.is_empty() && self.open.is_none();
-        if let Some(warning) = self.removed_label.take().filter(|_| is_empty) {
-            self.warn(&warning);
-        }
     }
 
     /// Sorts the series. Of samples with equal timestamps, the first one counts.

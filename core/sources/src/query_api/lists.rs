@@ -13,7 +13,7 @@ use super::selector::path_segment;
 use super::splitter::ListPosition;
 use super::{Api, Parameters, SECONDS_MAX, corrected_range, seconds};
 use crate::charge::Charge;
-use crate::protocol::{removed_label_warning, satisfies_any};
+use crate::protocol::{missing_label, satisfies_any};
 use crate::response::Response;
 use crate::{FetchedList, SourceError};
 
@@ -90,7 +90,7 @@ impl Api<'_> {
         let mut splitter = self.splitter(response, ListPosition::DATA)?;
         let limit = query.request.limit;
         let (mut answer, mut charge) = (IndexAnswer::default(), Charge::new(self.account));
-        let mut removed_label = None;
+        let mut missing = None;
         while let Some(piece) = response.chunk().await? {
             self.account.check()?;
             for part in piece.chunks(LIMIT_CHECK_BYTES) {
@@ -99,8 +99,7 @@ impl Api<'_> {
                 }
                 splitter.push(part, &mut |element: &[u8]| {
                     charge.grow(element.len() + ENTRY_BYTES)?;
-                    add(query, element, &mut answer)?;
-                    keep_removed_label(query, element, &answer, &mut removed_label)
+                    add(query, element, &mut answer, &mut missing)
                 })?;
             }
         }
@@ -109,24 +108,8 @@ impl Api<'_> {
         if limit > 0 && answer.series.len() + answer.texts.len() >= limit {
             warnings.retain(|warning| warning != "results truncated due to limit");
         }
-        warnings.extend(removed_label.filter(|_| answer.series.is_empty()));
-        Ok(FetchedList::new(answer, warnings, limit))
+        Ok(FetchedList { missing_label: missing, ..FetchedList::new(answer, warnings, limit) })
     }
-}
-
-/// Sets `warning` if a list of series is still empty because `element` lacks a label that a selector requires.
-fn keep_removed_label(
-    query: &IndexQuery,
-    element: &[u8],
-    answer: &IndexAnswer,
-    warning: &mut Option<String>,
-) -> Result<(), SourceError> {
-    if query.subject == IndexQueryKind::Series && answer.series.is_empty() && warning.is_none() {
-        let labels = parse::<JsonLabels>(element)?.0;
-        *warning =
-            query.request.matcher_sets.iter().find_map(|set| removed_label_warning(&labels, set));
-    }
-    Ok(())
 }
 
 /// Whether there are more than `limit` distinct entries; 0 is no limit.
@@ -170,12 +153,22 @@ fn is_unsupported(subject: &IndexQueryKind, error: &SourceError) -> bool {
     }
 }
 
-fn add(query: &IndexQuery, element: &[u8], answer: &mut IndexAnswer) -> Result<(), SourceError> {
+/// Adds `element` to `answer`, or sets `missing` to the required label that its series lacks.
+fn add(
+    query: &IndexQuery,
+    element: &[u8],
+    answer: &mut IndexAnswer,
+    missing: &mut Option<String>,
+) -> Result<(), SourceError> {
     let sets = &query.request.matcher_sets;
     match &query.subject {
         IndexQueryKind::Series => {
             let JsonLabels(labels) = parse(element)?;
-            answer.series.extend(satisfies_any(&labels, sets).then_some(labels));
+            if satisfies_any(&labels, sets) {
+                answer.series.push(labels);
+            } else if missing.is_none() {
+                *missing = sets.iter().find_map(|set| missing_label(&labels, set));
+            }
         }
         IndexQueryKind::Metadata(wanted) => {
             let member: BTreeMap<String, Vec<JsonMetadata>> =

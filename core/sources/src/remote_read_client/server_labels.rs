@@ -147,7 +147,7 @@ impl ServerLabels {
         let api = Api { endpoint, account, base_url: Some(&self.base_url) };
         let (sets, mut stored) = (&asked.request.matcher_sets, asked.clone());
         stored.request.matcher_sets = sets.iter().map(|set| self.matchers(set)).collect();
-        let FetchedList { mut answer, warnings } = api.list(&stored).await?;
+        let FetchedList { mut answer, warnings, .. } = api.list(&stored).await?;
         if asked.subject == IndexQueryKind::LabelNames && !answer.texts.is_empty() {
             answer.texts.extend(self.labels.iter().map(|(name, _)| name.to_owned()));
         }

@@ -60,7 +60,7 @@ pub(super) async fn list(
             _ => {}
         }
     }
-    let FetchedList { answer, warnings } = listing.found;
+    let FetchedList { answer, warnings, .. } = listing.found;
     Ok(FetchedList::new(answer, warnings, limit))
 }
 

@@ -8,7 +8,7 @@ use std::iter::once;
 use std::time::Duration;
 
 use model::Failure;
-use sources::{Source, SourceError};
+use sources::{Source, SourceError, SourceType};
 use tokio::time::{Instant, timeout};
 
 use super::stores::StoreOutcomes;
@@ -130,10 +130,20 @@ impl SourceView {
         }
     }
 
-    /// Adds an info about the results of `source`, and keeps them out of the cache, which would lose the info.
-    pub(super) fn inform_uncached(&self, source: &Source, text: String) {
+    /// Reports that a `query_api` source does not return the label `name`, which a selector uses. This is an info, because
+    /// a warning would fail rules, both here and in a cluster that has this one as a source.
+    pub(super) fn inform_of_missing_label(&self, source: &Source, name: &str) {
+        if source.kind != SourceType::QueryApi {
+            return;
+        }
+        // The result cache would lose the info.
         self.outcomes.lock().degraded.insert(source.name.clone());
-        self.inform(text);
+        self.inform(format!(
+            "source {:?} did not return the label {name:?}, so matchers on it may omit series or have no effect; the query \
+             API of Prometheus or Thanos Query does not return replica labels, so remove the matcher, or use a source of \
+             type remote_read or thanos_store",
+            source.name
+        ));
     }
 
     /// Adds a warning that only the explanation of the query shows.

@@ -80,6 +80,9 @@ impl GlobalIndex<'_> {
         let mut lists = view.read(member, members, call).await?.unwrap_or_default();
         for list in &mut lists {
             view.warn(member, std::mem::take(&mut list.warnings))?;
+            if let Some(name) = &list.missing_label {
+                view.inform_of_missing_label(source, name);
+            }
         }
         Ok(lists)
     }

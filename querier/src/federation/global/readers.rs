@@ -134,13 +134,8 @@ impl SampleReader for MemberReader<'_> {
             view.distrust_advertised();
             return Ok(vec![]);
         }
-        if let Some(name) = unseen_replica_label(source, member, matchers, &responses) {
-            let text = format!(
-                "source {:?} returned no series with the replica label {name:?}; the query API of Prometheus or Thanos Query \
-                 does not return that label, so use a source of type remote_read or thanos_store to select a replica",
-                source.name
-            );
-            view.inform_uncached(source, text);
+        if let Some(name) = missing_label(source, member, matchers, &responses) {
+            view.inform_of_missing_label(source, name);
         }
         for response in &mut responses {
             view.warn(member, std::mem::take(&mut response.samples.warnings))?;
@@ -149,19 +144,16 @@ impl SampleReader for MemberReader<'_> {
     }
 }
 
-/// A replica label that `matchers` select by, but that no series from a `query_api` source has. `None` if a response has a
-/// warning, which already says that it may be incomplete.
-fn unseen_replica_label<'a>(
+/// A label that `matchers` use, if the server has removed it, or if it is a replica label that no returned series has.
+fn missing_label<'a>(
     source: &Source,
     member: &Member,
     matchers: &'a [Matcher],
-    responses: &[EndpointSamples],
+    responses: &'a [EndpointSamples],
 ) -> Option<&'a str> {
-    if source.kind != SourceType::QueryApi
-        || responses.is_empty()
-        || responses.iter().any(|it| !it.samples.warnings.is_empty())
-    {
-        return None;
+    let removed = responses.iter().find_map(|it| it.samples.missing_label.as_deref());
+    if removed.is_some() || responses.is_empty() {
+        return removed;
     }
     // Deduplication itself selects series by whether they have the label.
     let selecting = matchers.iter().filter(|it| !matches!(it.value(), "" | ".*"));

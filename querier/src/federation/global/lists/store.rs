@@ -38,6 +38,7 @@ pub(super) struct LabeledStore<'a> {
 pub(super) struct ChargedList {
     pub(super) answer: IndexAnswer,
     pub(super) warnings: Vec<String>,
+    pub(super) missing_label: Option<String>,
     account: Account,
     bytes: usize,
 }
@@ -45,7 +46,7 @@ pub(super) struct ChargedList {
 impl LabeledStore<'_> {
     /// The matchers of `query` must be those for the store.
     pub(super) async fn list(&self, query: &IndexQuery) -> Result<ChargedList, SourceError> {
-        let FetchedList { answer, warnings } = match &query.subject {
+        let FetchedList { answer, warnings, missing_label } = match &query.subject {
             IndexQueryKind::LabelNames => self.names(&query.request).await?,
             IndexQueryKind::LabelValues(name) => self.values(name, &query.request).await?,
             _ => self.relabeled(query).await?,
@@ -56,7 +57,7 @@ impl LabeledStore<'_> {
             .chain(answer.exemplars.iter().map(exemplars_bytes))
             .sum();
         self.account.reserve(bytes)?;
-        Ok(ChargedList { answer, warnings, account: self.account.clone(), bytes })
+        Ok(ChargedList { answer, warnings, missing_label, account: self.account.clone(), bytes })
     }
 
     /// Series, exemplars or metadata.
@@ -138,20 +139,24 @@ impl LabeledStore<'_> {
         match &self.store {
             Store::Local(client) => {
                 let answer = list_local(*client, query).await.map_err(SourceError::Query)?;
-                Ok(FetchedList { answer, warnings: vec![] })
+                Ok(FetchedList { answer, ..FetchedList::default() })
             }
             Store::Varve(client, options) => {
                 let served = Box::pin(client.list(&query, options, &self.account)).await?;
-                Ok(FetchedList { answer: served.value, warnings: served.warnings })
+                Ok(FetchedList {
+                    answer: served.value,
+                    warnings: served.warnings,
+                    missing_label: None,
+                })
             }
             Store::Endpoint(endpoint) if self.verifies_labels && is_unverifiable(&query) => {
                 let request = SeriesRequest { limit: 0, ..query.request };
                 let all = IndexQuery { subject: IndexQueryKind::Series, request };
-                let FetchedList { answer, warnings } =
+                let FetchedList { answer, warnings, missing_label } =
                     endpoint.fetch_list(&all, &self.account).await?;
                 let texts = texts_of(&answer.series, &query.subject, limit);
                 let answer = IndexAnswer { texts, ..IndexAnswer::default() };
-                Ok(FetchedList { answer, warnings })
+                Ok(FetchedList { answer, warnings, missing_label })
             }
             Store::Endpoint(endpoint) => endpoint.fetch_list(&query, &self.account).await,
         }
