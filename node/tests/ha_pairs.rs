@@ -167,7 +167,7 @@ fn a_standby_is_told_to_retry_until_a_due_failover_is_decided() {
     assert_eq!(node.await_for("the status", || elected(&node.client())), "r2");
 }
 
-/// A node that deduplicates by the labels of the Prometheus Operator.
+/// A node that deduplicates by the labels of the Prometheus Operator. It does not run yet.
 fn operator_node(folder: &Path, failover_timeout: &str) -> Varve {
     let variables = [
         ("VARVE_HA_TRACKER_ENABLE", "true"),
@@ -176,7 +176,7 @@ fn operator_node(folder: &Path, failover_timeout: &str) -> Varve {
         ("VARVE_HA_TRACKER_UPDATE_TIMEOUT_MS", "100ms"),
         ("VARVE_HA_TRACKER_FAILOVER_TIMEOUT_MS", failover_timeout),
     ];
-    Varve::new(folder).with_variables(&variables).started()
+    Varve::new(folder).with_variables(&variables)
 }
 
 fn hits(replica: &str, label: (&str, &str), sample: (i64, f64)) -> TimeSeries {
@@ -188,7 +188,7 @@ fn hits(replica: &str, label: (&str, &str), sample: (i64, f64)) -> TimeSeries {
 #[test]
 fn a_failover_to_a_clock_that_is_ahead_resets_no_counter() {
     let folder = tempfile::tempdir().expect("there is room");
-    let node = operator_node(folder.path(), "1s");
+    let node = operator_node(folder.path(), "1s").started();
     let start_ms = this_second_ms() - 60_000;
     let write = |replica: &str, second: i32, value: i32| {
         let sample = (start_ms + i64::from(second) * 1_000, f64::from(value));
@@ -213,7 +213,7 @@ fn a_failover_to_a_clock_that_is_ahead_resets_no_counter() {
 #[test]
 fn the_status_reports_a_relay_that_mixes_senders() {
     let folder = tempfile::tempdir().expect("there is room");
-    let node = operator_node(folder.path(), "1m");
+    let node = operator_node(folder.path(), "1m").started();
     let mixed = ["k8s-0", "k8s-1"].map(|it| hits(it, ("job", it), (this_second_ms(), 1.0)));
     node.await_text("through its own relay", || {
         node.write(mixed.to_vec());
@@ -222,37 +222,150 @@ fn the_status_reports_a_relay_that_mixes_senders() {
 }
 
 #[test]
+fn the_first_election_and_a_restart_skip_no_samples() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut node = operator_node(folder.path(), "5m").started();
+    let start_ms = this_second_ms() - 60_000;
+    for second in 0..4 {
+        if second == 2 {
+            node.kill();
+            node.start();
+        }
+        for replica in ["k8s-0", "k8s-1"] {
+            let series = hits(replica, ("job", "a"), (start_ms + second * 1_000, 1.0));
+            node.await_that("a write", || node.write(vec![series.clone()]).0 == 204);
+        }
+    }
+    let stored = node.await_for("the series", || {
+        node.client().matrix("hits_total[1h]", this_second_ms()).ok()?.pop()
+    });
+    assert_eq!(stored.values.len(), 4);
+}
+
+/// The requests that two senders make after each scrape.
+///
+/// Spaces separate requests, and commas separate series. Each series is one label, in which `#` stands for the timestamp.
+struct Senders {
+    elected: &'static str,
+    standby: &'static str,
+    /// The tenant's entry in the limits file.
+    limits: &'static str,
+    /// With two gateways, each sender has its own.
+    gateways: usize,
+}
+
+const DISTINCT_SENDERS: [Senders; 2] = [
+    // Two shards.
+    Senders { elected: "job=a", standby: "job=b", limits: "", gateways: 2 },
+    // Two clusters with one name. This takes the longest to detect, so a healthy pair would be reported first.
+    Senders { elected: "cluster=eu", standby: "cluster=eu cluster=us", limits: "", gateways: 1 },
+];
+
+/// Some standbys omit the series that are stored, because these alone would prevent a warning.
+const HEALTHY_PAIRS: [Senders; 4] = [
+    // Churn, a drop rule that only the elected replica has, and a standby that scrapes itself.
+    Senders {
+        elected: "pod=#",
+        standby: "pod=#,pod=brief-#,job=debug job=self",
+        limits: "",
+        gateways: 2,
+    },
+    Senders {
+        elected: "job=a job=b",
+        standby: "job=b",
+        limits: "max_global_series_per_metric: 1",
+        gateways: 1,
+    },
+    Senders {
+        elected: "job=a job=debug",
+        standby: "job=debug",
+        limits: "metric_relabel_configs: [{source_labels: [job], regex: debug, action: drop}]",
+        gateways: 1,
+    },
+    Senders {
+        elected: "job=a job=b job=c",
+        standby: "job=a job=b job=c",
+        limits: "ingestion_rate: 1, ingestion_burst_size: 2",
+        gateways: 2,
+    },
+];
+
+impl Senders {
+    /// Starts a node, and the second gateway if there is one.
+    fn start(&self, folder: &Path) -> Vec<Varve> {
+        let limits = folder.join("limits.yml");
+        let address = free_address();
+        let node = operator_node(folder, "5m")
+            .listening(&address)
+            .with_variable("VARVE_CLUSTER_PEERS", &address)
+            .with_variable("VARVE_INGESTER_PARTITIONS", "1")
+            .with_variable("VARVE_LIMITS_FILE", &limits.display().to_string());
+        let text = format!("overrides:\n  anonymous: {{{}}}", self.limits);
+        fs::write(&limits, text).expect("the folder is writable");
+        let mut nodes = vec![node.started()];
+        if self.gateways > 1 {
+            let gateway = nodes[0].beside(&folder.join("gateway"), "gateway");
+            nodes.push(gateway.started());
+        }
+        nodes
+    }
+
+    /// Sends the samples of one scrape. Like Prometheus, it does not retry a request that exceeds a limit.
+    fn write(&self, nodes: &[Varve], timestamp_ms: i64) {
+        let replicas = [("k8s-0", self.elected), ("k8s-1", self.standby)];
+        for ((replica, requests), node) in replicas.into_iter().zip(nodes.iter().cycle()) {
+            for request in requests.replace('#', &timestamp_ms.to_string()).split(' ') {
+                let labels = request.split(',').filter_map(|label| label.split_once('='));
+                let series: Vec<_> =
+                    labels.map(|it| hits(replica, it, (timestamp_ms, 1.0))).collect();
+                node.await_that("a write", || match node.write(series.clone()).0 {
+                    400 | 429 => !self.limits.is_empty(),
+                    status => status == 204,
+                });
+            }
+        }
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn the_status_reports_shards_and_clusters_with_one_name_but_no_healthy_pair() {
-    let cases = [
-        vec![("k8s-0", ("job", "a")), ("k8s-1", ("job", "a")), ("k8s-1", ("job", "self"))],
-        vec![("k8s-0", ("job", "a")), ("k8s-shard-1-0", ("job", "b"))],
-        vec![
-            ("k8s-0", ("cluster", "eu")),
-            ("k8s-1", ("cluster", "eu")),
-            ("k8s-1", ("cluster", "us")),
-        ],
-    ];
-    let folders = cases.each_ref().map(|_| tempfile::tempdir().expect("there is room"));
-    let nodes = folders.each_ref().map(|folder| operator_node(folder.path(), "5m"));
-    let reports = |node: &Varve| node.command_output(&["cluster", "status"]).contains("$(SHARD)");
+    let folder = tempfile::tempdir().expect("there is room");
+    let senders: Vec<_> = DISTINCT_SENDERS.into_iter().chain(HEALTHY_PAIRS).collect();
+    let numbered = senders.iter().enumerate();
+    let clusters: Vec<_> =
+        numbered.map(|(at, it)| it.start(&folder.path().join(at.to_string()))).collect();
+    let (distinct, healthy) = clusters.split_at(DISTINCT_SENDERS.len());
+    let warns = |node: &Varve| node.log().contains("ha_series_dropped");
+    let start_ms = this_second_ms();
     let mut written_ms = 0;
     let reported = await_for("the warnings", 2 * TIMEOUT, || {
         let now_ms = this_second_ms();
         if std::mem::replace(&mut written_ms, now_ms) == now_ms {
             return None;
         }
-        for (node, senders) in nodes.iter().zip(&cases) {
-            for (replica, label) in senders {
-                let series = hits(replica, *label, (now_ms, 1.0));
-                node.await_that("a write", || node.write(vec![series.clone()]).0 == 204);
-            }
+        // The audit waits for up to three minutes of samples, so they begin in the past and advance 40 times as fast.
+        let timestamp_ms = start_ms - 110 * 60_000 + (now_ms - start_ms) * 40;
+        for (pair, nodes) in senders.iter().zip(&clusters) {
+            pair.write(nodes, timestamp_ms);
         }
-        nodes[1..].iter().all(|node| node.log().contains("ha_series_dropped")).then_some(())
+        distinct.iter().all(|nodes| nodes.iter().any(warns)).then_some(())
     });
-    assert!(reported.is_some(), "{}\n{}", nodes[1].log(), nodes[2].log());
-    for node in &nodes[1..] {
-        node.await_that("the remedy in the status", || reports(node));
+    let logs: String = distinct.iter().flatten().map(Varve::log).collect();
+    assert!(reported.is_some(), "{logs}");
+    for nodes in distinct {
+        let node = &nodes[0];
+        node.await_text("$(SHARD)", || node.command_output(&["cluster", "status"]));
+        let series = node.client().matrix("hits_total[3h]", this_second_ms());
+        assert_eq!(series.expect("the node answers queries").len(), 1);
     }
-    assert!(!reports(&nodes[0]), "{}", nodes[0].log());
+    for node in distinct.iter().flatten() {
+        let (_, page) = node.get("/metrics");
+        let mut discarded =
+            page.lines().filter(|it| it.starts_with("varve_gateway_discarded_total"));
+        assert_eq!(discarded.find(|it| !it.ends_with(" 0")), None, "probes are not samples");
+    }
+    for node in healthy.iter().flatten() {
+        assert!(!warns(node), "{}", node.log());
+    }
 }

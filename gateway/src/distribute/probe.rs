@@ -1,4 +1,6 @@
 //! Asks a partition whether a series is being stored, with a [probe](Destination::PROBE_MS).
+//!
+//! A probe is an append, because a gateway's certificate does not permit reads. It bypasses the rate limits and metrics of writes.
 
 use cluster::{Destination, FrameBuilder, FrameRef, RejectReason};
 use model::shard::position_of;

@@ -91,7 +91,7 @@ pub(crate) enum Presence {
     Stored,
     /// The elected replica has sent some of the series, but no longer does.
     Stopped,
-    /// The elected replica has sent none of them.
+    /// The elected replica has sent none of them, or the tenant's rate limit may have stopped them.
     Absent,
 }
 

@@ -122,6 +122,10 @@ impl WriteApi {
                 return Some(Presence::Stored);
             }
         }
+        // Another gateway may be rejecting requests of the elected replica, so series that have stopped prove nothing more.
+        if self.distributor.limits().of(tenant).ingestion_rate > 0.0 {
+            return Some(Presence::Absent);
+        }
         // Samples from before the last failover may be the standby's own.
         let elected_ms =
             covered_ms.map_or(0, |ms| ms.saturating_add(Destination::UNREPORTED_MS_MAX));
