@@ -2,7 +2,8 @@
 //! applied by every version alike.
 //!
 //! A tenant may add records only as long as it leaves as much room free as it uses. So one tenant gets half of the cluster's
-//! limit, and however many large tenants there are, room remains for a smaller one.
+//! limit, and however many large tenants there are, room remains for a smaller one. Within a tenant, an alert storm
+//! cannot use the last records, so that other rules can still fire.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +29,12 @@ const TENANT_PREFIXES: [&str; 5] = ["alert/", "posted/", "unit/rules/", "notice/
 /// How many times the free room a tenant may use by growing its existing records. It is more than for new records, so
 /// that the alerts of a tenant at its share can still change their state.
 const GROWTH_FACTOR: usize = 3;
+
+/// The room that large sources must leave free. A source is a rule, or a tenant's posted alerts or notification state.
+const RESERVE: Usage = Usage { records: RECORDS_MAX / 50, bytes: RECORDS_BYTES_MAX / 50 };
+
+/// The most records of a source that may use the reserve.
+const SMALL_SOURCE_RECORDS_MAX: usize = 100;
 
 /// The room that records take.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -66,7 +73,7 @@ pub enum RecordLimit {
     /// There are too many.
     #[error(
         "the cluster has {records} records of {bytes} bytes, the limit is {RECORDS_MAX} records and \
-         {RECORDS_BYTES_MAX} bytes: there are too many rules, alerts or silences"
+         {RECORDS_BYTES_MAX} bytes, including a reserve for small rules: there are too many rules, alerts or silences"
     )]
     Room {
         /// How many there are.
@@ -92,6 +99,16 @@ pub enum RecordLimit {
 
 fn tenant_of(key: &str) -> Option<&str> {
     TENANT_PREFIXES.into_iter().find_map(|prefix| key.strip_prefix(prefix))?.split('/').next()
+}
+
+/// The prefix that a key shares with the other records of its source. `None` for records that an alert storm does not add.
+fn source_of(key: &str) -> Option<&str> {
+    let end = match key.split_once('/')? {
+        ("alert", _) => key.rfind('/')?,
+        (kind @ ("posted" | "notice" | "batch"), rest) => kind.len() + 1 + rest.find('/')?,
+        _ => return None,
+    };
+    key.get(..=end)
 }
 
 impl TenantUsage {
@@ -168,7 +185,30 @@ impl RecordMap {
     /// # Errors
     /// With what there is.
     pub fn check_room(&self, write: &RecordWrite) -> Result<(), RecordLimit> {
-        let (mut records, mut bytes) = (self.len(), self.bytes());
+        match self.check_room_beside(write, RESERVE) {
+            Err(_) if !self.adds_to_large_source(write) => {
+                self.check_room_beside(write, Usage::default())
+            }
+            checked => checked,
+        }
+    }
+
+    fn adds_to_large_source(&self, write: &RecordWrite) -> bool {
+        let new = write.puts.iter().filter(|(key, _)| self.value_bytes(key).is_none());
+        let mut added = BTreeMap::<&str, usize>::new();
+        for source in new.filter_map(|(key, _)| source_of(key)) {
+            *added.entry(source).or_default() += 1;
+        }
+        added.into_iter().any(|(source, added)| {
+            let known = self.below(source).take(SMALL_SOURCE_RECORDS_MAX).count();
+            known + added > SMALL_SOURCE_RECORDS_MAX
+        })
+    }
+
+    /// Checks a write as if `reserved` was in use.
+    fn check_room_beside(&self, write: &RecordWrite, reserved: Usage) -> Result<(), RecordLimit> {
+        let mut records = self.len() + reserved.records;
+        let mut bytes = self.bytes() + reserved.bytes;
         let mut added_by_tenant = BTreeMap::<&str, Usage>::new();
         for (key, value) in &write.puts {
             let added = match self.value_bytes(key) {

@@ -168,7 +168,7 @@ fn a_tenant_leaves_as_many_records_free_as_it_uses() {
     let text = map.check_room(&puts(&[("alert/a/new", "v")])).unwrap_err().to_string();
     assert!(text.starts_with("tenant a has 125000 records of "), "{text}");
     map.apply(3, deletes(&["alert/a/7"])).unwrap();
-    assert!(!is_beyond_share(&map, "alert/a/new", "v"));
+    assert!(!is_beyond_share(&map, "alert/a/small/new", "v"));
 }
 
 #[test]
@@ -188,11 +188,31 @@ fn a_tenant_at_its_share_of_bytes_may_grow_its_records_but_not_fill_the_cluster(
 fn the_only_tenant_of_a_cluster_without_multi_tenancy_may_use_all_room() {
     let (mut map, all) = (RecordMap::default(), RECORDS_BYTES_MAX / VALUE_BYTES_MAX);
     fill(&mut map, "alert/anonymous/", all - 10, VALUE_BYTES_MAX);
-    assert!(!is_beyond_share(&map, "alert/anonymous/new", "v"));
+    assert!(!is_beyond_share(&map, "alert/anonymous/small/new", "v"));
     map.apply(2, puts(&[("unit/rules/b/group", "v")])).unwrap();
-    assert!(is_beyond_share(&map, "alert/anonymous/new", "v"));
+    assert!(is_beyond_share(&map, "alert/anonymous/small/new", "v"));
     map.apply(3, deletes(&["unit/rules/b/group"])).unwrap();
-    assert!(!is_beyond_share(&map, "alert/anonymous/new", "v"));
+    assert!(!is_beyond_share(&map, "alert/anonymous/small/new", "v"));
+}
+
+#[test]
+fn an_alert_storm_leaves_room_for_small_rules_of_its_tenant() {
+    // The cluster's limit in bytes, and a tenant's share in records.
+    for (tenant, count, value_bytes) in [("anonymous", 8_100, VALUE_BYTES_MAX), ("a", 123_000, 1)] {
+        let mut map = RecordMap::default();
+        fill(&mut map, &format!("alert/{tenant}/storm/"), count, value_bytes);
+        fill(&mut map, &format!("notice/{tenant}/storm/"), 100, 1);
+        for (kind, rest, fits) in [
+            ("alert", "storm/new", false),
+            ("notice", "new/0", false),
+            ("alert", "storm/7", true),
+            ("alert", "small/new", true),
+            ("silence", "new", true),
+        ] {
+            let key = format!("{kind}/{tenant}/{rest}");
+            assert_eq!(map.check_room(&puts(&[(key.as_str(), "longer")])).is_ok(), fits, "{key}");
+        }
+    }
 }
 
 fn key() -> impl Strategy<Value = String> {
