@@ -25,6 +25,10 @@ const MEDIUM_MAX: Duration = Duration::from_secs(5);
 /// The first pause after an interruption, and the shortest time limit of a retry.
 const RETRY_TIME: Duration = Duration::from_secs(1);
 
+/// The wait before a rule that usually exceeds [`MEDIUM_MAX`] tries the reserve. The attempt is most likely wasted, and a ruler
+/// that is merely busy has a regular turn by then.
+const SLOW_PAUSE: Duration = Duration::from_secs(30);
+
 /// Consecutive interruptions after which a group counts as slow. A single one may be due to a busy machine.
 const INTERRUPTIONS_MAX: u32 = 2;
 
@@ -58,7 +62,7 @@ pub(crate) struct Interruptions(Mutex<u32>);
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct QueryDurations([Option<Duration>; 2]);
 
-/// One evaluation of a rule, as far as it matters for its turn.
+/// The properties of an evaluation that determine its turn.
 #[derive(Debug)]
 pub(crate) struct TurnRequest<'a> {
     pub(crate) interruptions: &'a Interruptions,
@@ -106,7 +110,7 @@ impl Turns {
     ) -> (Result<T, E>, Turn<'a>) {
         let usual = request.durations.usual();
         let mut regular = pin!(self.acquire_regular(request.may_hang));
-        let mut pause = Duration::ZERO;
+        let mut pause = if usual > MEDIUM_MAX { SLOW_PAUSE } else { Duration::ZERO };
         let (mut result, turn) = loop {
             let mut reserved = tokio::select! {
                 biased;
@@ -196,6 +200,8 @@ async fn acquire(turns: &Semaphore) -> SemaphorePermit<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
     use futures::future::join_all;
 
     use super::*;
@@ -221,6 +227,27 @@ mod tests {
         // A new rule, a moderately slow one, and one that was slow during an outage.
         rules.extend([(0, None), (3, Some(3)), (0, Some(60))]);
         let rules = rules.into_iter().map(|(takes_s, last_s)| finished_s(&turns, takes_s, last_s));
-        assert_eq!(join_all(rules).await, [100, 100, 100, 100, 200, 200, 200, 200, 0, 3, 0]);
+        assert_eq!(join_all(rules).await, [100, 100, 100, 100, 200, 200, 200, 200, 0, 3, 30]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_ruler_repeats_no_query_that_takes_its_usual_time() {
+        let turns = &Turns::new(4);
+        let attempts = &AtomicUsize::new(0);
+        let rules = [10, 200, 2_000, 6_000_u64].repeat(12).into_iter().map(|takes_ms| async move {
+            let takes = Duration::from_millis(takes_ms);
+            let interruptions = &Interruptions::default();
+            let durations = QueryDurations([Some(takes); 2]);
+            let mut request =
+                TurnRequest { interruptions, may_hang: false, durations, begun: Instant::now() };
+            let work = move || async move {
+                attempts.fetch_add(1, Ordering::Relaxed);
+                sleep(takes).await;
+                Ok::<(), ()>(())
+            };
+            assert_eq!(turns.run(&mut request, work, |()| false).await.0, Ok(()));
+        });
+        join_all(rules).await;
+        assert_eq!(attempts.load(Ordering::Relaxed), 48);
     }
 }
