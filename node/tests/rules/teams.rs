@@ -63,12 +63,15 @@ fn only_the_rule_whose_alerts_exceed_the_memory_fails() {
     let rule = json!({"alert": "Storm", "expr": "storm", "annotations": {"a": "x".repeat(40_000)}});
     let node = with_rules(folder.path(), vec![rule]);
     let node = node.with_variable("VARVE_INGESTER_MEMORY_LIMIT", "1GiB").started();
-    write(&node, "storm", 500);
-    node.await_text("500 alerts do not fit", || node.get("/api/v1/rules?exclude_alerts=true").1);
+    write(&node, "storm", 1);
+    await_alerts(&node, "Storm", 1);
+    write(&node, "storm", 700);
+    node.await_text("700 alerts do not fit", || node.get("/api/v1/rules?exclude_alerts=true").1);
     write(&node, "outage", 1);
     await_alerts(&node, "Outage", 1);
     await_alerts(&node, "VarveAlertsRefused", 1);
     node.await_status("the rule Storm");
+    assert!(node.get("/api/v2/alerts").1.contains(r#""alertname":"Storm""#));
 }
 
 #[test]

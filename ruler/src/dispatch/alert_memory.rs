@@ -3,7 +3,7 @@
 //! Every ruler holds the alerts of the whole cluster, and may have to take over any group, so each counts all alert records. An
 //! *owner* is a rule, or the posted alerts of one tenant, and is named by the common part of its record keys.
 //!
-//! An owner may grow only while it leaves as much of the budget free as it uses. Several rulers can still exhaust the budget
+//! An owner may grow to three quarters of the budget that the others leave. Several rulers can still exhaust the budget
 //! at the same moment, so small owners have an additional reserve. An owner that does not grow is never refused.
 
 use std::collections::HashMap;
@@ -31,6 +31,16 @@ pub(crate) struct MemoryClaim {
     ledger: Arc<Mutex<Ledger>>,
     owner: String,
     id: u64,
+}
+
+/// The reason for which an owner needs more memory.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Growth {
+    /// It has new alerts.
+    Alerts,
+    /// Only the annotations of its alerts change. They often contain a value, and another digit must not fail the rule. So
+    /// they may grow by an eighth, while all alerts together stay within one and a half budgets.
+    Texts,
 }
 
 #[derive(Debug, Default)]
@@ -73,14 +83,14 @@ impl AlertMemory {
     }
 
     /// The bytes that all alerts of an owner may take.
-    pub(crate) fn allowance(&self, owner: &str) -> usize {
-        self.ledger.lock().allowance(owner, self.budget_bytes)
+    pub(crate) fn allowance(&self, owner: &str, growth: Growth) -> usize {
+        self.ledger.lock().allowance(owner, self.budget_bytes, growth)
     }
 
     /// Whether an owner uses less than its allowance.
     pub(super) fn has_room(&self, owner: &str) -> bool {
         let ledger = self.ledger.lock();
-        ledger.usage(owner).bytes() < ledger.allowance(owner, self.budget_bytes)
+        ledger.usage(owner).bytes() < ledger.allowance(owner, self.budget_bytes, Growth::Alerts)
     }
 
     /// Counts the alerts of the owners below `prefix` that have at most `alerts_max` each.
@@ -91,9 +101,9 @@ impl AlertMemory {
     }
 
     /// Replaces the claim of an owner; `None` if `bytes` exceed its allowance.
-    pub(crate) fn claim(&self, owner: &str, bytes: usize) -> Option<MemoryClaim> {
+    pub(crate) fn claim(&self, owner: &str, bytes: usize, growth: Growth) -> Option<MemoryClaim> {
         let mut ledger = self.ledger.lock();
-        if bytes > ledger.allowance(owner, self.budget_bytes) {
+        if bytes > ledger.allowance(owner, self.budget_bytes, growth) {
             return None;
         }
         ledger.last_claim_id += 1;
@@ -110,7 +120,7 @@ impl AlertMemory {
         let text = format!(
             "{count} alerts do not fit into the {} MiB of the ruler's memory that their source may use; aggregate in the \
              rule's expression, shorten its annotations, add memory, or set --limits.alerts-max",
-            self.allowance(owner) >> 20
+            self.allowance(owner, Growth::Alerts) >> 20
         );
         Failure::new(FailureKind::TooMany, "err-varve-too-many-alerts", text)
     }
@@ -130,12 +140,17 @@ impl Ledger {
         self.owners.get(owner).copied().unwrap_or_default()
     }
 
-    fn allowance(&self, owner: &str, budget_bytes: usize) -> usize {
+    fn allowance(&self, owner: &str, budget_bytes: usize, growth: Growth) -> usize {
         let own = self.usage(owner);
-        let share = budget_bytes.saturating_sub(self.total_bytes - own.bytes()) / 2;
+        let share = budget_bytes.saturating_sub(self.total_bytes - own.bytes()) / 4 * 3;
         let reserve =
             (budget_bytes / RESERVE_DIVISOR).saturating_sub(self.small_bytes - own.small_bytes());
-        own.bytes().max(share).max(reserve.min(SMALL_BYTES_MAX))
+        let ceiling = budget_bytes.saturating_add(budget_bytes / 2);
+        let margin = match growth {
+            Growth::Alerts => 0,
+            Growth::Texts => (own.bytes() / 8).min(ceiling.saturating_sub(self.total_bytes)),
+        };
+        (own.bytes() + margin).max(share).max(reserve.min(SMALL_BYTES_MAX))
     }
 
     fn update(&mut self, owner: &str, change: impl FnOnce(&mut Usage)) {
@@ -169,17 +184,17 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     #[test]
-    fn a_rule_leaves_as_much_free_as_it_uses() {
+    fn a_rule_gets_three_quarters_of_the_free_budget() {
         let memory = AlertMemory::new(Some(100 * MIB));
-        assert!(memory.claim("a", 51 * MIB).is_none());
-        let replaced = memory.claim("a", MIB).unwrap();
-        let claim = memory.claim("a", 50 * MIB).unwrap();
+        assert!(memory.claim("a", 76 * MIB, Growth::Alerts).is_none());
+        let replaced = memory.claim("a", MIB, Growth::Alerts).unwrap();
+        let claim = memory.claim("a", 60 * MIB, Growth::Alerts).unwrap();
         drop(replaced);
-        assert_eq!(memory.allowance("b"), 25 * MIB);
+        assert_eq!(memory.allowance("b", Growth::Alerts), 30 * MIB);
         memory.set_record(&"a/1".into(), Some(20 * MIB));
-        assert_eq!(memory.allowance("b"), 25 * MIB);
+        assert_eq!(memory.allowance("b", Growth::Alerts), 30 * MIB);
         drop(claim);
-        assert_eq!(memory.allowance("b"), 40 * MIB);
+        assert_eq!(memory.allowance("b", Growth::Alerts), 60 * MIB);
         memory.set_record(&"a/1".into(), None);
         assert!(memory.ledger.lock().owners.is_empty());
     }
@@ -189,8 +204,19 @@ mod tests {
         let memory = AlertMemory::new(Some(100 * MIB));
         memory.set_record(&"a/1".into(), Some(200 * MIB));
         assert!(!memory.has_room("a"));
-        assert!(memory.claim("a", 200 * MIB).is_some());
-        let claims: Vec<_> = (0..100).filter_map(|i| memory.claim(&i.to_string(), MIB)).collect();
+        assert!(memory.claim("a", 200 * MIB, Growth::Alerts).is_some());
+        let claims: Vec<_> =
+            (0..100).filter_map(|i| memory.claim(&i.to_string(), MIB, Growth::Alerts)).collect();
         assert_eq!(claims.len(), 25);
+    }
+
+    #[test]
+    fn annotations_of_a_rule_beyond_its_share_may_grow_within_a_bound() {
+        let memory = AlertMemory::new(Some(100 * MIB));
+        for (used, allowed) in [(80, 90), (144, 150), (200, 200)] {
+            memory.set_record(&"a/1".into(), Some(used * MIB));
+            assert_eq!(memory.allowance("a", Growth::Alerts), used * MIB);
+            assert_eq!(memory.allowance("a", Growth::Texts), allowed * MIB);
+        }
     }
 }

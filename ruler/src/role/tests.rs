@@ -6,6 +6,7 @@ mod faults;
 mod outages;
 mod sources;
 
+use chassis::problems::ProblemKind;
 use cluster::records::Records;
 use serde_json::json;
 
@@ -198,7 +199,9 @@ async fn alerts_that_were_recorded_before_a_refusal_stay_active_and_end_with_the
     let rules = site.get("/api/v1/rules").await;
     let error = rules["groups"][0]["rules"][0]["lastError"].as_str().unwrap();
     assert!(error.contains("too many rules, alerts or silences"), "{error}");
+    assert!(site.parts.context.problems.has(ProblemKind::AlertsRefused));
     site.at(130).await;
+    assert!(!site.parts.context.problems.has(ProblemKind::AlertsRefused));
     assert_eq!(site.keys("alert/").await.len(), 0);
     site.parts.context.tasks.stop();
 }

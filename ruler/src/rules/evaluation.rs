@@ -35,7 +35,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::book::HeldGroup;
-use crate::dispatch::alert_memory::MemoryClaim;
+use crate::dispatch::alert_memory::{Growth, MemoryClaim};
 use crate::records::packed::pack;
 use crate::records::split_writes;
 use crate::rules::turns::{Interruptions, PENDING_RESULTS_MAX, QueryDurations, TurnRequest};
@@ -95,6 +95,9 @@ pub(crate) enum EvaluationFailure {
     /// Other queries hold the memory that the rule needs.
     #[error("{0}")]
     QueryMemory(String),
+    /// The cluster has no room for the rule's alerts.
+    #[error("{0}")]
+    RecordLimit(String),
 }
 
 impl EvaluationFailure {
@@ -105,9 +108,12 @@ impl EvaluationFailure {
 
 impl From<Failure> for EvaluationFailure {
     fn from(failure: Failure) -> Self {
-        match failure.is(FailureCause::TotalQueryMemory) {
-            true => Self::QueryMemory(failure.message.into_owned()),
-            false => Self::Failed(failure.message.into_owned()),
+        if failure.is(FailureCause::TotalQueryMemory) {
+            Self::QueryMemory(failure.message.into_owned())
+        } else if failure.is(FailureCause::RecordLimit) {
+            Self::RecordLimit(failure.message.into_owned())
+        } else {
+            Self::Failed(failure.message.into_owned())
         }
     }
 }
@@ -222,7 +228,7 @@ impl RuleEvaluation<'_> {
         if !resumed.is_empty() {
             Arc::make_mut(&mut known).extend(resumed.clone());
         }
-        let bytes_max = self.runner.alerts.memory.allowance(owner);
+        let bytes_max = self.runner.alerts.memory.allowance(owner, Growth::Texts);
         let evaluated = self.step(rule, &known, &result, bytes_max).await?;
         Ok(ComputedAlerts { resumed, evaluated })
     }
@@ -271,7 +277,12 @@ impl RuleEvaluation<'_> {
         {
             self.runner.turns.free(&mut turn, evaluated.alerts.len().max(state.alerts.len()));
         }
-        self.write_alerts(rule_key, &evaluated, state).await?;
+        let written = self.write_alerts(rule_key, &evaluated, state).await;
+        if matches!(written, Err(EvaluationFailure::RecordLimit(_))) {
+            state.memory = None;
+            self.report_refusal(rule, state);
+        }
+        written?;
         state.alerts = Arc::new(evaluated.alerts);
         (state.observed_ms, state.interrupted) = (Some(self.at_ms), Arc::new(interrupted));
         self.tell_alertmanagers(state);

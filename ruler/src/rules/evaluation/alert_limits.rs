@@ -9,6 +9,7 @@ use chassis::problems::{ProblemKind, with_tenants};
 use model::Failure;
 
 use super::{RuleEvaluation, RuleState};
+use crate::dispatch::alert_memory::Growth;
 
 impl RuleEvaluation<'_> {
     /// Returns the number of new alerts. If they do not fit, they are removed from `evaluated`. The other changes remain,
@@ -45,7 +46,9 @@ impl RuleEvaluation<'_> {
     ) -> Result<(), Failure> {
         let memory = &self.runner.alerts.memory;
         let bytes: usize = evaluated.alerts.values().map(Alert::memory_bytes).sum();
-        let claim = memory.claim(owner, bytes);
+        let has_new = evaluated.alerts.keys().any(|it| !state.alerts.contains_key(it));
+        let growth = if has_new { Growth::Alerts } else { Growth::Texts };
+        let claim = memory.claim(owner, bytes, growth);
         let claim = claim.ok_or_else(|| memory.refusal(owner, evaluated.alerts.len()))?;
         state.memory = (bytes > 0).then(|| Arc::new(claim));
         Ok(())
@@ -53,7 +56,7 @@ impl RuleEvaluation<'_> {
 
     /// With multi-tenancy, the problem omits the rule's name, since other tenants may see it.
     pub(super) fn report_refusal(&self, rule: &AlertingRule, state: &mut RuleState) {
-        let text = "has too many alerts, and its new ones are refused; see its error in /api/v1/rules or in the log, and \
+        let text = "exceeds a limit on alerts, and its new ones are refused; see its error in /api/v1/rules or in the log, and \
                     aggregate in its expression";
         let id = &self.group.id;
         let message = match self.runner.config.tenancy_enabled {
