@@ -47,7 +47,8 @@ const TABLE: [(&str, &[&str]); 37] = [
     ("/varve.meta.v1.Meta/Execute", &["ingester"]),
     ("/varve.meta.v1.Meta/Report", &["ingester"]),
     ("/varve.meta.v1.Meta/Overview", &["gateway", "querier", "ruler", "compactor", "ingester"]),
-    ("/varve.meta.v1.Meta/AnnounceMerge", &["compactor", "ingester"]),
+    // The process that accepts an import announces its merge.
+    ("/varve.meta.v1.Meta/AnnounceMerge", &["querier", "compactor", "ingester"]),
     ("/varve.meta.v1.Meta/Deletes", &["querier", "ingester"]),
     ("/varve.meta.v1.Meta/DeleteProgress", &["ingester"]),
     ("/varve.ingester.v1.Ingester/Append", &["gateway", "ruler", "ingester"]),

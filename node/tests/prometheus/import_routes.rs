@@ -26,12 +26,15 @@ fn a_querier_accepts_a_tenants_import_for_a_separate_compactor() {
     let settings = Varve::new(directory.path())
         .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &address)
         .with_variable("VARVE_CLUSTER_PEERS", &address)
-        .with_variable("VARVE_CLUSTER_CERTIFICATES", &path("certificates"))
         .with_variable("VARVE_ARCHIVE_URL", &path("archive"))
         .with_variable("VARVE_TENANCY_ENABLED", "true");
     let [ingester, compactor, querier, gateway] = ["ingester", "compactor", "querier", "gateway"]
         .map(|role| {
+            let own = format!("{}-certificates", path(role));
+            let authority = format!("--authority={}", path("certificates"));
+            varve(&["cluster", "certificates", &own, "--target", role, &authority]);
             let process = settings.beside(path(role).as_ref(), role);
+            let process = process.with_variable("VARVE_CLUSTER_CERTIFICATES", &own);
             let is_enabled = matches!(role, "querier" | "gateway").to_string();
             process.with_variable("VARVE_WEB_ENABLE_ADMIN_API", &is_enabled).started()
         });
